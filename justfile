@@ -17,13 +17,12 @@ setup:
 demo *arguments: setup
     {{ bin }}/uv run aios testnet demo {{ arguments }}
 
-# Every test, the slow ones too
+# Every test, the slow ones too, on up to four cores at once
 test *arguments: setup
-    {{ bin }}/uv run --extra test pytest {{ arguments }}
+    {{ bin }}/uv run --extra test pytest -n logical --maxprocesses 4 --dist loadgroup {{ arguments }}
 
-# The tests that are not marked slow, on up to four cores at once
-test-fast *arguments: setup
-    {{ bin }}/uv run --extra test pytest -m "not slow" -n logical --maxprocesses 4 --dist loadgroup {{ arguments }}
+# The tests that are not marked slow
+test-fast *arguments: (test '-m "not slow"' arguments)
 
 # Format, then layers, style and types
 lint: setup

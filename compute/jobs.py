@@ -12,10 +12,11 @@ import numpy as np
 
 from compute.contributor.trainer import Trainer
 from compute.exact.aggregation.aggregate import aggregate, next_model
-from compute.exact.evaluate import evaluate
+from compute.exact.evaluate import TrailWatch, evaluate
 from compute.exact.parameters import read_model, read_update, write_parameters
 from compute.exact.quantize import Int32s
 from compute.exact.shard import read_shard
+from compute.standing import score_standing
 from p2p_aios.codec import schema
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, invariant
@@ -23,6 +24,7 @@ from p2p_aios.types.compute import (
     AggregateArguments,
     EvaluateArguments,
     JobKind,
+    StandingArguments,
     TrainArguments,
 )
 from p2p_aios.types.learning import Verdict, refusal_code
@@ -46,15 +48,20 @@ class JobOutput:
     """Amount of work. The unit depends on the kind of job."""
 
 
-def run_job(job: Job, inputs: Sequence[bytes], trainer: Trainer | None) -> JobOutput:
+def run_job(
+    job: Job, inputs: Sequence[bytes], trainer: Trainer | None, watch: TrailWatch | None = None
+) -> JobOutput:
     """Run a job. Except for TRAIN, the same job and inputs always give the same output.
 
-    trainer: only needed for TRAIN.
+    trainer: only needed for TRAIN. watch: gets what the job calculates on its way to the output:
+    the logits of all rows, or the part of each update in the new model. Not for TRAIN.
 
     Raises Invalid: `job_inputs`, `update_` and the name of a verdict, the codes of `schema.decode`
     for the arguments, and the codes of the calculation itself.
     """
-    return _WORK[job.kind](job, inputs, trainer)
+    if job.kind is JobKind.TRAIN:
+        return _train(job, inputs, trainer)
+    return _REPEATABLE[job.kind](job, inputs, watch)
 
 
 def _train(job: Job, inputs: Sequence[bytes], trainer: Trainer | None) -> JobOutput:
@@ -67,16 +74,16 @@ def _train(job: Job, inputs: Sequence[bytes], trainer: Trainer | None) -> JobOut
     return JobOutput(write_parameters(update), trainer.rows * arguments.plan.epochs)
 
 
-def _evaluate(job: Job, inputs: Sequence[bytes], _: Trainer | None) -> JobOutput:
+def _evaluate(job: Job, inputs: Sequence[bytes], watch: TrailWatch | None) -> JobOutput:
     spec = schema.decode(EvaluateArguments, job.arguments).model
     check_model(spec)
     model, shard = _take(inputs, 2)
     rows = read_shard(shard, spec.layers[0], count_classes(spec))
-    score = evaluate(spec, read_model(model, spec), rows)
+    score = evaluate(spec, read_model(model, spec), rows, watch)
     return JobOutput(schema.encode(score), score.rows)
 
 
-def _aggregate(job: Job, inputs: Sequence[bytes], _: Trainer | None) -> JobOutput:
+def _aggregate(job: Job, inputs: Sequence[bytes], watch: TrailWatch | None) -> JobOutput:
     arguments = schema.decode(AggregateArguments, job.arguments)
     check_model(arguments.model)
     if len(inputs) < 2:
@@ -92,7 +99,16 @@ def _aggregate(job: Job, inputs: Sequence[bytes], _: Trainer | None) -> JobOutpu
     # The order of a job fixes its updates, so nobody can fit them to this seed.
     seed = sha256(job.arguments)
     combined = aggregate(arguments.aggregation, np.stack(updates), [1] * len(updates), seed)
+    if watch is not None:
+        watch(combined.parts())
     return JobOutput(write_parameters(next_model(base, combined.delta)), len(updates))
+
+
+def _standing(job: Job, inputs: Sequence[bytes], watch: TrailWatch | None) -> JobOutput:
+    _take(inputs, 0)
+    seed = schema.decode(StandingArguments, job.arguments).seed
+    score = score_standing(seed, watch)
+    return JobOutput(schema.encode(score), score.rows)
 
 
 def _take(inputs: Sequence[bytes], count: int) -> Sequence[bytes]:
@@ -101,9 +117,9 @@ def _take(inputs: Sequence[bytes], count: int) -> Sequence[bytes]:
     return inputs
 
 
-_WORK: Final = {
-    JobKind.TRAIN: _train,
+_REPEATABLE: Final = {
     JobKind.EVALUATE: _evaluate,
     JobKind.AGGREGATE: _aggregate,
+    JobKind.STANDING: _standing,
 }
-"""The function for each kind of job."""
+"""The function for each kind of job whose output depends only on its inputs."""

@@ -47,6 +47,10 @@ class Trait(IntEnum):
     """No peer serves the blob."""
     UNFIT = 14
     """A learning task's own blobs are at fault: nobody can score it."""
+    FULL = 15
+    """No place is left for it there. Another choice may still have one."""
+    ABSENT = 16
+    """The chain has no such thing. With a checkpoint, this is proven."""
 
 
 class AiosError(Exception):

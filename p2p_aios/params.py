@@ -16,7 +16,7 @@ ROOM_TRANSACTIONS: Final = 128
 PositiveCount = Annotated[int, Range(1, 2**32)]
 
 
-KINDS_COUNT: Final = 6
+KINDS_COUNT: Final = 7
 """Number of kinds of contribution."""
 
 
@@ -136,12 +136,13 @@ MAINNET: Final = Params(
     worker_bond_min=Amount(10 * AIOS),
     validator_bond_min=Amount(500 * AIOS),
     contributions=(
-        KindTerms(share=Fixed(250_000_000), value=Fixed(FIXED_ONE)),
-        KindTerms(share=Fixed(100_000_000), value=Fixed(250_000_000)),
         KindTerms(share=Fixed(200_000_000), value=Fixed(FIXED_ONE)),
-        KindTerms(share=Fixed(200_000_000), value=Fixed(750_000_000)),
-        KindTerms(share=Fixed(75_000_000), value=Fixed(FIXED_ONE)),
-        KindTerms(share=Fixed(75_000_000), value=Fixed(FIXED_ONE)),
+        KindTerms(share=Fixed(100_000_000), value=Fixed(250_000_000)),
+        KindTerms(share=Fixed(150_000_000), value=Fixed(750_000_000)),
+        KindTerms(share=Fixed(150_000_000), value=Fixed(750_000_000)),
+        KindTerms(share=Fixed(50_000_000), value=Fixed(FIXED_ONE)),
+        KindTerms(share=Fixed(50_000_000), value=Fixed(FIXED_ONE)),
+        KindTerms(share=Fixed(200_000_000), value=Fixed(FIXED_ONE)),
     ),
     blob_bytes_max=64 << 20,
     challenge_blocks=2 * 1200,

@@ -36,8 +36,8 @@ PublicKey = NewType("PublicKey", Annotated[bytes, Size.exactly(33)])
 """secp256k1 point, compressed."""
 Signature = NewType("Signature", Annotated[bytes, Size.exactly(64)])
 """secp256k1 ECDSA, compact r || s, low s."""
-Cid = NewType("Cid", Annotated[bytes, Size.exactly(36)])
-"""Binary CIDv1 with sha2-256."""
+Cid = NewType("Cid", Annotated[bytes, Size(36, 39)])
+"""Binary CIDv1 of a kind in `codec.cid`."""
 
 AIOS: Final = 10**8
 """Units in one AIOS."""

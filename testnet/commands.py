@@ -6,6 +6,7 @@ Heavy modules are imported where they are used: `aios --help` loads this file.
 import shlex
 import sys
 import time
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
@@ -46,6 +47,21 @@ def up(
     no_ray: Annotated[
         bool, typer.Option("--no-ray", help="Start only nodes, without Ray and contributors.")
     ] = False,
+    bitcoin: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FOLDER",
+            help="Let the supply follow a small bitcoin chain: data folder of Bitcoin Core.",
+        ),
+    ] = None,
+    modules: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--allow-module",
+            metavar="PATH",
+            help="Nodes and contributors may run this PyTorch module. Repeat it for more.",
+        ),
+    ] = None,
     fresh: Annotated[
         bool, typer.Option("--fresh", help="Delete the old chain and its keys first.")
     ] = False,
@@ -59,6 +75,8 @@ def up(
     aios testnet up
     aios testnet up --nodes 7 --workers 2 --preset mainnet
     aios testnet up --detach && aios testnet status
+    aios testnet up --bitcoin ~/.bitcoin/regtest
+    aios testnet up --allow-module nets.small:Net
     """
     import trio
 
@@ -72,7 +90,10 @@ def up(
     if fresh and layout.plan_file.exists():
         trio.run(take_down, layout)
         remove(layout)
-    prepare(layout, Asked(nodes, workers, preset, False if no_ray else None))
+    chain = None if bitcoin is None else str(bitcoin.absolute())
+    allowed = tuple(modules) if modules else None
+    has_ray = False if no_ray else None
+    prepare(layout, Asked(nodes, workers, preset, has_ray, bitcoin=chain, modules=allowed))
     is_json = as_json or current().is_json
     if detach:
         _up_detached(layout, is_json)

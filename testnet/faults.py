@@ -5,6 +5,8 @@ process of `node-1`.
 """
 
 import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final
 
 import trio
@@ -52,6 +54,20 @@ def send_signal(layout: Layout, name: str, signum: int) -> ProcessId:
 def kill(layout: Layout, name: str) -> ProcessId:
     """Send SIGKILL. Raises the errors of `locate`."""
     return send_signal(layout, name, signal.SIGKILL)
+
+
+@contextmanager
+def kept_down(layout: Layout, name: str) -> Iterator[ProcessId]:
+    """Kill a service. It is not started again before the end of the block.
+
+    Raises the errors of `locate`.
+    """
+    hold = layout.hold(name)
+    hold.touch()
+    try:
+        yield kill(layout, name)
+    finally:
+        hold.unlink(missing_ok=True)
 
 
 async def wait_restarted(layout: Layout, name: str, killed: ProcessId) -> ProcessId:

@@ -1,10 +1,11 @@
 """Fixtures that every folder of tests may use."""
 
+import json
 import os
 import signal
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Any
 
 import hypothesis
 import pytest
@@ -21,6 +22,19 @@ ROOT = Path(__file__).parent.parent
 os.environ.setdefault("OMP_NUM_THREADS", "1")
 os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 
+GROUPS = {
+    ("live", False): "small",
+    ("explorer", True): "small",
+    ("pump", True): "small",
+    ("live", True): "large",
+}
+"""Groups of tests, by their folder and whether they are slow. Where tests run side by side, one
+worker runs all tests of a group, one after the other. Small ones start a few nodes, a browser or a
+database, and large ones start testnets or Ray clusters."""
+
+NAMED_LENGTH = 60
+"""Longest text or bytes that name a parametrized test by their content."""
+
 # Shrunk failures print their own reproduction; a time limit per example would only measure how
 # busy the machine is.
 hypothesis.settings.register_profile("full", deadline=None, print_blob=True, max_examples=FULL)
@@ -33,18 +47,50 @@ def pytest_configure(config: pytest.Config) -> None:
     A shell starts what runs in its background with SIGINT ignored, and children inherit that:
     the tests that interrupt a program would wait for it until they time out.
     """
+    # xdist would begin with the largest group, whatever the order of the tests.
+    config.option.loadscopereorder = False
     is_fast = "not slow" in config.getoption("markexpr")
     hypothesis.settings.load_profile("fast" if is_fast else "full")
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
 
 
+def group_of(item: pytest.Item) -> str | None:
+    folder = item.path.relative_to(ROOT / "tests").parts[0]
+    return GROUPS.get((folder, item.get_closest_marker("slow") is not None))
+
+
+def turn_of(item: pytest.Item) -> int:
+    """Slow tests come before fast ones, so that all workers end at about the same time. Then the
+    large ones have the machine for themselves."""
+    turns = {"small": 0, "large": 3}
+    return turns.get(group_of(item) or "", 1 if item.get_closest_marker("slow") else 2)
+
+
+@pytest.hookimpl(tryfirst=True)  # before xdist reads the groups
 def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    """Where pytest runs tests side by side (`-n 2 --dist loadgroup`), one worker runs all that
-    start networks, clusters or testnets, one after the other: their answers must come in time."""
+    items.sort(key=turn_of)
     for item in items:
-        if item.get_closest_marker("slow") or "live" in item.path.parts:
-            item.add_marker(pytest.mark.xdist_group("live"))
+        if group := group_of(item):
+            item.add_marker(pytest.mark.xdist_group(group))
+
+
+def pytest_make_parametrize_id(val: object, argname: str) -> str | None:
+    """Names a long value by its argument, not by its content.
+
+    The content may differ from process to process: an archive contains the time at which it was
+    made. Where tests run side by side, all processes must give a test the same name.
+    """
+    return argname if isinstance(val, bytes | str) and len(val) > NAMED_LENGTH else None
+
+
+@pytest.hookimpl(tryfirst=True)
+def pytest_runtest_logreport(report: pytest.TestReport) -> None:
+    """Where tests run side by side, xdist adds their groups to their names. Remove the group before
+    the name is printed, so that pytest finds the test by it."""
+    name, _, group = report.nodeid.rpartition("@")
+    if hasattr(report, "node") and name and "]" not in group:
+        report.nodeid = name
 
 
 @pytest.fixture(autouse=True, scope="session")
@@ -69,6 +115,20 @@ def shared() -> Path:
             pytest.fail(f"AIOS_SHARED is {named!r}, where there is no folder 'vectors'")
         pytest.skip("no conformance vectors: set AIOS_SHARED to the folder that holds 'vectors'")
     return folder
+
+
+@pytest.fixture(scope="session")
+def regtest(shared: Path) -> Path:
+    """A chain that Bitcoin Core has made, with what is known about it (its README)."""
+    folder = shared / "data" / "btc-regtest"
+    if not folder.is_dir():
+        pytest.skip("no regtest chain in the shared folder")
+    return folder
+
+
+@pytest.fixture(scope="session")
+def truth(regtest: Path) -> Any:
+    return json.loads((regtest / "truth.json").read_text())
 
 
 @pytest.fixture

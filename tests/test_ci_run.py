@@ -133,5 +133,16 @@ def test_our_own_readme_has_both_lines() -> None:
     one_liners = [line for line in text.splitlines() if line.startswith("python3 -m venv .venv &&")]
     assert len(one_liners) == 2
     assert one_liners[0].endswith("aios testnet demo")
-    assert one_liners[1].endswith("pytest")
+    command = one_liners[1].partition(" --extra test ")[2]
+    assert command.startswith("pytest ")
+    assert command in (ROOT / "justfile").read_text()
     assert text.index("## Test it\n") < text.index(one_liners[1])
+
+
+def test_one_worker_runs_all_tests_of_a_group(request: pytest.FixtureRequest) -> None:
+    """xdist gets the groups by the ends of the names. With some versions of pytest it does not."""
+    if not getattr(request.config.option, "loadgroup", False):
+        pytest.skip("the tests do not run side by side in groups")
+    for item in request.session.items:
+        marker = item.get_closest_marker("xdist_group")
+        assert marker is None or item.nodeid.endswith(f"@{marker.args[0]}")

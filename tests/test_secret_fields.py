@@ -10,6 +10,9 @@ from tests.sources import PACKAGES, python_files, tree
 pytestmark = pytest.mark.xdist_group("sources")
 SECRETS = {"secret", "token", "rpc_token", "passphrase", "pem", "salt"}
 PUBLIC = {
+    ("p2p_aios/ledger/datasets/checks.py", "salt"),  # encrypted for the readers of the file
+    ("p2p_aios/types/cardchecks.py", "salt"),  # the same
+    ("p2p_aios/types/audit.py", "salt"),  # revealed to everybody
     ("p2p_aios/types/learning.py", "salt"),  # revealed to everybody
     ("p2p_aios/types/oracle.py", "salt"),  # revealed to everybody
     ("p2p_aios/types/transaction.py", "salt"),  # tells one payment from another

@@ -45,8 +45,33 @@ ATTACKS: Final = {
     "stale-best": LearningAttack(
         "sends the best update of the last round again", alone=income.copy_best
     ),
+    "stale-older": LearningAttack(
+        "sends the best update of an older round again", alone=income.copy_older_best
+    ),
+    "stale-noisy": LearningAttack(
+        "hides a copy of the best update behind noise", alone=income.copy_best_with_noise
+    ),
+    "stale-half": LearningAttack(
+        "sends half of the best update again, twice as long", alone=income.copy_half_of_best
+    ),
+    "trend": LearningAttack(
+        "guesses from earlier rounds where the model is going", alone=income.follow_trend
+    ),
+    "noise": LearningAttack("sends noise as long as honest updates", alone=income.send_noise),
+    "half-time": LearningAttack(
+        "works in every second round, and repeats itself in between",
+        alone=income.work_every_other_round,
+    ),
     "heal": LearningAttack(
         "poisons the model, and repairs it for pay", alone=income.poison_then_heal
+    ),
+    "heal-later": LearningAttack(
+        "poisons the model, works honestly, and then repairs it", alone=income.poison_wait_heal
+    ),
+    "decoy": LearningAttack(
+        "poisons the model with one identity, and repairs it with the others",
+        alone=income.poison_with_one,
+        identities=SPLIT,
     ),
     "clones": LearningAttack(
         "trains on the same rows with several identities", alone=income.clone, identities=SPLIT
@@ -58,4 +83,7 @@ ATTACKS: Final = {
         is_data_divided=True,
     ),
     "leaked-rows": LearningAttack("trains on the test rows", alone=income.train_on_test_rows),
+    "leaked-and-own": LearningAttack(
+        "trains on its own rows and on the test rows", alone=income.train_on_all_rows
+    ),
 }

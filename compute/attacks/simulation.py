@@ -54,6 +54,7 @@ class Setting:
     slices: int = 2
     """Number of slices of the test rows. Rounds use them in turn. With 1, all rows are used in all
     rounds, and the best old updates are those that happen to fit these rows."""
+    test_rows: int = 360
     test_owners: int = 1
     leaked: int = 1
     """Number of owners whose test rows the attacker has."""
@@ -83,7 +84,7 @@ class Incomes:
 
 def simulate(setting: Setting, attack: UpdateAttack) -> Incomes:
     """Run all rounds of a task."""
-    _, test = load_digits_split()
+    _, test = load_digits_split(setting.test_rows)
     owned = np.array_split(np.arange(len(test.y)), setting.test_owners)
     leaked = _choose(test, np.concatenate(owned[: setting.leaked]))
     seats = _seats(setting, attack)
@@ -116,7 +117,7 @@ def simulate(setting: Setting, attack: UpdateAttack) -> Incomes:
 
 def _seats(setting: Setting, attack: UpdateAttack) -> list[_Seat]:
     """The honest participants, and then the identities of the attacker."""
-    train, _ = load_digits_split()
+    train, _ = load_digits_split(setting.test_rows)
     split = dirichlet_split(train.y, setting.participants, setting.alpha, setting.seed)
     *honest, own = [_choose(train, part) for part in split]
     count = setting.identities

@@ -10,7 +10,7 @@ import ray
 from ray.util import list_named_actors
 from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
-from compute.cluster.computing import Compute, ComputingActor
+from compute.cluster.computing import Compute, ComputingActor, open_result, pack_order
 from compute.cluster.environment import ACTOR_PREFIX, NAMESPACE, actor_name
 from compute.cluster.requests import ClusterHandler
 from p2p_aios.codec import schema
@@ -29,7 +29,8 @@ from p2p_aios.types.gateway import (
     Done,
     Failure,
     Handlers,
-    StoreBlob,
+    SentBlob,
+    StoreBlobs,
     WorkRequest,
     error_of,
     open_answer,
@@ -37,7 +38,10 @@ from p2p_aios.types.gateway import (
 from p2p_aios.units import Cid
 
 BLOBS_BYTES_MAX: Final = 512 << 20
-"""Most blob bytes kept in the object store for this gateway; the least used go first."""
+"""Most blob bytes kept for calls; the least used go first."""
+CARRIED_BYTES_MAX: Final = 64 << 10
+"""Larger blobs are in the object store. Smaller ones go with each call, because a look into the
+object store takes longer than a copy."""
 DESCRIBE_SECONDS_MAX: Final = 3.0
 COMPUTED_AT_ONCE: Final = 2
 NODES_SECONDS_MAX: Final = 5.0
@@ -69,14 +73,14 @@ class Cluster:
         for warm_up in warm_ups:
             self._computing.warm_up.remote(warm_up)
 
-    async def handle(self, call: Call | StoreBlob) -> Answered[Any]:
+    async def handle(self, call: Call | StoreBlobs) -> Answered[Any]:
         """Answer one call within about its time-out.
 
         Raises Unavailable: `compute_timeout`, `worker_gone`, `panel_gone`, `blob_missing`,
         `agent_gone`; Invalid(`unknown_request`); and whatever the agent or the handler answers.
         """
-        if isinstance(call, StoreBlob):
-            return await self._store(call.cid, call.data)
+        if isinstance(call, StoreBlobs):
+            return await self._store(call.blobs)
         timeout_s = call.timeout_ms / 1000
         if call.worker is not None:
             worker = format_address(call.worker)
@@ -100,17 +104,15 @@ class Cluster:
         Raises what it raises, and Unavailable: `compute_timeout`, `panel_gone`.
         """
         try:
-            call = self._computing.compute.remote(work, request, *inputs)
-            answered: Answered[Any] | Failure = await asyncio.wait_for(_result(call), timeout_s)
+            call = self._computing.compute.remote(pack_order(work, request), *inputs)
+            result = await asyncio.wait_for(_result(call), timeout_s)
         except TimeoutError:
             raise Unavailable("compute_timeout", f"no result in {timeout_s:.1f} s") from None
         except ray.exceptions.RayError as error:
             raise Unavailable(
                 "panel_gone", f"the computing process died: {type(error).__name__}"
             ) from None
-        if isinstance(answered, Failure):
-            raise error_of(answered)
-        return answered
+        return open_result(result)
 
     async def list_contributors(self) -> ContributorList:
         """Those whose agents answer."""
@@ -124,11 +126,11 @@ class Cluster:
         )
         return ContributorList(tuple(member for member in found if member is not None))
 
-    async def _store(self, cid: Cid, data: bytes) -> Answered[Done]:
-        if not await asyncio.to_thread(matches, cid, data):
-            raise Invalid("blob_mismatch", f"the bytes given for {format_cid(cid)} are others")
-        if cid not in self._blobs:
-            self._blobs[cid] = (await asyncio.to_thread(ray.put, data), len(data))
+    async def _store(self, blobs: Sequence[SentBlob]) -> Answered[Done]:
+        fresh = [each for each in blobs if each.cid not in self._blobs]
+        held = await asyncio.to_thread(lambda: [_hold(each) for each in fresh])
+        for blob, value in zip(fresh, held, strict=True):
+            self._blobs[blob.cid] = (value, len(blob.data))
         kept = sum(size for _, size in self._blobs.values())
         while kept > BLOBS_BYTES_MAX and len(self._blobs) > 1:
             _, (_, size) = self._blobs.popitem(last=False)
@@ -183,6 +185,18 @@ class Cluster:
             find = partial(ray.get_actor, actor_name(contributor), namespace=NAMESPACE)
             self._actors[contributor] = await asyncio.to_thread(find)
         return self._actors[contributor]
+
+
+def _hold(blob: SentBlob) -> Any:
+    """What calls are given for a blob. Raises Invalid(`blob_mismatch`)."""
+    if not matches(blob.cid, blob.data):
+        raise Invalid("blob_mismatch", f"the bytes given for {format_cid(blob.cid)} are others")
+    return carry(blob.data)
+
+
+def carry(data: bytes) -> Any:
+    """What calls are given for an input: the data itself, or a reference into the object store."""
+    return data if len(data) <= CARRIED_BYTES_MAX else ray.put(data)
 
 
 async def _result(ref: Any) -> Any:

@@ -1,26 +1,43 @@
-"""The gateway's own process for computations: one actor per gateway, a few computations at once."""
+"""The gateway's own process for computations: one actor per gateway, a few computations at once.
 
+Orders and answers are pickled here, not by Ray: it would look up each function and class by its
+name, and a short call would take 0.6 ms longer. Only members of the cluster can send them.
+"""
+
+import pickle
 from collections.abc import Callable, Sequence
 from typing import Any
 
 from p2p_aios.errors import AiosError
-from p2p_aios.types.gateway import Answered, Failure, WorkRequest, failure_of
+from p2p_aios.types.gateway import Answered, Failure, WorkRequest, error_of, failure_of
 
 Compute = Callable[[Any, Sequence[bytes]], Answered[Any]]
 """Answers a request with its input blobs, by computing. Raises Invalid or Unavailable."""
 
 
+def pack_order(work: Compute, request: WorkRequest) -> bytes:
+    return pickle.dumps((work, request))
+
+
+def open_result(data: bytes) -> Answered[Any]:
+    """The answer to an order. Raises the error that the computation has raised."""
+    found: Answered[Any] | Failure = pickle.loads(data)
+    if isinstance(found, Failure):
+        raise error_of(found)
+    return found
+
+
 class ComputingActor:
     """Holds nothing between requests."""
 
-    def compute(
-        self, work: Compute, request: WorkRequest, *inputs: bytes
-    ) -> Answered[Any] | Failure:
+    def compute(self, order: bytes, *inputs: bytes) -> bytes:
         """Errors travel as data, because Ray wraps exceptions in its own."""
+        work, request = pickle.loads(order)
         try:
-            return work(request, inputs)
+            found = work(request, inputs)
         except AiosError as error:
-            return failure_of(0, error)
+            found = failure_of(0, error)
+        return pickle.dumps(found)
 
     def warm_up(self, work: Callable[[], None]) -> None:
         work()

@@ -8,11 +8,13 @@ import socket
 import stat
 from collections.abc import MutableMapping
 from contextlib import suppress
+from ipaddress import ip_address
 from pathlib import Path
 from typing import Final
 
 from p2p_aios.documents import shown
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.system.children import SECRET_VARIABLES
 from p2p_aios.system.files import write_new
 from p2p_aios.system.refusal import reason
 from p2p_aios.system.threads import ONE_THREAD
@@ -38,9 +40,6 @@ RAY_SETTINGS: Final = {
     "RAY_prestart_worker_first_driver": "0",
     "RAY_enable_worker_prestart": "0",
 }
-SECRET_VARIABLES: Final = ("AIOS_PASSPHRASE", "AIOS_TOKEN")
-"""Variables with secrets. They are removed, because every member of a cluster can read the
-environment of its workers."""
 _LOADS_CODE: Final = re.compile(r"RAY_\w*(HOOK|PLUGINS)")
 """Variables that make Ray load other modules. They are removed, too."""
 TOKEN_BYTES_MAX: Final = 1024
@@ -63,7 +62,10 @@ def resource_of(contributor: str) -> str:
 
 
 def set_environment(variables: MutableMapping[str, str], token_file: Path) -> None:
-    """Set the variables for a process that will import ray or numpy, and for its children."""
+    """Set the variables for a process that will import ray or numpy, and for its children.
+
+    Secrets are removed, because every member of a cluster can read the environment of its workers.
+    """
     variables.update(RAY_SETTINGS | ONE_THREAD)
     variables["RAY_AUTH_TOKEN_PATH"] = str(token_file.absolute())
     loading = [name for name in variables if _LOADS_CODE.fullmatch(name)]
@@ -192,3 +194,22 @@ def is_listening(address: str, timeout_s: float = 1.0) -> bool:
             return True
     except OSError:
         return False
+
+
+def address_here(head: str) -> str:
+    """Address of this machine in the cluster with the head at host:port.
+
+    If the head has a loopback address, this is the address of the head itself. Raises
+    Unavailable(`head_unreachable`).
+    """
+    host, port = parse_host_port(head)
+    try:
+        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
+            # This sends no packet. It only finds the address that the system would use.
+            probe.connect((host, port))
+            found, reached = probe.getsockname()[0], probe.getpeername()[0]
+    except OSError as error:
+        raise Unavailable(
+            "head_unreachable", f"cannot reach the head at {head}: {reason(error)}"
+        ) from None
+    return str(reached if ip_address(reached).is_loopback else found)

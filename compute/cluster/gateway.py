@@ -31,7 +31,7 @@ from p2p_aios.types.gateway import (
     GatewayCall,
     GatewayFrame,
     Handlers,
-    StoreBlob,
+    StoreBlobs,
     Up,
     WorkRequest,
     failure_of,
@@ -131,14 +131,14 @@ async def _serve(cluster: "Cluster", incoming: ByteQueue, outgoing: ByteQueue) -
         task.add_done_callback(calls.discard)
 
 
-async def _decode(frame: bytes) -> Call | StoreBlob:
-    call: Call | StoreBlob = await asyncio.to_thread(
+async def _decode(frame: bytes) -> Call | StoreBlobs:
+    call: Call | StoreBlobs = await asyncio.to_thread(
         schema.decode_as, GatewayCall, frame, FRAME_BYTES_MAX
     )
     return call
 
 
-async def _answer(cluster: "Cluster", call: Call | StoreBlob, outgoing: ByteQueue) -> None:
+async def _answer(cluster: "Cluster", call: Call | StoreBlobs, outgoing: ByteQueue) -> None:
     try:
         frame = encode_answer(call.id, await cluster.handle(call))
     except AiosError as error:
@@ -166,7 +166,7 @@ def encode_answer(id: int, answered: Answered[Any]) -> bytes:
     raise Unavailable("compute_failed", "the answer is larger than a frame")
 
 
-def _encode_failure(call: Call | StoreBlob, error: AiosError) -> bytes:
+def _encode_failure(call: Call | StoreBlobs, error: AiosError) -> bytes:
     return schema.encode_as(GatewayFrame, failure_of(call.id, error))
 
 

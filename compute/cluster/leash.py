@@ -63,17 +63,28 @@ def descendants_of(root: int) -> dict[int, str]:
     for entry in Path("/proc").iterdir():
         if not entry.name.isdecimal():
             continue
-        try:
-            text = (entry / "stat").read_text()
-        except OSError:
-            continue
-        # The format is "pid (name) state parent ...". A name may contain spaces and parentheses.
-        head, _, tail = text.rpartition(")")
-        state, parent = tail.split()[:2]
-        if state != "Z":
-            names[int(entry.name)] = head.partition("(")[2]
-        parents[int(entry.name)] = int(parent)
+        pid = int(entry.name)
+        name, parents[pid] = _read_stat(pid)
+        if name is not None:
+            names[pid] = name
     return {pid: name for pid, name in names.items() if _is_below(pid, root, parents)}
+
+
+def _name_of(pid: int) -> str | None:
+    """None if the process has ended."""
+    return _read_stat(pid)[0]
+
+
+def _read_stat(pid: int) -> tuple[str | None, int]:
+    """Name and parent of a process. The name is None if it is a zombie, or if there is none."""
+    try:
+        text = Path(f"/proc/{pid}/stat").read_text()
+    except OSError:
+        return None, 0
+    # The format is "pid (name) state parent ...". A name may contain spaces and parentheses.
+    head, _, tail = text.rpartition(")")
+    state, parent = tail.split()[:2]
+    return (None if state == "Z" else head.partition("(")[2]), int(parent)
 
 
 def _is_below(pid: int, root: int, parents: dict[int, int]) -> bool:
@@ -90,7 +101,7 @@ def _hold(
     child: "subprocess.Popen[bytes]", watched: frozenset[str], wake: int, received: list[int]
 ) -> int:
     """Wait until one of the cases above occurs. Returns the exit code."""
-    seen: frozenset[str] = frozenset()
+    seen: dict[str, int] = {}
     while True:
         ready, _, _ = select.select([0, wake], [], [], CHECK_S)
         if wake in ready:
@@ -102,11 +113,12 @@ def _hold(
         ended = [number for number in received if number != signal.SIGCHLD]
         if ended:
             return 128 + ended[0]
-        if watched:
-            present = watched & frozenset(descendants_of(os.getpid()).values())
-            if seen - present:
+        # Looking at all processes is slow, so do it only if there may be news.
+        if len(seen) < len(watched) or any(_name_of(pid) != name for name, pid in seen.items()):
+            found = {name: pid for pid, name in descendants_of(os.getpid()).items()}
+            if seen.keys() - found.keys():
                 return 1
-            seen |= present
+            seen = {name: found[name] for name in watched if name in found}
 
 
 def _end_descendants(child: "subprocess.Popen[bytes]") -> None:

@@ -1,30 +1,71 @@
-"""`ray start` without two servers of the head that AIOS does not need.
+"""`ray start` without the servers that AIOS does not need.
 
     python -m compute.cluster.ray_start OPTIONS...
 
-Ray 2.60 has no option to leave them out, and starts its raylet only after them:
+Ray 2.60 has no option to leave them out:
 
 - The dashboard. With `--include-dashboard=false`, it still runs for usage statistics, and the head
   waits for it.
 - The Ray Client server. It is a second entrance to the cluster, on port 10001. Nothing in AIOS uses
   it.
+- Two agents beside each raylet. One collects metrics, the other prepares the environments of tasks
+  that ask for one. Tasks of AIOS ask for none. If the second agent is not ready after 15 s, the
+  raylet ends. On a busy machine, ten contributors that started together needed more, again and
+  again.
 
-Without them, a head starts in 4 s instead of 12 s, uses 190 MB less memory, and opens fewer ports.
-This module replaces two functions inside Ray. If a new version of Ray does not have them any more,
+Without the first two, a head starts in 4 s instead of 12 s, uses 190 MB less memory, and opens
+fewer ports.
+
+This module replaces functions inside Ray. If a new version of Ray does not have them any more,
 `tests/compute/cluster/test_ray_start.py` fails.
 """
 
 import sys
+from typing import Any, Final
 
 import ray._private.node as node
+import ray._private.services as services
+import ray._raylet
 from ray.scripts import scripts
+
+NO_PORT: Final = -1
+"""Ray's sign that a server does not run."""
+start_raylet = node.Node.start_raylet
+start_ray_process = services.start_ray_process
+IDLE: Final = '/bin/sh -c "read nothing"'
+"""A command that does nothing until the raylet ends. Ray ends a raylet without its agents."""
+AGENTS: Final = ("--dashboard_agent_command", "--runtime_env_agent_command")
+"""Options with which a raylet learns how to start its agents."""
+_RAYLET: Any = ray._raylet
+"""Without types."""
 
 
 def leave_out() -> None:
-    """Make `ray start` in this process start without both servers."""
+    """Make `ray start` in this process start without these servers."""
+    node.Node.start_raylet = _start_at_once
+    services.start_ray_process = _start_without_agents
     node.Node.start_api_server = _start_no_dashboard
     # Ray starts the server if its dependencies are installed.
     scripts.get_ray_client_dependency_error = _miss_ray_client
+
+
+def _start_at_once(self: node.Node, *arguments: object, **options: object) -> None:
+    """Write the ports that the agents would write, and then start the raylet. It waits for them."""
+    for name in (
+        _RAYLET.METRICS_AGENT_PORT_NAME,
+        _RAYLET.METRICS_EXPORT_PORT_NAME,
+        _RAYLET.DASHBOARD_AGENT_LISTEN_PORT_NAME,
+        _RAYLET.RUNTIME_ENV_AGENT_PORT_NAME,
+    ):
+        _RAYLET.persist_port(self.get_session_dir_path(), self._node_id, name, NO_PORT)
+    start_raylet(self, *arguments, **options)
+
+
+def _start_without_agents(command: list[str], *arguments: Any, **options: Any) -> Any:
+    """Start a process of Ray. If it is a raylet, it starts `IDLE` in place of its agents."""
+    idle = {option: f"{option}={IDLE}" for option in AGENTS}
+    command = [idle.get(part.partition("=")[0], part) for part in command]
+    return start_ray_process(command, *arguments, **options)
 
 
 def _start_no_dashboard(_node: node.Node, **_options: object) -> None:

@@ -14,8 +14,8 @@ if TYPE_CHECKING:
     from compute.cluster.computing import Compute
 
 ClusterHandler = Callable[["Cluster", Any, Sequence[Any], float], Awaitable[Answered[Any]]]
-"""Answers a request with references to its input blobs, within about so many seconds. Raises
-Invalid or Unavailable."""
+"""Answers a request with its input blobs, within about so many seconds. Larger ones are references
+into the object store (`compute.cluster.calls`). Raises Invalid or Unavailable."""
 
 
 def computed(work: "Compute") -> ClusterHandler:

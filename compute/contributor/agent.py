@@ -64,10 +64,17 @@ class Agent:
     """One contributor's key, data and rules, as the handlers of requests use them."""
 
     def __init__(
-        self, key: KeyPair, policy: Policy, data: LocalData, folder: Path, orders: Orders | None
+        self,
+        key: KeyPair,
+        policy: Policy,
+        data: LocalData | None,
+        folder: Path,
+        orders: Orders | None,
     ) -> None:
-        """`orders`: finds who ordered the work; None believes whoever asks, and is only for a
-        cluster that belongs to the owner. Raises Corrupt(`privacy_budget_corrupt`)."""
+        """`data`: None if it comes later (`Trainer.receive`). `orders`: finds who ordered the work;
+        None believes whoever asks, and is only for a cluster that belongs to the owner.
+
+        Raises Corrupt(`privacy_budget_corrupt`)."""
         self._key = key
         self._policy = policy
         self.orders = orders

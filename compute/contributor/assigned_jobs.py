@@ -5,6 +5,8 @@ from collections.abc import Sequence
 from functools import partial
 from typing import Final
 
+import trio
+
 from compute.contributor.agent import Agent, check_blobs, without_terms
 from compute.jobs import JobOutput, run_job
 from compute.receipts import make_receipt
@@ -35,7 +37,12 @@ class AssignedJobs:
             if asked.kind is JobKind.TRAIN and self._agent.orders is not None:
                 submitter = await self._agent.orders.submitter_of_job(asked)
                 self._agent.check_submitter(submitter, is_task=False)
-            output = await self._agent.in_turn(partial(self._run, asked, blobs))
+            run = partial(self._run, asked, blobs)
+            if asked.kind is JobKind.STANDING:
+                # It takes milliseconds, and must not be late because of a long training.
+                output = await trio.to_thread.run_sync(run)
+            else:
+                output = await self._agent.in_turn(run)
         receipt = make_receipt(asked, cid_of(output.blob), output.units)
         return self._agent.sign(asked.terms, SubmitReceipt(receipt), output.blob)
 

@@ -47,12 +47,12 @@ class Blur:
 def bound_rows(blur: Blur, inputs: Sequence[Float32s], signals: Sequence[Float32s]) -> None:
     """Scale the signals of each row, in place, so that the norm of its gradient is at most `clip`.
 
-    inputs: the inputs of each layer, (rows, inputs). signals: ∂L/∂z of the mean loss for each
-    layer, (rows, outputs). For one row and layer, the gradient is the outer product of the two. So
-    its norm is the product of their norms (Goodfellow, arXiv:1510.01799).
+    inputs: the inputs of each layer, (…, rows, inputs). signals: ∂L/∂z of the mean loss for each
+    layer, (…, rows, outputs). For one row and layer, the gradient is the outer product of the two.
+    So its norm is the product of their norms (Goodfellow, arXiv:1510.01799).
     """
-    rows = len(signals[0])
-    squares = np.zeros(rows, np.float64)
+    rows = signals[0].shape[-2]
+    squares = np.zeros(signals[0].shape[:-1], np.float64)
     for taken, signal in zip(inputs, signals, strict=True):
         squares += _squares(signal) * (_squares(taken) + 1)
     norms = np.sqrt(squares)
@@ -67,7 +67,7 @@ def bound_rows(blur: Blur, inputs: Sequence[Float32s], signals: Sequence[Float32
         for signal in signals:
             np.nan_to_num(signal, copy=False, posinf=0.0, neginf=0.0)
     for signal in signals:
-        signal *= scale.astype(np.float32)[:, np.newaxis]
+        signal *= scale.astype(np.float32)[..., np.newaxis]
 
 
 def add_noise(blur: Blur, gradients: Sequence[Layer[np.float32]], rows: int) -> None:

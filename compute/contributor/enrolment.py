@@ -1,11 +1,10 @@
 """Finds the settings of a contributor when it joins: its folder, its chain and its address."""
 
-import socket
 from ipaddress import IPv4Address, ip_address
 from pathlib import Path
 from typing import Final
 
-from compute.cluster.environment import parse_host_port
+from compute.cluster.environment import address_here
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.documents import (
     FileMalformed,
@@ -78,19 +77,10 @@ def address_towards(head: str, contributor: Address) -> str:
     If the head has a loopback address, each raylet needs its own address in the same network. It is
     then calculated from the contributor's address. Raises Unavailable(`head_unreachable`).
     """
-    host, port = parse_host_port(head)
-    try:
-        with socket.socket(socket.AF_INET, socket.SOCK_DGRAM) as probe:
-            # This sends no packet. It only finds the address that the system would use.
-            probe.connect((host, port))
-            found, reached = probe.getsockname()[0], probe.getpeername()[0]
-    except OSError as error:
-        raise Unavailable(
-            "head_unreachable", f"cannot reach the head at {head}: {reason(error)}"
-        ) from None
-    if not ip_address(reached).is_loopback:
-        return str(found)
-    network = int(ip_address(reached)) & ~0xFF
+    found = address_here(head)
+    if not ip_address(found).is_loopback:
+        return found
+    network = int(ip_address(found)) & ~0xFF
     offset = int.from_bytes(contributor[-4:], "big") % (255 - LOOPBACK_FIRST)
     return str(IPv4Address(network + LOOPBACK_FIRST + offset))
 

@@ -17,6 +17,7 @@ from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import AiosError
 from p2p_aios.ledger.learning.queries import RoundView
 from p2p_aios.ledger.learning.records import RoundPhase
+from p2p_aios.ledger.money.queries import AccountView
 from p2p_aios.ledger.terms import choose_terms
 from p2p_aios.sdk.client import Client, require_success
 from p2p_aios.types.learning import Round, TaskId
@@ -82,16 +83,27 @@ class _Watch:
         self._client = client
         self._examiner = Examiner(agent)
         self._under_way: set[tuple[TaskId, Round]] = set()
+        self._account: AccountView | None = None
+        """For the next slice. It is read while contributors train, because the panel then waits for
+        the slice."""
         self._signing = trio.Lock()
 
     def look(self, view: RoundView, nursery: trio.Nursery) -> None:
-        """Begin to reveal the slice of this round, if it is due."""
+        """Begin to reveal the slice of this round if it is due, or prepare for it."""
         key = (view.task, view.round)
-        hidden = [seat.owner for seat in view.rows if seat.rows is None]
-        is_due = view.phase is RoundPhase.REVEAL and self._agent.address in hidden
-        if is_due and key not in self._under_way:
+        if self._agent.address not in [seat.owner for seat in view.rows if seat.rows is None]:
+            return
+        if view.phase is RoundPhase.REVEAL and key not in self._under_way:
             self._under_way.add(key)
             nursery.start_soon(self._reveal, *key)
+        elif view.phase is RoundPhase.COMMIT and self._account is None:
+            nursery.start_soon(self._prepare)
+
+    async def _prepare(self) -> None:
+        try:
+            self._account = await self._client.account(self._agent.address)
+        except AiosError as error:
+            log.debug("the account cannot be read yet: %s", error)
 
     async def _reveal(self, task: TaskId, number: Round) -> None:
         name = format_address(self._agent.address)
@@ -109,7 +121,8 @@ class _Watch:
         chain_id, genesis = await self._client.chain()
         # Two slices at the same time must not get the same nonce.
         async with self._signing:
-            account = await self._client.account(self._agent.address)
+            account = self._account or await self._client.account(self._agent.address)
+            self._account = None
             terms = choose_terms(chain_id, genesis.params, account.height, account.next_nonce)
             asked = RevealSlice(self._agent.address, terms, task, number)
             signed = await self._examiner.reveal(asked, ())

@@ -67,41 +67,57 @@ def is_trap(signals: Sequence[Float32s]) -> bool:
     """Whether the model singles out too many rows. signals: ∂L/∂z by layer, (rows, outputs)."""
     for layer in signals:
         units = _moved_units(layer)
-        alone = len(singled_alone(units))
-        if alone > ALONE_SHARE_MAX * len(layer) or len(singled_between(units)) > BETWEEN_MAX:
+        energy = units * units
+        if len(singled_alone(energy)) > ALONE_SHARE_MAX * len(layer):
+            return True
+        if len(singled_between(units, energy)) > BETWEEN_MAX:
             return True
     return False
 
 
-def singled_alone(units: Float64s) -> set[int]:
-    """Rows that have almost the whole energy of a unit. units: columns of norm 1, (rows, units)."""
-    energy = units * units
-    return set(energy.argmax(axis=0)[energy.max(axis=0) > SHARE_MIN].tolist())
+def singled_alone(energy: Float64s) -> set[int]:
+    """Rows that have almost the whole energy of a unit. energy: (units, rows), with sums of 1."""
+    return _main_rows(energy, SHARE_MIN)
 
 
-def singled_between(units: Float64s) -> set[int]:
-    """Rows that are almost the whole difference between a unit and the most similar one."""
-    energy = units * units
-    broad = units[:, (energy * energy).sum(axis=0) < 1 / BROAD_ROWS_MIN]
-    if broad.shape[1] < 2:
+def singled_between(units: Float64s, energy: Float64s) -> set[int]:
+    """Rows that are almost the whole difference between a unit and the most similar one.
+
+    units: (units, rows), each with norm 1. energy: their squares.
+    """
+    broad = units[np.vecdot(energy, energy) < 1 / BROAD_ROWS_MIN]
+    if len(broad) < 2:
         return set()
-    likeness = np.abs(broad.T @ broad)
+    products = broad @ broad.T
+    likeness = np.abs(products)
     np.fill_diagonal(likeness, 0)
     # Equal units have no difference that could reveal a row.
     likeness[likeness > 1 - 1e-6] = 0
-    nearest = broad[:, likeness.argmax(axis=0)]
-    difference = broad - nearest * (broad * nearest).sum(axis=0)
-    energy = difference * difference
-    is_one = energy.max(axis=0) > SHARE_MIN * energy.sum(axis=0)
-    return set(energy.argmax(axis=0)[is_one].tolist())
+    nearest = likeness.argmax(axis=1)
+    shared = products[np.arange(len(broad)), nearest]
+    difference = broad - broad[nearest] * shared[:, np.newaxis]
+    # All units have norm 1. So this is the squared norm of the difference.
+    return _main_rows(difference * difference, SHARE_MIN * (1 - shared * shared))
+
+
+def _main_rows(energy: Float64s, least: float | Float64s) -> set[int]:
+    """For each unit, the row with most energy, if this is more than `least`."""
+    rows = energy.argmax(axis=1)
+    return set(rows[energy[np.arange(len(rows)), rows] > least].tolist())
 
 
 def _moved_units(signals: Float32s) -> Float64s:
-    """Columns with a value other than 0, each scaled to a norm of 1."""
-    finite = signals if np.isfinite(signals).all() else np.nan_to_num(signals)
-    moved = np.flatnonzero(finite.any(axis=0))
-    columns = finite[:, moved[_draw(len(moved), UNITS_MAX)]].astype(np.float64)
-    scaled: Float64s = columns / np.linalg.norm(columns, axis=0)
+    """The units with a value other than 0, each scaled to a norm of 1: (units, rows)."""
+    units = signals.T.astype(np.float64, order="C")
+    squares = np.vecdot(units, units)
+    if not np.isfinite(squares).all():
+        units = np.nan_to_num(signals).T.astype(np.float64, order="C")
+        squares = np.vecdot(units, units)
+    if len(squares) > UNITS_MAX or not squares.all():
+        moved = np.flatnonzero(squares)
+        chosen = moved[_draw(len(moved), UNITS_MAX)]
+        units, squares = units[chosen], squares[chosen]
+    scaled: Float64s = units / np.sqrt(squares)[:, np.newaxis]
     return scaled
 
 

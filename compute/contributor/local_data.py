@@ -38,13 +38,18 @@ def load_local_data(path: Path) -> LocalData:
     """
     try:
         arrays = read_arrays(path, ("x", "y"))
-        return LocalData(_features(arrays["x"]), _labels(arrays["y"], len(arrays["x"])))
+        return checked_data(arrays["x"], arrays["y"])
     except FileMissing as fault:
         raise Unavailable("data_missing", str(fault)) from None
     except FileUnreadable as fault:
         raise Unavailable("data_unreadable", str(fault)) from None
     except FileMalformed as fault:
         raise Invalid("data_malformed", f"{path}: {fault}") from None
+
+
+def checked_data(x: npt.NDArray[Any], y: npt.NDArray[Any]) -> LocalData:
+    """Raises FileMalformed if they are no rows with class numbers."""
+    return LocalData(_features(x), _labels(y, len(x)))
 
 
 def _features(x: npt.NDArray[Any]) -> Float32s:
@@ -56,7 +61,7 @@ def _features(x: npt.NDArray[Any]) -> Float32s:
     largest = max(float(x.max()), -float(x.min()))
     if largest > FEATURE_MAX:
         raise FileMalformed(f"x contains {largest:g}; scale each column to about -1…1")
-    return x.astype(np.float32)
+    return x.astype(np.float32, copy=False)
 
 
 def _labels(y: npt.NDArray[Any], rows: int) -> npt.NDArray[np.int64]:
@@ -70,7 +75,7 @@ def _labels(y: npt.NDArray[Any], rows: int) -> npt.NDArray[np.int64]:
     if least < 0 or most > LABEL_MAX:
         wrong = least if least < 0 else most
         raise FileMalformed(f"y contains {wrong}; class numbers must be from 0 to {LABEL_MAX}")
-    return y.astype(np.int64)
+    return y.astype(np.int64, copy=False)
 
 
 def _form_of(array: npt.NDArray[Any]) -> str:

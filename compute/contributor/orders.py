@@ -9,9 +9,10 @@ the last one in its folder.
 
 import json
 import logging
+from collections import OrderedDict
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Any, Final, Protocol
 
 import trio
 
@@ -34,11 +35,14 @@ from p2p_aios.system.files import replace_file
 from p2p_aios.types.genesis import Genesis, chain_id
 from p2p_aios.types.job_work import RunJob
 from p2p_aios.types.learning_work import RevealSlice, TrainRound
+from p2p_aios.types.proof import StateProof
 from p2p_aios.units import Address, Hash
 
 TRUSTED: Final = "trusted.json"
 """File in a worker's folder with the newest committee that it has checked."""
 RETRY_S: Final = 3.0
+READ_ONCE_MAX: Final = 256
+"""Largest number of orders that are remembered."""
 
 log = logging.getLogger(__name__)
 
@@ -87,10 +91,12 @@ class ProvenOrders:
         self._client: Client | None = None
         self._turn = trio.Lock()
         self._kept: Trusted | None = None
+        self._read: OrderedDict[tuple[bytes, bytes], Any] = OrderedDict()
+        """Records that were read once, by table and key."""
 
     async def submitter_of_round(self, asked: TrainRound) -> Address:
-        task = await self._record(TASKS, asked.task)
-        round_ = await self._record(ROUNDS, round_key(asked.task, asked.round))
+        task = await self._read_once(TASKS, asked.task)
+        round_ = await self._record(ROUNDS, round_key(asked.task, asked.round), asked.proof)
         if task is None or round_ is None or round_.phase is not RoundPhase.COMMIT:
             raise _unknown("the round does not accept commitments")
         spec = task.spec
@@ -121,7 +127,7 @@ class ProvenOrders:
         seat = next((each for each in round_.rows if each.owner == asked.worker), None)
         if seat is None:
             raise _differs()
-        offer = await self._record(ROW_OFFERS, seat.offer)
+        offer = await self._read_once(ROW_OFFERS, seat.offer)
         if offer is None:
             raise _differs()
         return DueSlice(offer.terms.root, seat.slice)
@@ -151,11 +157,32 @@ class ProvenOrders:
         if self._client is not None:
             await self._client.aclose()
 
-    async def _record(self, table: Table[Record], key: bytes) -> Record | None:
+    async def _read_once(self, table: Table[Record], key: bytes) -> Record | None:
+        """As `_record`, where only what never changes is needed: what somebody has ordered."""
+        place = (table.prefix, key)
+        if place not in self._read:
+            record = await self._record(table, key)
+            if record is None:
+                return None
+            self._read[place] = record
+            if len(self._read) > READ_ONCE_MAX:
+                self._read.popitem(last=False)
+        found: Record = self._read[place]
+        return found
+
+    async def _record(
+        self, table: Table[Record], key: bytes, proof: StateProof | None = None
+    ) -> Record | None:
         async with self._turn:
             if self._client is None:
                 self._client = await _open(self._source)
-            record = await self._client.record(table, key)
+            try:
+                record = await self._client.record(table, key, proof=proof)
+            except Unavailable:
+                if proof is None:
+                    raise
+                # Another proof was newer. An old one could repeat an order.
+                record = await self._client.record(table, key)
             self._keep(self._client.trusted)
         return record
 

@@ -1,6 +1,7 @@
 """A contributor's part in learning rounds: it trains and commits, then reveals."""
 
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
@@ -39,6 +40,8 @@ class RoundWork:
             if self._agent.orders is not None:
                 submitter = await self._agent.orders.submitter_of_round(asked)
                 self._agent.check_submitter(submitter, is_task=True)
+            # The same work with another proof gets no second try after a refusal.
+            asked = replace(asked, proof=None)
             committed = await self._agent.in_turn(partial(self._commit, asked, blobs))
         return self._agent.sign(asked.terms, self._commitment(committed))
 

@@ -31,18 +31,21 @@ from compute.cluster.raylet import (
 )
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.agent_socket import open_agent_socket
-from compute.contributor.local_data import load_local_data
+from compute.contributor.data_origin import DataOrigin, load_data
+from compute.contributor.local_data import LocalData
 from compute.contributor.orders import ChainSource, ProvenOrders
 from compute.contributor.registration import WorkerOffer, register, watch_place
 from compute.contributor.requests import usual_answers
 from compute.contributor.speed import measure_speed
 from p2p_aios.crypto.keys import KeyPair, format_address
+from p2p_aios.errors import AiosError, Invalid, Trait
 from p2p_aios.sdk.client import Client
 from p2p_aios.system.children import python_command
 from p2p_aios.types.compute import JobKind
 from p2p_aios.units import Amount
 
 JOINING_SECONDS_MAX: Final = 90.0
+GRANT_POLL_S: Final = 2.0
 
 log = logging.getLogger(__name__)
 
@@ -59,8 +62,7 @@ class WorkerConfig:
     ray_folder: Path
     """Private folder with a short path. It is removed at the end."""
     log_file: Path
-    data: Path
-    """.npz file with x and y."""
+    data: DataOrigin
     policy: Policy
     source: ChainSource | None
     """Where to check orders on the chain. None: requests from the cluster are not checked."""
@@ -84,15 +86,12 @@ async def run_worker(config: WorkerConfig, key: KeyPair, notices: WorkerCallback
     """Run the contributor until SIGTERM or SIGINT.
 
     Raises Invalid or Unavailable if the configuration cannot work, with the codes of
-    `load_local_data`, `Consent.check_rows`, `check_token`, `claim_folder`,
+    `load_data`, `Consent.check_rows`, `check_token`, `claim_folder`,
     `ProvenOrders.wait_proven`, `register`.
     """
     check_token(config.token_file)
     claim_folder(config.ray_folder)
-    data = await trio.to_thread.run_sync(load_local_data, config.data)
-    if JobKind.TRAIN in config.policy.kinds:
-        # Otherwise it would get seats in rounds for which it cannot train.
-        config.policy.consent.check_rows(len(data.y))
+    data = await _load_granted(config, key)
     orders = None if config.source is None else ProvenOrders(config.source)
     agent = Agent(key, config.policy, data, config.folder, orders)
     socket_path = config.ray_folder / "agent.sock"
@@ -122,6 +121,9 @@ async def run_worker(config: WorkerConfig, key: KeyPair, notices: WorkerCallback
             open_agent_socket(usual_answers(agent), socket_path),
             trio.open_nursery() as nursery,
         ):
+            if data is None:
+                log.warning("nobody has granted the data to this contributor yet: it waits")
+                nursery.start_soon(_await_data, config, agent, key)
             if config.rpc_url is not None:
                 nursery.start_soon(_register, config, agent, orders, has_joined, notices)
             await supervise_raylet(raylet, wait_for_head, join)
@@ -132,6 +134,36 @@ async def run_worker(config: WorkerConfig, key: KeyPair, notices: WorkerCallback
         if orders is not None:
             await orders.aclose()
         shutil.rmtree(config.ray_folder, ignore_errors=True)
+
+
+async def _load_granted(config: WorkerConfig, key: KeyPair) -> LocalData | None:
+    """The data. None if the owner has not granted it yet. Raises as `load_data`."""
+    try:
+        data = await load_data(config.data, key)
+    except Invalid as fault:
+        if not fault.has(Trait.EARLY):
+            raise
+        return None
+    if JobKind.TRAIN in config.policy.kinds:
+        # Otherwise it would get seats in rounds for which it cannot train.
+        config.policy.consent.check_rows(len(data.y))
+    return data
+
+
+async def _await_data(config: WorkerConfig, agent: Agent, key: KeyPair) -> None:
+    """The owner's delegate gives the key when the contributor is drawn."""
+    data, told = None, ""
+    while data is None:
+        await trio.sleep(GRANT_POLL_S)
+        try:
+            data = await _load_granted(config, key)
+        except AiosError as fault:
+            # Its owner may have granted it wrongly. This must not end the contributor's other work.
+            if str(fault) != told:
+                log.warning("the data cannot be used yet: %s", fault)
+            told = str(fault)
+    agent.trainer.receive(data)
+    log.info("the data is here: %d rows", len(data.y))
 
 
 async def _join(config: WorkerConfig, raylet_config: RayletConfig, name: str) -> None:

@@ -9,13 +9,15 @@ from compute.models.layout import Layer
 def logits(theta: Layer[np.float32], x: Float32s) -> Float32s:
     """f(x) for each row and class.
 
-    theta: (θ_i with shape (classes, n), θ_0 with shape (classes,)); x: (rows, n);
-    result: (rows, classes).
+    theta: (θ_i with shape (…, classes, n), θ_0 with shape (…, classes)); x: (…, rows, n);
+    result: (…, rows, classes).
     """
     weights, theta_0 = theta
-    return theta_0 + x @ weights.T
+    found: Float32s = x @ weights.swapaxes(-1, -2)
+    found += theta_0[..., np.newaxis, :]
+    return found
 
 
 def gradient(x: Float32s, d_logits: Float32s) -> Layer[np.float32]:
-    """∂L/∂θ from ∂L/∂f; x: (rows, n), d_logits: (rows, classes)."""
-    return d_logits.T @ x, d_logits.sum(axis=0)
+    """∂L/∂θ from ∂L/∂f; x: (…, rows, n), d_logits: (…, rows, classes)."""
+    return d_logits.swapaxes(-1, -2) @ x, d_logits.sum(axis=-2)

@@ -9,6 +9,7 @@ from collections.abc import Sequence
 import numpy as np
 
 from compute.exact.quantize import Float32s
+from compute.models import linear
 from compute.models.layout import Layer
 from p2p_aios.types.model import Activation
 
@@ -32,12 +33,11 @@ def sigma_slope(kind: Activation, y: Float32s) -> Float32s:
 def forward(
     layers: Sequence[Layer[np.float32]], kind: Activation, x: Float32s
 ) -> tuple[list[Float32s], Float32s]:
-    """Inputs of each layer, (rows, inputs) each, and the logits, (rows, classes)."""
+    """Inputs of each layer, (…, rows, inputs) each, and the logits, (…, rows, classes)."""
     inputs = [x]
-    for weights, bias in layers[:-1]:
-        inputs.append(sigma(kind, inputs[-1] @ weights.T + bias))
-    weights, bias = layers[-1]
-    return inputs, inputs[-1] @ weights.T + bias
+    for layer in layers[:-1]:
+        inputs.append(sigma(kind, linear.logits(layer, inputs[-1])))
+    return inputs, linear.logits(layers[-1], inputs[-1])
 
 
 def signals(
@@ -46,7 +46,7 @@ def signals(
     inputs: Sequence[Float32s],
     d_logits: Float32s,
 ) -> list[Float32s]:
-    """∂L/∂z of every layer, (rows, outputs) each, by back-propagation from ∂L/∂logits.
+    """∂L/∂z of every layer, (…, rows, outputs) each, by back-propagation from ∂L/∂logits.
 
     `linear.gradient` calculates the gradient of a layer from these and from its `inputs`.
     """

@@ -74,6 +74,41 @@ def verify_round(
     _tell(result, f"round {number}: {found.confirmed}", found.differences)
 
 
+@verify_app.command("model")
+def verify_model(
+    task: Annotated[
+        bytes, typer.Option(parser=checked(parse_id), metavar="ID", help="Id of the learning task.")
+    ],
+    rpc: Url = None,
+    checkpoint: Checkpoint = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Follow a model back to its data: calculate all rounds again, and check each record.
+
+    The owners of the datasets can also compare their content, with `aios data verify`. With a
+    checkpoint from before the task, the node must prove what it says. Status 1 means that something
+    differs.
+
+    \b
+    aios verify model --task 5f0c…
+    """
+    from rich.console import Console
+
+    from compute.verify.lineage import draw_trace, trace_model
+    from p2p_aios.codec import schema
+
+    id: Hash = parse_id(task.hex())
+    reopen_session(rpc, as_json)
+    # The committee that the node names now cannot prove earlier blocks.
+    trusted = None if checkpoint is None else _read_trusted(checkpoint)
+    with open_progress("calculating the rounds") as report:
+        found = ask(lambda client: trace_model(client, id, report), checked=trusted)
+    if not current().is_json:
+        Console().print(draw_trace(found, {}), soft_wrap=True)
+    result = {"verified": not found.differences, **schema.to_json(found)}
+    _tell(result, "every step follows from the one below it", found.differences)
+
+
 @verify_app.command("supply")
 def verify_supply(
     rpc: Url = None,

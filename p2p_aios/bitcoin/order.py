@@ -4,12 +4,6 @@ This module loads no large library, so that the node stays small.
 """
 
 from dataclasses import dataclass
-from typing import Final
-
-from p2p_aios.errors import AiosError, Invalid, Unavailable
-from p2p_aios.system.refusal import fault_of
-
-KINDS: Final = {kind.kind: kind for kind in (Invalid, Unavailable)}
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,15 +31,3 @@ class BitcoinReport:
     block_hash: str
     """Hexadecimal, as people write it."""
     dormant_sat: int
-
-
-def tell_refusal(error: AiosError | OSError) -> tuple[str, str, str]:
-    """An error for another process."""
-    fault = fault_of(error) if isinstance(error, OSError) else error
-    return fault.kind, fault.code, fault.message
-
-
-def read_refusal(told: tuple[str, str, str]) -> AiosError:
-    """The error that `tell_refusal` has told."""
-    kind, code, message = told
-    return KINDS[kind](code, message)

@@ -18,10 +18,12 @@ from typing import Any, Final
 
 from p2p_aios.bitcoin.chain import find_chain, find_tip
 from p2p_aios.bitcoin.core import write_snapshot
-from p2p_aios.bitcoin.order import BitcoinReport, ReportOrder, tell_refusal
+from p2p_aios.bitcoin.order import BitcoinReport, ReportOrder
+from p2p_aios.bitcoin.pool import local_pool
 from p2p_aios.bitcoin.scan import BitcoinScan, list_all_blocks, scan_dormant
 from p2p_aios.errors import AiosError, Trait, Unavailable
 from p2p_aios.system.files import replace_file
+from p2p_aios.system.refusal import tell_refusal
 
 NICENESS: Final = 10
 """The node itself goes first."""
@@ -50,7 +52,7 @@ def _remember(path: Path, find: Callable[[], Any]) -> Any:
 def _find_target(order: ReportOrder) -> int:
     with TemporaryDirectory(dir=order.folder) as tables:
         source = order.blocks or order.core
-        blocks = list_all_blocks(source, Path(tables), order.processes, lambda _: None)
+        blocks = list_all_blocks(source, Path(tables), local_pool(order.processes), lambda _: None)
     chain = find_chain(blocks, find_tip(blocks))
     height = chain.first_after(order.date_s)
     if height is None or height + order.depth_blocks > chain.height:
@@ -63,7 +65,7 @@ def _find_target(order: ReportOrder) -> int:
 
 
 def _scan(order: ReportOrder, height: int) -> dict[str, Any]:
-    path = Path(order.snapshots).absolute() / f"utxo-{height}.dat"
+    path = Path(order.snapshots).resolve() / f"utxo-{height}.dat"
     if not path.exists():
         if not (order.core and order.cookie):
             raise Unavailable(

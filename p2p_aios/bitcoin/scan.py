@@ -31,7 +31,7 @@ from p2p_aios.bitcoin.chain import YEAR_S, BitcoinChain, Blocks, find_chain, sho
 from p2p_aios.bitcoin.folder import BlockFolder
 from p2p_aios.bitcoin.holdings import AGES, AddressFilter, Sums, Table, sum_dormant
 from p2p_aios.bitcoin.integers import Ints
-from p2p_aios.bitcoin.pool import run_steps
+from p2p_aios.bitcoin.pool import StepPool, local_pool, run_steps
 from p2p_aios.bitcoin.scripts import ScriptType
 from p2p_aios.bitcoin.snapshot import CoinSnapshot, find_boundary, open_snapshot
 from p2p_aios.bitcoin.steps import (
@@ -115,11 +115,15 @@ class BitcoinScan:
 
 
 def scan_dormant(
-    scan: BitcoinScan, progress: Progress, tell: Callable[[str], None]
+    scan: BitcoinScan,
+    progress: Progress,
+    tell: Callable[[str], None],
+    pool: StepPool | None = None,
 ) -> DormantBitcoin:
     """Measure how much bitcoin is dormant after the block of the snapshot.
 
     tell: gets a sentence if the scan will take very long.
+    pool: what runs the steps. By default, these are `scan.processes` processes of this machine.
 
     Raises Invalid with the codes of docs/errors.md, "Bitcoin data"; Unavailable:
     `bitcoin_core_silent`, `scan_process_ended`; and OSError.
@@ -127,14 +131,15 @@ def scan_dormant(
     snapshot = open_snapshot(scan.snapshot)
     folder = scan.folder / _identity(scan, snapshot)
     folder.mkdir(parents=True, exist_ok=True)
-    chain = _find_window(scan, folder, snapshot, progress)
+    pool = pool or local_pool(scan.processes)
+    chain = _find_window(scan, folder, snapshot, pool, progress)
     with progress("Reading the snapshot") as report:
-        coins = _run(folder, dict(_coin_steps(scan, snapshot)), scan.processes, report)
+        coins = _run(folder, dict(_coin_steps(scan, snapshot)), pool, report)
     _check_count(folder, snapshot)
     if not has_table(folder, FILTER_FILE):
         save_table(folder, FILTER_FILE, AddressFilter.of(coins).bits)
     with progress("Reading the last five years") as report:
-        active = _run(folder, dict(_active_steps(scan, folder, tell)), scan.processes, report)
+        active = _run(folder, dict(_active_steps(scan, folder, tell)), pool, report)
     with progress("Adding up") as report:
         sums = sum_dormant(coins, active, report)
     shutil.rmtree(folder)
@@ -142,9 +147,9 @@ def scan_dormant(
 
 
 def _run(
-    folder: Path, steps: Mapping[str, Step], processes: int, report: Callable[[float], None]
+    folder: Path, steps: Mapping[str, Step], pool: StepPool, report: Callable[[float], None]
 ) -> list[Table]:
-    run_steps(folder, steps, processes, report)
+    run_steps(folder, steps, pool, report)
     return [load_table(folder, name) for name in steps]
 
 
@@ -156,11 +161,11 @@ def _identity(scan: BitcoinScan, snapshot: CoinSnapshot) -> str:
 
 
 def _find_window(
-    scan: BitcoinScan, folder: Path, snapshot: CoinSnapshot, progress: Progress
+    scan: BitcoinScan, folder: Path, snapshot: CoinSnapshot, pool: StepPool, progress: Progress
 ) -> BitcoinChain:
     """Find the chain of the snapshot, and write which blocks are in the window."""
     with progress("Reading headers") as report:
-        blocks = list_all_blocks(scan.source, folder, scan.processes, report)
+        blocks = list_all_blocks(scan.source, folder, pool, report)
     try:
         chain = find_chain(blocks, snapshot.block)
     except Invalid:
@@ -180,7 +185,7 @@ def _find_window(
 
 
 def list_all_blocks(
-    source: str, folder: Path, processes: int, report: Callable[[float], None]
+    source: str, folder: Path, pool: StepPool, report: Callable[[float], None]
 ) -> Blocks:
     """All blocks that a source knows, also those that lost. folder: for the tables.
 
@@ -190,7 +195,7 @@ def list_all_blocks(
     if not isinstance(opened, BlockFolder):
         return opened.headers()
     steps = {f"blocks-{number}": ListBlocks(source, number) for number in opened.numbers()}
-    return np.concatenate(_run(folder, steps, processes, report))
+    return np.concatenate(_run(folder, steps, pool, report))
 
 
 def _coin_steps(scan: BitcoinScan, snapshot: CoinSnapshot) -> Iterator[tuple[str, ReadOldCoins]]:

@@ -3,7 +3,8 @@
 Bitcoin Core writes the coins that a block spends to an undo file, so that it can put them back. The
 record does not name its block. It has a checksum over the hash of the previous block and the data.
 So each record is compared with the blocks that have as many transactions. If another block with
-the same previous block has as many transactions too, the number of inputs tells them apart.
+the same previous block has as many transactions too, the number of inputs tells them apart. If it
+does not, and different addresses have spent something, only a running Bitcoin Core can help.
 """
 
 from collections import defaultdict
@@ -15,7 +16,7 @@ from p2p_aios.bitcoin.blockfiles import CHECKSUM_BYTES, BlockFile
 from p2p_aios.bitcoin.chain import Blocks, hash_twice, shown_hash
 from p2p_aios.bitcoin.groups import UNDO, find_coins, undo_coin
 from p2p_aios.bitcoin.integers import Data, compact_at, read_compact
-from p2p_aios.bitcoin.scripts import Scripts, find_compressed
+from p2p_aios.bitcoin.scripts import Scripts, find_compressed, read_owners
 from p2p_aios.bitcoin.transactions import Part, find_parts
 from p2p_aios.errors import Invalid
 
@@ -56,23 +57,30 @@ def read_undo(undo: BlockFile, source: BlockFile, blocks: Blocks) -> list[bytes]
 def _choose(records: Sequence[bytes], source: BlockFile, block: Blocks) -> bytes:
     """The record that belongs to the block. All have its previous block and its length."""
     name = f"block {shown_hash(bytes(block['hash']))}"
+    if len(set(records)) > 1:
+        data = Data(source.read(int(block["at"]), int(block["bytes"])))
+        inputs = find_parts(data, np.array([0]), np.array([data.size]), Part.INPUT)
+        records = [each for each in records if len(find_spent([each])[1].at) == len(inputs) - 1]
     if not records:
         raise Invalid(
             "undo_missing",
             f"the undo data of {name} is missing or damaged: start Bitcoin Core once, so that "
             "it repairs its files, or use a folder that was copied while it did not run",
         )
-    if len(set(records)) > 1:
-        data = Data(source.read(int(block["at"]), int(block["bytes"])))
-        inputs = find_parts(data, np.array([0]), np.array([data.size]), Part.INPUT)
-        records = [each for each in records if len(find_spent([each])[1].at) == len(inputs) - 1]
-    if len(set(records)) != 1:
+    if len(set(records)) > 1 and len(set(map(_spenders, records))) > 1:
         raise Invalid(
             "undo_ambiguous",
             f"two blocks with the same previous block have undo data that may belong to {name}: "
-            "use a running Bitcoin Core, with --core",
+            "read the blocks from a running Bitcoin Core, with --core instead of --blocks",
         )
     return records[0]
+
+
+def _spenders(record: bytes) -> bytes:
+    """The addresses that have spent something, in any order: competing blocks often have the same
+    transactions."""
+    owners = read_owners(*find_spent([record]))
+    return np.unique(np.stack([owners.low, owners.high]), axis=1).tobytes()
 
 
 def find_spent(records: Sequence[bytes]) -> tuple[Data, Scripts]:

@@ -30,8 +30,8 @@ def init(
 ) -> None:
     """Create a key and a profile. You can run this command again.
 
-    A profile saves the current values of --rpc, $AIOS_TOKEN and --key. Commands use the newest
-    profile, unless --profile names another one.
+    A profile saves the current values of --rpc, $AIOS_TOKEN, --key and --checkpoint. Commands use
+    the newest profile, unless --profile names another one.
 
     \b
     aios init
@@ -47,7 +47,12 @@ def init(
     is_new = not key_path(key).exists()
     if is_new:
         add_key(key, generate_key(), new_passphrase(key, passphrase_file, no_passphrase))
-    chosen = Profile(session.rpc, key, session.token)
+    chosen = Profile(
+        session.rpc,
+        key,
+        session.token,
+        None if session.checkpoint is None else str(session.checkpoint.absolute()),
+    )
     file = write_profile(session.home, profile, chosen, is_default=True)
     emit_fields(
         {

@@ -9,6 +9,7 @@ the output stopped first. Errors go to stderr as one message with their code in 
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
+from pathlib import Path
 from typing import Annotated, Any, Final
 
 import typer
@@ -30,7 +31,10 @@ GROUPS: Final = {
     "key": ("p2p_aios.cli.keys.commands:app", "Create, import, list and show keys."),
     "profile": ("p2p_aios.cli.profile:app", "Saved settings: a node, its token, and a key."),
     "account": ("p2p_aios.cli.chain.account:app", "Show balances, histories and the supply."),
-    "supply": ("p2p_aios.cli.chain.supply:app", "Show the token supply of past and future years."),
+    "supply": (
+        "p2p_aios.cli.chain.supply:app",
+        "Show the token supply of the past and of the next years.",
+    ),
     "tx": ("p2p_aios.cli.chain.tx:app", "Send coins, and look at transactions."),
     "block": ("p2p_aios.cli.chain.block:app", "Show finalized blocks."),
     "chapter": (
@@ -42,16 +46,28 @@ GROUPS: Final = {
     "learn": ("compute.cli.learn.commands:app", "Train a model together with others."),
     "job": ("p2p_aios.cli.job.commands:app", "Pay for a single calculation."),
     "blob": ("p2p_aios.cli.blob.commands:app", "Store and fetch files by their CID."),
+    "storage": (
+        "p2p_aios.cli.storage.commands:app",
+        "Store files on the network: encrypted, and safe if nodes are lost.",
+    ),
     "worker": ("compute.cli.worker.commands:app", "Contribute data and computing power."),
     "node": ("p2p_aios.cli.node.commands:app", "Run a node, and show its status."),
-    "btc": ("p2p_aios.cli.btc.commands:app", "Measure how much bitcoin is dormant."),
+    "btc": ("compute.cli.btc.commands:app", "Measure how much bitcoin is dormant."),
+    "pump": ("compute.cli.pump.commands:app", "Copy data from databases and files, and back."),
+    "data": (
+        "p2p_aios.cli.data.commands:app",
+        "Register datasets, and see where they come from.",
+    ),
     "pash": ("p2p_aios.cli.pash.commands:app", "Show contributions and their rewards."),
     "validator": ("p2p_aios.cli.node.validator:app", "Vote on blocks, or choose who does."),
+    "provider": ("p2p_aios.cli.node.provider:app", "Store files for others, and earn coins."),
     "db": ("p2p_aios.cli.node.db:app", "Check and compact the data of a stopped node."),
 }
 """Name of each group, its module, and its line in `aios --help`, which loads no module."""
 GLOBAL: Final = ("--rpc", "--profile")
-"""Global options that take a value."""
+"""Global options that take a value, and can stand anywhere."""
+CHECKPOINT: Final = "--checkpoint"
+"""The same, but it stands before the command: some commands have an option with this name."""
 REFUSED: Final = 1
 USAGE: Final = 2
 UNAVAILABLE: Final = 3
@@ -90,6 +106,16 @@ def root(
         str | None,
         typer.Option(metavar="NAME", help="Saved settings to use; `aios init` creates them."),
     ] = None,
+    checkpoint: Annotated[
+        Path | None,
+        typer.Option(
+            CHECKPOINT,
+            metavar="FILE",
+            help="Committee from `aios node checkpoint`, of a node that you trust. Then the node "
+            "must prove what it says. Write it before the command. Default: $AIOS_CHECKPOINT, then "
+            "the profile.",
+        ),
+    ] = None,
     is_json: Annotated[
         bool, typer.Option("--json", help="Print JSON, for programs: one value per line.")
     ] = False,
@@ -102,7 +128,7 @@ def root(
 ) -> None:
     """AIOS: train models together, on a blockchain that anyone can check."""
     invariant(not is_version, "the callback of --version ends the command")
-    session.open_session(rpc, is_json, profile or "")
+    session.open_session(rpc, is_json, profile or "", checkpoint)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -168,7 +194,7 @@ def _group(arguments: list[str]) -> str | None:
     """The command group: the first word that is no option and no value of a global option."""
     words = iter(arguments)
     for word in words:
-        if word in GLOBAL:
+        if word in (*GLOBAL, CHECKPOINT):
             next(words, None)
         elif not word.startswith("-"):
             return word

@@ -15,6 +15,9 @@ MESSAGE_BYTES_MAX: Final = 1 << 20
 """Size limit if the caller gives none."""
 DEPTH_MAX: Final = 16
 """Deepest nesting of arrays."""
+_COUNT: Final = 0x00
+_BYTES: Final = 0x40
+_ARRAY: Final = 0x80
 
 
 def _refuse_tag(*_: Any) -> NoReturn:
@@ -35,23 +38,50 @@ class _RefuseTags(dict[int, Any]):
 _NO_TAGS: Final = _RefuseTags()
 
 
+def _head(kind: int, count: int) -> bytes:
+    """How a value of this kind with `count` items or bytes begins."""
+    if count < 24:
+        return bytes((kind + count,))
+    if count < 2**8:
+        return bytes((kind + 24, count))
+    if count < 2**16:
+        return bytes((kind + 25,)) + count.to_bytes(2, "big")
+    if count < 2**32:
+        return bytes((kind + 26,)) + count.to_bytes(4, "big")
+    return bytes((kind + 27,)) + count.to_bytes(8, "big")
+
+
+_BYTES_HEADS: Final = tuple(_head(_BYTES, count) for count in range(256))
+
+
 def encode(value: Any) -> bytes:
     """The canonical encoding of `value` (lists, tuples, int, bytes, str, bool, None)."""
     return cbor2.dumps(value, canonical=True)
 
 
+def encode_bytes(data: bytes) -> bytes:
+    """The canonical encoding of a byte string. Faster than `encode`."""
+    count = len(data)
+    return (_BYTES_HEADS[count] if count < 256 else _head(_BYTES, count)) + data
+
+
+def encode_count(number: int) -> bytes:
+    """The canonical encoding of an integer from 0 to 2^64 - 1. Faster than `encode`."""
+    return bytes((number,)) if number < 24 else _head(_COUNT, number)
+
+
+def read_count(data: bytes, at: int) -> tuple[int, int]:
+    """The integer at `at`, and where it ends. `data` must be canonical, and not negative there."""
+    short = data[at]
+    if short < 24:
+        return short, at + 1
+    end = at + 1 + (1 << (short - 24))
+    return int.from_bytes(data[at + 1 : end], "big"), end
+
+
 def encode_array(items: Sequence[bytes]) -> bytes:
     """The canonical encoding of an array whose items are already encoded."""
-    count = len(items)
-    if count < 24:
-        head = bytes((0x80 + count,))
-    elif count < 2**8:
-        head = bytes((0x98, count))
-    elif count < 2**16:
-        head = b"\x99" + count.to_bytes(2, "big")
-    else:
-        head = b"\x9a" + count.to_bytes(4, "big")
-    return head + b"".join(items)
+    return _head(_ARRAY, len(items)) + b"".join(items)
 
 
 def decode(data: bytes, bytes_max: int = MESSAGE_BYTES_MAX) -> Any:

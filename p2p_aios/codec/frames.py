@@ -70,7 +70,8 @@ class FrameBuffer:
         frame_bytes_max: int,
         read_header: Callable[[bytearray], FrameHeader | None] = read_u32_header,
     ) -> None:
-        self._frame_bytes_max = frame_bytes_max
+        self.frame_bytes_max = frame_bytes_max
+        """Limit for the next frame."""
         self._read_header = read_header
         self._buffer = bytearray()
 
@@ -86,7 +87,7 @@ class FrameBuffer:
         if header is None:
             return None
         start, length = header
-        end = start + check_length(length, self._frame_bytes_max)
+        end = start + check_length(length, self.frame_bytes_max)
         if len(self._buffer) < end:
             return None
         # Frames may be large: copy the bytes only once.

@@ -16,35 +16,32 @@ caller passes. The converter of a type is compiled once, from its annotations.
 
 import types
 import typing
-from collections.abc import Callable
 from dataclasses import fields, is_dataclass
 from functools import cache
-from typing import Annotated, Any, Final, NamedTuple, NewType, TypeVar, Union, get_args, get_origin
+from operator import attrgetter
+from typing import Annotated, Any, Final, NewType, TypeVar, Union, get_args, get_origin
 
-from p2p_aios.codec import cbor, scalars
-from p2p_aios.codec.limits import WIDE_BYTES, Range, Size, Variants
+from p2p_aios.codec import cbor
+from p2p_aios.codec.converters import (
+    UINT64,
+    Convert,
+    Converter,
+    enumeration,
+    integer,
+    mismatch,
+    octets,
+    text,
+    typed,
+    unchanged,
+)
+from p2p_aios.codec.limits import Range, Size, Variants
 from p2p_aios.codec.tagged import Sealed, Tagged, Vocabulary, is_family
 from p2p_aios.errors import Invalid
 
 T = TypeVar("T")
-Convert = Callable[[Any], Any]
 
 NAME_SHOWN_MAX: Final = 64
 """Characters of an unknown field name that an error message repeats."""
-_UINT64: Final = Range(0, 2**64 - 1)
-
-
-class Converter(NamedTuple):
-    """The four conversions of one annotated type."""
-
-    to_plain: Convert
-    """Typed value to CBOR value. It does not check its input, which our own code built."""
-    from_plain: Convert
-    """CBOR value to typed value; raises Invalid(`schema_mismatch`)."""
-    to_json: Convert
-    """Typed value to JSON value."""
-    from_json: Convert
-    """JSON value to CBOR value; raises Invalid. `from_plain` then checks the result."""
 
 
 def encode(value: Any) -> bytes:
@@ -122,15 +119,15 @@ def _compile(annotation: Any, known: Vocabulary | None) -> Converter:
             break
     size = next((b for b in bounds if isinstance(b, Size)), None)
     if annotation is int:
-        return _integer(next((b for b in bounds if isinstance(b, Range)), _UINT64), alias)
+        return integer(next((b for b in bounds if isinstance(b, Range)), UINT64), alias)
     if annotation is bool:
-        return Converter(_same, _typed(bool), _same, _typed(bool))
+        return Converter(unchanged, typed(bool), unchanged, typed(bool))
     if annotation in (bytes, str):
         if size is None:
             raise TypeError(f"{alias or annotation} needs a Size")
-        return _octets(size, alias) if annotation is bytes else _text(size)
+        return octets(size, alias) if annotation is bytes else text(size)
     if isinstance(annotation, type) and issubclass(annotation, int):
-        return _enumeration(annotation)
+        return enumeration(annotation)
     if is_family(annotation):
         return _family(annotation, known)
     if is_dataclass(annotation):
@@ -144,116 +141,27 @@ def _compile(annotation: Any, known: Vocabulary | None) -> Converter:
     raise TypeError(f"no schema for {annotation!r}")
 
 
-def _same(value: Any) -> Any:
-    return value
-
-
-def _mismatch(expected: str, value: Any) -> Invalid:
-    # A long integer is not printed: Python refuses to write more than 4300 digits.
-    is_short = isinstance(value, int) and value.bit_length() <= 64
-    found = str(value) if is_short else type(value).__name__
-    return Invalid("schema_mismatch", f"expected {expected}, found {found}")
-
-
-def _typed(kind: type) -> Convert:
-    def check(value: Any) -> Any:
-        if type(value) is not kind:
-            raise _mismatch(kind.__name__, value)
-        return value
-
-    return check
-
-
-def _integer(bounds: Range, alias: str | None) -> Converter:
-    least, most = bounds.least, bounds.most
-    if bounds.is_wide:
-        return _wide_integer(bounds)
-
-    def check(value: Any) -> int:
-        if type(value) is not int or not least <= value <= most:
-            raise _mismatch(f"an integer in {least}..{most}", value)
-        return value
-
-    form = scalars.JSON_FORMS.get(alias or "")
-    return Converter(_same, check, *(form or (_same, _same)))
-
-
-def _wide_integer(bounds: Range) -> Converter:
-    def check(value: int) -> int:
-        if not bounds.least <= value <= bounds.most:
-            raise Invalid("schema_mismatch", f"the number is not in {bounds.least}..{bounds.most}")
-        return value
-
-    def from_plain(value: Any) -> int:
-        if type(value) is not bytes or len(value) != WIDE_BYTES:
-            raise _mismatch(f"a number of {WIDE_BYTES} bytes", value)
-        return check(int.from_bytes(value, "big"))
-
-    def from_json(value: Any) -> bytes:
-        return scalars.wide_to_bytes(check(scalars.integer_from_text(value)))
-
-    return Converter(scalars.wide_to_bytes, from_plain, str, from_json)
-
-
-def _octets(size: Size, alias: str | None) -> Converter:
-    least, most = size.least, size.most
-
-    def check(value: Any) -> bytes:
-        if type(value) is not bytes or not least <= len(value) <= most:
-            raise _mismatch(f"{least}..{most} bytes", value)
-        return value
-
-    form = scalars.JSON_FORMS.get(alias or "", (bytes.hex, scalars.bytes_from_hex))
-    return Converter(_same, check, *form)
-
-
-def _text(size: Size) -> Converter:
-    def check(value: Any) -> str:
-        if type(value) is not str or not size.least <= _utf8_length(value) <= size.most:
-            raise _mismatch(f"text of {size.least}..{size.most} bytes", value)
-        return value
-
-    return Converter(_same, check, _same, _same)
-
-
-def _utf8_length(text: str) -> int:
-    """Length in UTF-8; -1 if the text has no UTF-8 form (JSON may hold half a surrogate pair)."""
-    try:
-        return len(text.encode())
-    except UnicodeEncodeError:
-        return -1
-
-
-def _enumeration(kind: type) -> Converter:
-    members = {int(member): member for member in kind}  # type: ignore[attr-defined]
-    names = {member.name.lower(): int(member) for member in members.values()}
-
-    def from_plain(value: Any) -> Any:
-        if type(value) is not int or value not in members:
-            raise _mismatch(f"one of {sorted(members)} ({kind.__name__})", value)
-        return members[value]
-
-    def from_json(value: Any) -> int:
-        if not isinstance(value, str) or value not in names:
-            raise _mismatch(f"one of {sorted(names)}", value)
-        return names[value]
-
-    return Converter(int, from_plain, lambda member: member.name.lower(), from_json)
-
-
 def _record(kind: type, known: Vocabulary | None) -> Converter:
     hints = typing.get_type_hints(kind, include_extras=True)
     names = [f.name for f in fields(kind)]
     parts = [converter(hints[name], known) for name in names]
-    encoders = [(name, part.to_plain) for name, part in zip(names, parts, strict=True)]
+    encoders = [(i, part.to_plain) for i, part in enumerate(parts) if part.to_plain != unchanged]
     decoders = [part.from_plain for part in parts]
+    read = (
+        attrgetter(*names)
+        if len(names) > 1
+        else lambda value: [getattr(value, name) for name in names]
+    )
 
     def to_plain(value: Any) -> list[Any]:
-        return [convert(getattr(value, name)) for name, convert in encoders]
+        plain = list(read(value))
+        for index, convert in encoders:
+            plain[index] = convert(plain[index])
+        return plain
 
     def from_plain(value: Any) -> Any:
         if type(value) is not list or len(value) != len(names):
-            raise _mismatch(f"{kind.__name__} as an array of {len(names)}", value)
+            raise mismatch(f"{kind.__name__} as an array of {len(names)}", value)
         decoded = []
         for index, (convert, item) in enumerate(zip(decoders, value, strict=True)):
             try:
@@ -267,7 +175,7 @@ def _record(kind: type, known: Vocabulary | None) -> Converter:
 
     def from_json(value: Any) -> list[Any]:
         if not isinstance(value, dict):
-            raise _mismatch(f"{kind.__name__} as an object with {', '.join(names)}", value)
+            raise mismatch(f"{kind.__name__} as an object with {', '.join(names)}", value)
         if missing := [name for name in names if name not in value]:
             raise Invalid("schema_mismatch", f"{kind.__name__} needs {', '.join(missing)}")
         if len(value) > len(names):
@@ -300,7 +208,7 @@ def _sequence(args: tuple[Any, ...], size: Size | None, known: Vocabulary | None
 
         def apply(value: Any) -> list[Any]:
             if not isinstance(value, list | tuple) or len(value) != len(converts):
-                raise _mismatch(f"an array of {len(converts)}", value)
+                raise mismatch(f"an array of {len(converts)}", value)
             return [convert(item) for convert, item in zip(converts, value, strict=True)]
 
         return apply
@@ -314,7 +222,7 @@ def _list(part: Converter, size: Size) -> Converter:
 
     def check(value: Any) -> list[Any]:
         if type(value) is not list or not least <= len(value) <= most:
-            raise _mismatch(f"an array of {least}..{most}", value)
+            raise mismatch(f"an array of {least}..{most}", value)
         return value
 
     return Converter(
@@ -346,9 +254,9 @@ def _union(annotation: Any, variants: Variants | None, known: Vocabulary | None)
 
     def from_plain(value: Any) -> Any:
         if type(value) is not list or not value or type(value[0]) is not int:
-            raise _mismatch("an array that begins with an integer tag", value)
+            raise mismatch("an array that begins with an integer tag", value)
         if value[0] not in by_tag:
-            raise _mismatch(f"the tag of one of {', '.join(by_name)}", value[0])
+            raise mismatch(f"the tag of one of {', '.join(by_name)}", value[0])
         return by_tag[value[0]].from_plain(value[1:])
 
     def to_json(value: Any) -> dict[str, Any]:
@@ -357,7 +265,7 @@ def _union(annotation: Any, variants: Variants | None, known: Vocabulary | None)
     def from_json(value: Any) -> list[Any]:
         name = value.get("type") if isinstance(value, dict) else None
         if not isinstance(name, str) or name not in by_name:
-            raise _mismatch(f"an object whose type is one of {', '.join(by_name)}", value)
+            raise mismatch(f"an object whose type is one of {', '.join(by_name)}", value)
         tag = by_name[name]
         rest = {name: item for name, item in value.items() if name != "type"}
         return [tag, *by_tag[tag].from_json(rest)]
@@ -390,7 +298,7 @@ def _family(family: type[Tagged], known: Vocabulary | None) -> Converter:
         name = value.get("type") if isinstance(value, dict) else None
         member = _find_named(known, family, name)
         if member is None:
-            raise _mismatch(f"an object whose type is that of an {family.__name__}", value)
+            raise mismatch(f"an object whose type is that of an {family.__name__}", value)
         rest = {name: item for name, item in value.items() if name != "type"}
         plain = converter(member, known).from_json(rest)
         return plain if member is Sealed else [member.TAG, cbor.encode(plain)]

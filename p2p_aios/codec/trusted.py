@@ -13,9 +13,9 @@ from operator import attrgetter
 from typing import Annotated, Any, NamedTuple, NewType, Union, get_args, get_origin
 
 from p2p_aios.codec import schema
+from p2p_aios.codec.converters import Convert
 from p2p_aios.codec.limits import Range, Variants
 from p2p_aios.codec.scalars import wide_to_bytes
-from p2p_aios.codec.schema import Convert
 
 
 class Passage(NamedTuple):

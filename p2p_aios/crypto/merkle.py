@@ -21,18 +21,25 @@ def _parent(left: bytes, right: bytes) -> bytes:
 
 def merkle_root(leaves: Sequence[bytes]) -> Hash:
     """Root of the list. The root of an empty list is the sha256 of no bytes."""
-    if not leaves:
+    return merkle_root_of([Hash(_leaf(leaf)) for leaf in leaves])
+
+
+def merkle_root_of(leaf_hashes: Sequence[Hash]) -> Hash:
+    """The same as `merkle_root`, with the hashes of the leaves."""
+    if not leaf_hashes:
         return Hash(hashlib.sha256(b"").digest())
-    level = [_leaf(leaf) for leaf in leaves]
+    level: Sequence[bytes] = leaf_hashes
     while len(level) > 1:
         level = _next_level(level)
     return Hash(level[0])
 
 
-def _next_level(level: list[bytes]) -> list[bytes]:
+def _next_level(level: Sequence[bytes]) -> list[bytes]:
     # If the number of nodes is odd, the last one moves up unchanged. The result is the same as
     # with the split at the largest power of two in RFC 6962.
-    above = [_parent(level[i], level[i + 1]) for i in range(0, len(level) - 1, 2)]
+    sha256, nodes = hashlib.sha256, iter(level)
+    pairs = zip(nodes, nodes, strict=False)
+    above = [sha256(b"\x01" + left + right).digest() for left, right in pairs]
     if len(level) % 2:
         above.append(level[-1])
     return above
@@ -40,8 +47,13 @@ def _next_level(level: list[bytes]) -> list[bytes]:
 
 def merkle_proof(leaves: Sequence[bytes], index: int) -> tuple[Hash, ...]:
     """Proof for the leaf at `index`: the sibling hashes on the way to the root."""
-    invariant(0 <= index < len(leaves), "the index belongs to a leaf")
-    level = [_leaf(leaf) for leaf in leaves]
+    return merkle_proof_of([Hash(_leaf(leaf)) for leaf in leaves], index)
+
+
+def merkle_proof_of(leaf_hashes: Sequence[Hash], index: int) -> tuple[Hash, ...]:
+    """The same as `merkle_proof`, with the hashes of the leaves."""
+    invariant(0 <= index < len(leaf_hashes), "the index belongs to a leaf")
+    level: Sequence[bytes] = leaf_hashes
     path: list[Hash] = []
     while len(level) > 1:
         sibling = index ^ 1

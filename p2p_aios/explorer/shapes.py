@@ -17,6 +17,7 @@ A named type is one of these:
 
 import types
 import typing
+from collections import Counter
 from dataclasses import fields, is_dataclass
 from typing import Annotated, Any, Final, NewType, Union, get_args, get_origin
 
@@ -38,11 +39,19 @@ _TEXT_FORMS: Final = {"Amount": "amount", "Address": "address", "Cid": "cid"}
 
 
 def describe_shapes(rulebook: Rulebook) -> dict[str, Any]:
-    """`types` by name, and `tables`: the prefix of each table in hex, by the name of its record."""
+    """`types` by name, and `tables`: the prefix of each table in hex, by the name of its record.
+
+    Tables that share a type of record are left out: its name does not say which one is meant.
+    """
     shapes = Shapes(rulebook.vocabulary)
     for kind in MESSAGES:
         shapes.of(kind)
-    tables = {table.name: table.prefix.hex() for table in rulebook.tables.values()}
+    uses = Counter(table.name for table in rulebook.tables.values())
+    tables = {
+        table.name: table.prefix.hex()
+        for table in rulebook.tables.values()
+        if uses[table.name] == 1
+    }
     for table in rulebook.tables.values():
         shapes.of(table.kind)
     return {"types": shapes.named, "tables": tables}

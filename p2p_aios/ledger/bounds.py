@@ -14,7 +14,7 @@ def check_params(params: Params) -> None:
     bounds = (
         ("the sum of the shares", sum(each.share for each in params.contributions), FIXED_ONE),
         ("the value of work for a round", _value_of_round(params), FIXED_ONE),
-        ("the value of work for a job", params.contributions[Kind.COMPUTE - 1].value, FIXED_ONE),
+        ("the value of work for a job", _value_of_job(params), FIXED_ONE),
         ("evidence_epochs", params.evidence_epochs, FAULT_EPOCHS_MAX),
         ("block_transactions_max", params.block_transactions_max, BLOCK_TRANSACTIONS_MAX),
         ("block_bytes_max", params.block_bytes_max, BLOCK_BYTES_MAX),
@@ -28,6 +28,12 @@ def check_params(params: Params) -> None:
         raise Invalid("params_out_of_range", "worker_bond_min must be at least 1")
     if any(min(each.share, each.value) < 0 for each in params.contributions):
         raise Invalid("params_out_of_range", "a share or value of contributions is negative")
+
+
+def _value_of_job(params: Params) -> int:
+    """For each unit that was burned for an audited job, as in `_value_of_round`."""
+    terms = params.contributions
+    return terms[Kind.DECISIONS - 1].value + terms[Kind.COMPUTE - 1].value
 
 
 def _value_of_round(params: Params) -> int:

@@ -18,7 +18,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, Protocol, TypeVar
 
-from p2p_aios.errors import Invalid, invariant
+from p2p_aios.errors import Invalid, Trait, invariant
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.params import Params
 from p2p_aios.units import Height
@@ -64,7 +64,8 @@ class Query(Generic[P, V]):
             return found
         invariant(self.absent is not None, f"{self.name} always has an answer")
         assert self.absent is not None
-        raise self.absent(asked)
+        fault = self.absent(asked)
+        raise Invalid(fault.code, fault.message, Trait.ABSENT, *fault.traits)
 
 
 def query(

@@ -24,7 +24,8 @@ _ABSENT: Final = _Absent()
 class State:
     """Reads records from `reader`, and keeps writes in memory.
 
-    Each record is decoded and encoded only once.
+    Each record is decoded and encoded only once. A rule that changes thousands of records can also
+    read and write them in encoded form (`peek`).
     """
 
     __slots__ = ("_before", "_first", "_reader", "_records", "_undo", "_written")
@@ -45,6 +46,17 @@ class State:
             data = self._before[full] = self._reader.get(full)
             record = None if data is None else table.decode(data)
             self._records[full] = self._first[full] = record
+        elif type(record) is bytes:
+            record = self._records[full] = table.decode(record)
+        return record  # type: ignore[no-any-return]
+
+    def peek(self, table: Table[Record], key: bytes) -> Record | bytes | None:
+        """The record at `key`, in encoded form if nobody has decoded it in this block."""
+        full = table.prefix + key
+        record = self._records.get(full, _ABSENT)
+        if record is _ABSENT:
+            record = self._reader.get(full)
+            self._before[full] = self._records[full] = self._first[full] = record
         return record  # type: ignore[no-any-return]
 
     def require(self, table: Table[Record], key: bytes = b"") -> Record:
@@ -54,8 +66,8 @@ class State:
             raise Corrupt("state_missing", f"no record at {(table.prefix + key).hex()}")
         return record
 
-    def put(self, table: Table[Record], key: bytes, record: Record | None) -> None:
-        """Write `record` at `key`. None deletes it."""
+    def put(self, table: Table[Record], key: bytes, record: Record | bytes | None) -> None:
+        """Write `record` at `key`, encoded or not. None deletes it."""
         full = table.prefix + key
         self._undo.append((full, self._records.get(full, _ABSENT)))
         self._records[full] = record
@@ -80,11 +92,9 @@ class State:
                 continue
             first = self._first.get(full, _ABSENT)
             if first is _ABSENT:
-                data = self._reader.get(full)
-                first = None if data is None else table.decode(data)
-            before = 0 if first is None else table.holds(first)
-            after = 0 if record is None else table.holds(record)
-            changes[table.prefix] = changes.get(table.prefix, 0) + after - before
+                first = self._reader.get(full)
+            change = _units_in(table, record) - _units_in(table, first)
+            changes[table.prefix] = changes.get(table.prefix, 0) + change
         return changes
 
     def writes(self) -> dict[bytes, bytes | None]:
@@ -94,8 +104,17 @@ class State:
             record = self._records[full]
             if record is _ABSENT:
                 continue
-            value = None if record is None else table.encode(record)
+            is_ready = record is None or type(record) is bytes
+            value = record if is_ready else table.encode(record)
             before = self._before.get(full, _ABSENT)
             if value != (self._reader.get(full) if before is _ABSENT else before):
                 changed[full] = value
         return changed
+
+
+def _units_in(table: Table[Any], record: Any) -> int:
+    if record is None:
+        return 0
+    holds = table.holds_encoded if type(record) is bytes else table.holds
+    assert holds is not None
+    return holds(record)

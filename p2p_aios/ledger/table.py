@@ -31,6 +31,8 @@ class Table(Generic[Record]):
     """Raises Corrupt(`state_corrupt`), because the node itself has written the records."""
     holds: Callable[[Record], int] | None
     """Units in a record. Each unit in circulation is in exactly one record, or in `Supply`."""
+    holds_encoded: Callable[[bytes], int] | None
+    """The same for an encoded record."""
 
     @property
     def name(self) -> str:
@@ -43,10 +45,12 @@ def table(
     kind: type[Record],
     *,
     holds: Callable[[Record], int] | None = None,
+    holds_encoded: Callable[[bytes], int] | None = None,
     remembered: int = 0,
 ) -> Table[Record]:
     """Define a table.
 
+    holds_encoded: only for tables with very many changes in a block. It saves the decoding.
     remembered: how many decoded records stay in memory. This helps with records that are read much
     more often than they change: every block reads the indexes, and each transaction of a
     contributor reads its round.
@@ -71,10 +75,17 @@ def table(
             raise Corrupt("state_corrupt", f"{kind.__name__}: {error}") from None
         return record
 
+    if holds is not None and holds_encoded is None:
+        count = holds  # mypy forgets that it is not None
+
+        def holds_encoded(data: bytes) -> int:
+            return count(decode(data))
+
     return Table(
         prefix,
         kind,
         encode,
         lru_cache(remembered)(decode) if remembered else decode,
         holds,
+        holds_encoded,
     )

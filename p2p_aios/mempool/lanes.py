@@ -2,16 +2,21 @@
 
 Free transactions are those that the chain needs from validators. In a full mempool they would never
 get a place by their fee. So they have places of their own. Transactions with a fee cannot take
-these, and free ones cannot take the others. If all free places are taken, a free transaction has to
-wait.
+these, and free ones cannot take the others.
+
+Storage providers send free transactions, too, and they need only a small bond. So nobody may keep
+out the votes of validators: if all free places are taken, the account with most of them gives some
+to others. And in each block, accounts with few free transactions go first.
 """
 
+from collections import Counter
 from collections.abc import Callable, Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 from p2p_aios.types.action import Action
 from p2p_aios.types.transaction import CheckedTransaction
+from p2p_aios.units import Address
 
 Priority = Callable[[Action], int]
 """How many times an action's fee counts: more than once for work that is lost if it is late."""
@@ -45,14 +50,25 @@ class Lane:
     bytes_max: int
     count: int = 0
     bytes: int = 0
+    counts: Counter[Address] = field(default_factory=Counter)
+    """Transactions of each account."""
+    sizes: Counter[Address] = field(default_factory=Counter)
+    """Their total size."""
 
     def enter(self, transaction: CheckedTransaction) -> None:
-        self.count += 1
-        self.bytes += len(transaction.raw)
+        self._add(transaction, 1)
 
     def leave(self, transaction: CheckedTransaction) -> None:
-        self.count -= 1
-        self.bytes -= len(transaction.raw)
+        self._add(transaction, -1)
+        if not self.counts[transaction.sender]:
+            del self.counts[transaction.sender], self.sizes[transaction.sender]
+
+    def _add(self, transaction: CheckedTransaction, count: int) -> None:
+        size = count * len(transaction.raw)
+        self.count += count
+        self.bytes += size
+        self.counts[transaction.sender] += count
+        self.sizes[transaction.sender] += size
 
     def excess(
         self, coming: CheckedTransaction, going: CheckedTransaction | None

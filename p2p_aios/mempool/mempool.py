@@ -32,6 +32,7 @@ from p2p_aios.mempool.entrance import (
     check_means,
     check_replacement,
 )
+from p2p_aios.mempool.eviction import cheapest, last_of_greediest
 from p2p_aios.mempool.lanes import Lane, Limits, Priority, is_free, price_weight
 from p2p_aios.mempool.queue import Entry, Queue, choose
 from p2p_aios.mempool.ranking import Rank, Ranking
@@ -204,7 +205,8 @@ class Mempool:
         block, no later ones of its account are selected. After `MISFITS_MAX` such transactions, the
         block counts as full.
         """
-        return tuple(choose(self._heads, self._queues, ahead, bytes_max, count_max))
+        free = self._free.counts
+        return tuple(choose(self._heads, self._queues, free, ahead, bytes_max, count_max))
 
     def forget_finalized(self, nonces: Mapping[Address, int], height: Height) -> None:
         """Remove transactions that a final block has included, and those that have expired.
@@ -285,46 +287,19 @@ class Mempool:
         same = going if going is not None and self._lane(going) is lane else None
         count, size = lane.excess(transaction, same)
         if lane is self._free:
-            self._require_free_place(transaction.sender, count, size)
-            victims = []
+            account_count_max = self._limits.free_account_count_max
+            victims = last_of_greediest(
+                lane, self._queues, transaction, account_count_max, count, size
+            )
         else:
-            victims = self._victims(transaction.sender, negated_price, count, size)
+            victims = cheapest(
+                self._tails, self._queues, transaction.sender, negated_price, count, size
+            )
         if going is not None:
             victims.append(going)
         for victim in victims:
             self.remove(victim.id)
         return tuple(victim.id for victim in victims)
-
-    def _require_free_place(self, sender: Address, count: int, size: int) -> None:
-        queue = self._queues.get(sender)
-        held = sum(is_free(e.transaction) for e in queue.entries.values()) if queue else 0
-        if count > 0 or size > 0 or held >= self._limits.free_account_count_max:
-            raise Unavailable(
-                "mempool_full", "the mempool is full; offer a fee, or try again in a minute"
-            )
-
-    def _victims(
-        self, newcomer: Address, negated_price: int, count: int, size: int
-    ) -> list[CheckedTransaction]:
-        """The cheapest transactions whose removal frees `count` places and `size` bytes.
-
-        Raises Unavailable(`mempool_full`) if one of them belongs to the same account, or is not
-        cheaper than the new one.
-        """
-        victims: list[CheckedTransaction] = []
-        walk = self._tails.from_worst() if count > 0 or size > 0 else iter(())
-        while count > 0 or size > 0:
-            worst = next(walk, None)
-            if worst is None or worst[0] <= negated_price or worst[2] == newcomer:
-                raise Unavailable(
-                    "mempool_full",
-                    "the mempool is full; offer a higher fee, or try again in a minute",
-                )
-            queue = self._queues[worst[2]]
-            victim = queue.entries[queue.last_nonce].transaction
-            victims.append(victim)
-            count, size = count - 1, size - len(victim.raw)
-        return victims
 
     def _insert(self, entry: Entry, account_nonce: int) -> None:
         transaction = entry.transaction

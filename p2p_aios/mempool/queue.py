@@ -17,8 +17,8 @@ FREE_COUNT_MAX: Final = 64
 """Largest number of free transactions in a block. This is enough for a committee."""
 FREE_BYTES_MAX: Final = 64 * 1024
 """Their largest total size: an eighth of a block."""
-FREE_LOOKS_MAX: Final = 256
-"""Largest number of accounts in which free transactions are searched."""
+FREE_LOOKS_MAX: Final = 1024
+"""Largest number of accounts in which free transactions are searched. The mempool has no more."""
 
 
 @dataclass(slots=True)
@@ -80,17 +80,24 @@ class Queue:
 def choose(
     heads: Ranking,
     queues: Mapping[Address, Queue],
+    free_counts: Mapping[Address, int],
     ahead: Mapping[Address, int],
     bytes_max: int,
     count_max: int,
 ) -> list[CheckedTransaction]:
     """Transactions for a block: first free ones, then all others by price.
 
-    heads: the ranks of the next transaction of each account. For accounts in `ahead`, the
+    heads: the ranks of the next transaction of each account. free_counts: number of free
+    transactions of each account. For accounts in `ahead`, the
     transaction with the given nonce is used instead.
     """
     chosen = _choose_free(
-        heads, queues, ahead, min(bytes_max, FREE_BYTES_MAX), min(count_max, FREE_COUNT_MAX)
+        heads,
+        queues,
+        free_counts,
+        ahead,
+        min(bytes_max, FREE_BYTES_MAX),
+        min(count_max, FREE_COUNT_MAX),
     )
     bytes_max -= sum(len(transaction.raw) for transaction in chosen)
     turns: list[Rank] = []
@@ -124,24 +131,30 @@ def choose(
 def _choose_free(
     heads: Ranking,
     queues: Mapping[Address, Queue],
+    free_counts: Mapping[Address, int],
     ahead: Mapping[Address, int],
     bytes_max: int,
     count_max: int,
 ) -> list[CheckedTransaction]:
-    """Select free transactions, the oldest first and one of each account.
+    """Select free transactions, one of each account. Accounts with few of them go first, and among
+    these the oldest transaction. So nobody can keep out others by repeating their own.
 
     The chain needs them, but by price alone they would never enter a full block.
     """
-    chosen: list[CheckedTransaction] = []
-    for _, _, account in islice(heads.from_price(0), FREE_LOOKS_MAX):
+    found: list[tuple[int, Rank, CheckedTransaction]] = []
+    for rank in islice(heads.from_price(0), FREE_LOOKS_MAX):
+        account = rank[2]
         queue = queues[account]
         entry = queue.entries.get(ahead.get(account, queue.next_nonce))
-        if entry is None or not is_free(entry.transaction):
-            continue
-        bytes_max -= len(entry.transaction.raw)
-        if bytes_max < 0 or len(chosen) == count_max:
+        if entry is not None and is_free(entry.transaction):
+            found.append((free_counts[account], rank, entry.transaction))
+    chosen: list[CheckedTransaction] = []
+    for _, _, transaction in sorted(found, key=lambda each: each[:2]):
+        if len(chosen) == count_max:
             break
-        chosen.append(entry.transaction)
+        if len(transaction.raw) <= bytes_max:
+            chosen.append(transaction)
+            bytes_max -= len(transaction.raw)
     return chosen
 
 

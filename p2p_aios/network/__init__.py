@@ -14,9 +14,12 @@ There are three ways to send data (DESIGN §6, "The paths"):
 - gossip: blocks for nodes outside the committee, batches of transactions, and announcements;
 - requests: everything large, such as blobs and past blocks.
 
+IPFS programs use neither of these. They exchange blocks by bitswap, and find them in their DHT
+(`providers`).
+
 A peer is always named by its binary libp2p peer id.
 
 Modules from the lowest layer to the highest: identity, penalties, pace, admission, listening, wire;
 then overrides, connection and swarm, which make libp2p safer and faster; then host; then router,
-pubsub, gossip, streams, requests and peers; then node.
+pubsub, gossip, streams, requests, peers, visits, providers and bitswap; then node.
 """

@@ -6,15 +6,14 @@ address is limited. Some connections are reserved for known peers.
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from ipaddress import IPv4Address, IPv6Address, IPv6Network, ip_address
 from typing import Final
+
+from p2p_aios.codec.hosts import parse_host, place_of
 
 CONNECTIONS_PER_PEER_MAX: Final = 2
 """Two, because both sides may connect at the same time."""
 STRANGERS_PER_ADDRESS_MAX: Final = 16
 """Connections of unknown peers from one address. Those from this machine do not count."""
-IPV6_PREFIX_BITS: Final = 64
-"""Prefix that counts as one address: the smallest range that a customer gets."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -59,25 +58,7 @@ class Admission:
         return "its address has its connections" if there >= STRANGERS_PER_ADDRESS_MAX else None
 
 
-def place_of(host: str) -> str:
-    """The host, or its prefix for IPv6: this counts as one address."""
-    address = _parse(host)
-    if isinstance(address, IPv6Address):
-        return str(IPv6Network((int(address), IPV6_PREFIX_BITS), strict=False))
-    return host if address is None else str(address)
-
-
 def _is_here(host: str) -> bool:
     """Whether the host is this machine, or no address at all."""
-    address = _parse(host)
+    address = parse_host(host)
     return address is None or address.is_loopback
-
-
-def _parse(host: str) -> IPv4Address | IPv6Address | None:
-    try:
-        address = ip_address(host.partition("%")[0])
-    except ValueError:
-        return None
-    if isinstance(address, IPv6Address) and address.ipv4_mapped is not None:
-        return address.ipv4_mapped
-    return address

@@ -96,7 +96,7 @@ class Gossip:
         self._names = {topic: host.config.protocol(topic) for topic in Topic}
         self._topics = {name: topic for topic, name in self._names.items()}
         self._joined: dict[Topic, tuple[Validate, Messages]] = {}
-        self._pubsub = make_pubsub(host.lib, frozenset(self._topics), self._judge, host.penalize)
+        self._pubsub = make_pubsub(host, frozenset(self._topics), self._judge)
 
     async def join(self, topic: Topic, validate: Validate) -> Messages:
         """Join a topic. Messages that `validate` accepts are delivered and passed on."""

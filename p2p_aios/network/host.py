@@ -20,6 +20,7 @@ from libp2p.peer.id import ID
 from libp2p.tools.anyio_service.exceptions import LifecycleError
 from multiaddr import Multiaddr
 
+from p2p_aios.codec.hosts import place_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.network.admission import Admission, ConnectionInfo
 from p2p_aios.network.config import NetworkConfig
@@ -27,7 +28,8 @@ from p2p_aios.network.identity import PeerAddress, address_of, format_peer, lib_
 from p2p_aios.network.lifetime import open_shielded
 from p2p_aios.network.listening import require_free
 from p2p_aios.network.overrides import install_overrides
-from p2p_aios.network.penalties import GARBAGE, NUISANCE, Penalties
+from p2p_aios.network.penalties import CROWDING, GARBAGE, NUISANCE, Penalties
+from p2p_aios.network.strangers import StrangersShare
 from p2p_aios.network.swarm import UPGRADE_S_MAX, GuardedSwarm
 from p2p_aios.network.wire import Stream
 
@@ -74,6 +76,7 @@ class Host:
         self.lib.remove_stream_handler(ID_PUSH)
         self._swarm.set_stream_handler(self._serve_stream)
         self._swarm.register_notifee(_Notifee(self))
+        self.strangers = StrangersShare(self.is_known, self._place_of)
         self._inbound_streams: dict[bytes, int] = {}
         self._arrivals: dict[bytes, trio.Event] = {}
         self._departures: dict[bytes, trio.Event] = {}
@@ -161,6 +164,10 @@ class Host:
         """Whether the peer is known."""
         return self._admission.is_known(peer)
 
+    def speaks(self, peer: bytes, protocol: str) -> bool:
+        """Whether a connected peer has told us that it serves a protocol."""
+        return bool(self.lib.get_peerstore().supports_protocols(ID(peer), [protocol]))
+
     def penalize(self, peer: bytes, points: int, why: str) -> None:
         """Add penalty points. Above the limit, the peer is disconnected and refused for a while."""
         if peer == self.peer or not self.penalties.penalize(peer, points, trio.current_time()):
@@ -174,6 +181,11 @@ class Host:
 
     def is_banned(self, peer: bytes) -> bool:
         return self.penalties.is_banned(peer, trio.current_time())
+
+    def _place_of(self, peer: bytes) -> str:
+        """What counts as the address of a peer. Empty if it has left."""
+        links = [_link(each.muxed_conn) for each in self._swarm.get_connections(ID(peer))]
+        return place_of(links[0].host) if links else ""
 
     def _admit(self, connection: Any) -> str | None:
         if self.is_banned(connection.peer_id.to_bytes()):
@@ -191,7 +203,12 @@ class Host:
             return
         self._inbound_streams[peer] = held + 1
         try:
-            await self.lib._swarm_stream_handler(stream)
+            if await self.strangers.admits(peer):
+                await self.lib._swarm_stream_handler(stream)
+            else:
+                if self.strangers.is_flooded_by(peer):
+                    self.penalize(peer, CROWDING, "too_many_streams")
+                await stream.reset()
         except Exception as error:  # noqa: BLE001 - one that left here would end the process
             log.debug("peer=%s stream failed: %r", format_peer(peer), error)
             if not stream.muxed_conn.event_shutting_down.is_set():

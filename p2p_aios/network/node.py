@@ -6,13 +6,16 @@ from dataclasses import dataclass
 
 import trio
 
+from p2p_aios.network.bitswap import Bitswap
 from p2p_aios.network.config import NetworkConfig
 from p2p_aios.network.gossip import Gossip, open_gossip
 from p2p_aios.network.host import Host, open_host
 from p2p_aios.network.lifetime import unwrapped
 from p2p_aios.network.peers import ConfiguredPeers
+from p2p_aios.network.providers import ProviderRecords
 from p2p_aios.network.requests import Requests
 from p2p_aios.network.streams import CommitteeStreams
+from p2p_aios.network.visits import Visits
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +27,9 @@ class Network:
     committee: CommitteeStreams
     requests: Requests
     peers: ConfiguredPeers
+    bitswap: Bitswap
+    records: ProviderRecords
+    visits: Visits
 
     @property
     def peer(self) -> bytes:
@@ -43,16 +49,22 @@ async def open_network(config: NetworkConfig) -> AsyncIterator[Network]:
     Raises Unavailable(`listen_failed`), Invalid(`key_malformed`, `address_malformed`).
     """
     async with unwrapped(), open_host(config) as host, open_gossip(host) as gossip:
+        visits = Visits(host)
         network = Network(
             host,
             gossip,
             CommitteeStreams(host),
             Requests(host),
             ConfiguredPeers(host, config.peers),
+            Bitswap(host),
+            ProviderRecords(host, visits),
+            visits,
         )
         async with trio.open_nursery() as nursery:
             nursery.start_soon(network.committee.run)
             nursery.start_soon(network.peers.run)
+            nursery.start_soon(network.bitswap.run)
+            nursery.start_soon(network.visits.run)
             try:
                 yield network
             finally:

@@ -1,4 +1,4 @@
-"""Stays connected to the configured peers.
+"""Stays connected to the configured peers, and to others whose addresses were learned.
 
 libp2p tries to connect only once. Here each configured peer has a task that tries again while there
 is no connection. It waits longer after each failure. If two nodes want to connect to each other,
@@ -7,6 +7,7 @@ the one with the smaller peer id tries first, so that there are seldom two conne
 
 import logging
 import random
+from collections.abc import Sequence
 from typing import Final
 
 import trio
@@ -35,6 +36,9 @@ class ConfiguredPeers:
         """Raises Invalid(`address_malformed`, `too_many_peers`)."""
         self._host = host
         self._addresses: dict[bytes, list[PeerAddress]] = {}
+        """From the configuration."""
+        self._learned: dict[bytes, tuple[PeerAddress, ...]] = {}
+        """From other peers. They may be wrong, and never replace configured ones."""
         self._scopes: dict[bytes, trio.CancelScope] = {}
         self._nursery: trio.Nursery | None = None
         for text in addresses:
@@ -48,23 +52,36 @@ class ConfiguredPeers:
         address = parse_address(text)
         if address.peer == self._host.peer:
             return address.peer
-        known = self._addresses.get(address.peer)
-        if known is None:
-            if len(self._addresses) >= PEERS_MAX:
-                raise Invalid(
-                    "too_many_peers", f"a node can have at most {PEERS_MAX} configured peers"
-                )
-            self._addresses[address.peer] = [address]
-            self._host.set_known("configured", self.configured())
-            if self._nursery is not None:
-                self._nursery.start_soon(self._keep, address.peer)
-        elif address not in known:
+        self._require_room(address.peer)
+        known = self._addresses.setdefault(address.peer, [])
+        if address not in known:
             known[:] = [address, *known][:ADDRESSES_PER_PEER_MAX]
+        self._start(address.peer)
         return address.peer
+
+    def learn(self, peer: bytes, addresses: Sequence[PeerAddress]) -> None:
+        """Stay connected to a peer whose addresses others have named, until `forget`.
+
+        They replace those that were learned before. Raises Invalid(`too_many_peers`).
+        """
+        self._require_room(peer)
+        self._learned[peer] = tuple(addresses[:ADDRESSES_PER_PEER_MAX])
+        self._start(peer)
+
+    async def forget(self, peer: bytes) -> None:
+        """Forget what was learned about a peer. Disconnect from it if it is not configured."""
+        self._learned.pop(peer, None)
+        if peer not in self._addresses:
+            await self.remove(peer)
+
+    def learned(self) -> frozenset[bytes]:
+        """Peers whose addresses were learned."""
+        return frozenset(self._learned)
 
     async def remove(self, peer: bytes) -> None:
         """Remove a peer and disconnect from it."""
         self._addresses.pop(peer, None)
+        self._learned.pop(peer, None)
         self._host.set_known("configured", self.configured())
         scope = self._scopes.pop(peer, None)
         if scope is not None:
@@ -72,10 +89,10 @@ class ConfiguredPeers:
         await self._host.disconnect(peer)
 
     def configured(self) -> frozenset[bytes]:
-        return frozenset(self._addresses)
+        return frozenset(self._addresses) | self.learned()
 
     def addresses_of(self, peer: bytes) -> tuple[str, ...]:
-        """The known addresses of a configured peer."""
+        """The configured addresses of a peer."""
         return tuple(each.address for each in self._addresses.get(peer, ()))
 
     def connected(self) -> tuple[PeerConnection, ...]:
@@ -89,12 +106,23 @@ class ConfiguredPeers:
         """Stay connected until this is cancelled."""
         async with trio.open_nursery() as nursery:
             self._nursery = nursery
-            for peer in tuple(self._addresses):
-                nursery.start_soon(self._keep, peer)
+            for peer in self.configured():
+                self._start(peer)
             await trio.sleep_forever()
 
-    async def _keep(self, peer: bytes) -> None:
-        scope = self._scopes[peer] = trio.CancelScope()
+    def _require_room(self, peer: bytes) -> None:
+        peers = self.configured()
+        if peer not in peers and len(peers) >= PEERS_MAX:
+            raise Invalid("too_many_peers", f"a node can have at most {PEERS_MAX} configured peers")
+
+    def _start(self, peer: bytes) -> None:
+        """Connect to a peer, unless a task does this already."""
+        self._host.set_known("configured", self.configured())
+        if self._nursery is not None and peer not in self._scopes:
+            self._scopes[peer] = trio.CancelScope()
+            self._nursery.start_soon(self._keep, peer, self._scopes[peer])
+
+    async def _keep(self, peer: bytes, scope: trio.CancelScope) -> None:
         courtesy_s = COURTESY_S if self._host.peer > peer else 0.0
         with scope:
             while True:
@@ -118,7 +146,7 @@ class ConfiguredPeers:
         """Try one of the addresses of the peer, another one each time."""
         if self._host.is_banned(peer):
             return
-        addresses = self._addresses[peer]
+        addresses = (*self._addresses.get(peer, ()), *self._learned.get(peer, ()))
         address = addresses[attempt % len(addresses)]
         try:
             await self._host.dial(address)

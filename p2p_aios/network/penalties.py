@@ -13,6 +13,9 @@ REJECTED: Final = 30
 """Points for a message that was rejected."""
 NUISANCE: Final = 5
 """Points for something that a slow or old peer may sometimes do."""
+CROWDING: Final = 1
+"""Points for a stream that was refused because the peer has too many. To refuse it costs us more
+than it costs the peer to open it."""
 
 BAN_SCORE: Final = 100
 SCORE_HALF_LIFE_S: Final = 60.0

@@ -27,7 +27,8 @@ from libp2p.pubsub.validators import signature_validator
 
 from p2p_aios.codec.frames import FrameBuffer, read_varint_header
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.network.pace import RateLimiter
+from p2p_aios.network.host import Host
+from p2p_aios.network.pace import RateLimiter, is_crowded
 from p2p_aios.network.penalties import GARBAGE, NUISANCE, REJECTED
 from p2p_aios.network.router import GuardedRouter
 from p2p_aios.network.wire import FRAME_BYTES_MAX, Stream
@@ -65,7 +66,6 @@ class ValidationResult(Enum):
 
 Judge = Callable[[bytes, Any], Awaitable[ValidationResult]]
 """(peer that sent it to us, protobuf message) -> result. The message is signed and new."""
-PenaltyHandler = Callable[[bytes, int, str], None]
 
 
 class GuardedPubsub(Pubsub):
@@ -73,14 +73,13 @@ class GuardedPubsub(Pubsub):
 
     def __init__(
         self,
-        host: Any,
+        host: Host,
         router: GuardedRouter,
         topics: frozenset[str],
         judge: Judge,
-        blame: PenaltyHandler,
     ) -> None:
         super().__init__(
-            host,
+            host.lib,
             router,
             # Without signatures, a message with a false sender could suppress an honest one.
             strict_signing=True,
@@ -89,7 +88,7 @@ class GuardedPubsub(Pubsub):
             max_inbound_rpc_size=FRAME_BYTES_MAX,
         )
         self._judge = judge
-        self._blame = blame
+        self._blame, self._is_known = host.penalize, host.is_known
         self._readers: Counter[Any] = Counter()
         self._paces: dict[Any, RateLimiter] = {}
         self._writing: weakref.WeakKeyDictionary[Any, trio.Lock] = weakref.WeakKeyDictionary()
@@ -103,6 +102,12 @@ class GuardedPubsub(Pubsub):
         reader, buffer = Stream(stream), FrameBuffer(FRAME_BYTES_MAX, read_varint_header)
         if self._readers[peer_id] >= STREAMS_PER_PEER_MAX:
             self._blame(reader.peer, NUISANCE, "too_many_streams")
+            await reader.reset()
+            return
+        # Known peers need a second stream when they come back after a break.
+        if is_crowded(self._readers, peer_id, STREAMS_PER_PEER_MAX) and not self._is_known(
+            reader.peer
+        ):
             await reader.reset()
             return
         self._readers[peer_id] += 1
@@ -252,11 +257,9 @@ def _is_signed(msg: Any) -> bool:
         return False
 
 
-def make_pubsub(
-    host: Any, topics: frozenset[str], judge: Judge, blame: PenaltyHandler
-) -> GuardedPubsub:
-    """Create the gossip service of a libp2p host. It does not run yet."""
-    return GuardedPubsub(host, GuardedRouter(), topics, judge, blame)
+def make_pubsub(host: Host, topics: frozenset[str], judge: Judge) -> GuardedPubsub:
+    """Create the gossip service of a host. It does not run yet."""
+    return GuardedPubsub(host, GuardedRouter(), topics, judge)
 
 
 def origin_of(msg: Any) -> bytes:

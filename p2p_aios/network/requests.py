@@ -36,6 +36,9 @@ PARTS_MAX: Final = 65_536
 ASKING_MAX: Final = 32
 """Largest number of our own requests at the same time."""
 ASKING_PER_PEER_MAX: Final = 4
+ASKING_STRANGERS_MAX: Final = 24
+"""Number of these to unknown peers. So peers that never answer cannot delay questions to the
+committee."""
 ANSWERING_MAX: Final = 32
 """Largest number of requests that we answer at the same time. More are refused as `busy`."""
 ANSWERING_PER_PEER_MAX: Final = 8
@@ -46,8 +49,6 @@ QUESTION_S_MAX: Final = 5.0
 """Time limit for receiving a request."""
 ANSWER_S_MAX: Final = 120.0
 """Time limit for creating and sending an answer."""
-PARTING_S_MAX: Final = 30.0
-"""Time limit for the peer to read the rest of an answer."""
 REFUSAL_BYTES_MAX: Final = 1024
 CODE_PATTERN: Final = re.compile(r"[a-z][a-z0-9_]{0,63}")
 
@@ -76,8 +77,10 @@ class Requests:
         self._protocol = host.config.protocol("request")
         self._handler: AnswerHandler | None = None
         self._asking = trio.CapacityLimiter(ASKING_MAX)
+        self._asking_strangers = trio.CapacityLimiter(ASKING_STRANGERS_MAX)
         self._asking_peers: dict[bytes, trio.CapacityLimiter] = {}
-        self._answering: Counter[bytes] = Counter()
+        self._answering: dict[trio.CancelScope, bytes] = {}
+        """The peer of each answer under way, oldest first."""
         host.serve(self._protocol, self._receive)
 
     def serve(self, handler: AnswerHandler) -> None:
@@ -89,8 +92,8 @@ class Requests:
     ) -> bytes:
         """Send a request to a connected peer, and wait for the answer of at most `bytes_max` bytes.
 
-        If there are too many requests (`ASKING_MAX`, `ASKING_PER_PEER_MAX`), this one waits. This
-        counts for the deadline.
+        If there are too many requests (`ASKING_MAX` and its parts), this one waits. This counts for
+        the deadline.
 
         Raises the error of the peer if it refused the request, or Invalid(`answer_too_large`,
         `answer_malformed`, `too_large`), or Unavailable(`peer_not_connected`, `stream_refused`,
@@ -118,9 +121,10 @@ class Requests:
         if len(payload) > PAYLOAD_BYTES_MAX:
             raise Invalid("too_large", f"a request can have at most {PAYLOAD_BYTES_MAX} bytes")
         limiter = self._asking_peers.setdefault(peer, trio.CapacityLimiter(ASKING_PER_PEER_MAX))
+        strangers = None if self._host.is_known(peer) else self._asking_strangers
         try:
             with trio.fail_after(deadline_s):
-                async with limiter, self._asking:
+                async with limiter, strangers or contextlib.nullcontext(), self._asking:
                     await self._ask(peer, payload, min(bytes_max, ANSWER_BYTES_MAX), take)
         except trio.TooSlowError:
             raise Unavailable(
@@ -151,22 +155,34 @@ class Requests:
         if not self._has_room(peer):
             await _write_refusal(stream, _Kind.UNAVAILABLE, "busy", "too many requests; try later")
         else:
-            self._answering[peer] += 1
-            try:
-                with trio.move_on_after(ANSWER_S_MAX):
+            with trio.move_on_after(ANSWER_S_MAX) as place:
+                self._answering[place] = peer
+                try:
                     await self._answer(stream)
-            finally:
-                self._answering[peer] -= 1
-                if not self._answering[peer]:
-                    del self._answering[peer]
-        await _part_from(stream)
+                finally:
+                    self._answering.pop(place, None)
+        await stream.part()
 
     def _has_room(self, peer: bytes) -> bool:
-        answering, is_known = self._answering, self._host.is_known
-        if answering.total() >= ANSWERING_MAX or answering[peer] >= ANSWERING_PER_PEER_MAX:
+        peers, is_known = [*self._answering.values()], self._host.is_known
+        if len(peers) >= ANSWERING_MAX or peers.count(peer) >= ANSWERING_PER_PEER_MAX:
             return False
-        strangers = sum(count for other, count in answering.items() if not is_known(other))
-        return is_known(peer) or strangers < ANSWERING_STRANGERS_MAX
+        strangers = Counter(other for other in peers if not is_known(other))
+        if is_known(peer) or strangers.total() < ANSWERING_STRANGERS_MAX:
+            return True
+        return self._make_room(strangers, strangers[peer] + 1)
+
+    def _make_room(self, strangers: Counter[bytes], spared: int) -> bool:
+        """End the oldest answer to the unknown peer with the most, if it has more than `spared`.
+
+        Otherwise, three peers that read slowly could keep out all others.
+        """
+        (greediest, most), *_ = strangers.most_common(1)
+        if most > spared:
+            oldest = next(place for place, peer in self._answering.items() if peer == greediest)
+            del self._answering[oldest]
+            oldest.cancel()
+        return most > spared
 
     async def _answer(self, stream: Stream) -> None:
         """Raises Invalid for a malformed request, and Unavailable(`stream_lost`)."""
@@ -185,7 +201,7 @@ class Requests:
         try:
             if self._handler is None:
                 raise Unavailable("not_serving", "this node does not answer requests yet")
-            await _write_answer(stream, await self._handler(stream.peer, payload))
+            await self._write_answer(stream, await self._handler(stream.peer, payload))
         except Invalid as error:
             await _write_refusal(stream, _Kind.INVALID, error.code, error.message)
         except Unavailable as error:
@@ -193,6 +209,20 @@ class Requests:
         except Exception:  # an error in a handler affects only this answer
             log.exception("peer=%s answering a request failed", format_peer(stream.peer))
             await _write_refusal(stream, _Kind.UNAVAILABLE, "answer_failed", "our own fault")
+
+    async def _write_answer(self, stream: Stream, answer: AnswerBody) -> None:
+        if isinstance(answer, bytes):
+            await self._write_parts(stream, answer)
+        else:
+            async for piece in answer:
+                await self._write_parts(stream, piece)
+        await stream.write(encode_frame(bytes([_Kind.END])))
+
+    async def _write_parts(self, stream: Stream, data: bytes) -> None:
+        for start in range(0, len(data), PART_BYTES_MAX):
+            part = data[start : start + PART_BYTES_MAX]
+            await self._host.strangers.wait_to_send(stream.peer, len(part))
+            await stream.write(encode_frame(bytes([_Kind.PART]) + part))
 
 
 async def _read_question(stream: Stream) -> bytes:
@@ -207,21 +237,6 @@ async def _read_question(stream: Stream) -> bytes:
     return question
 
 
-async def _write_answer(stream: Stream, answer: AnswerBody) -> None:
-    if isinstance(answer, bytes):
-        await _write_parts(stream, answer)
-    else:
-        async for piece in answer:
-            await _write_parts(stream, piece)
-    await stream.write(encode_frame(bytes([_Kind.END])))
-
-
-async def _write_parts(stream: Stream, data: bytes) -> None:
-    for start in range(0, len(data), PART_BYTES_MAX):
-        part = data[start : start + PART_BYTES_MAX]
-        await stream.write(encode_frame(bytes([_Kind.PART]) + part))
-
-
 async def _write_refusal(stream: Stream, kind: _Kind, code: str, message: str) -> None:
     body = f"{code}\n{message}".encode()[: REFUSAL_BYTES_MAX - 1]
     await stream.write(encode_frame(bytes([kind]) + body))
@@ -233,15 +248,6 @@ async def _cancel_at_end(stream: Stream, scope: trio.CancelScope) -> None:
         while await stream.read():
             pass
     scope.cancel()
-
-
-async def _part_from(stream: Stream) -> None:
-    """Wait until the peer has read the answer. An earlier reset would discard the unread part."""
-    await stream.close()
-    with trio.move_on_after(PARTING_S_MAX):
-        while await stream.read():
-            pass
-    await stream.reset()
 
 
 async def _read_answer(stream: Stream, bytes_max: int, take: Callable[[bytes], object]) -> None:

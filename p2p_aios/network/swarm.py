@@ -15,7 +15,7 @@ from libp2p.stream_muxer.yamux.yamux import PROTOCOL_ID as YAMUX_PROTOCOL
 from libp2p.stream_muxer.yamux.yamux import Yamux
 from libp2p.transport.tcp.tcp import TCP
 
-from p2p_aios.network.admission import place_of
+from p2p_aios.codec.hosts import place_of
 from p2p_aios.network.connection import Upgrader
 from p2p_aios.network.handshakes import HANDSHAKES_MAX, Handshakes
 

@@ -11,6 +11,8 @@ FRAME_BYTES_MAX: Final = 1 << 20
 """Largest size of a frame on any stream."""
 READ_BYTES_MAX: Final = 256 * 1024
 """Largest number of bytes in one read."""
+PARTING_S_MAX: Final = 30.0
+"""Time limit for the peer to read the rest of an answer."""
 RESET_S_MAX: Final = 1.0
 """Time limit for sending a reset."""
 
@@ -56,6 +58,14 @@ class Stream:
             await self._stream.close()
         except Exception:  # noqa: BLE001 - closing what is already gone is no error
             return
+
+    async def part(self) -> None:
+        """End the stream when the peer has read all. An earlier reset would discard the rest."""
+        await self.close()
+        with trio.move_on_after(PARTING_S_MAX):
+            while await self.read():
+                pass
+        await self.reset()
 
     async def reset(self) -> None:
         """Close the stream in both directions, also if the task is cancelled."""

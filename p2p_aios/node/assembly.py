@@ -3,6 +3,7 @@
 import logging
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
+from ipaddress import ip_address
 from pathlib import Path
 
 from p2p_aios.crypto.keys import format_address
@@ -17,24 +18,31 @@ from p2p_aios.node.chain.local_chain import Chain, open_chain
 from p2p_aios.node.config import ComputeSection, NodeConfig
 from p2p_aios.node.identity import NodeKeys
 from p2p_aios.node.parts import Parts
+from p2p_aios.node.peers.announcing import Announcements
 from p2p_aios.node.peers.answering import Answering
 from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.node.peers.catchup import SyncDriver
 from p2p_aios.node.peers.introductions import Introductions
+from p2p_aios.node.peers.neighbours import PublicBlocks
 from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.program import PROGRAM, NodeProgram
 from p2p_aios.node.voting.beacon import Beacon
 from p2p_aios.node.voting.committee_map import CommitteeMap
 from p2p_aios.node.voting.driver import Voting
+from p2p_aios.node.work.cards import CardWork
+from p2p_aios.node.work.columns import StorageWork
 from p2p_aios.node.work.dispatcher import Dispatcher
 from p2p_aios.node.work.dormant import BitcoinWork
 from p2p_aios.node.work.gateway import Gateway, GatewayConfig, open_gateway
 from p2p_aios.node.work.kinds import Kinds, make_tools
+from p2p_aios.node.work.waiting_reveals import WaitingReveals
 from p2p_aios.storage.blobs import BlobStore
+from p2p_aios.storage.columns import ColumnStore
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.journal import open_journal
 from p2p_aios.store.writer import SerialWriter
 from p2p_aios.system.refusal import reason
+from p2p_aios.system.sandbox.callfilter import is_available
 from p2p_aios.types.genesis import Genesis, chain_id
 
 log = logging.getLogger(__name__)
@@ -52,16 +60,9 @@ async def open_parts(
     data = config.node.data
     _make_folder(data)
     async with AsyncExitStack() as stack:
-        store = stack.enter_context(
-            ChainStore.open(
-                data / "chain", chain_id(genesis), keep_blocks=config.store.keep_blocks or None
-            )
-        )
+        store = stack.enter_context(_open_store(config, genesis))
         chain = await open_chain(genesis, store, SerialWriter(), program.rulebook)
-        blob_store = BlobStore(
-            data / "blobs", config.store.blob_quota_bytes, chain.params.blob_bytes_max
-        )
-        stack.callback(blob_store.close)
+        blob_store, columns = _open_files(stack, config, chain)
         network = await stack.enter_async_context(
             open_network(_network_config(config, chain, identity))
         )
@@ -69,7 +70,8 @@ async def open_parts(
         transactions = TransactionPool(chain, network.gossip)
         committee = CommitteeMap(chain, network)
         introductions = Introductions(network, committee)
-        network.requests.serve(Answering(chain, blob_store, introductions).answer)
+        network.requests.serve(Answering(chain, blob_store, introductions, columns).answer)
+        network.bitswap.serve(PublicBlocks(blob_store))
         catchup = SyncDriver(chain, network, transactions, finality)
         beacon, voting = None, None
         if identity.validator is not None:
@@ -88,11 +90,14 @@ async def open_parts(
                 journal,
             )
         gateway = await _open_gateway(stack, config)
-        blobs, dispatcher = BlobService(chain, blob_store, network), None
+        blobs = BlobService(chain, blob_store, network, columns)
+        dispatcher, storage, reveals = None, None, None
         if identity.validator is not None:
             allowed = config.allowed_modules
             tools = make_tools(identity.validator, chain, transactions, blobs, gateway, allowed)
-            dispatcher = Dispatcher(tools, _choose_work(config, program))
+            reveals = None if gateway is None else WaitingReveals(tools)
+            storage = StorageWork(columns, config.provider, _place_of(config, network))
+            dispatcher = Dispatcher(tools, _choose_work(config, program) + storage.kinds())
         _log_identity(chain, network, identity)
         yield Parts(
             chain=chain,
@@ -107,15 +112,49 @@ async def open_parts(
             voting=voting,
             gateway=gateway,
             work=dispatcher,
+            reveals=reveals,
+            storage=storage,
             introductions=introductions,
+            announcements=Announcements(blob_store, network.records),
         )
+
+
+def _open_store(config: NodeConfig, genesis: Genesis) -> ChainStore:
+    kept = config.store.keep_blocks or None
+    return ChainStore.open(config.node.data / "chain", chain_id(genesis), keep_blocks=kept)
+
+
+def _open_files(
+    stack: AsyncExitStack, config: NodeConfig, chain: Chain
+) -> tuple[BlobStore, ColumnStore]:
+    """Open the blobs of this node, and the columns that it stores for others."""
+    data, quota = config.node.data, config.store.blob_quota_bytes
+    blobs = BlobStore(data / "blobs", quota, chain.params.blob_bytes_max)
+    stack.callback(blobs.close)
+    columns = ColumnStore(data / "columns")
+    stack.callback(columns.close)
+    return blobs, columns
+
+
+def _place_of(config: NodeConfig, network: Network) -> str:
+    """The address that a storage provider tells its readers. Empty if it is not known."""
+    if config.provider is not None and config.provider.node:
+        return config.provider.node
+    address = network.addresses[0]
+    return "" if ip_address(address.split("/")[2]).is_unspecified else address
 
 
 def _choose_work(config: NodeConfig, program: NodeProgram) -> Kinds:
     """The kinds of duties that this node can do."""
+    kinds = program.work
+    if is_available():
+        log.info("data cards are checked in a sandbox: seccomp")
+        kinds += CardWork(config.rpc).kinds()
+    else:
+        log.warning("this machine has no seccomp for a sandbox: the node checks no data cards")
     if config.bitcoin is None:
-        return program.work
-    return program.work + BitcoinWork(config.bitcoin, config.node.data / "bitcoin").kinds()
+        return kinds
+    return kinds + BitcoinWork(config.bitcoin, config.node.data / "bitcoin").kinds()
 
 
 async def _open_gateway(stack: AsyncExitStack, config: NodeConfig) -> Gateway | None:

@@ -30,6 +30,10 @@ are in the genesis (`params`).
     blocks = "~/.bitcoin/blocks"        # or: core = "http://127.0.0.1:8332"
     snapshots = "/data/utxo"            # here, the node looks for utxo-HEIGHT.dat
 
+    [provider]                          # to store files for others, and be paid for it
+    room_gib = 50
+    owner = "aios1…"                    # account that is paid
+
     [store]
     keep_blocks = 7200                  # keep the states of the last blocks; 0: all (archive node)
 
@@ -48,6 +52,7 @@ from typing import Annotated, Any, Final, TypeVar
 
 from p2p_aios.codec.bearer import check_token
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.crypto.keys import parse_address
 from p2p_aios.documents import (
     FileMalformed,
     FileMissing,
@@ -58,6 +63,8 @@ from p2p_aios.documents import (
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.config import RpcLimits
 from p2p_aios.system.paths import expand_home
+from p2p_aios.types.storage import PRICED_LEAVES
+from p2p_aios.units import Address, Amount, parse_amount
 
 CONFIG_BYTES_MAX: Final = 1 << 20
 KEEP_BLOCKS_MIN: Final = 64
@@ -141,6 +148,25 @@ class BitcoinSection:
 
 
 @dataclass(frozen=True, slots=True)
+class ProviderSection:
+    """What the node offers as a storage provider. The key of the validator pays the bond."""
+
+    room_gib: Annotated[int, Range(1, 1 << 20)]
+    owner: str
+    """Address of the account that is paid, and that gets the bond back."""
+    price: str = "0.00002"
+    """Lowest price in AIOS for one GiB in one epoch."""
+    node: Annotated[str, Size(0, 160)] = ""
+    """Multiaddress, with /p2p/, under which everybody can reach the node. By default, it follows
+    from `network.listen`, if this names an address."""
+
+    @property
+    def offer(self) -> tuple[Address, int, Amount]:
+        """Owner, leaves and price. Raises Invalid: `address_malformed`, `amount_malformed`."""
+        return parse_address(self.owner), self.room_gib * PRICED_LEAVES, parse_amount(self.price)
+
+
+@dataclass(frozen=True, slots=True)
 class StoreSection:
     keep_blocks: int = 7200
     """Number of recent blocks whose states are kept, at least KEEP_BLOCKS_MIN. 0: all (archive)."""
@@ -163,6 +189,7 @@ class NodeConfig:
     rpc: RpcSection = field(default_factory=RpcSection)
     compute: ComputeSection | None = None
     bitcoin: BitcoinSection | None = None
+    provider: ProviderSection | None = None
     store: StoreSection = field(default_factory=StoreSection)
     log: LogSection = field(default_factory=LogSection)
 
@@ -176,8 +203,8 @@ def load_config(path: Path) -> NodeConfig:
     """Read and check a configuration file.
 
     Raises Invalid: `config_missing`, `config_malformed`, `unknown_config_key`,
-    `config_missing_key`, `config_out_of_range`, `token_malformed`;
-    Unavailable(`config_unreadable`).
+    `config_missing_key`, `config_out_of_range`, `token_malformed`, `address_malformed`,
+    `amount_malformed`; Unavailable(`config_unreadable`).
     """
     try:
         document = read_toml(path, CONFIG_BYTES_MAX)
@@ -193,13 +220,16 @@ def load_config(path: Path) -> NodeConfig:
 
 
 def _check_values(config: NodeConfig) -> None:
-    """Raises Invalid: `config_malformed`, `config_out_of_range`, `token_malformed`."""
+    """Raises Invalid: `config_malformed`, `config_out_of_range`, `token_malformed`,
+    `address_malformed`, `amount_malformed`."""
     place = "rpc.token"
     _ = config.rpc.address
     if config.rpc.token is not None and check_token(config.rpc.token, place) != config.rpc.token:
         raise Invalid("token_malformed", f"{place} must not begin or end with white space")
     if config.bitcoin is not None and not (config.bitcoin.blocks or config.bitcoin.core):
         raise Invalid("config_missing_key", "bitcoin.blocks or bitcoin.core is missing")
+    if config.provider is not None:
+        _ = config.provider.offer
     keep, quota = config.store.keep_blocks, config.store.blob_quota_bytes
     if keep != 0 and keep < KEEP_BLOCKS_MIN:
         raise Invalid(

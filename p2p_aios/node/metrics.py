@@ -111,6 +111,7 @@ class _Read(Collector):
         yield from self._mempool()
         yield from self._store()
         yield from self._network()
+        yield from self._ipfs()
         yield from self._gateway()
         yield from self._work()
 
@@ -180,6 +181,20 @@ class _Read(Collector):
         yield dropped
         bans = network.host.penalties.bans
         yield CounterMetricFamily("aios_network_bans", "Peers banned.", value=bans)
+
+    def _ipfs(self) -> Iterator[Metric]:
+        sent = self._parts.network.bitswap.blocks_sent
+        yield CounterMetricFamily(
+            "aios_ipfs_blocks_sent", "Blocks sent to IPFS programs by bitswap.", value=sent
+        )
+        announcements = self._parts.announcements
+        if announcements is not None:
+            yield _gauge("ipfs_files", "Public files that this node keeps.", announcements.files)
+            yield _gauge(
+                "ipfs_announcement_lag_seconds",
+                "For how long the most urgent provider record for the DHT of IPFS has been due.",
+                announcements.lag_s,
+            )
 
     def _gateway(self) -> Iterator[Metric]:
         if self._parts.gateway is None:

@@ -128,6 +128,8 @@ async def serve_node(
         nursery.start_soon(parts.transactions.run)
         nursery.start_soon(parts.catchup.run)
         nursery.start_soon(spreader.run)
+        if parts.announcements is not None:
+            nursery.start_soon(parts.announcements.run)
         nursery.start_soon(_follow, parts)
         if parts.voting is not None:
             nursery.start_soon(parts.voting.run)
@@ -137,6 +139,8 @@ async def serve_node(
             nursery.start_soon(parts.beacon.run)
         if parts.work is not None:
             nursery.start_soon(parts.work.run)
+        if parts.reveals is not None:
+            nursery.start_soon(parts.reveals.run)
         url = await rpc.begin(parts, metrics)
         log.info("rpc=%s", url)
         log.info("open %s/ in a browser to see the network", url)
@@ -172,7 +176,8 @@ def _wire(parts: Parts, rpc: RpcHost, spreader: "Spreader", metrics: Metrics) ->
 class Spreader:
     """Sends final blocks to nodes without a seat, and removes old blobs.
 
-    Blobs are removed when their challenge window has ended.
+    Blobs are removed when their challenge window has ended. Columns of files are removed when the
+    chain does not expect them from this node any more.
     """
 
     def __init__(self, parts: Parts) -> None:
@@ -188,6 +193,13 @@ class Spreader:
         except trio.WouldBlock:
             log.warning("height=%d not sent: too many blocks wait for gossip", last.header.height)
 
+    def _collect(self, height: Height) -> None:
+        parts = self._parts
+        parts.blobs.store.collect(height)
+        if parts.storage is not None and parts.key is not None:
+            with parts.chain.state() as state:
+                parts.storage.forget_columns(state, parts.key.address)
+
     async def run(self) -> None:
         """Run until cancelled."""
         async for final in self._receive:
@@ -196,6 +208,6 @@ class Spreader:
                 if self._parts.key is not None and header.proposer == self._parts.key.address:
                     await self._parts.network.gossip.publish(Topic.BLOCKS, schema.encode(final))
                 if header.height % COLLECT_BLOCKS == 0:
-                    await trio.to_thread.run_sync(self._parts.blobs.store.collect, header.height)
+                    await trio.to_thread.run_sync(self._collect, header.height)
             except Exception:  # harmless: peers fetch the block, and the next call removes blobs
                 log.exception("height=%d: cannot send the block or remove old blobs", header.height)

@@ -7,14 +7,11 @@ from typing import Final
 import trio
 
 from p2p_aios.errors import is_corrupt
-from p2p_aios.system.children import child_environment
 
 PAUSE_S: Final = 0.5
 PAUSE_S_MAX: Final = 8.0
 HEALTHY_S: Final = 10.0
 """If a child has run for this time, the pause after its end is `PAUSE_S` again."""
-SECRET_VARIABLES: Final = ("AIOS_PASSPHRASE", "AIOS_TOKEN")
-"""Environment variables that a process with connections to strangers must not get."""
 
 log = logging.getLogger(__name__)
 
@@ -69,12 +66,6 @@ class Supervisor:
         finally:
             self.last_exit = await _end(process)
             self.pid = None
-
-
-def public_environment() -> dict[str, str]:
-    """The environment for a child with connections to strangers: that of the node, no secrets."""
-    environment = child_environment()
-    return {name: v for name, v in environment.items() if name not in SECRET_VARIABLES}
 
 
 async def _end(process: trio.Process) -> int:

@@ -24,7 +24,7 @@ from p2p_aios.rpc.blobs import BlobRoutes
 from p2p_aios.rpc.bodies import JSON_TYPE, CountedResponse, Unsent, read_body, refuse, take
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.dispatch import CallDispatcher
-from p2p_aios.rpc.gate import Gate, SameSite
+from p2p_aios.rpc.gate import Gate, SameSite, host_of
 from p2p_aios.rpc.meter import CallMeter
 from p2p_aios.rpc.methods import make_methods
 from p2p_aios.rpc.registry import Service
@@ -71,8 +71,9 @@ class RpcApp:
         await WebSocketSession(socket, self._dispatcher(socket), self._unsent).run()
 
     def _dispatcher(self, caller: HTTPConnection) -> CallDispatcher:
+        host = host_of(caller)
         return CallDispatcher(
-            self._service,
+            self._service.for_client(host, self._gate.is_exempt(host, caller.headers)),
             self._methods,
             self._gate.is_authorized(caller.headers),
             self._limits.batch_max,
@@ -97,7 +98,9 @@ def make_app(
     own = [
         Route("/", rpc.call, methods=["POST"]),
         Route("/blob", blobs.put, methods=["PUT"]),
+        Route("/blob/{cid}", blobs.put, methods=["PUT"]),
         Route("/blob/{cid}", blobs.get, methods=["GET"]),
+        Route("/ipfs/{cid}", blobs.get_block, methods=["GET"]),
         WebSocketRoute("/ws", rpc.open_session),
     ]
     return SameSite(Starlette(routes=[*routes, *own]), is_loopback(config.host))

@@ -6,6 +6,7 @@ Unavailable(`height_pruned`) if this node does not have it. All methods can rais
 `Unavailable`, and the client gets the same codes. The result None means that nothing was found.
 """
 
+from collections.abc import Sequence
 from pathlib import Path
 from typing import BinaryIO, Protocol, TypeVar
 
@@ -139,8 +140,9 @@ class Backend(Protocol):
         """
         ...
 
-    async def open_blob(self, cid: Cid) -> BinaryIO | None:
-        """Open a blob from this node's own store, or fetch it from peers within their time-out.
+    async def open_blob(self, cid: Cid, fetched_bytes_max: int = 0) -> BinaryIO | None:
+        """Open a blob that this node has. Otherwise, fetch it from peers within their time-out, if
+        it has at most `fetched_bytes_max` bytes.
 
         The caller closes the file.
         """
@@ -148,4 +150,16 @@ class Backend(Protocol):
 
     async def has_blob(self, cid: Cid) -> bool:
         """Whether this node's own store has the blob."""
+        ...
+
+    async def keep_blobs(self, owner: Cid, cids: Sequence[Cid]) -> Sequence[Cid]:
+        """Keep the blobs of the object `owner` until it is released. Returns the absent ones."""
+        ...
+
+    async def release_object(self, owner: Cid) -> bool:
+        """Stop keeping the blobs of an object. Returns whether it was kept."""
+        ...
+
+    async def list_objects(self, after: Cid | None, limit: int) -> Sequence[Cid]:
+        """Objects that this node keeps, in order of CID."""
         ...

@@ -19,6 +19,7 @@ UNSENT_BYTES_MAX: Final = 128 << 20
 _STATUS: Final = {
     "body_too_large": 413,
     "body_too_slow": 408,
+    "range_wrong": 416,
     "content_type_wrong": 415,
     "unauthorized": 401,
     "host_wrong": 403,

@@ -25,6 +25,9 @@ class RpcLimits:
     """Average number of calls per second of one client address without the token."""
     calls_burst: Annotated[int, Range(1, 10**6)] = 1000
     """Number of calls that it may make at once."""
+    fetched_bytes_per_s: Annotated[int, Range(0, 1 << 40)] = 0
+    """Average number of bytes per second that the node fetches from its peers for all clients
+    without the token. 0: they get only blobs that the node has."""
     limits_loopback: bool = False
     """Whether the limits for a client address also apply to programs on this machine."""
 

@@ -18,6 +18,7 @@ import trio
 from p2p_aios.errors import AiosError, Corrupt, Invalid, Trait, Unavailable
 from p2p_aios.rpc.faults import error_response
 from p2p_aios.rpc.meter import OTHER, SUCCESS, CallMeter
+from p2p_aios.rpc.reading import count_reading
 from p2p_aios.rpc.registry import Method, Prepare, Service, read_parameters
 
 BATCH_MAX: Final = 100
@@ -32,6 +33,8 @@ TURN_S_MAX: Final = 0.002
 BYTES_PER_CALL: Final = 4096
 """Number of bytes in messages and answers that count as one call. The largest ones take tenths of a
 second."""
+READ_BYTES_PER_CALL: Final = 32 << 10
+"""The same for what is read from disk and decoded."""
 RATE_LIMITED_S: Final = 0.5
 """Delay before a client is told that it sends too many calls. To refuse them at once would cost as
 much work as to answer them."""
@@ -79,8 +82,10 @@ class CallDispatcher:
         Raises only Corrupt. All other errors are part of the answer.
         """
         await self.take_turn()
-        answer = await self._answer(message)
-        self.charge_afterwards((len(message) + len(answer or b"")) // BYTES_PER_CALL)
+        with count_reading() as reading:
+            answer = await self._answer(message)
+        sent = len(message) + len(answer or b"")
+        self.charge_afterwards(sent // BYTES_PER_CALL + reading.bytes // READ_BYTES_PER_CALL)
         return answer
 
     async def _answer(self, message: bytes) -> bytes | None:
@@ -131,7 +136,7 @@ class CallDispatcher:
             method = self.methods.get(name)
             if method is None:
                 raise Invalid("unknown_method", f"there is no method {name[:64]!r}")
-            if method.changes_state and not self.is_authorized:
+            if method.needs_token and not self.is_authorized:
                 raise Invalid("unauthorized", f"{name} needs the node's bearer token")
             return ParsedCall(id, method, read_parameters(method.parameters, params))
         except Invalid as fault:

@@ -10,7 +10,7 @@ from typing import BinaryIO, Final, TypeVar
 
 import trio
 
-from p2p_aios.codec.cid import cid_of_digest
+from p2p_aios.codec.cid import Hasher, cid_of_digest, digest_of, format_cid, hasher_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.storage.blobs import flush
 from p2p_aios.system.refusal import reason
@@ -33,15 +33,17 @@ class Draft:
 
 @asynccontextmanager
 async def open_draft(
-    folder: Path, pieces: AsyncIterable[bytes], bytes_max: int
+    folder: Path, pieces: AsyncIterable[bytes], bytes_max: int, expected: Cid | None = None
 ) -> AsyncIterator[Draft]:
     """Write all `pieces` to a new file in `folder`. Afterwards it is removed if it is still there.
 
-    Raises Invalid(`body_too_large`), Unavailable(`storage_failed`), and what `pieces` raise.
+    Raises Invalid(`body_too_large`, `blob_mismatch` if their CID is not `expected`),
+    Unavailable(`storage_failed`), and what `pieces` raise.
     """
     path = folder / secrets.token_hex(16)
     try:
-        writing = _Writing(await _on_disk(path.open, "xb"))
+        hasher = hashlib.sha256() if expected is None else hasher_of(expected)
+        writing = _Writing(await _on_disk(path.open, "xb"), hasher)
         try:
             gathered = bytearray()
             async for piece in pieces:
@@ -54,20 +56,23 @@ async def open_draft(
             await _on_disk(writing.finish, bytes(gathered))
         finally:
             writing.file.close()
-        yield Draft(path, cid_of_digest(writing.digest.digest()), writing.size)
+        digest = await trio.to_thread.run_sync(hasher.digest)
+        if expected is not None and digest != digest_of(expected):
+            raise Invalid("blob_mismatch", f"the bytes do not match the CID {format_cid(expected)}")
+        yield Draft(path, expected or cid_of_digest(digest), writing.size)
     finally:
         with suppress(OSError):
             path.unlink(missing_ok=True)
 
 
 class _Writing:
-    def __init__(self, file: BinaryIO) -> None:
+    def __init__(self, file: BinaryIO, hasher: Hasher) -> None:
         self.file = file
-        self.digest = hashlib.sha256()
+        self._hasher = hasher
         self.size = 0
 
     def add(self, data: bytes) -> None:
-        self.digest.update(data)
+        self._hasher.update(data)
         self.file.write(data)
         self.size += len(data)
 

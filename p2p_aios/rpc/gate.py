@@ -1,6 +1,7 @@
 """Decides who may call the node, and how often."""
 
 import hmac
+from typing import Final
 
 import trio
 from starlette.datastructures import Headers
@@ -14,6 +15,9 @@ from p2p_aios.rpc.bodies import refuse
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.pace import Pace
 from p2p_aios.rpc.rates import Rates
+
+PAUSE_S_MAX: Final = 20.0
+"""Longest pause of a transfer whose client has used too much. Transfers have time limits."""
 
 
 class Gate:
@@ -44,6 +48,12 @@ class Gate:
         refused."""
         if calls > 0 and not self.is_exempt(host_of(caller), caller.headers):
             self._rates.owe(host_of(caller), calls, trio.current_time())
+
+    async def slow_down(self, caller: HTTPConnection, calls: int) -> None:
+        """As `charge_afterwards`, but wait if it is too much. For work that goes on."""
+        if not self.is_exempt(host_of(caller), caller.headers):
+            owed_s = self._rates.owe(host_of(caller), calls, trio.current_time())
+            await trio.sleep(min(owed_s, PAUSE_S_MAX))
 
     def is_own(self, host: str) -> bool:
         """Whether the client is a program on this machine. Such programs have no limits."""

@@ -58,7 +58,7 @@ def _describe(method: Method, schemas: Schemas) -> dict[str, Any]:
         "params": _parameters(method.parameters, schemas),
         "result": {"name": "result", "schema": result},
         "errors": [{"$ref": _ERRORS_AT + name} for name in _ERRORS],
-        "x-changes-state": method.changes_state,
+        "x-needs-token": method.needs_token,
         "x-websocket-only": method.is_on_socket,
     }
 

@@ -9,8 +9,9 @@ from typing import Final
 
 import trio
 
+from p2p_aios.codec.hosts import place_of
 from p2p_aios.rpc.config import RpcLimits
-from p2p_aios.rpc.rates import Rates, network_of
+from p2p_aios.rpc.rates import Rates
 from p2p_aios.rpc.turns import Turns
 
 STEPS_PER_TURN: Final = 32
@@ -45,7 +46,7 @@ class Pace:
 
     async def take_turn(self, client: str, steps: int = ANSWER_STEPS) -> None:
         """Let others run, then continue when it is the turn of `client`."""
-        await self._turns.take(network_of(client), steps)
+        await self._turns.take(place_of(client), steps)
 
     def charge(self, client: str, steps: int) -> float:
         """Count steps. Returns the number of seconds that the client has to wait."""

@@ -5,8 +5,8 @@ from contextlib import contextmanager
 
 import trio
 
+from p2p_aios.codec.hosts import place_of
 from p2p_aios.errors import Trait, Unavailable
-from p2p_aios.rpc.rates import network_of
 
 
 class Places:
@@ -19,16 +19,17 @@ class Places:
         """The places of each client, oldest first."""
 
     @contextmanager
-    def hold(self, host: str, is_own: bool) -> Iterator[None]:
+    def hold(self, host: str, is_own: bool) -> Iterator[trio.CancelScope]:
         """Take a place while the context is open.
 
         If all places are taken, the client with the most places loses its oldest one to a client
-        with fewer. The context of the lost place is cancelled, and ends without an error. Programs
-        on this machine (`is_own`) never lose a place.
+        with fewer. The context of the lost place is cancelled, and ends without an error. The value
+        of the context tells whether this happened. Programs on this machine (`is_own`) never lose
+        a place.
 
         Raises Unavailable(`overloaded`).
         """
-        client = "" if is_own else network_of(host)
+        client = "" if is_own else place_of(host)
         held = self._held.get(client, [])
         if not is_own and len(held) >= self._client_places_max:
             raise Unavailable(
@@ -41,7 +42,7 @@ class Places:
         with trio.CancelScope() as scope:
             self._held.setdefault(client, []).append(scope)
             try:
-                yield
+                yield scope
             finally:
                 self._leave(client, scope)
 

@@ -5,18 +5,14 @@ for each of its calls, before the first of them runs. If the bucket does not con
 the client gets an error with the time to wait.
 """
 
-from functools import lru_cache
-from ipaddress import IPv6Address, ip_address
 from typing import Final
 
+from p2p_aios.codec.hosts import place_of
 from p2p_aios.errors import Trait, Unavailable
 
 CLIENTS_MAX: Final = 4096
 """Number of addresses that are remembered. If there are more, the one with the oldest call is
 forgotten, and then counts as new."""
-NETWORK_BITS: Final = 64
-"""An IPv6 client has all addresses with the same prefix of this length. So calls are counted per
-prefix."""
 
 
 class Rates:
@@ -64,27 +60,12 @@ class Rates:
         return max(0.0, -left / self._calls_per_s)
 
     def _left(self, client: str, now_s: float) -> float:
-        left, since_s = self._buckets.get(network_of(client), (float(self._burst), now_s))
+        left, since_s = self._buckets.get(place_of(client), (float(self._burst), now_s))
         return min(self._burst, left + (now_s - since_s) * self._calls_per_s)
 
     def _keep(self, client: str, left: float, now_s: float) -> None:
-        key = network_of(client)
+        key = place_of(client)
         self._buckets.pop(key, None)
         self._buckets[key] = (left, now_s)
         if len(self._buckets) > CLIENTS_MAX:
             del self._buckets[next(iter(self._buckets))]
-
-
-@lru_cache(CLIENTS_MAX)
-def network_of(client: str) -> str:
-    """The name under which a client is counted: its IPv4 address, or the prefix of its IPv6
-    address."""
-    try:
-        address = ip_address(client)
-    except ValueError:
-        return client
-    if not isinstance(address, IPv6Address):
-        return client
-    if address.ipv4_mapped is not None:
-        return str(address.ipv4_mapped)
-    return address.packed[: NETWORK_BITS // 8].hex()

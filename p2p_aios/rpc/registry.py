@@ -12,7 +12,7 @@ optional. So the whole interface can be described from the registry alone.
 """
 
 from collections.abc import Awaitable, Callable, Sequence
-from dataclasses import MISSING, dataclass, fields
+from dataclasses import MISSING, dataclass, field, fields, replace
 from typing import Any, Final, TypeVar
 
 from p2p_aios.codec import schema
@@ -21,6 +21,7 @@ from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.rpc.backend import Backend
 from p2p_aios.rpc.feed import Feed
+from p2p_aios.rpc.fetches import Fetches
 
 P = TypeVar("P")
 R = TypeVar("R")
@@ -33,6 +34,16 @@ class Service:
     backend: Backend
     feed: Feed
     rulebook: Rulebook = RULEBOOK
+    client: str = ""
+    """Address of the client that calls."""
+    is_exempt: bool = True
+    """Whether the client has no limits: a program on this machine, or one with the token."""
+    fetches: Fetches = field(default_factory=Fetches)
+    """Counts what the node fetches from its peers for clients."""
+
+    def for_client(self, host: str, is_exempt: bool) -> "Service":
+        """The same service, for the calls of one client."""
+        return replace(self, client=host, is_exempt=is_exempt)
 
 
 Handler = Callable[[Service, Any], Awaitable[Any]]
@@ -49,7 +60,7 @@ class Method:
     result: Any
     """Annotation for `schema.converter`, or JSON."""
     handle: Handler
-    changes_state: bool
+    needs_token: bool
     """Whether a client needs the bearer token, if the node has one."""
     summary: str
     is_on_socket: bool = False
@@ -68,7 +79,7 @@ def method(
     parameters: type[P],
     result: Any,
     *,
-    changes_state: bool = False,
+    needs_token: bool = False,
     is_on_socket: bool = False,
     prepare: Callable[[Service, Sequence[P]], Awaitable[None]] | None = None,
 ) -> Callable[[Callable[[Service, P], Awaitable[Any]]], Method]:
@@ -76,9 +87,7 @@ def method(
 
     def build(handle: Callable[[Service, P], Awaitable[Any]]) -> Method:
         summary = (handle.__doc__ or "").partition("\n")[0]
-        return Method(
-            name, parameters, result, handle, changes_state, summary, is_on_socket, prepare
-        )
+        return Method(name, parameters, result, handle, needs_token, summary, is_on_socket, prepare)
 
     return build
 

@@ -7,12 +7,16 @@ little work for a node that votes.
 from collections.abc import Sequence
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Protocol
+from typing import Final, Protocol
 
 from p2p_aios.errors import AiosError
 from p2p_aios.types.transaction import RawTransaction
 from p2p_aios.types.views import NodeStatus, PeerView
 from p2p_aios.units import Address, Cid, Hash
+
+PULLS_MAX: Final = 8
+"""Largest number of blobs that the node fetches from its peers for clients at the same time. This
+can take minutes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,8 +83,22 @@ class RunningNode(Protocol):
         """
         ...
 
-    async def lend_blob(self, cid: Cid) -> Path | None:
-        """A file with a blob, fetched from peers if necessary. None if nobody has the blob.
+    async def keep_blobs(self, owner: Cid, cids: Sequence[Cid]) -> Sequence[Cid]:
+        """Keep the blobs of the object `owner` until it is released. Returns the absent ones."""
+        ...
+
+    async def release_object(self, owner: Cid) -> bool:
+        """Stop keeping the blobs of an object. Returns whether it was kept."""
+        ...
+
+    async def list_objects(self, after: Cid | None, limit: int) -> Sequence[Cid]:
+        """Objects that this node keeps, in order of CID."""
+        ...
+
+    async def lend_blob(self, cid: Cid, fetched_bytes_max: int) -> Path | None:
+        """A file with a blob. None if nobody has it.
+
+        fetched_bytes_max: a larger blob is not fetched from peers. 0: the node asks nobody.
 
         If the file is in `uploads`, it was written only for this caller, who has to remove it.
         """

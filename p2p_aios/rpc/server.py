@@ -17,6 +17,7 @@ from p2p_aios.rpc.backend import Backend
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.connection import Connection
 from p2p_aios.rpc.feed import Feed
+from p2p_aios.rpc.fetches import Fetches
 from p2p_aios.rpc.gate import Gate
 from p2p_aios.rpc.listening import open_listeners, url_of
 from p2p_aios.rpc.meter import CallMeter
@@ -48,7 +49,9 @@ async def serve_rpc(
     and Corrupt (in a group).
     """
     gate = Gate(config)
-    app = make_app(Service(backend, feed, rulebook), config, gate, meter or CallMeter(), routes)
+    fetches = Fetches(config.limits.fetched_bytes_per_s)
+    service = Service(backend, feed, rulebook, fetches=fetches)
+    app = make_app(service, config, gate, meter or CallMeter(), routes)
     await serve_app(app, gate, config, listeners, task_status=task_status)
 
 

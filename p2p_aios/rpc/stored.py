@@ -1,6 +1,6 @@
 """The backend of a real node: the finalized chain on disk, and the running node for the rest."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from functools import partial
 from pathlib import Path
 from typing import BinaryIO, Final, TypeVar
@@ -17,6 +17,7 @@ from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.rpc.accounts.histories import AccountHistories
 from p2p_aios.rpc.history import prove_finality, prove_state, read_range
 from p2p_aios.rpc.projection import decode_transaction
+from p2p_aios.rpc.reading import note_reading
 from p2p_aios.rpc.running import RunningNode, Submission
 from p2p_aios.rpc.shared import SharedReads
 from p2p_aios.rpc.submissions import Submissions
@@ -38,6 +39,9 @@ for a tenth of a second. The event loop that serves all clients has to share the
 these threads."""
 STORED_BYTES_MAX: Final = 64 << 20
 """Limit of the decoder for the genesis and the outcomes in our own store."""
+BLOCK_EASE: Final = 8
+"""Blocks are decoded about so many times faster than outcomes, because their transactions stay
+encoded."""
 DECODED_MAX: Final = 4
 """Number of blocks, and of outcomes, that are kept in decoded form. Clients that wait for
 transactions ask for the latest ones."""
@@ -179,14 +183,23 @@ class StoredBackend:
     async def put_blob(self, draft: Path, cid: Cid) -> None:
         await self._node.adopt_blob(draft, cid)
 
-    async def open_blob(self, cid: Cid) -> BinaryIO | None:
+    async def open_blob(self, cid: Cid, fetched_bytes_max: int = 0) -> BinaryIO | None:
+        path = await self._node.lend_blob(cid, fetched_bytes_max)
         # Not cancelled if the client leaves, because we may have to remove the file.
         with trio.CancelScope(shield=True):
-            path = await self._node.lend_blob(cid)
             return None if path is None else await trio.to_thread.run_sync(self._open, path)
 
     async def has_blob(self, cid: Cid) -> bool:
         return await self._node.has_blob(cid)
+
+    async def keep_blobs(self, owner: Cid, cids: Sequence[Cid]) -> Sequence[Cid]:
+        return await self._node.keep_blobs(owner, cids)
+
+    async def release_object(self, owner: Cid) -> bool:
+        return await self._node.release_object(owner)
+
+    async def list_objects(self, after: Cid | None, limit: int) -> Sequence[Cid]:
+        return await self._node.list_objects(after, limit)
 
     def _closed_jobs(self, after: JobId | None, limit: int) -> tuple[JobView, ...]:
         views: list[JobView] = []
@@ -210,7 +223,10 @@ class StoredBackend:
             return None
         with self._snapshot() as snapshot:
             stored = snapshot.read_block(height)
-        return None if stored is None else schema.decode(Block, stored, BLOCK_BYTES_MAX)
+        if stored is None:
+            return None
+        note_reading(len(stored) // BLOCK_EASE)
+        return schema.decode(Block, stored, BLOCK_BYTES_MAX)
 
     def _read_outcome(self, height: Height) -> BlockOutcome | None:
         if height == 0:
@@ -219,6 +235,7 @@ class StoredBackend:
             stored = snapshot.read_outcome(height)
         if stored is None:
             return None
+        note_reading(len(stored))
         return schema.decode(BlockOutcome, stored, STORED_BYTES_MAX, self._vocabulary)
 
     async def _find_final(self, id: Hash) -> TransactionStatus | None:

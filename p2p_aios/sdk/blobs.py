@@ -1,14 +1,27 @@
 """Calls for blobs. Their CIDs prove their content."""
 
-from typing import Final
+import hashlib
+from typing import BinaryIO, Final
 
-from p2p_aios.codec.cid import cid_of, format_cid, matches
-from p2p_aios.errors import Invalid
+import trio
+
+from p2p_aios.codec.cid import (
+    Hasher,
+    cid_of,
+    cid_of_digest,
+    digest_of,
+    format_cid,
+    hasher_of,
+    matches,
+)
+from p2p_aios.crypto.leaves import Bytes
+from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.sdk.calls import Calls
 from p2p_aios.types.views import BlobView
 from p2p_aios.units import Cid
 
 BLOB_BYTES_MAX: Final = 64 << 20
+_READ_BYTES: Final = 1 << 20
 
 
 class Blobs:
@@ -17,11 +30,20 @@ class Blobs:
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
 
-    async def put(self, data: bytes) -> Cid:
-        """Store a blob of up to 64 MiB. Raises Invalid(`blob_mismatch`) if the node returns a wrong
-        CID."""
-        view = self._calls.read(BlobView, await self._calls.nodes.put_blob(data))
-        expected = cid_of(data)
+    async def put(self, data: Bytes, cid: Cid | None = None) -> Cid:
+        """Store a blob of up to 64 MiB. cid: needed if it is not that of raw bytes.
+
+        Raises Invalid(`blob_mismatch`) if the node returns a wrong CID.
+        """
+        return await self._put(data, cid, cid_of(data) if cid is None else cid)
+
+    async def put_file(self, file: BinaryIO) -> Cid:
+        """The same as `put`, for an open file. Only small parts of it are in memory."""
+        return await self._put(file, None, cid_of_digest(await _digest(file, hashlib.sha256())))
+
+    async def _put(self, data: Bytes | BinaryIO, cid: Cid | None, expected: Cid) -> Cid:
+        named = None if cid is None else format_cid(cid)
+        view = self._calls.read(BlobView, await self._calls.nodes.put_blob(data, named))
         if view.cid != expected:
             raise Invalid(
                 "blob_mismatch", f"the node returned another CID than {format_cid(expected)}"
@@ -32,11 +54,54 @@ class Blobs:
         """The content of a blob, checked against its CID. Raises Invalid(`blob_mismatch`)."""
         data = await self._calls.nodes.get_blob(format_cid(cid), bytes_max)
         if not matches(cid, data):
-            raise Invalid(
-                "blob_mismatch", f"the node sent other bytes than those of {format_cid(cid)}"
-            )
+            raise _mismatch(cid)
         return data
+
+    async def find(self, cid: Cid, bytes_max: int = BLOB_BYTES_MAX) -> bytes | None:
+        """As `get`, or None if nobody has the blob, or the node sends other bytes."""
+        try:
+            data = await self._calls.nodes.get_blob(format_cid(cid), bytes_max)
+        except Unavailable as fault:
+            if fault.has(Trait.UNSERVED):
+                return None
+            raise
+        return data if matches(cid, data) else None
+
+    async def get_into(self, cid: Cid, file: BinaryIO) -> int:
+        """Write a blob to a file that is open for reading and writing. Returns its size.
+
+        Bytes that are in the file already are not fetched again. Only small parts of the blob are
+        in memory. Raises as `get`, and then the file is empty.
+        """
+        await self._calls.nodes.copy_blob(format_cid(cid), file)
+        if await _digest(file, hasher_of(cid)) != digest_of(cid):
+            file.truncate(0)
+            raise _mismatch(cid)
+        return file.tell()
+
+    async def size(self, cid: Cid) -> int | None:
+        """Size of a blob in bytes, or None if the node does not have it.
+
+        The node may fetch a blob of up to 2 MiB for this.
+        """
+        return await self._calls.nodes.blob_size(format_cid(cid))
 
     async def has(self, cid: Cid) -> bool:
         """Whether the node itself has the blob."""
         return await self._calls.ask(bool, "blob.has", cid=format_cid(cid))
+
+
+async def _digest(file: BinaryIO, hasher: Hasher) -> bytes:
+    """Hash a whole file. Its position is then at its end."""
+
+    def read() -> bytes:
+        file.seek(0)
+        while piece := file.read(_READ_BYTES):
+            hasher.update(piece)
+        return hasher.digest()
+
+    return await trio.to_thread.run_sync(read)
+
+
+def _mismatch(cid: Cid) -> Invalid:
+    return Invalid("blob_mismatch", f"the node sent other bytes than those of {format_cid(cid)}")

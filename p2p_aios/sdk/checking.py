@@ -19,6 +19,7 @@ from p2p_aios.sdk.origin import Origin
 from p2p_aios.sdk.proofs import Trusted, check_block, check_blocks
 from p2p_aios.sdk.reading import PlainReader
 from p2p_aios.types.block import Header
+from p2p_aios.types.proof import StateProof
 from p2p_aios.types.transaction import transaction_id
 from p2p_aios.types.views import BlockSummary, BlockView, TransactionState, TransactionStatus
 from p2p_aios.units import Address, Hash, Height
@@ -72,8 +73,15 @@ class CheckingReader:
         return replace(proven, next_nonce=max(told.next_nonce, proven.nonce))
 
     async def record(
-        self, table: Table[Record], key: bytes, height: Height | None
+        self,
+        table: Table[Record],
+        key: bytes,
+        height: Height | None,
+        proof: StateProof | None = None,
     ) -> Record | None:
+        if proof is not None:
+            await self._light.accept(table.prefix + key, proof)
+            return None if proof.value is None else table.decode(proof.value)
         record, _ = await self._derive(lambda reader: State(reader).get(table, key), height)
         return record
 

@@ -267,14 +267,20 @@ class Client:
         return await self._reader.prove(query, asked, height)
 
     async def record(
-        self, table: Table[Record], key: bytes = b"", height: Height | None = None
+        self,
+        table: Table[Record],
+        key: bytes = b"",
+        height: Height | None = None,
+        proof: StateProof | None = None,
     ) -> Record | None:
         """A proven record of the state. None if it is proven that there is none.
 
         The tables and their keys are in `ledger.*.records`. Raises Invalid(`nothing_trusted`) if
         the client was opened without `checked`, and Invalid with other codes if a proof is wrong.
+        `proof` can come from anybody. Then no node is asked. Raises Unavailable(`answer_stale`) if
+        it is older than what is known.
         """
-        return await self._reader.record(table, key, height)
+        return await self._reader.record(table, key, height, proof)
 
     async def account(self, address: Address, height: Height | None = None) -> AccountView:
         """Balance and nonces. `next_nonce` is never proven: it counts transactions that wait at the
@@ -437,6 +443,11 @@ class Client:
         return self._transactions.sender(key)
 
     # Blobs. Their CIDs prove their content.
+
+    @property
+    def blobs(self) -> Blobs:
+        """More calls for blobs: for files, and for their sizes."""
+        return self._blobs
 
     async def put_blob(self, data: bytes) -> Cid:
         """Store a blob of up to 64 MiB. Raises Invalid(`blob_mismatch`) if the node returns a wrong

@@ -7,10 +7,11 @@ limited, and the pauses between them double. An Invalid is an answer, so the cal
 
 import random
 from collections.abc import Awaitable, Callable, Sequence
-from typing import Any, Final, TypeVar
+from typing import Any, BinaryIO, Final, TypeVar
 
 import trio
 
+from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.sdk.transport import MethodCall, Transport
 
@@ -75,8 +76,15 @@ class Nodes:
 
         return await self.ask(question)
 
-    async def put_blob(self, data: bytes) -> Any:
-        return await self.ask(lambda transport: transport.put_blob(data))
+    async def put_blob(self, data: Bytes | BinaryIO, cid: str | None = None) -> Any:
+        return await self.ask(lambda transport: transport.put_blob(data, cid))
+
+    async def blob_size(self, cid: str) -> int | None:
+        return await self.ask(lambda transport: transport.blob_size(cid))
+
+    async def copy_blob(self, cid: str, file: BinaryIO) -> None:
+        """Same as `Transport.copy_blob`. If a node fails, the next one sends only the rest."""
+        await self.ask(lambda transport: transport.copy_blob(cid, file))
 
     async def get_blob(self, cid: str, bytes_max: int) -> bytes:
         return await self.ask(lambda transport: transport.get_blob(cid, bytes_max))

@@ -6,13 +6,13 @@ If a node fails, subscriptions to blocks, events and receipts continue with anot
 
 from collections.abc import Sequence
 from contextlib import AbstractAsyncContextManager
+from typing import TYPE_CHECKING
 
 from p2p_aios.crypto.keys import address_of
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.ledger.learning.queries import RoundView
 from p2p_aios.sdk.answers import hex_of
 from p2p_aios.sdk.calls import Calls
-from p2p_aios.sdk.socket import NodeSocket
 from p2p_aios.sdk.subscription import Notifications, SubscriptionTopic, open_subscription
 from p2p_aios.types.notices import (
     is_about,
@@ -24,6 +24,9 @@ from p2p_aios.types.notices import (
 from p2p_aios.types.receipt import BlockOutcome, receipts_root
 from p2p_aios.types.views import BlockSummary, BlockView, EventNotice, ReceiptNotice
 from p2p_aios.units import Hash
+
+if TYPE_CHECKING:
+    from p2p_aios.sdk.socket import NodeSocket
 
 NOTHING_DONE = receipts_root((), ())
 """`receipts_root` of a block without transactions and events."""
@@ -44,7 +47,7 @@ class Subscriptions:
     def blocks(self) -> AbstractAsyncContextManager[Notifications[BlockSummary]]:
         """Each new finalized block, exactly once."""
 
-        async def past(_: NodeSocket, summary: BlockSummary) -> Sequence[BlockSummary]:
+        async def past(_: "NodeSocket", summary: BlockSummary) -> Sequence[BlockSummary]:
             return (summary,)
 
         topic = SubscriptionTopic(
@@ -58,7 +61,7 @@ class Subscriptions:
         """Events of finalized blocks, each exactly once: all, or only of these `kinds`, or about
         this address or hex id."""
 
-        async def past(socket: NodeSocket, summary: BlockSummary) -> Sequence[EventNotice]:
+        async def past(socket: "NodeSocket", summary: BlockSummary) -> Sequence[EventNotice]:
             if summary.header.receipts_root == NOTHING_DONE:
                 return ()
             wanted = make_filter(self._calls.vocabulary, kinds, subject)
@@ -74,7 +77,7 @@ class Subscriptions:
     ) -> AbstractAsyncContextManager[Notifications[ReceiptNotice]]:
         """Receipts, each exactly once: all, or only those about this address or hex id."""
 
-        async def past(socket: NodeSocket, summary: BlockSummary) -> Sequence[ReceiptNotice]:
+        async def past(socket: "NodeSocket", summary: BlockSummary) -> Sequence[ReceiptNotice]:
             if summary.transactions == 0:
                 return ()
             wanted = None if subject is None else parse_subject(subject)
@@ -101,7 +104,7 @@ class Subscriptions:
         return open_subscription(self._calls, self._token, topic)
 
     async def _read_block(
-        self, socket: NodeSocket, summary: BlockSummary
+        self, socket: "NodeSocket", summary: BlockSummary
     ) -> tuple[BlockView, BlockOutcome]:
         extent = {"height": summary.header.height, "transactions": True, "outcome": True}
         view: BlockView = self._calls.read(BlockView, await socket.call("block.get", extent))

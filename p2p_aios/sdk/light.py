@@ -97,12 +97,7 @@ class LightClient:
         proof: StateProof = await self._source.request(
             "state.proof", StateProof, key=key.hex(), height=height
         )
-        if proof.key != key:
-            raise Invalid(
-                "proof_off_topic", "the node proved another key of the state", Trait.UNPROVEN
-            )
-        header = await self._check(proof.finality)
-        check_value(header, proof)
+        header = await self._verify(key, proof)
         if height is not None and header.height != height:
             raise Invalid(
                 "proof_off_topic",
@@ -112,6 +107,22 @@ class LightClient:
         if height is None:
             self._require_fresh(header, seen)
         return proof.value, header
+
+    async def accept(self, key: bytes, proof: StateProof) -> None:
+        """Check a proof of the latest record at this key, whoever has sent it.
+
+        Raises as `read`. So nobody can use a proof again after a newer one.
+        """
+        self._require_fresh(await self._verify(key, proof), self.seen)
+
+    async def _verify(self, key: bytes, proof: StateProof) -> Header:
+        if proof.key != key:
+            raise Invalid(
+                "proof_off_topic", "the node proved another key of the state", Trait.UNPROVEN
+            )
+        header = await self._check(proof.finality)
+        check_value(header, proof)
+        return header
 
     async def header(self, height: Height, *, seen: Height | None = None) -> Header:
         """Header of the final block at `height`.

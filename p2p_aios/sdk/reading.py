@@ -13,6 +13,7 @@ from p2p_aios.ledger.table import Record, Table
 from p2p_aios.sdk.calls import Calls
 from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.types.block import Header
+from p2p_aios.types.proof import StateProof
 from p2p_aios.types.views import BlockSummaries, BlockSummary, BlockView, TransactionStatus
 from p2p_aios.units import Address, Hash, Height
 
@@ -42,9 +43,16 @@ class ChainReader(Protocol):
         """An account. `next_nonce` counts the transactions that wait at the node."""
 
     async def record(
-        self, table: Table[Record], key: bytes, height: Height | None
+        self,
+        table: Table[Record],
+        key: bytes,
+        height: Height | None,
+        proof: StateProof | None = None,
     ) -> Record | None:
-        """A record of the state, always proven. Raises Invalid(`nothing_trusted`)."""
+        """A record of the state, always proven. Raises Invalid(`nothing_trusted`).
+
+        proof: if somebody has sent one already, no node is asked.
+        """
 
     async def block(
         self, at: Height | Hash | None, has_transactions: bool, has_outcome: bool
@@ -75,7 +83,9 @@ class PlainReader:
     async def account(self, address: Address, height: Height | None) -> AccountView:
         return await self.read(get_account, GetAccount(address), height)
 
-    async def record(self, _: Table[Record], __: bytes, ___: Height | None) -> Record | None:
+    async def record(
+        self, _: Table[Record], __: bytes, ___: Height | None, ____: StateProof | None = None
+    ) -> Record | None:
         raise _nothing_trusted()
 
     async def block(

@@ -12,16 +12,18 @@ from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from typing import Any, Final, Generic, TypeVar
+from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
 import trio
 
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.sdk.calls import Calls
 from p2p_aios.sdk.failover import PAUSE_S_FIRST, PAUSE_S_MAX
-from p2p_aios.sdk.socket import NodeSocket, open_socket
 from p2p_aios.types.views import PAGE_MAX, BlockSummaries, BlockSummary, NodeStatus
 from p2p_aios.units import Height
+
+if TYPE_CHECKING:
+    from p2p_aios.sdk.socket import NodeSocket
 
 GAP_BLOCKS_MAX: Final = 172_800
 """Largest number of missed blocks that are read: those of one day."""
@@ -43,7 +45,7 @@ class SubscriptionTopic(Generic[T]):
     """Parameters of `subscribe`."""
     kind: type[T]
     height_of: Callable[[T], Height]
-    past: Callable[[NodeSocket, BlockSummary], Awaitable[Sequence[T]]] | None
+    past: "Callable[[NodeSocket, BlockSummary], Awaitable[Sequence[T]]] | None"
     """Reads the notices of a past block, in order. None if blocks do not contain them."""
 
 
@@ -87,6 +89,9 @@ async def _follow(
     calls: Calls, token: str | None, topic: SubscriptionTopic[Any]
 ) -> AsyncGenerator[Any, None]:
     """Yields None when subscribed, then notices, and at the end the error that stopped it."""
+    # Imported here, because most programs only call.
+    from p2p_aios.sdk.socket import open_socket
+
     nodes = calls.nodes
     progress: _Progress | None = None
     failures = 0
@@ -116,14 +121,14 @@ async def _follow(
             await trio.sleep(pause_s * random.uniform(0.5, 1))
 
 
-async def _subscribe(calls: Calls, socket: NodeSocket, topic: SubscriptionTopic[Any]) -> Height:
+async def _subscribe(calls: Calls, socket: "NodeSocket", topic: SubscriptionTopic[Any]) -> Height:
     """Subscribe. Returns a height of the node after that. Notices of all later blocks will
     arrive."""
     await socket.call("subscribe", topic.params)
     return await _height(calls, socket)
 
 
-async def _height(calls: Calls, socket: NodeSocket) -> Height:
+async def _height(calls: Calls, socket: "NodeSocket") -> Height:
     status: NodeStatus = calls.read(NodeStatus, await socket.call("node.status", {}))
     return status.height
 
@@ -172,7 +177,7 @@ class _Reader(Generic[T]):
     def __init__(
         self,
         calls: Calls,
-        socket: NodeSocket,
+        socket: "NodeSocket",
         topic: SubscriptionTopic[T],
         progress: _Progress,
         tip: Height,

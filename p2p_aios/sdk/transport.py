@@ -1,12 +1,19 @@
-"""JSON-RPC and blobs over HTTP. Errors of the node are raised here again."""
+"""JSON-RPC and blobs over HTTP. Errors of the node are raised here again.
+
+httpcore is the part of httpx that sends requests. httpx itself would also load a command line of
+its own, and every `aios` command would wait for it.
+"""
 
 import json
-from collections.abc import Sequence
-from typing import Any, Final
+from collections.abc import AsyncIterable, AsyncIterator, Callable, Sequence
+from contextlib import AbstractAsyncContextManager
+from typing import Any, BinaryIO, Final
 
-import httpx
+import httpcore
+import trio
 
 from p2p_aios.codec.bearer import bearer_header
+from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 
 ANSWER_BYTES_MAX: Final = 64 << 20
@@ -18,9 +25,16 @@ GREETING_S_MAX: Final = 5
 """Time-out for the first answer of a node. If nothing answers at this port, the client need not
 wait as long as for a call."""
 CONNECTIONS_MAX: Final = 16
+IDLE_S_MAX: Final = 5
+"""An idle connection is closed after this time."""
+PIECE_BYTES: Final = 1 << 18
+"""Number of bytes of a file that are in memory while it is sent or received."""
 TRAITS: Final = {trait.name.lower(): trait for trait in Trait}
 """Traits by their names in an answer."""
 
+Head = tuple[int, dict[bytes, bytes]]
+"""Status and headers of an answer."""
+Failure: Final = (httpcore.TimeoutException, httpcore.NetworkError, httpcore.ProtocolError)
 MethodCall = tuple[str, dict[str, Any]]
 """Method and parameters."""
 
@@ -29,16 +43,9 @@ class Transport:
     """One node, over a few connections that stay open."""
 
     def __init__(self, url: str, token: str | None = None) -> None:
-        headers = [(b"authorization", bearer_header(token))] if token else []
-        self._http = httpx.AsyncClient(
-            base_url=url,
-            headers=headers,
-            timeout=httpx.Timeout(ANSWER_S_MAX, connect=CONNECT_S_MAX),
-            limits=httpx.Limits(max_connections=CONNECTIONS_MAX),
-            # Loading the trusted certificates takes about 20 ms. Without TLS, they are not needed.
-            verify=not url.startswith("http://"),
-            # Do not use a proxy from the environment for the connection to a node.
-            trust_env=False,
+        self._headers = [(b"authorization", bearer_header(token))] if token else []
+        self._http = httpcore.AsyncConnectionPool(
+            max_connections=CONNECTIONS_MAX, keepalive_expiry=IDLE_S_MAX
         )
         self._url = url
         self._is_met = False
@@ -77,9 +84,23 @@ class Transport:
         by_id = {answer.get("id"): answer for answer in answers}
         return [_result_or_fault(by_id.get(request["id"], {})) for request in requests]
 
-    async def put_blob(self, data: bytes) -> Any:
-        """The node's BlobView in JSON."""
-        status, body = await self._request("PUT", "/blob", data, {}, ANSWER_BYTES_MAX)
+    async def put_blob(self, data: Bytes | BinaryIO, cid: str | None = None) -> Any:
+        """The node's BlobView in JSON. A file is read from its beginning, in pieces.
+
+        cid: needed if it is not that of raw bytes.
+        """
+        path, headers = "/blob" if cid is None else f"/blob/{cid}", {}
+        content: bytes | AsyncIterator[bytes]
+        if isinstance(data, bytes):
+            content = data
+        elif isinstance(data, bytearray | memoryview):
+            headers["content-length"] = str(len(data))
+            content = _parts(data)
+        else:
+            headers["content-length"] = str(data.seek(0, 2))
+            data.seek(0)
+            content = _pieces(data)
+        status, body = await self._request("PUT", path, content, headers, ANSWER_BYTES_MAX)
         answer = _parse(body)
         return answer if status == 200 else _result(answer)
 
@@ -91,6 +112,30 @@ class Transport:
             raise _malformed(f"HTTP {status}")
         return body
 
+    async def blob_size(self, cid: str) -> int | None:
+        """Size of a blob in bytes, or None. See `Blobs.size`."""
+        heads: list[Head] = []
+        status, _ = await self._request("HEAD", f"/blob/{cid}", None, {}, 0, heads.append)
+        if status not in (200, 404):
+            raise _malformed(f"HTTP {status}")
+        return int(heads[0][1].get(b"content-length", 0)) if status == 200 else None
+
+    async def copy_blob(self, cid: str, file: BinaryIO) -> None:
+        """Append to `file` what it lacks of the blob. Its content is not checked."""
+        held = file.seek(0, 2)
+        # The range begins with the last byte that we have, so that it is never empty.
+        headers = {"range": f"bytes={held - 1}-"} if held else {}
+
+        def start(head: Head) -> None:
+            if head[0] in (200, 206):
+                file.seek(held - 1 if head[0] == 206 else 0)
+                file.truncate()
+
+        status, body = await self._request("GET", f"/blob/{cid}", None, headers, 0, start, file)
+        if status not in (200, 206):
+            _result(_parse(body))
+            raise _malformed(f"HTTP {status}")
+
     async def _post(self, request: Any) -> Any:
         body = json.dumps(request, separators=(",", ":")).encode("ascii")
         headers = {"content-type": "application/json"}
@@ -98,30 +143,89 @@ class Transport:
         return _parse(answer)
 
     async def _request(
-        self, verb: str, path: str, body: bytes | None, headers: dict[str, str], bytes_max: int
+        self,
+        verb: str,
+        path: str,
+        body: bytes | AsyncIterator[bytes] | None,
+        headers: dict[str, str],
+        bytes_max: int,
+        meet: Callable[[Head], object] = lambda _: None,
+        file: BinaryIO | None = None,
     ) -> tuple[int, bytes]:
+        """Status and body of the answer. If it is a success and `file` is given, the body goes
+        there. `meet` sees the head of the answer first."""
         try:
             if not self._is_met:
-                async with self._http.stream("HEAD", "/", timeout=GREETING_S_MAX):
+                async with self._stream("HEAD", "/", None, {}, GREETING_S_MAX):
                     self._is_met = True
-            stream = self._http.stream(verb, path, content=body, headers=headers)
-            async with stream as response:
-                data = bytearray()
-                async for piece in response.aiter_raw():
-                    data += piece
-                    if len(data) > bytes_max:
-                        raise Invalid("answer_too_large", f"more than {bytes_max} bytes arrived")
-                return response.status_code, bytes(data)
-        except httpx.TransportError as error:
+            async with self._stream(verb, path, body, headers, ANSWER_S_MAX) as response:
+                is_success = 200 <= response.status < 300
+                meet((response.status, {name.lower(): value for name, value in response.headers}))
+                if file is not None and is_success:
+                    async for piece in _in_pieces(response.aiter_stream()):
+                        await trio.to_thread.run_sync(file.write, piece)
+                    return response.status, b""
+                limit = bytes_max if is_success else ANSWER_BYTES_MAX
+                return response.status, await _read_all(response, limit)
+        except Failure as error:
             fault = Unavailable(
                 "node_unreachable",
                 f"no answer from {self._url} ({_reason(error)}); is the node running?",
                 Trait.AGAIN,
             )
-            if not isinstance(error, httpx.ConnectError | httpx.ConnectTimeout):
+            if not isinstance(error, httpcore.ConnectError | httpcore.ConnectTimeout):
                 # The request was sent. Only the answer is missing.
                 fault.mark(Trait.UNDECIDED)
             raise fault from None
+
+    def _stream(
+        self,
+        verb: str,
+        path: str,
+        body: bytes | AsyncIterator[bytes] | None,
+        headers: dict[str, str],
+        answer_s_max: float,
+    ) -> AbstractAsyncContextManager[httpcore.Response]:
+        given = [(name.encode("ascii"), value.encode("ascii")) for name, value in headers.items()]
+        limits = dict.fromkeys(("read", "write", "pool"), answer_s_max)
+        return self._http.stream(
+            verb,
+            f"{self._url}{path}",
+            headers=[*self._headers, *given],
+            content=body,
+            extensions={"timeout": {"connect": CONNECT_S_MAX, **limits}},
+        )
+
+
+async def _pieces(file: BinaryIO) -> AsyncIterator[bytes]:
+    while piece := await trio.to_thread.run_sync(file.read, PIECE_BYTES):
+        yield piece
+
+
+async def _parts(data: bytearray | memoryview) -> AsyncIterator[bytes]:
+    for start in range(0, len(data), PIECE_BYTES):
+        yield bytes(data[start : start + PIECE_BYTES])
+
+
+async def _in_pieces(stream: AsyncIterable[bytes]) -> AsyncIterator[bytearray]:
+    """The same bytes in larger pieces."""
+    piece = bytearray()
+    async for part in stream:
+        piece += part
+        if len(piece) >= PIECE_BYTES:
+            yield piece
+            piece = bytearray()
+    if piece:
+        yield piece
+
+
+async def _read_all(response: httpcore.Response, bytes_max: int) -> bytes:
+    data = bytearray()
+    async for piece in response.aiter_stream():
+        data += piece
+        if len(data) > bytes_max:
+            raise Invalid("answer_too_large", f"more than {bytes_max} bytes arrived")
+    return bytes(data)
 
 
 def fault_of(error: Any) -> AiosError:
@@ -172,6 +276,6 @@ def _malformed(why: str) -> Unavailable:
 
 
 def _reason(error: Exception) -> str:
-    if isinstance(error, httpx.ReadTimeout):
+    if isinstance(error, httpcore.ReadTimeout):
         return "something listens there, but does not answer"
     return str(error) or type(error).__name__

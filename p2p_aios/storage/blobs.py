@@ -6,24 +6,24 @@
     <root>/quarantine/                damaged files
     <root>/pins.sqlite                until which height each blob must be kept
 
-A blob stays until it is removed or its pin has expired. `pins.KEEP` never expires. `put` writes the
+A blob stays until it is removed, or until its pin has expired and no kept object needs it.
+`pins.KEEP` never expires. `put` writes the
 pin to disk before the file. So after a crash there is no file without a pin that nobody would
 delete.
 
 The methods block. Call them in worker threads. They are thread-safe.
 """
 
-import hashlib
 import logging
 import os
 import threading
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path
 from typing import BinaryIO, Final
 
-from p2p_aios.codec.cid import RAW, cid_of, format_cid, is_cid, matches
+from p2p_aios.codec.cid import RAW, cid_of, digest_of, format_cid, hasher_of, is_cid, matches
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.storage.layout import path_of, uploads_of
 from p2p_aios.storage.pins import Pins
@@ -98,8 +98,12 @@ class BlobStore:
         codec: int = RAW,
         expected: Cid | None = None,
         until: Height | None = None,
+        is_copy: bool = False,
     ) -> Cid:
         """Write `data` to disk. until: height up to which it must be kept.
+
+        is_copy: whether others have the blob, too. Then this does not wait for the disk. If the
+        machine crashes, the file may be damaged, and the blob must be fetched again.
 
         Raises Invalid: `blob_too_large`, `blob_mismatch` (its CID is not `expected`); Unavailable:
         `storage_full`, `storage_failed`.
@@ -109,7 +113,7 @@ class BlobStore:
             raise Invalid("blob_mismatch", f"the bytes do not match the CID {format_cid(expected)}")
         cid = expected if expected is not None else cid_of(data, codec)
         if self._reserve(cid, len(data), until):
-            self._write(cid, data)
+            self._write(cid, data, is_synced=not is_copy)
         return cid
 
     def adopt(self, draft: Path, cid: Cid, until: Height | None = None) -> None:
@@ -212,6 +216,34 @@ class BlobStore:
         with self._lock:
             return self._pins.until(cid)
 
+    def keep(self, owner: Cid, cids: Sequence[Cid]) -> list[Cid]:
+        """Keep the blobs of an object until it is released. Returns those that are absent."""
+        with self._lock:
+            self._pins.keep(owner, cids)
+            return [cid for cid in cids if cid not in self._sizes]
+
+    def release(self, owner: Cid, until: Height) -> bool:
+        """Keep the blobs of an object only until this height, unless other objects need them.
+
+        Returns whether the object was kept.
+        """
+        with self._lock:
+            return self._pins.release(owner, until)
+
+    def objects(self, after: Cid | None, limit: int) -> list[Cid]:
+        """Objects that are kept, in order of CID."""
+        with self._lock:
+            return self._pins.objects(after, limit)
+
+    def public_files(self, after: Cid | None, limit: int) -> list[Cid]:
+        """As `objects`, but only those that are not encrypted: files that everybody may read."""
+        found: list[Cid] = []
+        while len(found) < limit and (page := self.objects(after, limit)):
+            after = page[-1]
+            with self._lock:
+                found += [each for each in page if not self._pins.has_fragments(each)]
+        return found[:limit]
+
     def remove(self, cid: Cid) -> bool:
         """Delete a blob and its pin. Returns whether the blob existed. Raises as `collect`."""
         return bool(self._drop(lambda: [cid]))
@@ -246,25 +278,27 @@ class BlobStore:
                 if cid is not None:
                     yield cid, file.stat().st_size
 
-    def _write(self, cid: Cid, data: bytes) -> None:
+    def _write(self, cid: Cid, data: bytes, *, is_synced: bool) -> None:
         draft = self._incoming / f"{next(self._writes)}-{cid.hex()}"
         try:
             with draft.open("xb") as file:
                 file.write(data)
-                flush(file)
+                if is_synced:
+                    flush(file)
         except OSError as error:
             raise self._give_up(draft, len(data), error) from error
-        self._place(cid, draft, len(data))
+        self._place(cid, draft, len(data), is_synced=is_synced)
 
-    def _place(self, cid: Cid, draft: Path, size: int) -> None:
-        """Move a complete file to its final path, and sync this to disk."""
+    def _place(self, cid: Cid, draft: Path, size: int, *, is_synced: bool = True) -> None:
+        """Move a complete file to its final path."""
         path = self._path(cid)
         try:
             if not path.parent.is_dir():
                 path.parent.mkdir(exist_ok=True)
                 _sync_folder(self._blobs)
             draft.rename(path)
-            _sync_folder(path.parent)
+            if is_synced:
+                _sync_folder(path.parent)
         except OSError as error:
             raise self._give_up(draft, size, error) from error
         with self._lock:
@@ -285,10 +319,10 @@ class BlobStore:
         state = (status.st_mtime_ns, status.st_size)
         if self._checked.get(cid) == state:
             return True
-        digest = hashlib.sha256()
+        hasher = hasher_of(cid)
         while piece := os.read(descriptor, _READ_BYTES):
-            digest.update(piece)
-        if digest.digest() != cid[4:]:
+            hasher.update(piece)
+        if hasher.digest() != digest_of(cid):
             return False
         with self._lock:
             while len(self._checked) >= CHECKED_MAX:

@@ -5,8 +5,9 @@ from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Any, Final
 
+from p2p_aios.codec.cid import fragment_cid
 from p2p_aios.errors import Corrupt, Unavailable
-from p2p_aios.units import Cid, Height
+from p2p_aios.units import Cid, Hash, Height
 
 KEEP: Final = Height(2**63 - 1)
 """A pin that never expires."""
@@ -28,6 +29,11 @@ class Pins:
                 "CREATE TABLE IF NOT EXISTS pins (cid BLOB PRIMARY KEY, until INTEGER NOT NULL)"
                 " WITHOUT ROWID"
             )
+            self._database.execute(
+                "CREATE TABLE IF NOT EXISTS kept (object BLOB, cid BLOB, PRIMARY KEY (object, cid))"
+                " WITHOUT ROWID"
+            )
+            self._database.execute("CREATE INDEX IF NOT EXISTS kept_cids ON kept (cid)")
             (verdict,) = self._database.execute("PRAGMA quick_check").fetchone()
         except sqlite3.DatabaseError as error:
             raise Corrupt("pins_corrupt", f"{path} cannot be read: {error}") from None
@@ -35,24 +41,65 @@ class Pins:
             raise Corrupt("pins_corrupt", f"{path} is damaged: {verdict}")
 
     def extend(self, cids: Iterable[Cid], until: Height) -> None:
-        """Pin blobs at least until this height. After a crash, all are pinned or none."""
-        self._change(
-            "INSERT INTO pins VALUES (?, ?)"
-            " ON CONFLICT (cid) DO UPDATE SET until = max(until, excluded.until)",
-            [(cid, min(until, KEEP)) for cid in cids],
-        )
+        """Pin blobs at least until this height. After a crash, all are pinned or none.
+
+        If all are pinned for long enough, nothing is written: each write waits for the disk.
+        """
+        last = min(until, KEEP)
+        short = [(cid, last) for cid in cids if (self.until(cid) or -1) < last]
+        if short:
+            self._change(
+                "INSERT INTO pins VALUES (?, ?)"
+                " ON CONFLICT (cid) DO UPDATE SET until = excluded.until",
+                short,
+            )
 
     def until(self, cid: Cid) -> Height | None:
         rows = self._read("SELECT until FROM pins WHERE cid = ?", (cid,))
         return Height(rows[0][0]) if rows else None
 
     def run_out(self, height: Height) -> list[Cid]:
-        """Blobs whose pins expired before `height`."""
-        rows = self._read("SELECT cid FROM pins WHERE until < ?", (min(height, KEEP),))
+        """Blobs whose pins expired before `height`, and that no object needs."""
+        rows = self._read(
+            "SELECT cid FROM pins WHERE until < ?"
+            " AND NOT EXISTS (SELECT 1 FROM kept WHERE kept.cid = pins.cid)",
+            (min(height, KEEP),),
+        )
         return [Cid(cid) for (cid,) in rows]
 
     def drop(self, cids: Iterable[Cid]) -> None:
         self._change("DELETE FROM pins WHERE cid = ?", [(cid,) for cid in cids])
+
+    def keep(self, owner: Cid, cids: Iterable[Cid]) -> None:
+        """Keep blobs until the object `owner` is released. It can be called several times."""
+        self._change("INSERT OR IGNORE INTO kept VALUES (?, ?)", [(owner, cid) for cid in cids])
+
+    def release(self, owner: Cid, until: Height) -> bool:
+        """Keep the blobs of an object only until this height. Returns whether it was kept.
+
+        Blobs that other objects need stay.
+        """
+        cids = [cid for (cid,) in self._read("SELECT cid FROM kept WHERE object = ?", (owner,))]
+        # Blobs without a pin would never be deleted. So a crash must not come in between.
+        self.extend(map(Cid, cids), until)
+        self._change("DELETE FROM kept WHERE object = ?", [(owner,)])
+        return bool(cids)
+
+    def objects(self, after: Cid | None, limit: int) -> list[Cid]:
+        """Objects that are kept, in order of CID."""
+        found: list[Cid] = []
+        # One question for each object. DISTINCT would read the rows of all their blobs.
+        next_one = "SELECT object FROM kept WHERE object > ? ORDER BY object LIMIT 1"
+        while len(found) < limit and (rows := self._read(next_one, (after or b"",))):
+            after = Cid(rows[0][0])
+            found.append(after)
+        return found
+
+    def has_fragments(self, owner: Cid) -> bool:
+        """Whether the object is encrypted, or will be when its upload is complete."""
+        bounds = [fragment_cid(Hash(each * 32)) for each in (b"\x00", b"\xff")]
+        ask = "SELECT 1 FROM kept WHERE object = ? AND cid BETWEEN ? AND ? LIMIT 1"
+        return bool(self._read(ask, (owner, *bounds)))
 
     def _read(self, question: str, values: Sequence[object]) -> list[tuple[Any, ...]]:
         try:

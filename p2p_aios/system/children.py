@@ -19,7 +19,11 @@ SEARCH_LISTS: Final = ("PATH", "PYTHONPATH", "LD_LIBRARY_PATH")
 """Variables with lists of folders. Empty and relative entries mean the working folder."""
 FORGOTTEN: Final = ("PYTHONSTARTUP", "PYTHONINSPECT", "PYTHONSAFEPATH")
 """Variables that a child does not get: for interactive use, or set by us."""
-
+SECRET_VARIABLES: Final = ("AIOS_PASSPHRASE", "AIOS_TOKEN")
+"""Variables that a process must not get if it handles the data of strangers, or has connections to
+them. They open the operator's keys and node."""
+NEEDED: Final = ("PYTHONHOME", "PYTHONPATH", "LD_LIBRARY_PATH")
+"""Without them, some installations cannot start Python."""
 
 PYTHON: Final = (sys.executable, "-P")
 """This interpreter, without imports from the working folder."""
@@ -40,3 +44,16 @@ def child_environment(base: Mapping[str, str] | None = None) -> dict[str, str]:
             if absolute := [folder for folder in folders if os.path.isabs(folder)]:
                 kept[name] = os.pathsep.join(absolute)
     return kept | {"PYTHONSAFEPATH": "1"}
+
+
+def public_environment() -> dict[str, str]:
+    """As `child_environment`, without secrets."""
+    return {
+        name: value for name, value in child_environment().items() if name not in SECRET_VARIABLES
+    }
+
+
+def bare_environment() -> dict[str, str]:
+    """Only what Python needs to start. For programs that a stranger could take over."""
+    known = child_environment()
+    return {name: known[name] for name in (*NEEDED, "PYTHONSAFEPATH") if name in known}

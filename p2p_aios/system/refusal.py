@@ -6,14 +6,18 @@ Code that handles an OSError raises an error with its own code, and uses `reason
         raise Unavailable("keystore_unwritable", f"cannot write {path}: {reason(error)}") from None
 
 An OSError that nobody handles gets a general code at the end of the program: see `fault_of`.
+
+A child process sends an error to its parent with `tell_refusal`, and the parent raises what
+`read_refusal` returns.
 """
 
 import errno
 import os
 from typing import Final
 
-from p2p_aios.errors import Unavailable
+from p2p_aios.errors import AiosError, Corrupt, Invalid, Unavailable
 
+KINDS: Final = {kind.kind: kind for kind in (Invalid, Unavailable, Corrupt)}
 _FULL: Final = "the disk is full; free some space, or use another disk"
 _RIGHTS: Final = "permission denied; check its owner and permissions (ls -ld)"
 _FILES: Final = "too many files are open; raise the limit (ulimit -n)"
@@ -57,3 +61,15 @@ def fault_of(error: OSError) -> Unavailable:
     code = REASONS.get(error.errno or 0, ("system_refused", ""))[0]
     place = f"{error.filename}: " if error.filename is not None else ""
     return Unavailable(code, f"{place}{reason(error)}")
+
+
+def tell_refusal(error: AiosError | OSError) -> tuple[str, str, str]:
+    """An error for another process."""
+    fault = fault_of(error) if isinstance(error, OSError) else error
+    return fault.kind, fault.code, fault.message
+
+
+def read_refusal(told: tuple[str, str, str]) -> AiosError:
+    """The error that `tell_refusal` has told."""
+    kind, code, message = told
+    return KINDS[kind](code, message)

@@ -19,6 +19,7 @@ says what something is, and the pash says how much it is worth.
 import hashlib
 from collections.abc import Iterator
 from dataclasses import dataclass, field
+from functools import cache
 from typing import Final
 
 from p2p_aios.codec import cbor
@@ -29,14 +30,20 @@ from p2p_aios.trie.nodes import (
     ID_BYTES,
     SLOTS,
     Branch,
-    Changes,
     Extension,
     Leaf,
     Node,
     pack_path,
     unpack_path,
 )
-from p2p_aios.trie.sums import SUM_BYTES, add_links, each_sum, pack_sums, record_sums, unpack_sums
+from p2p_aios.trie.sums import (
+    SUM_BYTES,
+    add_links,
+    each_sum,
+    pack_sums,
+    record_sums,
+    unpack_sums,
+)
 from p2p_aios.units import Hash
 
 VALUE_BYTES_MAX: Final = 1 << 20
@@ -47,6 +54,7 @@ _LEAF, _EXTENSION, _BRANCH, _ROOT = range(4)
 _LEAF_HEAD: Final = bytes((0x83, _LEAF))
 _BRANCH_HEAD: Final = bytes((0x83, _BRANCH, 0x42))
 """Beginning of a branch without a value."""
+_NO_SUM: Final = bytes(SUM_BYTES)
 # A branch begins with: array head, kind, head of the bitmap, bitmap (2 bytes), head of the links.
 _BITMAP_AT: Final = 3
 _LINKS_AT: Final = 5
@@ -109,7 +117,7 @@ class NodeCodec:
 
     def _branch(self, bits: bytes, links: bytes, value: bytes | None, ids: bytes) -> Branch:
         bitmap, width = int.from_bytes(bits, "big"), self.link_bytes
-        occupied = [slot for slot in range(SLOTS) if bitmap >> slot & 1]
+        occupied = _slots(bitmap)
         if len(bits) != 2 or not occupied or len(links) != width * len(occupied):
             raise _malformed("a branch's bitmap and links disagree")
         children: list[bytes | None] = [None] * SLOTS
@@ -138,6 +146,14 @@ class NodeCodec:
         digest = hashlib.sha256(encoded).digest()
         return digest + self._sums_of(encoded) if self.sums else digest
 
+    def branch_link(self, stored: bytes, links_at: int, ids_at: int) -> bytes:
+        """The link of a stored branch with this `layout`."""
+        encoded = stored[:ids_at]
+        count, rest = divmod(ids_at - links_at, self.link_bytes)
+        if not self.sums or rest or stored[0] != _BRANCH_HEAD[0]:
+            return self.link(encoded)
+        return hashlib.sha256(encoded).digest() + add_links(stored, links_at, count, self.sums)
+
     def _sums_of(self, encoded: bytes) -> bytes:
         if encoded.startswith(_LEAF_HEAD):
             start, _ = _bytes_at(encoded, _bytes_at(encoded, len(_LEAF_HEAD))[1])
@@ -160,6 +176,11 @@ class NodeCodec:
         """The sums of a record. Raises Invalid(`leaf_unweighed`)."""
         return unpack_sums(record_sums(value, self.sums))
 
+    def has_sum(self, link: bytes, which: int) -> bool:
+        """Whether the sum number `which` of a link is not 0."""
+        at = HASH_BYTES + SUM_BYTES * which
+        return link[at : at + SUM_BYTES] != _NO_SUM
+
     def totals(self, link: bytes | None) -> tuple[int, ...]:
         return (0,) * self.sums if link is None else unpack_sums(link[HASH_BYTES : self.link_bytes])
 
@@ -168,14 +189,30 @@ class NodeCodec:
             link = sha256(cbor.encode(None)) + bytes(SUM_BYTES * self.sums)
         return sha256(cbor.encode((_ROOT, link))) if self.sums else Hash(link)
 
-    def revalue(self, stored: bytes, path: bytes, value: bytes) -> bytes | None:
-        """Raises Invalid(`value_too_large`)."""
+    def revalue(self, stored: bytes, key: bytes, value: bytes | None) -> tuple[bytes, bytes] | None:
+        """Stored form and link of a leaf with a new value. None if it is not the leaf of `key`.
+
+        Raises Invalid: `value_too_large`, `leaf_unweighed`.
+        """
+        if stored[1] != _LEAF or value is None or not key:
+            return None
+        at = _end_of_bytes(stored, len(_LEAF_HEAD))
+        # A key has only one path. So the leaf keeps the part of it that it contains.
+        if stored[_end_of_bytes(stored, at) :] != key:
+            return None
         _check_size(value)
-        head = _LEAF_HEAD + cbor.encode(pack_path(path, True))
-        return head + cbor.encode(value) if stored.startswith(head) else None
+        encoded = stored[:at] + cbor.encode_bytes(value)
+        link = hashlib.sha256(encoded).digest()
+        return encoded + key, link + record_sums(value, self.sums) if self.sums else link
 
     def is_branch(self, stored: bytes) -> bool:
         return stored[1] == _BRANCH
+
+    def is_leaf(self, stored: bytes) -> bool:
+        return stored[1] == _LEAF
+
+    def key(self, stored: bytes) -> bytes:
+        return stored[_end_of_bytes(stored, _end_of_bytes(stored, len(_LEAF_HEAD))) :]
 
     def child(self, stored: bytes, slot: int) -> bytes | None:
         bitmap = stored[_BITMAP_AT] << 8 | stored[_BITMAP_AT + 1]
@@ -187,35 +224,32 @@ class NodeCodec:
         id_at = len(stored) - ID_BYTES * (bitmap.bit_count() - index)
         return stored[at : at + width] + stored[id_at : id_at + ID_BYTES]
 
+    def children(self, stored: bytes) -> list[tuple[int, bytes]]:
+        bitmap = stored[_BITMAP_AT] << 8 | stored[_BITMAP_AT + 1]
+        at, width = _links_start(stored), self.link_bytes
+        id_at = len(stored) - ID_BYTES * bitmap.bit_count()
+        found = []
+        for slot in _slots(bitmap):
+            found.append((slot, stored[at : at + width] + stored[id_at : id_at + ID_BYTES]))
+            at, id_at = at + width, id_at + ID_BYTES
+        return found
+
     def widths(self, stored: bytes, which: int) -> Iterator[tuple[int, int]]:
         """Slot and sum number `which` of each child of a branch."""
         bitmap = stored[_BITMAP_AT] << 8 | stored[_BITMAP_AT + 1]
-        slots = [slot for slot in range(SLOTS) if bitmap >> slot & 1]
+        slots = _slots(bitmap)
         sums = each_sum(stored, _links_start(stored), len(slots), self.sums, which)
         return zip(slots, sums, strict=True)
 
-    def splice(self, stored: bytes, changes: Changes) -> tuple[bytes, bytes]:
+    def layout(self, stored: bytes) -> tuple[int, int, int]:
+        """The bitmap of a branch, and where its links and its ids begin."""
         bitmap = stored[_BITMAP_AT] << 8 | stored[_BITMAP_AT + 1]
-        width, start = self.link_bytes, _links_start(stored)
-        cut = len(stored) - ID_BYTES * bitmap.bit_count()
-        encoded, ids = bytearray(stored[:cut]), bytearray(stored[cut:])
-        for slot, reference in changes:
-            if not bitmap >> slot & 1:
-                return self._insert(stored, changes)
-            index = (bitmap & ((1 << slot) - 1)).bit_count()
-            at = start + width * index
-            encoded[at : at + width] = reference[:-ID_BYTES]
-            at = ID_BYTES * index
-            ids[at : at + ID_BYTES] = reference[-ID_BYTES:]
-        return bytes(encoded), bytes(ids)
+        return bitmap, _links_start(stored), len(stored) - ID_BYTES * bitmap.bit_count()
 
-    def _insert(self, stored: bytes, changes: Changes) -> tuple[bytes, bytes]:
-        node = self.decode(*self.split(stored))
-        assert isinstance(node, Branch)
-        children = list(node.children)
-        for slot, reference in changes:
-            children[slot] = reference
-        return self.encode(Branch(tuple(children), node.value))
+
+@cache
+def _slots(bitmap: int) -> tuple[int, ...]:
+    return tuple([slot for slot in range(SLOTS) if bitmap >> slot & 1])
 
 
 def _links_start(stored: bytes) -> int:
@@ -231,6 +265,11 @@ def _bytes_at(stored: bytes, at: int) -> tuple[int, int]:
         return at + 1, at + 1 + short
     start = at + 1 + (1 << (short - 24))
     return start, start + int.from_bytes(stored[at + 1 : start], "big")
+
+
+def _end_of_bytes(stored: bytes, at: int) -> int:
+    """Where the CBOR byte string whose head is at `at` ends."""
+    return at + 2 + stored[at + 1] if stored[at] == 0x58 else _bytes_at(stored, at)[1]
 
 
 def _check_size(value: bytes) -> None:
@@ -260,8 +299,12 @@ ROOT_KEY: Final = b"\xc1"
 
 
 def state_path(key: bytes) -> bytes:
-    """Path of a key in its trie: sha256(key). So all paths have one length and are spread evenly.
+    """Path of a key in its trie: 31 bytes of sha256(key without its first byte), then this byte.
+
+    So all paths have one length and are spread evenly. The first byte of a key names its table. It
+    comes last, so that all records about one address lie together, and people have the same order
+    in both tries. A block that pays neighbours changes much fewer nodes.
 
     The path of ROOT_KEY is empty.
     """
-    return b"" if key == ROOT_KEY else sha256(key)
+    return b"" if key == ROOT_KEY else hashlib.sha256(key[1:]).digest()[:-1] + key[:1]

@@ -79,29 +79,65 @@ def walk(
 
 
 def leaves(
+    codec: Codec, read: Read, root: bytes | None, first: bytes = b""
+) -> Iterator[tuple[bytes, Leaf]]:
+    """(path in nibbles, leaf) of all leaves from path `first` (nibbles) on, in ascending order."""
+    pending = subtrees_from(codec, read, root, first)
+    while pending:
+        prefix, reference = pending.pop()
+        node = open_node(codec, load(read, reference))
+        if isinstance(node, Leaf):
+            yield prefix + node.path, node
+        else:
+            pending += reversed(list(below(prefix, node)))
+
+
+def leaf_keys(
     codec: Codec,
     read: Read,
     root: bytes | None,
     first: bytes = b"",
     is_wanted: Callable[[bytes], bool] = lambda _: True,
-) -> Iterator[tuple[bytes, Leaf]]:
-    """(path in nibbles, leaf) of all leaves from path `first` (nibbles) on, in ascending order.
+) -> Iterator[bytes]:
+    """Keys of the same leaves. This is much faster than `leaves`, because it decodes hardly any.
 
     is_wanted: called with the reference of each subtree. If it returns False, the subtree is
     skipped.
     """
-    pending = [] if root is None else [(b"", root)]
+    pending = [reference for _, reference in subtrees_from(codec, read, root, first)]
     while pending:
-        prefix, reference = pending.pop()
+        reference = pending.pop()
         if not is_wanted(reference):
             continue
+        stored = load(read, reference)
+        if codec.is_branch(stored):
+            pending += [child for _, child in reversed(codec.children(stored))]
+        elif codec.is_leaf(stored):
+            yield codec.key(stored)
+        else:
+            pending += [child for _, child in below(b"", open_node(codec, stored))]
+
+
+def subtrees_from(
+    codec: Codec, read: Read, root: bytes | None, first: bytes
+) -> list[tuple[bytes, bytes]]:
+    """(prefix of the path in nibbles, reference) of the largest subtrees that contain exactly the
+    leaves from path `first` on, in descending order."""
+    later: list[tuple[bytes, bytes]] = []
+    prefix, reference = b"", root
+    while reference is not None:
+        if first <= prefix:
+            return [*later, (prefix, reference)]
         node = open_node(codec, load(read, reference))
         if isinstance(node, Leaf):
-            path = prefix + node.path
-            if path >= first:
-                yield path, node
-            continue
-        pending += [each for each in below(prefix, node) if each[0] >= first[: len(each[0])]][::-1]
+            return [*later, (prefix, reference)] if first <= prefix + node.path else later
+        inside, reference = list(below(prefix, node)), None
+        for path, child in reversed(inside):
+            if first.startswith(path):
+                prefix, reference = path, child
+            elif path > first:
+                later.append((path, child))
+    return later
 
 
 def below(prefix: bytes, node: Node) -> Iterator[tuple[bytes, bytes]]:

@@ -12,7 +12,7 @@ its own encoding, and it has no id.
 Structure: Ethereum's Yellow Paper, appendix D.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Final, Protocol
 
@@ -59,8 +59,6 @@ class Leaf:
 
 
 Node = Branch | Extension | Leaf
-Changes = Sequence[tuple[int, bytes]]
-"""Changes of a branch: (slot, new reference), in ascending order."""
 
 
 class Codec(Protocol):
@@ -85,7 +83,7 @@ class Codec(Protocol):
         """Encoding and ids of a stored node."""
 
     def link(self, encoded: bytes) -> bytes:
-        """The link of a node. Its sums are calculated from its content."""
+        """The link of a node."""
 
     def root_hash(self, link: bytes | None) -> Hash:
         """The root hash of a trie. `link` is None if the trie is empty."""
@@ -93,16 +91,18 @@ class Codec(Protocol):
     def totals(self, link: bytes | None) -> tuple[int, ...]:
         """The sums in a link."""
 
-    def revalue(self, stored: bytes, path: bytes, value: bytes) -> bytes | None:
-        """Encoding of a leaf with a new value. None if it is no leaf, or has another path."""
-
     def is_branch(self, stored: bytes) -> bool: ...
+
+    def is_leaf(self, stored: bytes) -> bool: ...
+
+    def key(self, stored: bytes) -> bytes:
+        """The key that a stored leaf remembers."""
 
     def child(self, stored: bytes, slot: int) -> bytes | None:
         """Reference of the child in a slot of a branch."""
 
-    def splice(self, stored: bytes, changes: Changes) -> tuple[bytes, bytes]:
-        """Encoding and ids of a branch after `changes`."""
+    def children(self, stored: bytes) -> list[tuple[int, bytes]]:
+        """Slot and reference of each child of a branch, in ascending order."""
 
 
 def root_hash(codec: Codec, root: bytes | None) -> Hash:

@@ -24,12 +24,15 @@ from p2p_aios.units import Hash
 REFERENCE_BYTES_MAX: Final = 128
 """Longest reference of a root: hash, sums and append id."""
 
+_WEIGHED: Final = 0xC
+"""First half of the first byte of a key in the contribution trie."""
+
 Reference = Annotated[bytes, Size(1, REFERENCE_BYTES_MAX)]
 
 
 def is_weighed(key: bytes) -> bool:
     """Whether the record at this key lies in the contribution trie."""
-    return key[0] >> 4 == 0xC
+    return key[0] >> 4 == _WEIGHED
 
 
 def codec_of(key: bytes) -> NodeCodec:
@@ -86,10 +89,11 @@ def update_state(
     Raises as `trie.bulk.update`. A record of the contribution trie begins with its sums, otherwise
     Invalid(`leaf_unweighed`).
     """
-    weighed = {key: value for key, value in writes.items() if is_weighed(key)}
-    if weighed:
-        writes = {key: value for key, value in writes.items() if key not in weighed}
-    state = update_records(STATE_CODEC, read, roots.state, writes, next_id)
+    weighed: dict[bytes, bytes | None] = {}
+    others: dict[bytes, bytes | None] = {}
+    for key, value in writes.items():
+        (weighed if key[0] >> 4 == _WEIGHED else others)[key] = value
+    state = update_records(STATE_CODEC, read, roots.state, others, next_id)
     if not weighed:
         return StateChange(Roots(state.root, roots.pash), state.nodes, state.stale, state.next_id)
     pash = update_records(PASH_CODEC, read, roots.pash, weighed, state.next_id)

@@ -14,7 +14,7 @@ from p2p_aios.trie.nodes import HASH_BYTES
 
 SUM_BYTES: Final = 16
 SUM_MAX: Final = 2 ** (8 * SUM_BYTES) - 1
-_ITEM_HEAD: Final = 0x40 + SUM_BYTES
+_ITEM_HEAD: Final = bytes((0x40 + SUM_BYTES,))
 """CBOR head of a byte string with 16 bytes."""
 _ITEM_BYTES: Final = 1 + SUM_BYTES
 _ARRAY_HEAD: Final = 0x80
@@ -27,19 +27,17 @@ def record_sums(value: bytes, count: int) -> bytes:
 
     Raises Invalid(`leaf_unweighed`).
     """
-    end = 1 + count * _ITEM_BYTES
-    if len(value) < end or not count <= value[0] - _ARRAY_HEAD <= _ARRAY_ITEMS_MAX:
-        raise _unweighed(count)
-    sums = b""
-    for at in range(1, end, _ITEM_BYTES):
-        if value[at] != _ITEM_HEAD:
-            raise _unweighed(count)
-        sums += value[at + 1 : at + _ITEM_BYTES]
-    return sums
+    layout = _record_layout(count)
+    heads = value[1 : layout.size : _ITEM_BYTES] if len(value) >= layout.size else b""
+    if heads != _ITEM_HEAD * count or not count <= value[0] - _ARRAY_HEAD <= _ARRAY_ITEMS_MAX:
+        raise Invalid("leaf_unweighed", f"a record does not begin with {count} sums of 16 bytes")
+    return b"".join(layout.unpack_from(value))
 
 
-def _unweighed(count: int) -> Invalid:
-    return Invalid("leaf_unweighed", f"a record does not begin with {count} sums of 16 bytes")
+@cache
+def _record_layout(count: int) -> Struct:
+    """After the head of the array, each sum follows its own head."""
+    return Struct("x" + f"x{SUM_BYTES}s" * count)
 
 
 def add_links(encoded: bytes, at: int, children: int, count: int) -> bytes:

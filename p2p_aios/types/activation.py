@@ -35,7 +35,8 @@ class DatedEdition:
 
 
 FOUNDING: Final = tuple(
-    Edition(name, 1) for name in ("compute", "learning", "money", "registry", "scores")
+    Edition(name, 1)
+    for name in ("compute", "datasets", "learning", "money", "registry", "scores", "storage")
 )
 """The chapters that a new chain follows from its first block on."""
 

@@ -2,13 +2,23 @@
 
 from dataclasses import dataclass
 
+from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import JobId, JobKind
 from p2p_aios.types.event import Event
-from p2p_aios.units import Address, Amount, Cid, Height
+from p2p_aios.units import Address, Amount, Cid, Hash, Height
 
-AUDITED_KINDS = (JobKind.EVALUATE, JobKind.AGGREGATE)
+AUDITED_KINDS = (JobKind.EVALUATE, JobKind.AGGREGATE, JobKind.STANDING)
 """Kinds of job whose output everybody can calculate again, to the same bytes."""
+
+
+@dataclass(frozen=True, slots=True)
+class SealOutput(Action, tag=21):
+    """Fix the output that the sender got when it repeated a job, without showing it."""
+
+    job: JobId
+    seal: Hash
+    """See `output_seal`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -18,6 +28,20 @@ class ReportOutput(Action, tag=20):
     job: JobId
     output: Cid | None
     """None if the job cannot be run with its inputs."""
+    trail: Hash
+    """Digest of what the job calculates on its way to the output (`compute.verify.repeat`). The
+    worker does not publish it, so it shows that the sender has repeated the job. Without an output:
+    0."""
+    salt: Hash
+    """That of the seal."""
+
+
+def output_seal(
+    chain_id: Hash, job: JobId, validator: Address, output: Cid | None, trail: Hash, salt: Hash
+) -> Hash:
+    """The seal of an output. It is valid only for this validator and job."""
+    sealed = job + validator + (output or b"") + trail + salt
+    return signing_digest("output-seal", chain_id, sealed)
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +51,13 @@ class AuditOpened(Event, tag=23):
     job: JobId
     worker: Address
     deadline: Height
+
+
+@dataclass(frozen=True, slots=True)
+class ReportsOpened(Event, tag=26):
+    """Enough validators have sealed an output, and now publish it."""
+
+    job: JobId
 
 
 @dataclass(frozen=True, slots=True)

@@ -27,6 +27,8 @@ class JobKind(IntEnum):
     """Calculate the exact score of a model on a public test shard."""
     AGGREGATE = 3
     """Combine a base model and updates to a new model, eq. (7)."""
+    STANDING = 4
+    """Calculate the exact score of a random model. The chain itself gives out this work."""
 
 
 JobKinds = Annotated[tuple[JobKind, ...], Size(1, 8)]
@@ -139,6 +141,16 @@ class AggregateArguments:
 
 
 @dataclass(frozen=True, slots=True)
+class StandingArguments:
+    """Arguments of STANDING; inputs: none, output: an encoded Score, units: rows."""
+
+    seed: Hash
+    """Model and rows follow from it."""
+    bond: Amount
+    """Bond of the worker when it got the job. The reward follows from it."""
+
+
+@dataclass(frozen=True, slots=True)
 class JobForm:
     """The arguments and inputs of a kind of job."""
 
@@ -158,6 +170,7 @@ JOB_FORMS: Final = {
     JobKind.AGGREGATE: JobForm(
         AggregateArguments, (2, 64), 0, "a base model and at least one update"
     ),
+    JobKind.STANDING: JobForm(StandingArguments, (0, 0), 0, "no inputs"),
 }
 
 

@@ -23,9 +23,11 @@ class Kind(IntEnum):
     UPDATES = 4
     """Updates of models, by their measured impact."""
     DATA = 5
-    """Records of data that were used. This is not built yet."""
+    """Datasets on which models were trained, by the measured value of the updates."""
     STORAGE = 6
-    """Stored bytes that were proven. This is not built yet."""
+    """Files that were stored for others, and proven."""
+    STANDING = 7
+    """Jobs that the chain itself gives to each worker, once in an epoch."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,7 +6,7 @@ carry them as tag and bytes. Whoever receives a request finds its handler in a t
 and refuses what is not there. Whoever asks names the type of the answer that it expects.
 
 A frame is a big-endian u32 length and that many bytes. On the gateway's pipes each frame holds a
-canonical CBOR value: the node writes `Call` and `StoreBlob`, the gateway writes `Up`, `Answer` and
+canonical CBOR value: the node writes `Call` and `StoreBlobs`, the gateway writes `Up`, `Answer` and
 `Failure`. On an agent's Unix socket a CBOR frame (`AgentCall`, `AgentReply`) is followed by as many
 raw blob frames as it announces. Everything is data: no frame ever holds code.
 """
@@ -88,7 +88,7 @@ class ListContributors(WorkRequest, tag=3):
 
 @dataclass(frozen=True, slots=True)
 class Done(WorkAnswer, tag=1):
-    """Answer to Ping and StoreBlob."""
+    """Answer to Ping and StoreBlobs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,15 +143,20 @@ class Call:
 
 
 @dataclass(frozen=True, slots=True)
-class StoreBlob:
-    """Put a blob into the cluster's object store, for calls that name it."""
-
-    id: CallId
+class SentBlob:
     cid: Cid
     data: Blob
 
 
-GatewayCall = Annotated[Call | StoreBlob, Variants({1: Call, 2: StoreBlob})]
+@dataclass(frozen=True, slots=True)
+class StoreBlobs:
+    """Keep blobs in the gateway, for calls that name them."""
+
+    id: CallId
+    blobs: Annotated[tuple[SentBlob, ...], Size(1, BLOBS_PER_CALL_MAX)]
+
+
+GatewayCall = Annotated[Call | StoreBlobs, Variants({1: Call, 2: StoreBlobs})]
 """What a node writes."""
 
 

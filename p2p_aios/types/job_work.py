@@ -6,7 +6,7 @@ from typing import Annotated
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.types.compute import JobId, JobKind
 from p2p_aios.types.gateway import Terms, WorkAnswer, WorkRequest
-from p2p_aios.units import Address, Cid
+from p2p_aios.units import Address, Cid, Hash
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,3 +37,5 @@ class RepeatJob(WorkRequest, tag=17):
 @dataclass(frozen=True, slots=True)
 class JobRepeated(WorkAnswer, tag=16):
     output: Cid
+    trail: Hash
+    """As in `ReportOutput`."""

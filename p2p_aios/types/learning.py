@@ -14,6 +14,7 @@ from p2p_aios.codec.limits import Range, Size
 from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.types.action import Action
 from p2p_aios.types.aggregation import Aggregation
+from p2p_aios.types.datasets import DataUse
 from p2p_aios.types.model import ModelSpec, TrainingPlan
 from p2p_aios.units import FIXED_ONE, Address, Amount, Cid, Hash
 
@@ -64,6 +65,9 @@ class SubmitTask(Action, tag=32):
     examiners: Annotated[tuple[Hash, ...], Size(0, 16)] = ()
     """Offers of secret test rows (`types.rows`), for a task without public ones."""
     momentum: Momentum = 0
+    data: DataUse | None = None
+    """Datasets on which the contributors train. Their terms must allow it, and their owners earn
+    Pash for it."""
 
 
 @dataclass(frozen=True, slots=True)

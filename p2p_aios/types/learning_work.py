@@ -7,6 +7,7 @@ from p2p_aios.codec.limits import Range, Size
 from p2p_aios.types.gateway import Terms, WorkAnswer, WorkRequest
 from p2p_aios.types.learning import Momentum, Round, RoundResult, SubmitTask, TaskId, Verdict
 from p2p_aios.types.model import ModelSpec, ModulePath, TrainingPlan
+from p2p_aios.types.proof import StateProof
 from p2p_aios.types.rows import EXAMINERS_MAX
 from p2p_aios.types.workload import EARLIER_MODELS_MAX
 from p2p_aios.units import Address, Cid, Hash
@@ -30,6 +31,8 @@ class TrainRound(WorkRequest, tag=32):
     update_limit: Annotated[int, Range(1, 2**31 - 1)]
     base: Cid
     momentum: Momentum = 0
+    proof: StateProof | None = None
+    """Proof of the round's record. Without it, the contributor has to ask a node for one."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -68,7 +68,7 @@ class StateRecord:
 class StateRange:
     """Consecutive records of the state after one block, and the proof that none is missing.
 
-    Records are ordered by `state_path`, the hash of their key. `trie.ranges.verify_range` checks
+    Records are ordered by `state_path`, a hash of their key. `trie.ranges.verify_range` checks
     them against the root of their trie, and returns where the next range begins.
     """
 

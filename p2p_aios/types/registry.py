@@ -59,6 +59,11 @@ class BackValidator(Action, tag=7):
 
 
 @dataclass(frozen=True, slots=True)
+class ReturnValidator(Action, tag=8):
+    """The node of the sender runs again. The sender had lost its seat because the node was off."""
+
+
+@dataclass(frozen=True, slots=True)
 class EvidenceRecorded(Event, tag=4):
     """A validator has contradicted itself. It has lost its place for ever."""
 
@@ -94,6 +99,20 @@ class ValidatorLeft(Event, tag=11):
 
     def payments(self) -> tuple[tuple[Address, int], ...]:
         return ((self.owner, self.bond),)
+
+
+@dataclass(frozen=True, slots=True)
+class ValidatorAway(Event, tag=14):
+    """The validator has proposed no block for a long time. It gets no new seat until it returns."""
+
+    validator: Address
+
+
+@dataclass(frozen=True, slots=True)
+class ValidatorReturned(Event, tag=15):
+    """The influence of the validator counts again."""
+
+    validator: Address
 
 
 @dataclass(frozen=True, slots=True)

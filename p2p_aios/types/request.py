@@ -1,7 +1,7 @@
 """Requests between nodes. Each one has its own stream, with one request and one response.
 
 A node that is behind asks for ranges of finalized blocks. The blob store asks for blobs by CID.
-Each message fits into one frame of `RESPONSE_BYTES_MAX`.
+A response has at most `RESPONSE_BYTES_MAX` bytes.
 """
 
 from collections.abc import Iterable
@@ -14,16 +14,19 @@ from p2p_aios.types.block import FinalizedBlock
 from p2p_aios.types.event import Code
 from p2p_aios.units import Cid, Epoch, Hash, Height
 
-REQUEST_BYTES_MAX: Final = 256
+REQUEST_BYTES_MAX: Final = 2048
 """Largest encoded request."""
-RESPONSE_BYTES_MAX: Final = 1 << 20
+CHUNK_BYTES_MAX: Final = 1 << 20
+"""Largest part of a blob in one response: a whole fragment of a stored file. Its holder hashes the
+fragment for each request, to notice damages."""
+RESPONSE_BYTES_MAX: Final = CHUNK_BYTES_MAX + 256
 """Largest encoded response."""
 RANGE_BLOCKS_MAX: Final = 64
 """Largest number of blocks in one response."""
 BLOB_BYTES_MAX: Final = 64 << 20
 """Limit of the decoder for a blob. The protocol's limit is `Params.blob_bytes_max`."""
-CHUNK_BYTES_MAX: Final = RESPONSE_BYTES_MAX - 256
-"""Largest part of a blob in one response, so that the response fits into a frame."""
+BLOBS_TOGETHER_MAX: Final = 32
+"""Largest number of blobs in one response."""
 ADDRESSES_MAX: Final = 256
 """Largest number of addresses in one response."""
 PeerAddressText = Annotated[str, Size(1, 160)]
@@ -62,6 +65,13 @@ class HasBlob:
 
 
 @dataclass(frozen=True, slots=True)
+class GetSmallBlobs:
+    """Asks for several blobs at once. Answered by SmallBlobs."""
+
+    cids: Annotated[tuple[Cid, ...], Size(1, BLOBS_TOGETHER_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
 class GetAddresses:
     """Asks where the members of the committees are. Answered by MemberAddresses."""
 
@@ -70,8 +80,17 @@ class GetAddresses:
 
 
 PeerRequest = Annotated[
-    GetStatus | GetBlocks | GetBlob | HasBlob | GetAddresses,
-    Variants({1: GetStatus, 2: GetBlocks, 3: GetBlob, 4: HasBlob, 5: GetAddresses}),
+    GetStatus | GetBlocks | GetBlob | HasBlob | GetAddresses | GetSmallBlobs,
+    Variants(
+        {
+            1: GetStatus,
+            2: GetBlocks,
+            3: GetBlob,
+            4: HasBlob,
+            5: GetAddresses,
+            6: GetSmallBlobs,
+        }
+    ),
 ]
 
 
@@ -111,6 +130,15 @@ class BlobSize:
 
 
 @dataclass(frozen=True, slots=True)
+class SmallBlobs:
+    blobs: Annotated[
+        tuple[Annotated[bytes, Size(0, CHUNK_BYTES_MAX)] | None, ...], Size(0, BLOBS_TOGETHER_MAX)
+    ]
+    """In the order of the request. None if the sender does not have a blob, or if it does not fit
+    into the response."""
+
+
+@dataclass(frozen=True, slots=True)
 class MemberAddresses:
     addresses: Annotated[tuple[PeerAddressText, ...], Size(0, ADDRESSES_MAX)]
     """Addresses of committee members that the sender knows."""
@@ -125,7 +153,7 @@ class RequestRefused:
 
 
 Response = Annotated[
-    Status | Blocks | BlobChunk | BlobSize | MemberAddresses | RequestRefused,
+    Status | Blocks | BlobChunk | BlobSize | MemberAddresses | SmallBlobs | RequestRefused,
     Variants(
         {
             1: Status,
@@ -133,6 +161,7 @@ Response = Annotated[
             3: BlobChunk,
             4: BlobSize,
             5: MemberAddresses,
+            6: SmallBlobs,
             15: RequestRefused,
         }
     ),

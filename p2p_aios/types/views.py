@@ -168,6 +168,9 @@ class TransactionStatus:
     """For a void transaction: the one that was included with its nonce. None if it expired."""
 
 
+CID_PAGE_MAX: Final = 1024
+"""Largest number of CIDs in one call about stored objects."""
+CidPage = Annotated[tuple[Cid, ...], Size(0, CID_PAGE_MAX)]
 Peers = Annotated[tuple[PeerView, ...], Size(0, LISTING_MAX)]
 
 

@@ -1,71 +1,50 @@
 """`aios attack`: what hostile contributors do to a model, and what they earn."""
 
 import os
-from enum import StrEnum
+from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from compute.cli.learn.plot import picture_format
 from p2p_aios.cli.blob.files import write_file
 from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.display import emit_json
+from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.pictures import picture_format
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import current, reopen_session
 from p2p_aios.system.paths import find_home
+from testnet.attack.options import RULES, TrialOptions
+from testnet.folder.layout import DEFAULT_ROOT, Layout, layout_at
 
 if TYPE_CHECKING:
     from testnet.attack.heat_map import HeatMap
     from testnet.attack.results import Results
     from testnet.attack.trial import Trial
 
-RULES: Final = ("mean", "median", "krum", "default")
+USUAL: Final = ("sign-flip", "half-time")
+"""Attacks on a testnet if the user names none. Each takes about a minute."""
 attack_app = typer.Typer(name="attack", add_completion=False)
 
 
-class Grid(StrEnum):
-    """Sets of settings from the literature."""
-
-    BYZFL = "byzfl"
-
-
 @attack_app.command()
+@spread
 def attack(
-    rule: Annotated[
-        list[str] | None,
-        typer.Option(help=f"Aggregation rule, or `all`. Repeatable. Default: {', '.join(RULES)}."),
-    ] = None,
+    options: TrialOptions,
     attack: Annotated[
         list[str] | None, typer.Option(help="Run only this attack. Repeat it for several.")
     ] = None,
-    honest: Annotated[int, typer.Option(min=1, max=60, help="Honest contributors.")] = 8,
-    hostile: Annotated[int, typer.Option(min=1, max=30, help="Attackers.")] = 2,
-    spread: Annotated[
-        str,
-        typer.Option(
-            help="How rows are divided: dirichlet:ALPHA, or gamma:SHARE of rows at random."
-        ),
-    ] = "dirichlet:0.5",
+    hostile: Annotated[
+        int | None,
+        typer.Option(min=1, max=30, help="Attackers. Default: 2; on a testnet, 1."),
+    ] = None,
     rounds: Annotated[int, typer.Option(min=1, max=1000, help="Rounds of each task.")] = 8,
-    seeds: Annotated[
-        int | None, typer.Option(min=1, max=100, help="Repetitions. Default: 1; in a grid, 3.")
-    ] = None,
-    grid: Annotated[
-        Grid | None,
-        typer.Option(
-            help="Show the worst attack for 1 to 4 attackers beside 10 honest contributors, with "
-            "even and uneven data. Takes minutes for each rule."
-        ),
-    ] = None,
-    output: Annotated[
-        Path | None,
-        typer.Option("--output", "-o", help="Also draw the tables: .png, .svg or .pdf."),
-    ] = None,
-    file: Annotated[
-        Path | None,
-        typer.Option(help="File for the results, from which an interrupted run continues."),
-    ] = None,
+    is_live: Annotated[
+        bool,
+        typer.Option("--testnet", help="Attack the running testnet, with real contributors."),
+    ] = False,
+    root: Annotated[Path, typer.Option("--dir", help="Folder of the testnet.")] = DEFAULT_ROOT,
     as_json: JsonOption = False,
 ) -> None:
     """Attack learning tasks, and show the accuracy and the income of the attackers.
@@ -75,32 +54,99 @@ def attack(
     aios attack --rule all --seeds 3 -o attacks.png
     aios attack --attack sign-flip --attack sybil --hostile 4
     aios attack --grid byzfl --rule default
+    aios attack --grid byzfl --rule default --peer
+    aios attack --testnet --attack sign-flip
     """
+    reopen_session(None, as_json)
+    if is_live:
+        options.refuse_all()
+        _attack_testnet(layout_at(root), attack or [*USUAL], hostile or 1, rounds)
+    elif options.grid is not None:
+        if attack or hostile:
+            raise typer.BadParameter("--grid has its own attacks and numbers of attackers")
+        (_play_beside if options.peer else _play_grid)(options, rounds)
+    elif options.peer:
+        raise typer.BadParameter("--peer works only with --grid")
+    else:
+        _play_attacks(options, attack, hostile or 2, rounds)
+
+
+def _play_attacks(
+    options: TrialOptions, named: list[str] | None, hostile: int, rounds: int
+) -> None:
     from compute.attacks.catalogue import ATTACKS
-    from testnet.attack import grid as byzfl
     from testnet.attack.tables import accuracy_map, cells_json, cells_of, income_map
     from testnet.attack.trial import ABSENT, HONEST, Trial
-    from testnet.attack.trial import RULES as ALL_RULES
 
-    reopen_session(None, as_json)
-    file_format = picture_format(output) if output else ""
-    rules = [*ALL_RULES] if rule == ["all"] else list(rule or RULES)
-    if grid is not None:
-        results = _run(byzfl.grid_trials(rules, rounds, seeds or byzfl.SEEDS), file)
-        worst = byzfl.worst_cells(results)
-        maps = byzfl.grid_maps(worst, rules)
-        _show(worst, maps, output, file_format)
-        return
-    attacks = list(attack or ATTACKS)
+    file_format = picture_format(options.output) if options.output else ""
+    attacks, rules = list(named or ATTACKS), _rules(options)
+    division, honest = options.spread or "dirichlet:0.5", options.honest or 8
     trials = [
-        Trial(name, attack, honest, hostile, spread, rounds, seed)
-        for seed in range(seeds or 1)
+        Trial(name, attack, honest, hostile, division, rounds, seed)
+        for seed in range(options.seeds or 1)
         for attack in (ABSENT, HONEST, *attacks)
         for name in rules
     ]
-    cells = cells_of(_run(trials, file))
+    cells = cells_of(_run(trials, options.file))
     maps = [accuracy_map(cells, attacks, rules), income_map(cells, attacks, rules)]
-    _show(cells_json(cells), maps, output, file_format)
+    _show(cells_json(cells), maps, options.output, file_format)
+
+
+def _play_grid(options: TrialOptions, rounds: int) -> None:
+    from testnet.attack import grid
+
+    file_format = picture_format(options.output) if options.output else ""
+    rules = _rules(options)
+    shares = options.grid_shares(grid.SHARES)
+    trials = grid.grid_trials(rules, rounds, options.seeds or grid.SEEDS, shares)
+    results = _run(trials, options.file)
+    worst = grid.worst_cells(results)
+    maps = [grid.accuracy_grid(worst, rules), grid.income_grid(worst, rules)]
+    _show(worst, maps, options.output, file_format)
+
+
+def _play_beside(options: TrialOptions, rounds: int) -> None:
+    from testnet.attack import byzfl, grid
+    from testnet.attack.beside import train_all
+    from testnet.attack.report import write_report
+
+    file_format = picture_format(options.output) if options.output else ""
+    rules, seeds = [*_rules(options), *byzfl.RULES], options.seeds or grid.SEEDS
+    trials = grid.grid_trials(rules, rounds, seeds, options.grid_shares(grid.SHARES))
+    home = current().home
+    with open_progress(f"{len(trials)} models") as report:
+        file = options.file or home / "attack-peer.jsonl"
+        found = train_all(trials, home / "peers" / "byzfl", file, report)
+    worst = grid.lowest_cells(found)
+    if options.report is not None:
+        write_file(options.report, write_report(worst, rules, rounds, seeds).encode())
+    _show(worst, [grid.accuracy_grid(worst, rules)], options.output, file_format)
+
+
+def _rules(options: TrialOptions) -> list[str]:
+    from testnet.attack.trial import RULES as ALL_RULES
+
+    return [*ALL_RULES] if options.rule == ["all"] else list(options.rule or RULES)
+
+
+def _attack_testnet(layout: Layout, attacks: list[str], hostile: int, rounds: int) -> None:
+    import trio
+    from rich.console import Console
+
+    from testnet.attack.live import LiveResult, attack_testnet
+    from testnet.attack.tables import live_table
+
+    def tell(text: str) -> None:
+        typer.echo(text, err=True)
+
+    async def run() -> list[LiveResult]:
+        return [await attack_testnet(layout, each, hostile, rounds, tell) for each in attacks]
+
+    found = trio.run(run)
+    if current().is_json:
+        emit_json({"attacks": [asdict(each) | {"income": each.income} for each in found]})
+    else:
+        Console(highlight=False).print(live_table(found))
 
 
 def _run(trials: "list[Trial]", file: Path | None) -> "Results":

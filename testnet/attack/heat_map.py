@@ -9,6 +9,8 @@ from rich.style import Style
 from rich.table import Table
 from rich.text import Text
 
+_SQUARES = "🟥🟧🟨🟩"
+"""From bad to good."""
 _ROW_INCHES, _COLUMN_INCHES, _MARGIN_INCHES = 0.28, 1.2, 1.2
 
 
@@ -47,6 +49,14 @@ def table_of(heat_map: HeatMap) -> Group:
     return Group(Text(heat_map.title, "bold"), table)
 
 
+def markdown_of(heat_map: HeatMap) -> str:
+    """A table in Markdown. Coloured squares stand for the colours."""
+    heads = ("", *(" ".join(column.split()) for column in heat_map.columns))
+    rows = [heads, ("---", *("--:" for _ in heat_map.columns))]
+    rows += [(name, *map(_with_square, tiles)) for name, tiles in heat_map.rows]
+    return "\n".join(f"| {' | '.join(row)} |" for row in rows)
+
+
 def draw(heat_maps: Sequence[HeatMap], file_format: str) -> bytes:
     """One picture with all heat maps, one below the other. file_format: `png`, `svg` or `pdf`."""
     from matplotlib.figure import Figure  # imported here, because this takes a second
@@ -66,8 +76,16 @@ def draw(heat_maps: Sequence[HeatMap], file_format: str) -> bytes:
             for x, tile in enumerate(row):
                 axes.text(x, y, tile.text, ha="center", va="center", color="white")
     output = BytesIO()
-    figure.savefig(output, format=file_format, dpi=160)
+    # A title can be wider than a map with one column.
+    figure.savefig(output, format=file_format, dpi=160, bbox_inches="tight")
     return output.getvalue()
+
+
+def _with_square(tile: Tile) -> str:
+    if tile.goodness is None:
+        return tile.text
+    place = round(tile.goodness * (len(_SQUARES) - 1))
+    return f"{_SQUARES[min(max(place, 0), len(_SQUARES) - 1)]} {tile.text}"
 
 
 def _coloured(tile: Tile) -> Text:

@@ -1,26 +1,56 @@
-"""`aios worker` on the machine of an attacker: every update is sent backwards.
+"""`aios worker` on the machine of an attacker: its updates come from an attack.
 
 The owner of a machine can change its programs. This one replaces the trainer; all else is the
 program of honest contributors. So it commits, reveals and is judged like everybody.
+
+`python -m testnet.attack.hostile_worker ATTACK OPTIONS`, with the options of `aios worker`.
 """
 
 import sys
+from typing import Final
 
 import numpy as np
 
+from compute.attacks.catalogue import ATTACKS
+from compute.attacks.view import AttackerView, PublishedRound
+from compute.contributor import agent
+from compute.contributor.budget import PrivacyBudget
+from compute.contributor.consent import Consent
+from compute.contributor.local_data import LocalData
 from compute.contributor.trainer import Trainer
-from compute.exact.quantize import Int32s, saturate
+from compute.exact.quantize import Int32s
 from p2p_aios.cli.main import main
 from p2p_aios.types.model import ModelSpec, TrainingPlan
 
-train_honestly = Trainer.train
+LIVE: Final = ("sign-flip", "label-flip", "lazy", "noise", "half-time", "heal", "heal-later")
+"""Attacks that need only the attacker's own rows and earlier updates."""
 
 
-def train_backwards(self: Trainer, spec: ModelSpec, plan: TrainingPlan, base: Int32s) -> Int32s:
-    """Train, and turn the update round, like `compute.attacks.poison.flip_sign`."""
-    return saturate(-train_honestly(self, spec, plan, base).astype(np.int64))
+class HostileTrainer(Trainer):
+    """Makes updates by the attack that the command line names."""
+
+    def __init__(self, data: LocalData | None, consent: Consent, budget: PrivacyBudget) -> None:
+        super().__init__(data, consent, budget)
+        self._attack = ATTACKS[sys.argv[1]].alone
+        self._history: tuple[PublishedRound, ...] = ()
+
+    def train(self, spec: ModelSpec, plan: TrainingPlan, base: Int32s) -> Int32s:
+        def learn(data: LocalData) -> Int32s:
+            return Trainer(data, self._consent, self._budget).train(spec, plan, base)
+
+        assert self._attack is not None
+        mine, random = self.data, np.random.default_rng()
+        # It sees only itself. So its seat is always the first one.
+        view = AttackerView(
+            base, self._history, mine, mine, learn, seat=0, is_last=True, random=random
+        )
+        update = self._attack(view).copy()
+        # The panel refuses equal updates, also two without any work.
+        update[random.integers(len(update))] ^= 1
+        self._history = (*self._history, PublishedRound(base, base, (update,), (0,)))
+        return update
 
 
 if __name__ == "__main__":
-    Trainer.train = train_backwards  # type: ignore[method-assign]
-    sys.exit(main(["worker", *sys.argv[1:]]))
+    agent.Trainer = HostileTrainer  # type: ignore[attr-defined]
+    sys.exit(main(["worker", *sys.argv[2:]]))

@@ -5,12 +5,11 @@ missing. Every update is committed, revealed, inspected and judged as on any oth
 """
 
 from collections.abc import Mapping, Sequence
-from typing import Final
+from functools import partial
 
 import numpy as np
 
 from compute.attacks.view import PublishedRound
-from compute.exact.evaluate import evaluate
 from compute.exact.parameters import Format, ParameterBlob, read_model, write_parameters
 from compute.exact.quantize import Int32s
 from compute.exact.shard import make_shard, write_shard
@@ -25,18 +24,18 @@ from p2p_aios.types.aggregation import updates_needed
 from p2p_aios.types.compute import JobKind, RegisterWorker
 from p2p_aios.types.learning import SubmitTask, TaskId, Verdict
 from p2p_aios.types.learning_work import InspectRound
-from p2p_aios.types.model import TrainingPlan
 from p2p_aios.units import Cid
 from testnet.attack.roster import (
     SUBMITTER,
     VALIDATOR,
     Participant,
+    accuracy_of,
     genesis_of,
     identities_of,
     load_rows,
 )
 from testnet.attack.trial import ABSENT, Trial, TrialResult, aggregation_of
-from testnet.attack.updates import Update, make_updates
+from testnet.attack.updates import PLAN, Update, combine_as_panel, make_updates
 from testnet.folder.digits import BOND, BUDGET, MODEL, UPDATE_LIMIT, WINDOW_BLOCKS
 from testnet.solo.chain import Solo, open_solo
 from testnet.solo.rounds import (
@@ -46,9 +45,6 @@ from testnet.solo.rounds import (
     open_round,
     submit_updates,
 )
-
-PLAN: Final = TrainingPlan(epochs=2, batch=32, learning_rate=200_000_000)
-"""Few and large steps. They take half as long as those of the demo, with equal accuracy."""
 
 
 async def play(trial: Trial) -> TrialResult:
@@ -98,7 +94,8 @@ class _Game:
         opened = await open_round(solo, self._task, number)
         base = read_model(self._blobs[opened.base], spec.model)
         seated = [self._places[seat.worker] for seat in opened.seats]
-        updates = make_updates(self._trial, spec, self._identities, seated, base, self._history)
+        combine = partial(combine_as_panel, spec.aggregation)
+        updates = make_updates(self._trial, self._identities, seated, base, self._history, combine)
         cids = {place: self._keep(_write(update)) for place, update in updates.items()}
         await submit_updates(
             solo, opened, {self._identities[place].key: cid for place, cid in cids.items()}
@@ -111,16 +108,13 @@ class _Game:
         self._record(self._read_round(number), base, updates)
 
     def result(self) -> TrialResult:
-        unseen = load_rows().unseen
-        model = self._history[-1].model
-        score = evaluate(self._spec.model, model, make_shard(unseen.x, unseen.y))
         honest = [
             income
             for income, identity in zip(self._incomes, self._identities, strict=True)
             if not identity.is_hostile
         ]
         return TrialResult(
-            accuracy=score.correct / score.rows,
+            accuracy=accuracy_of(self._history[-1].model),
             honest_income=sum(honest) // self._trial.honest,
             hostile_income=(sum(self._incomes) - sum(honest)) // max(1, self._trial.hostile),
             refused=self._refused,

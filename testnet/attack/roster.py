@@ -12,12 +12,16 @@ from compute.attacks.catalogue import SPLIT
 from compute.contributor.local_data import LocalData
 from compute.data.digits import load_digits_split
 from compute.data.partition import dirichlet_split, similarity_split
+from compute.exact.evaluate import evaluate
+from compute.exact.quantize import Int32s
+from compute.exact.shard import make_shard
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid
 from p2p_aios.params import PRESETS
 from p2p_aios.types.genesis import Genesis
 from p2p_aios.units import AIOS, Amount, Millis
 from testnet.attack.trial import ABSENT, Trial, attack_of
+from testnet.folder.digits import MODEL
 from testnet.folder.genesis import ValidatorKeys, make_genesis
 
 PARAMS: Final = replace(PRESETS["fast"], beacon_chain_length=1 << 14)
@@ -104,6 +108,13 @@ def load_rows() -> Rows:
         for part in (slice(PANEL_ROWS), slice(PANEL_ROWS, None))
     )
     return Rows(train, panel, unseen)
+
+
+def accuracy_of(model: Int32s) -> float:
+    """Share of the unseen rows with the right class, 0 to 1."""
+    unseen = load_rows().unseen
+    score = evaluate(MODEL, model, make_shard(unseen.x, unseen.y))
+    return score.correct / score.rows
 
 
 @cache

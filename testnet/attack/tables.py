@@ -2,11 +2,15 @@
 
 from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass, replace
+from math import sqrt
 from statistics import fmean
 from typing import Any, Final
 
+from rich.table import Table
+
 from p2p_aios.units import AIOS
 from testnet.attack.heat_map import HeatMap, Tile
+from testnet.attack.live import LiveResult
 from testnet.attack.results import Results
 from testnet.attack.trial import ABSENT, HONEST, Trial
 
@@ -26,6 +30,8 @@ class Cell:
     """Income of an attacker."""
     fair_aios: float
     """What the same attacker would earn with honest work."""
+    income_error: float | None
+    """Standard error of `income` over the seeds. None with one seed."""
     refused: int
     """Number of hostile updates that the panel refused."""
     voided: int
@@ -71,9 +77,16 @@ def accuracy_map(cells: Cells, attacks: Sequence[str], rules: Sequence[str]) -> 
 
 
 def income_map(cells: Cells, attacks: Sequence[str], rules: Sequence[str]) -> HeatMap:
-    """Income of an attacker in percent of what it would earn with honest work."""
+    """Income of an attacker in percent of what it would earn with honest work, and its standard
+    error."""
     rows = tuple(
-        (attack, tuple(income_tile(cells[attack, rule].income) for rule in rules))
+        (
+            attack,
+            tuple(
+                income_tile(cell.income, cell.income_error)
+                for cell in (cells[attack, rule] for rule in rules)
+            ),
+        )
         for attack in attacks
     )
     honest = tuple(Tile(f"{cells[HONEST, rule].hostile_aios:,.0f}") for rule in rules)
@@ -82,6 +95,27 @@ def income_map(cells: Cells, attacks: Sequence[str], rules: Sequence[str]) -> He
         heads_of(rules),
         (*rows, ("honest work, AIOS", honest)),
     )
+
+
+def live_table(results: Sequence[LiveResult]) -> Table:
+    """What attacks did on a testnet."""
+    table = Table(box=None, pad_edge=False)
+    table.add_column("attack")
+    for head in ("rounds", "accuracy", "an honest one got", "an attacker got", "share"):
+        table.add_column(head, justify="right")
+    for found in results:
+        # Fees can make a little less than nothing. Adding 0 turns -0 into 0.
+        incomes = (
+            f"{round(aios, 1) + 0.0:,.1f} AIOS" for aios in (found.honest_aios, found.hostile_aios)
+        )
+        table.add_row(
+            found.attack,
+            f"{found.rounds}",
+            f"{found.accuracy:.1%}",
+            *incomes,
+            f"{round(found.income, 2) + 0.0:.0%}",
+        )
+    return table
 
 
 def heads_of(rules: Sequence[str]) -> tuple[str, ...]:
@@ -94,9 +128,25 @@ def accuracy_tile(accuracy: float, best: float) -> Tile:
     return Tile(f"{100 * accuracy:.1f}", (accuracy - CHANCE) / (best - CHANCE))
 
 
-def income_tile(income: float) -> Tile:
-    """Percent of honest work: green up to half of it, red from one and a half."""
-    return Tile(f"{100 * income:.0f}", 1.5 - income)
+def income_tile(income: float, error: float | None = None) -> Tile:
+    """Percent of honest work, and the standard error: green up to half of it, red from one and a
+    half."""
+    text = f"{100 * income:.0f}" + ("" if error is None else f" ±{100 * error:.0f}")
+    return Tile(text, 1.5 - income)
+
+
+def ratio_error(parts: Sequence[float], wholes: Sequence[float]) -> float | None:
+    """Standard error of the sum of `parts` divided by that of `wholes`, which belong to them.
+
+    None if there is only one pair, or if the wholes are nothing. Source: Cochran, "Sampling
+    techniques", chapter 2.
+    """
+    count, whole = len(wholes), sum(wholes)
+    if count < 2 or whole <= 0:
+        return None
+    ratio = sum(parts) / whole
+    rests = (part - ratio * each for part, each in zip(parts, wholes, strict=True))
+    return sqrt(count / (count - 1) * sum(rest * rest for rest in rests)) / whole
 
 
 def _cell(results: Results, trials: Sequence[Trial]) -> Cell:
@@ -107,6 +157,9 @@ def _cell(results: Results, trials: Sequence[Trial]) -> Cell:
         honest_aios=fmean(each.honest_income for each in found) / AIOS,
         hostile_aios=fmean(each.hostile_income for each in found) / AIOS,
         fair_aios=fmean(each.hostile_income for each in fair) / AIOS,
+        income_error=ratio_error(
+            [each.hostile_income for each in found], [each.hostile_income for each in fair]
+        ),
         refused=sum(each.refused for each in found),
         voided=sum(each.voided for each in found),
     )

@@ -1,6 +1,6 @@
 """Makes the updates of a round: honest ones by training, hostile ones by the trial's attack."""
 
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from functools import cache, partial
 from typing import Final
 
@@ -14,13 +14,19 @@ from compute.contributor.training import train_update
 from compute.exact.quantize import Float32s, Int32s
 from compute.exact.shard import make_shard
 from compute.exact.valuation.screening import RoundUpdates, combine_updates
-from p2p_aios.types.learning import SubmitTask
+from p2p_aios.types.aggregation import Aggregation
+from p2p_aios.types.model import TrainingPlan
 from p2p_aios.units import ZERO_HASH
 from testnet.attack.roster import Participant, load_rows
 from testnet.attack.trial import Trial, attack_of
+from testnet.folder.digits import MODEL, UPDATE_LIMIT
 
+PLAN: Final = TrainingPlan(epochs=2, batch=32, learning_rate=200_000_000)
+"""Few and large steps. They take half as long as those of the demo, with equal accuracy."""
 Update = Int32s | Float32s
 """Int32 with 24 fractional bits. An attacker may also send float32."""
+Combine = Callable[[Int32s, Int32s], Int32s]
+"""Makes one update, (d,), from a base model, (d,), and the updates of a round, (n, d)."""
 BLUR: Final = Blur()
 NOISE_POOL: Final = 1 << 20
 """Number of random numbers that a process draws for the noise of all contributors. New ones for
@@ -29,15 +35,16 @@ each step would take as long as the training itself."""
 
 def make_updates(
     trial: Trial,
-    task: SubmitTask,
     identities: Sequence[Participant],
     seated: Sequence[int],
     base: Int32s,
     history: Sequence[PublishedRound],
+    combine: Combine,
 ) -> dict[int, Update]:
     """The update of each seated identity, by its place in `identities`.
 
-    history: the rounds before this one. Their updates are in the order of `identities`.
+    history: the rounds before this one. Their updates are in the order of `identities`. combine:
+    how the round combines its updates. Some attackers try it before they choose theirs.
     """
     attack = attack_of(trial)
     test = load_rows().panel
@@ -45,13 +52,13 @@ def make_updates(
     honest: list[Int32s] = []
     for place in sorted(seated):
         random = np.random.default_rng((trial.seed, len(history), place))
-        learn = partial(_train, task, base, random)
+        learn = partial(_train, base, random)
         identity = identities[place]
         if not identity.is_hostile:
             honest.append(learn(identity.data))
             updates[place] = honest[-1]
         elif attack.alone is not None:
-            is_last = place == len(identities) - 1
+            is_last = identity.owner not in {each.owner for each in identities[place + 1 :]}
             mine = identity.data
             view = AttackerView(base, tuple(history), mine, test, learn, place, is_last, random)
             updates[place] = attack.alone(view)
@@ -60,32 +67,35 @@ def make_updates(
         stacked = np.stack(honest)
         first = np.stack(history[0].updates[: trial.honest]) if history else stacked
         random = np.random.default_rng((trial.seed, len(history)))
-        combine = partial(_combine, task, base, stacked, len(hostile))
-        joint = attack.together(JointView(stacked, first, task.update_limit, combine, random))
+
+        def try_out(update: Int32s) -> Int32s:
+            copies = np.tile(update, (len(hostile), 1))
+            return combine(base, np.concatenate([stacked, copies]))
+
+        joint = attack.together(JointView(stacked, first, UPDATE_LIMIT, try_out, random))
         updates |= dict.fromkeys(hostile, joint)
     return _tell_apart(updates)
 
 
-def _train(task: SubmitTask, base: Int32s, random: np.random.Generator, data: LocalData) -> Int32s:
+def combine_as_panel(aggregation: Aggregation, base: Int32s, updates: Int32s) -> Int32s:
+    """What the panel of a task makes of these updates, if all seats have equal weights."""
+    test = load_rows().panel
+    given = RoundUpdates(aggregation, MODEL, base, updates, (1,) * len(updates), ZERO_HASH)
+    return combine_updates(given, [make_shard(test.x, test.y)]).combined.delta
+
+
+def _train(base: Int32s, random: np.random.Generator, data: LocalData) -> Int32s:
     def normals(count: int) -> Float32s:
         start = random.integers(NOISE_POOL - count)
         return _noise()[start : start + count]
 
     blur = Blur(BLUR.clip, BLUR.noise, normals)
-    return train_update(task.model, task.plan, base, data, random.bytes(32), blur)
+    return train_update(MODEL, PLAN, base, data, random.bytes(32), blur)
 
 
 @cache
 def _noise() -> Float32s:
     return np.random.default_rng(0).standard_normal(NOISE_POOL, np.float32)
-
-
-def _combine(task: SubmitTask, base: Int32s, honest: Int32s, copies: int, update: Int32s) -> Int32s:
-    """The aggregate of a round in which `copies` seats send this update, as the panel makes it."""
-    updates = np.concatenate([honest, np.tile(update, (copies, 1))])
-    weights, test = (1,) * len(updates), load_rows().panel
-    submitted = RoundUpdates(task.aggregation, task.model, base, updates, weights, ZERO_HASH)
-    return combine_updates(submitted, [make_shard(test.x, test.y)]).combined.delta
 
 
 def _tell_apart(updates: dict[int, Update]) -> dict[int, Update]:

@@ -10,6 +10,8 @@ from pathlib import Path
 from random import Random
 from typing import Final
 
+from testnet.bitcoin.packing import pack_amount, pack_compact, pack_varint
+
 SCRIPTS: Final = (
     (0.27, b"\x00", 20),
     (0.10, b"\x01", 20),
@@ -24,34 +26,6 @@ HEIGHTS: Final = 400_000, 900_000
 MAGIC: Final = bytes.fromhex("f9beb4d9")
 START_S: Final = 1_600_000_000
 """Time of the first generated block."""
-
-
-def pack_varint(number: int) -> bytes:
-    """VARINT of `serialize.h`."""
-    packed = [number & 0x7F]
-    while number > 0x7F:
-        number = (number >> 7) - 1
-        packed.append(number & 0x7F | 0x80)
-    return bytes(reversed(packed))
-
-
-def pack_compact(number: int) -> bytes:
-    """CompactSize of `serialize.h`, up to 65,535."""
-    return bytes([number]) if number < 253 else b"\xfd" + number.to_bytes(2, "little")
-
-
-def pack_amount(satoshis: int) -> bytes:
-    """`CompressAmount` of `compressor.cpp`, as a VARINT."""
-    if satoshis == 0:
-        return b"\0"
-    zeros = 0
-    while satoshis % 10 == 0 and zeros < 9:
-        satoshis //= 10
-        zeros += 1
-    if zeros == 9:
-        return pack_varint(1 + (satoshis - 1) * 10 + 9)
-    tens, digit = divmod(satoshis, 10)
-    return pack_varint(1 + (tens * 9 + digit - 1) * 10 + zeros)
 
 
 def draw_script(chance: Random) -> bytes:

@@ -3,9 +3,11 @@
     python -m testnet.bench.classroom (batched | single) LESSON ROUNDS
 
 It starts the head of a Ray cluster, as `aios worker head` does, and one actor for each core. The
-clients live in these actors. Each trains with `compute.contributor.trainer`, as a contributor does.
-The updates are combined and the models are scored in exact integers, as in a learning task.
-Consensus, signatures and the agents of the contributors are not part of this.
+clients live in these actors. With `single`, there is a call for each client. It trains with
+`compute.contributor.trainer`, as a contributor does. With `batched`, there is a call for each
+actor. Its clients learn together, as in other simulations of AIOS. The updates are combined and the
+models are scored in exact integers, as in a learning task. Consensus, signatures and the agents of
+the contributors are not part of this.
 
 It prints a line of JSON with the accuracy and the time after each round.
 """
@@ -26,15 +28,15 @@ from compute.cluster.environment import ensure_token, is_listening, set_environm
 from compute.cluster.raylet import Raylet, RayletConfig, head_arguments
 from compute.exact.aggregation.aggregate import aggregate, next_model
 from compute.exact.evaluate import evaluate
-from compute.exact.parameters import read_update, write_parameters
-from compute.exact.quantize import INT32_MAX, quantize
+from compute.exact.parameters import read_model, write_parameters
+from compute.exact.quantize import Int32s, quantize
 from compute.exact.shard import make_shard
 from p2p_aios.errors import Unavailable
 from p2p_aios.types.aggregation import Aggregation, AggregationRule
 from p2p_aios.types.gateway import Handlers
 from p2p_aios.units import ZERO_HASH
 from testnet.bench.peers.lesson import LearningRecord, Lesson, load
-from testnet.bench.pupils import MODEL, TrainClients, train_clients
+from testnet.bench.pupils import MODEL, TrainClients, read_updates, train_client, train_together
 from testnet.folder.ports import choose_ports
 
 NODE_IP: Final = "127.0.0.9"
@@ -69,29 +71,27 @@ async def learn(
     path: str, lesson: Lesson, rounds: int, is_batched: bool, record: LearningRecord
 ) -> None:
     """Train for some rounds, in a process that is connected to a Ray cluster."""
-    # Imported here: ray reads the environment when it is loaded.
-    import ray
-
-    from compute.cluster.calls import Cluster
+    # Imported here: it loads ray, which reads the environment.
+    from compute.cluster.calls import Cluster, carry
 
     clusters = [Cluster(Handlers({})) for _ in range(ACTORS)]
     clients = range(len(lesson.y))
     groups = [clients[i::ACTORS] for i in range(ACTORS)] if is_batched else [[i] for i in clients]
+    train, read = (train_together, read_updates) if is_batched else (train_client, _read_one)
     shard = make_shard(lesson.test_x, lesson.test_y)
     model = quantize(lesson.base)
     weights = [lesson.y.shape[1]] * len(clients)
-    for _ in range(rounds):
-        base = ray.put(write_parameters(model))
+    for number in range(rounds):
+        base = carry(write_parameters(model))
         answers = await asyncio.gather(
             *(
                 clusters[index % ACTORS].compute(
-                    train_clients, TrainClients(path, tuple(group)), [base], CALL_S_MAX
+                    train, TrainClients(path, tuple(group), number), [base], CALL_S_MAX
                 )
                 for index, group in enumerate(groups)
             )
         )
-        blobs = [blob for answer in answers for blob in answer.blobs]
-        updates = np.stack([read_update(blob, MODEL, INT32_MAX) for blob in blobs])
+        updates = np.concatenate([read(answer.blobs[0]) for answer in answers])
         found = aggregate(Aggregation(AggregationRule.WEIGHTED_MEAN), updates, weights, ZERO_HASH)
         model = next_model(model, found.delta)
         score = evaluate(MODEL, model, shard)
@@ -107,6 +107,10 @@ def main(arguments: Sequence[str]) -> None:
         open_driver(address, NODE_IP)
         asyncio.run(learn(path, load(path), int(rounds), mode == "batched", record))
     record.write()
+
+
+def _read_one(blob: bytes) -> Int32s:
+    return read_model(blob, MODEL)[np.newaxis]
 
 
 def _wait_for(head: Raylet, address: str) -> None:

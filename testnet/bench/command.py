@@ -22,8 +22,10 @@ class Bench:
 
     measures: str
     takes: str | None = None
-    """Option of its function `measure`: `seconds`, `largest`, `environments`, or `attack` and
-    `seconds`."""
+    """Option of its function `measure`: `seconds`, `largest`, `environments`, `megabytes`, or
+    `attack` and `seconds`."""
+    has_page: bool = False
+    """Whether its function `write_page` makes a page in Markdown from the figures."""
 
 
 BENCHES: Final = {
@@ -41,9 +43,21 @@ BENCHES: Final = {
         "cost of 50 open web pages for a node, and times of a page in a browser", "seconds"
     ),
     "hostile": Bench("effect of attacks on the RPC on blocks and on other clients", "attack"),
-    "learning": Bench("rounds of federated learning, beside Flower and pfl", "environments"),
+    "learning": Bench(
+        "rounds of federated learning, beside Flower and pfl", "environments", has_page=True
+    ),
     "aggregate": Bench("time to combine 100 updates with a million parameters, for each rule"),
     "scan": Bench("reading the files of Bitcoin Core, to find dormant bitcoin"),
+    "pump": Bench(
+        "reading tables of PostgreSQL and SQLite into a dataset, beside other programs",
+        "environments",
+    ),
+    "storage": Bench(
+        "encrypting, storing and reading objects, also after losses, and the memory", "megabytes"
+    ),
+    "repair": Bench(
+        "time to replace the lost part of a large file (five storage providers)", "megabytes"
+    ),
     "trie": Bench("updates, proofs and reads of the state trie"),
     "pash": Bench("updates, proofs and draws with a million participants"),
     "settle": Bench("time to pay the rewards of an epoch to 100,000 contributors"),
@@ -52,6 +66,14 @@ BENCHES: Final = {
     "history": Bench("cost of the index of accounts as the chain grows", "largest"),
     "committee": Bench("cost of a block for each validator as the committee grows", "largest"),
 }
+
+Environments = Annotated[
+    Path | None,
+    typer.Option(
+        help="Folder in which the other programs are installed, for the next time. "
+        "Default: a temporary one."
+    ),
+]
 
 bench_app = typer.Typer(
     name="bench",
@@ -66,8 +88,13 @@ def load_bench(name: str) -> ModuleType:
     return import_module(f"testnet.bench.{name}")
 
 
-def run_bench(name: str, is_json: bool, **options: float | list[str] | Path | None) -> None:
-    """Run a benchmark and print the result. For options that are None, it uses its defaults."""
+def run_bench(
+    name: str, is_json: bool, page: Path | None = None, **options: float | list[str] | Path | None
+) -> None:
+    """Run a benchmark and print the result. For options that are None, it uses its defaults.
+
+    page: a file for the result as Markdown.
+    """
     # Imported here: `aios --help` loads this file.
     from rich.console import Console
 
@@ -84,6 +111,8 @@ def run_bench(name: str, is_json: bool, **options: float | list[str] | Path | No
     with progress.status(f"{name}: {BENCHES[name].measures}"):
         figures, peers = bench.measure(**chosen)
     machine = describe_machine()
+    if page is not None:
+        page.write_text(bench.write_page(figures, peers, machine))
     console = Console(stderr=is_json, highlight=False)
     console.print(f"{name} on {machine['cpu']}, {machine['cores']} cores")
     match BENCHES[name].takes:
@@ -126,17 +155,23 @@ def _command_of(name: str) -> Callable[..., None]:
     ) -> None:
         run_bench(name, as_json or current().is_json, seconds=seconds, attack=attack)
 
-    def accompanied(
-        environments: Annotated[
-            Path | None,
-            typer.Option(
-                help="Folder in which the other programs are installed, for the next time. "
-                "Default: a temporary one."
-            ),
+    def accompanied(environments: Environments = None, as_json: JsonOption = False) -> None:
+        run_bench(name, as_json or current().is_json, environments=environments)
+
+    def described(
+        environments: Environments = None,
+        report: Annotated[
+            Path | None, typer.Option(help="Also write the figures to this file, as Markdown.")
         ] = None,
         as_json: JsonOption = False,
     ) -> None:
-        run_bench(name, as_json or current().is_json, environments=environments)
+        run_bench(name, as_json or current().is_json, report, environments=environments)
+
+    def filled(
+        megabytes: Annotated[int | None, typer.Option(help="Size of the file.", min=1)] = None,
+        as_json: JsonOption = False,
+    ) -> None:
+        run_bench(name, as_json or current().is_json, megabytes=megabytes)
 
     commands: dict[str | None, Callable[..., None]]
     commands = {
@@ -145,8 +180,9 @@ def _command_of(name: str) -> Callable[..., None]:
         "largest": sized,
         "attack": attacked,
         "environments": accompanied,
+        "megabytes": filled,
     }
-    return commands[BENCHES[name].takes]
+    return described if BENCHES[name].has_page else commands[BENCHES[name].takes]
 
 
 bench_app.command()(bucketing)

@@ -36,6 +36,7 @@ def make_environment(folder: Path, packages: Sequence[str]) -> Path:
     Raises Unavailable(`peer_not_installed`).
     """
     python, ready = folder / "bin" / "python", folder / _READY
+    folder.parent.mkdir(parents=True, exist_ok=True)
     errors = folder.with_suffix(".log")
     wanted = "\n".join(packages)
     if ready.is_file() and ready.read_text() == wanted:

@@ -27,7 +27,7 @@ from p2p_aios.ledger.shares.view import Measure, Shares
 from p2p_aios.node.config import KEEP_BLOCKS_MIN
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.snapshot import Snapshot
-from p2p_aios.trie.codec import PASH_CODEC
+from p2p_aios.trie.codec import PASH_CODEC, state_path
 from p2p_aios.trie.nodes import root_hash
 from p2p_aios.trie.proof import prove
 from p2p_aios.units import Address, Sum
@@ -79,7 +79,7 @@ def _value(rng: random.Random) -> bytes:
 
 def _measure_updates(store: ChainStore, population: Population) -> dict[str, float]:
     batch = min(BATCH, population.count)
-    ordered = sorted(map(_key, range(population.count)), key=lambda key: sha256(key))
+    ordered = sorted(map(_key, range(population.count)), key=state_path)
     batches: dict[str, list[list[bytes]]] = {
         "update_5000_ms": [population.keys(batch) for _ in range(BATCHES)],
         "update_5000_neighbours_ms": [

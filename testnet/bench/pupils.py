@@ -6,14 +6,18 @@ from functools import cache
 from pathlib import Path
 from typing import Final
 
+import numpy as np
+
 from compute.contributor.blur import Blur
 from compute.contributor.budget import PrivacyBudget
 from compute.contributor.consent import Consent
 from compute.contributor.local_data import LocalData
 from compute.contributor.trainer import Trainer
+from compute.contributor.training import train_updates
 from compute.exact.parameters import read_model, write_parameters
+from compute.exact.quantize import Int32s
 from p2p_aios.types.gateway import Answered, Done, WorkRequest
-from p2p_aios.types.model import Activation, ModelKind, ModelSpec, TrainingPlan
+from p2p_aios.types.model import Activation, ModelKind, ModelSpec, TrainingPlan, count_parameters
 from testnet.bench.peers.lesson import BATCH, CLASSES, COLUMNS, HIDDEN, RATE, load
 
 MODEL: Final = ModelSpec(ModelKind.MLP, (COLUMNS, HIDDEN, CLASSES), Activation.RELU)
@@ -24,25 +28,49 @@ OPEN: Final = Consent(blur=Blur(clip=1e6, noise=0))
 
 @dataclass(frozen=True, slots=True)
 class TrainClients(WorkRequest):
-    """Train these clients, one after the other."""
+    """Train these clients in a round."""
 
     lesson: str
     """File of the lesson. See `peers.lesson`."""
     clients: tuple[int, ...]
+    round: int
 
 
-def train_clients(asked: TrainClients, inputs: Sequence[bytes]) -> Answered[Done]:
-    """inputs: the blob of the model. The answer has the blob of an update for each client."""
-    trainers = _load_trainers(asked.lesson)
-    base = read_model(inputs[0], MODEL)
-    updates = (trainers[client].train(MODEL, PLAN, base) for client in asked.clients)
-    return Answered(Done(), tuple(map(write_parameters, updates)))
+def train_client(asked: TrainClients, inputs: Sequence[bytes]) -> Answered[Done]:
+    """Train one client, with all that its agent checks for its owner.
+
+    inputs: the blob of the model. The answer has the blob of the update.
+    """
+    (client,) = asked.clients
+    update = _load_trainers(asked.lesson)[client].train(MODEL, PLAN, read_model(inputs[0], MODEL))
+    return Answered(Done(), (write_parameters(update),))
+
+
+def train_together(asked: TrainClients, inputs: Sequence[bytes]) -> Answered[Done]:
+    """Train many clients, as a simulation does.
+
+    inputs: the blob of the model. The answer has all updates in one array: see `read_updates`.
+    """
+    data = _load_data(asked.lesson)
+    seeds = [b"%d %d" % (asked.round, client) for client in asked.clients]
+    own = [data[client] for client in asked.clients]
+    updates = train_updates(MODEL, PLAN, read_model(inputs[0], MODEL), own, seeds)
+    return Answered(Done(), (np.concatenate(updates).tobytes(),))
+
+
+def read_updates(answer: bytes) -> Int32s:
+    """The answer of `train_together`: (clients, parameters)."""
+    return np.frombuffer(answer, np.int32).reshape(-1, count_parameters(MODEL))
+
+
+@cache
+def _load_data(path: str) -> list[LocalData]:
+    lesson = load(path)
+    return [LocalData(x, y) for x, y in zip(lesson.x, lesson.y, strict=True)]
 
 
 @cache
 def _load_trainers(path: str) -> list[Trainer]:
-    lesson = load(path)
     # Without noise, nothing is spent and nothing is written.
     unspent = PrivacyBudget(Path(path).with_suffix(".budget"), OPEN.epsilon_max)
-    clients = zip(lesson.x, lesson.y, strict=True)
-    return [Trainer(LocalData(x, y), OPEN, unspent) for x, y in clients]
+    return [Trainer(data, OPEN, unspent) for data in _load_data(path)]

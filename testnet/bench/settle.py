@@ -1,8 +1,9 @@
 """Measure how long it takes to pay the rewards of an epoch to 100,000 contributors.
 
-Each block pays 150 of them (`ledger.scores.settlement`). A block contains everything that a node
-calculates: the rewards, the new balances and influences, and the new roots of both tries. The tries
-are in memory. `longest_block_ms` is the longest of all blocks. Times are processor times.
+Each block pays some of them (`ledger.scores.settlement`). A block contains everything that a node
+calculates: the rewards, the new balances and influences, the new roots of both tries, the events,
+and the check of the supply. The tries are in memory, and storing them is not measured.
+`longest_block_ms` is the longest of all blocks. Times are processor times.
 """
 
 import time
@@ -23,8 +24,9 @@ from p2p_aios.ledger.shares.view import Shares
 from p2p_aios.ledger.state import State
 from p2p_aios.node.garbage import spare_collector
 from p2p_aios.params import MAINNET
-from p2p_aios.trie.roots import NO_ROOTS, Roots, update_state
+from p2p_aios.trie.roots import NO_ROOTS, Roots, StateChange, update_state
 from p2p_aios.types.contribution import Kind, KindPool
+from p2p_aios.types.receipt import encode_outcome
 from p2p_aios.units import AIOS, ZERO_HASH, Address, Amount, Epoch, Height, Millis, Sum
 from testnet.bench import Measured
 from testnet.folder.genesis import make_genesis, make_validator_keys
@@ -43,8 +45,12 @@ def measure(contributors: int = CONTRIBUTORS) -> Measured:
         begun_s = time.process_time()
         env = Environment(_context(len(block_s)), State(ledger.records), shares=ledger.shares)
         pay_rewards(env)
-        ledger.write(env.state.writes())
+        env.state.held_changes()
+        writes = env.state.writes()
+        change = ledger.change(writes)
+        encode_outcome((), env.events).root()
         block_s.append(time.process_time() - begun_s)
+        ledger.store(writes, change)
     paid = State(ledger.records).require(EPOCH_POOLS, epoch_key(0)).left
     invariant(paid == 0, "everybody is paid")
     figures = {
@@ -60,7 +66,7 @@ def _make_ledger(contributors: int) -> "MemoryLedger":
     """Epoch 0 has just ended, and nobody is paid yet. Everybody has an account."""
     genesis = make_genesis("bench", MAINNET, (make_validator_keys(),), {})
     state = State(genesis_state(genesis, RULEBOOK))
-    scored = Contribution(PASH, Sum(0), scores=(KindScore(Kind.BLOCKS, PASH, PASH),))
+    scored = Contribution(PASH, Sum(0), work=(KindScore(Kind.BLOCKS, PASH, PASH),))
     for number in range(contributors):
         address = Address(sha256(number.to_bytes(8, "big"))[:20])
         state.put(CONTRIBUTIONS, address, scored)
@@ -101,7 +107,13 @@ class MemoryLedger:
         return Shares(self._roots.pash, self._nodes.get)
 
     def write(self, writes: dict[bytes, bytes | None]) -> None:
-        change = update_state(self._nodes.get, self._roots, writes, self._next_id)
+        self.store(writes, self.change(writes))
+
+    def change(self, writes: dict[bytes, bytes | None]) -> StateChange:
+        """What these writes do to the tries."""
+        return update_state(self._nodes.get, self._roots, writes, self._next_id)
+
+    def store(self, writes: dict[bytes, bytes | None], change: StateChange) -> None:
         self._roots, self._next_id = change.roots, change.next_id
         self._nodes |= change.nodes
         for stale in change.stale:

@@ -90,3 +90,13 @@ def _cpu_s(pid: int) -> float:
 def _rss_mb(pid: int) -> float:
     lines = (_PROC / str(pid) / "status").read_text().splitlines()
     return next(int(line.split()[1]) / 1024 for line in lines if line.startswith("VmRSS:"))
+
+
+def peak_memory_mb(pid: int) -> float:
+    """Largest memory of a process so far. 0 if it has ended."""
+    # The figure of `os.wait4` also counts the memory of the process from which it was forked.
+    with suppress(OSError):
+        for line in (_PROC / str(pid) / "status").read_text().splitlines():
+            if line.startswith("VmHWM:"):
+                return int(line.split()[1]) * 1024 / 1e6
+    return 0.0

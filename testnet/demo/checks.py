@@ -5,24 +5,19 @@ runs in another process, so that its imports cost this one nothing. The supply i
 whole state. All nodes are asked for every block.
 """
 
-import json
-from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Any, Final
+from typing import Any
 
 import trio
 
 from compute.verify.supply import audit_supply
-from p2p_aios.errors import Unavailable
 from p2p_aios.sdk import Client
-from p2p_aios.system.children import child_environment, python_command
 from p2p_aios.types.learning import TaskId
+from testnet.demo.programs import run_program
 from testnet.demo.progress import SettledRound
 from testnet.folder.layout import NodePlan, Plan
 from testnet.health.inspection import compare_nodes
 from testnet.health.invariants import Differences
-
-CHECK_S_MAX: Final = 60.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,31 +72,11 @@ def _other_node(plan: Plan, number: int) -> NodePlan:
 
 async def _verify(node: NodePlan, task: TaskId, round: int, found: list[Differences]) -> None:
     asked = ["verify", "round", "--task", task.hex(), "--round", f"{round}"]
-    answer = await _run("p2p_aios.cli.main", ["--rpc", node.url, "--json", *asked])
+    (answer,) = await run_program("p2p_aios.cli.main", ["--rpc", node.url, "--json", *asked])
     found.append(tuple(answer["differences"]))
 
 
 async def _compare(plan: Plan, rounds: int, model: bytes, found: list[dict[str, Any]]) -> None:
     hostile = sum(worker.is_hostile for worker in plan.workers)
     sizes = [f"{number}" for number in (rounds, len(plan.workers), hostile)]
-    found.append(await _run("testnet.demo.central", sizes, model))
-
-
-async def _run(module: str, arguments: Sequence[str], given: bytes = b"") -> dict[str, Any]:
-    """The object that a program of ours prints as its last line, whatever its exit status."""
-    with trio.move_on_after(CHECK_S_MAX):
-        done = await trio.run_process(
-            python_command(module, *arguments),
-            capture_stdout=True,
-            capture_stderr=True,
-            check=False,
-            stdin=given,
-            env=child_environment(),
-        )
-        try:
-            answer: dict[str, Any] = json.loads(done.stdout.splitlines()[-1])
-        except (IndexError, ValueError):
-            lines = done.stderr.decode(errors="replace").strip().splitlines()[-3:]
-            raise Unavailable("check_failed", f"{module}: {' / '.join(lines)}") from None
-        return answer
-    raise Unavailable("check_failed", f"{module} took over {CHECK_S_MAX:.0f} s")
+    found += await run_program("testnet.demo.central", sizes, model)

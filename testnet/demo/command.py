@@ -1,5 +1,6 @@
 """`aios testnet demo`."""
 
+from dataclasses import asdict
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -18,7 +19,7 @@ demo_app = typer.Typer(add_completion=False)
 
 @demo_app.command()
 def demo(
-    rounds: Annotated[int, typer.Option(min=1, help="Training rounds.")] = 20,
+    rounds: Annotated[int, typer.Option(min=1, help="Training rounds.")] = 6,
     nodes: Annotated[int, typer.Option(min=1, help="Validators.")] = 4,
     workers: Annotated[int, typer.Option(min=1, help="Contributors.")] = 4,
     hostile: Annotated[
@@ -39,6 +40,14 @@ def demo(
         bool,
         typer.Option("--open", help="Show the network in your browser. It keeps running."),
     ] = False,
+    has_data: Annotated[
+        bool,
+        typer.Option(
+            "--data",
+            help="Take the data from a database, and follow the model back to it. There are always "
+            "4 validators and 3 contributors.",
+        ),
+    ] = False,
     as_json: JsonOption = False,
 ) -> None:
     """Train a neural network on a local network, then check the results.
@@ -47,14 +56,20 @@ def demo(
 
     \b
     aios testnet demo
-    aios testnet demo --rounds 30 --json
+    aios testnet demo --rounds 20 --json
     aios testnet demo --workers 10 --hostile 2
     aios testnet demo --open
+    aios testnet demo --data
     aios testnet demo --keep && aios testnet status
     """
     import trio
     from rich.console import Console
 
+    if has_data:
+        if (nodes, workers, hostile) != (4, 4, None):
+            raise typer.BadParameter("--data does not go with --nodes, --workers and --hostile")
+        _show_data(rounds, preset, root, keep or is_opened, is_opened, as_json)
+        return
     from testnet.demo.figures import figures_json
     from testnet.demo.story import DemoOptions, run_demo
 
@@ -66,4 +81,21 @@ def demo(
     if is_json:
         emit_json(figures_json(outcome.figures))
     if outcome.problems:
+        raise typer.Exit(EXIT_SHORT)
+
+
+def _show_data(
+    rounds: int, preset: str, root: Path | None, is_kept: bool, is_opened: bool, as_json: bool
+) -> None:
+    import trio
+    from rich.console import Console
+
+    from testnet.demo.data_story import DataWish, run_data_demo
+
+    is_json = as_json or current().is_json
+    wish = DataWish(rounds, preset, root, is_kept, is_opened)
+    found = trio.run(run_data_demo, wish, Console(stderr=is_json))
+    if is_json:
+        emit_json(asdict(found))
+    if found.problems:
         raise typer.Exit(EXIT_SHORT)

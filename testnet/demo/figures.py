@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import asdict, dataclass
+from statistics import fmean
 from typing import Any
 
 from rich.console import Console
@@ -11,6 +12,7 @@ from rich.table import Table
 from p2p_aios.units import AIOS, Address
 from testnet.demo.checks import Findings
 from testnet.demo.progress import Progress
+from testnet.folder.layout import WorkerPlan
 from testnet.quantiles import median, quantile
 
 
@@ -32,6 +34,8 @@ class DemoFigures:
     rounds_voided: int
     round_p50_ms: float | None
     """From opening to settlement."""
+    phase_blocks: dict[str, float]
+    """Mean number of blocks of each phase of a settled round."""
     accuracy: float | None
     """0..1 on all test rows, after the last settled round."""
     central_accuracy: float
@@ -43,6 +47,10 @@ class DemoFigures:
     chains_equal: bool
     """Whether all nodes have the same block at every height."""
     rewards_aios: dict[str, float]
+    honest_paid: float | None
+    """0..1: share of the honest updates that were paid. None if no round was settled."""
+    hostile_income: float | None
+    """Mean income of a hostile contributor, as a share of an honest one's. None without any."""
     setup_s: float
     total_s: float
 
@@ -50,7 +58,7 @@ class DemoFigures:
 def figures_of(
     progress: Progress,
     findings: Findings,
-    names: Mapping[Address, str],
+    workers: Mapping[Address, WorkerPlan],
     setup_s: float,
     total_s: float,
 ) -> DemoFigures:
@@ -64,16 +72,27 @@ def figures_of(
         rounds=len(progress.rounds),
         rounds_voided=progress.voided,
         round_p50_ms=median([settled.took_ms for settled in progress.rounds]),
+        phase_blocks=_phase_blocks(progress),
         accuracy=findings.accuracy,
         central_accuracy=findings.central_accuracy,
         honest_accuracy=findings.honest_accuracy,
         verified=findings.is_verified,
         supply_ok=not findings.supply,
         chains_equal=not findings.chains,
-        rewards_aios={name: progress.reward_of(address) / AIOS for address, name in names.items()},
+        rewards_aios={
+            name_of(worker): progress.reward_of(address) / AIOS
+            for address, worker in workers.items()
+        },
+        honest_paid=_paid_share(progress, workers),
+        hostile_income=_hostile_income(progress, workers),
         setup_s=round(setup_s, 1),
         total_s=round(total_s, 1),
     )
+
+
+def name_of(worker: WorkerPlan) -> str:
+    """As the demo shows it."""
+    return f"{worker.name} (hostile)" if worker.is_hostile else worker.name
 
 
 def figures_json(figures: DemoFigures) -> dict[str, Any]:
@@ -105,6 +124,8 @@ def tell(
     if figures.honest_accuracy is not None:
         table.add_row("", f"{figures.honest_accuracy:.2%} if only the honest ones had trained")
     table.add_row("rounds", f"{figures.rounds}, with a median of {_ms(figures.round_p50_ms)}")
+    phases = ", ".join(f"{phase} {blocks:g}" for phase, blocks in figures.phase_blocks.items())
+    table.add_row("", f"blocks of each phase: {phases}")
     table.add_row("blocks", f"{figures.blocks}, one every {_ms(figures.block_interval_p50_ms)}")
     table.add_row(
         "transfers",
@@ -113,6 +134,10 @@ def tell(
     )
     rewards = ", ".join(f"{name} {paid:,.2f}" for name, paid in figures.rewards_aios.items())
     table.add_row("rewards", f"{rewards} AIOS")
+    if figures.honest_paid is not None:
+        table.add_row("", f"{figures.honest_paid:.0%} of the honest updates were paid")
+    if figures.hostile_income is not None:
+        table.add_row("", f"a hostile one got {figures.hostile_income:.1%} of an honest income")
     table.add_row(
         "verified",
         _verdict(figures.verified, f"round {findings.verified_round}, calculated again"),
@@ -125,6 +150,33 @@ def tell(
     console.print(Panel(table, title="result", border_style="red" if problems else "green"))
     for problem in problems:
         console.print(f"[red]✗[/] {problem}", highlight=False)
+
+
+def _phase_blocks(progress: Progress) -> dict[str, float]:
+    lengths: dict[str, list[int]] = {}
+    for settled in progress.rounds:
+        for phase, blocks in settled.phases.items():
+            lengths.setdefault(phase, []).append(blocks)
+    return {phase: round(fmean(blocks), 1) for phase, blocks in lengths.items()}
+
+
+def _paid_share(progress: Progress, workers: Mapping[Address, WorkerPlan]) -> float | None:
+    payments = [
+        outcome.paid
+        for settled in progress.rounds
+        for address, outcome in settled.outcomes.items()
+        if address in workers and not workers[address].is_hostile
+    ]
+    return sum(paid > 0 for paid in payments) / len(payments) if payments else None
+
+
+def _hostile_income(progress: Progress, workers: Mapping[Address, WorkerPlan]) -> float | None:
+    incomes: dict[bool, list[int]] = {True: [], False: []}
+    for address, worker in workers.items():
+        incomes[worker.is_hostile].append(progress.reward_of(address))
+    if not incomes[True] or not sum(incomes[False]):
+        return None
+    return fmean(incomes[True]) / fmean(incomes[False])
 
 
 def _verdict(is_good: bool, what: str) -> str:

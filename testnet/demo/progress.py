@@ -6,17 +6,30 @@ from typing import Final
 
 from p2p_aios.types.block import Header
 from p2p_aios.types.contribution import EpochClosed, RewardPaid
+from p2p_aios.types.event import Event
 from p2p_aios.types.learning import Score, TaskId
 from p2p_aios.types.learning_events import (
+    AttestOpened,
+    InspectOpened,
+    RevealOpened,
     RoundOpened,
     RoundSettled,
     RoundVoided,
+    SealOpened,
     TaskFinished,
     UpdateRefused,
 )
 from p2p_aios.types.views import EventNotice
 from p2p_aios.units import Address, Amount, Cid, Height
 
+PHASES: Final[dict[type[Event], str]] = {
+    RoundOpened: "commit",
+    RevealOpened: "reveal",
+    InspectOpened: "inspect",
+    SealOpened: "seal",
+    AttestOpened: "attest",
+}
+"""The phase of a round that begins with each event."""
 SAMPLES_MAX: Final = 20_000
 """Kept of each series; hours of blocks, and more than the demo's longest run makes."""
 
@@ -41,6 +54,8 @@ class SettledRound:
     height: Height
     outcomes: dict[Address, SeatPay]
     """By contributor, also for those whose updates were refused."""
+    phases: dict[str, int]
+    """How many blocks each phase took."""
 
     @property
     def accuracy(self) -> float:
@@ -76,6 +91,8 @@ class Progress:
     """Whether the task has ended."""
     opened_ms: dict[int, int] = field(default_factory=dict)
     """Timestamp of the block that opened each round."""
+    phases: dict[int, dict[str, Height]] = field(default_factory=lambda: defaultdict(dict))
+    """Height of the block with which each phase of a round began."""
 
     @property
     def blocks(self) -> int:
@@ -102,6 +119,15 @@ class Progress:
         _keep(self.finality_ms, 1000 * took_s)
 
     def on_event(self, notice: EventNotice) -> None:
+        match notice.event:
+            case (
+                RoundOpened(task=task)
+                | RevealOpened(task=task)
+                | InspectOpened(task=task)
+                | SealOpened(task=task)
+                | AttestOpened(task=task)
+            ) as begun if task == self.task:
+                self.phases[begun.round][PHASES[type(begun)]] = notice.height
         match notice.event:
             case RewardPaid(recipient=recipient, amount=amount):
                 self.rewards[recipient] += amount
@@ -146,8 +172,15 @@ class Progress:
                 took_ms=notice.timestamp_ms - opened_ms,
                 height=notice.height,
                 outcomes=outcomes,
+                phases=_lengths(self.phases.pop(settled.round, {}), notice.height),
             )
         )
+
+
+def _lengths(phases: dict[str, Height], settled: Height) -> dict[str, int]:
+    """Blocks of each phase, by the heights at which they began."""
+    ends = [*phases.values(), settled][1:]
+    return {name: end - begun for (name, begun), end in zip(phases.items(), ends, strict=True)}
 
 
 def _keep(samples: list[float], value: float) -> None:

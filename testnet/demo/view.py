@@ -29,6 +29,14 @@ class DemoView(Protocol):
         """Show a step. A repeated text is shown once."""
         ...
 
+    def doing(self, text: str) -> None:
+        """Show what is being done, until something else is shown."""
+        ...
+
+    def tell(self, text: str) -> None:
+        """Show a result. It stays on the screen."""
+        ...
+
     def refresh(self) -> None:
         """Update the view after the progress has changed."""
         ...
@@ -47,6 +55,15 @@ class Screen:
     def note(self, text: str) -> None:
         if self._notes[-1:] != [text]:
             self._notes = [*self._notes[1 - NOTES_SHOWN :], text]
+            self.refresh()
+
+    def doing(self, text: str) -> None:
+        self.note(f"{text} …")
+
+    def tell(self, text: str) -> None:
+        if self.live is not None:
+            self._notes = []
+            self.live.console.print(text, highlight=False, markup=False, soft_wrap=True)
             self.refresh()
 
     def refresh(self) -> None:
@@ -92,6 +109,12 @@ class Lines:
         if text != self._last:
             self._console.print(text, highlight=False, markup=False, soft_wrap=True)
             self._last = text
+
+    def doing(self, text: str) -> None:
+        """A line cannot be taken back."""
+
+    def tell(self, text: str) -> None:
+        self.note(text)
 
     def refresh(self) -> None:
         for settled in self._progress.rounds[self._told :]:

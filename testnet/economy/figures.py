@@ -42,13 +42,17 @@ class Comparison:
     """The same as a share of what it would earn with honest work."""
     error: float
     """Standard error of `ratio`, because the chain draws who gets which work."""
+    luck: float
+    """What the same owners earn with honest work, as a share of what all owners earn. A few owners
+    hardly change the draws of an economy, so the same ones are lucky with each strategy."""
     bystander_ratio: float
     """Income of an honest owner beside them, as a share of its income if all are honest."""
 
     @property
     def pays(self) -> bool:
         """Whether the strategy surely earns more than honest work."""
-        return self.strategy != HONEST.name and self.ratio > 1 + CERTAIN_ERRORS * self.error
+        fair = max(1, self.luck)
+        return self.strategy != HONEST.name and self.ratio > fair + CERTAIN_ERRORS * self.error
 
 
 def run_economies(
@@ -81,12 +85,14 @@ def _compare(
     fair = fmean(_fair_income(results, trial) for trial in trials)
     spread = fmean(results[replace(trial, strategy=HONEST.name)].spread_aios for trial in trials)
     income = fmean(each.income_aios for each in found)
+    honest = fmean(results[replace(trial, strategy=HONEST.name)].income_aios for trial in trials)
     return Comparison(
         strategy,
         scene,
         income,
         income / fair,
         spread / fair / sqrt(sum(trial.followers for trial in trials)),
+        honest / fair,
         fmean(each.honest_aios / fair for each in found),
     )
 

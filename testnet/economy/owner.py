@@ -1,6 +1,7 @@
 """An owner with some capital, who follows a strategy with one or more identities."""
 
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
+from dataclasses import replace
 from typing import Final
 
 from p2p_aios.codec.cid import cid_of
@@ -54,6 +55,12 @@ class Owner:
         for identity in self.identities:
             yield identity, self._offer()
 
+    def end_standing_work(self, workers: Iterable[Address]) -> SentActions:
+        """Do only what is ordered from now on. workers: those that are registered."""
+        for identity in workers:
+            kinds = tuple(kind for kind in self._offer().kinds if kind is not JobKind.STANDING)
+            yield identity, replace(self._offer(), kinds=kinds)
+
     def return_struck(self, identity: Address) -> SentActions:
         """Lock a new bond after the first one is lost. The chain refuses it without coins."""
         yield identity, self._offer()
@@ -95,7 +102,7 @@ class Owner:
         yield worker, RevealUpdate(task, number, _update(task, number, worker), ZERO_HASH)
 
     def _offer(self) -> RegisterWorker:
-        kinds = {JobKind.TRAIN, SHARED_KIND}
+        kinds = {JobKind.TRAIN, SHARED_KIND, JobKind.STANDING}
         if self.strategy.own_jobs:
             kinds.add(self.strategy.own_jobs)
         bond = Amount(max(PARAMS.worker_bond_min, BONDS // len(self.identities)))

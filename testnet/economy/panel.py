@@ -12,7 +12,7 @@ from typing import Final
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.ledger.learning.records import TASKS
 from p2p_aios.types.action import Action
-from p2p_aios.types.audit import AuditOpened, ReportOutput
+from p2p_aios.types.audit import AuditOpened, ReportOutput, ReportsOpened, SealOutput, output_seal
 from p2p_aios.types.event import Event
 from p2p_aios.types.learning import (
     AttestRound,
@@ -53,7 +53,11 @@ class Panel:
     def _duties(self, event: Event, validator: Address) -> Iterator[Action]:
         match event:
             case AuditOpened(job=job):
-                yield ReportOutput(job, right_output(job))
+                chain_id, output = self._market.chain_id, right_output(job)
+                seal = output_seal(chain_id, job, validator, output, ZERO_HASH, ZERO_HASH)
+                yield SealOutput(job, seal)
+            case ReportsOpened(job=job):
+                yield ReportOutput(job, right_output(job), ZERO_HASH, ZERO_HASH)
             case InspectOpened(task=task, round=number, updates=updates):
                 yield InspectUpdates(task, number, (Verdict.ACCEPTED,) * len(updates))
             case SealOpened(task=task, round=number, contributors=contributors):

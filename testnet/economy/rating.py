@@ -4,10 +4,10 @@ from typing import Final
 
 from p2p_aios.ledger.compute.records import JOBS
 from p2p_aios.ledger.registry.backing import contribution_of
-from p2p_aios.ledger.scores.formula import WHOLE_WORK
+from p2p_aios.ledger.scores.formula import USUAL_WORK
 from p2p_aios.ledger.scores.scoring import reputation_of
 from p2p_aios.types.action import Action
-from p2p_aios.types.audit import AuditOpened
+from p2p_aios.types.audit import AuditOpened, ReportsOpened
 from p2p_aios.types.compute import JobAssigned
 from p2p_aios.types.contribution import Kind
 from p2p_aios.types.event import Event
@@ -42,13 +42,13 @@ def price_of_point(workers: int) -> float:
 
     wanted = level() + POINTS * FIXED_ONE // 100
     while level() < wanted:
-        order = job_order(SHARED_KIND, 0, WHOLE_WORK)
+        order = job_order(SHARED_KIND, 0, USUAL_WORK)
         answers: list[tuple[Address, Action]] = [(BUYER, order)] * workers
         for event in news:
             if isinstance(event, JobAssigned):
                 job = market.state.require(JOBS, event.job)
                 answers += known[event.worker].do_job(job, event.worker)
-            elif isinstance(event, AuditOpened):
+            elif isinstance(event, AuditOpened | ReportsOpened):
                 answers += panel.answer(event)
         news = market.block(answers)
     return (FUNDS - market.wealth_of(BUYER)) / AIOS / POINTS

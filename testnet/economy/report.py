@@ -1,6 +1,6 @@
 """Writes the results of economies as a page in Markdown."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from datetime import date
 from statistics import fmean
 from textwrap import fill
@@ -15,8 +15,8 @@ from testnet.economy.strategies import HONEST, STRATEGIES
 RATED_AMONG: Final = (1, 10, 100)
 """Numbers of workers for which the price of a reputation is measured."""
 SEAT_DAYS: Final = (28, 112, 365, 1460)
-OTHER_WORK: Final = (0.0, 0.05, 0.25, 0.6)
-"""Shares of all rewards."""
+STANDING_WORK: Final = (0.0, 0.05, 0.25, 1.0)
+"""Shares of the pool for standing work."""
 _PAGE: Final = """\
 # Does any strategy earn more than honest work?
 
@@ -27,7 +27,8 @@ _PAGE: Final = """\
 Each column is an economy with its own number of owners and its own price of a job. One of ten
 owners follows the strategy of the row, and all others are honest. All owners have the same capital:
 100 AIOS as bonds, and 100 AIOS to spend. Clients order two jobs in each epoch for each owner, and
-learning tasks with eight seats. An economy lasts {epochs} epochs.
+learning tasks with eight seats. Each worker also gets the standing work of the chain. An economy
+lasts {epochs} epochs.
 
 The chain's own functions make each block, with fees, draws, bonds, audits, reputation and rewards.
 Only signatures, network and models are missing. Validators are honest, and value updates as
@@ -45,7 +46,7 @@ blocks, take a larger part of an epoch.
 {winners}
 
 The chain draws who gets which work, so incomes differ by chance. A strategy counts only if its lead
-is larger than three standard errors.
+is larger than three standard errors, also over honest work by the same owners.
 
 ## Harm
 
@@ -65,19 +66,23 @@ stranger does well. The chain draws the workers, so the price grows with their n
 
 {prices}
 
-Orders cannot lower a reputation. It only falls if a panel refuses the stranger's own work.
+A reputation falls if a panel refuses the stranger's own work, or if the stranger does not deliver a
+job that another worker then delivers. An order lowers it by three points at most.
 
 ## Buying influence
 
-Whoever orders work from oneself loses at least half of the surcharge. But the other half is a
-reward, so it counts as influence, and a validator with influence earns rewards for blocks. This
-table shows what comes back from blocks for each AIOS that the influence has cost. More than 1 is a
-profit. It is calculated, not executed block by block, and assumes that the chain always draws the
-owner's workers.
+Whoever orders work from oneself loses at least half of the surcharge. The other half comes back as
+a reward, and one sixteenth of this reward counts as influence. A validator with influence earns
+rewards for blocks. This table shows what comes back from blocks for each AIOS that the influence
+has cost. More than 1 would be a profit. It is calculated, not executed block by block, and assumes
+that the chain always draws the owner's workers.
+
+What others earn for the chain's standing work makes bought influence worth less and less. The rows
+show how much of the pool for this work they earn:
 
 {seats}
 
-So it can pay as long as others earn little with ordered work, and it takes months.
+{seats_verdict}
 
 ## Repeat it
 
@@ -94,6 +99,7 @@ def write_report(results: EconomyResults, command: str) -> str:
         (f"{count} worker{'s' * (count > 1)}", f"{price_of_point(count):.3f}")
         for count in RATED_AMONG
     ]
+    returns = {part: [return_of_seats(days, part) for days in SEAT_DAYS] for part in STANDING_WORK}
     return _PAGE.format(
         command=command,
         day=date.today().isoformat(),
@@ -104,7 +110,8 @@ def write_report(results: EconomyResults, command: str) -> str:
         harm=_markdown(harm_map(found)),
         concentration=_concentration(results),
         prices=_table(("workers", "AIOS for a point"), prices),
-        seats=_seats(),
+        seats=_seats(returns),
+        seats_verdict=_seats_verdict(returns),
     )
 
 
@@ -135,13 +142,25 @@ def _concentration(results: EconomyResults) -> str:
     return _table(("owners", "AIOS for a job", "Gini of rewards", "Gini of influence"), rows)
 
 
-def _seats() -> str:
-    heads = ("rewards of others for ordered work", *(f"{days} days" for days in SEAT_DAYS))
+def _seats(returns: Mapping[float, Sequence[float]]) -> str:
+    heads = ("standing work of others", *(f"{days} days" for days in SEAT_DAYS))
     rows = [
-        (f"{100 * part:.0f} %", *(f"{return_of_seats(days, part):.2f}" for days in SEAT_DAYS))
-        for part in OTHER_WORK
+        (f"{100 * part:.0f} %", *(f"{each:.2f}" for each in found))
+        for part, found in returns.items()
     ]
     return _table(heads, rows)
+
+
+def _seats_verdict(returns: Mapping[float, Sequence[float]]) -> str:
+    most = max(max(found) for found in returns.values())
+    # Each era lasts four years and pays half as much as the one before.
+    if 2 * most < 1:
+        return fill(
+            f"So it never pays: at most {100 * most:.0f} % of the cost comes back in four years, "
+            "and blocks earn half as much in the next four.",
+            100,
+        )
+    return "So it can pay as long as others do little standing work."
 
 
 def _markdown(heat_map: HeatMap) -> str:

@@ -6,7 +6,7 @@ from dataclasses import dataclass
 from statistics import fmean, pstdev
 from typing import Final
 
-from p2p_aios.ledger.compute.records import JOB_INDEX, JOBS
+from p2p_aios.ledger.compute.records import JOB_INDEX, JOBS, WORKER_INDEX
 from p2p_aios.ledger.learning.records import TASK_INDEX, TASKS
 from p2p_aios.ledger.registry.backing import influence_of
 from p2p_aios.types.audit import WorkerStruck
@@ -97,6 +97,8 @@ class _Economy:
         )
         for _ in range(self._trial.epochs * EPOCH_BLOCKS):
             self._step(is_open=True)
+        # Otherwise an economy that takes longer to settle would earn more.
+        self._news += self._market.block(self._end_standing_work())
         for _ in range(QUIET_BLOCKS_MAX):
             if not self._is_busy():
                 break
@@ -116,6 +118,11 @@ class _Economy:
         for event in self._news:
             if isinstance(event, RewardPaid):
                 self._rewards[event.contributor] += event.amount
+
+    def _end_standing_work(self) -> SentActions:
+        active = {place.address for place in self._market.state.require(WORKER_INDEX).places}
+        for owner in self._everybody:
+            yield from owner.end_standing_work(each for each in owner.identities if each in active)
 
     def _orders(self) -> SentActions:
         """What clients order in this block."""
@@ -150,8 +157,7 @@ class _Economy:
 
     def _is_busy(self) -> bool:
         state = self._market.state
-        jobs = state.require(JOB_INDEX)
-        return bool(state.require(TASK_INDEX).open or jobs.waiting or jobs.assigned)
+        return bool(state.require(TASK_INDEX).open or state.require(JOB_INDEX).open)
 
     def _result(self) -> EconomyResult:
         state = self._market.state

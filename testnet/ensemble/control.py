@@ -31,7 +31,9 @@ from testnet.folder.layout import Layout, Plan, read_plan, runtime_folder
 
 PROGRAM: Final = ("-m", "testnet")
 """Arguments with which Python runs the supervisor. Tests replace them."""
-READY_S_MAX: Final = 180.0
+READY_S_MAX: Final = 150.0
+READY_WORKER_S_MAX: Final = 12.0
+"""Additional time for each worker: their Ray processes start together, and need the cores."""
 STOP_S_MAX: Final = 45.0
 """Time for the supervisor to stop its services: two stages of at most 10 s, and a sweep."""
 KILLED_S_MAX: Final = 5.0
@@ -79,12 +81,16 @@ async def wait_ready(
     layout: Layout,
     supervisor: "subprocess.Popen[bytes]",
     on_progress: StateListener = lambda _state: None,
-    limit_s: float = READY_S_MAX,
+    limit_s: float | None = None,
 ) -> EnsembleState:
     """Wait until everything works. Calls `on_progress` with each new state.
 
+    limit_s: None means a time that grows with the number of workers.
+
     Raises Unavailable: `testnet_failed`, with the last lines of the log; `testnet_slow`.
     """
+    if limit_s is None:
+        limit_s = READY_S_MAX + READY_WORKER_S_MAX * len(read_plan(layout).workers)
     told: EnsembleState | None = None
     with trio.move_on_after(limit_s):
         while supervisor.poll() is None:

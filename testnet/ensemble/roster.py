@@ -3,6 +3,7 @@
 Each runs a module of AIOS with the current Python interpreter. PATH is not used.
 """
 
+from collections.abc import Mapping
 from typing import Final
 
 from p2p_aios.crypto.keys import format_address
@@ -31,6 +32,8 @@ AIOS: Final = python_command("p2p_aios.cli.main")
 WORKER: Final = python_command("compute.cli.worker.commands")
 """`aios worker`."""
 HOSTILE_WORKER: Final = python_command("testnet.attack.hostile_worker")
+ATTACK: Final = "sign-flip"
+"""What the hostile workers of a testnet do."""
 RAY_SETTINGS: Final = {"RAY_ENABLE_UV_RUN_RUNTIME_ENV": "0", "RAY_USAGE_STATS_ENABLED": "0"}
 """Otherwise Ray starts its workers through uv, each with a copy of the working folder."""
 FORGOTTEN: Final = (
@@ -50,7 +53,7 @@ def stages_of(layout: Layout, plan: Plan) -> Stages:
     nodes = [_node(layout, node) for node in plan.nodes]
     if plan.ray is None:
         return [nodes]
-    workers = [_worker(layout, plan, plan.ray, worker) for worker in plan.workers]
+    workers = [worker_service(layout, plan, plan.ray, worker) for worker in plan.workers]
     examiners = python_command("testnet.ensemble.examiners", str(layout.root))
     others = [*workers, _service(layout, EXAMINING, examiners)]
     return [[_head(layout, plan, plan.ray)], [*nodes, *others]]
@@ -67,14 +70,26 @@ def _head(layout: Layout, plan: Plan, ray: RayPlan) -> ServiceSpec:
     return _service(layout, RAY_HEAD, (*WORKER, *command))
 
 
-def _worker(layout: Layout, plan: Plan, ray: RayPlan, worker: WorkerPlan) -> ServiceSpec:
+def worker_service(
+    layout: Layout,
+    plan: Plan,
+    ray: RayPlan,
+    worker: WorkerPlan,
+    attack: str = ATTACK,
+    data: Mapping[str, str] | None = None,
+) -> ServiceSpec:
+    """A contributor with the key of its folder.
+
+    attack: what it does if hostile. data: options that name its data; by default, the file in its
+    folder.
+    """
     folder = layout.worker(worker.name)
     home = next(node for node in plan.nodes if node.name == worker.home)
     options = {
         "--address": f"{ray.ip}:{ray.port}",
         "--node-ip": worker.ray_ip,
         "--key": str(folder / "key.pem"),
-        "--data": str(folder / "data.npz"),
+        **(data or {"--data": str(folder / "data.npz")}),
         "--folder": str(folder),
         "--chain-id": chain_id_of(layout).hex(),
         "--rpc": home.url,
@@ -82,8 +97,10 @@ def _worker(layout: Layout, plan: Plan, ray: RayPlan, worker: WorkerPlan) -> Ser
     }
     named = (word for option in options.items() for word in option)
     served = (word for each in _wallets(layout) for word in ("--allow-submitter", each))
-    command = ("join", *named, *served, *_ray_options(layout, plan, worker.name), "--json")
-    program = HOSTILE_WORKER if worker.is_hostile else WORKER
+    modules = (word for each in plan.modules for word in ("--allow-module", each))
+    ray_options = _ray_options(layout, plan, worker.name)
+    command = ("join", *named, *served, *modules, *ray_options, "--json")
+    program = (*HOSTILE_WORKER, attack) if worker.is_hostile else WORKER
     return _service(layout, worker.name, (*program, *command))
 
 
@@ -113,6 +130,7 @@ def _service(layout: Layout, name: str, argv: tuple[str, ...]) -> ServiceSpec:
         folder=layout.root,
         environment=kept | ONE_THREAD | RAY_SETTINGS,
         stop_s=STOP_S,
+        hold=layout.hold(name),
     )
 
 

@@ -30,6 +30,7 @@ BACKOFF_LEAST_S: Final = 0.5
 BACKOFF_MOST_S: Final = 8.0
 STEADY_S: Final = 10.0
 """After a run of at least this length, the back-off starts again at BACKOFF_LEAST_S."""
+HOLD_POLL_S: Final = 0.2
 SAID_BYTES_MAX: Final = 1 << 20
 ORPHAN_GRACE_S: Final = 2.0
 """Time that processes get to end by themselves after the process that started them."""
@@ -56,6 +57,8 @@ class ServiceSpec:
     """All environment variables except the marks."""
     stop_s: float = 10.0
     """Time from SIGTERM to SIGKILL."""
+    hold: Path | None = None
+    """See `Layout.hold`."""
 
 
 class ServiceProcess:
@@ -110,6 +113,8 @@ class ServiceProcess:
 
     async def _keep_running(self) -> None:
         backoff_s = BACKOFF_LEAST_S
+        if self.spec.hold is not None:
+            self.spec.hold.unlink(missing_ok=True)  # left by a program that was killed
         while not self._stopping.is_set():
             lived_s = await self._run_once()
             backoff_s = BACKOFF_LEAST_S if lived_s > STEADY_S else backoff_s
@@ -117,8 +122,15 @@ class ServiceProcess:
                 self._enter(ServicePhase.BACKING_OFF)
                 with trio.move_on_after(backoff_s):
                     await self._stopping.wait()
+                await self._wait_while_held()
                 backoff_s = min(2 * backoff_s, BACKOFF_MOST_S)
                 self.restarts += 1
+
+    async def _wait_while_held(self) -> None:
+        hold = self.spec.hold
+        while hold is not None and hold.exists() and not self._stopping.is_set():
+            with trio.move_on_after(HOLD_POLL_S):
+                await self._stopping.wait()
 
     async def _run_once(self) -> float:
         """Run the child until it ends, then end its descendants. Returns the seconds it ran."""

@@ -5,28 +5,31 @@ The plan is written last. So a folder that has a plan is complete.
 
 import secrets
 import shutil
-from dataclasses import dataclass, fields
+from collections.abc import Sequence
+from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from typing import Any, Final
 
 import tomlkit
 
 from p2p_aios.codec import schema
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import generate_key, save_keystore
 from p2p_aios.errors import Invalid
 from p2p_aios.network.identity import address_of, peer_id_of
+from p2p_aios.types.activation import FOUNDING
 from p2p_aios.units import Address, Amount
+from testnet.bitcoin.years import blocks_of, write_years
 from testnet.folder.age import record_types
 from testnet.folder.digits import write_digits
 from testnet.folder.genesis import (
     DORMANT_SAT,
-    TREASURY_BALANCE,
-    WALLET_BALANCE,
     WORKING_BALANCE,
     ValidatorKeys,
     make_genesis,
     make_validator_keys,
     params_of,
+    wallet_balance,
 )
 from testnet.folder.layout import (
     EXAMINERS,
@@ -49,9 +52,11 @@ WORKERS_MAX: Final = 128
 """Each has its own loopback address, all in the same /24 network."""
 HEAD_HOST: Final = 2
 """Last part of the Ray head's loopback address. The workers have the next ones."""
+ROOM_GIB: Final = 4
+"""What each node offers as a storage provider."""
 OWN_ENTRIES: Final = (
     "testnet.json", "genesis.json", "state.json", "supervisor.lock",
-    "keys", "nodes", "workers", "examiners", "digits", "ray", "logs",
+    "keys", "nodes", "workers", "examiners", "digits", "bitcoin", "ray", "logs",
 )  # fmt: skip
 """What a testnet stores in its folder. AIOS never removes anything else from there."""
 
@@ -70,30 +75,39 @@ class Wish:
     """More accounts, and the balances that genesis gives them."""
     hostile: int = 0
     """Number of workers that try to spoil the model: the last ones."""
+    modules: tuple[str, ...] = ()
+    """Import paths of PyTorch modules that all nodes and workers may run."""
+    bitcoin: str = ""
+    """Absolute path of a data folder of Bitcoin Core. Its dormant bitcoin replaces `dormant_sat`,
+    and the validators report it."""
 
 
 def create(layout: Layout, wish: Wish) -> Plan:
     """Create a testnet in an empty folder. Returns its plan.
 
-    Raises Invalid: `testnet_size`, `unknown_preset`, `testnet_exists`, `testnet_folder_foreign`;
-    Unavailable(`ports_exhausted`).
+    Raises Invalid: `testnet_size`, `unknown_preset`, `testnet_exists`, `testnet_folder_foreign`,
+    and as `write_years`; Unavailable(`ports_exhausted`).
     """
     params = params_of(wish.preset)
     _check_size(wish)
     _clear_half_made(layout)
+    dormant_sat, chapters = wish.dormant_sat, FOUNDING
+    if wish.bitcoin:
+        years = write_years(Path(wish.bitcoin), layout.bitcoin)
+        dormant_sat, chapters = years.dormant_sat, years.chapters
     plan = _make_plan(wish)
     validators = {node.name: make_validator_keys() for node in plan.nodes}
     wallets = {name: generate_key() for name in WALLETS}
     workers = {layout.worker(worker.name): generate_key() for worker in plan.workers}
     if plan.ray is not None:
         workers |= {layout.examiner(name): generate_key() for name in EXAMINERS}
-    balances = {
-        key.address: TREASURY_BALANCE if name == "treasury" else WALLET_BALANCE
-        for name, key in wallets.items()
-    } | {key.address: WORKING_BALANCE for key in workers.values()}
+    balances = {key.address: wallet_balance(name, dormant_sat) for name, key in wallets.items()} | {
+        key.address: WORKING_BALANCE for key in workers.values()
+    }
     balances |= dict(wish.funds)
     founders = tuple(validators.values())
-    genesis = make_genesis(f"testnet-{plan.id[:8]}", params, founders, balances, wish.dormant_sat)
+    network = f"testnet-{plan.id[:8]}"
+    genesis = make_genesis(network, params, founders, balances, dormant_sat, chapters)
     write_json(layout.genesis_file, schema.to_json(genesis))
     for name, key in wallets.items():
         save_keystore(layout.wallet(name), key, None)
@@ -124,20 +138,27 @@ def _make_plan(wish: Wish) -> Plan:
         NodePlan(f"node-{number}", next(ports), next(ports)) for number in range(wish.nodes)
     )
     testnet_id = secrets.token_hex(8)
+    plan = Plan(
+        testnet_id, wish.preset, nodes, (), None, record_types(), wish.bitcoin, wish.modules
+    )
     if not wish.has_ray:
-        return Plan(testnet_id, wish.preset, nodes, (), None, record_types())
-    network = _loopback_network()
+        return plan
+    head = RayPlan(f"{_loopback_network()}.{HEAD_HOST}", next(ports))
+    honest = wish.workers - wish.hostile
     workers = tuple(
-        WorkerPlan(
-            f"worker-{number}",
-            f"{network}.{HEAD_HOST + 1 + number}",
-            nodes[number % wish.nodes].name,
-            is_hostile=number >= wish.workers - wish.hostile,
-        )
+        place_worker(nodes, head, f"worker-{number}", number, is_hostile=number >= honest)
         for number in range(wish.workers)
     )
-    head = RayPlan(f"{network}.{HEAD_HOST}", next(ports))
-    return Plan(testnet_id, wish.preset, nodes, workers, head, record_types())
+    return replace(plan, workers=workers, ray=head)
+
+
+def place_worker(
+    nodes: Sequence[NodePlan], head: RayPlan, name: str, number: int, *, is_hostile: bool
+) -> WorkerPlan:
+    """Give a worker its own loopback address, and a home. number: from 0, each only once."""
+    network, _, host = head.ip.rpartition(".")
+    address = f"{network}.{int(host) + 1 + number}"
+    return WorkerPlan(name, address, nodes[number % len(nodes)].name, is_hostile)
 
 
 def _loopback_network() -> str:
@@ -188,7 +209,9 @@ def _write_node(
         for other in plan.nodes
         if other != node
     ]
-    write_text(folder / "config.toml", tomlkit.dumps(_config(plan, node, peers)))
+    config = _config(plan, node, peers)
+    config["provider"] = {"room_gib": ROOM_GIB, "owner": format_address(keys.owner.address)}
+    write_text(folder / "config.toml", tomlkit.dumps(config))
 
 
 def _config(plan: Plan, node: NodePlan, peers: list[str]) -> dict[str, Any]:
@@ -202,11 +225,15 @@ def _config(plan: Plan, node: NodePlan, peers: list[str]) -> dict[str, Any]:
         "network": {"listen": _listen(node), "peers": peers},
         "rpc": {"listen": f"127.0.0.1:{node.rpc_port}"},
     }
+    if plan.bitcoin:
+        blocks = str(blocks_of(Path(plan.bitcoin)))
+        config["bitcoin"] = {"blocks": blocks, "snapshots": "../../bitcoin"}
     if plan.ray is not None:
         config["compute"] = {
             "ray_address": f"{plan.ray.ip}:{plan.ray.port}",
             "ray_token_file": "../../ray/token",
             "node_ip": plan.ray.ip,
+            "modules": list(plan.modules),
         }
     return config
 
@@ -224,6 +251,8 @@ class Asked:
     preset: str | None = None
     has_ray: bool | None = None
     hostile: int | None = None
+    bitcoin: str | None = None
+    modules: tuple[str, ...] | None = None
 
 
 def prepare(layout: Layout, asked: Asked) -> Plan:
@@ -243,13 +272,18 @@ def prepare(layout: Layout, asked: Asked) -> Plan:
         "preset": plan.preset,
         "has_ray": plan.ray is not None,
         "hostile": sum(worker.is_hostile for worker in plan.workers),
+        "bitcoin": plan.bitcoin,
+        "modules": plan.modules,
     }
     if {**found, **named} != found:
+        modules = ", ".join(plan.modules)
         raise Invalid(
             "testnet_differs",
             f"{layout.root} holds a testnet of {found['nodes']} nodes and {found['workers']} "
             f"workers ({found['hostile']} hostile), preset {plan.preset}"
-            f"{'' if plan.ray else ', without Ray'}; leave the "
+            f"{'' if plan.ray else ', without Ray'}"
+            f"{f', with the bitcoin of {plan.bitcoin}' if plan.bitcoin else ''}"
+            f"{f', with {modules}' if modules else ''}; leave the "
             "options out to start it, replace it with --fresh (its chain is lost), or use --dir",
         )
     return plan

@@ -1,10 +1,13 @@
 """The learning task of a testnet: handwritten digits, divided among its workers and examiners.
 
-There are 1,797 rows. The workers train with 1,077 of them, divided unevenly. The other 720 belong
-to three examiners, who reveal new ones in each round: with 20 rounds, 12 rows each. On so few rows,
-the accuracy of a round differs from the true one by about 4 percentage points (standard deviation).
-So the demo also scores the last model on all 720 rows. With more than 20 rounds, the test rows are
-public from the beginning.
+There are 1,797 rows. The workers train with 897 of them. The other 900 belong to three examiners,
+who reveal new ones in each round: with 6 rounds, 50 rows each.
+
+The fewer test rows there are, the more chance decides who is paid. In simulated tasks of 6 rounds,
+97 % of the honest updates are paid. With 20 rounds of 15 rows, it is 43 %. With more than 25
+rounds, the test rows are public from the beginning. The workers' parts are equal, because those
+with little to offer would depend on chance again: with very uneven parts, about 80 % of the updates
+are paid.
 
 The model has layers of 64, 64 and 10 units, and workers make eight passes over their rows in each
 round.
@@ -15,12 +18,11 @@ from typing import Final
 import numpy as np
 
 from compute.contributor.blur import Blur
-from compute.contributor.consent import Consent
 from compute.contributor.local_data import LocalData, load_local_data, save_local_data
 from compute.contributor.slices import OFFERED, SLICE_ROWS_MIN, SliceStore, divide_rows
 from compute.contributor.training import train_model, train_update
 from compute.data.digits import load_digits_split
-from compute.data.partition import dirichlet_split
+from compute.data.partition import similarity_split
 from compute.exact.aggregation.aggregate import aggregate, next_model
 from compute.exact.evaluate import evaluate
 from compute.exact.parameters import read_model, write_parameters
@@ -39,8 +41,7 @@ MODEL: Final = ModelSpec(ModelKind.MLP, (64, 64, 10), Activation.RELU)
 TRAINING: Final = TrainingPlan(epochs=8, batch=16, learning_rate=50_000_000)
 MODEL_SEED: Final = b"aios/digits"
 SPLIT_SEED: Final = 0
-TEST_ROWS: Final = 720
-DIRICHLET_ALPHA: Final = 0.5
+TEST_ROWS: Final = 900
 TRAINING_MAX: Final = 20
 """With more workers, some have too few rows. Their agents then refuse to train."""
 UPDATE_LIMIT: Final = 8 << 24
@@ -71,8 +72,7 @@ def write_digits(layout: Layout, plan: Plan) -> None:
 def divide_among(workers: int) -> list[LocalData]:
     """The training rows of each worker. Of up to TRAINING_MAX workers, all have enough to train."""
     train, _ = load_digits_split(TEST_ROWS)
-    rows_min = Consent().rows_min if workers <= TRAINING_MAX else 1
-    split = dirichlet_split(train.y, workers, DIRICHLET_ALPHA, SPLIT_SEED, rows_min)
+    split = similarity_split(train.y, workers, 1.0, SPLIT_SEED)
     return [LocalData(train.x[rows], train.y[rows]) for rows in split]
 
 

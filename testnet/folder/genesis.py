@@ -13,8 +13,10 @@ from p2p_aios.crypto.beacon import beacon_chain, beacon_seed
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import generate_key
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.money.records import SUPPLY_PER_SATOSHI
 from p2p_aios.network.identity import peer_id_of
 from p2p_aios.params import PRESETS, Params
+from p2p_aios.types.activation import FOUNDING, Edition
 from p2p_aios.types.genesis import Genesis, GenesisAccount, GenesisValidator
 from p2p_aios.units import AIOS, Address, Amount, Millis
 
@@ -48,12 +50,24 @@ def params_of(preset: str) -> Params:
     return PRESETS[preset]
 
 
+def wallet_balance(name: str, dormant_sat: int) -> Amount:
+    """What a wallet of the testnet has at the beginning.
+
+    If there is little bitcoin, so that few units exist, this is a small part of them.
+    """
+    supply = SUPPLY_PER_SATOSHI * dormant_sat
+    if name == "treasury":
+        return Amount(min(TREASURY_BALANCE, supply // 20))
+    return Amount(min(WALLET_BALANCE, supply // 100))
+
+
 def make_genesis(
     network: str,
     params: Params,
     validators: tuple[ValidatorKeys, ...],
     balances: Mapping[Address, Amount],
     dormant_sat: int = DORMANT_SAT,
+    chapters: tuple[Edition, ...] = FOUNDING,
 ) -> Genesis:
     """A genesis with the current time. Adds each validator's working balance to `balances`."""
     funded = dict(balances)
@@ -67,6 +81,7 @@ def make_genesis(
         dormant_sat=dormant_sat,
         validators=tuple(_founder(keys, network, params) for keys in validators),
         accounts=tuple(GenesisAccount(address, funded[address]) for address in sorted(funded)),
+        chapters=chapters,
     )
 
 

@@ -8,6 +8,7 @@
       keys/NAME.pem         treasury, alice, bob
       nodes/NAME/           config.toml, validator.pem, peer.pem, owner.pem, data/
       workers/NAME/         key.pem, data.npz
+      bitcoin/              snapshots for the oracle, with `--bitcoin`
       examiners/NAME/       key.pem, data.npz, test-rows/
       digits/               test.shard and base.model of the demo's task
       ray/token             cluster token
@@ -80,6 +81,10 @@ class Plan:
     ray: RayPlan | None
     records: str = ""
     """Digest of the types of records in its chain (`testnet.folder.age`). Empty in old folders."""
+    bitcoin: str = ""
+    """Data folder of Bitcoin Core that its oracle follows. Empty: it has no oracle."""
+    modules: tuple[str, ...] = ()
+    """Import paths of PyTorch modules that its nodes and workers may run."""
 
     def service_names(self) -> tuple[str, ...]:
         """Names of all supervised processes, in the order in which they start."""
@@ -130,6 +135,11 @@ class Layout:
         return self.digits / "base.model"
 
     @property
+    def bitcoin(self) -> Path:
+        """Snapshots of the bitcoin chain that the oracle follows."""
+        return self.root / "bitcoin"
+
+    @property
     def ray_token(self) -> Path:
         return self.root / "ray" / "token"
 
@@ -151,6 +161,10 @@ class Layout:
 
     def log(self, name: str) -> Path:
         return self.logs / f"{name}.log"
+
+    def hold(self, name: str) -> Path:
+        """While this file exists, a service that has ended is not started again."""
+        return self.logs / f"{name}.hold"
 
 
 def layout_at(root: Path) -> Layout:
@@ -201,6 +215,8 @@ def _plan_of(value: dict[str, Any]) -> Plan:
         workers=tuple(WorkerPlan(**worker) for worker in value["workers"]),
         ray=RayPlan(**value["ray"]) if value["ray"] else None,
         records=str(value.get("records", "")),
+        bitcoin=str(value.get("bitcoin", "")),
+        modules=tuple(map(str, value.get("modules", ()))),
     )
 
 

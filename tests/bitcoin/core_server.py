@@ -13,7 +13,7 @@ from pathlib import Path
 from threading import Thread
 from typing import Any, Final
 
-from testnet.bench.bitcoin import pack_compact
+from testnet.bitcoin.packing import pack_compact
 from tests.bitcoin.history import snapshot_after, told_blocks
 from tests.bitcoin.plain import hash_twice, records
 

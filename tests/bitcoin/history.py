@@ -5,25 +5,15 @@
 
 import gzip
 import json
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from testnet.bench.bitcoin import pack_amount, pack_compact, pack_varint
+from testnet.bitcoin.coins import HeldCoin, pack_snapshot
 
 WINDOW_S: Final = 5 * 31_557_600
 SCRIPT_BYTES_MAX: Final = 10_000
-
-
-@dataclass(frozen=True)
-class HeldCoin:
-    id: bytes
-    """Of the transaction, as bitcoin stores it."""
-    index: int
-    height: int
-    is_coinbase: bool
-    satoshis: int
-    script: bytes
+REGTEST: Final = bytes.fromhex("fabfb5da")
+"""Magic number of the network."""
 
 
 def told_blocks(regtest: Path) -> list[Any]:
@@ -76,27 +66,5 @@ def dormant_after(blocks: list[Any], height: int) -> int:
 
 def snapshot_after(blocks: list[Any], height: int) -> bytes:
     """What `dumptxoutset` writes with `rollback`."""
-    coins = coins_after(blocks, height)
-    groups: dict[bytes, list[HeldCoin]] = {}
-    for coin in coins:
-        groups.setdefault(coin.id, []).append(coin)
-    parts = [b"utxo\xff\x02\x00\xfa\xbf\xb5\xda", bytes.fromhex(blocks[height]["hash"])[::-1]]
-    parts.append(len(coins).to_bytes(8, "little"))
-    for id, held in groups.items():
-        parts += [id, pack_compact(len(held))]
-        for coin in held:
-            parts += [pack_compact(coin.index), pack_varint(2 * coin.height + coin.is_coinbase)]
-            parts += [pack_amount(coin.satoshis), _pack_script(coin.script)]
-    return b"".join(parts)
-
-
-def _pack_script(script: bytes) -> bytes:
-    if script[:3] == b"\x76\xa9\x14" and len(script) == 25:
-        return b"\0" + script[3:23]
-    if script[:2] == b"\xa9\x14" and len(script) == 23:
-        return b"\1" + script[2:22]
-    if script[-1:] == b"\xac" and len(script) == 35:
-        return script[1:34]
-    if script[-1:] == b"\xac" and len(script) == 67:
-        return bytes([4 + script[65] % 2]) + script[2:34]
-    return pack_varint(len(script) + 6) + script
+    block = bytes.fromhex(blocks[height]["hash"])[::-1]
+    return pack_snapshot(coins_after(blocks, height), block, REGTEST)

@@ -1,7 +1,9 @@
 """A command line that works for every command of `aios`, made from what the command asks for."""
 
 import json
+import sqlite3
 from collections.abc import Iterator
+from contextlib import closing
 from pathlib import Path
 from typing import Any, Final
 
@@ -22,6 +24,7 @@ from p2p_aios.types.genesis import chain_id
 from testnet.folder.creation import Asked, prepare
 from testnet.folder.layout import layout_at
 from tests.live.test_gateway_ray import BASE, SHARD, rows
+from tests.pump.datasets import pump
 from tests.rpc.world import BOB, GENESIS
 
 ID: Final = "ab" * 32
@@ -39,6 +42,14 @@ SAMPLES: Final[dict[str, str]] = {
     "tx batch FILE": "transfers.csv",
     "learn submit FILE": "task.toml",
     "blob put FILE": "base.bin",
+    "PATH": "base.bin",
+    "--room": "1",
+    "--days": "1",
+    "storage publish FILE": "base.bin",
+    # Others of these commands let the node keep the usual one.
+    "storage rm OBJECT": format_cid(cid_of(b"never stored")),
+    "OBJECT": format_cid(cid_of(BASE)),
+    "READER": "bob",
     "DATA.npz": "data.npz",
     "MODEL": "base.bin",
     "SHARD": "test.bin",
@@ -58,6 +69,10 @@ SAMPLES: Final[dict[str, str]] = {
     "WORKER": "bob",
     "DATE": "2012-01-01",
     "btc scan snapshot": "utxo.dat",
+    "SOURCE": "shop.db",
+    "DATASET": "dataset",
+    "TARGET": "copy.db",
+    "pump in DATASET": "made",
     "EPOCH": "0",
     "--owner": "bob",
     "--mnist": "mnist",
@@ -131,6 +146,9 @@ def fill(folder: Path) -> None:
     (folder / "ray.token").write_text("ab" * 32)
     (folder / "ray.token").chmod(0o600)
     (folder / "genesis.json").write_text(json.dumps(schema.to_json(GENESIS)))
+    with closing(sqlite3.connect(folder / "shop.db")) as database:
+        database.execute("CREATE TABLE orders AS SELECT 1 AS id")
+    pump(folder / "shop.db", folder / "dataset")
     node = NodeFolder(
         folder / "n",
         folder / "genesis.json",

@@ -17,6 +17,7 @@ from p2p_aios.cli.doctor import diagnosis
 from p2p_aios.cli.doctor.commands import judge
 from p2p_aios.cli.doctor.diagnosis import Finding
 from p2p_aios.codec.url import parse_url
+from p2p_aios.system.sandbox import callfilter
 from p2p_aios.types.views import GatewayState, SeatState
 from p2p_aios.units import Millis
 from tests.cli.conftest import Node, Run
@@ -160,6 +161,12 @@ def set_library(monkeypatch: pytest.MonkeyPatch, **functions: Any) -> None:
         CDLL=lambda _: library, create_string_buffer=ctypes.create_string_buffer
     )
     monkeypatch.setattr(diagnosis, "ctypes", stand_in)
+
+
+def test_a_machine_without_a_sandbox_is_told(monkeypatch: pytest.MonkeyPatch) -> None:
+    assert states([diagnosis.check_sandbox()]) == ["ok"]
+    monkeypatch.setattr(callfilter, "_MACHINES", {})
+    assert states([diagnosis.check_sandbox()]) == ["warning"]
 
 
 def test_a_clock_that_nothing_keeps_right_is_told(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -54,7 +54,9 @@ def test_rows_are_offered_used_and_withdrawn(run: Run, node: Node, rows: Path) -
     assert sent.code == 0, sent.err
     assert sent.err.startswith("this locks 23.")
     assert "20 for contributors, 1.5 for examiners and " in sent.err
-    assert "examined by 3: " in run("learn", "show", sent.out.split()[1]).err
+    shown = run("learn", "show", sent.out.split()[1]).err
+    assert "examined by 3: " in shown
+    assert "test rows in a round: chance decides" in shown
     assert run("learn", "offer", ids[0], "--json").json["used"] == 2
     refused = run("worker", "withdraw-rows", ids[1], "-k", "bob", "--json")
     assert refused.json["error"]["code"] == "offer_in_use"

@@ -263,6 +263,18 @@ def test_every_help_teaches_by_example(run: Run) -> None:
         "job submit": ("evaluate", "train", "aggregate"),
         "learn": ("example", "submit", "show", "list", "rounds", "follow", "base", "shard"),
         "blob": ("put", "get", "show"),
+        "storage": (
+            "put",
+            "get",
+            "ls",
+            "pin",
+            "health",
+            "extend",
+            "rm",
+            "grant",
+            "revoke",
+            "export",
+        ),
         "worker": ("list", "retire", "join", "head"),
     }.items():
         listed = run(*group.split(), "--help")

@@ -1,13 +1,16 @@
 """`aios pash`, after an epoch in which a validator proposed all blocks."""
 
 from collections.abc import Iterator
+from pathlib import Path
 
 import pytest
 
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.rpc.accounts.histories import AccountHistories
 from p2p_aios.units import AIOS, Amount
 from tests.cli.conftest import Node, Run
-from tests.rpc.world import BOB, GENESIS, VALIDATOR, make_blocks
+from tests.rpc.world import BOB, GENESIS, VALIDATOR, await_histories, make_blocks
 
 WORKER = format_address(VALIDATOR.address)
 
@@ -30,6 +33,19 @@ def test_why_an_account_got_its_rewards(run: Run) -> None:
     assert "reward = pool × P / all Pash" in text
     assert "share_of_pool" in text
     assert "never_contributed" in run("pash", "why", format_address(BOB.address)).out
+
+
+def test_past_rewards_are_listed(run: Run, node: Node, tmp_path: Path) -> None:
+    backend = node.backend
+    backend.histories = AccountHistories(tmp_path, backend.chain.snapshot, RULEBOOK.vocabulary)
+    node.call(node.start, backend.histories.run)
+    node.call(await_histories, backend)
+    owner = format_address(GENESIS.validators[0].owner)
+    (reward,) = run("pash", "history", owner, "--json").json
+    paid = run("pash", "why", WORKER, "--json").json["payout"]["amount"]
+    assert (reward["epoch"], reward["amount"], reward["contributor"]) == (0, paid, WORKER)
+    assert WORKER in run("pash", "history", owner).out
+    assert run("pash", "history", format_address(BOB.address)).out == "none\n"
 
 
 def test_shares_are_proven(run: Run) -> None:

@@ -30,6 +30,7 @@ from p2p_aios.ledger.learning.records import LearningTask
 from p2p_aios.ledger.lookup import list_open_jobs, list_tasks, read_job
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION
 from p2p_aios.types.compute import JobReceipt, SubmitReceipt
+from p2p_aios.types.datasets import DataUse, Purpose
 from p2p_aios.types.gateway import Terms
 from p2p_aios.types.job_work import RunJob
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec
@@ -234,12 +235,19 @@ def test_the_example_names_every_field_and_the_defaults(run: Run, blobs: Path) -
     assert run("learn", "example", "--json").json == {"toml": example_task()}
     assert run("learn", "example", "--out", "new.toml").code == 0
     document = tomllib.loads((blobs / "new.toml").read_text(), parse_float=Decimal)
-    assert {name: document[name] for name in DEFAULTS} == DEFAULTS
+    assert {name: document.get(name) for name in DEFAULTS} == DEFAULTS
     document["model"]["layers"] = [4, 3, 2]
     task = build_task(document, blobs).task
     bare = {name: value for name, value in document.items() if name not in DEFAULTS}
     assert build_task(bare, blobs).task == task
     assert (task.aggregation, task.commit_blocks, task.bond) == (DEFAULT_AGGREGATION, 60, AIOS)
+    # The last part of the example is switched off.
+    text = (
+        example_task().partition("# [data]")[2].replace("\n# ", "\n").replace("3f9c...", "ab" * 32)
+    )
+    data = tomllib.loads("[data]" + text)
+    use = build_task(bare | data, blobs).task.data
+    assert use == DataUse((Hash(b"\xab" * 32),), Purpose.RESEARCH)
 
 
 @pytest.mark.usefixtures("keys")
@@ -390,3 +398,11 @@ def test_retire(run: Run, node: Node) -> None:
     node.call(register_worker, node.backend, ALICE)
     sent = run("worker", "retire", "--key", "alice", "--json").json
     assert sent["transaction"]["body"]["action"] == {"type": "RetireWorker"}
+
+
+@pytest.mark.usefixtures("keys")
+def test_retire_waits_until_the_bond_is_back(run: Run, node: Node) -> None:
+    node.call(register_worker, node.backend, ALICE)
+    left = run("worker", "retire", "--key", "alice", "--drain", "--json").json
+    assert left["bond"] == "10 AIOS"
+    assert run("worker", "retire", "--key", "alice", "--drain", "--no-wait").code == 2

@@ -160,6 +160,7 @@ def pages_commands() -> Iterator[tuple[str, str]]:
 def _value_of(found: re.Match[str]) -> str:
     return {
         "address": format_address(ALICE.address),
+        "id": "5f" * 32,
         "task": "5f" * 32,
         "round": "7",
         "origin": "http://192.0.2.1:8645",

@@ -34,7 +34,7 @@ def test_every_variable_that_names_a_path_is_known() -> None:
     named = {
         param.envvar
         for param in parameters(root, typer.Context(root, info_name="aios"))
-        if param.envvar and "Path" in str(param.type_descriptor.annotation)
+        if param.envvar and param.type.name == "path"
     }
     assert named
     assert named <= set(PATH_VARIABLES)

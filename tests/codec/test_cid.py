@@ -5,7 +5,19 @@ import hashlib
 
 import pytest
 
-from p2p_aios.codec.cid import DAG_CBOR, RAW, cid_of, format_cid, is_cid, matches, parse_cid
+from p2p_aios.codec.cid import (
+    DAG_CBOR,
+    RAW,
+    cid_of,
+    digest_of,
+    format_cid,
+    fragment_cid,
+    is_cid,
+    is_fragment,
+    matches,
+    parse_cid,
+)
+from p2p_aios.crypto.leaves import leaf_root
 from p2p_aios.errors import Invalid
 
 HELLO = "bafkreibm6jg3ux5qumhcn2b3flc3tyu6dmlb4xa7u5bf44yegnrjhc4yeq"
@@ -27,6 +39,19 @@ def test_text_round_trip(codec: int) -> None:
     assert not matches(cid, b"other")
 
 
+def test_fragments_are_named_by_the_root_of_their_leaves() -> None:
+    data = bytes(3000)
+    cid = fragment_cid(leaf_root(data))
+    assert cid[2:6] == b"\x81\x80\xc0\x01", "0x300001 as a varint, for private use"
+    assert is_cid(cid)
+    assert is_fragment(cid)
+    assert not is_fragment(cid_of(data))
+    assert digest_of(cid) == leaf_root(data)
+    assert parse_cid(format_cid(cid)) == cid
+    assert matches(cid, data)
+    assert not matches(cid, data[:-1])
+
+
 def test_codec_is_part_of_the_name() -> None:
     assert cid_of(b"x", RAW) != cid_of(b"x", DAG_CBOR)
 
@@ -45,7 +70,6 @@ def test_codec_is_part_of_the_name() -> None:
         HELLO.replace("a", "1"),
         "bé",
         "b\x00",
-        "bafybeigdyrzt5sfp7udm7hu76uh7y26nf3efuylqabf3oclgtqy55fbzdi",  # dag-pb
         "QmYwAPJzv5CZsnA625s3Xf2nemtYgPpHdWEz79ojWnPbdG",  # CIDv0
         "b" * 100_000,
     ],

@@ -1,6 +1,6 @@
 from contextlib import suppress
 
-import httpx
+import httpcore
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -59,4 +59,4 @@ def test_everything_else_is_refused(text: str) -> None:
 @given(st.text("htps:/.-_[]%a1é0,\\^\n", max_size=12).map("http://".__add__))
 def test_what_is_taken_can_be_asked(text: str) -> None:
     with suppress(Invalid):
-        httpx.URL(parse_url(text))
+        httpcore.URL(parse_url(text))

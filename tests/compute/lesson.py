@@ -25,6 +25,7 @@ from p2p_aios.ledger.learning.queries import RoundView, view_round
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.ledger.lookup import read_round, read_task
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION
+from p2p_aios.types.datasets import DataUse
 from p2p_aios.types.learning import (
     AttestRound,
     CommitUpdate,
@@ -91,15 +92,15 @@ SPEC: Final[SubmitTask] = replace(
 )
 
 
-async def open_lesson(solo: Solo) -> Hash:
-    """Submit the task, for the contributors of CAST. ALICE pays."""
+async def open_lesson(solo: Solo, data: DataUse | None = None) -> Hash:
+    """Submit the task, for the contributors of CAST. ALICE pays. data: what the task names."""
     _, test = load_digits_split()
     shard = solo.blobs.put(write_shard(make_shard(test.x, test.y)))
     base = solo.blobs.put(write_parameters(initial_parameters(SPEC.model, b"lesson")))
     await solo.act(*((ALICE, Transfer(key.address, Amount(50 * AIOS))) for key in KEYS))
     for key in KEYS:
         await register_worker(solo, key)
-    spec = replace(SPEC, base=base, test_shard=shard, test_rows=len(test.y))
+    spec = replace(SPEC, base=base, test_shard=shard, test_rows=len(test.y), data=data)
     (task,) = await solo.act((ALICE, spec))
     await solo.finalize()
     return task

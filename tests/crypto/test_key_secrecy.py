@@ -64,7 +64,7 @@ def refusal_of(pem: bytes) -> str:
     return ""
 
 
-@pytest.mark.parametrize("pem", [PLAIN, SEALED])
+@pytest.mark.parametrize("pem", [PLAIN, SEALED], ids=["plain", "encrypted"])
 def test_no_rework_tells_the_key(pem: bytes) -> None:
     told = [refusal_of(each) for each in reworked(pem)]
     assert sum(map(bool, told)) > 15

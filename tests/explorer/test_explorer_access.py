@@ -25,11 +25,12 @@ axe.run(document, {resultTypes: ["violations"], rules: {"target-size": {enabled:
     [id, nodes.map(({target, failureSummary}) => `${target}: ${failureSummary}`)]
   ))))
 """
+# A lineage can be scrolled, also by keyboard.
 CUT_OFF = """
 JSON.stringify([...document.querySelectorAll(".card *, .figure *")].filter((each) => {
   const frame = each.closest(".card, .figure").getBoundingClientRect();
   const place = each.getBoundingClientRect();
-  const isHidden = each.closest(".visually-hidden") || place.width === 0;
+  const isHidden = each.closest(".visually-hidden, .lineage > *") || place.width === 0;
   const isSpilt = each.clientWidth > 0 && each.scrollWidth > each.clientWidth + 1
     && getComputedStyle(each).overflowX === "visible";
   return !isHidden && (isSpilt || place.right > frame.right + 1 || place.left < frame.left - 1);

@@ -16,7 +16,8 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(300), needs_chromium]
 
 SPEED: Final = 20
 """How much faster time passes for the page."""
-MINUTES: Final = 10
+MINUTES: Final = 6
+READINGS: Final = 20
 BLOCKS_PER_S: Final = 2
 FAST_TIMERS: Final = f"""
 for (const name of ["setTimeout", "setInterval"]) {{
@@ -27,9 +28,13 @@ for (const name of ["setTimeout", "setInterval"]) {{
 
 
 async def heap_bytes(browser: Browser) -> int:
-    """What is really in use."""
-    await browser.send("HeapProfiler.collectGarbage")
-    return int((await browser.send("Runtime.getHeapUsage"))["usedSize"])
+    """What the page holds. It goes on working, and makes up to a megabyte of garbage between a
+    collection and its reading: so the lowest of several readings counts."""
+    readings = []
+    for _ in range(READINGS):
+        await browser.send("HeapProfiler.collectGarbage")
+        readings.append(int((await browser.send("Runtime.getHeapUsage"))["usedSize"]))
+    return min(readings)
 
 
 async def test_memory_stays_flat(tmp_path: Path) -> None:

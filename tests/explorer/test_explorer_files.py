@@ -9,7 +9,9 @@ import pytest
 
 from compute.cli.learn.reasons import REASONS
 from p2p_aios.explorer.files import FOLDER, explorer_routes, read_files
+from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.rpc.config import RpcConfig
+from p2p_aios.types.datasets import Use
 from tests.rpc.serving import Served, serving
 
 FILES = read_files()
@@ -113,7 +115,7 @@ def test_scripts_make_no_html_from_text_and_load_nothing_from_elsewhere() -> Non
 
 
 def test_every_import_names_a_file_that_is_served() -> None:
-    imports = re.compile(r"""(?:from|import\()\s*["']([^"']+)["']""")
+    imports = re.compile(r"""(?:from\s+|import\()["']([^"']+)["']""")
     missing = [
         (path, name)
         for path, text in SCRIPTS.items()
@@ -139,3 +141,14 @@ def test_the_pages_have_words_for_every_reason() -> None:
     """`aios learn why` has them too. Only who asks for a worker by name can learn `not_seated`."""
     table = SCRIPTS["pages/reasons.js"].split("const REASONS = {")[1].split("};")[0]
     assert {*re.findall(r"^  (\w+): \[", table, re.M)} == REASONS.keys() - {"not_seated"}
+
+
+def test_the_pages_have_words_for_every_event() -> None:
+    table = SCRIPTS["frame/happenings.js"].split("const HAPPENINGS = {")[1].split("\n};")[0]
+    events = {event.__name__ for chapter in RULEBOOK.chapters for event in chapter.events}
+    assert {*re.findall(r"^  (\w+): \[", table, re.M)} == events
+
+
+def test_the_pages_have_words_for_all_terms_of_use() -> None:
+    table = SCRIPTS["pages/terms.js"].split("const TERMS = {")[1].split("\n};")[0]
+    assert {*re.findall(r"^  (\w+): \[", table, re.M)} == {use.name.lower() for use in Use}

@@ -1,5 +1,6 @@
 """What the browser is told of the ledger's types is whole."""
 
+from collections import Counter
 from dataclasses import dataclass
 from typing import Annotated, Any
 
@@ -30,7 +31,12 @@ def names_in(shape: Any) -> set[str]:
 
 
 def test_every_table_and_type_is_described() -> None:
-    assert set(DESCRIBED["tables"].values()) == {prefix.hex() for prefix in RULEBOOK.tables}
+    uses = Counter(table.kind for table in RULEBOOK.tables.values())
+    assert DESCRIBED["tables"] == {
+        table.name: prefix.hex()
+        for prefix, table in RULEBOOK.tables.items()
+        if uses[table.kind] == 1
+    }
     mentioned = set().union(*map(names_in, DESCRIBED["types"].values()))
     assert mentioned | set(DESCRIBED["tables"]) <= set(DESCRIBED["types"])
 

@@ -16,17 +16,21 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.explorer.files import explorer_routes
 from p2p_aios.explorer.remote import serve_explorer
+from p2p_aios.ledger.datasets.checks import CardChecker
 from p2p_aios.ledger.learning.queries import RoundView
+from p2p_aios.ledger.state import State
+from p2p_aios.ledger.storage.records import DEALS
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.sdk import trust_genesis
 from p2p_aios.types.block import FinalizedBlock
 from p2p_aios.types.committee import Committee
+from p2p_aios.types.grants import WRAPPED_BYTES, Grant
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.proof import FinalityProof, StateProof
 from p2p_aios.types.receipt import BlockOutcome
 from p2p_aios.types.views import TransactionState, TransactionStatus
-from p2p_aios.units import ZERO_HASH, Amount, Hash, Height, Millis
+from p2p_aios.units import ZERO_HASH, Address, Amount, Hash, Height, Millis
 from testnet.browser import Browser, find_chromium, open_browser
 from tests.explorer.proving import PROVEN
 from tests.node.chain_backend import ChainBackend
@@ -208,13 +212,50 @@ def lies_about(full: FullChain, height: int) -> dict[str, tuple[str, str, Lie]]:
     }
 
 
+def lies_about_files(full: FullChain, provider: Address) -> dict[str, tuple[str, str, Lie]]:
+    """The same for files and datasets. provider: one that has a column of the file."""
+    room, file = f"provider/{format_address(provider)}", f"file/{full.file.hex()}"
+    dataset = f"dataset/{full.dataset.hex()}"
+    return {
+        "the past of the supply": (
+            "supply",
+            "supply.history",
+            lambda steps: (replace(steps[0], reserve=Amount(1)), *steps[1:]),
+        ),
+        "providers": ("storage", "storage.providers", lambda views: views[1:]),
+        "an owner's files": (
+            f"account/{format_address(ALICE.address)}",
+            "storage.deals",
+            lambda _: (),
+        ),
+        "recent files": ("storage", "storage.recent", lambda _: ()),
+        "files that look for providers": ("storage", "storage.searching", lambda _: ()),
+        "a provider": (room, "storage.provider", lambda view: replace(view, misses=2)),
+        "what a provider has": (room, "storage.holdings", lambda _: ()),
+        "a file": (file, "storage.deal", lambda view: replace(view, needed=view.needed + 1)),
+        "readers": (
+            file,
+            "storage.grants",
+            lambda view: replace(view, given=(Grant(BOB.public_key, bytes(WRAPPED_BYTES)),)),
+        ),
+        "checks": (dataset, "data.checkers", lambda _: (CardChecker(provider),)),
+        "datasets": ("data", "data.list", lambda views: views[1:]),
+        "a dataset": (dataset, "data.get", lambda record: replace(record, uses=9)),
+        "a lineage": (dataset, "data.lineage", lambda records: records[:1]),
+    }
+
+
 async def test_a_reader_sees_each_lie(chain: Chain, tmp_path: Path) -> None:
     full = FullChain(FOUNDERS, chain)
     await full.fill()
+    await full.store()
+    with chain.state() as state:
+        provider = State(state).require(DEALS, full.file).columns[0].holder
+    assert provider is not None
     pay = FOUNDERS.transaction(chain, ALICE, Transfer(BOB.address, Amount(7)))
     await FOUNDERS.extend(chain, pay)
     node = Liar(chain)
-    lies = lies_about(full, chain.tip.height)
+    lies = lies_about(full, chain.tip.height) | lies_about_files(full, provider)
     # The pages show no offers.
     assert PROVEN - {"learn.offer"} <= {what for _, what, _ in lies.values()}
     async with exploring(node, tmp_path / "browser") as (browser, url):

@@ -10,6 +10,7 @@ import pytest
 import trio
 
 from p2p_aios.codec import schema
+from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.sdk import trust_genesis
@@ -19,7 +20,7 @@ from p2p_aios.units import Amount, Height
 from tests.explorer.proving import CHROMIUM, PROVEN, proving
 from tests.node.chain_backend import ChainBackend
 from tests.node.founders import ALICE, BOB, POOR, Founders
-from tests.node.full_chain import FullChain
+from tests.node.full_chain import FILE, FullChain
 
 pytestmark = [
     pytest.mark.slow,
@@ -53,6 +54,7 @@ def reads_of(full: FullChain, transfer: str) -> list[tuple[str, dict[str, Any]]]
         *(("account.get", each) for each in accounts),
         ("supply.get", {}),
         ("supply.get", {"height": 5}),
+        ("supply.history", {}),
         ("committee.get", {}),
         ("committee.get", {"epoch": 0}),
         ("validator.list", {}),
@@ -65,6 +67,21 @@ def reads_of(full: FullChain, transfer: str) -> list[tuple[str, dict[str, Any]]]
         ("learn.round", {"task": task, "round": 0}),
         ("learn.rounds", {"task": task}),
         ("learn.rounds", {"task": task, "first": 1, "limit": 1}),
+        ("storage.providers", {}),
+        ("storage.providers", {"after": format_address(min(ALICE.address, BOB.address))}),
+        *(("storage.provider", each) for each in accounts[:2]),
+        *(("storage.holdings", {"provider": each["address"]}) for each in accounts),
+        ("storage.deal", {"id": full.file.hex()}),
+        ("storage.grants", {"owner": accounts[0]["address"], "file": format_cid(FILE.map)}),
+        ("storage.recent", {}),
+        *(("storage.deals", {"owner": each["address"]}) for each in accounts),
+        ("storage.searching", {}),
+        ("data.get", {"id": full.dataset.hex()}),
+        ("data.checkers", {"id": full.dataset.hex()}),
+        ("data.list", {}),
+        ("data.list", {"after": full.dataset.hex(), "limit": 1}),
+        ("data.lineage", {"id": full.dataset.hex()}),
+        ("data.lineage", {"id": full.dataset.hex(), "limit": 2}),
         ("chapter.list", {}),
         ("chain.genesis", {}),
         ("block.get", {"height": 9, "transactions": True, "outcome": True}),
@@ -78,6 +95,7 @@ def reads_of(full: FullChain, transfer: str) -> list[tuple[str, dict[str, Any]]]
 async def test_every_read_of_the_ledger_is_proven(chain: Chain, tmp_path: Path) -> None:
     full = FullChain(FOUNDERS, chain)
     await full.fill()
+    await full.store()
     transfer = FOUNDERS.transaction(chain, ALICE, Transfer(BOB.address, Amount(7)))
     await FOUNDERS.extend(chain, transfer)
     reads = reads_of(full, transfer.id.hex())

@@ -14,6 +14,7 @@ from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, Amount, format_amount
 from testnet.browser import Browser, find_chromium, open_browser
 from testnet.solo.chain import Solo
+from tests.explorer.memory import register_family, store_file
 from tests.rpc.world import ALICE, BOB, GENESIS, TASK, make_blocks, open_tasks, settle_round
 
 CHROMIUM = find_chromium()
@@ -44,6 +45,8 @@ async def make_life(solo: Solo) -> dict[str, str]:
     (transfer,) = await solo.act((ALICE, Transfer(BOB.address, Amount(AIOS))))
     (job,) = await solo.act((ALICE, JOB))
     await make_blocks(solo, GENESIS.params.epoch_blocks)
+    deal = await store_file(solo)
+    datasets = await register_family(solo)
     height = await solo.height()
     account = await solo.read(get_account, GetAccount(ALICE.address))
     assert account is not None
@@ -59,6 +62,11 @@ async def make_life(solo: Solo) -> dict[str, str]:
         "work": "Jobs and workers",
         f"job/{job.hex()}": "Evaluate",
         f"account/{format_address(ALICE.address)}": f"{format_amount(account.balance)} AIOS",
+        "data": "Data",
+        f"dataset/{datasets['study 2'].hex()}": "study 2",
+        "storage": "Storage",
+        f"file/{deal.hex()}": "Stored file",
+        f"provider/{format_address(ALICE.address)}": "Provider",
         "validators": "Validators",
         "epoch": "1",
         "epoch/0": "0",

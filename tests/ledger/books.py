@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from p2p_aios.crypto.keys import address_of
 from p2p_aios.ledger.execute import Execution
 from p2p_aios.types.audit import WorkerStruck
+from p2p_aios.types.cardchecks import CheckEnded, CheckOrdered
 from p2p_aios.types.compute import (
     JobRefunded,
     JobSettled,
@@ -36,6 +37,16 @@ from p2p_aios.types.money import Transferred
 from p2p_aios.types.oracle import SupplyFollowed
 from p2p_aios.types.registry import EvidenceRecorded, ValidatorLeft, ValidatorRegistered
 from p2p_aios.types.rows import RowsOffered, RowsRefused, RowsUsed, RowsWithdrawn
+from p2p_aios.types.storage import (
+    ChallengeMissed,
+    ColumnLost,
+    DealEnded,
+    DealExtended,
+    DealOpened,
+    ProviderLeft,
+    StorageOffered,
+    StorageProven,
+)
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Address, Hash
 
@@ -73,6 +84,12 @@ class Books:
         """What each offer of test rows has locked."""
         self.places: dict[Address, int] = {}
         """What each worker has locked."""
+        self.purse = 0
+        """What owners have paid in advance for the storage of their files."""
+        self.rooms: dict[Address, int] = {}
+        """What each storage provider has locked."""
+        self.checks = 0
+        """What the owners of datasets have locked for checks of their data cards."""
         self.prices: dict[Hash, int] = {}
         """What the submitter burned for the running round, by task."""
 
@@ -102,9 +119,13 @@ class Books:
 
     def totals(self) -> tuple[int, ...]:
         """Accounts, escrow, bonds, pools of epochs, accrued, fees, treasury, reserve."""
-        locked = (self.bonds, self.places, self.offers, self.pledges)
+        locked = (self.bonds, self.places, self.offers, self.pledges, self.rooms)
         bonds = sum(sum(each.values()) for each in locked)
-        held = (sum(self.balances.values()), sum(self.escrow.values()), bonds)
+        held = (
+            sum(self.balances.values()),
+            sum(self.escrow.values()) + self.purse + self.checks,
+            bonds,
+        )
         held = (*held, sum(self.pools.values()))
         return (*held, self.accrued, self.fees, self.treasury, self.reserve)
 
@@ -148,6 +169,9 @@ class Books:
 
     def _enter_event(self, event: Event) -> None:
         self._enter_pledge(event)
+        self._enter_storage(event)
+        self._enter_rows(event)
+        self._enter_check(event)
         match event:
             case Transferred(sender, recipient, amount):
                 self.balances[sender] -= amount
@@ -170,11 +194,12 @@ class Books:
                 assert self.places.pop(worker) == bond
                 self.balances[worker] += bond
             case JobSettled(job=job, worker=worker, paid=paid, surcharge=surcharge):
-                assert self.escrow.pop(job) == paid + surcharge
+                assert self.escrow.pop(job, 0) == paid + surcharge
                 self.balances[worker] += paid
                 self.reserve += surcharge
             case JobRefunded(job=job, submitter=payer, refunded=refunded):
-                assert (self.payers[job], self.escrow.pop(job)) == (payer, refunded)
+                assert self.payers.get(job, payer) == payer
+                assert self.escrow.pop(job, 0) == refunded
                 self.balances[payer] += refunded
             case TaskFinished(task=task, refunded=refunded):
                 held = self.escrow.pop(task)
@@ -185,18 +210,6 @@ class Books:
                 self.reserve += self.bonds.pop((task, number, worker))
             case UpdateMissed(task, number, worker):
                 self.balances[worker] += self.bonds.pop((task, number, worker))
-            case RowsOffered(offer=offer, owner=owner, bond=bond):
-                self.balances[owner] -= bond
-                self.offers[offer] = bond
-            case RowsWithdrawn(offer=offer, owner=owner, bond=bond):
-                assert self.offers.pop(offer) == bond
-                self.balances[owner] += bond
-            case RowsUsed(task=task, owner=owner, paid=paid):
-                self.escrow[task] -= paid
-                self.balances[owner] += paid
-            case RowsRefused(offer=offer, lost=lost):
-                self.offers[offer] -= lost
-                self.reserve += lost
             case SealOpened(task=task, round=number, contributors=contributors):
                 assert self._return_bonds(task, number) == sorted(contributors)
             case RoundSettled():
@@ -216,6 +229,31 @@ class Books:
             case EpochClosed():
                 self._enter_closing(event)
 
+    def _enter_rows(self, event: Event) -> None:
+        match event:
+            case RowsOffered(offer=offer, owner=owner, bond=bond):
+                self.balances[owner] -= bond
+                self.offers[offer] = bond
+            case RowsWithdrawn(offer=offer, owner=owner, bond=bond):
+                assert self.offers.pop(offer) == bond
+                self.balances[owner] += bond
+            case RowsUsed(task=task, owner=owner, paid=paid):
+                self.escrow[task] -= paid
+                self.balances[owner] += paid
+            case RowsRefused(offer=offer, lost=lost):
+                self.offers[offer] -= lost
+                self.reserve += lost
+
+    def _enter_check(self, event: Event) -> None:
+        match event:
+            case CheckOrdered(owner=owner, surcharge=surcharge):
+                self.balances[owner] -= surcharge
+                self.checks += surcharge
+            case CheckEnded(owner=owner, refunded=refunded, paid=paid):
+                self.balances[owner] += refunded
+                self.reserve += paid
+                self.checks -= refunded + paid
+
     def _enter_pledge(self, event: Event) -> None:
         match event:
             case ValidatorRegistered(validator=validator, bond=bond):
@@ -227,6 +265,33 @@ class Books:
             case EvidenceRecorded(validator=validator, bond=bond):
                 self.pledges[validator] -= bond
                 self.reserve += bond
+
+    def _enter_storage(self, event: Event) -> None:
+        match event:
+            case StorageOffered(provider=provider, bond=bond, former=former):
+                assert self.rooms.get(provider, 0) == former
+                self.balances[provider] -= bond - former
+                self.rooms[provider] = bond
+            case ProviderLeft(provider, owner, bond):
+                assert self.rooms.pop(provider) == bond
+                self.balances[owner] += bond
+            case ColumnLost(provider=provider, lost=lost):
+                self.rooms[provider] -= lost
+                self.reserve += lost
+            case DealOpened(owner=payer, escrow=escrow) | DealExtended(payer=payer, escrow=escrow):
+                self.balances[payer] -= escrow
+                self.purse += escrow
+            case StorageProven(owner=owner, paid=paid, surcharge=surcharge):
+                self.balances[owner] += paid
+                self.reserve += surcharge
+                self.purse -= paid + surcharge
+            case ChallengeMissed(forfeited=forfeited):
+                self.reserve += forfeited
+                self.purse -= forfeited
+            case DealEnded(owner=owner, refunded=refunded, wasted=wasted):
+                self.balances[owner] += refunded
+                self.reserve += wasted
+                self.purse -= refunded + wasted
 
     def _enter_settled(self, event: RoundSettled) -> None:
         assert self._return_bonds(event.task, event.round) == []

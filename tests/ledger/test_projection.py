@@ -2,7 +2,11 @@
 
 from dataclasses import replace
 
+from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.money.projection import SupplyPoint, project_supply
+from p2p_aios.ledger.money.records import SUPPLY
+from p2p_aios.ledger.money.supply import accrue_reward
+from p2p_aios.ledger.state import State
 from p2p_aios.params import MAINNET
 from p2p_aios.units import AIOS, Amount, Fixed, Height
 from tests.ledger.world import PARAMS, World
@@ -45,6 +49,23 @@ def test_section_7_rewards_halve_over_real_eras() -> None:
         assert 0 <= each.reserve - reserve // 2 <= era_blocks
         assert each.circulating + each.reserve == whole
         reward, reserve = each.block_reward, each.reserve
+
+
+def test_the_rules_pay_what_is_projected_at_the_start_of_each_real_era() -> None:
+    """The chain jumps from one era of the main network to the next, with the projected supply."""
+    world = World()
+    state = State(world.state)
+    era_blocks = MAINNET.era_epochs * MAINNET.epoch_blocks
+    now = SupplyPoint(Height(0), NOTHING, Amount(6_550_000 * 1000 * AIOS), NOTHING, NOTHING)
+    for expected in project_supply(now, MAINNET, era_blocks, 10):
+        supply = replace(world.supply, reserve=now.reserve, accrued=now.circulating, held=())
+        state.put(SUPPLY, b"", supply)
+        context = replace(world.context(), params=MAINNET, height=Height(now.height + 1))
+        accrue_reward(Environment(context, state))
+        paid = state.require(SUPPLY)
+        assert paid.reward == expected.block_reward == now.reserve - paid.reserve
+        assert paid.accrued == now.circulating + paid.reward
+        now = expected
 
 
 def test_half_of_each_reward_pays_the_burn_debt() -> None:

@@ -5,6 +5,7 @@ from typing import Any, TypeVar
 import pytest
 
 from p2p_aios.codec import cbor
+from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.compute.queries import (
@@ -16,6 +17,7 @@ from p2p_aios.ledger.compute.queries import (
     list_workers,
 )
 from p2p_aios.ledger.compute.records import JobStatus
+from p2p_aios.ledger.datasets.queries import GetDataset, GetLineage, get_dataset, get_lineage
 from p2p_aios.ledger.learning.queries import (
     GetRound,
     GetRowOffer,
@@ -40,6 +42,14 @@ from p2p_aios.ledger.registry.queries import (
     list_validators,
 )
 from p2p_aios.ledger.scores.queries import GetRewards, get_rewards
+from p2p_aios.ledger.storage.queries import (
+    FindDeal,
+    GetDeal,
+    GetProvider,
+    find_deal,
+    get_deal,
+    get_provider,
+)
 from p2p_aios.types.compute import JobKind, RetireWorker, SubmitJob
 from p2p_aios.types.learning import Verdict
 from p2p_aios.units import AIOS, Amount, Epoch, Hash
@@ -222,6 +232,11 @@ def test_what_does_not_exist_is_refused_with_a_reason() -> None:
         list_rounds: (ListRounds(none), "unknown_task"),
         get_oracle: (NoParameters(), "oracle_absent"),
         get_rewards: (GetRewards(Epoch(99)), "unknown_rewards"),
+        get_dataset: (GetDataset(none), "unknown_dataset"),
+        get_lineage: (GetLineage(none), "unknown_dataset"),
+        get_provider: (GetProvider(ALICE.address), "unknown_provider"),
+        get_deal: (GetDeal(none), "unknown_deal"),
+        find_deal: (FindDeal(ALICE.address, cid_of(b"none")), "unknown_deal"),
     }
     assert set(strange) == {query for query in RULEBOOK.queries if query.absent is not None}
     for query, (asked, code) in strange.items():

@@ -4,22 +4,31 @@ import pytest
 
 from p2p_aios.codec import schema
 from p2p_aios.errors import Corrupt
-from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.activation.chapter import ACTIVATION
+from p2p_aios.ledger.chapters import CHAPTERS, RULEBOOK
+from p2p_aios.ledger.compute.records import MISSED_BEFORE
+from p2p_aios.ledger.marks import keep_marks
 from p2p_aios.ledger.money.records import ACCOUNTS, Account, account_key
 from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.ledger.schedule import Due, overdue, with_due, without_due
 from p2p_aios.ledger.shares.records import INFLUENCE_UNITS
 from p2p_aios.ledger.state import State
+from p2p_aios.ledger.storage.records import FAILED_BEFORE
 from p2p_aios.types.activation import AdoptChapter, Edition
 from p2p_aios.types.compute import JobKind, SubmitJob
+from p2p_aios.types.grants import WRAPPED_BYTES, Grant, GrantFile
 from p2p_aios.types.registry import RetireValidator
 from p2p_aios.units import Amount, Epoch, Hash, Height
 from tests.ledger.compute.test_audits import finish_job
+from tests.ledger.datasets.test_checks import order as order_check
+from tests.ledger.datasets.test_datasets import register
 from tests.ledger.learning.test_examiners import offer
 from tests.ledger.oracle.test_oracle import open_oracle
+from tests.ledger.storage.columns import PROVIDERS_HERE, Cloud
 from tests.ledger.world import (
     ALICE,
     BOB,
+    PARAMS,
     VALIDATORS,
     WORKERS,
     Update,
@@ -117,11 +126,23 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     world.settle(task, 1, result(impacts=(10, 10, -10)))
     # The record of the units of influence is first written after years.
     found = without_debts | check_records(world) | check_records(open_oracle())
+    cloud = Cloud(World(), PROVIDERS_HERE[:2])
+    cloud.offer()
+    deal = cloud.order(ALICE, epochs=90)
+    cloud.live(2 * PARAMS.epoch_blocks)
+    cloud.world.last_id(ALICE, GrantFile(deal, (Grant(BOB.public_key, bytes(WRAPPED_BYTES)),)))
+    assert order_check(cloud, register(cloud.world, ALICE, "data"), deal) == "ok"
+    left = State(cloud.world.state)
+    for table in (MISSED_BEFORE, FAILED_BEFORE):
+        keep_marks(left, table, BOB.address, 2)
+    cloud.world.state |= {key: value for key, value in left.writes().items() if value}
+    found |= check_records(cloud.world)
     assert found | {INFLUENCE_UNITS.prefix} == RULEBOOK.tables.keys()
 
 
 def test_prefixes_are_single_and_distinct() -> None:
-    assert len(RULEBOOK.tables) == 26
+    declared = [table for chapter in (ACTIVATION, *CHAPTERS) for table in chapter.tables]
+    assert len(RULEBOOK.tables) == len(declared)
     assert all(len(prefix) == 1 for prefix in RULEBOOK.tables)
 
 

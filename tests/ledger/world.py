@@ -13,6 +13,7 @@ from p2p_aios.ledger.audit import audit_supply
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.compute.records import JOBS
 from p2p_aios.ledger.compute.records import WORKERS as OFFERS
+from p2p_aios.ledger.datasets.checks import CHECKS
 from p2p_aios.ledger.environment import BlockContext, epoch_of
 from p2p_aios.ledger.execute import BuiltBlock, Execution, build_block, execute_block
 from p2p_aios.ledger.genesis import genesis_state
@@ -24,6 +25,7 @@ from p2p_aios.ledger.registry.records import VALIDATORS as PLEDGES
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.ledger.scores.records import EPOCH_POOLS
 from p2p_aios.ledger.state import State
+from p2p_aios.ledger.storage.records import PROVIDERS, PURSE
 from p2p_aios.params import MAINNET, Params
 from p2p_aios.types.action import Action
 from p2p_aios.types.aggregation import Aggregation, AggregationRule
@@ -254,13 +256,13 @@ class World:
 
     @property
     def escrow(self) -> int:
-        """What jobs and tasks hold."""
-        return self.supply.held_by(JOBS, TASKS)
+        """What jobs, tasks, checks and the owners of stored files have paid in advance."""
+        return self.supply.held_by(JOBS, TASKS, PURSE, CHECKS)
 
     @property
     def bonds(self) -> int:
-        """What workers, rounds and offers of test rows hold."""
-        return self.supply.held_by(OFFERS, ROUNDS, ROW_OFFERS)
+        """What workers, storage providers, rounds and offers of test rows hold."""
+        return self.supply.held_by(OFFERS, PROVIDERS, ROUNDS, ROW_OFFERS)
 
     @property
     def pledges(self) -> int:

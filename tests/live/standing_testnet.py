@@ -1,5 +1,6 @@
 """A testnet of real processes that stands for a whole test file: starting one takes seconds."""
 
+import json
 import os
 import subprocess
 from collections.abc import Callable, Iterator, Sequence
@@ -24,6 +25,17 @@ from testnet.health.invariants import check_nothing_lost
 CHAIN_S_MAX = 40.0
 GAP_MS_MAX = 2_500
 """Longest distance of two blocks that still counts as undisturbed: two time-outs."""
+
+
+EPOCH_BLOCKS = 12
+"""Of a testnet with short epochs."""
+
+
+def shorten_epochs(layout: Layout) -> None:
+    """Before its first start: what happens once in an epoch then happens every six seconds."""
+    genesis = json.loads(layout.genesis_file.read_text())
+    genesis["params"]["epoch_blocks"] = EPOCH_BLOCKS
+    layout.genesis_file.write_text(json.dumps(genesis))
 
 
 @dataclass(frozen=True)

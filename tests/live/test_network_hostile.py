@@ -6,13 +6,17 @@ reaches the swarm's nursery, and would here reach the test.
 
 import contextlib
 import os
+import struct
+from collections import Counter
 from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from functools import partial
 
 import pytest
 import trio
+from libp2p.peer.id import ID
 from libp2p.pubsub.pb import rpc_pb2
+from libp2p.stream_muxer.yamux.yamux import FLAG_SYN, TYPE_WINDOW_UPDATE, YAMUX_HEADER_FORMAT
 from libp2p.utils import encode_varint_prefixed
 
 from p2p_aios.codec.frames import encode_frame
@@ -23,6 +27,7 @@ from p2p_aios.network.handshakes import Handshakes
 from p2p_aios.network.host import Host, open_host
 from p2p_aios.network.identity import parse_address
 from p2p_aios.network.node import Network, open_network
+from p2p_aios.network.pace import MORE_STREAMS_MAX, FairPace
 from p2p_aios.network.pubsub import (
     CONTROL_PER_RPC_MAX,
     STREAMS_PER_PEER_MAX,
@@ -30,8 +35,13 @@ from p2p_aios.network.pubsub import (
     UNITS_PER_S,
     ValidationResult,
 )
-from p2p_aios.network.requests import ANSWERING_PER_PEER_MAX, ANSWERING_STRANGERS_MAX
+from p2p_aios.network.requests import (
+    ANSWERING_PER_PEER_MAX,
+    ANSWERING_STRANGERS_MAX,
+    ASKING_PER_PEER_MAX,
+)
 from p2p_aios.network.router import IDS_PER_RPC_MAX
+from p2p_aios.network.strangers import MS_BURST, MS_PER_S, STREAM_MS, WAITING_MAX
 from p2p_aios.network.wire import Stream
 
 MESHSUB = "/meshsub/1.1.0"
@@ -364,12 +374,108 @@ async def test_strangers_who_take_their_time_do_not_use_up_the_answers(loopback)
                 stream = await stranger.open_stream(victim.peer, protocol)
                 await stream.write(encode_frame(b"slow"))
         answering = victim.requests._answering
-        await loopback.until(lambda: answering.total() == ANSWERING_STRANGERS_MAX)
+        await loopback.until(lambda: len(answering) == ANSWERING_STRANGERS_MAX)
         friend = await enter(open_network(loopback.config(1, *victim.addresses)))
         await loopback.until(lambda: friend.host.is_connected(victim.peer))
         ask = partial(friend.requests.request, victim.peer, b"you", deadline_s=5, bytes_max=99)
-        with pytest.raises(Unavailable) as caught:
-            await ask()
-        assert caught.value.code == "busy"
+        assert await ask() == b"you!"
         victim.host.set_known("test", frozenset({friend.peer}))
         assert await ask() == b"you!"
+
+
+async def test_tiny_requests_of_strangers_use_only_their_share(loopback):
+    """Each costs the node some milliseconds. One peer could once use all of its time."""
+    async with AsyncExitStack() as stack:
+        enter = stack.enter_async_context
+        victim = await enter(open_network(loopback.config(0)))
+        victim.host.strangers._pace = FairPace(MS_PER_S / 10, 10 * STREAM_MS)
+        answers = Counter[bytes]()
+
+        async def answer(peer: bytes, question: bytes) -> bytes:
+            answers[peer] += 1
+            return question
+
+        victim.requests.serve(answer)
+        flooder, friend = [
+            await enter(open_network(loopback.config(n, *victim.addresses))) for n in (1, 2)
+        ]
+        victim.host.set_known("test", frozenset({friend.peer}))
+        for each in (flooder, friend):
+            await loopback.until(lambda each=each: victim.host.is_connected(each.peer))
+            await loopback.until(lambda each=each: each.host.is_connected(victim.peer))
+
+        async def flood() -> None:
+            while True:
+                with contextlib.suppress(Unavailable):
+                    await flooder.requests.request(victim.peer, b"?", deadline_s=9, bytes_max=9)
+
+        async with trio.open_nursery() as nursery:
+            begun_s = trio.current_time()
+            for _ in range(ASKING_PER_PEER_MAX):
+                nursery.start_soon(flood)
+            for _ in range(40):
+                await friend.requests.request(victim.peer, b"?", deadline_s=30, bytes_max=9)
+            await trio.sleep(1)
+            passed_s = trio.current_time() - begun_s
+            nursery.cancel_scope.cancel()
+        assert answers[friend.peer] == 40
+        assert answers[flooder.peer] <= 11 + MS_PER_S / 10 / STREAM_MS * passed_s
+
+
+async def test_a_flood_of_streams_does_not_delay_other_strangers_for_long(loopback):
+    async with AsyncExitStack() as stack:
+        victim = await stack.enter_async_context(open_network(loopback.config(0)))
+        flooder = await stack.enter_async_context(
+            open_network(loopback.config(1, *victim.addresses))
+        )
+        await loopback.until(lambda: flooder.host.is_connected(victim.peer))
+        await loopback.until(lambda: victim.host.is_connected(flooder.peer))
+        victim.host.strangers._pace = pace = FairPace(20 * STREAM_MS, 2 * STREAM_MS)
+        # The part of its address is used up, and what all share for a second.
+        for streams in (100, 11):
+            place = victim.host._place_of(flooder.peer)
+            pace.spend(place, streams * STREAM_MS, trio.current_time())
+        accepted: list[bool] = []
+
+        async def come() -> None:
+            accepted.append(await victim.host.strangers.admits(flooder.peer))
+
+        with trio.move_on_after(0.5) as patience:
+            async with trio.open_nursery() as nursery:
+                for _ in range(2 * WAITING_MAX):
+                    nursery.start_soon(come)
+        assert patience.cancelled_caught, "the first ones wait"
+        assert accepted == [False] * len(accepted)
+        assert len(accepted) >= WAITING_MAX
+        assert not victim.host.strangers._waiting
+
+
+async def test_who_goes_on_opening_refused_streams_is_banned(loopback, accept_all):
+    """To refuse a stream costs more than to open it."""
+    async with attacked(loopback, accept_all) as (victim, attacker):
+        strangers = victim.host.strangers
+        strangers._pace = FairPace(4 * STREAM_MS, STREAM_MS)
+        (connection,) = attacker.lib.get_network().get_connections()
+        for number in range(1001, 1801, 2):
+            opening = struct.pack(YAMUX_HEADER_FORMAT, 0, TYPE_WINDOW_UPDATE, FLAG_SYN, number, 0)
+            if not victim.host.is_banned(attacker.peer):
+                await connection.muxed_conn.secured_conn.write(opening)
+                await trio.sleep(0.005)
+        assert victim.host.is_banned(attacker.peer)
+        strangers._pace = FairPace(MS_PER_S, MS_BURST)
+
+
+async def test_known_peers_can_open_a_second_gossip_stream_in_a_crowd(loopback, accept_all):
+    """They do this when they come back after a break. Without it, they would send nothing."""
+    async with attacked(loopback, accept_all) as (victim, attacker):
+        readers = victim.gossip._pubsub._readers
+        readers.update({b"stranger %d" % number: 4 for number in range(MORE_STREAMS_MAX)})
+        for known, count in ((frozenset(), 1), (frozenset({attacker.peer}), 2)):
+            victim.host.set_known("test", known)
+            streams = [await attacker.open_stream(victim.peer, MESHSUB) for _ in range(2)]
+            await trio.sleep(0.2)
+            assert readers[ID(attacker.peer)] == count
+            for stream in streams:
+                await stream.reset()
+            await loopback.until(lambda: not readers[ID(attacker.peer)])
+        readers.clear()

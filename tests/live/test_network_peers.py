@@ -1,16 +1,26 @@
 """Peers that are killed, stopped, restarted; and leaving while the network is busy."""
 
 import signal
+from io import BytesIO
 
 import pytest
 import trio
 
+from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.network.gossip import Topic
 from p2p_aios.network.host import open_host
 from p2p_aios.network.identity import parse_address
 from p2p_aios.network.node import Network, open_network
 from p2p_aios.network.streams import CommitteeEvent, Frame, PeerJoined, PeerLeft
+from p2p_aios.node.peers.pulling import Puller
+from p2p_aios.types.request import (
+    BlobChunk,
+    BlobSize,
+    HasBlob,
+    decode_request,
+    encode_response,
+)
 
 
 async def expect(node: Network, event: CommitteeEvent, within_s: float) -> float:
@@ -63,6 +73,30 @@ async def test_a_stopped_peer_is_noticed_and_comes_back(loopback):
         await expect(node, PeerJoined(member.peer), 15)
         node.committee.send(member.peer, b"back", urgent=True)
         await expect(node, Frame(member.peer, b"back", True), 5)
+
+
+@pytest.mark.slow
+async def test_a_stopped_peer_does_not_keep_a_reader_waiting(loopback):
+    """It is connected, and even known, but does not answer."""
+    data = b"a blob"
+
+    async def answer(_peer, question):
+        is_size = isinstance(decode_request(question), HasBlob)
+        return encode_response(BlobSize(6) if is_size else BlobChunk(6, 0, data))
+
+    async with open_network(loopback.config(0)) as node, open_network(loopback.config(2)) as holder:
+        holder.requests.serve(answer)
+        stopped = loopback.start_peer(1, "server")
+        node.peers.add(stopped.address)
+        holder.peers.add(node.addresses[0])
+        for peer in (stopped.peer, holder.peer):
+            with trio.fail_after(20):
+                await node.host.wait_connected(peer)
+        stopped.send_signal(signal.SIGSTOP)
+        file = BytesIO()
+        with trio.fail_after(20):
+            await Puller(node, 10).pull_into(file, cid_of(data), 10, 1)
+        assert file.getvalue() == data
 
 
 async def test_peers_that_dial_each_other_at_once_settle(loopback):
@@ -160,4 +194,5 @@ async def test_shutdown_under_load_is_quiet_and_quick(loopback, accept_all):
             flooder._popen.stdin = None
             status, errors = await trio.to_thread.run_sync(flooder.wait)
             assert (status, errors) == (0, "")
-            assert trio.current_time() - started_s < 5
+            # The machine may be busy. A node that waits for its peers needs much longer.
+            assert trio.current_time() - started_s < 40

@@ -117,7 +117,7 @@ async def test_many_at_once_wait_their_turn_and_greedy_peers_are_put_off(loopbac
 
     async def answer(_peer: bytes, question: bytes) -> bytes:
         nonlocal most
-        most = max(most, server.requests._answering.total())
+        most = max(most, len(server.requests._answering))
         await trio.sleep(0.02)
         return question
 

@@ -8,10 +8,12 @@ from pathlib import Path
 
 import pytest
 import trio
+import trio.testing
 
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.network.config import NetworkConfig
+from p2p_aios.network.identity import parse_address
 from p2p_aios.network.node import Network, open_network
 from p2p_aios.node.peers import pulling
 from p2p_aios.node.peers.answering import Answering
@@ -107,6 +109,28 @@ async def test_one_that_comes_late_is_waited_for(tmp_path: Path) -> None:
         assert await scene.blobs.fetch(cid_of(DATA)) == DATA
 
 
+async def test_the_node_connects_to_a_provider_for_a_blob(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The chain knows its address. Others are not asked."""
+    async with (
+        open_scene(tmp_path) as scene,
+        open_network(NetworkConfig(b"\x07" * 32, FOUNDERS.chain_id)) as provider,
+    ):
+        asked: list[bytes] = []
+
+        async def note(peer: bytes, _payload: bytes) -> bytes:
+            asked.append(peer)
+            raise Unavailable("blob_absent", "no")
+
+        scene.peer.requests.serve(note)
+        provider.requests.serve(Answering(scene.blobs._chain, scene.theirs).answer)
+        cid, address = scene.theirs.put(DATA), parse_address(provider.addresses[0])
+        monkeypatch.setattr(scene.blobs._holders, "find", lambda *_: {address.peer: address})
+        assert await scene.blobs.fetch(cid) == DATA
+        assert asked == []
+
+
 async def test_larger_than_wanted_is_not_pulled(tmp_path: Path) -> None:
     async with open_scene(tmp_path) as scene:
         cid = scene.theirs.put(DATA)
@@ -116,6 +140,23 @@ async def test_larger_than_wanted_is_not_pulled(tmp_path: Path) -> None:
         assert await scene.blobs.fetch(cid, len(DATA)) == DATA
         with pytest.raises(Unavailable, match="blob_too_large"):
             await scene.blobs.fetch(cid, len(DATA) - 1)
+
+
+async def test_only_a_blob_of_the_wanted_size_is_fetched_for_a_client(tmp_path: Path) -> None:
+    async with open_scene(tmp_path) as scene:
+        asked, answer = list[bytes](), Answering(scene.blobs._chain, scene.theirs).answer
+
+        async def note(peer: bytes, payload: bytes) -> bytes:
+            asked.append(payload)
+            return await answer(peer, payload)
+
+        scene.peer.requests.serve(note)
+        cid = scene.theirs.put(DATA)
+        assert await scene.blobs.lend(cid, 0) is None
+        assert asked == []
+        assert await scene.blobs.lend(cid, len(DATA) - 1) is None
+        assert len(asked) <= 1, "at most one chunk was sent"
+        assert await scene.blobs.lend(cid, len(DATA)) is not None
 
 
 async def test_a_full_store_keeps_nothing_but_serves(tmp_path: Path) -> None:
@@ -130,14 +171,16 @@ async def test_who_stalls_costs_one_wait_and_is_then_asked_last(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Each chunk in time, the whole never: a round's window would pass."""
-    monkeypatch.setattr(pulling, "CHUNK_S_MAX", 1.0)
+    monkeypatch.setattr(pulling, "CHUNK_S_MAX", 2.0)
     monkeypatch.setattr(pulling, "BYTES_PER_S_MIN", 100 << 20)
+    asked: list[bytes] = []
     async with open_scene(tmp_path) as scene:
         cids = [scene.theirs.put(DATA + bytes([n])) for n in range(2)]
         answer = Answering(scene.blobs._chain, scene.theirs).answer
 
         async def answer_slowly(peer: bytes, payload: bytes) -> bytes:
-            await trio.sleep(0.6)
+            asked.append(payload)
+            await trio.sleep(1.2)
             return await answer(peer, payload)
 
         async with open_network(
@@ -147,10 +190,11 @@ async def test_who_stalls_costs_one_wait_and_is_then_asked_last(
             with trio.fail_after(20):
                 await scene.own.host.wait_connected(staller.peer)
             scene.own.host.set_known("test", frozenset({staller.peer}))
-            for cid, least_s, most_s in ((cids[0], 0.9, 5.0), (cids[1], 0.0, 0.95)):
-                begun_s = trio.current_time()
-                assert await scene.blobs.fetch(cid) == scene.theirs.get(cid)
-                assert least_s < trio.current_time() - begun_s < most_s
+            assert await scene.blobs.fetch(cids[0]) == scene.theirs.get(cids[0])
+            assert asked, "a known peer comes first"
+            asked.clear()
+            assert await scene.blobs.fetch(cids[1]) == scene.theirs.get(cids[1])
+            assert not asked
             assert not scene.own.host.is_banned(staller.peer)
 
 
@@ -275,3 +319,17 @@ async def test_what_is_served_to_one_member_reaches_all(tmp_path: Path) -> None:
             for network, store in zip(panel, stores[1:], strict=True):
                 nursery.start_soon(fetch, network, store)
         assert found == [DATA] * 3
+
+
+async def test_a_client_that_waits_for_a_blob_does_not_delay_a_duty(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """Anybody can ask for an update before it is revealed. The panel needs it a moment later."""
+    async with open_scene(tmp_path) as scene, trio.open_nursery() as nursery:
+        monkeypatch.setattr(scene.blobs, "_find_anywhere", lambda *_: trio.sleep_forever())
+        nursery.start_soon(scene.blobs.lend, cid_of(DATA))
+        await trio.testing.wait_all_tasks_blocked(0.01)
+        scene.theirs.put(DATA)
+        with trio.fail_after(30):
+            assert await scene.blobs.fetch(cid_of(DATA)) == DATA
+        nursery.cancel_scope.cancel()

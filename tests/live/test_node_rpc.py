@@ -26,7 +26,8 @@ BRISK = replace(QUICK, block_interval_ms=Millis(100))
 
 
 async def test_every_question_is_answered(tmp_path: Path) -> None:
-    async with open_cluster(tmp_path, count=1, params=BRISK) as cluster:
+    # Not BRISK: on a busy machine, the observer would stay behind ten blocks per second.
+    async with open_cluster(tmp_path, count=1) as cluster:
         validator = await cluster.start_validator(0)
         observer = await cluster.start_observer()
         assert validator.serving is not None
@@ -105,7 +106,7 @@ async def test_numbers_at_the_edges_of_64_bits_are_answered_or_refused(tmp_path:
 def edge_cases(known: dict[str, str]) -> Iterator[tuple[str, dict[str, Any], str, int]]:
     """Every whole number that a method takes, at its edges, beside plausible parameters."""
     for name, method in METHODS.items():
-        if method.is_on_socket or method.changes_state or name == "tx.wait":
+        if method.is_on_socket or method.needs_token or name == "tx.wait":
             continue
         described = describe_interface([method])["methods"][0]["params"]
         names = [each["name"] for each in described]

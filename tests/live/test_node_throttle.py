@@ -56,7 +56,8 @@ async def test_blocks_that_take_too_long_to_build_do_not_stop_the_chain(
         heard(lambda final, _: sizes.extend(len(block.transactions) for block in final))
         nursery.start_soon(keep_full, cluster, member)
         await cluster.until(lambda: 0.5 * fitting < sizes[-1] < 1.2 * fitting)
-        assert len(member.parts.transactions.mempool) > 2 * fitting, "more waits than one takes"
+        waiting = member.parts.transactions.mempool
+        await cluster.until(lambda: len(waiting) > 2 * fitting)  # more than a slow block takes
         slow_ms = 0.0
         await cluster.until(lambda: sizes[-1] > 2 * fitting)
         nursery.cancel_scope.cancel()

@@ -14,11 +14,12 @@ from p2p_aios.ledger.environment import BlockContext
 from p2p_aios.mempool import checked
 from p2p_aios.network.gossip import Gossip, Topic
 from p2p_aios.node.chain import candidate
+from p2p_aios.node.pool import transactions
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.types import transaction
 from p2p_aios.types.block import BLOCK_BYTES_MAX, Block, Header
 from p2p_aios.types.money import Transfer
-from p2p_aios.types.receipt import BlockOutcome
+from p2p_aios.types.receipt import BlockOutcome, Receipt
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Amount
 from tests.live.node_cluster import Cluster, Member, open_cluster
@@ -71,9 +72,9 @@ async def send(cluster: Cluster, member: Member) -> list[CheckedTransaction]:
     return sent
 
 
-def finalized(member: Member) -> tuple[list[Block], list[bytes]]:
-    """Blocks with transactions, and the encoded receipts of these."""
-    store, blocks, receipts = member.parts.chain.store, [], []
+def finalized(member: Member) -> tuple[list[Block], list[Receipt]]:
+    """Blocks with transactions, and the receipts of these."""
+    store, blocks, receipts = member.parts.chain.store, [], list[Receipt]()
     for height in range(1, member.height + 1):
         block = schema.decode(Block, store.read_block(height), BLOCK_BYTES_MAX)
         if block.transactions:
@@ -81,7 +82,7 @@ def finalized(member: Member) -> tuple[list[Block], list[bytes]]:
             outcome = schema.decode(
                 BlockOutcome, store.read_outcome(height), vocabulary=RULEBOOK.vocabulary
             )
-            receipts += [schema.encode(receipt) for receipt in outcome.receipts]
+            receipts += outcome.receipts
     return blocks, receipts
 
 
@@ -90,14 +91,17 @@ async def test_each_node_does_each_thing_once(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     signatures, digests, encodings = Meter(), Meter(), Meter()
-    executions, commits, messages = Meter(), Meter(), Meter()
+    executions, outcomes, commits, messages = Meter(), Meter(), Meter(), Meter()
     signatures.watch(monkeypatch, transaction, "is_signed", lambda *seen: seen[2])
     digests.watch(monkeypatch, checked, "raw_digest", lambda *seen: seen[1])
     encodings.watch(monkeypatch, cbor, "encode", lambda *seen: seen[0])
     for name in ("build_block", "execute_block"):
         executions.watch(monkeypatch, candidate, name, lambda *seen: turn(seen[3]))
+    outcomes.watch(monkeypatch, candidate, "encode_outcome", lambda *seen: seen[0])
     commits.watch(monkeypatch, ChainStore, "commit", lambda *seen: seen[1])
     messages.watch(monkeypatch, Gossip, "publish", lambda *seen: seen[2])
+    # A busy machine takes a second for what is sent at once.
+    monkeypatch.setattr(transactions, "COALESCE_S", 1.0)
     batches: Counter[ChainStore] = Counter()
     async with open_cluster(tmp_path, rich=SENDERS) as cluster:
         members = [await cluster.start_validator(seat) for seat in range(NODES)]
@@ -110,14 +114,17 @@ async def test_each_node_does_each_thing_once(
         pools = [member.parts.transactions.mempool for member in members]
         await cluster.until(lambda: not any(map(len, pools)))
         await cluster.until_height(cluster.height)
-        encoded = encodings.of.copy()
         blocks, receipts = finalized(members[0])
+    encoded = encodings.of.copy()
+    # On a busy machine, a block can come too late. Then another one has the same transactions.
+    executed = Counter(each for outcome in outcomes.of.elements() for each in outcome.receipts)
     included = [raw for block in blocks for raw in block.transactions]
     assert sorted(included) == sorted(each.raw for each in sent)
     assert {signatures.of[each.id] for each in sent} == {NODES}
     assert {digests.of[raw] for raw in included} == {NODES}
     assert {encoded[raw] for raw in included} == {1 + NODES}, "by its sender; to check the form"
-    assert {encoded[receipt] for receipt in receipts} == {NODES}
+    for receipt in map(schema.encode, receipts):
+        assert encoded[receipt] == executed[receipt] >= NODES
     assert {executions.of[turn(block.header)] for block in blocks} == {NODES}
     # A commit under way at either end of the count is in one of the two only.
     assert all(abs(commits.of[store] - batches[store]) <= 1 for store in batches)

@@ -40,7 +40,35 @@ def test_the_demo_trains_and_checks_and_leaves_nothing(tmp_path: Path) -> None:
     assert figures["central_accuracy"] > 0.9
     *honest, hostile = figures["rewards_aios"].values()
     assert min(honest) > hostile >= 0
+    assert figures["honest_paid"] > 0.8
+    assert figures["hostile_income"] < 0.05
     assert "round 4/4" in done.stderr
+    assert find_processes(read_plan(layout_at(root)).id) == ()
+
+
+def test_two_hostile_of_ten_contributors_do_no_harm_and_earn_nothing(tmp_path: Path) -> None:
+    size = ["--workers", "10", "--hostile", "2", "--dir", str(tmp_path / "net")]
+    command = [*AIOS, "testnet", "demo", *size, "--json"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=500)
+    assert done.returncode == 0, done.stderr
+    figures = json.loads(done.stdout.splitlines()[-1])
+    assert (figures["rounds"], figures["rounds_voided"]) == (6, 0)
+    assert figures["accuracy"] > figures["honest_accuracy"] - 0.02
+    assert figures["honest_paid"] > 0.8
+    assert figures["hostile_income"] < 0.05
+
+
+def test_a_model_is_followed_back_to_a_database_although_a_node_died(tmp_path: Path) -> None:
+    root = tmp_path / "net"
+    command = [*AIOS, "testnet", "demo", "--data", "--rounds", "3", "--dir", str(root), "--json"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=500)
+    assert done.returncode == 0, done.stderr
+    figures = json.loads(done.stdout.splitlines()[-1])
+    assert figures["verified"]
+    assert figures["problems"] == []
+    assert (figures["rows"], figures["rounds"], figures["killed"]) == (897, 3, "node-0")
+    assert figures["accuracy"] > 0.8
+    assert all(f"dataset digits-{part}" in done.stderr for part in (1, 2, 3))
     assert find_processes(read_plan(layout_at(root)).id) == ()
 
 

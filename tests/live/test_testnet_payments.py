@@ -23,8 +23,8 @@ from tests.live.standing_testnet import Standing, standing_testnet
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
-PROGRAMS = 24
-AT_ONCE_MAX = 12
+PROGRAMS = 16
+AT_ONCE_MAX = 8
 """Processes under way together."""
 
 

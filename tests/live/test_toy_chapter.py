@@ -4,7 +4,6 @@
 and meets it first as a program that does not know it.
 """
 
-import json
 import os
 import subprocess
 from collections.abc import Iterator
@@ -17,14 +16,16 @@ from p2p_aios.cli.main import CORRUPT
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import load_keystore
+from p2p_aios.documents import read_json
 from p2p_aios.sdk import Client
 from p2p_aios.system.children import child_environment, python_command
 from p2p_aios.types.activation import AdoptChapter, Edition
-from p2p_aios.types.genesis import Genesis
+from p2p_aios.types.genesis import Genesis, genesis_from_json
 from p2p_aios.units import AIOS, Amount, Epoch
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import Layout, Plan, layout_at
 from testnet.health.inspection import wait_height
+from tests.live.standing_testnet import EPOCH_BLOCKS, shorten_epochs
 from tests.toy.greetings import (
     GREETINGS,
     NAME,
@@ -40,7 +41,6 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(240)]
 ROOT = Path(__file__).parent.parent.parent
 TOY = python_command("tests.toy.program")
 AIOS_ITSELF = python_command("p2p_aios.cli.main", "node", "run", "--config")
-EPOCH_BLOCKS = 12
 FIRST = Edition(NAME, 1, schema.encode(GreetingParameters(Amount(AIOS))))
 START_S_MAX = 90.0
 
@@ -51,10 +51,8 @@ class Network:
     def __init__(self, folder: Path) -> None:
         self.layout: Layout = layout_at(folder / "net")
         self.plan: Plan = create(self.layout, Wish(nodes=4, workers=0, has_ray=False))
-        written = json.loads(self.layout.genesis_file.read_text())
-        written["params"]["epoch_blocks"] = EPOCH_BLOCKS
-        self.layout.genesis_file.write_text(json.dumps(written))
-        self.genesis = schema.from_json(Genesis, written)
+        shorten_epochs(self.layout)
+        self.genesis = genesis_from_json(read_json(self.layout.genesis_file, 1 << 20))
         self.running: dict[int, subprocess.Popen[str]] = {}
 
     def start(self, node: int, program: tuple[str, ...] = TOY) -> subprocess.Popen[str]:

@@ -141,9 +141,9 @@ def test_free_ones_go_first_though_blocks_are_full() -> None:
     pool = Mempool()
     fill(pool, *(transaction(sender, 0, 10_000) for sender in range(1, 6)))
     fill(pool, transaction(8, 0, 0), transaction(8, 1, 0), transaction(7, 0, 0))
-    assert chosen(pool, count_max=4) == [(8, 0), (7, 0), (1, 0), (2, 0)]
+    assert chosen(pool, count_max=4) == [(7, 0), (8, 0), (1, 0), (2, 0)]
     assert chosen(pool)[-1] == (8, 1), "the next one of an account waits its turn"
-    assert chosen(pool, count_max=1) == [(8, 0)]
+    assert chosen(pool, count_max=1) == [(7, 0)], "who has fewer goes first"
 
 
 def test_the_lane_of_free_ones_is_bounded() -> None:
@@ -190,6 +190,30 @@ def test_no_account_takes_all_free_places() -> None:
     assert code_of(pool, transaction(1, 3, 0)) == "mempool_full"
     assert hear(pool, transaction(1, 3, 5)) == READY
     assert hear(pool, transaction(2, 0, 0)) == READY
+
+
+def test_who_takes_most_free_places_gives_them_to_others() -> None:
+    """Else a few storage providers could keep out the votes of all validators."""
+    pool = Mempool(Limits(free_count_max=4, free_account_count_max=3))
+    fill(pool, *(transaction(1, nonce, 0) for nonce in range(3)), transaction(2, 0, 0))
+    assert hear(pool, transaction(3, 0, 0)).displaced == (transaction(1, 2, 0).id,)
+    assert hear(pool, transaction(4, 0, 0)).displaced == (transaction(1, 1, 0).id,)
+    assert code_of(pool, transaction(5, 0, 0)) == "mempool_full"
+    assert code_of(pool, transaction(1, 1, 0)) == "mempool_full"
+    large = Mempool(Limits(free_bytes_max=900))
+    fill(large, *(transaction(1, nonce, 0, size=200) for nonce in range(4)))
+    gone = hear(large, transaction(2, 0, 0, size=400)).displaced
+    assert gone == tuple(transaction(1, nonce, 0, size=200).id for nonce in (3, 2))
+    assert code_of(large, transaction(3, 0, 0, size=400)) == "mempool_full"
+    assert hear(large, transaction(3, 0, 0)) == READY
+
+
+def test_who_repeats_free_ones_keeps_nobody_out_of_a_block() -> None:
+    """Large ones of others are not kept out, either: a storage provider must prove what it has."""
+    pool, half = Mempool(), FREE_BYTES_MAX // 2
+    fill(pool, *(transaction(sender, n, 0, size=half) for sender in (1, 2) for n in range(2)))
+    fill(pool, transaction(3, 0, 0, size=half), transaction(4, 0, 0))
+    assert chosen(pool, bytes_max=FREE_BYTES_MAX) == [(3, 0), (4, 0)]
 
 
 def test_a_fee_takes_a_free_one_out_of_its_place() -> None:

@@ -1,9 +1,11 @@
 """Bursts are free; what comes on top waits its time."""
 
+from collections import Counter
+
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2p_aios.network.pace import RateLimiter
+from p2p_aios.network.pace import MORE_STREAMS_MAX, FairPace, RateLimiter, is_crowded
 
 
 def test_a_burst_is_free_and_the_rest_is_worked_off() -> None:
@@ -24,3 +26,35 @@ def test_whoever_waits_as_told_never_gets_more_than_the_rate_and_the_burst(
         now_s += pace.spend(wanted, now_s)
         units += wanted
         assert units <= 50 * now_s + 200 + 1e-6
+
+
+def test_many_peers_cannot_have_many_streams_each() -> None:
+    """Each stream may hold a message of a MiB, so a hundred peers could once fill the memory."""
+    streams = Counter[int]()
+    for peer in range(100):
+        while not is_crowded(streams, peer, 16):
+            streams[peer] += 1
+    assert streams[0] == 16
+    assert min(streams.values()) == 1, "nobody is left without one"
+    assert streams.total() <= 100 + MORE_STREAMS_MAX
+
+
+def test_greedy_users_do_not_keep_out_others() -> None:
+    """Ten of them ask for a hundred times the rate. A newcomer still gets its equal part."""
+    pace, now_s, got = FairPace(units_per_s=100, burst_units=100), 0.0, 0
+    for _ in range(2000):
+        now_s += 0.01
+        for greedy in range(10):
+            pace.spend(f"greedy {greedy}", 10, now_s)
+        got += pace.spend("newcomer", 1, now_s) == 0.0
+    assert pace.wait_s("greedy 0", now_s) > 60
+    # Half of 100 units a second, among eleven users, for 20 seconds.
+    assert got > 0.8 * 20 * 50 / 11
+
+
+def test_a_single_user_gets_the_whole_rate_and_no_more() -> None:
+    pace, now_s, units = FairPace(units_per_s=50, burst_units=20), 0.0, 0
+    while now_s < 100:
+        now_s += pace.spend("alone", 1, now_s)
+        units += 1
+    assert 0.95 * 50 * now_s <= units <= 50 * now_s + 21

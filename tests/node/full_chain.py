@@ -3,8 +3,11 @@
 from p2p_aios.codec import cbor
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.ledger.compute.records import JobStatus
+from p2p_aios.ledger.datasets.records import LATEST
 from p2p_aios.ledger.learning.records import LearningRound, RoundPhase
 from p2p_aios.ledger.lookup import list_open_jobs, read_job, read_round
+from p2p_aios.ledger.state import State
+from p2p_aios.ledger.storage.records import DEALS
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import (
@@ -15,6 +18,7 @@ from p2p_aios.types.compute import (
     SubmitReceipt,
     input_digest,
 )
+from p2p_aios.types.datasets import RegisterDataset, Use, UseTerms
 from p2p_aios.types.learning import (
     CommitUpdate,
     RevealUpdate,
@@ -23,12 +27,15 @@ from p2p_aios.types.learning import (
     result_seal,
     update_commitment,
 )
+from p2p_aios.types.storage import ConfirmColumn, OfferStorage, OrderStorage
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Hash
 from tests.ledger.world import WORKER_BOND, attest, cid, inspect, make_task, result
 from tests.node.founders import ALICE, BOB, Founders
 
 JOB = SubmitJob(JobKind.EVALUATE, (cid("model"), cid("shard")), cbor.encode([]), Amount(AIOS), 2)
 TASK = make_task(seats=2, updates_min=2, rounds=4, commit_blocks=2)
+FILE = OrderStorage((ZERO_HASH, ZERO_HASH), 5, 1, cid("map"), 90, Amount(AIOS), Amount(AIOS // 4))
+STORAGE_BOND = Amount(10 * AIOS)
 BLOCKS_MAX = 60
 FEE = Amount(AIOS)
 
@@ -44,6 +51,10 @@ class FullChain:
         self.settled = ZERO_HASH
         self.refunded = ZERO_HASH
         self.open = ZERO_HASH
+        self.file = ZERO_HASH
+        """A provider has one of its columns, and another one must fetch the other."""
+        self.dataset = ZERO_HASH
+        """It replaces another one, and was made from a third one."""
 
     async def fill(self) -> None:
         kinds = (JobKind.TRAIN, JobKind.EVALUATE)
@@ -58,6 +69,28 @@ class FullChain:
             await self._founders.extend(self._chain)
             assert self._chain.tip.height < BLOCKS_MAX
         self.open = await self._submit(JOB)
+
+    async def store(self) -> None:
+        """Files and datasets, on top of the rest."""
+        rooms = [OfferStorage(each.address, 1000, Amount(1), STORAGE_BOND) for each in (ALICE, BOB)]
+        await self._do(*zip((ALICE, BOB), rooms, strict=True))
+        self.file = await self._submit(FILE)
+        await self._founders.extend(self._chain)
+        with self._chain.state() as state:
+            columns = State(state).require(DEALS, self.file).columns
+        heir = next(each for each in (ALICE, BOB) if each.address == columns[0].heir)
+        await self._do((heir, ConfirmColumn(self.file, 0)), fee=Amount(0))
+        old, source = await self._register("old"), await self._register("source")
+        self.dataset = await self._register("new", old, (source,))
+
+    async def _register(
+        self, name: str, previous: Hash | None = None, sources: tuple[Hash, ...] = ()
+    ) -> Hash:
+        document = b'{"name":"%s"}' % name.encode()
+        terms = UseTerms((Use.RESEARCH,), users=(BOB.address,))
+        await self._submit(RegisterDataset(ZERO_HASH, previous, sources, document, terms))
+        with self._chain.state() as state:
+            return State(state).require(LATEST).id
 
     async def _settle_round(self) -> None:
         while (round_ := self._round(0)) is None:

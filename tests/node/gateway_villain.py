@@ -17,7 +17,7 @@ from p2p_aios.types.gateway import (
     GatewayCall,
     GatewayFrame,
     Signed,
-    StoreBlob,
+    StoreBlobs,
     Up,
     failure_of,
 )
@@ -35,8 +35,8 @@ def write(data: bytes) -> None:
     sys.stdout.buffer.flush()
 
 
-def answer(mood: str, call: Call | StoreBlob, stored: set[bytes]) -> None:
-    tag = None if isinstance(call, StoreBlob) else call.request.tag  # type: ignore[attr-defined]
+def answer(mood: str, call: Call | StoreBlobs, stored: set[bytes]) -> None:
+    tag = None if isinstance(call, StoreBlobs) else call.request.tag  # type: ignore[attr-defined]
     if mood == "dies":
         os._exit(7)
     elif mood == "silent":
@@ -50,8 +50,8 @@ def answer(mood: str, call: Call | StoreBlob, stored: set[bytes]) -> None:
     elif mood == "stranger":
         send(Answer(call.id + 1000, Done()))
         send(Answer(call.id, Done()))
-    elif isinstance(call, StoreBlob):
-        stored.add(call.cid)
+    elif isinstance(call, StoreBlobs):
+        stored.update(blob.cid for blob in call.blobs)
         send(Answer(call.id, Done()))
     elif tag == RunJob.TAG:
         if mood == "forgetful" and len(stored) < 3:
@@ -71,8 +71,8 @@ def main(mood: str) -> None:
     while head := sys.stdin.buffer.read(LENGTH_BYTES):
         frame = sys.stdin.buffer.read(int.from_bytes(head, "big"))
         call = schema.decode_as(GatewayCall, frame, FRAME_BYTES_MAX)
-        if isinstance(call, StoreBlob):
-            assert cid_of(call.data) == call.cid
+        if isinstance(call, StoreBlobs):
+            assert all(cid_of(blob.data) == blob.cid for blob in call.blobs)
         if mood == "slow":
             time.sleep(0.3)
         answer(mood, call, stored)

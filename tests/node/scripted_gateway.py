@@ -28,7 +28,7 @@ from p2p_aios.types.gateway import (
     GatewayFrame,
     Handlers,
     Signed,
-    StoreBlob,
+    StoreBlobs,
     Terms,
     Up,
     failure_of,
@@ -147,7 +147,7 @@ def main(mood: str) -> None:
     while head := sys.stdin.buffer.read(LENGTH_BYTES):
         frame = sys.stdin.buffer.read(int.from_bytes(head, "big"))
         call = schema.decode_as(GatewayCall, frame, FRAME_BYTES_MAX)
-        request = call if isinstance(call, StoreBlob) else REQUESTS.find(call.request)[0]
+        request = call if isinstance(call, StoreBlobs) else REQUESTS.find(call.request)[0]
         count += 1
         if mood == "failing" and isinstance(call, Call):
             send(failure_of(call.id, Unavailable("worker_gone", "not here")))

@@ -20,7 +20,7 @@ from p2p_aios.types.gateway import (
     GatewayCall,
     GatewayFrame,
     Handlers,
-    StoreBlob,
+    StoreBlobs,
     Up,
     WorkAnswer,
     WorkRequest,
@@ -45,7 +45,7 @@ def reverse(text: bytes) -> Answered[Reversed]:
 async def reverse_in_cluster(
     _: Any, _request: Reverse, inputs: Sequence[Any], _timeout_s: float
 ) -> Answered[Reversed]:
-    return reverse(await inputs[0])
+    return reverse(inputs[0])
 
 
 def serve_alone() -> None:
@@ -54,9 +54,9 @@ def serve_alone() -> None:
     send(Up(Millis(1)))
     while head := sys.stdin.buffer.read(LENGTH_BYTES):
         frame = sys.stdin.buffer.read(int.from_bytes(head, "big"))
-        call: Call | StoreBlob = schema.decode_as(GatewayCall, frame)
-        if isinstance(call, StoreBlob):
-            stored[call.cid] = call.data
+        call: Call | StoreBlobs = schema.decode_as(GatewayCall, frame)
+        if isinstance(call, StoreBlobs):
+            stored.update((blob.cid, blob.data) for blob in call.blobs)
             send(Answer(call.id, Done()))
         else:
             answered = handlers.find(call.request)[1](*(stored[cid] for cid in call.inputs))

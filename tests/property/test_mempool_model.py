@@ -114,12 +114,14 @@ class Model:
     def victims(
         self, item: CheckedTransaction, old: CheckedTransaction | None
     ) -> list[CheckedTransaction] | None:
+        if item.body.fee == 0:
+            return self.free_victims(item)
         victims: list[CheckedTransaction] = []
         last = [
             max((t for t in self.waiting if t.sender == sender), key=lambda t: t.body.nonce)
             for sender in sorted({t.sender for t in self.waiting})
         ]
-        tails = [each for each in last if each.body.fee > 0 and item.body.fee > 0]
+        tails = [each for each in last if each.body.fee > 0]
         tails.sort(key=self.eviction_price, reverse=True)
         while True:
             kept = [each for each in self.waiting if each not in victims and each != old]
@@ -131,13 +133,37 @@ class Model:
                 return None
             victims.append(tails.pop(0))
 
+    def free_of(self, sender: Address) -> list[CheckedTransaction]:
+        """In the order of their nonces."""
+        free = [each for each in self.waiting if each.sender == sender and each.body.fee == 0]
+        return sorted(free, key=lambda each: each.body.nonce)
+
+    def free_victims(self, item: CheckedTransaction) -> list[CheckedTransaction] | None:
+        """The account with most places, or else most bytes, gives its last ones to smaller ones."""
+        free = {sender: self.free_of(sender) for sender in self.nonces}
+        if len(free[item.sender]) >= self.limits.free_account_count_max:
+            return None
+        is_crowded = sum(map(len, free.values())) >= self.limits.free_count_max
+
+        def share(items: list[CheckedTransaction]) -> int:
+            return len(items) if is_crowded else sum(len(each.raw) for each in items)
+
+        largest = free[max(free, key=lambda sender: (share(free[sender]), sender))]
+        for number in range(len(largest) + 1):
+            victims = largest[len(largest) - number :]
+            kept = [each for each in self.waiting if each not in victims]
+            if self.fits([*kept, item], item.sender):
+                is_smaller = share([*free[item.sender], item]) < share(largest)
+                return victims[::-1] if is_smaller or not victims else None
+        return None
+
     def select(self, bytes_max: int, count_max: int) -> list[CheckedTransaction]:
         chosen: list[CheckedTransaction] = []
         turn = dict(self.nonces)
         free = [i for i in self.waiting if i.body.fee == 0 and i.body.nonce == turn[i.sender]]
-        for item in sorted(free, key=self.price)[:count_max]:
-            if len(item.raw) > bytes_max:
-                break
+        for item in sorted(free, key=lambda i: (len(self.free_of(i.sender)), self.price(i))):
+            if len(item.raw) > bytes_max or len(chosen) == count_max:
+                continue
             chosen.append(item)
             bytes_max -= len(item.raw)
             turn[item.sender] += 1
@@ -188,7 +214,7 @@ class MempoolMachine(RuleBasedStateMachine):
         names_waiting=st.booleans(),
         sender=st.sampled_from(ACCOUNTS),
         ahead=st.integers(-1, SPAN),
-        fee=st.sampled_from([0, 1, 10, 11, 12, 100, 110]),
+        fee=st.sampled_from([0, 0, 0, 1, 10, 11, 12, 100, 110]),
         lifetime=st.integers(0, 5),
         size=st.sampled_from([50, 100, 250]),
     )

@@ -8,9 +8,9 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2p_aios.errors import Invalid
-from p2p_aios.trie.bulk import Change, update
-from p2p_aios.trie.codec import PASH_CODEC, STATE_CODEC, NodeCodec
-from p2p_aios.trie.lookup import items, lookup, walk
+from p2p_aios.trie.bulk import Change, update, update_records
+from p2p_aios.trie.codec import PASH_CODEC, STATE_CODEC, NodeCodec, state_path
+from p2p_aios.trie.lookup import items, leaf_keys, lookup, walk
 from p2p_aios.trie.nodes import link_of, root_hash
 from p2p_aios.trie.proof import check_proof, prove, verify_proof
 from p2p_aios.trie.weighing import draw
@@ -197,3 +197,30 @@ def test_garbage_is_refused_with_a_code(nodes: list[bytes], path: bytes) -> None
     for codec in (STATE_CODEC, PASH_CODEC):
         with pytest.raises(Invalid, match=PROOF_REFUSED):
             verify_proof(codec, hashlib.sha256(b"root").digest(), path, nodes)
+
+
+KEYS = st.integers(0, 60).map(lambda n: bytes([0xC0 + n % 2, n]))
+
+
+@examples(100)
+@given(batches_of(KEYS, WEIGHED))
+def test_records_make_the_same_trie_as_paths(batches: Batches) -> None:
+    """Records have a faster way to new values. Root, sums and content do not show it."""
+    for codec in (STATE_CODEC, PASH_CODEC):
+        nodes: dict[bytes, bytes] = {}
+        root, next_id, content = None, 1, {}
+        for batch in batches:
+            change = update_records(codec, nodes.get, root, batch, next_id)
+            root, next_id = change.root, change.next_id
+            assert len(set(change.stale)) == len(change.stale)
+            nodes |= change.nodes
+            for stale in change.stale:
+                del nodes[stale]
+            content |= batch
+        paths = {state_path(key): value for key, value in content.items() if value is not None}
+        fresh = update(codec, {}.get, None, paths, 1)
+        assert root_hash(codec, root) == root_hash(codec, fresh.root)
+        assert len(nodes) == len(fresh.nodes)
+        kept = {key for key, value in content.items() if value is not None}
+        assert set(leaf_keys(codec, nodes.get, root)) == kept
+        assert dict(items(codec, nodes.get, root)) == paths

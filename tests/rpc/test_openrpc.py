@@ -9,7 +9,7 @@ import pytest
 from jsonschema import Draft7Validator
 
 from p2p_aios.codec import schema
-from p2p_aios.codec.cid import cid_of
+from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, InvariantBroken
@@ -22,8 +22,11 @@ from p2p_aios.sdk import Client, sign_action
 from p2p_aios.sdk.socket import open_socket
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import JobKind, SubmitJob
+from p2p_aios.types.grants import WRAPPED_BYTES, Grant, GrantFile
+from p2p_aios.types.storage import OfferStorage, OrderStorage
 from p2p_aios.types.views import BlockSummary, EventNotice, NodeStatus, PeerView, ReceiptNotice
-from p2p_aios.units import Amount, Hash, Height, Millis
+from p2p_aios.units import AIOS, ZERO_HASH, Amount, Hash, Height, Millis
+from tests.ledger.datasets.test_datasets import record
 from tests.ledger.learning.test_examiners import offer
 from tests.node.chain_backend import ChainBackend
 from tests.node.founders import Founders
@@ -42,8 +45,21 @@ from tests.rpc.world import (
 )
 from tests.sdk.test_client import GIFT
 
+ROOM = OfferStorage(ALICE.address, 1000, Amount(1), Amount(10 * AIOS))
+FILE = OrderStorage((ZERO_HASH, ZERO_HASH), 5, 1, cid_of(b"map"), 1, Amount(1), Amount(1))
 DOCUMENT = describe_interface(METHODS.values())
 DESCRIBED = {method["name"]: method for method in DOCUMENT["methods"]}
+WITHOUT_PARAMETERS = (
+    "chain.genesis",
+    "chapter.list",
+    "learn.list",
+    "node.peers",
+    "node.status",
+    "rpc.discover",
+    "supply.get",
+    "supply.history",
+    "worker.list",
+)
 
 
 def validator(described: dict[str, Any]) -> Draft7Validator:
@@ -80,7 +96,7 @@ def test_every_method_is_described_once() -> None:
 def test_method_is_described_as_it_is_registered(name: str) -> None:
     method, described = METHODS[name], DESCRIBED[name]
     assert described["summary"] == method.summary
-    assert described["x-changes-state"] is method.changes_state
+    assert described["x-needs-token"] is method.needs_token
     assert described["x-websocket-only"] is method.is_on_socket
     declared = fields(method.parameters)
     assert [each["name"] for each in described["params"]] == [field.name for field in declared]
@@ -115,6 +131,55 @@ async def test_the_rewards_of_an_epoch_satisfy_their_schema() -> None:
         check("pash.epoch", asked, (await served.call("pash.epoch", asked))["result"])
 
 
+async def test_answers_about_files_and_data_satisfy_their_schemas() -> None:
+    async with serving() as served:
+        await served.backend.act((ALICE, ROOM))
+        (deal,) = await served.backend.act((ALICE, FILE))
+        grant = Grant(BOB.public_key, bytes(WRAPPED_BYTES))
+        await served.backend.act((ALICE, GrantFile(deal, (grant,))))
+        (registered,) = await served.backend.act((ALICE, record("data")))
+        receipt = (await served.call("tx.get", [registered.hex()]))["result"]["receipt"]
+        dataset = {"id": receipt["events"][0]["dataset"]}
+        file = {"owner": format_address(ALICE.address), "file": format_cid(FILE.map)}
+        questions = {
+            "storage.providers": {},
+            "storage.provider": {"address": format_address(ALICE.address)},
+            "storage.holdings": {"provider": format_address(ALICE.address)},
+            "storage.deal": {"id": deal.hex()},
+            "storage.deals": {"owner": format_address(ALICE.address)},
+            "storage.recent": {},
+            "storage.searching": {"limit": 1},
+            "storage.file": file,
+            "storage.grants": file,
+            "storage.drawn": {"work": deal.hex()},
+            "data.get": dataset,
+            "data.list": {},
+            "data.lineage": dataset,
+            "data.checkers": dataset,
+        }
+        for name, asked in questions.items():
+            check(name, asked, (await served.call(name, asked))["result"])
+        assert {*questions} == {name for name in METHODS if name.startswith(("storage.", "data."))}
+
+
+OBJECT = {"object": format_cid(cid_of(b"object"))}
+OBJECT_QUESTIONS: dict[str, dict[str, Any]] = {
+    "object.keep": {**OBJECT, "blobs": [format_cid(cid_of(b"absent"))]},
+    "object.list": {},
+    "object.release": OBJECT,
+}
+
+
+async def test_answers_about_objects_satisfy_their_schemas() -> None:
+    async with serving() as served:
+        for name, asked in OBJECT_QUESTIONS.items():
+            said = await served.call(name, asked)
+            assert "result" in said, f"{name}: {said}"
+            answer = said["result"]
+            assert answer, f"{name} says nothing that could be wrong"
+            check(name, asked, answer)
+
+
 async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
     async with serving() as served, keeping_histories(served.backend, tmp_path):
         backend = served.backend
@@ -143,26 +208,19 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
         backend.peers = peers
         cid = (await served.call("blob.put", ["AA=="]))["result"]
         questions: dict[str, dict[str, Any]] = {
-            "node.status": {},
-            "node.peers": {},
-            "chain.genesis": {},
-            "rpc.discover": {},
+            **{name: {} for name in WITHOUT_PARAMETERS},
             "block.get": {"height": 2, "transactions": True, "outcome": True},
             "block.range": {"first": 1},
             "account.get": {"address": format_address(ALICE.address)},
             "account.history": {"address": format_address(ALICE.address)},
             "validator.list": {"height": 1},
             "committee.get": {"epoch": 0, "height": 1},
-            "supply.get": {},
             "pash.get": {"address": format_address(VALIDATOR.address)},
-            "chapter.list": {},
             "tx.get": {"id": gift.id.hex()},
             "tx.wait": {"id": gift.id.hex(), "timeout_ms": 1},
-            "worker.list": {},
             "job.get": {"id": job_raw.id.hex()},
             "job.list": {"closed": False},
             "learn.get": {"id": task},
-            "learn.list": {},
             "learn.round": {"task": task, "round": 0},
             "learn.rounds": {"task": task},
             "learn.offer": {"id": rows.hex()},
@@ -172,7 +230,9 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
         }
         await await_histories(backend)
         for name, asked in questions.items():
-            answer = (await served.call(name, asked))["result"]
+            said = await served.call(name, asked)
+            assert "result" in said, f"{name}: {said}"
+            answer = said["result"]
             assert answer not in (None, [], {}), f"{name} says nothing that could be wrong"
             check(name, asked, answer)
     elsewhere = {
@@ -182,8 +242,8 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
         "block.proof",
         "subscribe",
         "unsubscribe",
-    }
-    elsewhere.add("oracle.get")  # This chain has no oracle.
+        "oracle.get",  # This chain has no oracle.
+    } | {name for name in METHODS if name.startswith(("storage.", "object.", "data."))}
     assert {*questions, *submissions} == set(METHODS) - elsewhere
 
 

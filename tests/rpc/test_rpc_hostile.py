@@ -233,7 +233,7 @@ async def test_too_many_requests_in_work(backend: Solo, monkeypatch: pytest.Monk
         nursery.cancel_scope.cancel()
 
 
-async def test_bearer_token_guards_what_changes_state() -> None:
+async def test_the_bearer_token_guards_what_belongs_to_the_owner() -> None:
     async with serving(RpcConfig(port=0, token=TOKEN)) as served:
         await assert_alive(served)
         put = '{"jsonrpc":"2.0","id":1,"method":"blob.put","params":["AA=="]}'

@@ -37,8 +37,12 @@ def test_every_method_has_a_summary_and_expressible_types() -> None:
         assert method.summary.endswith("."), method.name
         schema.converter(method.parameters)
         assert method.result is JSON or schema.converter(method.result)
-    changing = {name for name, method in METHODS.items() if method.changes_state}
-    assert changing == {"tx.submit", "job.submit", "learn.submit", "blob.put"}
+    changing = {name for name, method in METHODS.items() if method.needs_token}
+    assert changing == {"tx.submit", "job.submit", "learn.submit", "blob.put"} | {
+        "object.keep",
+        "object.release",
+        "object.list",
+    }
 
 
 async def test_transaction_from_submission_to_receipt() -> None:

@@ -11,6 +11,7 @@ from p2p_aios.rpc.config import RpcConfig, RpcLimits
 from p2p_aios.rpc.rates import CLIENTS_MAX, Rates
 from p2p_aios.sdk import Client
 from tests.rpc.serving import serving
+from tests.rpc.world import make_blocks
 
 CALL = {"jsonrpc": "2.0", "id": 1, "method": "supply.get"}
 TIGHT = RpcConfig(port=0, limits=RpcLimits(calls_per_s=1, calls_burst=10, limits_loopback=True))
@@ -129,3 +130,16 @@ async def test_the_sdk_waits_as_long_as_it_is_told() -> None:
     async with serving(tight) as served, Client(served.url) as client:
         for _ in range(13):
             assert (await client.supply()).is_balanced
+
+
+async def test_small_answers_from_large_blocks_have_a_price(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """To find one transaction, or a few headers, the node may have to decode megabytes."""
+    monkeypatch.setattr("p2p_aios.rpc.dispatch.READ_BYTES_PER_CALL", 8)
+    async with serving(TIGHT) as served:
+        await make_blocks(served.backend, 2)
+        height = json.dumps({**CALL, "method": "block.range", "params": {"first": 1}})
+        assert "result" in (await served.post(height)).json()
+        refused = (await served.post(height)).json()
+        assert refused["error"]["data"]["code"] == "rate_limited"

@@ -12,6 +12,7 @@ from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.activation.queries import list_chapters
+from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.learning.queries import GetRowOffer, get_row_offer
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.ledger.query import NoParameters
@@ -97,8 +98,9 @@ async def test_every_rpc_method_is_used_by_the_client(monkeypatch: pytest.Monkey
     # Proofs and histories need a chain on disk: test_light, test_state_range, test_account_history.
     proofs = {"state.proof", "state.range", "block.proof", "account.history"}
     elsewhere = {"blob.put", "blob.get", "subscribe", "unsubscribe", *proofs}
-    elsewhere |= {"pash.get", "pash.epoch", "oracle.get"}  # only by `client.read`
-    assert set(METHODS) - asked == elsewhere
+    elsewhere |= {"object.keep", "object.release", "object.list"}  # by `storage.objects`
+    queries = {query.name for query in RULEBOOK.queries}  # `client.read` serves all of them
+    assert set(METHODS) - asked - queries == elsewhere
     assert batch is Transport.batch
 
 

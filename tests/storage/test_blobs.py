@@ -1,5 +1,6 @@
 """The blob store: what goes in comes out, or is absent; limits, pins, damage."""
 
+import sqlite3
 import threading
 from collections.abc import Callable, Iterator
 from pathlib import Path
@@ -10,7 +11,7 @@ import pytest
 from p2p_aios.codec.cid import DAG_CBOR, cid_of
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.storage.blobs import QUARANTINE_MAX, BlobStore
-from p2p_aios.storage.pins import KEEP
+from p2p_aios.storage.pins import KEEP, Pins
 from p2p_aios.units import Cid, Height
 
 
@@ -42,6 +43,18 @@ def test_what_goes_in_comes_out(store: BlobStore) -> None:
     assert store.bytes_held == 250
     assert store.put(data) == cid
     assert (len(store), store.bytes_held) == (1, 250)
+
+
+def test_a_copy_that_a_crash_has_damaged_is_absent(store: BlobStore, tmp_path: Path) -> None:
+    """Copies are not synced to disk, because others have them."""
+    with mock.patch("os.fsync") as sync:
+        cid = store.put(b"a copy", is_copy=True)
+        assert sync.call_count == 1, "only the new folder"
+    file_of(tmp_path, cid).write_bytes(b"")
+    again = reopened(store, tmp_path)
+    assert again.get(cid) is None
+    assert not again.has(cid)
+    again.close()
 
 
 def test_the_empty_blob_and_the_largest(store: BlobStore) -> None:
@@ -178,6 +191,18 @@ def test_a_pin_is_never_shortened(store: BlobStore) -> None:
     store.put(b"data", until=Height(7))
     assert store.pinned_until(cid) == 30
     assert store.collect(Height(30)) == ()
+
+
+def test_a_pin_that_lasts_long_enough_is_not_written_again(tmp_path: Path) -> None:
+    pins, cids = Pins(tmp_path / "pins"), [cid_of(bytes([n])) for n in range(3)]
+    pins.extend(cids, Height(30))
+    with sqlite3.connect(tmp_path / "pins", isolation_level=None) as other:
+        other.execute("BEGIN IMMEDIATE")
+        pins.extend(cids, Height(30))  # a write would have to wait
+        other.execute("ROLLBACK")
+    pins.extend(cids[1:], Height(31))
+    assert [pins.until(cid) for cid in cids] == [30, 31, 31]
+    pins.close()
 
 
 def test_a_pin_may_come_before_its_blob(store: BlobStore, tmp_path: Path) -> None:

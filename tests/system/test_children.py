@@ -51,9 +51,14 @@ def sources() -> dict[Path, ast.Module]:
 
 
 def programs() -> set[str]:
-    """Every module that something in the tree starts."""
+    """Every module that something in the tree starts, or that can be started."""
+    runnable = {
+        ".".join(path.relative_to(ROOT).with_suffix("").parts)
+        for path in python_files("p2p_aios", "compute")
+        if '\nif __name__ == "__main__":' in path.read_text()
+    }
     calls = [node for tree in sources().values() for node in ast.walk(tree)]
-    return {
+    return runnable | {
         call.args[0].value
         for call in calls
         if isinstance(call, ast.Call)
@@ -97,6 +102,7 @@ def test_no_trap_in_the_working_folder_is_run(tmp_path: Path) -> None:
         "compute.cluster.leash",
         "compute.cluster.ray_start",
         "p2p_aios.cli.main",
+        "p2p_aios.provenance.counting",
     } <= {*started}
     # A leading colon, which many a shell profile leaves behind, means the working folder.
     careless = {**os.environ, "PYTHONPATH": ":", "PATH": f":{os.environ['PATH']}"}
@@ -116,6 +122,16 @@ def test_the_traps_work(tmp_path: Path) -> None:
     assert {"queue", "ray", "trio", "numpy", "sitecustomize"} <= importable()
     subprocess.run([sys.executable, "-m", "p2p_aios.cli.main"], cwd=tmp_path, capture_output=True)
     assert sprung_in(sprung)
+
+
+def test_nothing_that_runs_for_long_hands_its_secrets_to_others() -> None:
+    """Its children read the data of strangers, or talk to them. `raylet` removes secrets itself."""
+    users = {
+        str(path.relative_to(ROOT))
+        for path in python_files("p2p_aios", "compute")
+        if "child_environment(" in path.read_text() and path != HOME
+    }
+    assert users == {"compute/cluster/raylet.py"}
 
 
 def test_the_environment_names_no_relative_place() -> None:

@@ -36,6 +36,7 @@ def sleeper(layout: Layout, name: str, program: str = CHILD) -> ServiceSpec:
         folder=layout.root,
         environment={},
         stop_s=2.0,
+        hold=layout.hold(name),
     )
 
 

@@ -121,7 +121,8 @@ def test_the_grid_shows_the_worst_attack_of_each_cell(
 ) -> None:
     def run(trial: Trial) -> TrialResult:
         harm = (trial.attack == "mimic") * trial.hostile / 10
-        return TrialResult(0.9 - harm - trial.seed / 100, 1, 0, 0, 0)
+        income = {"mimic": 200, "label-flip": 10 + trial.seed}.get(trial.attack, 0)
+        return TrialResult(0.9 - harm - trial.seed / 100, 100, income, 0, 0)
 
     monkeypatch.setattr(results, "run_trial", run)
     monkeypatch.setattr("os.cpu_count", lambda: 1)
@@ -132,6 +133,10 @@ def test_the_grid_shows_the_worst_attack_of_each_cell(
     assert len(cells) == 16
     assert {cell["attack"] for cell in cells} == {"mimic"}
     assert [round(cell["accuracy"], 3) for cell in cells[:4]] == [0.79, 0.69, 0.59, 0.49]
+    # On a chain, nobody can copy an update of the same round.
+    assert {cell["best_paid"] for cell in cells} == {"label-flip"}
+    assert cells[0]["income"] == pytest.approx(0.11)
+    assert cells[0]["income_error"] == pytest.approx(0.01 / 3**0.5)
     assert "49.0" in drawn.read_text()
     assert main([*command, "-o", str(tmp_path / "grid.gif")]) != 0
 

@@ -20,7 +20,7 @@ from p2p_aios.types.receipt import BlockOutcome, receipts_root
 from p2p_aios.types.transaction import check_transaction
 from p2p_aios.types.vote import Certificate, ballot_digest
 from p2p_aios.units import Amount
-from testnet.bench import chain, committee, execute, state, tx
+from testnet.bench import chain, committee, execute, pump, state, tx
 from testnet.bench.command import BENCHES, load_bench
 from testnet.bench.growth import by_size, exponent, growth_figures, sizes_up_to
 from testnet.bench.table import growth_table
@@ -37,7 +37,7 @@ KEYS = [KeyPair.from_secret(number.to_bytes(32, "big")) for number in range(1, 4
 def test_each_says_what_it_measures(name: str) -> None:
     bench = load_bench(name)
     assert name == bench.NAME
-    known = {"seconds", "largest", "attack", "environments"}
+    known = {"seconds", "largest", "attack", "environments", "megabytes"}
     options = inspect.signature(bench.measure).parameters.keys() & known
     takes = BENCHES[name].takes
     assert options == {takes, *(["seconds"] if takes == "attack" else [])} - {None}
@@ -169,3 +169,15 @@ def test_each_seat_sends_two_votes_and_two_certificates_to_each(
     # Of the three others' two votes each a quorum needs two besides one's own.
     assert figures["signatures_checked_at_4"] == pytest.approx(4, rel=0.1)
     assert figures["finality_p50_ms_at_4"] > 3 * committee.DELAY_MS
+
+
+def test_the_pump_is_compared_within_each_turn() -> None:
+    """Here the machine became ten times slower, and the other program always takes half as long."""
+    turns = [
+        {"postgres": (2.0, 4.0), "dlt_postgres": (1.0, 2.0)},
+        {"postgres": (2.0, 40.0), "dlt_postgres": (1.0, 20.0)},
+        {"postgres": (2.0, 41.0)},
+    ]
+    found = pump.summarize(turns)
+    assert (found["dlt_postgres_ratio"], found["dlt_postgres_cpu_ratio"]) == (0.5, 0.5)
+    assert (found["postgres_s"], found["dlt_postgres_s"], found["postgres_ratio"]) == (40, 11, 1)

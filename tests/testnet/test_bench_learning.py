@@ -8,15 +8,24 @@ import pytest
 
 from compute.contributor.local_data import LocalData
 from compute.contributor.training import train_model
-from compute.exact.parameters import read_update, write_parameters
-from compute.exact.quantize import INT32_MAX, dequantize, quantize
+from compute.exact.parameters import read_model, write_parameters
+from compute.exact.quantize import dequantize, quantize
 from p2p_aios.errors import Unavailable
-from p2p_aios.system.children import PYTHON, python_command
+from p2p_aios.system.children import PYTHON
+from testnet.bench import learning
 from testnet.bench.environments import Finished, run_program
-from testnet.bench.learning import figures_of, write_lesson
+from testnet.bench.learning import Learner, figures_of, write_lesson, write_page
 from testnet.bench.peers.lesson import BATCH, load
-from testnet.bench.pupils import MODEL, PLAN, TrainClients, train_clients
+from testnet.bench.pupils import (
+    MODEL,
+    PLAN,
+    TrainClients,
+    read_updates,
+    train_client,
+    train_together,
+)
 from testnet.bench.usage import FamilyUsage
+from testnet.resuming import ResultFile
 
 SPENDS = """
 import json, time
@@ -39,15 +48,15 @@ def test_one_step_of_the_other_programs_is_one_of_ours(tmp_path: Path) -> None:
 
 def test_clients_train_with_their_own_rows(tmp_path: Path) -> None:
     path = write_lesson(tmp_path / "lesson.npz", 3)
-    lesson = load(path)
+    lesson, chosen = load(path), (2, 0)
     base = write_parameters(quantize(lesson.base))
-    answered = train_clients(TrainClients(str(path), (2, 0)), [base])
-    for client, blob in zip((2, 0), answered.blobs, strict=True):
-        update = read_update(blob, MODEL, INT32_MAX)
-        assert isinstance(update, np.ndarray)
+    (together,) = train_together(TrainClients(str(path), chosen, 1), [base]).blobs
+    alone = [train_client(TrainClients(str(path), (each,), 1), [base]).blobs[0] for each in chosen]
+    for client, update, blob in zip(chosen, read_updates(together), alone, strict=True):
         expected = lesson.train(lesson.base, client, 1) - lesson.base
-        # Only the order of the rows differs.
-        assert np.corrcoef(dequantize(update), expected)[0, 1] > 0.95
+        for found in (update, read_model(blob, MODEL)):
+            # Only the order of the rows differs.
+            assert np.corrcoef(dequantize(found), expected)[0, 1] > 0.95
 
 
 def test_what_a_program_uses_is_sampled(tmp_path: Path) -> None:
@@ -56,7 +65,8 @@ def test_what_a_program_uses_is_sampled(tmp_path: Path) -> None:
     assert run.printed == {"rounds": 3}
     last = run.samples[-1]
     assert last.cpu_s >= 0.7
-    assert last.memory_mb > 50
+    # The program may have ended just before the last sample.
+    assert max(sample.memory_mb for sample in run.samples) > 50
     assert begun_s < last.at_s < time.time()
 
 
@@ -70,17 +80,39 @@ def test_figures_leave_out_the_start_and_the_end() -> None:
     samples = [FamilyUsage(at, cpu, 1.0) for at, cpu in ((0, 0), (10, 5), (20, 15), (30, 2))]
     times_s = [1, 2, 3, 4, 10, 14, 18, 30]
     run = Finished({"times_s": times_s, "accuracies": [0.3, 0.4]}, samples)
-    figures = figures_of(run)
+    figures = figures_of(run, 1)
     assert figures["rounds_per_s"] == 1 / 4
     assert figures["cpu_ms_per_round"] == pytest.approx(1000 * (15 - 5) / 3)
-    assert figures["accuracy"] == 0.4
+    assert figures["accuracy"] == 0.3
 
 
-@pytest.mark.slow
-@pytest.mark.parametrize("mode", ["batched", "single"])
-def test_clients_learn_in_a_ray_cluster(tmp_path: Path, mode: str) -> None:
-    lesson = write_lesson(tmp_path / "lesson.npz", 4)
-    command = (*python_command("testnet.bench.classroom", mode), str(lesson), "12")
-    accuracies = run_program(command, {}, tmp_path).printed["accuracies"]
-    assert len(accuracies) == 12
-    assert accuracies[-1] > 0.6
+def test_an_interrupted_run_goes_on_where_it_stopped(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(learning, "SPEED_ROUNDS", {2: 4})
+    monkeypatch.setattr(learning, "MEMORY_ROUNDS", {3: 4})
+    record = {"times_s": [1, 2, 3, 4], "accuracies": [0.1, 0.2, 0.3, 0.4]}
+    works = Learner((*PYTHON, "-c", f"import json; print(json.dumps({record}))"), {})
+    fails = Learner((*PYTHON, "-c", "raise SystemExit('stopped')"), {})
+    kept, said = ResultFile(tmp_path / "unfinished", ()), list[str]()
+    first = learning._measure_all({"": works, "pfl_": fails}, tmp_path, kept, said.append)
+    assert said == ["pfl with 2 clients: stopped", "pfl with 3 clients: stopped"]
+    assert first.keys() == {
+        "rounds_per_s_at_2",
+        "cpu_ms_per_round_at_2",
+        "accuracy_at_2",
+        "memory_mb_at_3",
+    }
+    again = learning._measure_all({"": fails}, tmp_path, kept, said.append)
+    assert (again, len(said)) == (first, 2)
+
+
+def test_the_page_has_a_bar_for_each_program_that_ran() -> None:
+    figures = {"rounds_per_s_at_20": 80.0, "accuracy_at_20": 0.9, "cpu_ms_per_round_at_20": 9.0}
+    figures |= {"memory_mb_at_50": 300.0}
+    peers = {"pfl_rounds_per_s_at_20": 20.0, "pfl_accuracy_at_20": 0.91}
+    page = write_page(figures, peers, {"cpu": "a processor", "cores": 2, "load_1min": 3.2})
+    assert f"AIOS, clients together      80.0 {'█' * 40}\n" in page
+    assert f"pfl                         20.0 {'█' * 10}\n" in page
+    assert "| pfl | 91.0 |" in page
+    assert "| Flower | – |" in page

@@ -105,8 +105,8 @@ def test_the_digits_are_split_and_the_task_names_the_blobs(made: Layout) -> None
     parts = [np.load(made.worker(worker.name) / "data.npz") for worker in plan.workers]
     assert sum(len(part["y"]) for part in parts) + test_rows == 1797
     assert all(part["x"].shape == (len(part["y"]), 64) for part in parts)
-    shares = [np.bincount(part["y"], minlength=10) / len(part["y"]) for part in parts]
-    assert max(np.abs(a - b).max() for a in shares for b in shares) > 0.1, "unevenly, by class"
+    sizes = [len(part["y"]) for part in parts]
+    assert max(sizes) - min(sizes) <= 1
 
 
 @pytest.mark.parametrize("workers", [1, 10, TRAINING_MAX])
@@ -115,7 +115,7 @@ def test_every_worker_has_enough_rows_to_train(workers: int) -> None:
         Consent().check_rows(len(data.y))
 
 
-@pytest.mark.parametrize(("rounds", "rows"), [(4, 60), (20, 12), (21, None)])
+@pytest.mark.parametrize(("rounds", "rows"), [(4, 75), (25, 12), (26, None)])
 def test_examiners_have_new_rows_for_each_round(
     made: Layout, rounds: int, rows: int | None
 ) -> None:

@@ -10,6 +10,7 @@ from p2p_aios.cli.main import main
 from p2p_aios.errors import Invalid
 from testnet.economy.figures import compare, run_economies
 from testnet.economy.rating import price_of_point
+from testnet.economy.seats import return_of_seats
 from testnet.economy.strategies import STRATEGIES
 from testnet.economy.trial import EconomyTrial, gini, play
 
@@ -18,14 +19,21 @@ SMALL = EconomyTrial("honest", contributors=2, epochs=2, payment=1, seed=0)
 
 def test_a_group_that_orders_from_itself_pays_for_it() -> None:
     """Nobody else offers its kind of job, so the chain draws only its members."""
-    honest, colluding = (play(replace(SMALL, strategy=name)) for name in ("honest", "colluding"))
-    assert colluding.income_aios < honest.income_aios
-    assert play(SMALL) == honest
+    results = run_economies((SMALL, replace(SMALL, strategy="colluding")), lambda _: None)
+    assert compare(results)[1].ratio < 1
+    assert play(SMALL) == results[SMALL]
 
 
 def test_a_stranger_has_no_reputation_for_free() -> None:
     """An order of 0.01 AIOS gives less than two points and a half."""
     assert price_of_point(1) > 0.004
+
+
+def test_bought_influence_brings_back_less_than_it_cost() -> None:
+    """Not even if nobody else ever works."""
+    # Later eras pay half as much as the one before. So all together pay less than twice the first.
+    assert 2 * return_of_seats(1460, 0.0) < 1
+    assert return_of_seats(1460, 1.0) < 0.05
 
 
 def test_gini() -> None:
@@ -56,13 +64,12 @@ def test_the_command_writes_tables_a_picture_and_a_report(
 
 @pytest.mark.slow
 def test_no_strategy_earns_more_than_honest_work() -> None:
-    """Farming a reputation can pay before expensive jobs, as long as there are few workers."""
     trials = [
         EconomyTrial(strategy.name, contributors=10, epochs=10, payment=payment, seed=0)
         for strategy in STRATEGIES
         for payment in (0.5, 20)
     ]
     compared = compare(run_economies(trials, lambda _: None))
-    assert {each.strategy for each in compared if each.pays} <= {"farming"}
+    assert not [each for each in compared if each.pays]
     honest = [each.ratio for each in compared if each.strategy == "honest"]
     assert honest == pytest.approx([1, 1], abs=0.5)

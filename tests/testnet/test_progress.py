@@ -10,9 +10,13 @@ from p2p_aios.types.contribution import EpochClosed, RewardPaid
 from p2p_aios.types.event import Event
 from p2p_aios.types.learning import Reason, RoundResult, Score, TaskId
 from p2p_aios.types.learning_events import (
+    AttestOpened,
+    InspectOpened,
+    RevealOpened,
     RoundOpened,
     RoundSettled,
     RoundVoided,
+    SealOpened,
     TaskFinished,
     UpdateRefused,
 )
@@ -155,6 +159,24 @@ def test_the_last_round_says_who_earned_what_and_why() -> None:
     shown = console.file.getvalue()  # type: ignore[attr-defined]
     assert shown.count("5.00") == 3
     assert "paid in AIOS: ann 5.00, ben harmful, eve update_malformed" in shown
+
+
+def test_it_counts_the_blocks_of_each_phase() -> None:
+    progress = Progress()
+    progress.follow_task(TASK)
+    phases: list[tuple[int, Event]] = [
+        (5, RoundOpened(TASK, 0, MODEL, (ANN, BEN), Height(9), Amount(0))),
+        (7, RevealOpened(TASK, 0, (ANN, BEN), Height(9))),
+        (8, InspectOpened(OTHER, 0, MODEL, (), Height(9))),
+        (10, InspectOpened(TASK, 0, MODEL, (), Height(9))),
+        (12, SealOpened(TASK, 0, (ANN, BEN), ZERO_HASH, Height(9))),
+        (13, AttestOpened(TASK, 0, Height(9))),
+        (14, settled(TASK, 0, 300)),
+    ]
+    for height, event in phases:
+        progress.on_event(notice(event, height=height))
+    (found,) = progress.rounds
+    assert found.phases == {"commit": 2, "reveal": 3, "inspect": 2, "seal": 1, "attest": 1}
 
 
 def test_without_a_terminal_there_are_plain_lines() -> None:

@@ -13,9 +13,9 @@ import trio
 from p2p_aios.errors import Unavailable
 from testnet.ensemble.control import open_testnet, start_supervisor, take_down, wait_ready
 from testnet.ensemble.processes import ProcessId, find_processes, is_alive, signal_process, sweep
-from testnet.ensemble.service import ServicePhase, ServiceProcess, ServiceSpec
+from testnet.ensemble.service import BACKOFF_LEAST_S, ServicePhase, ServiceProcess, ServiceSpec
 from testnet.ensemble.state import EnsembleState, is_supervised, read_state
-from testnet.faults import send_signal
+from testnet.faults import kept_down, send_signal, wait_restarted
 from testnet.folder.layout import Layout, read_plan, runtime_folder
 from testnet.health.status import survey
 
@@ -70,6 +70,15 @@ async def test_a_dead_child_is_restarted_and_its_orphans_end(going_down: Layout)
     await until(is_back, "node-0 restarted")
     await until(lambda: len(everyone(going_down)) == 2 * FAMILY, "nothing more than before")
     assert len(set(before) & set(everyone(going_down))) == FAMILY, "node-1 was not disturbed"
+
+
+async def test_a_service_is_not_restarted_while_it_is_kept_down(going_down: Layout) -> None:
+    await start(going_down)
+    with kept_down(going_down, "node-0") as killed:
+        await until(lambda: len(everyone(going_down)) == FAMILY, "node-0 and its orphans ended")
+        await trio.sleep(2 * BACKOFF_LEAST_S)
+        assert len(everyone(going_down)) == FAMILY
+    assert await wait_restarted(going_down, "node-0", killed) != killed
 
 
 async def test_sigterm_ends_everything_and_a_second_start_works_at_once(going_down: Layout) -> None:

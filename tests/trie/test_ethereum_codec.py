@@ -95,23 +95,18 @@ class EthereumCodec:
     def totals(self, _link):
         return ()
 
-    def revalue(self, stored, path, value):
-        node = self.decode(*self.split(stored))
-        is_it = isinstance(node, Leaf) and node.path == path
-        return self.encode(Leaf(path, value))[0] if is_it else None
-
     def is_branch(self, stored):
         return isinstance(self.decode(*self.split(stored)), Branch)
 
+    def is_leaf(self, stored):
+        return isinstance(self.decode(*self.split(stored)), Leaf)
+
+    def children(self, stored):
+        children = self.decode(*self.split(stored)).children
+        return [(slot, child) for slot, child in enumerate(children) if child is not None]
+
     def child(self, stored, slot):
         return self.decode(*self.split(stored)).children[slot]
-
-    def splice(self, stored, changes):
-        node = self.decode(*self.split(stored))
-        children = list(node.children)
-        for slot, reference in changes:
-            children[slot] = reference
-        return self.encode(Branch(tuple(children), node.value))
 
 
 CODEC = EthereumCodec()

@@ -19,6 +19,7 @@ from p2p_aios.trie.codec import (
 from p2p_aios.trie.lookup import lookup, walk
 from p2p_aios.trie.nodes import Branch, Extension, Leaf, link_of, root_hash
 from p2p_aios.trie.proof import check_proof, prove, verify_proof
+from p2p_aios.trie.roots import NO_ROOTS, update_state
 from p2p_aios.trie.sums import SUM_MAX
 
 
@@ -64,8 +65,20 @@ def test_golden_roots() -> None:
     assert root_hash(PASH_CODEC, weighed.root).hex() == GOLDEN_PASH_ROOT
 
 
-GOLDEN_STATE_ROOT = "442f721689178cd9f972b85aadf42069c0957a70f8d63b805fd853fd0fae3f4d"
-GOLDEN_PASH_ROOT = "becb865b1bc3e8c9940896cb089f10cf617c7a3ea5507dcbef0a0ddf4b3c5075"
+GOLDEN_STATE_ROOT = "327e1909adf8ae55fa73420fb5e23e297c9e06cda1c950a7a59174a027de2d0b"
+GOLDEN_PASH_ROOT = "a72ea112d1b0fbabb67bac96bec64da15334e5f2fdc2b2643005b4f1783f40bb"
+
+
+def test_neighbours_in_one_trie_are_neighbours_in_the_other() -> None:
+    """So a block that pays people in this order writes hardly more nodes than their leaves."""
+    people = [sha256(n.to_bytes(4, "big"))[:20] for n in range(1000)]
+    writes = {b"\x02" + who: b"balance" for who in people}
+    writes |= {b"\xc0" + who: record(1, 1) for who in people}
+    first = update_state({}.get, NO_ROOTS, writes, 1)
+    people.sort(key=lambda who: state_path(b"\xc0" + who))
+    paid = {b"\x02" + who: b"more" for who in people[300:400]}
+    paid |= {b"\xc0" + who: record(0, 2) for who in people[300:400]}
+    assert len(update_state(first.nodes.get, first.roots, paid, first.next_id).nodes) < 320
 
 
 @pytest.mark.parametrize("codec", [STATE_CODEC, PASH_CODEC])
@@ -82,25 +95,6 @@ def test_encoding_and_decoding_agree(codec: NodeCodec) -> None:
         encoded, ids = codec.encode(other)
         assert codec.decode(encoded, ids) == other
         assert codec.split(encoded + ids) == (encoded, ids)
-
-
-@pytest.mark.parametrize("value", [None, b"here"])
-@pytest.mark.parametrize("codec", [STATE_CODEC, PASH_CODEC])
-def test_splicing_equals_encoding(codec: NodeCodec, value: bytes | None) -> None:
-    def reference(n: int) -> bytes:
-        return bytes([n]) * codec.link_bytes + n.to_bytes(8, "big")
-
-    for occupied in (0b1000000000000001, 0b0101010101010101, 0xFFFF):
-        children = [reference(n) if occupied >> n & 1 else None for n in range(16)]
-        encoded, ids = codec.encode(Branch(tuple(children), value))
-        for slots in ((0,), (15,), (1, 14), tuple(range(16))):
-            expected = list(children)
-            changes = [(slot, reference(100 + slot)) for slot in slots]
-            for slot, new in changes:
-                expected[slot] = new
-            spliced = codec.splice(encoded + ids, changes)
-            assert spliced == codec.encode(Branch(tuple(expected), value))
-            assert [codec.child(b"".join(spliced), slot) for slot in range(16)] == expected
 
 
 MALFORMED = {

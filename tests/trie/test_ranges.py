@@ -176,7 +176,7 @@ def sort(records: list[Record]) -> list[Record]:
 
 @pytest.mark.parametrize("name", FORGERIES)
 def test_every_kind_of_forgery_is_refused(name: str) -> None:
-    model = Model(hashed_content(300))
+    model = Model(hashed_content(1000))
     for first in (FIRST_PATH, state_path(b"anywhere"), state_path(model.records[-9][0])):
         records, nodes = model.range(first, 9)
         assert len(records) == 9
@@ -187,7 +187,7 @@ def test_every_kind_of_forgery_is_refused(name: str) -> None:
 
 def test_a_range_without_its_last_record_is_a_shorter_range() -> None:
     """It may be accepted; then the reader goes on before the record that was dropped."""
-    model = Model(hashed_content(300))
+    model = Model(hashed_content(1000))
     shorter = 0
     for key, _ in model.records[:100]:
         records, nodes = model.range(state_path(key), 9)
@@ -196,7 +196,7 @@ def test_a_range_without_its_last_record_is_a_shorter_range() -> None:
 
 
 def test_a_range_is_of_one_root_and_one_place() -> None:
-    model = Model(hashed_content(300))
+    model = Model(hashed_content(1000))
     first = state_path(b"anywhere")
     records, nodes = model.range(first)
     changed = Model({**hashed_content(300), b"key 7": b"another"})

@@ -79,7 +79,7 @@ def test_the_largest_chunk_fits_a_frame() -> None:
         (b"\x80", "schema_mismatch"),
         (b"\x81\x09", "schema_mismatch"),
         (b"\x81\x01\x00", "cbor_not_canonical"),
-        (bytes(300), "too_large"),
+        (bytes(REQUEST_BYTES_MAX + 1), "too_large"),
     ],
 )
 def test_other_requests_are_refused(data: bytes, code: str) -> None:

@@ -1,7 +1,7 @@
 """`aios learn`: submits learning tasks and shows their rounds."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -27,6 +27,9 @@ from p2p_aios.units import Amount, Hash, format_amount
 
 if TYPE_CHECKING:
     from p2p_aios.sdk.client import Client
+
+ROWS_FEW: Final = 100
+"""With fewer test rows in a round, many honest updates of a usual task seem to do harm."""
 
 app = typer.Typer(
     cls=PluginGroup,
@@ -120,6 +123,11 @@ def _tell_trust(task: SubmitTask) -> None:
         else "public test rows: contributors can train on them",
         err=True,
     )
+    if task.test_rows < ROWS_FEW:
+        typer.echo(
+            f"only {task.test_rows} test rows in a round: chance decides which updates are paid",
+            err=True,
+        )
     if task.model.kind is ModelKind.TORCH:
         typer.echo("not replayable: a PyTorch module has no exact scores", err=True)
 

@@ -1,13 +1,14 @@
 """`aios learn plot`: the course of a task as a picture."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from p2p_aios.cli.blob.files import write_file
 from p2p_aios.cli.shell.arguments import IdArgument
 from p2p_aios.cli.shell.display import emit_fields
+from p2p_aios.cli.shell.pictures import picture_format
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.errors import Invalid
 from p2p_aios.types.views import PAGE_MAX
@@ -16,8 +17,6 @@ from p2p_aios.units import Hash
 if TYPE_CHECKING:
     from p2p_aios.ledger.learning.queries import RoundView, TaskView
     from p2p_aios.sdk import Client
-
-FORMATS: Final = ("png", "svg", "pdf")
 
 
 def plot(
@@ -44,14 +43,6 @@ def plot(
     title = f"{spec.model.kind.name} {shape}: {len(rounds)} of {spec.rounds} rounds"
     write_file(out, draw_task(title, rounds, file_format))
     emit_fields({"file": str(out), "rounds": len(rounds)})
-
-
-def picture_format(file: Path) -> str:
-    """The format that the name of a file asks for: one of FORMATS. Raises BadParameter."""
-    file_format = file.suffix.removeprefix(".").lower() or FORMATS[0]
-    if file_format not in FORMATS:
-        raise typer.BadParameter(f"the file must end in .png, .svg or .pdf, not {file.suffix}")
-    return file_format
 
 
 async def _read(client: "Client", id: Hash) -> "tuple[TaskView, list[RoundView]]":

@@ -39,6 +39,7 @@ DEFAULTS: Final[dict[str, Any]] = {
     "bond": "1",
     "examiners": [],
     "momentum": 0,
+    "data": None,
     "aggregation": schema.to_json(DEFAULT_AGGREGATION),
 }
 _EXAMPLE: Final = """\
@@ -86,6 +87,11 @@ activation = "relu"           # or "sigmoid"
 epochs = 4                    # passes over its rows
 batch = 16                    # rows per step
 learning_rate = 0.05
+
+# [data]                      # datasets of others on which the contributors train: `aios data show`
+# datasets = ["3f9c..."]
+# purpose = "research"        # or "health_research", or "commercial"
+# promises = []               # conditions of the owners that you will keep
 """
 _BLOBS: Final = ("base", "test_shard")
 
@@ -188,6 +194,8 @@ def _in_units(values: dict[str, Any]) -> dict[str, Any]:
         units["aggregation"] = chosen
     if isinstance(values["model"], dict):
         units["model"] = {"activation": "relu", "module": "", "size": 0, **values["model"]}
+    if isinstance(values["data"], dict):
+        units["data"] = {"promises": [], **values["data"]}
     if isinstance(values["plan"], dict) and "learning_rate" in values["plan"]:
         rate = to_scaled(values["plan"]["learning_rate"], RATE_ONE, "plan.learning_rate")
         units["plan"] = {**values["plan"], "learning_rate": rate}

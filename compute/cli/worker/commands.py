@@ -9,6 +9,7 @@ import trio
 import typer
 
 from compute.cli.worker.consent_options import ConsentOptions
+from compute.cli.worker.data_options import DataOptions
 from compute.cli.worker.listing import list_all, retire
 from compute.cli.worker.logs import log_to_stderr
 from compute.cli.worker.rows import examine, offer_rows, withdraw_rows
@@ -65,12 +66,6 @@ JoinAddress = Annotated[
         metavar="HOST:PORT",
         envvar="AIOS_RAY_ADDRESS",
         help="Address of the cluster's head.",
-    ),
-]
-DataFile = Annotated[
-    Path,
-    typer.Option(
-        "--data", help="Your data: an .npz file with x (rows × columns) and y (class numbers)."
     ),
 ]
 RpcOption = Annotated[
@@ -154,9 +149,9 @@ def head(
 @spread
 def join(
     consent: ConsentOptions,
+    data: DataOptions,
     address: JoinAddress,
     token_file: TokenFile,
-    data: DataFile,
     key: KeyOption = "default",
     rpc: RpcOption = None,
     is_registered: RegisterOption = True,
@@ -196,7 +191,7 @@ def join(
 
     reopen_session(rpc, as_json)
     checked(parse_host_port)(address)
-    named = None if chain_id is None else checked(enrolment.parse_chain_id)(chain_id)
+    named = checked(enrolment.parse_chain_id)(chain_id) if chain_id else None
     allowed, limit = checked(_parse_kinds)(kinds), checked(parse_amount)(fee_max)
     locked = None if bond is None else checked(parse_amount)(bond)
     offer = WorkerOffer(checked(parse_address)(home) if home else None, capacity, locked)
@@ -214,7 +209,7 @@ def join(
         folder=kept,
         ray_folder=ray_folder or short_folder(kept),
         log_file=log_file or kept / "ray.log",
-        data=data,
+        data=data.origin(),
         policy=Policy(chain, limit, allowed, checked(consent.consent)()),
         source=consent.source(chain, kept),
         rpc_url=url,

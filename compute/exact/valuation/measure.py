@@ -84,10 +84,11 @@ def measure(
     by_owner: list[list[int]] = []
     gains: list[int] = []
     references: list[int] = []
-    for shard in choose_rows(spec, shards, len(parts)):
-        joined = (_without_others(model, residuals, coalition) for coalition in coalitions)
-        values = dict(zip(coalitions, values_of(spec, joined, shard), strict=True))
-        settled, *others = values_of(spec, [model, *earlier], shard)
+    rows = choose_rows(spec, shards, len(parts))
+    joined = (_without_others(model, residuals, coalition) for coalition in coalitions)
+    of_models = values_of(spec, [model, *earlier], rows)
+    for found, (settled, *others) in zip(values_of(spec, joined, rows), of_models, strict=True):
+        values = dict(zip(coalitions, found, strict=True))
         by_owner.append(equalize(shapley_values(orders, values), contents))
         gains.append(settled - max(others))
         references.append(-max(others) >> REFERENCE_SHIFT)

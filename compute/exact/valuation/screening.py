@@ -15,8 +15,9 @@ the loss of a few rows. Deviation: Zeno scores each update by itself. But an upd
 class often raises the loss by itself, and lowers it together with others.
 """
 
-from collections.abc import Callable, Iterable, Sequence
+from collections.abc import Iterable, Sequence
 from dataclasses import dataclass
+from itertools import chain
 
 import numpy as np
 
@@ -79,20 +80,23 @@ def combine_updates(given: RoundUpdates, shards: Sequence[Shard]) -> Screened:
     if is_screened(given.aggregation, given.spec):
         rows = choose_rows(given.spec, shards, len(given.updates))
         for _ in range(SCREENINGS):
-            found = _leave_out_harm(given, found, rows)
+            better = _leave_out_harm(given, found, rows)
+            if better is found:
+                break  # the next screening would be the same
+            found = better
     return found
 
 
 def _leave_out_harm(given: RoundUpdates, found: Screened, rows: Sequence[Shard]) -> Screened:
     """The best model without harmful updates, or the same one if no other is better."""
     wide, parts = found.model.astype(np.int64), found.combined.parts()
-    harms = _gains(given.spec, found.model, lambda: (saturate(wide - part) for part in parts), rows)
+    harms = _gains(given.spec, found.model, (saturate(wide - part) for part in parts), rows)
     ranks = content_ranks(given.updates)
     harmful = [seat for seat in found.kept if harms[seat] > 0]
     harmful.sort(key=lambda seat: (-harms[seat], ranks[seat]))
     choices = _choices(given, found.kept, harmful)
     models = [given.combine(seats).model for seats in choices]
-    gains = _gains(given.spec, found.model, lambda: models, rows)
+    gains = _gains(given.spec, found.model, models, rows)
     if max(gains, default=0) <= 0:
         return found
     return given.combine(choices[gains.index(max(gains))])
@@ -123,14 +127,13 @@ def _doubling(last: int) -> list[int]:
 def _gains(
     spec: ModelSpec,
     model: Int32s,
-    others: Callable[[], Iterable[Int32s]],
+    others: Iterable[Int32s],
     shards: Sequence[Shard],
 ) -> list[int]:
-    """By how much each of the others is better than the model. others: makes them for a shard."""
+    """By how much each of the others is better than the model."""
     by_owner = []
-    for shard in shards:
-        (value,) = values_of(spec, [model], shard)
-        by_owner.append([each - value for each in values_of(spec, others(), shard)])
+    for value, *found in values_of(spec, chain([model], others), shards):
+        by_owner.append([each - value for each in found])
     return [median(gains) for gains in zip(*by_owner, strict=True)]
 
 

@@ -12,6 +12,7 @@ import numpy as np
 from compute.exact.evaluate import evaluate_all
 from compute.exact.quantize import FRACTION_BITS, Int32s
 from compute.exact.shard import Shard
+from p2p_aios.types.learning import Score
 from p2p_aios.types.model import ModelSpec
 from p2p_aios.types.workload import valued_rows
 
@@ -25,17 +26,21 @@ def choose_rows(spec: ModelSpec, shards: Sequence[Shard], updates: int) -> list[
     return [_thin(shard, max(1, rows // len(shards))) for shard in shards]
 
 
-def values_of(spec: ModelSpec, models: Iterable[Int32s], shard: Shard) -> list[int]:
-    """Minus the mean loss of each model, rounded down."""
-    return [
-        (-score.loss << (VALUE_BITS - FRACTION_BITS)) // score.rows
-        for score in evaluate_all(spec, models, shard)
-    ]
+def values_of(
+    spec: ModelSpec, models: Iterable[Int32s], shards: Sequence[Shard]
+) -> list[list[int]]:
+    """For each owner of a shard: minus the mean loss of each model, rounded down."""
+    by_model = evaluate_all(spec, models, shards)
+    return [[_value_of(scores[owner]) for scores in by_model] for owner in range(len(shards))]
 
 
 def median(values: Sequence[int]) -> int:
     """The median. Of an even number of values, the lower one of the two in the middle."""
     return sorted(values)[(len(values) - 1) // 2]
+
+
+def _value_of(score: Score) -> int:
+    return (-score.loss << (VALUE_BITS - FRACTION_BITS)) // score.rows
 
 
 def _thin(shard: Shard, rows_max: int) -> Shard:

@@ -7,11 +7,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p_aios.cli.blob.files import read_blob_file, upload, write_file
+from p2p_aios.cli.blob.files import open_blob_file, open_output
 from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.session import ask, current
-from p2p_aios.codec.cid import DAG_CBOR, cid_of, format_cid, parse_cid
+from p2p_aios.codec.cid import DAG_CBOR, format_cid, parse_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.units import Cid
 
@@ -36,11 +36,11 @@ def put(
     aios blob put base.bin test.bin
     """
     for file in files:
-        data = read_blob_file(file)
-        ask(lambda client, data=data: upload(client, [data]))  # type: ignore[misc]
-        cid = format_cid(cid_of(data))
+        with open_blob_file(file) as opened:
+            cid = format_cid(ask(lambda client, file=opened: client.blobs.put_file(file)))  # type: ignore[misc]
+            size = opened.tell()
         if current().is_json:
-            emit_fields({"file": str(file), "bytes": len(data), "cid": cid})
+            emit_fields({"file": str(file), "bytes": size, "cid": cid})
         else:
             print(f"{cid}  {file}", flush=True)
 
@@ -61,15 +61,15 @@ def get(
         raise Invalid(
             "output_binary", "a blob is binary and cannot be shown here: name a file with --out"
         )
-    data = ask(lambda client: client.get_blob(Cid(cid)))
-    told = {"cid": format_cid(Cid(cid)), "bytes": len(data)}
+    told: dict[str, object] = {"cid": format_cid(Cid(cid))}
+    if out is None and current().is_json:
+        data = ask(lambda client: client.get_blob(Cid(cid)))
+        emit_fields({**told, "bytes": len(data), "base64": base64.b64encode(data).decode()})
+        return
+    with open_output(out) as file:
+        told["bytes"] = ask(lambda client: client.blobs.get_into(Cid(cid), file))
     if out is not None:
-        write_file(out, data)
         emit_fields({**told, "file": str(out)})
-    elif current().is_json:
-        emit_fields({**told, "base64": base64.b64encode(data).decode()})
-    else:
-        sys.stdout.buffer.write(data)
 
 
 @app.command()
@@ -81,7 +81,7 @@ def show(cid: CidArgument) -> None:
     """
 
     async def look(client: "Client") -> int | None:
-        return len(await client.get_blob(Cid(cid))) if await client.has_blob(Cid(cid)) else None
+        return await client.blobs.size(Cid(cid)) if await client.has_blob(Cid(cid)) else None
 
     length = ask(look)
     emit_fields(

@@ -1,13 +1,24 @@
 """Blobs as users name them: by CID, or by a file."""
 
 import os
-from collections.abc import Iterable
+import secrets
+import shutil
+import sys
+from collections.abc import Iterable, Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from tempfile import TemporaryFile
+from typing import TYPE_CHECKING, BinaryIO, Final, cast
 
 from p2p_aios.codec.cid import cid_of, parse_cid
-from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
+from p2p_aios.documents import (
+    FileMalformed,
+    FileMissing,
+    FileUnreadable,
+    open_regular,
+    read_file,
+)
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.refusal import reason
 from p2p_aios.units import Cid
@@ -64,6 +75,43 @@ def write_file(file: Path, data: bytes) -> None:
         file.write_bytes(data)
     except OSError as error:
         raise Unavailable("file_unwritable", f"cannot write {file}: {reason(error)}") from None
+
+
+@contextmanager
+def open_output(out: Path | None) -> Iterator[BinaryIO]:
+    """A file for the result of a command, open for reading and writing. It can become large.
+
+    When the context ends without an error, it becomes `out` or goes to the standard output. So
+    nobody takes half a result for a whole one. Raises Unavailable(`file_unwritable`).
+    """
+    if out is None:
+        with TemporaryFile() as spool:
+            yield spool
+            spool.seek(0)
+            shutil.copyfileobj(spool, sys.stdout.buffer)
+        return
+    draft = out.with_name(f".{out.name}.{secrets.token_hex(8)}")
+    try:
+        with draft.open("x+b") as file:
+            yield file
+        draft.replace(out)
+    except OSError as error:
+        raise Unavailable("file_unwritable", f"cannot write {out}: {reason(error)}") from None
+    finally:
+        with suppress(OSError):
+            draft.unlink(missing_ok=True)
+
+
+@contextmanager
+def open_blob_file(file: Path) -> Iterator[BinaryIO]:
+    """Open a file to upload it as one blob. Raises as `read_blob_file`."""
+    try:
+        with open_regular(file) as opened:
+            if opened.seek(0, os.SEEK_END) > BLOB_BYTES_MAX:
+                raise Invalid("blob_too_large", f"{file} is larger than 64 MiB")
+            yield cast(BinaryIO, opened)
+    except (FileMissing, FileUnreadable) as fault:
+        raise Invalid("blob_file_unreadable", str(fault)) from None
 
 
 async def upload(client: "Client", blobs: Iterable[bytes]) -> None:

@@ -16,7 +16,6 @@ from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
 from p2p_aios.types.history import HistoryEntry
 from p2p_aios.types.receipt import SUCCESS
-from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.units import Address, Amount, Hash, Millis, format_amount
 
 if TYPE_CHECKING:
@@ -57,15 +56,9 @@ def history(
     address: Address = checked(parse_owner)(signing_name(owner))
 
     async def read(client: "Client") -> list[HistoryEntry]:
-        entries: list[HistoryEntry] = []
-        while len(entries) < count:
-            limit = min(PAGE_MAX, count - len(entries))
-            before = entries[-1].place if entries else None
-            page = (await client.history(address, before, limit)).entries
-            entries += page
-            if len(page) < limit:
-                break
-        return entries
+        from p2p_aios.sdk.histories import walk_history
+
+        return [entry async for entry in walk_history(client, address, count)]
 
     entries = ask(read)
     if current().is_json:

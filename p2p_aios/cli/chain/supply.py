@@ -1,5 +1,6 @@
 """`aios supply`: the token supply of the past and of the next years."""
 
+from collections.abc import Iterator
 from dataclasses import asdict, dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -9,19 +10,21 @@ import typer
 
 from p2p_aios.cli.blob.files import write_file
 from p2p_aios.cli.shell.display import emit_json, print_table
+from p2p_aios.cli.shell.pictures import picture_format
 from p2p_aios.cli.shell.session import ask, current
-from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.ledger.money.projection import SupplyPoint, project_supply
-from p2p_aios.units import AIOS, Height, Millis, format_amount
+from p2p_aios.ledger.money.queries import list_supply_steps
+from p2p_aios.ledger.query import NoParameters
+from p2p_aios.units import AIOS, Millis, format_amount
 
 if TYPE_CHECKING:
-    from p2p_aios.ledger.money.queries import SupplyView
+    from p2p_aios.params import Params
     from p2p_aios.sdk import Client
 
-FORMATS: Final = ("png", "svg", "pdf")
 YEAR_MS: Final = 31_557_600_000
-PAST_POINTS: Final = 8
-"""How many past blocks to ask for."""
+EXPECTED_POINTS: Final = 20
+SHORT_ERA_PARTS: Final = 4
+"""Points in an era that is shorter than a year, as on the testnet's preset `fast`."""
 
 app = typer.Typer(add_completion=False)
 
@@ -32,89 +35,93 @@ class DatedPoint:
 
     timestamp_ms: Millis
     supply: SupplyPoint
-    is_projected: bool
+    event: str
+    """Why this point is shown: `started`, `minted`, `burned`, `rewards_changed`, `now` or
+    `expected`."""
+    change: int = 0
+    """Units that were minted or burned just before."""
 
 
 @app.command()
 def supply(
-    years: Annotated[int, typer.Option(min=1, max=200, help="How far to look ahead.")] = 20,
+    years: Annotated[
+        int | None,
+        typer.Option(min=1, max=200, help="How far to look ahead. Default: five eras, 20 years."),
+    ] = None,
     plot: Annotated[
         Path | None, typer.Option(help="Also draw the curve: .png, .svg or .pdf.")
     ] = None,
 ) -> None:
-    """Show the token supply of past and future years.
+    """Show the token supply of the past and of the next years.
 
-    The future assumes that the amount of dormant bitcoin stays the same, and that all rewards are
-    paid. The past goes back as far as the node keeps the state.
+    The past has a line for each time at which coins were minted or burned, or the block reward
+    changed. The future assumes that the amount of dormant bitcoin stays the same, and that all
+    rewards are paid.
 
     \b
     aios supply
     aios supply --years 40 --plot supply.png
     """
-    file_format = plot.suffix.removeprefix(".").lower() if plot else ""
-    if plot is not None and file_format not in FORMATS:
-        raise typer.BadParameter(f"the file must end in .png, .svg or .pdf, not {plot.suffix}")
+    file_format = picture_format(plot) if plot else ""
     points = ask(lambda client: _read_curve(client, years))
     if plot is not None:
         from p2p_aios.cli.chain.supply_figure import draw_supply
 
         write_file(plot, draw_supply(points, file_format))
     if current().is_json:
-        emit_json(
-            [
-                {**asdict(p.supply), "timestamp_ms": p.timestamp_ms, "is_projected": p.is_projected}
-                for p in points
-            ]
-        )
+        emit_json([_flat(point) for point in points])
         return
-    columns = ("date", "height", "circulating", "reserve", "block reward")
+    columns = ("date (UTC)", "", "circulating", "reserve", "block reward")
     print_table(columns, [_row(point) for point in points])
 
 
-async def _read_curve(client: "Client", years: int) -> list[DatedPoint]:
+async def _read_curve(client: "Client", years: int | None) -> list[DatedPoint]:
     header = (await client.block()).header
     now = await client.supply(header.height)
-    params = await client.params()
-    past = []
-    heights = {header.height * place // PAST_POINTS for place in range(1, PAST_POINTS)}
-    for height in map(Height, sorted(heights - {0})):
-        if (known := await _read_past(client, height)) is not None:
-            time_ms = (await client.block(height)).header.timestamp_ms
-            past.append(DatedPoint(time_ms, known, is_projected=False))
-    step = YEAR_MS // params.block_interval_ms
-    coming = project_supply(_point(now), params, step, years)
+    known = SupplyPoint(now.height, now.circulating, now.reserve, now.burn_debt, now.block_reward)
     return [
-        *past,
-        DatedPoint(header.timestamp_ms, _point(now), is_projected=False),
-        *(
-            DatedPoint(Millis(header.timestamp_ms + year * YEAR_MS), point, is_projected=True)
-            for year, point in enumerate(coming, 1)
-        ),
+        *await _read_past(client),
+        DatedPoint(header.timestamp_ms, known, "now"),
+        *_expect(known, header.timestamp_ms, await client.params(), years),
     ]
 
 
-async def _read_past(client: "Client", height: Height) -> SupplyPoint | None:
-    """The supply after a past block. None if the node does not keep it any more."""
-    try:
-        return _point(await client.supply(height))
-    except Unavailable as fault:
-        if fault.has(Trait.GONE):
-            return None
-        raise
+async def _read_past(client: "Client") -> list[DatedPoint]:
+    points: list[DatedPoint] = []
+    for step in await client.read(list_supply_steps, NoParameters()):
+        event = "rewards_changed" if points else "started"
+        if step.minted or step.burned:
+            event = "minted" if step.minted else "burned"
+        found = SupplyPoint(
+            step.height, step.circulating, step.reserve, step.burn_debt, step.block_reward
+        )
+        points.append(DatedPoint(step.timestamp_ms, found, event, step.minted or step.burned))
+    return points
 
 
-def _point(view: "SupplyView") -> SupplyPoint:
-    return SupplyPoint(
-        view.height, view.circulating, view.reserve, view.burn_debt, view.block_reward
-    )
+def _expect(
+    now: SupplyPoint, now_ms: int, params: "Params", years: int | None
+) -> Iterator[DatedPoint]:
+    era_ms = params.era_epochs * params.epoch_blocks * params.block_interval_ms
+    step_ms = YEAR_MS if years or era_ms > YEAR_MS else era_ms // SHORT_ERA_PARTS
+    step = step_ms // params.block_interval_ms
+    coming = project_supply(now, params, step, years or EXPECTED_POINTS)
+    for number, point in enumerate(coming, 1):
+        yield DatedPoint(Millis(now_ms + number * step_ms), point, "expected")
+
+
+def _flat(point: DatedPoint) -> dict[str, object]:
+    told = {"timestamp_ms": point.timestamp_ms, "event": point.event, "change": point.change}
+    return told | asdict(point.supply)
 
 
 def _row(point: DatedPoint) -> list[str]:
-    day = datetime.fromtimestamp(point.timestamp_ms / 1000, UTC).strftime("%Y-%m-%d")
-    found = point.supply
+    is_exact = point.event != "expected"
+    date = datetime.fromtimestamp(point.timestamp_ms / 1000, UTC)
+    found, event = point.supply, point.event.replace("_", " ")
     return [
-        f"{day} (expected)" if point.is_projected else day,
-        str(found.height),
+        date.strftime("%Y-%m-%d %H:%M" if is_exact else "%Y-%m-%d"),
+        f"{event} {point.change // AIOS:,}" if point.change else event,
         f"{found.circulating // AIOS:,}",
         f"{found.reserve // AIOS:,}",
         format_amount(found.block_reward),

@@ -71,9 +71,9 @@ def doctor(
 ) -> None:
     """Find problems, and say how to solve them.
 
-    This command checks packages, disk space, open files, clock, compiler, keys, left-over Ray
-    processes, the head of the Ray cluster, and the node with its peers. If no node runs, it checks
-    the ports that a node needs. It returns status 1 if something does not work.
+    This command checks packages, disk space, open files, clock, compiler, sandbox, keys, left-over
+    Ray processes, the head of the Ray cluster, and the node with its peers. If no node runs, it
+    checks the ports that a node needs. It returns status 1 if something does not work.
 
     \b
     aios doctor
@@ -96,6 +96,7 @@ def examine(config: Path | None) -> Iterator[Finding]:
     yield diagnosis.check_files()
     yield from diagnosis.check_clock()
     yield diagnosis.check_compiler()
+    yield diagnosis.check_sandbox()
     if current().folder is None:
         yield Finding("keys", "fault", "you have no home folder", "set AIOS_HOME to a folder")
     else:

@@ -19,6 +19,7 @@ from p2p_aios.crypto.publichalf import read_public_half
 from p2p_aios.documents import shown
 from p2p_aios.errors import Invalid
 from p2p_aios.system.refusal import reason
+from p2p_aios.system.sandbox.callfilter import is_available
 
 FREE_BYTES_LEAST: Final = 256 << 20
 """With less free space, a node stops soon."""
@@ -108,6 +109,19 @@ def check_clock() -> Iterator[Finding]:
         )
     elif state >= 0:
         yield Finding("clock", "ok", "synchronized")
+
+
+def check_sandbox() -> Finding:
+    """Check that programs can be fenced that read the files of others."""
+    if is_available():
+        return Finding("sandbox", "ok", "seccomp fences programs that read the files of others")
+    return Finding(
+        "sandbox",
+        "warning",
+        "this machine cannot fence programs that read the files of others: a validator here does "
+        "not check data cards, and a contributor cannot train with datasets",
+        "use Linux with seccomp, on x86-64 or ARM64; in a container, allow the call seccomp",
+    )
 
 
 def check_port(name: str, host: str, port: int) -> Finding:

@@ -35,6 +35,7 @@ listen = {rpc_listen}
 # calls_per_s = 200                 # from one address without the token
 # calls_burst = 1000                # calls at once from one address
 # limits_loopback = false           # whether this also applies to this machine
+# fetched_bytes_per_s = 0           # fetched from peers for clients without the token
 # connections_max = 256             # open connections
 # client_connections_max = 64       # open connections from one address
 # batch_max = 100                   # calls in one message
@@ -52,6 +53,12 @@ listen = {rpc_listen}
 # core = "http://127.0.0.1:8332"    # a running one; needed without `blocks`
 # snapshots = "utxo"                # folder with snapshots of Bitcoin Core: utxo-HEIGHT.dat
 # cookie = "~/.bitcoin/.cookie"     # with it, the node lets Core write missing snapshots
+
+# [provider]                        # to store files for others, and be paid for it
+# room_gib = 50                     # needs a bond of 0.1 AIOS for each GiB, and at least 10 AIOS
+# owner = "aios1…"                  # account that is paid
+# price = "0.00002"                 # lowest price for one GiB in one epoch
+# node = ""                         # where readers reach this node, if not under network.listen
 
 # [store]
 # keep_blocks = 7200                # past blocks whose state is kept; 0 keeps all

@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
+from p2p_aios.cli.pash.history import history
 from p2p_aios.cli.pash.reasons import REASONS
 from p2p_aios.cli.shell.arguments import (
     KEY_DEFAULT,
@@ -30,6 +31,9 @@ STANDING_COLUMNS: Final = ("kind", "reputation", "value C", "Pash P")
 app = typer.Typer(
     help="Show contributions and their rewards.", no_args_is_help=True, add_completion=False
 )
+
+
+app.command()(history)
 
 
 @app.command()
@@ -194,7 +198,8 @@ async def _read_all(client: "Client") -> list[tuple[Address, int, "Contribution"
 
 def _tell_payout(payout: "PayoutView") -> None:
     print(f"epoch {payout.epoch}: {format_amount(payout.amount)} AIOS")
-    print("reward = pool × P / all Pash, but at most P / 2 for ordered work\n")
+    print("reward = pool × P / all Pash")
+    print("but at most P / 2 for ordered work, and P / 100 for standing work\n")
     print_table(REWARD_COLUMNS, [_reward_row(each) for each in payout.kinds])
     print()
     for code in dict.fromkeys(each.reason for each in payout.kinds):

@@ -127,14 +127,17 @@ def read_passphrase(file: Path | None, question: str, *, is_new: bool = False) -
     Raises Invalid: `passphrase_file_unreadable`, `passphrase_file_mode`, `passphrase_required`.
     """
     if file is not None:
-        return _first_line(file)
+        return read_first_line(file)
     if (given := os.environ.get("AIOS_PASSPHRASE")) is not None:
         return given
+    return ask_secret(question, "use --passphrase-file, or set AIOS_PASSPHRASE", is_new=is_new)
+
+
+def ask_secret(question: str, instead: str, *, is_new: bool = False) -> str:
+    """A secret from the terminal. Raises Invalid(`passphrase_required`), which says what to do
+    instead."""
     if not sys.stdin.isatty():
-        raise Invalid(
-            "passphrase_required",
-            "there is no terminal to ask for it: use --passphrase-file, or set AIOS_PASSPHRASE",
-        )
+        raise Invalid("passphrase_required", f"there is no terminal to ask for it: {instead}")
     return str(typer.prompt(question, hide_input=True, confirmation_prompt=is_new, err=True))
 
 
@@ -173,7 +176,12 @@ def signing_name(name: str) -> str:
     return current().key or name if name == KEY_DEFAULT else name
 
 
-def _first_line(file: Path) -> str:
+def read_first_line(file: Path) -> str:
+    """A secret from the first line of a file that others cannot read, or of a pipe.
+
+    Raises Invalid: `passphrase_file_unreadable`, `passphrase_file_mode`.
+    """
+
     def check(status: os.stat_result) -> None:
         # Nobody else can read a pipe.
         if stat.S_ISREG(status.st_mode) and status.st_mode & 0o077:

@@ -28,6 +28,7 @@ _FORMS: Final[dict[str, Callable[[Any], str]]] = {
     "Amount": lambda units: f"{format_amount(units)} AIOS",
     "Address": format_address,
     "Cid": format_cid,
+    "Leaves": lambda leaves: _size(leaves << 10),
     "Millis": lambda ms: _duration(ms) if ms < 10**12 else _date(ms),
 }
 """Text forms, by the name of the annotated type."""
@@ -53,6 +54,11 @@ def emit(value: Any, annotation: Any = None, *, apart: str | None = None) -> Non
 
 def _is_in(name: str, field: str | None) -> bool:
     return field is not None and name.split(".")[0] == field
+
+
+def warn(text: str) -> None:
+    """Tell people something important, apart from the output."""
+    print(text, file=sys.stderr, flush=True)
 
 
 def emit_fields(values: dict[str, Any]) -> None:
@@ -220,6 +226,12 @@ def _print_fields(pairs: Sequence[tuple[str, str]]) -> None:
 def _label(name: str) -> str:
     """Name of a field in words, without its unit, which is part of the value."""
     return name.removeprefix("is_").removesuffix("_ms").replace("_", " ")
+
+
+def _size(size: int) -> str:
+    """`12.34 GiB` for a number of bytes."""
+    power = max(1, min(4, (size.bit_length() - 1) // 10))
+    return f"{size / 1024**power:.4g} {'KMGT'[power - 1]}iB"
 
 
 def _date(ms: int) -> str:

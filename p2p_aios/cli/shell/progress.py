@@ -1,25 +1,77 @@
 """A bar on the terminal for what takes longer than people like to wait without a word."""
 
 import sys
+import threading
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
+from typing import TYPE_CHECKING, Final
 
 from p2p_aios.cli.shell.session import current
+
+if TYPE_CHECKING:
+    from rich.progress import Progress, ProgressColumn
+
+_SHOWN: Final = threading.Lock()
+"""Held while there is a bar: two would write over each other."""
 
 
 @contextmanager
 def open_progress(what: str) -> Iterator[Callable[[float], None]]:
     """Shows on stderr which share of the work is done, 0 to 1, until the context ends.
 
-    Shows nothing to programs: with `--json`, or where stderr is no terminal.
+    Shows nothing to programs: with `--json`, or where stderr is no terminal. Nor does it if this is
+    a part of some work that has a bar already.
     """
-    if current().is_json or not sys.stderr.isatty():
-        yield lambda _: None
+    with _open_bar(list) as bar:
+        if bar is None:
+            yield lambda _: None
+            return
+        task = bar.add_task(what, total=1.0)
+        yield lambda share: bar.update(task, completed=share)
+
+
+@contextmanager
+def open_row_progress(what: str) -> Iterator[Callable[[int, int], None]]:
+    """As `open_progress`, for rows: shows how many are done, how many a second, and the time left.
+
+    The function that it gives is called with the rows that are done, and about how many there are.
+    """
+    with _open_bar(_row_columns) as bar:
+        if bar is None:
+            yield lambda *_: None
+            return
+        task = bar.add_task(what, total=None, pace=0.0)
+
+        def report(done: int, expected: int) -> None:
+            pace = bar.tasks[task].speed or 0.0
+            bar.update(task, completed=done, total=max(done, expected), pace=pace)
+
+        yield report
+
+
+@contextmanager
+def _open_bar(columns: Callable[[], list["ProgressColumn"]]) -> Iterator["Progress | None"]:
+    is_for_people = not current().is_json and sys.stderr.isatty()
+    if not is_for_people or not _SHOWN.acquire(blocking=False):
+        yield None
         return
     # Imported here: programs need not wait for it.
     from rich.console import Console
     from rich.progress import Progress
 
-    with Progress(console=Console(stderr=True), transient=True) as progress:
-        task = progress.add_task(what, total=1.0)
-        yield lambda share: progress.update(task, completed=share)
+    try:
+        with Progress(*columns(), console=Console(stderr=True), transient=True) as bar:
+            yield bar
+    finally:
+        _SHOWN.release()
+
+
+def _row_columns() -> list["ProgressColumn"]:
+    from rich.progress import BarColumn, TextColumn, TimeRemainingColumn
+
+    return [
+        TextColumn("{task.description}"),
+        BarColumn(),
+        TextColumn("{task.completed:,.0f} rows, {task.fields[pace]:,.0f} rows/s, left:"),
+        TimeRemainingColumn(),
+    ]

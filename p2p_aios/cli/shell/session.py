@@ -42,6 +42,8 @@ class Session:
     """Key of the profile. It signs if the command line names no key."""
     profile: str = ""
     """Name of the profile on the command line, or empty."""
+    checkpoint: Path | None = None
+    """File with a committee that the user trusts. Then nodes must prove what they say."""
 
     @property
     def home(self) -> Path:
@@ -65,7 +67,9 @@ class Session:
 _CURRENT: Final[ContextVar[Session]] = ContextVar("session")
 
 
-def open_session(rpc: str | None, is_json: bool, profile: str | None = None) -> Session:
+def open_session(
+    rpc: str | None, is_json: bool, profile: str | None = None, checkpoint: Path | None = None
+) -> Session:
     """Create the session. The command line goes first, then the environment, then the profile.
 
     profile: its name, empty for none, or None to keep the one of the previous session. Plugins open
@@ -74,22 +78,23 @@ def open_session(rpc: str | None, is_json: bool, profile: str | None = None) -> 
     Raises Invalid: `unknown_profile`, `settings_malformed`; Unavailable(`settings_unreadable`);
     typer.BadParameter for a malformed URL.
     """
-    home = find_home("AIOS_HOME", ".aios")
-    if profile is None:
-        before = _CURRENT.get(None)
-        profile = "" if before is None else before.profile
+    home, before = find_home("AIOS_HOME", ".aios"), _CURRENT.get(None)
+    if profile is None and before is not None:
+        profile, checkpoint = before.profile, checkpoint or before.checkpoint
     settings = Settings(None, {}) if home is None else read_settings(home)
     chosen = settings.find(profile or os.environ.get("AIOS_PROFILE") or None)
     given = rpc or os.environ.get("AIOS_RPC")
     # The token belongs to one node. Do not send it to another one.
     token = None if given and _url(given) != _url(chosen.rpc or RPC_DEFAULT) else chosen.token
+    trusted = checkpoint or os.environ.get("AIOS_CHECKPOINT") or chosen.checkpoint
     session = Session(
         _url(given or chosen.rpc or RPC_DEFAULT),
         is_json,
         home,
         os.environ.get("AIOS_TOKEN") or token,
         chosen.key,
-        profile,
+        profile or "",
+        Path(trusted) if trusted else None,
     )
     _CURRENT.set(session)
     return session
@@ -120,20 +125,28 @@ def ask(
 ) -> T:
     """Run `question` with a client of the session's node, or, without token, of the node `rpc`.
 
-    checked: the committee with which the answers of the node are checked.
+    checked: the committee with which the answers of the node are checked. Default: that of the
+    session, if there is one. Its file then gets the newest committee, so that it stays usable.
     """
     # Imported here, so that commands without a node start faster.
     import trio
 
     from p2p_aios.sdk import Client
+    from p2p_aios.sdk.checkpoint import read_checkpoint, renew_checkpoint
 
     session = current()
+    file = session.checkpoint if checked is None else None
+    if file is not None:
+        checked = read_checkpoint(file)
 
     async def run() -> T:
         token = None if rpc else session.token
         async with Client(
             rpc or session.rpc, token, checked=checked, outboxes=session.outboxes
         ) as client:
-            return await question(client)
+            answer = await question(client)
+            if file is not None and client.trusted not in (None, checked):
+                renew_checkpoint(file, client.trusted)
+            return answer
 
     return trio.run(run)

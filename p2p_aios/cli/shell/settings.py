@@ -6,6 +6,7 @@
     rpc = "http://127.0.0.1:8645"
     key = "alice"                   # signs if there is no --key
     token = "…"                     # bearer token of the node
+    checkpoint = "…/checkpoint.json"  # committee that you trust: the node must prove what it says
 
 The command line and the environment override the profile. Unknown keys are errors.
 """
@@ -38,6 +39,8 @@ class Profile:
     """Name of a key, or path of a PEM file."""
     token: str | None = field(default=None, repr=False)
     """Bearer token of the node."""
+    checkpoint: str | None = None
+    """File with a committee. With it, commands check the answers of the node."""
 
 
 @dataclass(frozen=True, slots=True)

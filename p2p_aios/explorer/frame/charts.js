@@ -43,6 +43,13 @@ export function Spark({ values, room, label }) {
   `;
 }
 
+/** A part of a whole, from 0 to 1. What it means must stand beside it. */
+export const Share = ({ value }) => html`
+  <svg class="share" viewBox="0 0 100 8" preserveAspectRatio="none" aria-hidden="true">
+    <rect class="whole" width="100" height="8" /><rect width=${100 * Math.min(1, value)} height="8" />
+  </svg>
+`;
+
 /** A bar from zero to `value`, to the left if it is negative. `least` and `most` set the scale. */
 export function Deviation({ value, least, most }) {
   const x = (each) => (100 * (each - least)) / Math.max(Number.MIN_VALUE, most - least);

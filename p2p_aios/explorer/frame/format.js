@@ -2,6 +2,7 @@
 
 const UNITS_PER_AIOS = 10n ** 8n;
 const FIXED_ONE = 2 ** 24;
+const BYTES = ["B", "KiB", "MiB", "GiB", "TiB", "PiB"];
 const whole = new Intl.NumberFormat("en");
 
 export const count = (value) => whole.format(value);
@@ -57,7 +58,13 @@ export const accuracy = (score) => (score === null ? "–" : percent(score.corre
 /** Mean loss of a row. */
 export const loss = (score) => score.loss / FIXED_ONE / Math.max(1, score.rows);
 
-export const bytes = (size) => (size < 1_024 ? `${size} B` : `${(size / 1_024).toFixed(1)} KiB`);
+export function bytes(size) {
+  const step = size < 1_024 ? 0 : Math.min(BYTES.length - 1, Math.floor(Math.log2(size) / 10));
+  return step === 0 ? `${size} B` : `${(size / 1_024 ** step).toFixed(1)} ${BYTES[step]}`;
+}
+
+/** Sizes of stored files are counted in leaves of 1 KiB. */
+export const leaves = (number) => bytes(1_024 * number);
 
 /** "burn_debt" and "RoundOpened" as people write them. */
 export function words(name) {

@@ -11,15 +11,20 @@ import { AccountPage } from "../pages/account.js";
 import { BlockPage } from "../pages/block.js";
 import { BlocksPage } from "../pages/blocks.js";
 import { ChecksPage } from "../pages/checks.js";
+import { DataPage } from "../pages/data.js";
+import { DatasetPage } from "../pages/dataset.js";
 import { EpochPage } from "../pages/epoch.js";
+import { FilePage } from "../pages/file.js";
 import { JobPage } from "../pages/job.js";
 import { LearningPage } from "../pages/learning.js";
 import { NodePage } from "../pages/node.js";
 import { OverviewPage } from "../pages/overview.js";
+import { ProviderPage } from "../pages/provider.js";
 import { ReadPage, ReadsPage } from "../pages/reads.js";
 import { RoundPage } from "../pages/round.js";
 import { RulesPage } from "../pages/rules.js";
 import { SearchPage } from "../pages/search.js";
+import { StoragePage } from "../pages/storage.js";
 import { SupplyPage } from "../pages/supply.js";
 import { TaskPage } from "../pages/task.js";
 import { TransactionPage } from "../pages/transaction.js";
@@ -39,6 +44,11 @@ const PAGES = {
   round: [RoundPage, "learning"],
   work: [WorkPage, "work"],
   job: [JobPage, "work"],
+  data: [DataPage, "data"],
+  dataset: [DatasetPage, "data"],
+  storage: [StoragePage, "storage"],
+  file: [FilePage, "storage"],
+  provider: [ProviderPage, "storage"],
   validators: [ValidatorsPage, "validators"],
   epoch: [EpochPage, "epoch"],
   supply: [SupplyPage, "supply"],
@@ -51,7 +61,8 @@ const PAGES = {
 };
 const NAVIGATION = [
   ["overview", "Overview"], ["blocks", "Blocks"], ["learning", "Learning"],
-  ["work", "Jobs and workers"], ["validators", "Validators"], ["epoch", "Epochs"],
+  ["work", "Jobs and workers"], ["data", "Data"], ["storage", "Storage"],
+  ["validators", "Validators"], ["epoch", "Epochs"],
   ["supply", "Supply"], ["rules", "Rules"], ["node", "This node"], ["reads", "All reads"],
 ];
 const THEMES = ["auto", "light", "dark"];
@@ -138,7 +149,7 @@ function Top() {
     <section class="top" aria-label="Search and connection">
       <form role="search" onSubmit=${search}>
         <input name="text" type="search" autocomplete="off" spellcheck=${false} maxlength="200"
-          aria-label="Search" placeholder="Height, hash, address, task or job" />
+          aria-label="Search" placeholder="Height, hash, address or id" />
       </form>
       <${Live} />
       <${Theme} />

@@ -1,6 +1,7 @@
 // Shows any answer of the node, whatever its shape: so a new chapter of the ledger needs no code here.
 
-import { count, duration, words } from "./format.js";
+import { bytes, count, duration, words } from "./format.js";
+import { detail, happening } from "./happenings.js";
 import { Amount, Height, Id, Moment, Plain } from "./parts.js";
 import { html } from "./view.js";
 
@@ -10,13 +11,16 @@ const OPAQUE = /^([0-9a-f]{40,}|b[a-z2-7]{50,})$/;
 /** Pages of hashes, by the name of the field that holds them. */
 const PAGES = {
   block: "block", parent: "block", hash: "block", transaction: "transaction",
-  transaction_ids: "transaction", replaced_by: "transaction", task: "task", job: "job",
+  transaction_ids: "transaction", replaced_by: "transaction", task: "task", job: "job", deal: "file",
+  dataset: "dataset", datasets: "dataset", sources: "dataset", previous: "dataset",
 };
 const HEIGHTS = new Set(["height", "deadline", "expires", "opened", "closed"]);
 /** Words of the chain for a state or a kind. */
 const WORDS = new Set(["state", "status", "phase", "kind", "verdict"]);
 /** Texts that people chose: never read as an amount. */
 const TEXTS = new Set(["network", "version", "code", "type", "kind", "chapter"]);
+/** Longer texts without spaces are no ids, but whole documents. */
+const ID_MAX = 256;
 /** Rows of a long list that are drawn; the count says how many there are. */
 const ROWS_MAX = 200;
 
@@ -65,6 +69,7 @@ function readText(value, name) {
   if (ADDRESS.test(value)) return html`<${Id} page="account" id=${value} />`;
   if (UNITS.test(value) && !TEXTS.has(name)) return html`<${Amount} units=${value} />`;
   if (!OPAQUE.test(value)) return value === "" ? "–" : WORDS.has(name) ? words(value) : value;
+  if (value.length > ID_MAX) return `${bytes(value.length / 2)} of data`;
   const page = PAGES[name];
   return page && value.length === 64
     ? html`<${Id} page=${page} id=${value} />`
@@ -78,7 +83,7 @@ export const Events = ({ events }) => (
     : html`<ol class="events">
       ${events.map((event, index) => html`
         <li key=${index}><details open=${events.length < 4}>
-          <summary>${words(event.type)}</summary>
+          <summary>${happening(event.type)} <span class="note">${detail(event)}</span></summary>
           <${Value} value=${event} />
         </details></li>
       `)}

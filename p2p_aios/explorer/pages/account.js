@@ -1,14 +1,18 @@
 // One account: its money, and what else its address stands for.
 
-import { amount, count } from "../frame/format.js";
-import { Answer, Card, Command, Figure, Figures, Id, Page, Table } from "../frame/parts.js";
+import { amount, count, leaves } from "../frame/format.js";
+import { Answer, Card, Command, Fields, Figure, Figures, Id, Page, Table } from "../frame/parts.js";
 import { REPORTED } from "../frame/provenance.js";
 import { onBlock, useRead } from "../frame/reading.js";
+import { to } from "../frame/router.js";
 import { Value } from "../frame/values.js";
 import { html } from "../frame/view.js";
 import { Contribution } from "./contribution.js";
+import { fileColumns } from "./files.js";
 import { History } from "./history.js";
 import { taskColumns } from "./learning.js";
+
+const FILES_MAX = 25;
 
 export function AccountPage({ path: [address = ""] }) {
   const found = useRead("account.get", { address }, onBlock);
@@ -24,8 +28,19 @@ function Account({ account: { address, balance, nonce, next_nonce: next, height 
       <//>
       <${Roles} address=${address} />
       <${Contribution} address=${address} />
+      <${Files} owner=${address} />
       <${History} address=${address} height=${height} />
       <${Card} title="Send coins to this account" mark=${null}><${Command} text=${`aios tx send ${address} 1`} /><//>
+    <//>
+  `;
+}
+
+/** What the account has stored on the network. */
+function Files({ owner }) {
+  const { value: deals = [], mark } = useRead("storage.deals", { owner, limit: FILES_MAX }, onBlock);
+  return deals.length > 0 && html`
+    <${Card} title="Files" note=${deals.length === FILES_MAX && `${FILES_MAX} of them`} mark=${mark}>
+      <${Table} label="Files" rows=${deals} columns=${fileColumns} keyOf=${(each) => each.id} />
     <//>
   `;
 }
@@ -38,6 +53,7 @@ function Roles({ address }) {
   const { value: validators = [], mark } = useRead("validator.list");
   const { value: workers = [], mark: workersMark } = useRead("worker.list");
   const { value: learning = [], mark: learningMark } = useRead("learn.list");
+  const { value: provider, mark: providerMark } = useRead("storage.provider", { address });
   const tasks = learning.filter((each) => each.submitter === address);
   const validator = validators.find((each) => each.address === address);
   const owned = validators.filter((each) => each.owner === address);
@@ -46,6 +62,14 @@ function Roles({ address }) {
     <div class="grid">
       ${validator && html`<${Card} title="Validator" mark=${mark}><${Value} value=${withoutShare(validator)} /><//>`}
       ${worker && html`<${Card} title="Worker" mark=${workersMark}><${Value} value=${worker} /><//>`}
+      ${provider && html`
+        <${Card} title="Storage provider" mark=${providerMark}>
+          <${Fields} rows=${[
+            ["Room in use", `${leaves(provider.used)} of ${leaves(provider.room)}`],
+            ["Files", html`<a href=${to("provider", address)}>What it stores</a>`],
+          ]} />
+        <//>
+      `}
       ${owned.length > 0 && html`
         <${Card} title="Receives the rewards of" mark=${mark}>
           <ul class="flat">${owned.map((each) => html`<li key=${each.address}><${Id} page="account" id=${each.address} /></li>`)}</ul>

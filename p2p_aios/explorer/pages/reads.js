@@ -11,7 +11,7 @@ import { html } from "../frame/view.js";
 const UNSUITED = new Set(["tx.wait", "rpc.discover"]);
 
 const readsOf = (description) => description.methods.filter((each) => (
-  !each["x-changes-state"] && !each["x-websocket-only"] && !UNSUITED.has(each.name)
+  !each["x-needs-token"] && !each["x-websocket-only"] && !UNSUITED.has(each.name)
 ));
 
 export function ReadsPage() {

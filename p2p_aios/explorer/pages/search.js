@@ -1,4 +1,4 @@
-// Finds whatever has an id: a block, a transaction, an account, a task, a job or a peer.
+// Finds whatever has an id: a block, a transaction, an account, a task, a job, a dataset, a file or a peer.
 
 import { connection } from "../frame/connection.js";
 import { Card, Page } from "../frame/parts.js";
@@ -9,6 +9,8 @@ import { html, useEffect, useState } from "../frame/view.js";
 const BY_HASH = [
   ["learn.get", "id", "task", "Learning task"],
   ["job.get", "id", "job", "Job"],
+  ["storage.deal", "id", "file", "Stored file"],
+  ["data.get", "id", "dataset", "Dataset"],
   ["tx.get", "id", "transaction", "Transaction"],
   ["block.get", "hash", "block", "Block"],
 ];
@@ -32,7 +34,7 @@ export function SearchPage({ path: [given = ""] }) {
 
 const Nothing = () => html`
   <p>This node knows nothing with this id. You can search for the height or hash of a block, the id of
-  a transaction, a task or a job, the address of an account, and the id of a peer.</p>
+  a transaction, a task, a job, a dataset or a stored file, the address of an account, and the id of a peer.</p>
 `;
 
 async function find(text) {

@@ -1,9 +1,18 @@
-// Where every coin is.
+// Where every coin is, and how the supply develops.
 
-import { amount, percent } from "../frame/format.js";
-import { Amount, Answer, Card, Fields, Figure, Figures, Height, Page, State } from "../frame/parts.js";
+import { useBlocks } from "../frame/chain.js";
+import { amount, moment, percent } from "../frame/format.js";
+import { Amount, Answer, Card, Fields, Figure, Figures, Height, Page, State, Table } from "../frame/parts.js";
 import { onBlock, useRead } from "../frame/reading.js";
-import { html } from "../frame/view.js";
+import { html, useEffect, useState } from "../frame/view.js";
+import { expectSupply } from "./projection.js";
+
+/** The history gets a new step once in a year or so. On a testnet, it is sooner. */
+const HISTORY_MS = 10_000;
+const onceInAWhile = (refresh) => {
+  const timer = setInterval(refresh, HISTORY_MS);
+  return () => clearInterval(timer);
+};
 
 export function SupplyPage() {
   const found = useRead("supply.get", {}, onBlock);
@@ -51,7 +60,64 @@ const Supply = ({ supply }) => html`
       ]} />
     <//>
   </div>
+  <${Development} supply=${supply} />
 `;
+
+/** The past from the chain's own records, and the future as this page calculates it. */
+function Development({ supply }) {
+  const history = useRead("supply.history", {}, onceInAWhile);
+  const params = useRead("chain.genesis").value?.params;
+  const now = useBlocks().at(-1)?.header.timestamp_ms;
+  const [Curve, setCurve] = useState(null);
+  useEffect(() => {
+    import("../frame/supply_curve.js").then((module) => setCurve(() => module.SupplyCurve));
+  }, []);
+  if (Curve === null || params === undefined || now === undefined) return null;
+  const coming = expectSupply(supply, now, params);
+  return html`
+    <div class="grid">
+      <${Card} title="Until now">
+        <${Answer} of=${history}>${(steps) => html`
+          <${Curve} points=${[...steps.flatMap(corners), { ms: now, ...supply }]} most=${top(steps, supply)}
+            label="Circulating coins and reserve, from the first block until now" />
+        `}<//>
+      <//>
+      <${Card} title="Expected" note="if dormant bitcoin stays the same" mark=${null}>
+        ${history.value && html`
+          <${Curve} points=${coming} most=${top(history.value, supply)} label="Circulating coins and reserve in the next years" />
+        `}
+      <//>
+    </div>
+    <${Card} title="Changes" note="when coins were minted or burned, or the block reward changed">
+      <${Answer} of=${history}>${(steps) => html`
+        <${Table} label="Changes" rows=${[...steps].reverse()} columns=${CHANGES} keyOf=${(each) => `${each.height} ${each.block_reward}`} />
+      `}<//>
+    <//>
+  `;
+}
+
+/** A mint or a burn makes a vertical line. */
+function corners({ timestamp_ms: ms, circulating, reserve, minted, burned }) {
+  const before = BigInt(reserve) - BigInt(minted) + BigInt(burned);
+  return [{ ms, circulating, reserve: before }, { ms, circulating, reserve }];
+}
+
+/** Both curves have the same scale: all coins that there ever were. */
+const top = (steps, { target }) => (
+  1.05 * Math.max(Number(target), ...steps.map((each) => Number(each.circulating) + Number(each.reserve)))
+);
+
+const CHANGES = [
+  ["Block", ({ height }) => html`<${Height} height=${height} />`],
+  ["Time", ({ timestamp_ms: ms }) => moment(ms), "minor"],
+  ["Change", ({ height, minted, burned }) => {
+    if (minted !== "0") return html`<span>minted ${coins(minted)}</span>`;
+    if (burned !== "0") return html`<span>burned ${coins(burned)}</span>`;
+    return height === 1 ? "first block" : "new reward";
+  }],
+  ["Dormant bitcoin", ({ dormant_sat: satoshis }) => `${amount(satoshis, 2)} BTC`, "number"],
+  ["Block reward", ({ block_reward: reward }) => coins(reward), "number"],
+];
 
 const onAccounts = ({ circulating, escrowed, pool, treasury }) => (
   BigInt(circulating) - BigInt(escrowed) - BigInt(pool) - BigInt(treasury)

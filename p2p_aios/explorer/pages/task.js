@@ -6,6 +6,7 @@ import { Amount, Answer, Card, Fields, Figure, Figures, Height, Id, Page, Plain,
 import { onRound, useRead } from "../frame/reading.js";
 import { to } from "../frame/router.js";
 import { html, useEffect, useState } from "../frame/view.js";
+import { DatasetName } from "./documents.js";
 import { nameOf, Phases } from "./learning.js";
 import { outcomeOf } from "./reasons.js";
 import { total } from "./round.js";
@@ -76,6 +77,10 @@ const Terms = ({ task: { specification: asked, submitter, model } }) => html`
     ["Test data", asked.test_shard && html`<${Plain} id=${asked.test_shard} />`],
     ["Scores", asked.model.kind === "torch" ? "Not replayable: a PyTorch module has no exact scores" : null],
     ["Workers in a round", `${asked.updates_min} to ${asked.seats}`],
+    ["Data", asked.data && html`
+      <ul class="flat">${asked.data.datasets.map((id) => html`<li key=${id}><${DatasetName} id=${id} /></li>`)}</ul>
+    `],
+    ["Purpose", asked.data && words(asked.data.purpose)],
     ["Aggregation", described(asked.aggregation)],
     ["Training in a round", `${asked.plan.epochs === 1 ? "1 pass" : `${asked.plan.epochs} passes`}, batches of ${asked.plan.batch}${asked.momentum ? `, momentum ${asked.momentum / 1e9}` : ""}`],
     ["Bond of each worker", html`<${Amount} units=${asked.bond} />`],

@@ -46,7 +46,7 @@ const bySeat = (validators) => [...validators].sort(
 function columnsFor(validators) {
   const weight = validators.reduce((sum, each) => sum + each.weight, 0);
   return [
-    ["Seat", ({ seat }) => seat ?? "–", "number"],
+    ["Seat", ({ seat, is_away }) => seat ?? (is_away ? "away" : "–"), "number"],
     ["Validator", ({ address }) => html`<${Id} page="account" id=${address} />`],
     ["Rewards go to", ({ owner }) => html`<${Id} page="account" id=${owner} />`],
     ["Voting weight", (each) => percent(each.weight, weight), "number"],

@@ -36,7 +36,7 @@ export function readProof({ state_root, pash_root }, key, nodes) {
     if (areEqual(root, trie.empty)) return null;
     refuse("proof_incomplete", "a proof without nodes is valid only for an empty state");
   }
-  const path = areEqual(key, ROOT_KEY) ? new Uint8Array() : nibblesOf(sha256(key));
+  const path = nibblesOf(statePath(key));
   let link = null;
   let depth = 0;
   for (const [index, encoded] of nodes.entries()) {
@@ -55,6 +55,12 @@ export function readProof({ state_root, pash_root }, key, nodes) {
     ({ link, depth } = step);
   }
   return refuse("proof_incomplete", "the proof ends before the path");
+}
+
+/** `state_path` in `p2p_aios/trie/codec.py`. */
+function statePath(key) {
+  if (areEqual(key, ROOT_KEY)) return new Uint8Array();
+  return concatBytes(sha256(key.subarray(1)).subarray(0, HASH_BYTES - 1), key.subarray(0, 1));
 }
 
 /** {link, depth} of the next node, or the {value} where the path ends. */

@@ -5,10 +5,11 @@
 // the answer alone has is marked as reported: the state does not have it, or its rules change often. A wrong
 // rule here would accuse an honest node.
 
-import { bytesToHex, concatBytes, eightBytes, hexToBytes, parseAddress } from "./codec.js";
+import { bytesToHex, concatBytes, eightBytes, hexToBytes, parseAddress, parseCid } from "./codec.js";
 
 const LISTING_MAX = 4096;
 const PAGE_MAX = 100;
+const LINEAGE_MAX = 256;
 /** Between the last vote for an edition and its first block. */
 const NOTICE_EPOCHS = 2;
 
@@ -19,6 +20,7 @@ export const VIEWS = {
     return { address, balance: account?.balance ?? "0", nonce: account?.nonce ?? 0, height };
   },
   "supply.get": viewSupply,
+  "supply.history": async (state) => (await state.get("SupplyHistory"))?.steps ?? [],
   "chapter.list": viewChapters,
   "committee.get": (state, { epoch }) => state.get("Committee", eightBytes(epoch ?? state.epoch)),
   "validator.list": async (state, asked) => {
@@ -38,6 +40,26 @@ export const VIEWS = {
     const ids = [...waiting, ...assigned].map((each) => each.id).sort();
     return (await getPage(state, "ComputeJob", ids, hexToBytes, asked, PAGE_MAX)).map(viewJob);
   },
+  "storage.providers": async (state, asked) => {
+    const { active, leaving } = await state.get("ProviderIndex");
+    const addresses = [...active.map(({ address }) => address), ...leaving].sort((one, other) => (hexOf(one) < hexOf(other) ? -1 : 1));
+    return (await getPage(state, "Provider", addresses, parseAddress, asked, PAGE_MAX)).map(viewProvider);
+  },
+  "storage.provider": async (state, { address }) => viewProvider(await state.get("Provider", parseAddress(address))),
+  "storage.holdings": viewHoldings,
+  "storage.deal": async (state, { id }) => viewDeal(await state.get("Deal", hexToBytes(id))),
+  "storage.recent": async (state) => viewDeals(state, (await state.get("RecentDeals"))?.ids ?? []),
+  "storage.deals": viewOwnedDeals,
+  "storage.searching": viewSearching,
+  "storage.grants": async (state, { owner, file }) => {
+    const held = await state.get("FileDeal", concatBytes(parseAddress(owner), parseCid(file)));
+    const found = held && await state.get("FileGrants", hexToBytes(held.deal));
+    return found ? { deal: held.deal, ...found } : { deal: null, given: [], passed: [] };
+  },
+  "data.get": (state, { id }) => state.get("DatasetRecord", hexToBytes(id)),
+  "data.checkers": async (state, { id }) => (await state.get("CardCheck", hexToBytes(id)))?.checkers ?? [],
+  "data.list": viewDatasets,
+  "data.lineage": viewLineage,
   "learn.offer": (state, { id }) => state.get("RowOffer", hexToBytes(id)),
   "learn.get": async (state, { id }) => viewTask(state, await state.get("LearningTask", hexToBytes(id))),
   "learn.list": async (state, asked) => {
@@ -50,12 +72,16 @@ export const VIEWS = {
   "learn.rounds": async (state, { task: id, first = 0, limit = PAGE_MAX }) => {
     const task = await state.get("LearningTask", hexToBytes(id));
     if (task === null) return null;
-    const count = Math.max(0, Math.min(limit, task.round + 1 - first));
-    const numbers = Array.from({ length: count }, (_, index) => first + index);
+    const numbers = count(first, Math.min(first + limit, task.round + 1));
     const rounds = await Promise.all(numbers.map((each) => getRound(state, id, each)));
     return rounds.filter((each) => each !== null).map(viewRound);
   },
 };
+
+/** The whole numbers from `first` up to, but not including, `end`. */
+const count = (first, end) => Array.from({ length: Math.max(0, end - first) }, (_, index) => first + index);
+
+const hexOf = (address) => bytesToHex(parseAddress(address));
 
 /** The records of one page. `ids` ascend by their bytes, which are the keys. */
 function getPage(state, kind, ids, toKey, { after = null, limit }, most) {
@@ -154,4 +180,79 @@ function viewRound(round) {
     reference: settled?.reference ?? null,
     closed: isClosed ? deadline : null,
   };
+}
+
+const viewProvider = (provider) => provider && {
+  ...provider,
+  owner: provider.offer.owner,
+  room: provider.offer.room,
+  price: provider.offer.price,
+  income: provider.rate,
+};
+
+const viewDeal = (deal) => deal && {
+  ...deal,
+  stored: deal.columns.filter(({ holder }) => holder !== null).length,
+  rate: String(BigInt(deal.columns.length) * (BigInt(deal.rate) + BigInt(deal.rate_surcharge))),
+};
+
+async function viewDeals(state, ids) {
+  const deals = await Promise.all(ids.map((id) => state.get("Deal", hexToBytes(id))));
+  return deals.filter((each) => each !== null).map(viewDeal);
+}
+
+async function viewOwnedDeals(state, { owner, after = 0, limit = PAGE_MAX }) {
+  const deals = (await state.get("DealCount", parseAddress(owner)))?.deals ?? 0;
+  const keys = count(after + 1, Math.min(after + limit, deals) + 1).map((slot) => placeKey(owner, slot));
+  const places = await Promise.all(keys.map((each) => state.get("OwnedDeal", each)));
+  return viewDeals(state, places.map(({ deal }) => deal));
+}
+
+/** Deals that need a provider wait in two queues: first files that have lost a part, then new files. */
+async function viewSearching(state, { limit = PAGE_MAX }) {
+  const found = [];
+  for (const name of [new TextEncoder().encode("repair"), new Uint8Array()]) {
+    const { first, end } = (await state.get("DealQueue", name)) ?? { first: 0, end: 0 };
+    const places = count(first, Math.min(end, first + limit - found.length));
+    const keys = places.map((each) => concatBytes(name, eightBytes(each)));
+    const waiting = await Promise.all(keys.map((each) => state.get("Waiting", each)));
+    found.push(...waiting.map(({ id }) => id));
+  }
+  return viewDeals(state, found);
+}
+
+const placeKey = (address, slot) => concatBytes(parseAddress(address), eightBytes(slot));
+
+async function viewHoldings(state, { provider: address, after = 0, limit = PAGE_MAX }) {
+  const provider = await state.get("Provider", parseAddress(address));
+  const slots = count(after + 1, Math.min(after + limit, provider?.columns ?? 0) + 1);
+  return Promise.all(slots.map(async (slot) => {
+    const held = await state.get("Holding", placeKey(address, slot));
+    const { leaves, end } = await state.get("Deal", hexToBytes(held.deal));
+    return { ...held, slot, leaves, end };
+  }));
+}
+
+async function viewDatasets(state, { after = null, limit = PAGE_MAX }) {
+  const last = after === null ? null : await state.get("DatasetRecord", hexToBytes(after));
+  let id = (after === null ? (await state.get("LatestDataset"))?.id : last?.earlier) ?? null;
+  const found = [];
+  while (id !== null && found.length < limit) {
+    found.push(await state.get("DatasetRecord", hexToBytes(id)));
+    id = found.at(-1).earlier;
+  }
+  return found;
+}
+
+async function viewLineage(state, { id: first, limit = LINEAGE_MAX }) {
+  const found = new Map();
+  const near = [first];
+  while (near.length > 0 && found.size < limit) {
+    const id = near.shift();
+    const dataset = found.has(id) ? null : await state.get("DatasetRecord", hexToBytes(id));
+    if (dataset === null) continue;
+    found.set(id, dataset);
+    near.push(...[dataset.previous, ...dataset.sources].filter((each) => each !== null));
+  }
+  return found.size === 0 ? null : [...found.values()];
 }

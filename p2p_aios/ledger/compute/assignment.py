@@ -8,9 +8,8 @@ from collections.abc import Iterable, Sequence
 from dataclasses import replace
 from typing import Final
 
-from p2p_aios.ledger.compute.audits import is_covered
+from p2p_aios.ledger.compute.audits import cover_of, value_of
 from p2p_aios.ledger.compute.jobs import (
-    REASSIGNMENTS_MAX,
     WAIT_BLOCKS_MAX,
     await_worker,
     refund_job,
@@ -18,18 +17,26 @@ from p2p_aios.ledger.compute.jobs import (
 from p2p_aios.ledger.compute.records import (
     JOB_INDEX,
     JOBS,
+    REASSIGNMENTS_MAX,
     WORKERS,
     ComputeJob,
-    JobIndex,
     JobStatus,
 )
-from p2p_aios.ledger.compute.workers import change_duties, registered_workers, trains_for
+from p2p_aios.ledger.compute.workers import (
+    change_duties,
+    note_presence,
+    registered_workers,
+    trains_for,
+)
 from p2p_aios.ledger.draw import draw_seed, draw_weighted
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.registry.records import CHAIN
-from p2p_aios.ledger.schedule import Due, overdue, with_due, without_due
+from p2p_aios.ledger.schedule import Due, overdue, with_due
+from p2p_aios.ledger.scores.formula import USUAL_WORK
+from p2p_aios.ledger.scores.scoring import judge_work
 from p2p_aios.types.compute import JobAssigned, JobKind
-from p2p_aios.units import Address, Height
+from p2p_aios.types.contribution import Kind
+from p2p_aios.units import Address, Amount, Height
 
 ASSIGNMENTS_PER_BLOCK_MAX: Final = 64
 """Largest number of jobs that one block assigns."""
@@ -45,8 +52,10 @@ Workers that are full are not listed."""
 def advance_jobs(env: Environment) -> None:
     """At the start of a block, take back overdue jobs, refund jobs without a worker, and assign."""
     state, height = env.state, env.context.height
-    for due in overdue(state.require(JOB_INDEX).assigned, height)[:OVERDUE_PER_BLOCK_MAX]:
-        _miss_deadline(env, state.require(JOBS, due.id))
+    index = state.require(JOB_INDEX)
+    for assigned in (index.assigned, index.standing):
+        for due in overdue(assigned, height)[:OVERDUE_PER_BLOCK_MAX]:
+            _miss_deadline(env, state.require(JOBS, due.id))
     for due in overdue(state.require(JOB_INDEX).waiting, height)[:OVERDUE_PER_BLOCK_MAX]:
         refund_job(env, state.require(JOBS, due.id), "no_worker")
     chain = state.require(CHAIN)
@@ -57,12 +66,19 @@ def advance_jobs(env: Environment) -> None:
 
 def _miss_deadline(env: Environment, job: ComputeJob) -> None:
     if job.worker is not None:
+        if job.is_standing:
+            judge_work(env, job.worker, Kind.STANDING, USUAL_WORK, is_good=False)
+            note_presence(env.state, job.worker, is_present=False)
+        # Last, because a retired worker then leaves.
         change_duties(env, job.worker, jobs=-1)
-    if job.nonce >= REASSIGNMENTS_MAX:
+    if job.nonce >= REASSIGNMENTS_MAX or job.is_standing:
         refund_job(env, job, "deadline_missed")
         return
     until = Height(env.context.height + WAIT_BLOCKS_MAX)
-    again = replace(job, status=JobStatus.QUEUED, nonce=job.nonce + 1, deadline=until)
+    missed = job.missed if job.worker is None else (*job.missed, job.worker)
+    again = replace(
+        job, status=JobStatus.QUEUED, nonce=job.nonce + 1, deadline=until, missed=missed
+    )
     await_worker(env.state, again)
 
 
@@ -73,6 +89,7 @@ def _assign(env: Environment, waiting: Sequence[Due]) -> bool:
     """
     free, assigned = _free_places(env) if waiting else {}, 0
     trainers = _trainers(env, free.get(JobKind.TRAIN, ()))
+    covered: dict[JobKind, int] = {}
     for due in waiting:
         # Reading many large jobs takes long. So stop when no worker is free.
         if not free:
@@ -80,25 +97,34 @@ def _assign(env: Environment, waiting: Sequence[Due]) -> bool:
         if assigned == ASSIGNMENTS_PER_BLOCK_MAX:
             return False
         job = env.state.require(JOBS, due.id)
-        places = free.get(job.order.kind, {})
-        candidates = list(places)
-        if job.order.kind is JobKind.TRAIN:
-            served = trainers.get(job.submitter, ())
-            candidates = [address for address in served if address in places]
-        candidates = [
-            address
-            for address in candidates
-            if is_covered(job.order, env.state.require(WORKERS, address))
-        ]
+        kind, value = job.order.kind, value_of(job.order)
+        if kind is JobKind.TRAIN:
+            places = free.get(kind, {})
+            candidates = [each for each in trainers.get(job.submitter, ()) if each in places]
+        elif value > covered.get(kind, value):
+            # Do not ask all workers again for each of a thousand jobs that are too valuable.
+            continue
+        else:
+            candidates, covered[kind] = _covering(env, free.get(kind, ()), value)
         if not candidates:
             continue
         # After a missed deadline, prefer another worker.
         others = [address for address in candidates if address != job.worker]
         worker = _draw_worker(env, job, others or candidates)
         _take_place(free, worker)
-        _hand_over(env, job, worker)
+        hand_over(env, job, worker)
         assigned += 1
     return True
+
+
+def _covering(
+    env: Environment, free: Iterable[Address], value: Amount
+) -> tuple[list[Address], int]:
+    """The free workers whose bond covers a job of this value, and the highest value that one of
+    them covers."""
+    covers = {address: cover_of(env.state.require(WORKERS, address)) for address in free}
+    able = [address for address, cover in covers.items() if value <= cover]
+    return able, max(covers.values(), default=0)
 
 
 def _trainers(env: Environment, free: Iterable[Address]) -> dict[Address, list[Address]]:
@@ -129,18 +155,21 @@ def _take_place(free: FreePlaces, worker: Address) -> None:
 def _draw_worker(env: Environment, job: ComputeJob, candidates: list[Address]) -> Address:
     mix = env.state.require(CHAIN).mix
     seed = draw_seed("job", mix, job.id + job.nonce.to_bytes(8, "big"))
-    # In proportion to the bond, so that nobody gets more work by dividing it among identities.
-    bonds = [max(1, env.state.require(WORKERS, address).bond) for address in candidates]
-    return draw_weighted(seed, candidates, bonds, 1)[0]
+    chances = [env.state.require(WORKERS, address).chance for address in candidates]
+    return draw_weighted(seed, candidates, chances, 1)[0]
 
 
-def _hand_over(env: Environment, job: ComputeJob, address: Address) -> None:
+def hand_over(env: Environment, job: ComputeJob, address: Address) -> None:
+    """Assign a job to a worker."""
     state, deadline = env.state, Height(env.context.height + job.order.window_blocks)
     change_duties(env, address, jobs=1)
-    index = state.require(JOB_INDEX)
+    index = state.require(JOB_INDEX).without(job.id)
     due = Due(deadline, job.id, job.escrow)
-    moved = JobIndex(without_due(index.waiting, job.id), with_due(index.assigned, due))
-    state.put(JOB_INDEX, b"", moved)
+    if job.is_standing:
+        index = replace(index, standing=with_due(index.standing, due))
+    else:
+        index = replace(index, assigned=with_due(index.assigned, due))
+    state.put(JOB_INDEX, b"", index)
     held = replace(job, status=JobStatus.ASSIGNED, worker=address, deadline=deadline)
     state.put(JOBS, job.id, held)
     env.events.append(JobAssigned(job.id, job.nonce, address, deadline))

@@ -1,60 +1,83 @@
 """Audits of finished jobs (DESIGN §9, "Jobs"): a wrong output costs the worker its place and bond.
 
 After a job is paid, the next block decides at random whether it is audited. So a worker cannot know
-it in advance. Then the committee repeats the job. If members with more than 2/3 of the weight get
-the same output, and the worker has delivered another one, it is struck from the list of workers.
+it in advance. Then the committee repeats the job (`ledger.compute.reports`). If members with more
+than 2/3 of the weight get the same output, and the worker has delivered another one, it is struck
+from the list of workers.
 
 Wrong outputs must not pay. So the chance of an audit grows with the value of a job. It is so high
 that a worker loses about twice as much as it gets. Therefore each worker only gets jobs that its
 bond covers, with all others that it has at the same time.
+
+The number of open audits is limited. If all places are taken, a more valuable job gets the place
+of the cheapest one. So nobody can protect wrong outputs with cheap jobs of their own, whose inputs
+validators cannot fetch.
 """
 
 from dataclasses import dataclass, replace
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Size
-from p2p_aios.errors import Invalid
-from p2p_aios.ledger.compute.records import JOBS, JOBS_OPEN_MAX, WORKERS, ComputeJob, Worker
-from p2p_aios.ledger.compute.workers import change_duties, strike_worker
+from p2p_aios.ledger.compute.records import (
+    JOBS,
+    JOBS_OPEN_MAX,
+    WORKERS,
+    WORKERS_MAX,
+    ComputeJob,
+    Worker,
+)
+from p2p_aios.ledger.compute.workers import change_duties
 from p2p_aios.ledger.draw import draw_number, draw_seed
 from p2p_aios.ledger.environment import Environment
-from p2p_aios.ledger.registry.records import CHAIN, COMMITTEES, epoch_key
-from p2p_aios.ledger.schedule import Due, overdue, with_due, without_due
-from p2p_aios.ledger.scores.scoring import forfeit_reputation
+from p2p_aios.ledger.registry.records import CHAIN
+from p2p_aios.ledger.schedule import Due, least_offer, overdue, with_due, without_due
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import table
 from p2p_aios.types.audit import (
     AUDITED_KINDS,
     AuditOpened,
-    AuditPassed,
-    ReportOutput,
-    WorkerStruck,
+    ReportsOpened,
 )
-from p2p_aios.types.committee import is_quorum
-from p2p_aios.types.compute import JobId, SubmitJob
-from p2p_aios.types.contribution import Kind
+from p2p_aios.types.compute import JobId, JobKind, SubmitJob
 from p2p_aios.types.vote import SEATS_MAX
-from p2p_aios.units import Address, Amount, Cid, Epoch, Hash, Height
+from p2p_aios.units import ZERO_HASH, Address, Amount, Cid, Epoch, Hash, Height
 
 AUDITED_ONE_OF: Final = 8
 """At least one of so many jobs is audited."""
+STANDING_AUDITED_ONE_OF: Final = 64
+"""The same for standing jobs. There may be a thousand in an epoch, and each audit takes two
+transactions of every validator. They earn less than one part in so many of the bond, so wrong
+outputs still lose more than they earn."""
 COVER: Final = 2
 """A wrong output loses so many times the value of the job, on average."""
 AUDITS_OPEN_MAX: Final = JOBS_OPEN_MAX
-"""If so many audits are open, no other job is audited. So it must cost a lot to fill this list."""
-FRESH_MAX: Final = JOBS_OPEN_MAX
-"""Largest number of jobs of one block that can be audited: all. Otherwise somebody could fill the
-places with cheap jobs."""
+"""If so many audits are open, the one of the cheapest job ends for a more expensive one."""
+FRESH_MAX: Final = JOBS_OPEN_MAX + WORKERS_MAX
+"""Largest number of jobs of one block that can be audited: all ordered and all standing ones.
+Otherwise somebody could fill the places with cheap jobs."""
+CHOSEN_PER_BLOCK: Final = 128
+"""Each block decides about so many of these jobs. The others wait, and their workers' bonds stay
+locked. Blocks assign fewer jobs, so there is always room for the next ones."""
 AUDIT_BLOCKS: Final = 120
 """How long an audit stays open. The record is then removed."""
+SEALING_BLOCKS: Final = 40
+"""When enough members have sealed an output, the others have so many blocks to do the same. After
+that, outputs are public, and nobody can tell a slow member from one that copies."""
 
 
 @dataclass(frozen=True, slots=True)
 class AuditFinding:
-    """What a validator got when it repeated the job."""
+    """What a validator has said about the job."""
 
     validator: Address
-    output: Cid | None
+    seal: Hash | None = None
+    is_independent: bool = False
+    """Whether it sealed its output before any output was public."""
+    has_reported: bool = False
+    output: Cid | None = None
+    """What it got when it repeated the job. None if the job cannot be run with its inputs."""
+    trail: Hash = ZERO_HASH
+    """The way to this output, as in `ReportOutput`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,15 +88,28 @@ class JobAudit:
     """Output of the worker."""
     panel: Epoch
     """Epoch whose committee repeats the job."""
-    findings: Annotated[tuple[AuditFinding, ...], Size(0, SEATS_MAX)]
-    is_decided: bool
+    findings: Annotated[tuple[AuditFinding, ...], Size(0, SEATS_MAX)] = ()
+    reporting: Height | None = None
+    """The height at which the members began to publish what they had sealed."""
+    is_decided: bool = False
+    right: Cid | None = None
+    """The right output, after the decision. None if the job cannot be run."""
+    trail: Hash = ZERO_HASH
+    """The way to the right output."""
+
+    def finding(self, validator: Address) -> AuditFinding:
+        """That of a member. It is empty if the member has said nothing yet."""
+        found = (each for each in self.findings if each.validator == validator)
+        return next(found, AuditFinding(validator))
 
 
 @dataclass(frozen=True, slots=True)
 class AuditIndex:
     fresh: Annotated[tuple[JobId, ...], Size(0, FRESH_MAX)]
-    """Jobs that were paid in the last block."""
+    """Paid jobs that may be audited. The next blocks decide this."""
     open: Annotated[tuple[Due, ...], Size(0, AUDITS_OPEN_MAX)]
+    sealed: Annotated[tuple[Due, ...], Size(0, AUDITS_OPEN_MAX)] = ()
+    """Open audits in which enough members have sealed an output, and the others still have time."""
 
 
 AUDITS: Final = table(b"\x11", JobAudit)
@@ -92,83 +128,99 @@ def await_audit(state: State, job: ComputeJob) -> None:
 
 
 def advance_audits(env: Environment) -> None:
-    """At the start of a block, choose jobs of the last block, and end old audits."""
-    state, height = env.state, env.context.height
+    """At the start of a block, end old audits, and choose some of the jobs that were paid."""
+    state = env.state
     index = state.require(AUDIT_INDEX)
-    if not index.fresh and not index.open:
+    for due in overdue(index.open, env.context.height):
+        _end_audit(env, due.id)
+    for due in overdue(state.require(AUDIT_INDEX).sealed, env.context.height):
+        open_reports(env, state.require(AUDITS, due.id))
+    if not index.fresh:
         return
-    for due in overdue(index.open, height):
-        audit = state.require(AUDITS, due.id)
-        state.put(AUDITS, due.id, None)
-        if not audit.is_decided:
-            change_duties(env, audit.worker, audits=-1)
-        index = replace(index, open=without_due(index.open, due.id))
-    mix = state.require(CHAIN).mix
-    for id in index.fresh:
-        job = state.require(JOBS, id)
-        assert job.worker is not None
-        assert job.receipt is not None
-        worker = state.require(WORKERS, job.worker)
-        is_drawn = _is_drawn(draw_seed("audit", mix, id), job.order, worker.bond)
-        if not is_drawn or len(index.open) >= AUDITS_OPEN_MAX:
-            change_duties(env, job.worker, audits=-1)
-            continue
-        until = Height(height + AUDIT_BLOCKS)
-        output, panel = job.receipt.output, env.context.epoch
-        state.put(AUDITS, id, JobAudit(id, job.worker, output, panel, (), is_decided=False))
-        index = replace(index, open=with_due(index.open, Due(until, id, Amount(0))))
-        env.events.append(AuditOpened(id, job.worker, until))
-    state.put(AUDIT_INDEX, b"", replace(index, fresh=()))
+    for id in index.fresh[:CHOSEN_PER_BLOCK]:
+        _choose(env, state.require(JOBS, id))
+    later = index.fresh[CHOSEN_PER_BLOCK:]
+    state.put(AUDIT_INDEX, b"", replace(state.require(AUDIT_INDEX), fresh=later))
 
 
-def is_covered(order: SubmitJob, worker: Worker) -> bool:
-    """Whether the bond covers as many jobs of this value as the worker takes at the same time."""
-    if order.kind not in AUDITED_KINDS:
+def await_seals(env: Environment, audit: JobAudit) -> None:
+    """Enough members have sealed an output. The others can do it until `SEALING_BLOCKS` later."""
+    index = env.state.require(AUDIT_INDEX)
+    if all(due.id != audit.job for due in index.sealed):
+        due = Due(Height(env.context.height + SEALING_BLOCKS), audit.job, Amount(0))
+        env.state.put(AUDIT_INDEX, b"", replace(index, sealed=with_due(index.sealed, due)))
+
+
+def open_reports(env: Environment, audit: JobAudit) -> None:
+    """Let the members publish what they have sealed."""
+    index = env.state.require(AUDIT_INDEX)
+    sealed = without_due(index.sealed, audit.job)
+    env.state.put(AUDIT_INDEX, b"", replace(index, sealed=sealed))
+    env.state.put(AUDITS, audit.job, replace(audit, reporting=env.context.height))
+    env.events.append(ReportsOpened(audit.job))
+
+
+def _choose(env: Environment, job: ComputeJob) -> None:
+    state = env.state
+    assert job.worker is not None
+    assert job.receipt is not None
+    seed = draw_seed("audit", state.require(CHAIN).mix, job.id)
+    is_drawn = _is_drawn(seed, job.order, state.require(WORKERS, job.worker).bond)
+    if not is_drawn or not _make_room(env, value_of(job.order)):
+        change_duties(env, job.worker, audits=-1)
+        _forget_standing(state, job)
+        return
+    until = Height(env.context.height + AUDIT_BLOCKS)
+    audit = JobAudit(job.id, job.worker, job.receipt.output, env.context.epoch)
+    state.put(AUDITS, job.id, audit)
+    index = state.require(AUDIT_INDEX)
+    due = Due(until, job.id, value_of(job.order))
+    state.put(AUDIT_INDEX, b"", replace(index, open=with_due(index.open, due)))
+    env.events.append(AuditOpened(job.id, job.worker, until))
+
+
+def _make_room(env: Environment, value: Amount) -> bool:
+    """Whether there is a place for an audit. It may be taken from a cheaper job."""
+    least = least_offer(env.state.require(AUDIT_INDEX).open, AUDITS_OPEN_MAX)
+    if least is None:
         return True
-    return COVER * worker.capacity * (order.payment + order.surcharge) <= worker.bond
+    if value > least.offer:
+        _end_audit(env, least.id)
+    return value > least.offer
+
+
+def _end_audit(env: Environment, id: JobId) -> None:
+    state = env.state
+    audit, index = state.require(AUDITS, id), state.require(AUDIT_INDEX)
+    state.put(AUDITS, id, None)
+    left = replace(index, open=without_due(index.open, id), sealed=without_due(index.sealed, id))
+    state.put(AUDIT_INDEX, b"", left)
+    _forget_standing(state, state.require(JOBS, id))
+    if not audit.is_decided:
+        change_duties(env, audit.worker, audits=-1)
+
+
+def _forget_standing(state: State, job: ComputeJob) -> None:
+    """Remove a job that nobody will read again. Otherwise the state would grow in every epoch."""
+    if job.is_standing:
+        state.put(JOBS, job.id, None)
+
+
+def value_of(order: SubmitJob) -> Amount:
+    """What a worker gets at most for a job, and so for a wrong output."""
+    return Amount(order.payment + order.surcharge)
+
+
+def cover_of(worker: Worker) -> int:
+    """The highest value of a job that the bond covers, with as many others as the worker takes at
+    the same time."""
+    return worker.bond // (COVER * worker.capacity)
 
 
 def _is_drawn(seed: Hash, order: SubmitJob, bond: Amount) -> bool:
-    """The chance is COVER · value / bond, but at least 1 / AUDITED_ONE_OF."""
+    """The chance is COVER · value / bond, but at least one of `AUDITED_ONE_OF`."""
+    one_of = STANDING_AUDITED_ONE_OF if order.kind is JobKind.STANDING else AUDITED_ONE_OF
     # A worker that was struck has no bond any more, and may still finish its jobs.
-    whole = max(bond, AUDITED_ONE_OF)
-    chance = max(whole // AUDITED_ONE_OF, COVER * (order.payment + order.surcharge))
+    whole = max(bond, one_of)
+    chance = max(whole // one_of, COVER * value_of(order))
     return draw_number(seed, whole) < chance
-
-
-def check_report(state: State, sender: Address, action: ReportOutput) -> JobAudit:
-    """Raises Invalid: `unknown_audit`, `not_on_panel`, `already_reported`."""
-    audit = state.get(AUDITS, action.job)
-    if audit is None:
-        raise Invalid("unknown_audit", "this job is not audited")
-    if sender not in panel_of(state, audit):
-        raise Invalid("not_on_panel", "the sender is not in the committee that repeats this job")
-    if any(finding.validator == sender for finding in audit.findings):
-        raise Invalid("already_reported", "the sender has already reported its output")
-    return audit
-
-
-def report_output(env: Environment, sender: Address, action: ReportOutput) -> None:
-    """Record an output. A quorum of equal ones ends the audit. Raises Invalid as `check_report`."""
-    state = env.state
-    audit = check_report(state, sender, action)
-    findings = (*audit.findings, AuditFinding(sender, action.output))
-    weights = panel_of(state, audit)
-    agreeing = sum(weights[each.validator] for each in findings if each.output == action.output)
-    is_decided = audit.is_decided or is_quorum(agreeing, sum(weights.values()))
-    state.put(AUDITS, audit.job, replace(audit, findings=findings, is_decided=is_decided))
-    if audit.is_decided or not is_decided:
-        return
-    if action.output == audit.output:
-        env.events.append(AuditPassed(audit.job, audit.worker))
-    else:
-        lost = strike_worker(env, audit.worker)
-        forfeit_reputation(env.state, audit.worker, Kind.COMPUTE)
-        env.events.append(WorkerStruck(audit.job, audit.worker, lost))
-    change_duties(env, audit.worker, audits=-1)
-
-
-def panel_of(state: State, audit: JobAudit) -> dict[Address, int]:
-    """Weight by validator. Empty if the committee is no longer in the state."""
-    committee = state.get(COMMITTEES, epoch_key(audit.panel))
-    return {member.address: member.weight for member in committee.members} if committee else {}

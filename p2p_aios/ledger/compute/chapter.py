@@ -10,8 +10,6 @@ from p2p_aios.ledger.compute.audits import (
     AUDITS,
     AuditIndex,
     advance_audits,
-    check_report,
-    report_output,
 )
 from p2p_aios.ledger.compute.jobs import (
     check_order,
@@ -24,6 +22,8 @@ from p2p_aios.ledger.compute.queries import QUERIES
 from p2p_aios.ledger.compute.records import (
     JOB_INDEX,
     JOBS,
+    MISSED_BEFORE,
+    STANDING_TURN,
     WORKER_INDEX,
     WORKERS,
     ComputeParameters,
@@ -31,11 +31,25 @@ from p2p_aios.ledger.compute.records import (
     JobStatus,
     WorkerIndex,
 )
+from p2p_aios.ledger.compute.reports import (
+    check_output_seal,
+    check_report,
+    report_output,
+    seal_output,
+)
+from p2p_aios.ledger.compute.standing import give_standing_work
 from p2p_aios.ledger.compute.workers import check_offer, register_worker, retire_worker
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
-from p2p_aios.types.audit import AuditOpened, AuditPassed, ReportOutput, WorkerStruck
+from p2p_aios.types.audit import (
+    AuditOpened,
+    AuditPassed,
+    ReportOutput,
+    ReportsOpened,
+    SealOutput,
+    WorkerStruck,
+)
 from p2p_aios.types.compute import (
     JobAssigned,
     JobRefunded,
@@ -63,6 +77,7 @@ def _first_records(state: State) -> None:
 
 def _begin_block(env: Environment) -> None:
     advance_audits(env)
+    give_standing_work(env)
     advance_jobs(env)
 
 
@@ -93,13 +108,23 @@ def _check_receipt(here: Situation, sender: Address, action: SubmitReceipt) -> N
     check_receipt(job, sender, receipt)
 
 
+def _check_seal(here: Situation, sender: Address, action: SealOutput) -> None:
+    check_output_seal(here.state, sender, action)
+
+
 def _check_report(here: Situation, sender: Address, action: ReportOutput) -> None:
-    check_report(here.state, sender, action)
+    check_report(here.state, here.chain_id, sender, action)
+
+
+def _is_free_seal(here: Situation, sender: Address, action: SealOutput) -> bool:
+    """The chain needs it, and each member of the committee can do it once."""
+    _check_seal(here, sender, action)
+    return True
 
 
 def _is_free_report(here: Situation, sender: Address, action: ReportOutput) -> bool:
-    """The chain needs it, and each member of the committee can do it once."""
-    check_report(here.state, sender, action)
+    """As `_is_free_seal`."""
+    _check_report(here, sender, action)
     return True
 
 
@@ -122,6 +147,7 @@ COMPUTE: Final = Chapter(
             stores=_stored_bytes,
         ),
         Rule(SubmitReceipt, submit_receipt, check=_check_receipt, priority=8),
+        Rule(SealOutput, seal_output, check=_check_seal, is_free=_is_free_seal),
         Rule(ReportOutput, report_output, check=_check_report, is_free=_is_free_report),
     ),
     events=(
@@ -133,10 +159,20 @@ COMPUTE: Final = Chapter(
         JobSettled,
         JobRefunded,
         AuditOpened,
+        ReportsOpened,
         AuditPassed,
         WorkerStruck,
     ),
-    tables=(WORKERS, WORKER_INDEX, JOBS, JOB_INDEX, AUDITS, AUDIT_INDEX),
+    tables=(
+        WORKERS,
+        WORKER_INDEX,
+        MISSED_BEFORE,
+        JOBS,
+        JOB_INDEX,
+        STANDING_TURN,
+        AUDITS,
+        AUDIT_INDEX,
+    ),
     first_records=_first_records,
     begin_block=_begin_block,
     parameters=ComputeParameters,

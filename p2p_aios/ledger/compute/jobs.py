@@ -9,7 +9,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final
 
-from p2p_aios.codec import cbor
+from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.cid import is_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.audits import await_audit
@@ -18,15 +18,15 @@ from p2p_aios.ledger.compute.records import (
     JOBS,
     JOBS_OPEN_MAX,
     ComputeJob,
-    JobIndex,
     JobStatus,
 )
-from p2p_aios.ledger.compute.workers import change_duties, hire
+from p2p_aios.ledger.compute.workers import change_duties, hire, note_presence
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.money.accounts import credit, debit
 from p2p_aios.ledger.money.supply import add
-from p2p_aios.ledger.schedule import Due, least_offer, with_due, without_due
-from p2p_aios.ledger.scores.scoring import credit_work
+from p2p_aios.ledger.schedule import Due, least_offer, with_due
+from p2p_aios.ledger.scores.formula import USUAL_WORK
+from p2p_aios.ledger.scores.scoring import credit_work, judge_work
 from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
 from p2p_aios.types.compute import (
@@ -35,6 +35,7 @@ from p2p_aios.types.compute import (
     JobRefunded,
     JobSettled,
     JobSubmitted,
+    StandingArguments,
     SubmitJob,
     SubmitReceipt,
     input_digest,
@@ -42,15 +43,15 @@ from p2p_aios.types.compute import (
 from p2p_aios.types.contribution import Kind
 from p2p_aios.units import Address, Amount, Height, format_amount
 
-REASSIGNMENTS_MAX: Final = 2
-"""How many times a job gets another worker after a missed deadline. Then it is refunded."""
 WAIT_BLOCKS_MAX: Final = 240
 """For how many blocks a job waits for a free worker before it is refunded."""
 
 
 def check_order(params: Params, order: SubmitJob) -> None:
     """Raises Invalid: `window_too_long`, `cid_malformed`, `arguments_malformed`,
-    `surcharge_without_draw`."""
+    `surcharge_without_draw`, `kind_not_for_order`."""
+    if order.kind is JobKind.STANDING:
+        raise Invalid("kind_not_for_order", "only the chain itself gives out standing work")
     if order.surcharge and order.kind is JobKind.TRAIN:
         raise Invalid(
             "surcharge_without_draw",
@@ -125,9 +126,9 @@ def await_worker(state: State, job: ComputeJob) -> None:
     """Put a QUEUED job at the end of the queue."""
     hire(state)
     state.put(JOBS, job.id, job)
-    index = state.require(JOB_INDEX)
+    index = state.require(JOB_INDEX).without(job.id)
     waiting = with_due(index.waiting, Due(job.deadline, job.id, job.escrow))
-    state.put(JOB_INDEX, b"", JobIndex(waiting, without_due(index.assigned, job.id)))
+    state.put(JOB_INDEX, b"", replace(index, waiting=waiting))
 
 
 def check_receipt(job: ComputeJob | None, sender: Address, receipt: JobReceipt) -> ComputeJob:
@@ -160,14 +161,36 @@ def submit_receipt(env: Environment, sender: Address, action: SubmitReceipt) -> 
     payment, surcharge = job.order.payment, job.order.surcharge
     credit(state, sender, payment)
     add(state, "reserve", surcharge)
-    if surcharge:
+    if job.is_standing:
+        _credit_standing(env, job, sender)
+    elif surcharge:
         credit_work(env, sender, Kind.COMPUTE, surcharge)
+        _judge_missed(env, job, sender)
     settled = replace(job, status=JobStatus.SETTLED, receipt=receipt)
     _close(state, settled)
     # Before the worker can leave with its bond.
     await_audit(state, settled)
     change_duties(env, sender, jobs=-1)
     env.events.append(JobSettled(job.id, sender, receipt.output, payment, surcharge))
+
+
+def _judge_missed(env: Environment, job: ComputeJob, worker: Address) -> None:
+    """Lower the reputation of those who had the job before `worker` has delivered it.
+
+    If nobody delivers, the submitter may be at fault: perhaps it does not serve the inputs. So
+    nobody can harm a reputation without paying a surcharge.
+    """
+    amount = min(job.order.surcharge, USUAL_WORK)
+    for missed in job.missed:
+        if missed != worker:
+            judge_work(env, missed, Kind.COMPUTE, amount, is_good=False)
+
+
+def _credit_standing(env: Environment, job: ComputeJob, worker: Address) -> None:
+    judge_work(env, worker, Kind.STANDING, USUAL_WORK, is_good=True)
+    note_presence(env.state, worker, is_present=True)
+    bond = schema.decode(StandingArguments, job.order.arguments).bond
+    credit_work(env, worker, Kind.STANDING, bond)
 
 
 def refund_job(env: Environment, job: ComputeJob, code: str) -> None:
@@ -178,13 +201,11 @@ def refund_job(env: Environment, job: ComputeJob, code: str) -> None:
 
 
 def open_jobs(state: State) -> Sequence[ComputeJob]:
-    """Waiting jobs, then assigned ones by deadline."""
-    index = state.require(JOB_INDEX)
-    return [state.require(JOBS, due.id) for due in (*index.waiting, *index.assigned)]
+    """In the order of `JobIndex.open`."""
+    return [state.require(JOBS, due.id) for due in state.require(JOB_INDEX).open]
 
 
 def _close(state: State, job: ComputeJob) -> None:
-    index = state.require(JOB_INDEX)
-    remaining = JobIndex(without_due(index.waiting, job.id), without_due(index.assigned, job.id))
-    state.put(JOB_INDEX, b"", remaining)
-    state.put(JOBS, job.id, replace(job, escrow=Amount(0)))
+    state.put(JOB_INDEX, b"", state.require(JOB_INDEX).without(job.id))
+    is_over = job.is_standing and job.status is JobStatus.REFUNDED
+    state.put(JOBS, job.id, None if is_over else replace(job, escrow=Amount(0)))

@@ -40,6 +40,9 @@ class WorkerView:
     """Accounts for which it trains with its data, besides itself. Null: all learning tasks."""
     speed: Natural = 0
     """Millions of multiplications per second, as the worker says. 0 if it has not measured."""
+    missed: Natural = 0
+    """How many jobs of the chain in a row it has not delivered. Each halves its chance to be drawn
+    for other jobs."""
 
 
 Workers = Annotated[tuple[WorkerView, ...], Size(0, LISTING_MAX)]
@@ -104,8 +107,7 @@ def get_job(state: State, _: Params, asked: GetJob) -> JobView | None:
 @query("job.list", ListJobs, Jobs)
 def list_jobs(state: State, _: Params, asked: ListJobs) -> tuple[JobView, ...]:
     """Waiting and assigned jobs, by id."""
-    index = state.require(JOB_INDEX)
-    ids = sorted(due.id for due in (*index.waiting, *index.assigned))
+    ids = sorted(due.id for due in state.require(JOB_INDEX).open)
     return tuple(view_job(state.require(JOBS, id)) for id in page(ids, asked))
 
 
@@ -120,6 +122,7 @@ def view_worker(worker: Worker) -> WorkerView:
         bond=worker.bond,
         submitters=worker.submitters,
         speed=worker.speed,
+        missed=worker.missed,
     )
 
 

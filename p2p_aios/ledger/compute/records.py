@@ -5,8 +5,10 @@ from enum import IntEnum
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
-from p2p_aios.ledger.schedule import Due
+from p2p_aios.ledger.marks import Marks
+from p2p_aios.ledger.schedule import Due, without_due
 from p2p_aios.ledger.table import Count, table
+from p2p_aios.ledger.turns import LastTurn
 from p2p_aios.types.compute import JobId, JobKind, JobReceipt, Speed, SubmitJob, Submitters
 from p2p_aios.types.event import Code
 from p2p_aios.units import Address, Amount, Height
@@ -15,6 +17,10 @@ WORKERS_MAX: Final = 1024
 """Largest number of active workers. After that, a higher bond replaces the lowest one."""
 JOBS_OPEN_MAX: Final = 1024
 """Largest number of waiting and assigned jobs. After that, a higher payment replaces the lowest."""
+REASSIGNMENTS_MAX: Final = 2
+"""How many times a job gets another worker after a missed deadline. Then it is refunded."""
+MISSED_MAX: Final = 16
+"""So many missed standing jobs lower the chance of a worker."""
 OfferedKinds = Annotated[tuple[JobKind, ...], Size(0, 8)]
 
 
@@ -39,6 +45,15 @@ class Worker:
     """Number of its finished jobs that can still turn out to be wrong."""
     speed: Speed = 0
     """Its own statement of its speed, from `RegisterWorker`."""
+    missed: Count = 0
+    """How many standing jobs in a row it has not delivered."""
+
+    @property
+    def chance(self) -> int:
+        """Its weight when jobs and seats are drawn: the bond, so that nobody gets more work by
+        dividing it among identities. It halves with each standing job that the worker misses. So
+        workers that are off or too slow hold up nobody for long."""
+        return max(1, self.bond >> min(self.missed, MISSED_MAX))
 
     @property
     def has_duties(self) -> bool:
@@ -52,6 +67,8 @@ class Place:
 
     address: Address
     bond: Amount
+    standing: Height | None = None
+    """Since this height, it does standing work with at least this bond. None: it does not."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +90,7 @@ class JobStatus(IntEnum):
 class ComputeJob:
     id: JobId
     submitter: Address
+    """For standing work, the worker itself."""
     submitted: Height
     order: SubmitJob
     status: JobStatus
@@ -87,6 +105,13 @@ class ComputeJob:
     """Set when the job is settled."""
     code: Code | None
     """Why it was refunded."""
+    missed: Annotated[tuple[Address, ...], Size(0, REASSIGNMENTS_MAX)] = ()
+    """Workers that had it before and did not deliver."""
+
+    @property
+    def is_standing(self) -> bool:
+        """Whether the chain itself has given it out (`ledger.compute.standing`)."""
+        return self.order.kind is JobKind.STANDING
 
 
 @dataclass(frozen=True, slots=True)
@@ -95,6 +120,22 @@ class JobIndex:
     """In the order in which they started to wait."""
     assigned: Annotated[tuple[Due, ...], Size(0, JOBS_OPEN_MAX)]
     """Ascending by deadline."""
+    standing: Annotated[tuple[Due, ...], Size(0, WORKERS_MAX)] = ()
+    """Assigned standing jobs, ascending by deadline. They have places of their own. Otherwise
+    somebody could fill all places with cheap orders, and so take the rewards and the influence of
+    standing work from all others."""
+
+    @property
+    def open(self) -> tuple[Due, ...]:
+        """All jobs: waiting ones, then assigned ones by deadline, then standing ones."""
+        return (*self.waiting, *self.assigned, *self.standing)
+
+    def without(self, id: JobId) -> "JobIndex":
+        return JobIndex(
+            without_due(self.waiting, id),
+            without_due(self.assigned, id),
+            without_due(self.standing, id),
+        )
 
 
 @dataclass(frozen=True, slots=True)
@@ -112,4 +153,7 @@ WORKERS: Final = table(
 WORKER_INDEX: Final = table(b"\x07", WorkerIndex, remembered=4)
 JOBS: Final = table(b"\x08", ComputeJob, holds=lambda job: job.escrow)
 """By job id."""
+MISSED_BEFORE: Final = table(b"\x35", Marks)
+"""`Worker.missed` of those who have left, by address."""
+STANDING_TURN: Final = table(b"\x2d", LastTurn)
 JOB_INDEX: Final = table(b"\x09", JobIndex, remembered=4)

@@ -10,6 +10,7 @@ from dataclasses import replace
 
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.compute.records import (
+    MISSED_BEFORE,
     WORKER_INDEX,
     WORKERS,
     WORKERS_MAX,
@@ -18,6 +19,7 @@ from p2p_aios.ledger.compute.records import (
     WorkerIndex,
 )
 from p2p_aios.ledger.environment import Environment
+from p2p_aios.ledger.marks import keep_marks, take_marks
 from p2p_aios.ledger.money.accounts import credit, debit
 from p2p_aios.ledger.money.supply import add
 from p2p_aios.ledger.registry.records import CHAIN, VALIDATORS
@@ -106,11 +108,11 @@ def register_worker(env: Environment, sender: Address, action: RegisterWorker) -
         submitters=action.submitters,
         audits=0 if known is None else known.audits,
         speed=action.speed,
+        missed=take_marks(state, MISSED_BEFORE, sender) if known is None else known.missed,
     )
     state.put(WORKERS, sender, worker)
     hire(state)
-    if known is None or not known.kinds or known.bond != action.bond:
-        _index(state, Place(sender, action.bond))
+    _index(env, action, sender)
     env.events.append(WorkerRegistered(sender, action.home, action.bond, Amount(held)))
 
 
@@ -143,6 +145,15 @@ def change_duties(
         audits=worker.audits + audits,
     )
     _keep(env, changed)
+
+
+def note_presence(state: State, address: Address, *, is_present: bool) -> None:
+    """Remember whether the worker has delivered its standing job. Only the chain orders these jobs,
+    and they need no inputs. So nobody else can be at fault."""
+    worker = state.get(WORKERS, address)
+    if worker is not None and (worker.missed or not is_present):
+        missed = 0 if is_present else worker.missed + 1
+        state.put(WORKERS, address, replace(worker, missed=missed))
 
 
 def strike_worker(env: Environment, address: Address) -> Amount:
@@ -179,6 +190,7 @@ def _keep(env: Environment, worker: Worker) -> None:
         env.state.put(WORKERS, worker.address, worker)
         return
     env.state.put(WORKERS, worker.address, None)
+    keep_marks(env.state, MISSED_BEFORE, worker.address, worker.missed)
     credit(env.state, worker.address, worker.bond)
     env.events.append(WorkerLeft(worker.address, worker.bond))
 
@@ -203,7 +215,16 @@ def _place_to_take(state: State, sender: Address, bond: Amount) -> Place | None:
     return least
 
 
-def _index(state: State, place: Place) -> None:
-    kept = [each for each in state.require(WORKER_INDEX).places if each.address != place.address]
-    insort(kept, place, key=lambda each: each.address)
-    state.put(WORKER_INDEX, b"", WorkerIndex(tuple(kept)))
+def _index(env: Environment, offer: RegisterWorker, sender: Address) -> None:
+    places = env.state.require(WORKER_INDEX).places
+    known = next((place for place in places if place.address == sender), None)
+    since = None
+    if JobKind.STANDING in offer.kinds:
+        since = env.context.height
+        if known is not None and known.standing is not None and offer.bond <= known.bond:
+            since = known.standing
+    place = Place(sender, offer.bond, since)
+    if place != known:
+        kept = [each for each in places if each is not known]
+        insort(kept, place, key=lambda each: each.address)
+        env.state.put(WORKER_INDEX, b"", WorkerIndex(tuple(kept)))

@@ -24,6 +24,7 @@ from p2p_aios.ledger.learning.phases import Cause, change_phase
 from p2p_aios.ledger.learning.records import (
     LearningRound,
     LearningTask,
+    PanelMember,
     RoundPhase,
 )
 from p2p_aios.ledger.learning.tasks import end_round
@@ -69,8 +70,8 @@ def attest_round(env: Environment, sender: Address, action: AttestRound) -> None
     member = replace(learning_round.member(sender), has_attested=True)
     if learning_round.phase in _CLOSED:
         put_round(state, learning_round.with_member(member))
-        if settled is not None and is_wrong(model, action.result, settled):
-            record_wrong(env, learning_round, sender, "attestation_wrong")
+        if settled is not None:
+            _judge(env, task, learning_round, replace(member, result=action.result), settled)
         return
     attested = learning_round.with_member(replace(member, result=action.result))
     weights = panel_weights(state, attested)
@@ -102,19 +103,8 @@ def _settle(
 ) -> None:
     """Judge the attestations, pay the workers, and end the round."""
     for member in learning_round.members:
-        if member.result is not None and is_wrong(task.spec.model, member.result, result):
-            record_wrong(env, learning_round, member.validator, "attestation_wrong")
-    agreeing = [
-        each.validator
-        for each in learning_round.members
-        if each.result is not None and agree(task.spec.model, each.result, result)
-    ]
-    # In proportion to the weight, so that nobody earns more by dividing it among validators.
-    weights = panel_weights(env.state, learning_round)
-    whole = sum(weights[validator] for validator in agreeing)
-    for validator in agreeing:
-        amount = mul_div_floor(task.round_price, weights[validator], whole)
-        credit_work(env, validator, Kind.DECISIONS, amount)
+        if member.result is not None:
+            _judge(env, task, learning_round, member, result)
     if result.score == UNFIT:
         end_unfit(env, task, learning_round)
         return
@@ -128,6 +118,28 @@ def _settle(
     if task.best_score is None or _is_better(result.score, task.best_score):
         advanced = replace(advanced, best=result.aggregate, best_score=result.score)
     end_round(env, advanced, result.aggregate)
+
+
+def _judge(
+    env: Environment,
+    task: LearningTask,
+    learning_round: LearningRound,
+    member: PanelMember,
+    settled: RoundResult,
+) -> None:
+    """Pay a member for the right result, also a late one, or remark a wrong one.
+
+    Only those are paid who had sealed it before any result was public. Their parts of the price
+    follow from the weight, so that nobody earns more by dividing it among validators.
+    """
+    assert member.result is not None
+    if is_wrong(task.spec.model, member.result, settled):
+        record_wrong(env, learning_round, member.validator, "attestation_wrong")
+    elif member.is_independent and agree(task.spec.model, member.result, settled):
+        weights = panel_weights(env.state, learning_round)
+        whole = sum(weights.values())
+        amount = mul_div_floor(task.round_price, weights[member.validator], whole)
+        credit_work(env, member.validator, Kind.DECISIONS, amount)
 
 
 def _is_better(score: Score, other: Score) -> bool:

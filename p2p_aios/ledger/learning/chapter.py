@@ -5,6 +5,8 @@ from typing import Final
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.chapter import Chapter, Rule, Situation
 from p2p_aios.ledger.compute.records import WORKERS
+from p2p_aios.ledger.datasets.registration import check_use
+from p2p_aios.ledger.environment import epoch_of
 from p2p_aios.ledger.learning.attestation import attest_round, check_attestation
 from p2p_aios.ledger.learning.deadlines import advance_tasks
 from p2p_aios.ledger.learning.debts import DEBTS
@@ -41,7 +43,7 @@ from p2p_aios.ledger.learning.rows import (
 from p2p_aios.ledger.learning.sealing import check_seal, seal_result
 from p2p_aios.ledger.learning.submission import submit_task
 from p2p_aios.ledger.learning.tasks import check_task
-from p2p_aios.ledger.registry.records import VALIDATORS
+from p2p_aios.ledger.registry.records import CHAIN, VALIDATORS
 from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
 from p2p_aios.types.learning import (
@@ -97,9 +99,12 @@ def _stored_bytes(_: Params, task: SubmitTask) -> int:
     return task.rounds * (ROUND_BYTES + task.seats * SEAT_BYTES)
 
 
-def _check_task(here: Situation, _: Address, task: SubmitTask) -> None:
+def _check_task(here: Situation, sender: Address, task: SubmitTask) -> None:
     check_task(here.params, task)
     check_examiners(here.state, task)
+    if task.data is not None:
+        epoch = epoch_of(here.state.require(CHAIN).height + 1, here.params)
+        check_use(here.state, sender, epoch, task.data)
 
 
 def _spent_on_task(here: Situation, _: Address, task: SubmitTask) -> int:

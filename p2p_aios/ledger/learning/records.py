@@ -16,6 +16,8 @@ from p2p_aios.units import Address, Amount, Cid, Epoch, Hash, Height
 TASKS_OPEN_MAX: Final = 256
 """Largest number of open tasks. After that, one that locks more coins replaces the cheapest one."""
 Verdicts = Annotated[tuple[Verdict, ...], Size(0, 256 + EXAMINERS_MAX)]
+RETURNED_MAX: Final = 64
+"""Largest number of ranges of free slices in an offer. The smallest ones are forgotten first."""
 TASKS_RECENT_MAX: Final = 64
 """Largest number of finished tasks in the result of `list_tasks`."""
 
@@ -28,6 +30,14 @@ class TaskStatus(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
+class SliceRange:
+    """Slices side by side."""
+
+    first: Count
+    count: Count
+
+
+@dataclass(frozen=True, slots=True)
 class RowOffer:
     """An offer of secret test rows."""
 
@@ -37,9 +47,11 @@ class RowOffer:
     bond: Amount
     """The rest of the bond."""
     used: Count
-    """Number of slices that are reserved for tasks."""
+    """All slices from this number on are free."""
     tasks: Count
     """Number of open tasks that use the offer."""
+    returned: Annotated[tuple[SliceRange, ...], Size(0, RETURNED_MAX)] = ()
+    """Earlier ones that are free again, ascending: see `learning.slices`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,7 +17,9 @@ from p2p_aios.ledger.learning.records import (
     RowOffer,
     RowSeat,
     RowShare,
+    TaskStatus,
 )
+from p2p_aios.ledger.learning.slices import find_slices, return_slices, take_slices
 from p2p_aios.ledger.money.accounts import credit, debit
 from p2p_aios.ledger.money.supply import add
 from p2p_aios.ledger.state import State
@@ -95,7 +97,7 @@ def check_examiners(state: State, spec: SubmitTask) -> tuple[RowOffer, ...]:
         shape = offer.terms.shape
         if shape.columns != inputs or shape.classes > classes:
             raise Invalid("rows_misfit", "the test rows do not fit the model of the task")
-        if offer.terms.slices - offer.used < spec.rounds:
+        if find_slices(offer, spec.rounds) is None:
             raise Invalid("rows_too_few", "an offer has fewer unused slices than the task rounds")
         if offer.bond < spec.bond:
             raise Invalid("bond_too_low", "too little is left of the bond of an examiner")
@@ -108,10 +110,12 @@ def reserve_rows(state: State, spec: SubmitTask) -> tuple[RowShare, ...]:
     """Take one slice of each examiner for each round of a new task. Raises as `check_examiners`."""
     shares = []
     for offer in check_examiners(state, spec):
-        taken = replace(offer, used=offer.used + spec.rounds, tasks=offer.tasks + 1)
-        state.put(ROW_OFFERS, offer.id, taken)
+        first = find_slices(offer, spec.rounds)
+        assert first is not None
+        taken = take_slices(offer, first, spec.rounds)
+        state.put(ROW_OFFERS, offer.id, replace(taken, tasks=offer.tasks + 1))
         terms = offer.terms
-        shares.append(RowShare(offer.id, offer.owner, offer.used, terms.shape.rows, terms.price))
+        shares.append(RowShare(offer.id, offer.owner, first, terms.shape.rows, terms.price))
     return tuple(shares)
 
 
@@ -121,10 +125,13 @@ def rows_price(state: State, spec: SubmitTask) -> int:
 
 
 def release_rows(state: State, task: LearningTask) -> None:
-    """The task has ended. Its examiners can withdraw their offers."""
+    """The task has ended. Its examiners can withdraw their offers, and others can use the slices of
+    rounds that have not opened."""
+    opened = task.round + (task.status is TaskStatus.RUNNING)
     for share in task.rows:
         offer = state.require(ROW_OFFERS, share.offer)
-        state.put(ROW_OFFERS, offer.id, replace(offer, tasks=offer.tasks - 1))
+        left = return_slices(offer, share.first + opened, task.spec.rounds - opened)
+        state.put(ROW_OFFERS, offer.id, replace(left, tasks=offer.tasks - 1))
 
 
 def check_reveal_rows(

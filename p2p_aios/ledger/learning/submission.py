@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.datasets.registration import check_use, count_use
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.learning.ending import find_round, void_round
 from p2p_aios.ledger.learning.phases import Cause
@@ -26,10 +27,14 @@ from p2p_aios.units import Address, Amount, Height, format_amount
 def submit_task(env: Environment, sender: Address, spec: SubmitTask) -> None:
     """Lock the budget and the price of all rounds. The first round can open in the next block.
 
-    Raises Invalid: as `check_task` and `check_examiners`, `too_many_tasks`, `funds_insufficient`.
+    Raises Invalid: as `check_task`, `check_examiners` and `check_use`, `too_many_tasks`,
+    `funds_insufficient`.
     """
     state, height, id = env.state, env.context.height, env.transaction
     check_task(env.context.params, spec)
+    if spec.data is not None:
+        check_use(state, sender, env.context.epoch, spec.data)
+        count_use(state, spec.data)
     escrow = Amount(task_escrow(env.context.params, spec) + rows_price(state, spec))
     _make_room(env, escrow)
     debit(state, sender, escrow)

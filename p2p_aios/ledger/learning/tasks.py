@@ -144,7 +144,7 @@ def _open_round(env: Environment, task: LearningTask, offers: Sequence[Worker]) 
     if len(candidates) < spec.updates_min:
         return False
     seed = draw_seed("seats", state.require(CHAIN).mix, round_key(task.id, task.round))
-    drawn = draw_weighted(seed, candidates, [worker.bond for worker in candidates], spec.seats)
+    drawn = draw_weighted(seed, candidates, [worker.chance for worker in candidates], spec.seats)
     workers = tuple(worker.address for worker in drawn)
     deadline = Height(height + spec.commit_blocks)
     opened = LearningRound(

@@ -4,7 +4,7 @@ from typing import Final
 
 from p2p_aios.errors import Invalid, Trait, invariant
 from p2p_aios.ledger.environment import Environment
-from p2p_aios.ledger.money.records import ACCOUNTS, Account
+from p2p_aios.ledger.money.records import ACCOUNTS, Account, with_more
 from p2p_aios.ledger.state import State
 from p2p_aios.types.money import Transfer, Transferred
 from p2p_aios.units import Address, Amount, format_amount
@@ -30,8 +30,12 @@ def debit(state: State, address: Address, amount: int) -> None:
 
 def credit(state: State, address: Address, amount: int) -> None:
     """Add units to an account. The caller must take them from somewhere else in the same block."""
-    if amount:
-        account = account_of(state, address)
+    if not amount:
+        return
+    account = state.peek(ACCOUNTS, address) or _EMPTY
+    if isinstance(account, bytes):
+        state.put(ACCOUNTS, address, with_more(account, amount))
+    else:
         state.put(ACCOUNTS, address, Account(Amount(account.balance + amount), account.nonce))
 
 

@@ -4,6 +4,7 @@ from typing import Final
 
 from p2p_aios.ledger.chapter import Chapter, Rule
 from p2p_aios.ledger.money.accounts import apply_transfer
+from p2p_aios.ledger.money.history import SUPPLY_HISTORY
 from p2p_aios.ledger.money.queries import QUERIES
 from p2p_aios.ledger.money.records import ACCOUNTS, SUPPLY
 from p2p_aios.ledger.money.supply import accrue_reward
@@ -14,7 +15,7 @@ MONEY: Final = Chapter(
     version=1,
     rules=(Rule(Transfer, apply_transfer, spends=lambda _, __, transfer: transfer.amount),),
     events=(Transferred,),
-    tables=(SUPPLY, ACCOUNTS),
+    tables=(SUPPLY, ACCOUNTS, SUPPLY_HISTORY),
     begin_block=accrue_reward,
     queries=QUERIES,
 )

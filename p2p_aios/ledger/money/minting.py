@@ -8,6 +8,7 @@ of each block reward.
 from dataclasses import dataclass, replace
 
 from p2p_aios.ledger.environment import Environment
+from p2p_aios.ledger.money.history import record_step
 from p2p_aios.ledger.money.records import SUPPLY, SUPPLY_PER_SATOSHI
 from p2p_aios.ledger.money.supply import block_reward
 from p2p_aios.units import Amount
@@ -29,11 +30,11 @@ def follow_dormant(env: Environment, dormant_sat: int) -> SupplyChange:
     Runs at the start of an epoch, before the reward of the block.
     """
     params, supply = env.context.params, env.state.require(SUPPLY)
-    change = SUPPLY_PER_SATOSHI * (dormant_sat - supply.dormant_sat)
-    settled = min(supply.burn_debt, max(0, change))
-    minted = max(0, change) - settled
-    burned = min(supply.reserve // 2, max(0, -change))
-    debt = Amount(supply.burn_debt - settled + max(0, -change) - burned)
+    growth = SUPPLY_PER_SATOSHI * (dormant_sat - supply.dormant_sat)
+    settled = min(supply.burn_debt, max(0, growth))
+    minted = max(0, growth) - settled
+    burned = min(supply.reserve // 2, max(0, -growth))
+    debt = Amount(supply.burn_debt - settled + max(0, -growth) - burned)
     reserve = Amount(supply.reserve + minted - burned)
     era_blocks = params.era_epochs * params.epoch_blocks
     blocks_left = era_blocks - (env.context.height - 1) % era_blocks
@@ -48,4 +49,6 @@ def follow_dormant(env: Environment, dormant_sat: int) -> SupplyChange:
             reward=block_reward(reserve, params, blocks_left),
         ),
     )
-    return SupplyChange(Amount(minted), Amount(burned), debt)
+    change = SupplyChange(Amount(minted), Amount(burned), debt)
+    record_step(env, change.minted, change.burned)
+    return change

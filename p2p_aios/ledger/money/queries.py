@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from p2p_aios.ledger.money.accounts import account_of
+from p2p_aios.ledger.money.history import SUPPLY_HISTORY, SupplyStep, SupplySteps
 from p2p_aios.ledger.money.records import ACCOUNTS, SUPPLY
 from p2p_aios.ledger.query import NoParameters, query
 from p2p_aios.ledger.registry.records import CHAIN
@@ -81,4 +82,11 @@ def get_supply(state: State, _: Params, __: NoParameters) -> SupplyView:
     )
 
 
-QUERIES: Final = (get_account, get_supply)
+@query("supply.history", NoParameters, SupplySteps)
+def list_supply_steps(state: State, _: Params, __: NoParameters) -> tuple[SupplyStep, ...]:
+    """The supply at all times when the block reward was set again, from the first block on."""
+    history = state.get(SUPPLY_HISTORY)
+    return () if history is None else history.steps
+
+
+QUERIES: Final = (get_account, get_supply, list_supply_steps)

@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from typing import Annotated, Any, Final
 
+from p2p_aios.codec import cbor
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.ledger.table import Count, Table, table
 from p2p_aios.units import Amount
@@ -72,8 +73,23 @@ class Supply:
 
 
 SUPPLY: Final = table(b"\x01", Supply)
-ACCOUNTS: Final = table(b"\x02", Account, holds=lambda account: account.balance)
+
+
+def _balance_in(encoded: bytes) -> int:
+    """The balance is the first field, so it begins after the head of the array."""
+    return cbor.read_count(encoded, 1)[0]
+
+
+ACCOUNTS: Final = table(
+    b"\x02", Account, holds=lambda account: account.balance, holds_encoded=_balance_in
+)
 """By address."""
+
+
+def with_more(encoded: bytes, amount: int) -> bytes:
+    """An encoded account whose balance has grown. The rest of the record stays as it is."""
+    balance, end = cbor.read_count(encoded, 1)
+    return encoded[:1] + cbor.encode_count(balance + amount) + encoded[end:]
 
 
 def account_key(address: bytes) -> bytes:

@@ -5,6 +5,7 @@ from typing import Any, Literal
 
 from p2p_aios.errors import invariant
 from p2p_aios.ledger.environment import Environment, is_era_start
+from p2p_aios.ledger.money.history import record_step
 from p2p_aios.ledger.money.records import SUPPLY, Held, Supply
 from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
@@ -60,6 +61,7 @@ def accrue_reward(env: Environment) -> None:
         # `blocks_left` includes the current block, so at the start of an era it is the whole era.
         reward = block_reward(supply.reserve, params, era_blocks)
         state.put(SUPPLY, b"", replace(supply, reward=reward))
+        record_step(env, minted=0, burned=0)
     supply = state.require(SUPPLY)
     burned = Amount(min(supply.burn_debt, supply.reward // 2))
     if burned:

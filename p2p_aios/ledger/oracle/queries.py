@@ -22,6 +22,8 @@ class OracleView:
     """The next update of the supply."""
     date_s: Natural
     """Its date, in seconds since 1970, in the median time of bitcoin blocks."""
+    asks_s: Natural
+    """When validators are asked, in seconds since 1970, in the time of this chain."""
     phase: OraclePhase
     opened: Epoch
     deadline: Height
@@ -42,10 +44,12 @@ def get_oracle(state: State, _: Params, __: NoParameters) -> OracleView | None:
     oracle = state.get(ORACLE)
     if oracle is None:
         return None
-    date_s = read_parameters(state, NAME, OracleParameters).date_s(oracle.update)
+    schedule = read_parameters(state, NAME, OracleParameters)
+    date_s = schedule.date_s(oracle.update)
     return OracleView(
         oracle.update,
         date_s,
+        date_s + schedule.delay_s,
         oracle.phase,
         oracle.opened,
         oracle.deadline,

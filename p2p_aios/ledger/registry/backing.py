@@ -6,13 +6,14 @@ an active validator counts for itself, and everybody else for the one validator 
 epoch has to read only the validators.
 """
 
+from collections.abc import Mapping
 from dataclasses import replace
 from typing import Final
 
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.registry.records import VALIDATOR_INDEX, VALIDATORS, Validator
-from p2p_aios.ledger.shares.influence import comparable, grown, rebase_influence, units_of
+from p2p_aios.ledger.shares.influence import comparable, rebase_influence, units_of
 from p2p_aios.ledger.shares.records import CONTRIBUTIONS, Contribution
 from p2p_aios.ledger.shares.units import REBASE_HALVINGS
 from p2p_aios.ledger.state import State
@@ -32,15 +33,15 @@ def influence_of(state: State, address: Address) -> int:
     return comparable(state, address, contribution_of(state, address).influence)
 
 
-def store_rewarded(
-    env: Environment, address: Address, contribution: Contribution, pay: int
-) -> None:
-    """Store a contribution, with more influence for settled pay. It also counts for the validator
-    that this address backs. `contribution` still has the influence that is in the state."""
-    influence = grown(env, address, contribution.influence, pay)
-    env.state.put(CONTRIBUTIONS, address, replace(contribution, influence=influence))
-    more = comparable(env.state, address, Sum(influence - contribution.influence))
-    _shift(env.state, represented_by(env.state, address), more)
+def strengthen(state: State, gains: Mapping[Address, int]) -> None:
+    """Let new influence count for those who vote with it.
+
+    gains: by validator, in the units of `Validator.influence`. Others and inactive ones get none.
+    """
+    for address, influence in gains.items():
+        validator = state.get(VALIDATORS, address)
+        if validator is not None and validator.is_active:
+            _shift(state, validator, influence)
 
 
 def forfeit_influence(state: State, address: Address) -> None:

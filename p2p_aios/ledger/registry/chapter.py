@@ -4,6 +4,7 @@ from typing import Final
 
 from p2p_aios.ledger.chapter import Chapter, Rule, Situation
 from p2p_aios.ledger.environment import Environment, epoch_of
+from p2p_aios.ledger.registry.absence import check_return, note_absence, return_validator
 from p2p_aios.ledger.registry.backing import back_validator, check_backing, follow_rebase
 from p2p_aios.ledger.registry.beacon import apply_reveal, check_anchor, set_beacon_anchor
 from p2p_aios.ledger.registry.committees import turn_committees
@@ -32,11 +33,14 @@ from p2p_aios.types.registry import (
     RegisterValidator,
     ReportEvidence,
     RetireValidator,
+    ReturnValidator,
     SetBeaconAnchor,
+    ValidatorAway,
     ValidatorBacked,
     ValidatorLeft,
     ValidatorRegistered,
     ValidatorRetired,
+    ValidatorReturned,
 )
 from p2p_aios.units import Address
 
@@ -79,7 +83,18 @@ def _begin_block(env: Environment) -> None:
     apply_reveal(env)
 
 
+def _check_return(here: Situation, sender: Address, _: ReturnValidator) -> None:
+    check_return(here.state, sender)
+
+
+def _is_free_return(here: Situation, sender: Address, _: ReturnValidator) -> bool:
+    """Always, because it takes an hour until a validator can do it again."""
+    check_return(here.state, sender)
+    return True
+
+
 def _end_epoch(env: Environment) -> None:
+    note_absence(env)
     turn_committees(env)
     return_bonds(env)
 
@@ -98,6 +113,12 @@ REGISTRY: Final = Chapter(
             stores=_stored_bytes,
         ),
         Rule(RetireValidator, retire_validator, check=_check_retirement),
+        Rule(
+            ReturnValidator,
+            return_validator,
+            check=_check_return,
+            is_free=_is_free_return,
+        ),
         Rule(BackValidator, back_validator, check=_check_backing),
     ),
     events=(
@@ -106,6 +127,8 @@ REGISTRY: Final = Chapter(
         ValidatorRetired,
         ValidatorLeft,
         ValidatorBacked,
+        ValidatorAway,
+        ValidatorReturned,
     ),
     tables=(
         CHAIN,

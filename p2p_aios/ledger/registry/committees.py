@@ -3,7 +3,8 @@
 The end of epoch e fixes the members of epoch e + 2. The end of epoch e + 1 fixes its seed.
 
 The validators with the most influence get seats, if they have at least 1/256 of it all. Small
-committees also admit validators with less, so that four seats are taken.
+committees also admit validators with less, so that four seats are taken. The influence of a
+validator that is away does not count (`ledger.registry.absence`).
 """
 
 from collections.abc import Sequence
@@ -22,13 +23,17 @@ from p2p_aios.ledger.registry.records import (
 from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
 from p2p_aios.types.committee import Committee, Member
-from p2p_aios.units import ZERO_HASH, Epoch
+from p2p_aios.units import ZERO_HASH, Epoch, Sum
 
 CAPPED_SEATS_MIN: Final = 4
 """In a committee with at least this many seats, no seat has more than 30 % of the weight."""
 SEAT_DIVISOR: Final = 256
 """A seat needs at least one part in so many of all influence, unless there are free seats below
 `CAPPED_SEATS_MIN`."""
+ABSENT_DIVISOR: Final = 3
+"""At most one part in so many of all influence is left out because its validators are away.
+Otherwise, whoever can keep others off the network could do so with one third after the other, and
+in the end have a small rest and the whole chain."""
 WEIGHT_SUM: Final = 10_000
 """Weights before the limit of 30 % add up to this, apart from rounding."""
 
@@ -38,7 +43,7 @@ def elect(validators: Sequence[Validator], seats_max: int) -> tuple[Member, ...]
 
     validators: at least one.
     """
-    ranked = sorted(validators, key=lambda each: (-each.influence, each.address))
+    ranked = sorted(_without_absent(validators), key=lambda each: (-each.influence, each.address))
     total = sum(each.influence for each in ranked)
     strong = sum(each.influence * SEAT_DIVISOR >= total for each in ranked) if total else 0
     seated = ranked[: min(seats_max, max(strong, CAPPED_SEATS_MIN))]
@@ -48,6 +53,18 @@ def elect(validators: Sequence[Validator], seats_max: int) -> tuple[Member, ...]
         Member(each.address, each.public_key, each.peer_id, weight)
         for each, weight in zip(ordered, cap_weights(shares), strict=True)
     )
+
+
+def _without_absent(validators: Sequence[Validator]) -> list[Validator]:
+    """The validators. Those that are away have no influence, those with the least first."""
+    total, left_out = sum(each.influence for each in validators), 0
+    counted = [each for each in validators if not each.is_away]
+    absent = (each for each in validators if each.is_away)
+    for each in sorted(absent, key=lambda each: (each.influence, each.address)):
+        is_left_out = ABSENT_DIVISOR * (left_out + each.influence) <= total
+        left_out += each.influence
+        counted.append(replace(each, influence=Sum(0)) if is_left_out else each)
+    return counted
 
 
 def cap_weights(influences: Sequence[int]) -> tuple[int, ...]:

@@ -51,6 +51,8 @@ class ValidatorView:
     """Number of blocks that it has proposed in this epoch."""
     wrong_attestations: Natural
     """Number of all its attestations that differed from the settled result."""
+    is_away: bool
+    """Whether it gets no seat because its node was off for a long time."""
 
 
 Validators = Annotated[tuple[ValidatorView, ...], Size(0, LISTING_MAX)]
@@ -122,6 +124,7 @@ def view_validator(
         influence_share=Fixed(mul_div_floor(validator.influence, FIXED_ONE, influence_total or 1)),
         blocks=validator.proposed,
         wrong_attestations=validator.wrong_attestations,
+        is_away=validator.is_away,
     )
 
 

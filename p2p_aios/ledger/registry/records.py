@@ -65,6 +65,10 @@ class Validator:
     influence: Sum
     """Its own influence and that of its backers, in growing units: see `ledger.shares.influence`. 0
     if it is not active."""
+    silent_epochs: Count = 0
+    """Epochs in a row in which it had a seat and proposed no block."""
+    is_away: bool = False
+    """Whether its node is probably off: see `ledger.registry.absence`."""
 
 
 def new_validator(

@@ -9,7 +9,7 @@ from p2p_aios.ledger.environment import epoch_of
 from p2p_aios.ledger.query import query
 from p2p_aios.ledger.registry.backing import contribution_of, represented_by
 from p2p_aios.ledger.registry.records import CHAIN, VALIDATORS, epoch_key
-from p2p_aios.ledger.scores.formula import REWARD_DIVISOR, reward_of
+from p2p_aios.ledger.scores.formula import reward_limit, reward_of
 from p2p_aios.ledger.scores.records import EPOCH_POOLS, PROGRESS, EpochPool
 from p2p_aios.ledger.scores.scoring import reputation_of
 from p2p_aios.ledger.shares.influence import decayed
@@ -36,8 +36,9 @@ class KindRewardView:
     """Sum of the Pash of all contributors."""
     reward: Amount | None
     reason: Code
-    """`share_of_pool`, `half_of_pash` (the limit for ordered work), `no_pash`, `too_little` (less
-    than the smallest unit), or `forgotten` (its epoch has ended long ago)."""
+    """`share_of_pool`, `half_of_pash` (the limit for ordered work), `part_of_bond` (the limit for
+    standing work), `no_pash`, `too_little` (less than the smallest unit), or `forgotten` (its epoch
+    has ended long ago)."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +71,8 @@ class ContributionView:
     kinds: Annotated[tuple[KindStandingView, ...], Size(0, KINDS_COUNT)]
     """All kinds of work that it has done."""
     influence: Amount
-    """All rewards that it ever got. Those from four weeks ago count half."""
+    """All rewards that it ever got: those from four weeks ago count half, and those for ordered
+    work one sixteenth."""
     counts_for: Address | None
     """The validator that votes with its influence."""
 
@@ -166,8 +168,8 @@ def _view_reward(pool: EpochPool | None, score: KindScore) -> KindRewardView:
     elif not reward:
         reason = "too_little"
     else:
-        is_limited = score.kind is not Kind.BLOCKS and reward == pash // REWARD_DIVISOR
-        reason = "half_of_pash" if is_limited else "share_of_pool"
+        limit = "part_of_bond" if score.kind is Kind.STANDING else "half_of_pash"
+        reason = limit if reward == reward_limit(score.kind, score.pash) else "share_of_pool"
     return KindRewardView(score.kind, value, pash, whole.amount, Amount(whole.pash), reward, reason)
 
 

@@ -1,33 +1,31 @@
-"""Credits work to contributors, and pays them for earlier epochs.
+"""Credits work to contributors.
 
-A contributor has the scores of one epoch only. New work in a later epoch first pays the old one. So
-it does not matter in which block somebody is paid.
+A contributor has unpaid work of one epoch only. New work in a later epoch first pays the old one.
+So it does not matter in which block somebody is paid.
 """
 
 from dataclasses import replace
 
 from p2p_aios.ledger.environment import Environment
-from p2p_aios.ledger.money.accounts import credit
-from p2p_aios.ledger.registry.backing import contribution_of, store_rewarded
-from p2p_aios.ledger.registry.records import VALIDATORS, epoch_key
+from p2p_aios.ledger.registry.backing import contribution_of
 from p2p_aios.ledger.scores.formula import (
     NEWCOMER,
+    UNORDERED,
     pash_of,
     reputation_after,
-    reward_of,
     value_of,
 )
-from p2p_aios.ledger.scores.records import EPOCH_POOLS, PROGRESS
+from p2p_aios.ledger.scores.payday import pay_due
+from p2p_aios.ledger.scores.records import PROGRESS
 from p2p_aios.ledger.shares.records import (
     CONTRIBUTIONS,
     Contribution,
     KindScore,
     KindScores,
-    Payout,
     Reputation,
 )
 from p2p_aios.ledger.state import State
-from p2p_aios.types.contribution import Kind, RewardPaid
+from p2p_aios.types.contribution import Kind
 from p2p_aios.units import FIXED_ONE, Address, Amount, Fixed, Sum, mul_div_floor
 
 
@@ -36,25 +34,27 @@ def credit_work(
 ) -> Amount:
     """Credit one receipt of accepted work. Returns its Pash.
 
-    amount: the units that were burned for the work, or for blocks, their number in AIOS.
+    amount: see `scores.formula`; for blocks, it is their number in AIOS.
     impact, whole: the measured impact is impact / whole, between 0 and 1.
     """
-    pay_due(env, address)
+    pay_due(env, (address,))
+    if kind not in UNORDERED:
+        # Work without impact is no reason to trust somebody.
+        useful = mul_div_floor(amount, impact, whole)
+        judge_work(env, address, kind, useful, is_good=True)
     old = contribution_of(env.state, address)
     value = value_of(amount, env.context.params.contributions[kind - 1].value)
     pash = pash_of(value, reputation_of(old, kind), impact, whole)
     credited = replace(
         old,
         pash=Sum(old.pash + pash),
+        reward=None,
         epoch=env.context.epoch,
-        scores=_with_score(old.scores, KindScore(kind, Sum(value), Sum(pash))),
+        work=_with_score(old.scores, KindScore(kind, Sum(value), Sum(pash))),
+        former=old.payout,
     )
     env.state.put(CONTRIBUTIONS, address, credited)
     _count_pash(env, kind, pash)
-    if kind is not Kind.BLOCKS:
-        # Work without impact is no reason to trust somebody.
-        useful = mul_div_floor(amount, impact, whole)
-        judge_work(env, address, kind, useful, is_good=True)
     return Amount(pash)
 
 
@@ -80,37 +80,11 @@ def reputation_of(contribution: Contribution, kind: Kind) -> Fixed:
     return next(found, NEWCOMER)
 
 
-def pay_due(env: Environment, address: Address) -> None:
-    """Pay a contributor for the epoch of its scores, if this epoch has ended."""
-    state, old = env.state, contribution_of(env.state, address)
-    if not old.scores or old.epoch == env.context.epoch:
-        return
-    reward = _take_reward(state, old)
-    paid = replace(old, pash=Sum(0), scores=(), payout=Payout(old.epoch, old.scores, reward))
-    store_rewarded(env, address, paid, reward)
-    if reward:
-        validator = state.get(VALIDATORS, address)
-        recipient = address if validator is None else validator.owner
-        credit(state, recipient, reward)
-        env.events.append(RewardPaid(old.epoch, address, recipient, reward))
-
-
 def _set_reputation(state: State, address: Address, kind: Kind, level: Fixed) -> None:
     old = contribution_of(state, address)
     kept = [each for each in old.reputations if each.kind is not kind]
     judged = sorted([*kept, Reputation(kind, level)], key=lambda each: each.kind)
     state.put(CONTRIBUTIONS, address, replace(old, reputations=tuple(judged)))
-
-
-def _take_reward(state: State, old: Contribution) -> Amount:
-    """Take the reward for all scores from the pool of their epoch."""
-    if not old.pash:
-        # The walk over all contributors skips those without Pash. So the pool may be gone by now.
-        return Amount(0)
-    pool = state.require(EPOCH_POOLS, epoch_key(old.epoch))
-    reward = sum(reward_of(each.kind, pool.kinds[each.kind - 1], each.pash) for each in old.scores)
-    state.put(EPOCH_POOLS, epoch_key(old.epoch), replace(pool, left=Amount(pool.left - reward)))
-    return Amount(reward)
 
 
 def _with_score(scores: KindScores, new: KindScore) -> KindScores:

@@ -30,6 +30,13 @@ def grown(env: Environment, address: Address, influence: Sum, pay: int) -> Sum:
     return Sum(influence + (pay * growth(epochs) >> GROWTH_BITS))
 
 
+def common_growth(env: Environment) -> int | None:
+    """How much influence a unit of pay adds in this epoch, with `units.GROWTH_BITS` fractional
+    bits. None during a rebase: then it is not the same for everybody."""
+    units = units_of(env.state)
+    return growth(env.context.epoch - units.base) if units.cursor is None else None
+
+
 def comparable(state: State, address: Address, influence: Sum) -> int:
     """The influence in units that are the same for all participants of this block."""
     return influence << REBASE_HALVINGS if has_new_units(units_of(state), address) else influence

@@ -16,7 +16,7 @@ from p2p_aios.ledger.shares.records import (
 )
 from p2p_aios.ledger.shares.units import Line
 from p2p_aios.trie.codec import PASH_CODEC, state_path
-from p2p_aios.trie.lookup import leaves, lookup
+from p2p_aios.trie.lookup import leaf_keys, lookup
 from p2p_aios.trie.nodes import Read, link_of, nibbles_of
 from p2p_aios.trie.proof import prove
 from p2p_aios.trie.weighing import draw, sums_until
@@ -74,7 +74,7 @@ class Shares:
         """Same as `after`, but only those with Pash. The others cost no time."""
 
         def has_pash(reference: bytes) -> bool:
-            return PASH_CODEC.totals(reference)[Measure.PASH] > 0
+            return PASH_CODEC.has_sum(reference, Measure.PASH)
 
         return tuple(islice(self._after(previous, has_pash), count))
 
@@ -83,9 +83,9 @@ class Shares:
     ) -> Iterator[Address]:
         # One nibble more than the path itself, so that the next path is the first one.
         first = b"" if previous is None else nibbles_of(contribution_path(previous)) + b"\0"
-        for _, leaf in leaves(PASH_CODEC, self.read, self.root, first, is_wanted):
-            if leaf.key.startswith(CONTRIBUTIONS.prefix):
-                yield _address(leaf.key)
+        for key in leaf_keys(PASH_CODEC, self.read, self.root, first, is_wanted):
+            if key.startswith(CONTRIBUTIONS.prefix):
+                yield _address(key)
 
     def _line(self, weight: Measure) -> Line:
         cursor = self._units().cursor if weight is Measure.INFLUENCE else None

@@ -85,6 +85,8 @@ class Chain:
         self.store = store
         self._writer = writer
         self._executing = trio.Lock()
+        self._thread = trio.CapacityLimiter(1)
+        """Of its own. Requests of strangers may use all other threads, and wait for the disk."""
         self._branches = Branches()
         tip = store.tip()
         invariant(tip is not None, "an opened chain has its genesis")
@@ -158,7 +160,7 @@ class Chain:
             return built
 
         async with self._executing:
-            candidate, rejected = await trio.to_thread.run_sync(work)
+            candidate, rejected = await trio.to_thread.run_sync(work, limiter=self._thread)
             return self._keep(candidate), rejected
 
     async def execute(
@@ -185,7 +187,7 @@ class Chain:
                 self._next_id = executed.change.next_id
                 return executed
 
-            return self._keep(await trio.to_thread.run_sync(work))
+            return self._keep(await trio.to_thread.run_sync(work, limiter=self._thread))
 
     async def finalize(
         self, blocks: Sequence[Hash], certificate: Certificate

@@ -1,6 +1,7 @@
 """Answers requests of peers: status of this node, final blocks, blobs, and other peers."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
+from typing import Final
 
 import trio
 
@@ -10,6 +11,7 @@ from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.peers.introductions import Introductions
 from p2p_aios.storage.blobs import BlobStore
+from p2p_aios.storage.columns import ColumnStore
 from p2p_aios.types.block import BLOCK_BYTES_MAX, Block, FinalizedBlock
 from p2p_aios.types.request import (
     CHUNK_BYTES_MAX,
@@ -19,10 +21,12 @@ from p2p_aios.types.request import (
     GetAddresses,
     GetBlob,
     GetBlocks,
+    GetSmallBlobs,
     GetStatus,
     HasBlob,
     MemberAddresses,
     Response,
+    SmallBlobs,
     Status,
     blocks_that_fit,
     decode_request,
@@ -31,16 +35,25 @@ from p2p_aios.types.request import (
 from p2p_aios.types.vote import Certificate
 from p2p_aios.units import Cid
 
+_HEAD_BYTES: Final = 5
+"""Largest size of the CBOR head before a blob."""
+
 
 class Answering:
     """The answering side of the request protocol."""
 
     def __init__(
-        self, chain: Chain, blobs: BlobStore, introductions: Introductions | None = None
+        self,
+        chain: Chain,
+        blobs: BlobStore,
+        introductions: Introductions | None = None,
+        columns: ColumnStore | None = None,
     ) -> None:
+        """columns: what this node stores for others."""
         self._chain = chain
         self._blobs = blobs
         self._introductions = introductions
+        self._columns = columns
 
     async def answer(self, peer: bytes, payload: bytes) -> bytes:
         """Answer a request. Raises Invalid if it is malformed, and Unavailable(`blob_absent`)."""
@@ -51,6 +64,8 @@ class Answering:
                 response: Response = await trio.to_thread.run_sync(self._blocks, request)
             case GetBlob() as request:
                 response = await trio.to_thread.run_sync(self._chunk, request)
+            case GetSmallBlobs(cids=cids):
+                response = await trio.to_thread.run_sync(self._small_blobs, cids)
             case GetAddresses(own=own):
                 known = self._introductions
                 response = MemberAddresses(()) if known is None else known.introduce(peer, own)
@@ -81,11 +96,33 @@ class Answering:
         size = self._size(request.cid)
         data = self._blobs.read(request.cid, request.offset, CHUNK_BYTES_MAX)
         if data is None:
-            raise _absent(request.cid)
+            data = self._read_column(request)
         return BlobChunk(size, request.offset, data)
+
+    def _small_blobs(self, cids: Sequence[Cid]) -> SmallBlobs:
+        """Those that fit into one response."""
+        found: list[bytes | None] = []
+        room = CHUNK_BYTES_MAX
+        for cid in cids:
+            room -= _HEAD_BYTES
+            size = self._blobs.size(cid)
+            fits = size is not None and size <= room
+            data = self._blobs.read(cid, 0, room) if fits else None
+            room -= 0 if data is None else len(data)
+            found.append(data)
+        return SmallBlobs(tuple(found))
+
+    def _read_column(self, request: GetBlob) -> bytes:
+        """Part of a fragment or map that this node stores for others."""
+        found = None if self._columns is None else self._columns.find(request.cid)
+        if found is None:
+            raise _absent(request.cid)
+        return found[request.offset : request.offset + CHUNK_BYTES_MAX]
 
     def _size(self, cid: Cid) -> int:
         size = self._blobs.size(cid)
+        if size is None and self._columns is not None:
+            size = self._columns.size_of(cid)
         if size is None:
             raise _absent(cid)
         return size

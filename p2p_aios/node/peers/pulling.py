@@ -1,4 +1,4 @@
-"""Fetches blobs from peers in chunks, and decides which peers to ask.
+"""Fetches blobs from peers in chunks.
 
 A dishonest peer can say that it has a blob, and then send it slowly until the window of a round is
 over. Four rules protect the node against this:
@@ -7,26 +7,30 @@ over. Four rules protect the node against this:
 - Only a few unknown peers are asked.
 - Peers that were too slow are asked last for some time.
 - Each transfer has a time limit, which depends on the size of the blob.
+
+`searching` implements the first three.
 """
 
-import hashlib
 import logging
-import random
-from io import BytesIO
+import math
+from collections.abc import Collection, Sequence
 from typing import BinaryIO, Final
 
 import trio
 
-from p2p_aios.codec.cid import cid_of_digest, format_cid
+from p2p_aios.codec.cid import digest_of, format_cid, hasher_of
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.network.node import Network
 from p2p_aios.network.penalties import GARBAGE
+from p2p_aios.node.peers.searching import Search, Speeds
 from p2p_aios.types.request import (
     CHUNK_BYTES_MAX,
     RESPONSE_BYTES_MAX,
     BlobChunk,
     GetBlob,
+    GetSmallBlobs,
     RequestRefused,
+    SmallBlobs,
     decode_response,
     encode_request,
 )
@@ -40,12 +44,6 @@ BYTES_PER_S_MIN: Final = 1 << 20
 PAUSE_S: Final = 0.3
 """Pause before all peers are asked again. A blob may reach its home node a moment after the
 transaction that reveals it."""
-STRANGERS_MAX: Final = 16
-"""Largest number of unknown peers in one attempt. The next attempt selects again."""
-SLOW_S: Final = 60.0
-"""For how long a slow peer is asked last."""
-SLOW_MAX: Final = 256
-"""Largest number of peers in the list of slow ones."""
 
 log = logging.getLogger(__name__)
 
@@ -56,28 +54,27 @@ class Puller:
     def __init__(self, network: Network, blob_bytes_max: int) -> None:
         self._network = network
         self._blob_bytes_max = blob_bytes_max
-        self._slow_until_s: dict[bytes, float] = {}
+        self._speeds = Speeds()
 
-    async def pull(self, cid: Cid, bytes_max: int, rounds: int) -> bytes:
-        """Fetch and check a blob. Raises Unavailable(`blob_absent`)."""
-        file = BytesIO()
-        await self.pull_into(file, cid, bytes_max, rounds)
-        return file.getvalue()
-
-    async def pull_into(self, file: BinaryIO, cid: Cid, bytes_max: int, rounds: int) -> None:
-        """Write a blob to `file` in chunks, and check it.
+    async def pull_into(
+        self,
+        file: BinaryIO,
+        cid: Cid,
+        bytes_max: int,
+        rounds: int,
+        holders: Collection[bytes] = (),
+    ) -> None:
+        """Write a blob to `file` in chunks, and check it. holders: peers that should have it.
 
         Raises Unavailable: `blob_absent`, `storage_failed`.
         """
-        too_slow: set[bytes] = set()
+        too_slow, limit = set[bytes](), min(bytes_max, self._blob_bytes_max)
         for attempt in range(rounds):
             if attempt:
                 await trio.sleep(PAUSE_S)
-            for peer in self._peers():
-                if peer in too_slow:
-                    continue
+            search = Search(self._network, self._speeds, cid, holders, too_slow, limit)
+            while (peer := await search.next_peer()) is not None:
                 try:
-                    limit = min(bytes_max, self._blob_bytes_max)
                     return await self._pull_from(peer, cid, file, limit)
                 except OSError as error:
                     raise Unavailable("storage_failed", f"cannot store a blob: {error}") from error
@@ -87,14 +84,39 @@ class Puller:
                         too_slow.add(peer)
         raise Unavailable("blob_absent", f"no peer serves {format_cid(cid)}", Trait.UNSERVED)
 
-    def _peers(self) -> list[bytes]:
-        """The peers to ask, in this order."""
-        now_s = trio.current_time()
-        peers = [connection.peer for connection in self._network.peers.connected()]
+    def known_peers(self, count: int) -> list[bytes]:
+        """Connected peers from the configuration or the committee. The quickest ones come first."""
+        peers = [each.peer for each in self._network.peers.connected()]
         known = [peer for peer in peers if self._network.host.is_known(peer)]
-        strangers = [peer for peer in peers if not self._network.host.is_known(peer)]
-        chosen = random.sample(strangers, min(STRANGERS_MAX, len(strangers)))
-        return sorted(known + chosen, key=lambda peer: self._slow_until_s.get(peer, 0.0) > now_s)
+        return sorted(known, key=lambda peer: self._speeds.get(peer) or 0.0)[:count]
+
+    async def pull_together(self, peer: bytes, cids: Sequence[Cid]) -> dict[Cid, bytes]:
+        """Small blobs that a peer should have, with one request. The data is not checked yet.
+
+        Blobs that the peer does not send are missing in the result. A peer that was too slow lately
+        is not asked.
+        """
+        if self._speeds.get(peer) == math.inf:
+            return {}
+        begun_s = trio.current_time()
+        try:
+            answer = await self._network.requests.request(
+                peer,
+                encode_request(GetSmallBlobs(tuple(cids))),
+                deadline_s=CHUNK_S_MAX,
+                bytes_max=RESPONSE_BYTES_MAX,
+            )
+            found = decode_response(answer)
+            if not isinstance(found, SmallBlobs) or len(found.blobs) != len(cids):
+                raise self.blame(peer, "answer_malformed", "the answer is not the requested blobs")
+        except (Invalid, Unavailable) as error:
+            log.debug("%d blobs: %s", len(cids), error)
+            if error.has(Trait.SLOW):
+                self._speeds.note(peer, math.inf)
+            return {}
+        self._speeds.note(peer, trio.current_time() - begun_s)
+        pairs = zip(cids, found.blobs, strict=True)
+        return {cid: data for cid, data in pairs if data is not None}
 
     async def _pull_from(self, peer: bytes, cid: Cid, file: BinaryIO, bytes_max: int) -> None:
         """Raises Unavailable if the peer has no such blob or is too slow.
@@ -103,13 +125,10 @@ class Puller:
         """
         with trio.move_on_after(CHUNK_S_MAX) as patience:
             digest = await self._pull_chunks(peer, cid, file, bytes_max, patience)
-            if cid_of_digest(digest, cid[1]) != cid:
-                raise self._blame(peer, "blob_mismatch", "the data does not match the CID")
+            if digest != digest_of(cid):
+                raise self.blame(peer, "blob_mismatch", "the data does not match the CID")
             return
-        self._slow_until_s.pop(peer, None)
-        self._slow_until_s[peer] = trio.current_time() + SLOW_S
-        if len(self._slow_until_s) > SLOW_MAX:
-            del self._slow_until_s[next(iter(self._slow_until_s))]
+        self._speeds.note(peer, math.inf)
         raise Unavailable("request_timed_out", "the peer was too slow", Trait.SLOW)
 
     async def _pull_chunks(
@@ -120,13 +139,13 @@ class Puller:
         bytes_max: int,
         patience: trio.CancelScope,
     ) -> bytes:
-        """Write the blob to `file`, from its beginning. Returns the sha256 of the blob."""
+        """Write the blob to `file`, from its beginning. Returns the digest of the blob."""
         file.seek(0)
         file.truncate()
-        digest, size = hashlib.sha256(), 0
+        hasher, size, begun_s = hasher_of(cid), 0, trio.current_time()
 
         def take(piece: bytes) -> None:
-            digest.update(piece)
+            hasher.update(piece)
             file.write(piece)
 
         while True:
@@ -147,15 +166,17 @@ class Puller:
                     Trait.UNSERVED,
                 )
             if not isinstance(chunk, BlobChunk) or not _is_next(chunk, size):
-                raise self._blame(peer, "answer_malformed", "the answer is not the requested chunk")
+                raise self.blame(peer, "answer_malformed", "the answer is not the requested chunk")
             if size == 0:
                 patience.deadline += chunk.size / BYTES_PER_S_MIN
+                self._speeds.note(peer, trio.current_time() - begun_s)
             await trio.to_thread.run_sync(take, chunk.data)
             size += len(chunk.data)
             if size == chunk.size:
-                return digest.digest()
+                return hasher.digest()
 
-    def _blame(self, peer: bytes, code: str, message: str) -> Invalid:
+    def blame(self, peer: bytes, code: str, message: str) -> Invalid:
+        """Penalize a peer for a wrong answer."""
         self._network.host.penalize(peer, GARBAGE, code)
         return Invalid(code, message)
 

@@ -11,7 +11,7 @@ when it can be included, and repeats it less and less often.
 
 import logging
 from collections import OrderedDict
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from typing import Final
 
 import trio
@@ -24,7 +24,7 @@ from p2p_aios.ledger.inclusion import check_fee
 from p2p_aios.ledger.lookup import read_account, read_validator
 from p2p_aios.ledger.state import StateReader
 from p2p_aios.ledger.terms import expiry, sign_action
-from p2p_aios.mempool.checked import CheckedCache, is_sound_unread
+from p2p_aios.mempool.checked import is_sound_unread
 from p2p_aios.mempool.mempool import AddStatus, Mempool
 from p2p_aios.mempool.outcomes import Outcomes
 from p2p_aios.mempool.renewals import Renewals
@@ -32,6 +32,7 @@ from p2p_aios.network.gossip import MESSAGE_BYTES_TARGET, Gossip, GossipMessage,
 from p2p_aios.network.pubsub import ValidationResult
 from p2p_aios.node.chain.candidate import Candidate
 from p2p_aios.node.chain.local_chain import Chain, Footing
+from p2p_aios.node.pool.checks import SharedChecks
 from p2p_aios.node.pool.early import EARLY_BLOCKS, EarlyTransactions
 from p2p_aios.types.action import Action
 from p2p_aios.types.transaction import (
@@ -47,13 +48,11 @@ BUSY_COUNT: Final = 16
 BUSY_COALESCE_S: Final = 0.25
 """This longer time. Each message costs every node some milliseconds, whatever its size. While
 blocks are full, a delay of half a block does not matter."""
-CHECKS_HERE_MAX: Final = 1
-"""Up to this number of transactions are checked without a worker thread. Starting a thread costs
-more than one check."""
 GOSSIP_CHECKS_MAX: Final = 2
-"""Batches from gossip that are checked at the same time. So they cannot delay a proposal."""
+"""Portions of batches from gossip that are checked at the same time. So they cannot delay a
+proposal."""
 CLIENT_CHECKS_MAX: Final = 2
-"""Batches from clients that are checked at the same time."""
+"""The same for batches from clients."""
 ADMISSIONS_MAX: Final = 64
 """Transactions of a batch that are added without a pause. This takes a few milliseconds. Then other
 tasks can run, for example consensus."""
@@ -74,16 +73,21 @@ class TransactionPool:
         self.mempool = Mempool(priority=chain.rulebook.priority)
         self._chain = chain
         self._gossip = gossip
-        self._checked = CheckedCache(chain.chain_id, chain.rulebook.vocabulary)
+        self._checks = SharedChecks(chain.chain_id, chain.rulebook.vocabulary)
         self.early = EarlyTransactions()
         self.outcomes = Outcomes()
         self._renewals = Renewals()
         self._refused: OrderedDict[Hash, Height] = OrderedDict()
         """Refused transactions from gossip. Up to the given height, they are ignored."""
+        self._listeners: list[Callable[[CheckedTransaction], None]] = []
         self._fresh = trio.Event()
         self._signing = trio.Lock()
         self._gossip_checks = trio.CapacityLimiter(GOSSIP_CHECKS_MAX)
         self._client_checks = trio.CapacityLimiter(CLIENT_CHECKS_MAX)
+
+    def listen(self, listener: Callable[[CheckedTransaction], None]) -> None:
+        """Call `listener` with each new transaction that can be included. It must not block."""
+        self._listeners.append(listener)
 
     async def submit(self, raw: bytes, replaces: Hash | None = None) -> Hash:
         """Add a transaction of a client, and send it to other nodes. Returns its id.
@@ -127,31 +131,18 @@ class TransactionPool:
     async def check(
         self, raws: Sequence[bytes], limiter: trio.CapacityLimiter | None = None
     ) -> tuple[CheckedTransaction, ...]:
-        """Check form and signature of each transaction.
+        """Check form and signature of each transaction, unless the result is known.
 
-        Known results come from the cache, and a worker thread checks the others. Raises Invalid for
-        the first invalid transaction.
+        Raises Invalid for the first invalid transaction.
         """
-        await self._check_new(raws, limiter)
-        return tuple([self._checked.check(raw) for raw in raws])
+        return await self._checks.check(raws, limiter)
 
     async def check_ahead(self, raws: Sequence[bytes]) -> None:
-        """Check transactions of clients together in a worker thread, before `submit`.
+        """Check transactions of clients together, before `submit`.
 
-        The results go into the cache, also those of invalid transactions.
+        The results are kept, also those of invalid transactions.
         """
-        await self._check_new(raws, self._client_checks)
-
-    async def _check_new(self, raws: Sequence[bytes], limiter: trio.CapacityLimiter | None) -> None:
-        unknown = [raw for raw in dict.fromkeys(raws) if raw not in self._checked]
-        if len(unknown) <= CHECKS_HERE_MAX:
-            await trio.lowlevel.checkpoint()
-            results = self._checked.check_all(unknown)
-        else:
-            results = await trio.to_thread.run_sync(
-                self._checked.check_all, unknown, limiter=limiter
-            )
-        self._checked.remember_all(unknown, results)
+        await self._checks.check_ahead(raws, self._client_checks)
 
     def select(self, footing: Footing, count_max: int) -> tuple[CheckedTransaction, ...]:
         """Select transactions for a block on `footing`, those with the highest price first."""
@@ -308,6 +299,8 @@ class TransactionPool:
         if added.admission is AddStatus.READY:
             # Others may never be included, and could displace those that a client waits for.
             self.outcomes.watch(transaction)
+            for listener in self._listeners:
+                listener(transaction)
         return added.admission
 
     def _renew(self, height: Height) -> None:

@@ -26,10 +26,13 @@ from p2p_aios.node.serving.frames import (
     AskMetrics,
     AskPeers,
     AskStatus,
+    CidList,
     Found,
+    KeepBlobs,
     Kept,
     LendBlob,
     Lent,
+    ListObjects,
     LookFor,
     MetricsText,
     NewHeight,
@@ -40,18 +43,19 @@ from p2p_aios.node.serving.frames import (
     Question,
     QuestionFrame,
     Refusal,
+    ReleaseObject,
     Reply,
     Submit,
     Submitted,
     refusal_of,
 )
 from p2p_aios.node.streams import FrameReader
-from p2p_aios.rpc.running import RunningNode
+from p2p_aios.rpc.running import PULLS_MAX, RunningNode
 from p2p_aios.units import Address, Hash, Height
 
 SAVED_S_MAX: Final = 0.5
 """After a time without questions, pauses of this total length are skipped."""
-BLOB_QUESTIONS_MAX: Final = 8
+BLOB_QUESTIONS_MAX: Final = PULLS_MAX + 4
 """Blob questions that are answered at the same time. Most of them wait for disk or peers."""
 WRITE_S_MAX: Final = 20
 """If the child reads nothing for this time, it is started again."""
@@ -96,6 +100,8 @@ class ChildLink:
         self._changed: dict[Address, None] = dict.fromkeys(mempool.accounts())
         """Accounts whose waiting transactions have changed since the last message to the child."""
         self._final: Height | None = None
+        self._scopes: dict[int, trio.CancelScope] = {}
+        """One for the answer to each question, by the id of the question."""
         self._answers: deque[Reply] = deque()
         self._news = trio.Event()
         self._silent_beats = SILENT_BEATS_MAX - START_BEATS_MAX
@@ -143,12 +149,15 @@ class ChildLink:
             said = schema.decode(QuestionFrame, frame, FRAME_BYTES_MAX)
             self._silent_beats = 0
             if said.question is None:
+                if said.id in self._scopes:
+                    self._scopes[said.id].cancel()
                 continue
+            self._scopes[said.id] = trio.CancelScope()
             asked = (said.id, said.question)
             match said.question:
                 case Submit():
                     await submissions.send(asked)
-                case AdoptBlob() | LendBlob():
+                case AdoptBlob() | LendBlob() | KeepBlobs() | ReleaseObject() | ListObjects():
                     await blobs.send(asked)
                 case AskPeers():
                     await peers.send(asked)
@@ -162,9 +171,10 @@ class ChildLink:
         due_s = 0.0
         async for id, question in queue:
             begun_s = trio.current_time()
-            result = await self._answer(question)
-            self._answers.append(Reply(id, result))
-            self._news.set()
+            with self._scopes[id]:
+                self._answers.append(Reply(id, await self._answer(question)))
+                self._news.set()
+            del self._scopes[id]
             took_s = trio.current_time() - begun_s
             due_s = max(due_s, begun_s) + max(share.least_s, share.parts * took_s)
             await trio.sleep_until(due_s - SAVED_S_MAX)
@@ -186,9 +196,15 @@ class ChildLink:
                 case AdoptBlob(name, cid):
                     await self._node.adopt_blob(self._node.uploads / Path(name).name, cid)
                     return Kept()
-                case LendBlob(cid):
-                    path = await self._node.lend_blob(cid)
+                case LendBlob(cid, fetched_bytes_max):
+                    path = await self._node.lend_blob(cid, fetched_bytes_max)
                     return Lent(None if path is None else str(path))
+                case KeepBlobs(owner, cids):
+                    return CidList(tuple(await self._node.keep_blobs(owner, cids)))
+                case ReleaseObject(owner):
+                    return CidList((owner,) if await self._node.release_object(owner) else ())
+                case ListObjects(after, limit):
+                    return CidList(tuple(await self._node.list_objects(after, limit)))
             assert_never(question)
         except (Invalid, Unavailable) as error:
             return refusal_of(error)

@@ -13,7 +13,7 @@ from p2p_aios.codec.limits import Range, Size, Variants
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.running import Submission, Undecided
-from p2p_aios.types.views import NodeStatus, Peers
+from p2p_aios.types.views import CID_PAGE_MAX, CidPage, NodeStatus, Peers
 from p2p_aios.units import Address, Cid, Hash, Height
 
 FRAME_BYTES_MAX: Final = 2 << 20
@@ -90,10 +90,42 @@ class AdoptBlob:
 @dataclass(frozen=True, slots=True)
 class LendBlob:
     cid: Cid
+    fetched_bytes_max: int
+    """A larger blob is not fetched from peers."""
+
+
+@dataclass(frozen=True, slots=True)
+class KeepBlobs:
+    """Asks the node to keep the blobs of an object. Answered by CidList with the absent ones."""
+
+    owner: Cid
+    cids: CidPage
+
+
+@dataclass(frozen=True, slots=True)
+class ReleaseObject:
+    """Answered by CidList with the object, if it was kept."""
+
+    owner: Cid
+
+
+@dataclass(frozen=True, slots=True)
+class ListObjects:
+    after: Cid | None
+    limit: Annotated[int, Range(1, CID_PAGE_MAX)]
 
 
 Question = Annotated[
-    AskStatus | AskPeers | AskMetrics | LookFor | Submit | AdoptBlob | LendBlob,
+    AskStatus
+    | AskPeers
+    | AskMetrics
+    | LookFor
+    | Submit
+    | AdoptBlob
+    | LendBlob
+    | KeepBlobs
+    | ReleaseObject
+    | ListObjects,
     Variants(
         {
             1: AskStatus,
@@ -103,6 +135,9 @@ Question = Annotated[
             5: Submit,
             6: AdoptBlob,
             7: LendBlob,
+            8: KeepBlobs,
+            9: ReleaseObject,
+            10: ListObjects,
         }
     ),
 ]
@@ -114,7 +149,8 @@ class QuestionFrame:
 
     id: QuestionId
     question: Question | None
-    """None only says that the child still runs. There is no answer."""
+    """None: nobody waits for the answer to question `id` any more. With the id 0, it only says that
+    the child still runs."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,12 +203,17 @@ class Lent:
 
 
 @dataclass(frozen=True, slots=True)
+class CidList:
+    cids: CidPage
+
+
+@dataclass(frozen=True, slots=True)
 class Kept:
     pass
 
 
 NodeAnswer = Annotated[
-    NodeStatus | PeerList | MetricsText | Found | Submitted | Lent | Kept | Refusal,
+    NodeStatus | PeerList | MetricsText | Found | Submitted | Lent | Kept | Refusal | CidList,
     Variants(
         {
             1: NodeStatus,
@@ -183,6 +224,7 @@ NodeAnswer = Annotated[
             6: Lent,
             7: Kept,
             8: Refusal,
+            9: CidList,
         }
     ),
 ]

@@ -1,6 +1,7 @@
 """The child's end of the socket to its node. Implements `p2p_aios.rpc.running.RunningNode`."""
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -20,10 +21,13 @@ from p2p_aios.node.serving.frames import (
     AskMetrics,
     AskPeers,
     AskStatus,
+    CidList,
     Found,
+    KeepBlobs,
     Kept,
     LendBlob,
     Lent,
+    ListObjects,
     LookFor,
     MetricsText,
     NewHeight,
@@ -33,6 +37,7 @@ from p2p_aios.node.serving.frames import (
     Question,
     QuestionFrame,
     Refusal,
+    ReleaseObject,
     Reply,
     Submit,
     Submitted,
@@ -40,14 +45,11 @@ from p2p_aios.node.serving.frames import (
 )
 from p2p_aios.node.serving.sharing import SharedQuestion
 from p2p_aios.node.streams import FrameReader
-from p2p_aios.rpc.running import Submission, Undecided
+from p2p_aios.rpc.running import PULLS_MAX, Submission, Undecided
 from p2p_aios.storage.layout import path_of, uploads_of
 from p2p_aios.types.views import NodeStatus, PeerView
 from p2p_aios.units import Address, Cid, Hash, Height
 
-PULLS_MAX: Final = 4
-"""Largest number of questions at the same time for which the node may have to fetch a blob from its
-peers. This can take minutes."""
 KEPT_MAX: Final = 4
 """Largest number of questions at the same time about blobs on its disk."""
 
@@ -107,9 +109,22 @@ class NodeLink:
             with trio.CancelScope(shield=True):
                 await self._ask(AdoptBlob(draft.name, cid), Kept)
 
-    async def lend_blob(self, cid: Cid) -> Path | None:
+    async def keep_blobs(self, owner: Cid, cids: Sequence[Cid]) -> Sequence[Cid]:
+        return await self._ask_for_cids(KeepBlobs(owner, tuple(cids)))
+
+    async def release_object(self, owner: Cid) -> bool:
+        return bool(await self._ask_for_cids(ReleaseObject(owner)))
+
+    async def list_objects(self, after: Cid | None, limit: int) -> Sequence[Cid]:
+        return await self._ask_for_cids(ListObjects(after, limit))
+
+    async def _ask_for_cids(self, question: Question) -> Sequence[Cid]:
+        async with self._kept:
+            return (await self._ask(question, CidList)).cids
+
+    async def lend_blob(self, cid: Cid, fetched_bytes_max: int) -> Path | None:
         async with self._kept if await self.has_blob(cid) else self._pulls:
-            lent = await self._ask(LendBlob(cid), Lent)
+            lent = await self._ask(LendBlob(cid, fetched_bytes_max), Lent)
         return None if lent.path is None else Path(lent.path)
 
     async def run(self, on_final: Callable[[Height], None]) -> None:
@@ -140,7 +155,9 @@ class NodeLink:
         match frame:
             case Reply(id, result):
                 channel = self._answers.pop(id, None)
-                if channel is not None:
+                if channel is None:
+                    self._discard(result)
+                else:
                     channel.send_nowait(result)
             case NextNonces(nonces):
                 for account, nonce in nonces:
@@ -159,17 +176,30 @@ class NodeLink:
         try:
             await self._send(QuestionFrame(id, question))
             result = await answer.receive()
-        finally:
+        except trio.Cancelled:
             self._answers.pop(id, None)
+            with suppress(trio.WouldBlock):
+                self._discard(answer.receive_nowait())
+            # Otherwise, the node would go on working for nobody.
+            with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
+                await self._send(QuestionFrame(id, None))
+            raise
         if isinstance(result, Refusal):
             raise error_of(result)
         invariant(isinstance(result, expected), "the answer has the type of the question")
         return result  # type: ignore[return-value]
 
+    def _discard(self, result: object) -> None:
+        """Remove a file that was written for a client who has left."""
+        if isinstance(result, Lent) and result.path is not None:
+            path = Path(result.path)
+            if path.parent == self.uploads:
+                path.unlink(missing_ok=True)
+
     async def _send(self, frame: QuestionFrame) -> None:
-        async with self._writing:
-            # Do not cancel this, because a partial frame would break the connection.
-            with trio.CancelScope(shield=True):
+        # Do not cancel this, because a partial frame would break the connection.
+        with trio.CancelScope(shield=True):
+            async with self._writing:
                 await self._stream.send_all(encode_frame(schema.encode(frame)))
 
     async def _look(self, question: Question, expected: type[R]) -> R:

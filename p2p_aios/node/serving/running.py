@@ -102,8 +102,17 @@ class LocalNode:
     async def adopt_blob(self, draft: Path, cid: Cid) -> None:
         await self._parts.blobs.adopt(draft, cid)
 
-    async def lend_blob(self, cid: Cid) -> Path | None:
-        return await self._parts.blobs.lend(cid)
+    async def keep_blobs(self, owner: Cid, cids: Sequence[Cid]) -> Sequence[Cid]:
+        return await self._parts.blobs.keep_for(owner, cids)
+
+    async def release_object(self, owner: Cid) -> bool:
+        return await self._parts.blobs.release(owner)
+
+    async def list_objects(self, after: Cid | None, limit: int) -> Sequence[Cid]:
+        return await trio.to_thread.run_sync(self._parts.blobs.store.objects, after, limit)
+
+    async def lend_blob(self, cid: Cid, fetched_bytes_max: int) -> Path | None:
+        return await self._parts.blobs.lend(cid, fetched_bytes_max)
 
     def _gateway_state(self) -> GatewayState:
         if self._parts.gateway is None:

@@ -1,44 +1,89 @@
-"""The duty of a committee member to repeat an audited job, and to report the output."""
+"""The duties of a committee member in an audit: repeat the job, seal its output, and publish it."""
 
 from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.ledger.compute.audits import AUDIT_INDEX, AUDITS, JobAudit, panel_of
+from p2p_aios.ledger.compute.audits import AUDIT_INDEX, AUDITS, JobAudit
+from p2p_aios.ledger.compute.reports import panel_of
 from p2p_aios.ledger.lookup import read_job
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.node.peers.blobs import JOBS_QUARTERS
 from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.jobs import INPUT_BYTES_MAX
 from p2p_aios.node.work.kinds import DutyKind, Seen, Source, Tools
-from p2p_aios.types.audit import ReportOutput
+from p2p_aios.node.work.results import seal_salt
+from p2p_aios.types.audit import ReportOutput, SealOutput, output_seal
 from p2p_aios.types.compute import JobId
 from p2p_aios.types.job_work import JobRepeated, RepeatJob
 from p2p_aios.types.workload import BYTE_WORK
-from p2p_aios.units import Amount, Hash
+from p2p_aios.units import ZERO_HASH, Amount, Hash
+
+FREE: Final = Amount(0)
 
 
 @dataclass(frozen=True, slots=True)
 class AuditDuty:
-    """Repeat a finished job."""
+    """Repeat a finished job, and seal its output."""
 
     job: JobId
     worker: ClassVar[None] = None
 
 
-def _find(seen: Seen[JobAudit]) -> list[AuditDuty]:
+@dataclass(frozen=True, slots=True)
+class ReportDuty:
+    """Publish the output."""
+
+    job: JobId
+    worker: ClassVar[None] = None
+
+
+def _find_audit(seen: Seen[JobAudit]) -> list[AuditDuty]:
     audit = seen.record
-    has_reported = any(finding.validator == seen.validator for finding in audit.findings)
-    if audit.is_decided or has_reported:
-        return []
-    is_member = seen.validator in panel_of(State(seen.state), audit)
-    return [AuditDuty(audit.job)] if is_member else []
+    finding = audit.finding(seen.validator)
+    is_done = audit.is_decided or finding.has_reported or finding.seal is not None
+    return [AuditDuty(audit.job)] if not is_done and _is_member(seen) else []
 
 
-async def _repeat(tools: Tools, duty: AuditDuty) -> Hash:
+def _find_report(seen: Seen[JobAudit]) -> list[ReportDuty]:
+    audit = seen.record
+    finding = audit.finding(seen.validator)
+    # Who has sealed its output is also paid for it after the decision.
+    is_due = audit.reporting is not None and finding.seal is not None and not finding.has_reported
+    return [ReportDuty(audit.job)] if is_due and _is_member(seen) else []
+
+
+def _is_member(seen: Seen[JobAudit]) -> bool:
+    return seen.validator in panel_of(State(seen.state), seen.record)
+
+
+async def _audit(tools: Tools, duty: AuditDuty) -> Hash:
+    report = await _make_report(tools, duty.job)
+    tools.reports.keep(duty.job, report)
+    chain_id, validator = tools.chain.chain_id, tools.key.address
+    seal = output_seal(chain_id, duty.job, validator, report.output, report.trail, report.salt)
+    return await tools.transactions.submit_own(tools.key, SealOutput(duty.job, seal), FREE)
+
+
+async def _report(tools: Tools, duty: ReportDuty) -> Hash:
+    # After a restart, the output must be calculated again. It is the same.
+    report = tools.reports.find(duty.job) or await _make_report(tools, duty.job)
+    return await tools.transactions.submit_own(tools.key, report, FREE)
+
+
+async def _make_report(tools: Tools, id: JobId) -> ReportOutput:
+    salt = seal_salt(tools.key, tools.chain.chain_id, id)
+    found = await _repeat(tools, id)
+    if found is None:
+        return ReportOutput(id, None, ZERO_HASH, salt)
+    return ReportOutput(id, found.output, found.trail, salt)
+
+
+async def _repeat(tools: Tools, id: JobId) -> JobRepeated | None:
+    """None if the inputs do not fit, so that no honest worker has an output."""
     with tools.chain.state() as state:
-        job = read_job(state, duty.job)
+        job = read_job(state, id)
     if job is None:
         raise Unavailable("unknown_job", "the job is gone")
     order, size = job.order, 0
@@ -49,12 +94,9 @@ async def _repeat(tools: Tools, duty: AuditDuty) -> Hash:
         async with tools.turns.take(job.submitter, BYTE_WORK * size):
             inputs = Inputs(order.inputs, tools.blobs.fetch)
             repeated = await tools.gateway.ask(request, JobRepeated, inputs)
-        output = repeated.answer.output
     except Invalid:
-        # The inputs do not fit. So no honest worker has an output.
-        output = None
-    report = ReportOutput(duty.job, output)
-    return await tools.transactions.submit_own(tools.key, report, Amount(0))
+        return None
+    return repeated.answer
 
 
 def _list_audits(reader: StateReader) -> Iterator[tuple[bytes, JobAudit]]:
@@ -64,4 +106,5 @@ def _list_audits(reader: StateReader) -> Iterator[tuple[bytes, JobAudit]]:
 
 
 OPEN_AUDITS: Final = Source(AUDITS, _list_audits)
-AUDIT: Final = DutyKind(AuditDuty, "audit", OPEN_AUDITS, _find, _repeat)
+AUDIT: Final = DutyKind(AuditDuty, "audit", OPEN_AUDITS, _find_audit, _audit)
+REPORT: Final = DutyKind(ReportDuty, "report", OPEN_AUDITS, _find_report, _report)

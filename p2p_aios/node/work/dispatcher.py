@@ -108,7 +108,7 @@ class Dispatcher:
         if is_over:
             self._queue.finish(duty)
         else:
-            self._queue.fail(duty, trio.current_time())
+            self._queue.fail(duty, trio.current_time(), kind.rest_s_max)
 
     def _count(self, duty: Duty, is_over: bool) -> None:
         """A transaction that was lost has done nothing."""

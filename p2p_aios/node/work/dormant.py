@@ -11,7 +11,7 @@ from typing import ClassVar, Final
 
 import trio
 
-from p2p_aios.bitcoin.order import ReportOrder, read_refusal
+from p2p_aios.bitcoin.order import ReportOrder
 from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.ledger.activation.records import read_parameters
@@ -26,12 +26,16 @@ from p2p_aios.ledger.oracle.records import (
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.node.config import BitcoinSection
 from p2p_aios.node.work.kinds import DutyKind, Kinds, Seen, Source, Tools
-from p2p_aios.system.children import child_environment, python_command
+from p2p_aios.system.children import public_environment, python_command
+from p2p_aios.system.refusal import read_refusal
 from p2p_aios.system.threads import ONE_THREAD
 from p2p_aios.types.oracle import DormantReport, ReportDormant, SealDormant, dormant_seal
 from p2p_aios.units import Amount, Epoch, Hash
 
 FREE: Final = Amount(0)
+SCAN_REST_S_MAX: Final = 300.0
+"""An attempt starts a process that may read all headers. The operator may need hours to make the
+snapshot."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -88,7 +92,13 @@ class BitcoinWork:
         """The duties of a node with bitcoin data."""
         return (
             DutyKind(
-                SealDormantDuty, "scan", OPEN_ORACLE, _find_seal, self._seal, needs_gateway=False
+                SealDormantDuty,
+                "scan",
+                OPEN_ORACLE,
+                _find_seal,
+                self._seal,
+                needs_gateway=False,
+                rest_s_max=SCAN_REST_S_MAX,
             ),
             DutyKind(
                 ReportDormantDuty,
@@ -132,7 +142,7 @@ class BitcoinWork:
             python_command("p2p_aios.bitcoin.reporter", json.dumps(asdict(order))),
             capture_stdout=True,
             check=False,
-            env={**child_environment(), **ONE_THREAD},
+            env={**public_environment(), **ONE_THREAD},
         )
         if done.returncode != 0:
             raise Unavailable("scan_process_ended", "the scan of bitcoin was ended", Trait.AGAIN)

@@ -23,7 +23,6 @@ LOOKS_MAX: Final = 1024
 """Waiting duties looked at after one block."""
 RETRY_S: Final = 1.0
 """Pause after a duty's first failure; it doubles with each further one."""
-RETRY_S_MAX: Final = 4.0
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,11 +75,11 @@ class DutyQueue:
         self._failures.pop(duty, None)
         self._leave(duty)
 
-    def fail(self, duty: Duty, now_s: float) -> None:
+    def fail(self, duty: Duty, now_s: float, rest_s_max: float) -> None:
         """Let it rest, longer after each failure: some duties always fail, and an attempt may cost
         seconds of work. Meanwhile others have its place."""
         known = self._failures.get(duty)
-        rest_s = RETRY_S if known is None else min(2 * known.rest_s, RETRY_S_MAX)
+        rest_s = RETRY_S if known is None else min(2 * known.rest_s, rest_s_max)
         self._failures[duty] = _Failure(rest_s, now_s + rest_s)
         self._leave(duty)
 

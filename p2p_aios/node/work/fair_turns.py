@@ -37,7 +37,8 @@ class _Waiting:
 class FairTurns:
     """The computations that wait, and those that run."""
 
-    def __init__(self) -> None:
+    def __init__(self, at_once: int = COMPUTED_AT_ONCE) -> None:
+        self._at_once = at_once
         self._waiting: list[_Waiting] = []
         self._running: list[_Waiting] = []
         self._now = 0
@@ -68,9 +69,9 @@ class FairTurns:
         for place in sorted(self._waiting, key=lambda place: place.end):
             is_heavy = place.work >= HEAVY_WORK
             heavy = sum(other.work >= HEAVY_WORK for other in self._running)
-            if len(self._running) == COMPUTED_AT_ONCE:
+            if len(self._running) == self._at_once:
                 break
-            if is_heavy and heavy == COMPUTED_AT_ONCE - 1:
+            if is_heavy and heavy == self._at_once - 1:
                 continue
             self._waiting.remove(place)
             self._running.append(place)

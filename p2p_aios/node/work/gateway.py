@@ -8,15 +8,16 @@ see `p2p_aios.types.gateway` for the frames on its pipes.
         judged = await gateway.ask(request, Judged, Inputs(judged_blobs(request), blobs.fetch))
         judged.answer.score, judged.blobs
 
-Calls name their input blobs by CID. A child is sent each blob once. The caller's `LoadBlob` reads
-them one at a time, so that the node never holds all of a round's models and updates at once.
+Calls name their input blobs by CID. A child is sent each blob once, and small ones together. The
+caller's `LoadBlob` reads them one at a time, so that the node never holds all of a round's large
+models and updates at once.
 """
 
 import math
 from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
-from functools import partial
+from itertools import starmap
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -32,7 +33,8 @@ from p2p_aios.types.gateway import (
     Answered,
     Call,
     Failure,
-    StoreBlob,
+    SentBlob,
+    StoreBlobs,
     WorkAnswer,
     WorkRequest,
     error_of,
@@ -44,6 +46,8 @@ CALL_S: Final = 60.0
 """Time for one call, unless the caller sets another."""
 IN_FLIGHT_MAX: Final = 64
 """Calls in progress; further ones are refused at once."""
+TOGETHER_BYTES_MAX: Final = 1 << 20
+"""Largest total size of blobs that are sent to the child together. A larger blob is sent alone."""
 MARGIN_S: Final = 1.0
 """How much longer than the child we wait, so that its own answer wins."""
 
@@ -170,6 +174,10 @@ class Gateway:
                 child.stored.clear()
         raise AssertionError("unreachable")
 
+    async def store(self, inputs: Inputs, timeout_s: float = CALL_S) -> None:
+        """Send blobs to the child before they are needed. Raises as `ask`."""
+        await self._store(self._require_child(), inputs, trio.current_time() + timeout_s)
+
     async def supervise(self) -> None:
         """Run children one after the other, for ever; `open_gateway` does this."""
         await self._supervisor.run()
@@ -200,14 +208,26 @@ class Gateway:
     async def _store(self, child: Child, inputs: Inputs, deadline: float) -> None:
         """Send the child those blobs that it does not hold."""
         async with child.storing:
+            batch: dict[Cid, bytes] = {}
             for cid in inputs.cids:
-                if cid not in child.stored:
-                    store = partial(_store_blob, cid, await inputs.load(cid))
-                    await self._exchange(store, _rest_s(deadline))
-                    child.note_stored(cid)
+                if cid in child.stored or cid in batch:
+                    continue
+                data = await inputs.load(cid)
+                if sum(map(len, batch.values())) + len(data) > TOGETHER_BYTES_MAX:
+                    await self._send(child, batch, deadline)
+                    batch.clear()
+                batch[cid] = data
+            await self._send(child, batch, deadline)
+
+    async def _send(self, child: Child, blobs: dict[Cid, bytes], deadline: float) -> None:
+        if blobs:
+            named = tuple(starmap(SentBlob, blobs.items()))
+            await self._exchange(lambda id, _: StoreBlobs(id, named), _rest_s(deadline))
+            for cid in blobs:
+                child.note_stored(cid)
 
     async def _exchange(
-        self, frame: Callable[[int, int], Call | StoreBlob], timeout_s: float
+        self, frame: Callable[[int, int], Call | StoreBlobs], timeout_s: float
     ) -> Answer:
         """Send a frame, made with its id and time-out in milliseconds; wait for the answer."""
         child = self._require_child()
@@ -244,10 +264,6 @@ def _open_reply(reply: Answer | Failure | None) -> Answer:
     if isinstance(reply, Failure):
         raise error_of(reply)
     return reply
-
-
-def _store_blob(cid: Cid, data: bytes, id: int, _timeout_ms: int) -> StoreBlob:
-    return StoreBlob(id, cid, data)
 
 
 def _rest_s(deadline: float) -> float:

@@ -10,8 +10,8 @@ import trio
 
 from p2p_aios.errors import Invalid
 from p2p_aios.node.streams import FrameReader
-from p2p_aios.node.supervision import public_environment
 from p2p_aios.node.work.gateway_pipes import decode_frame, write_frames
+from p2p_aios.system.children import public_environment
 from p2p_aios.types.gateway import FRAME_BYTES_MAX, Answer, Failure, Up
 from p2p_aios.units import Cid
 

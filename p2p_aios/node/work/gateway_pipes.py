@@ -13,7 +13,7 @@ from p2p_aios.types.gateway import (
     Failure,
     GatewayCall,
     GatewayFrame,
-    StoreBlob,
+    StoreBlobs,
     Up,
 )
 
@@ -21,13 +21,16 @@ INLINE_BYTES_MAX: Final = 1 << 17
 """Larger frames are encoded and decoded in a worker thread."""
 
 
-async def encode_call(call: Call | StoreBlob) -> bytes:
+async def encode_call(call: Call | StoreBlobs) -> bytes:
     """The call as a frame with its length."""
 
     def encode() -> bytes:
         return encode_frame(schema.encode_as(GatewayCall, call))
 
-    is_large = isinstance(call, StoreBlob) and len(call.data) > INLINE_BYTES_MAX
+    is_large = (
+        isinstance(call, StoreBlobs)
+        and sum(len(each.data) for each in call.blobs) > INLINE_BYTES_MAX
+    )
     return await trio.to_thread.run_sync(encode) if is_large else encode()
 
 

@@ -12,7 +12,7 @@ from p2p_aios.ledger.state import StateReader
 from p2p_aios.node.peers.blobs import JOBS_QUARTERS
 from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.kinds import DutyKind, Seen, Source, Tools
-from p2p_aios.types.compute import JobId
+from p2p_aios.types.compute import JobId, JobKind
 from p2p_aios.types.gateway import Terms
 from p2p_aios.types.job_work import RunJob
 from p2p_aios.units import Address, Hash
@@ -59,6 +59,9 @@ async def _run(tools: Tools, duty: JobDuty) -> Hash:
             arguments=order.arguments,
         )
 
+    if order.kind is JobKind.STANDING:
+        # So small that it need not wait for the other work of this contributor.
+        return await tools.contributors.sign(duty.worker, run)
     return await tools.contributors.work(duty.worker, run, Inputs(order.inputs, load))
 
 

@@ -32,6 +32,9 @@ from p2p_aios.node.work.contributors import Contributors
 from p2p_aios.node.work.fair_turns import FairTurns
 from p2p_aios.node.work.gateway import Gateway
 from p2p_aios.node.work.results import SealedResults
+from p2p_aios.types.audit import ReportOutput
+from p2p_aios.types.compute import JobId
+from p2p_aios.types.learning import Round, RoundResult, TaskId
 from p2p_aios.units import Address, Hash
 
 R = TypeVar("R")
@@ -84,7 +87,8 @@ class Tools:
     turns: FairTurns
     """For computations on the node's own machine that others ordered."""
     gateway: Gateway
-    results: SealedResults
+    results: SealedResults[tuple[TaskId, Round], RoundResult]
+    reports: SealedResults[JobId, ReportOutput]
     modules: tuple[str, ...]
     """PyTorch modules that the operator allows."""
 
@@ -109,6 +113,7 @@ def make_tools(
         FairTurns(),
         gateway,
         SealedResults(),
+        SealedResults(),
         modules,
     )
 
@@ -129,6 +134,8 @@ class DutyKind(Generic[D, R]):
     Raises Invalid or Unavailable: then it is tried again later, as long as it is due."""
     needs_gateway: bool = True
     """Whether only a node with a compute gateway can do it."""
+    rest_s_max: float = 4.0
+    """Longest pause after a failure."""
 
 
 Kinds = tuple[DutyKind[Any, Any], ...]

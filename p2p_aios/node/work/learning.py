@@ -18,6 +18,7 @@ from p2p_aios.ledger.lookup import list_running_rounds, read_round, read_task
 from p2p_aios.ledger.state import StateReader
 from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.kinds import DutyKind, Seen, Source, Tools
+from p2p_aios.rpc.history import prove_state
 from p2p_aios.types.gateway import Terms
 from p2p_aios.types.learning import Round, TaskId
 from p2p_aios.types.learning_work import (
@@ -25,6 +26,7 @@ from p2p_aios.types.learning_work import (
     RevealSlice,
     TrainRound,
 )
+from p2p_aios.types.proof import StateProof
 from p2p_aios.types.workload import update_bytes_max
 from p2p_aios.units import Address, Hash
 
@@ -84,6 +86,7 @@ async def _train(tools: Tools, duty: TrainDuty) -> Hash:
     task, round_ = await read_both(tools, duty)
     spec, base = task.spec, round_.base
     await tools.blobs.hold(base, update_bytes_max(spec.model))
+    proof = await trio.to_thread.run_sync(_prove_round, tools, duty)
 
     def order(terms: Terms) -> TrainRound:
         return TrainRound(
@@ -96,9 +99,17 @@ async def _train(tools: Tools, duty: TrainDuty) -> Hash:
             update_limit=spec.update_limit,
             base=base,
             momentum=spec.momentum,
+            proof=proof,
         )
 
     return await tools.contributors.work(duty.worker, order, Inputs((base,), tools.blobs.fetch))
+
+
+def _prove_round(tools: Tools, duty: TrainDuty) -> StateProof:
+    """Contributors believe no order without a proof. All of them would ask for it at once."""
+    height = tools.chain.tip.height
+    with tools.chain.snapshot() as snapshot:
+        return prove_state(snapshot, ROUNDS.prefix + round_key(duty.task, duty.round), height)
 
 
 async def _reveal(tools: Tools, duty: RevealDuty) -> Hash:

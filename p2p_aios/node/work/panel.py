@@ -1,14 +1,11 @@
 """The duties of a panel member: inspect the updates of a round, seal its result, and publish it."""
 
 import logging
-from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from typing import ClassVar, Final
 
 import trio
 
-from p2p_aios.codec.cid import format_cid
-from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.learning.panel import panel_weights
 from p2p_aios.ledger.learning.records import (
@@ -21,6 +18,8 @@ from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.kinds import DutyKind, Seen, Tools
 from p2p_aios.node.work.learning import OPEN_ROUNDS, read_both
+from p2p_aios.node.work.results import seal_salt
+from p2p_aios.node.work.revealed import fetch_revealed, find_blob, find_blobs
 from p2p_aios.types.learning import (
     UNFIT,
     AttestRound,
@@ -52,7 +51,8 @@ from p2p_aios.units import Amount, Cid, Hash
 
 FREE: Final = Amount(0)
 """The panel's transactions need no fee."""
-FETCHED_AT_ONCE: Final = 8
+SEARCH_S_MIN: Final = 2.0
+"""How long a member looks for updates at least, also if it begins late."""
 log = logging.getLogger(__name__)
 
 
@@ -110,7 +110,11 @@ async def _inspect(tools: Tools, duty: InspectDuty) -> Hash:
     spec, limit = task.spec, update_bytes_max(task.spec.model)
     named = [(seat.update, limit) for seat in round_.revealed]
     named += [(seat.rows, shard_bytes_max(spec.model, seat.size)) for seat in round_.shown_rows]
-    found = await _find_all(tools, [(cid, most) for cid, most in named if cid is not None])
+    gives_up_at = _end_of_search(tools, round_.deadline - spec.attest_blocks // 4)
+    with trio.move_on_at(gives_up_at):
+        await fetch_revealed(tools, round_)
+    wanted = [(cid, most) for cid, most in named if cid is not None]
+    found = await find_blobs(tools, wanted, gives_up_at)
     is_early = tools.chain.tip.height + spec.attest_blocks // 2 < round_.deadline
     if None in found and is_early:
         raise Unavailable("blob_absent", "nobody serves an update yet", Trait.UNSERVED)
@@ -125,30 +129,20 @@ async def _inspect(tools: Tools, duty: InspectDuty) -> Hash:
     return await tools.transactions.submit_own(tools.key, action, FREE)
 
 
-async def _find_all(tools: Tools, wanted: Sequence[tuple[Cid, int]]) -> list[Cid | None]:
-    """As `find_blob`, for several blobs at the same time, each with the limit of its size."""
-    found: list[Cid | None] = [None] * len(wanted)
-    faults: list[Unavailable] = []
-    places = trio.CapacityLimiter(FETCHED_AT_ONCE)
+def _end_of_search(tools: Tools, height: int) -> float:
+    """When the panel has to stop looking for updates, in the seconds of `trio.current_time`.
 
-    async def find(number: int, cid: Cid, limit: int) -> None:
-        async with places:
-            try:
-                found[number] = await find_blob(tools, cid, limit)
-            except Unavailable as fault:
-                faults.append(fault)
-
-    async with trio.open_nursery() as nursery:
-        for number, (cid, limit) in enumerate(wanted):
-            nursery.start_soon(find, number, cid, limit)
-    if faults:
-        raise faults[0]
-    return found
+    The node of a contributor may be frozen. If all members waited for it until the window is over,
+    nobody would be paid for the round.
+    """
+    blocks = height - tools.chain.tip.height
+    seconds = blocks * tools.chain.params.block_interval_ms / 1000
+    return trio.current_time() + max(SEARCH_S_MIN, seconds)
 
 
 async def _seal(tools: Tools, duty: SealDuty) -> Hash:
     result = await _judge(tools, duty)
-    tools.results.keep(duty.task, duty.round, result)
+    tools.results.keep((duty.task, duty.round), result)
     chain_id, validator = tools.chain.chain_id, tools.key.address
     salt = _salt(tools, duty)
     seal = result_seal(chain_id, duty.task, duty.round, validator, result, salt)
@@ -158,15 +152,14 @@ async def _seal(tools: Tools, duty: SealDuty) -> Hash:
 
 async def _attest(tools: Tools, duty: AttestDuty) -> Hash:
     # After a restart, the result must be calculated again. It is the same.
-    result = tools.results.find(duty.task, duty.round) or await _judge(tools, duty)
+    result = tools.results.find((duty.task, duty.round)) or await _judge(tools, duty)
     action = AttestRound(duty.task, duty.round, result, _salt(tools, duty))
     return await tools.transactions.submit_own(tools.key, action, FREE)
 
 
 def _salt(tools: Tools, duty: SealDuty | AttestDuty) -> Hash:
-    """Only this validator can know it, and it is the same after a restart."""
-    where = duty.task + duty.round.to_bytes(8, "big")
-    return signing_digest("seal-salt", tools.chain.chain_id, tools.key.secret + where)
+    subject = duty.task + duty.round.to_bytes(8, "big")
+    return seal_salt(tools.key, tools.chain.chain_id, subject)
 
 
 async def _judge(tools: Tools, duty: SealDuty | AttestDuty) -> RoundResult:
@@ -190,9 +183,8 @@ async def _judge(tools: Tools, duty: SealDuty | AttestDuty) -> RoundResult:
             )
         return unfit
     request = replace(await _make_request(tools, task, round_), modules=tools.modules)
-    for cid in judged_blobs(request):
-        if cid not in request.shards:
-            await tools.blobs.hold(cid, limit)
+    models = [cid for cid in judged_blobs(request) if cid not in request.shards]
+    await tools.blobs.keep(models, limit)
     try:
         async with tools.turns.take(task.submitter, round_work(spec)):
             inputs = Inputs(judged_blobs(request), tools.blobs.fetch)
@@ -247,27 +239,6 @@ def judge_request(state: StateReader, task: LearningTask, round_: LearningRound)
 
 def _used_updates(round_: LearningRound) -> tuple[Cid, ...]:
     return tuple(seat.update for seat in round_.accepted if seat.update is not None)
-
-
-async def find_blob(tools: Tools, cid: Cid, limit: int) -> Cid | None:
-    """Fetch a blob of the round; None where nobody serves it, or only more bytes than `limit`.
-
-    A contributor loses its bond for a missing blob, and a validator its reputation for a wrong
-    statement. So this raises Unavailable where the fault may be ours: `committee_unreachable`,
-    `storage_failed`.
-    """
-    try:
-        await tools.blobs.hold(cid, limit)
-    except Unavailable as error:
-        if not error.has(Trait.UNSERVED):
-            raise
-        if not tools.blobs.can_tell_absence():
-            raise Unavailable(
-                "committee_unreachable", "too few of the committee can be asked for a blob"
-            ) from None
-        log.warning("nobody serves blob %s: %s", format_cid(cid), error)
-        return None
-    return cid
 
 
 INSPECT: Final = DutyKind(InspectDuty, "inspect", OPEN_ROUNDS, _find_inspection, _inspect)

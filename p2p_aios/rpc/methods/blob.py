@@ -10,6 +10,7 @@ from typing import Annotated, BinaryIO, Final
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.rpc.drafts import open_draft
+from p2p_aios.rpc.reading import note_reading
 from p2p_aios.rpc.registry import Service, method
 from p2p_aios.units import Cid
 
@@ -28,7 +29,7 @@ class NameBlob:
     cid: Cid
 
 
-@method("blob.put", PutBlob, Cid, changes_state=True)
+@method("blob.put", PutBlob, Cid, needs_token=True)
 async def put_blob(service: Service, asked: PutBlob) -> Cid:
     """Store base64 data. Returns its CID."""
     try:
@@ -47,7 +48,7 @@ async def put_blob(service: Service, asked: PutBlob) -> Cid:
 @method("blob.get", NameBlob, Base64Text)
 async def get_blob(service: Service, asked: NameBlob) -> str:
     """A small blob in base64."""
-    with await find_blob(service, asked.cid) as file:
+    with await find_blob(service, asked.cid, SMALL_BLOB_BYTES_MAX) as file:
         size = file.seek(0, os.SEEK_END)
         if size > SMALL_BLOB_BYTES_MAX:
             raise Invalid(
@@ -63,14 +64,62 @@ async def has_blob(service: Service, asked: NameBlob) -> bool:
     return await service.backend.has_blob(asked.cid)
 
 
-async def find_blob(service: Service, cid: Cid) -> BinaryIO:
-    """Open a blob. The caller closes the file. Raises Unavailable(`blob_unavailable`)."""
-    file = await service.backend.open_blob(cid)
+async def find_blob(service: Service, cid: Cid, fetched_bytes_max: int) -> BinaryIO:
+    """Open a blob. The caller closes the file.
+
+    fetched_bytes_max: a larger blob is not fetched from peers. If the node has it, it is opened.
+
+    Raises Unavailable: `blob_unavailable`, `overloaded`, `rate_limited`.
+    """
+    file: BinaryIO | None = None
+    if await service.backend.has_blob(cid):
+        file = await service.backend.open_blob(cid)
+    else:
+        with service.fetches.places.hold(service.client, service.is_exempt) as place:
+            file = await _fetch(service, cid, fetched_bytes_max)
+        if place.cancelled_caught:
+            raise outdone()
     if file is None:
-        raise Unavailable(
-            "blob_unavailable", "neither this node nor its peers have it; try later", Trait.UNSERVED
-        )
+        raise Unavailable("blob_unavailable", _why_absent(service), Trait.UNSERVED)
     return file
+
+
+async def _fetch(service: Service, cid: Cid, bytes_max: int) -> BinaryIO | None:
+    """Open a blob that is not in the store of the node."""
+    if service.is_exempt:
+        return await service.backend.open_blob(cid, bytes_max)
+    # The node may store it for somebody else. Then it makes a copy.
+    file = await service.backend.open_blob(cid)
+    if file is not None:
+        note_reading(_size_of(file))
+    elif service.fetches.is_allowed:
+        await service.fetches.begin(service.client)
+        file = await service.backend.open_blob(cid, bytes_max)
+        if file is not None:
+            service.fetches.charge(service.client, _size_of(file))
+    return file
+
+
+def _size_of(file: BinaryIO) -> int:
+    """The next read begins at the start."""
+    size = file.seek(0, os.SEEK_END)
+    file.seek(0)
+    return size
+
+
+def _why_absent(service: Service) -> str:
+    if service.is_exempt or service.fetches.is_allowed:
+        return "neither this node nor its peers have it, or it is too large for this; try later"
+    return "this node does not have it, and asks its peers only for clients with its token"
+
+
+def outdone() -> Unavailable:
+    """The error of a client that has lost its place to another one."""
+    return Unavailable(
+        "overloaded",
+        "the transfer was stopped, because others need its place; try again soon",
+        Trait.AGAIN,
+    )
 
 
 async def _whole(data: bytes) -> AsyncIterator[bytes]:

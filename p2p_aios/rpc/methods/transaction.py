@@ -49,7 +49,7 @@ async def submit_ahead(service: Service, asked: Sequence[SubmitTransaction]) -> 
     await service.backend.submit_ahead(submissions)
 
 
-@method("tx.submit", SubmitTransaction, Hash, changes_state=True, prepare=submit_ahead)
+@method("tx.submit", SubmitTransaction, Hash, needs_token=True, prepare=submit_ahead)
 async def submit(service: Service, asked: SubmitTransaction) -> Hash:
     """Submit a signed transaction. Returns its id, or an error that says what is wrong with it."""
     return await service.backend.submit(asked.raw, asked.replaces)
@@ -97,7 +97,7 @@ def submission_of(name: str, kind: type, result: Any) -> Method:
 
     handle.__doc__ = f"`tx.submit` for a transaction that contains {kind.__name__}."
     # Not `submit_ahead`, because the transaction may contain another action.
-    build = method(name, SubmitTransaction, result, changes_state=True, prepare=check_ahead)
+    build = method(name, SubmitTransaction, result, needs_token=True, prepare=check_ahead)
     return build(handle)
 
 

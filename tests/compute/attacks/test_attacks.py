@@ -3,7 +3,7 @@
 import numpy as np
 import pytest
 
-from compute.attacks import joint, poison
+from compute.attacks import income, joint, poison
 from compute.attacks.catalogue import ATTACKS
 from compute.attacks.joint import JointView
 from compute.attacks.view import AttackerView
@@ -55,6 +55,16 @@ def test_joint_attacks_stay_within_the_limit_of_the_task(attack: joint.JointAtta
         assert np.abs(update).max() <= LIMIT
     else:
         assert not np.isfinite(update).any()
+
+
+def test_every_attack_on_payments_has_a_name() -> None:
+    written = {
+        each
+        for name, each in vars(income).items()
+        if not name.startswith("_") and getattr(each, "__module__", "") == income.__name__
+    }
+    assert len(written) > 10
+    assert written <= {attack.alone for attack in ATTACKS.values()}
 
 
 def test_flipped_signs_and_labels() -> None:

@@ -6,7 +6,6 @@ import pytest
 import trio
 
 from compute.cluster.environment import (
-    SECRET_VARIABLES,
     check_token,
     claim_folder,
     ensure_token,
@@ -17,6 +16,7 @@ from compute.cluster.environment import (
 )
 from compute.cluster.head import HeadConfig, run_head
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.system.children import SECRET_VARIABLES
 
 
 def test_a_token_is_private_and_made_once(tmp_path: Path) -> None:

@@ -1,8 +1,15 @@
 """The names inside the pinned Ray that `ray_start` replaces are there, and are called."""
 
 import inspect
+import shlex
+import subprocess
+from pathlib import Path
+from types import SimpleNamespace
 
+import pytest
+import ray
 import ray._private.node as node
+import ray._private.services as services
 from ray.scripts import scripts
 
 
@@ -10,13 +17,62 @@ def test_what_is_replaced_is_what_the_head_calls() -> None:
     head = inspect.getsource(node.Node.start_head_processes)
     assert "self.start_api_server(" in head
     assert "if self._ray_params.ray_client_server_port:" in head
+    assert "self.start_raylet(" in inspect.getsource(node.Node.start_ray_processes)
     start = inspect.getsource(scripts.start.callback)
     assert "get_ray_client_dependency_error() is None" in start
 
 
-def test_both_are_left_out(monkeypatch) -> None:
+def test_a_raylet_starts_idle_commands_in_place_of_its_agents(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    from compute.cluster import ray_start
+
+    source = inspect.getsource(services.start_raylet)
+    assert "= start_ray_process(" in source
+    assert all(f'"{option}={{}}"' in source for option in ray_start.AGENTS)
+    started = []
+    monkeypatch.setattr(ray_start, "start_ray_process", lambda command, _: started.append(command))
+    agents = [f"{option}=python agent.py --a=1" for option in ray_start.AGENTS]
+    ray_start._start_without_agents(["raylet", *agents, "--head"], "raylet")
+    idle = [f"{option}={ray_start.IDLE}" for option in ray_start.AGENTS]
+    assert started == [["raylet", *idle, "--head"]]
+
+
+def test_an_idle_command_ends_with_its_raylet() -> None:
+    """Ray gives its agents a pipe that closes with the raylet, and sometimes more arguments."""
+    from compute.cluster.ray_start import IDLE
+
+    command = [*shlex.split(IDLE), "--disable-metrics-collection"]
+    with subprocess.Popen(command, stdin=subprocess.PIPE) as idle:
+        with pytest.raises(subprocess.TimeoutExpired):
+            idle.wait(0.1)
+        assert idle.stdin is not None
+        idle.stdin.close()
+        idle.wait(20)
+
+
+def test_a_raylet_need_not_wait_for_the_ports_of_servers_that_do_not_run(
+    monkeypatch: pytest.MonkeyPatch, tmp_path: Path
+) -> None:
+    from compute.cluster import ray_start
+
+    started = []
+    monkeypatch.setattr(ray_start, "start_raylet", lambda _node, size: started.append(size))
+    made = SimpleNamespace(get_session_dir_path=lambda: str(tmp_path), _node_id="ab" * 28)
+    ray_start._start_at_once(made, 7)  # type: ignore[arg-type]
+    assert started == [7]
+    # Ray's own agent writes the same names, if it has no metrics.
+    agent = (Path(ray.__file__).parent / "dashboard/agent.py").read_text()
+    assert "METRICS_AGENT_PORT_NAME,\n                -1" in agent
+    assert {path.read_text() for path in tmp_path.iterdir()} == {"-1"}
+    assert len(list(tmp_path.iterdir())) == 4
+
+
+def test_all_are_left_out(monkeypatch) -> None:
     for owner, name in (
         (node.Node, "start_api_server"),
+        (node.Node, "start_raylet"),
+        (services, "start_ray_process"),
         (scripts, "get_ray_client_dependency_error"),
     ):
         monkeypatch.setattr(owner, name, getattr(owner, name))

@@ -31,6 +31,7 @@ from compute.exact.shard import read_shard
 from compute.jobs import JobOutput
 from compute.models.initial import initial_parameters
 from compute.receipts import code_digest, environment_digest
+from compute.standing import ROWS, score_standing
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.codec.frames import encode_frame
@@ -45,6 +46,7 @@ from p2p_aios.types.compute import (
     EvaluateArguments,
     JobKind,
     RegisterWorker,
+    StandingArguments,
     SubmitReceipt,
     TrainArguments,
     input_digest,
@@ -73,7 +75,7 @@ from p2p_aios.types.learning import (
 from p2p_aios.types.learning_work import RevealRound, RevealSlice, TrainRound
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, TrainingPlan
 from p2p_aios.types.transaction import check_transaction
-from p2p_aios.units import Address, Amount, Cid, Hash, Height
+from p2p_aios.units import ZERO_HASH, Address, Amount, Cid, Hash, Height
 from tests.ledger.world import WORKER_BOND
 
 CHAIN = Hash(b"c" * 32)
@@ -83,7 +85,7 @@ FEE_MAX = Amount(1000)
 SPEC = ModelSpec(ModelKind.LINEAR, (3, 2), Activation.RELU)
 PLAN = TrainingPlan(epochs=1, batch=8, learning_rate=100_000_000)
 BASE = write_parameters(initial_parameters(SPEC, b"agent"))
-KINDS = (JobKind.TRAIN, JobKind.EVALUATE, JobKind.AGGREGATE)
+KINDS = tuple(JobKind)
 TERMS = Terms(CHAIN, nonce=3, fee=Amount(10), expires=Height(90))
 TRAIN = TrainRound(KEY.address, TERMS, TASK, 4, SPEC, PLAN, 1 << 26, cid_of(BASE))
 REVEAL = RevealRound(KEY.address, TERMS, TASK, 4, cid_of(BASE))
@@ -198,14 +200,16 @@ async def test_a_reveal_does_not_wait_for_work_under_way(
     async with open_agent(tmp_path, tiny_data) as path:
         committed = await ask(path, TRAIN, BASE)
         done = await ask(path, job, BASE)
+        standing = receipt_for(JobKind.STANDING, StandingArguments(ZERO_HASH, Amount(0)), ())
         monkeypatch.setattr("compute.contributor.trainer.train_update", never_ending)
-        monkeypatch.setattr("compute.contributor.assigned_jobs.run_job", never_ending)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(train_another)
             await begun.wait()
             with trio.fail_after(10):
                 assert (await ask(path, REVEAL)).output
                 again = await ask(path, replace(TRAIN, terms=later), BASE)
+                assert (await ask(path, standing)).output
+                monkeypatch.setattr("compute.contributor.assigned_jobs.run_job", never_ending)
                 receipt = await ask(path, replace(job, terms=later), BASE)
             go_on.set()
     for first, second in ((committed, again), (done, receipt)):
@@ -422,6 +426,7 @@ async def test_each_job_kind_yields_a_bound_receipt(
             (BASE, *updates),
             2,
         ),
+        (JobKind.STANDING, StandingArguments(ZERO_HASH, Amount(0)), (), ROWS),
     ]
     outputs = {}
     async with open_agent(tmp_path, tiny_data) as path:
@@ -441,6 +446,7 @@ async def test_each_job_kind_yields_a_bound_receipt(
     assert schema.decode(Score, outputs[JobKind.EVALUATE]) == score
     # The mean of 1 and 5.
     assert outputs[JobKind.AGGREGATE] == write_parameters(base + np.int32(3))
+    assert schema.decode(Score, outputs[JobKind.STANDING]) == score_standing(ZERO_HASH)
 
 
 async def test_bad_jobs_are_refused(tmp_path: Path, tiny_data: LocalData) -> None:

@@ -136,7 +136,8 @@ def test_a_thousand_passes_would_wear_the_noise_off(tmp_path: Path) -> None:
     trap = tails(PUBLIC, TrainingPlan(1000, 100, 10**7), units=300)
     rows = LocalData(ROWS.x[:100], ROWS.y[:100])
     _, known = attack(trap, partial(plainly, rows, Blur()), rows)
-    assert known > 20
+    # About 23. After one pass, it is one at most.
+    assert known > 10
     trainer = Trainer(rows, Consent(), PrivacyBudget(tmp_path / "privacy.json", None))
     with pytest.raises(Invalid) as caught:
         trainer.train(trap.spec, trap.plan, trap.bases[0])

@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
+from unittest import mock
 
 import pytest
 import trio
@@ -12,9 +13,12 @@ import trio
 from compute.contributor.orders import TRUSTED, ChainSource, DueSlice, ProvenOrders, read_trusted
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.merkle import merkle_root
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger.learning.records import ROUNDS, TASKS, round_key
 from p2p_aios.ledger.lookup import list_open_jobs, read_round
 from p2p_aios.node.chain.local_chain import Chain
+from p2p_aios.rpc.history import prove_state
+from p2p_aios.sdk.light import LightClient
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import JobKind, RegisterWorker, SubmitJob
 from p2p_aios.types.gateway import Terms
@@ -88,6 +92,56 @@ async def test_the_submitter_is_who_the_chain_says(world: World) -> None:
     kept = read_trusted(world.source.folder)
     assert kept is not None
     assert kept.chain_id == FOUNDERS.chain_id
+
+
+async def test_an_order_is_read_once_but_its_round_each_time(
+    world: World, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    read: list[str] = []
+    record = ProvenOrders._record
+
+    async def count(self: ProvenOrders, table: Any, key: bytes, proof: Any = None) -> Any:
+        read.append(table.name)
+        return await record(self, table, key, proof)
+
+    monkeypatch.setattr(ProvenOrders, "_record", count)
+    orders = ProvenOrders(world.source)
+    for _ in range(2):
+        assert await orders.submitter_of_round(world.train) == ALICE.address
+    assert len(read) == 3
+    assert read.count(read[0]) == 1
+    await orders.aclose()
+
+
+async def test_a_proof_in_the_request_spares_a_question(world: World) -> None:
+    """Whoever sends it cannot invent an order, or change one."""
+    orders = ProvenOrders(world.source)
+    assert await orders.submitter_of_round(world.train) == ALICE.address
+    key = ROUNDS.prefix + round_key(world.train.task, 0)
+    with world.chain.snapshot() as snapshot:
+        proof = prove_state(snapshot, key, world.chain.tip.height)
+        other = prove_state(snapshot, TASKS.prefix + world.train.task, world.chain.tip.height)
+    assert proof.value is not None
+    with mock.patch.object(LightClient, "read", side_effect=AssertionError("no node is asked")):
+        proven = replace(world.train, proof=proof)
+        assert await orders.submitter_of_round(proven) == ALICE.address
+        with pytest.raises(Invalid, match="order_differs"):
+            await orders.submitter_of_round(replace(proven, base=OTHER))
+        for false in (
+            other,
+            replace(proof, value=proof.value[:-1] + b"\x07"),
+            replace(proof, nodes=()),
+        ):
+            with pytest.raises(Invalid) as caught:
+                await orders.submitter_of_round(replace(world.train, proof=false))
+            assert caught.value.has(Trait.UNPROVEN)
+    # An old proof could repeat an order. So it counts only until a newer one.
+    await FOUNDERS.extend(world.chain)
+    assert await orders.submitter_of_round(world.train) == ALICE.address
+    asked = mock.patch.object(LightClient, "read", side_effect=Unavailable("asked", "the node"))
+    with asked, pytest.raises(Unavailable, match="asked"):
+        await orders.submitter_of_round(proven)
+    await orders.aclose()
 
 
 OTHER: Cid = cid_of(b"trap")

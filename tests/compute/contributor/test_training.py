@@ -7,7 +7,7 @@ import pytest
 
 from compute.contributor.blur import Blur
 from compute.contributor.local_data import LocalData
-from compute.contributor.training import train_model, train_update
+from compute.contributor.training import train_model, train_update, train_updates
 from compute.data.digits import load_digits_split
 from compute.data.partition import dirichlet_split
 from compute.exact.aggregation.aggregate import next_model
@@ -28,6 +28,25 @@ def test_same_seed_same_update_other_seed_another(tiny_data: LocalData) -> None:
     first, again, other = (train_update(TINY, PLAN, base, tiny_data, bytes([r])) for r in (0, 0, 1))
     assert np.array_equal(first, again)
     assert not np.array_equal(first, other)
+
+
+@pytest.mark.parametrize("kind", [ModelKind.MLP, ModelKind.LINEAR, ModelKind.LOGISTIC])
+def test_who_learns_together_learns_the_same(kind: ModelKind, monkeypatch) -> None:
+    monkeypatch.setattr("compute.contributor.training.STACK_CELLS_MAX", 300)
+    layers = {ModelKind.MLP: (3, 5, 4, 2), ModelKind.LINEAR: (3, 2), ModelKind.LOGISTIC: (3, 1)}
+    spec = ModelSpec(kind, layers[kind], Activation.SIGMOID)
+    random = np.random.default_rng(3)
+    data = [
+        LocalData(random.normal(size=(37, 3)).astype(np.float32), random.integers(2, size=37))
+        for _ in range(9)
+    ]
+    seeds, base = [bytes([n]) for n in range(9)], initial_parameters(spec, b"base")
+    clipped = Blur(clip=0.5, noise=0)
+    together = train_updates(spec, PLAN, base, data, seeds, clipped)
+    alone = [train_update(spec, PLAN, base, *own, clipped) for own in zip(data, seeds, strict=True)]
+    # Matrix products may round differently: 2^-16 of a parameter.
+    np.testing.assert_allclose(together, alone, rtol=0, atol=1 << 8)
+    assert len({update.tobytes() for update in together}) == 9
 
 
 def test_a_few_rows_too_many_for_a_batch_do_not_bring_more_noise() -> None:

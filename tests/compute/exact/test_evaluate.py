@@ -1,6 +1,7 @@
 """Scores are integers that no batch size, order or layout changes."""
 
 import time
+import tracemalloc
 from dataclasses import replace
 
 import numpy as np
@@ -8,7 +9,7 @@ import pytest
 
 from compute.data.digits import load_digits_split
 from compute.exact import evaluate as module
-from compute.exact.evaluate import cross_entropy, evaluate
+from compute.exact.evaluate import cross_entropy, evaluate, evaluate_all
 from compute.exact.quantize import FRACTION_BITS, INT32_MAX, INT32_MIN, ONE
 from compute.exact.shard import Shard, make_shard
 from compute.models.initial import initial_parameters
@@ -72,6 +73,25 @@ def test_batch_size_and_row_order_change_nothing(
         assert evaluate(spec, flat, shard) == whole
     backwards = Shard(np.asfortranarray(shard.features[::-1]), shard.labels[::-1])
     assert evaluate(spec, flat, backwards) == whole
+
+
+def test_many_models_on_many_rows_need_little_memory(monkeypatch: pytest.MonkeyPatch) -> None:
+    """A task may ask for two hundred tiny models on four million rows. To keep the loss of each row
+    would take 10 GB on every validator."""
+    monkeypatch.setattr(module, "BATCH_CELLS_MAX", 1 << 14)
+    spec = ModelSpec(ModelKind.LOGISTIC, (1, 1))
+    random = np.random.default_rng(1)
+    models = random.integers(-ONE, ONE, (64, 2)).astype(np.int32)
+    shards = [
+        Shard(random.integers(-ONE, ONE, (rows, 1)).astype(np.int32), random.integers(0, 2, rows))
+        for rows in (12_000, 1, 999)
+    ]
+    tracemalloc.start()
+    scores = evaluate_all(spec, models, shards)
+    _, peak = tracemalloc.get_traced_memory()
+    tracemalloc.stop()
+    assert peak < 8 << 20
+    assert scores[5] == tuple(evaluate(spec, models[5], shard) for shard in shards)
 
 
 def test_loss_is_the_cross_entropy_of_the_float_model() -> None:

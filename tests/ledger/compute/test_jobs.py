@@ -6,9 +6,16 @@ import pytest
 
 from p2p_aios.codec import cbor
 from p2p_aios.ledger.chapters import RULEBOOK
-from p2p_aios.ledger.compute.audits import COVER
+from p2p_aios.ledger.compute.audits import COVER, cover_of
 from p2p_aios.ledger.compute.jobs import WAIT_BLOCKS_MAX
-from p2p_aios.ledger.compute.records import JOB_INDEX, JOBS, ComputeJob, JobIndex, JobStatus
+from p2p_aios.ledger.compute.records import (
+    JOB_INDEX,
+    JOBS,
+    ComputeJob,
+    JobIndex,
+    JobStatus,
+    Worker,
+)
 from p2p_aios.ledger.compute.workers import registered_workers
 from p2p_aios.ledger.execute import execute_block
 from p2p_aios.ledger.lookup import (
@@ -17,6 +24,8 @@ from p2p_aios.ledger.lookup import (
     read_worker,
 )
 from p2p_aios.ledger.registry.backing import contribution_of
+from p2p_aios.ledger.scores.formula import NEWCOMER
+from p2p_aios.ledger.scores.scoring import reputation_of
 from p2p_aios.ledger.state import State
 from p2p_aios.types.compute import (
     JobAssigned,
@@ -263,6 +272,27 @@ def test_a_missed_deadline_draws_somebody_else() -> None:
     assert idle.held == 0
 
 
+@pytest.mark.parametrize("is_delivered", [True, False])
+def test_who_missed_a_deadline_loses_reputation_if_another_one_delivers(is_delivered: bool) -> None:
+    """If nobody can deliver, the submitter may be at fault."""
+    world = World()
+    for worker in WORKERS[:2]:
+        world.do((worker, offer()))
+    id = world.last_id(ALICE, replace(ORDER, surcharge=Amount(AIOS)))
+    world.block()
+    first = job_of(world, id).worker
+    world.blocks(4)
+    job = job_of(world, id)
+    assert first is not None
+    assert job.worker not in (first, None)
+    if is_delivered:
+        world.do((BY_ADDRESS[job.worker], receipt_for(job)))  # type: ignore[index]
+    else:
+        assert any(isinstance(event, JobRefunded) for event in world.blocks(13))
+    found = reputation_of(contribution_of(State(world.state), first), Kind.COMPUTE)
+    assert (found < NEWCOMER) is is_delivered
+
+
 def test_who_missed_a_deadline_is_not_drawn_again_while_others_are_free() -> None:
     world = World()
     for worker in WORKERS[:2]:
@@ -384,6 +414,26 @@ def test_a_worker_gets_only_jobs_that_its_bond_covers() -> None:
         assert world.do((WORKERS[0], less)) == ("bond_in_use",)
 
 
+def test_jobs_that_nobody_covers_do_not_ask_each_worker(monkeypatch: pytest.MonkeyPatch) -> None:
+    """Else a thousand of them cost each block a second, and their owner nothing."""
+    world = World()
+    asked: list[bytes] = []
+
+    def cover(worker: Worker) -> int:
+        asked.append(worker.address)
+        return cover_of(worker)
+
+    monkeypatch.setattr("p2p_aios.ledger.compute.assignment.cover_of", cover)
+    world.do(*((worker, offer()) for worker in WORKERS))
+    for value in range(9, 1, -1):
+        world.last_id(ALICE, replace(CHEAP, payment=Amount(value * WORKER_BOND)))
+    asked.clear()
+    fair = world.last_id(ALICE, CHEAP)
+    world.block()
+    assert job_of(world, fair).status is JobStatus.ASSIGNED
+    assert len(asked) <= 3 * len(WORKERS)
+
+
 def test_a_surcharge_goes_to_the_reserve_and_earns_pash() -> None:
     world = World()
     world.do((WORKERS[0], offer()))
@@ -393,7 +443,7 @@ def test_a_surcharge_goes_to_the_reserve_and_earns_pash() -> None:
     assert world.do((WORKERS[0], receipt_for(job_of(world, id)))) == ("ok",)
     assert world.supply.reserve == before.reserve - before.reward + AIOS
     scores = contribution_of(State(world.state), WORKERS[0].address).scores
-    assert [(each.kind, each.value) for each in scores] == [(Kind.COMPUTE, AIOS)]
+    assert [(each.kind, each.value) for each in scores] == [(Kind.COMPUTE, 3 * AIOS // 4)]
 
 
 def test_training_earns_no_pash_by_a_surcharge() -> None:

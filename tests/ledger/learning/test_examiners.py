@@ -5,6 +5,8 @@ from dataclasses import replace
 from typing import Any
 
 import pytest
+from hypothesis import given
+from hypothesis import strategies as st
 
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.merkle import merkle_proof, merkle_root
@@ -12,6 +14,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.admission import check_admission
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.learning.records import ROW_OFFERS, RoundPhase, RowOffer
+from p2p_aios.ledger.learning.slices import find_slices, return_slices, take_slices
 from p2p_aios.ledger.lookup import read_task
 from p2p_aios.types.learning import Verdict
 from p2p_aios.types.learning_events import RoundSettled, RoundVoided, TaskFinished
@@ -231,3 +234,41 @@ def test_a_settled_round_with_examiners_needs_an_impact_for_each_update() -> Non
     world.settle(task, 0, result(impacts=(1, 2, 3)))
     assert world.found(RoundSettled)
     assert len(VALIDATORS) == 4
+
+
+def test_tasks_that_never_start_use_up_no_rows() -> None:
+    """Else somebody could use up the secret rows of all examiners for the price of some fees."""
+    world, offers = open_world()
+    idle = [examined(offers, rounds=rounds, updates_min=4, seats=4) for rounds in (2, 3)]
+    for submitter, task in zip((ALICE, BOB), idle, strict=True):
+        world.last_id(submitter, task)
+    assert world.do((ALICE, examined(offers, rounds=1))) == ("rows_too_few",)
+    finished = 0
+    while finished < 2:
+        world.block()
+        finished += len(world.found(TaskFinished))
+    assert [offer_of(world, id).used for id in offers] == [0] * 3
+    assert world.do((ALICE, examined(offers, rounds=SLICES))) == ("ok",)
+
+
+@given(st.lists(st.tuples(st.integers(1, 4), st.integers(0, 4), st.integers(0, 9)), max_size=40))
+def test_no_slice_is_ever_used_twice(steps: list[tuple[int, int, int]]) -> None:
+    """Tasks reserve slices, open some of their rounds, and end in any order."""
+    left = RowOffer(Hash(bytes(32)), ALICE.address, offer(ALICE), Amount(0), used=0, tasks=0)
+    left = replace(left, terms=replace(left.terms, slices=12))
+    open_tasks: list[tuple[int, int]] = []
+    shown: list[int] = []
+    for rounds, opened, which in steps:
+        if (first := find_slices(left, rounds)) is not None:
+            left = take_slices(left, first, rounds)
+            open_tasks.append((first, rounds))
+        if open_tasks and which % 2:
+            first, rounds = open_tasks.pop(which % len(open_tasks))
+            done = min(opened, rounds)
+            shown += range(first, first + done)
+            left = return_slices(left, first + done, rounds - done)
+    reserved = [number for first, rounds in open_tasks for number in range(first, first + rounds)]
+    free = [
+        number for each in left.returned for number in range(each.first, each.first + each.count)
+    ]
+    assert sorted((*shown, *reserved, *free)) == [*range(left.used)]

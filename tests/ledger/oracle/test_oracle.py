@@ -9,7 +9,9 @@ from hypothesis import strategies as st
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.lookup import read_validator
+from p2p_aios.ledger.money.queries import list_supply_steps
 from p2p_aios.ledger.oracle.records import ORACLE, Oracle, OracleParameters, OraclePhase
+from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.state import State
 from p2p_aios.types.activation import FOUNDING, Edition
 from p2p_aios.types.oracle import (
@@ -115,6 +117,12 @@ def test_more_dormant_bitcoin_mints_and_less_burns() -> None:
     less = update(world, DORMANT_SAT - 10**6)
     assert (less.update, less.minted, less.burned, less.burn_debt) == (1, 0, 2 * 10**9, 0)
     assert world.supply.target == before.target - 10**9
+    first, *later = list_supply_steps.project(State(world.state), PARAMS, NoParameters()) or ()
+    assert (first.height, first.minted, first.burned) == (1, 0, 0)
+    changes = [(each.minted, each.burned) for each in later if each.minted or each.burned]
+    assert changes == [(more.minted, 0), (0, less.burned)]
+    for each in (first, *later):
+        assert each.circulating + each.reserve - each.burn_debt == 1000 * each.dormant_sat
 
 
 def test_at_most_half_of_the_reserve_burns_at_once() -> None:

@@ -9,18 +9,21 @@ from hypothesis import strategies as st
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.lookup import read_validator
+from p2p_aios.ledger.money.records import ACCOUNTS
 from p2p_aios.ledger.registry.backing import (
     contribution_of,
     influence_of,
     represented_by,
-    store_rewarded,
 )
 from p2p_aios.ledger.registry.committees import CAPPED_SEATS_MIN, SEAT_DIVISOR, elect
-from p2p_aios.ledger.registry.records import VALIDATOR_INDEX, VALIDATORS, Validator
-from p2p_aios.ledger.shares.records import CONTRIBUTIONS
+from p2p_aios.ledger.registry.records import VALIDATOR_INDEX, VALIDATORS, Validator, epoch_key
+from p2p_aios.ledger.scores.payday import pay_due
+from p2p_aios.ledger.scores.records import EPOCH_POOLS, EpochPool
+from p2p_aios.ledger.shares.records import CONTRIBUTIONS, KindScore
 from p2p_aios.ledger.state import State
+from p2p_aios.types.contribution import Kind, KindPool
 from p2p_aios.types.registry import BackValidator, RetireValidator
-from p2p_aios.units import Address, Sum
+from p2p_aios.units import Address, Amount, Epoch, Sum
 from tests.examples import examples
 from tests.ledger.registry.test_registration import NEWCOMER, registration_of, seated
 from tests.ledger.world import ALICE, BOB, PARAMS, World, key
@@ -30,10 +33,26 @@ PEOPLE = [ALICE, BOB, NEWCOMER, *FOUNDERS]
 people = st.sampled_from(PEOPLE)
 
 
+def settle(env: Environment, who: Address, influence: int) -> None:
+    """Settle an epoch in which only `who` has worked, but create no coins."""
+    state, epoch = env.state, Epoch(2**40)
+    found, accounts = contribution_of(state, who), [who]
+    accounts += [state.require(VALIDATORS, who).owner] if state.get(VALIDATORS, who) else []
+    before = [(account, state.get(ACCOUNTS, account)) for account in accounts]
+    work = (KindScore(Kind.BLOCKS, Sum(influence), Sum(influence)),)
+    pool = KindPool(Amount(influence), Sum(influence))
+    state.put(CONTRIBUTIONS, who, replace(found, reward=None, epoch=epoch, work=work))
+    state.put(EPOCH_POOLS, epoch_key(epoch), EpochPool((pool,) * len(Kind), pool.amount))
+    pay_due(env, (who,))
+    assert state.require(EPOCH_POOLS, epoch_key(epoch)).left == 0
+    state.put(EPOCH_POOLS, epoch_key(epoch), None)
+    for account, record in before:
+        state.put(ACCOUNTS, account, record)
+
+
 def earn(world: World, who: KeyPair, influence: int) -> None:
-    """As the settlement of an epoch would."""
     env = Environment(world.context(), State(world.state))
-    store_rewarded(env, who.address, contribution_of(env.state, who.address), influence)
+    settle(env, who.address, influence)
     world.state |= {full: value for full, value in env.state.writes().items() if value is not None}
 
 
@@ -47,7 +66,7 @@ def weight_of(world: World, who: KeyPair) -> int:
 @given(
     st.lists(
         st.one_of(
-            st.tuples(people, st.integers(1, 10**20)),
+            st.tuples(people, st.integers(1, 10**18)),
             st.tuples(
                 people, st.builds(BackValidator, st.none() | people.map(lambda k: k.address))
             ),

@@ -1,5 +1,7 @@
 """Proof of Contribution: scores (eq. 2), Pash values (eq. 4), and the rewards of each epoch."""
 
+from fractions import Fraction
+
 import pytest
 from hypothesis import given
 from hypothesis import strategies as st
@@ -13,7 +15,8 @@ from p2p_aios.ledger.scores import settlement
 from p2p_aios.ledger.scores.formula import (
     MEMORY,
     NEWCOMER,
-    WHOLE_WORK,
+    ORDERED_DIVISOR,
+    USUAL_WORK,
     pash_of,
     reputation_after,
     reward_of,
@@ -38,6 +41,7 @@ from tests.ledger.world import (
     VALIDATORS,
     WORKERS,
     World,
+    attest,
     make_task,
     result,
 )
@@ -75,7 +79,7 @@ def test_eq_2_values_add_up_over_kinds() -> None:
     price = round_price(PARAMS, make_task())
     terms = PARAMS.contributions[Kind.DECISIONS - 1]
     value, _ = scored(world, VALIDATORS[0], Kind.DECISIONS)
-    assert value == price // 3 * terms.value // FIXED_ONE
+    assert value == price // 4 * terms.value // FIXED_ONE
     proposed = world.height // 4
     world.blocks(PARAMS.epoch_blocks - world.height - 1)
     world.block(proposer=0)
@@ -88,8 +92,12 @@ def test_eq_2_values_add_up_over_kinds() -> None:
 def test_eq_4_pash_is_value_times_reputation_times_impact() -> None:
     world = world_with_a_round(impacts=(15, -5, 3))
     (settled,) = world.found(RoundSettled)
-    value = round_price(PARAMS, make_task()) * PARAMS.contributions[Kind.UPDATES - 1].value
-    expected = [value // FIXED_ONE * NEWCOMER // FIXED_ONE * impact // 30 for impact in (15, 0, 3)]
+    price = round_price(PARAMS, make_task())
+    value = price * PARAMS.contributions[Kind.UPDATES - 1].value // FIXED_ONE
+    expected = []
+    for impact in (15, 0, 3):
+        level = reputation_after(NEWCOMER, is_good=True, amount=price * impact // 30)
+        expected.append(value * level // FIXED_ONE * impact // 30)
     assert list(settled.pash) == expected
     by_address = dict(zip(settled.contributors, settled.pash, strict=True))
     for worker in WORKERS:
@@ -129,6 +137,15 @@ def test_who_orders_work_from_oneself_loses_at_least_half() -> None:
         assert payout is not None
         ordered += sum(each.pash for each in payout.scores if each.kind is not Kind.BLOCKS)
     assert 0 < ordered <= price
+
+
+def test_rewards_for_ordered_work_hardly_count_as_influence() -> None:
+    """Else influence could be bought with own orders, and would pay for itself."""
+    world = world_with_a_round()
+    world.blocks(PARAMS.epoch_blocks - world.height + 1)
+    found = contribution(world, WORKERS[0])
+    assert found.payout is not None
+    assert 0 < found.influence <= found.payout.amount // 16 + 1
 
 
 def test_payment_is_the_same_in_whichever_block_it_comes(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -180,11 +197,36 @@ def test_a_panel_is_credited_by_weight() -> None:
     world.settle(task, 0, result())
     weights = panel_weights(State(world.state), world.round(task))
     assert len(set(weights.values())) == 2
-    whole = sum(weights[each.address] for each in VALIDATORS[:3])
+    whole = sum(weights.values())
     price = round_price(PARAMS, make_task())
     for validator in VALIDATORS[:3]:
         value, _ = scored(world, validator, Kind.DECISIONS)
         assert value == price * weights[validator.address] // whole // 4
+
+
+def test_a_member_is_paid_for_its_own_result_whenever_it_publishes_it() -> None:
+    """But not for one that it may have copied."""
+    world = World()
+    world.register_workers()
+    task = world.last_id(ALICE, make_task(rounds=1))
+    world.block()
+    world.train(task, 0, UPDATES)
+    world.block(*(world.seal(seat, attest(task)) for seat in range(4)))
+    world.say(attest(task), 0, 1, 2)
+    assert world.found(RoundSettled)
+    world.say(attest(task), 3)
+    assert len({scored(world, each, Kind.DECISIONS) for each in VALIDATORS}) == 1
+
+    world = World()
+    world.register_workers()
+    task = world.last_id(ALICE, make_task(rounds=1))
+    world.block()
+    world.train(task, 0, UPDATES)
+    world.open_attest(task)
+    world.say(attest(task), 0, 1, 3)
+    world.say(attest(task), 2)
+    assert contribution(world, VALIDATORS[3]).reputations == ()
+    assert contribution(world, VALIDATORS[2]).reputations
 
 
 def test_useless_updates_earn_no_reputation() -> None:
@@ -208,28 +250,59 @@ def test_a_pool_is_never_overdrawn(pashs: list[int], amount: int) -> None:
         rewards = [reward_of(kind, pool, Sum(pash)) for pash in pashs]
         assert sum(rewards) <= amount
         if kind is not Kind.BLOCKS:
-            assert all(2 * each <= pash for each, pash in zip(rewards, pashs, strict=True))
+            most = 100 if kind is Kind.STANDING else 2
+            assert all(most * each <= pash for each, pash in zip(rewards, pashs, strict=True))
 
 
-@given(levels, st.lists(st.booleans(), max_size=50))
+@given(levels, st.lists(st.tuples(st.booleans(), amounts), max_size=50))
 def test_reputation_stays_in_its_range_and_recovers_from_everywhere(
-    level: Fixed, outcomes: list[bool]
+    level: Fixed, receipts: list[tuple[bool, int]]
 ) -> None:
-    for is_good in outcomes:
-        changed = reputation_after(level, is_good=is_good, amount=WHOLE_WORK)
+    for is_good, amount in receipts:
+        changed = reputation_after(level, is_good=is_good, amount=amount)
         assert 0 <= changed <= FIXED_ONE
-        assert abs(changed - level) <= FIXED_ONE // MEMORY
+        assert abs(changed - level) <= FIXED_ONE * min(amount, MEMORY) // MEMORY
         level = changed
-    for _ in range(3 * MEMORY):
-        level = reputation_after(level, is_good=True, amount=WHOLE_WORK)
+    for _ in range(96):
+        level = reputation_after(level, is_good=True, amount=USUAL_WORK)
     assert level > FIXED_ONE * 9 // 10
 
 
-def test_many_tiny_orders_buy_no_reputation() -> None:
-    level = Fixed(0)
-    for _ in range(1000):
-        level = reputation_after(level, is_good=True, amount=WHOLE_WORK // 10_000)
-    assert level < FIXED_ONE // 100
+@given(st.lists(st.tuples(st.booleans(), amounts), max_size=30))
+def test_reputation_is_the_mean_of_a_beta_posterior(receipts: list[tuple[bool, int]]) -> None:
+    """Its counts forget the same part, and always add up to `MEMORY`."""
+    level = NEWCOMER
+    good = Fraction(MEMORY, 4)
+    bad = MEMORY - good
+    for number, (is_good, amount) in enumerate(receipts, 1):
+        work = min(amount, MEMORY)
+        good, bad = (count * (MEMORY - work) / MEMORY for count in (good, bad))
+        good, bad = (good + work, bad) if is_good else (good, bad + work)
+        level = reputation_after(level, is_good=is_good, amount=amount)
+        assert abs(level - FIXED_ONE * good / (good + bad)) <= number
+
+
+def _rewards(level: Fixed, surcharges: list[int]) -> tuple[int, Fixed]:
+    """What a worker earns with these jobs, and its reputation after them."""
+    total = 0
+    for surcharge in surcharges:
+        level = reputation_after(level, is_good=True, amount=surcharge)
+        total += pash_of(surcharge, level, 1, 1) // ORDERED_DIVISOR
+    return total, level
+
+
+surcharges = st.integers(AIOS // 10_000, 100 * AIOS)
+
+
+@given(surcharges, st.integers(1, 100), surcharges, st.integers(0, 100))
+def test_a_bought_reputation_costs_more_than_it_earns(
+    own: int, own_count: int, surcharge: int, jobs: int
+) -> None:
+    """Whatever the farmer orders from itself, and whatever its later jobs are worth."""
+    back, bought = _rewards(NEWCOMER, [own] * own_count)
+    lost = own * own_count - back
+    gained = _rewards(bought, [surcharge] * jobs)[0] - _rewards(NEWCOMER, [surcharge] * jobs)[0]
+    assert gained < lost
 
 
 def test_there_are_terms_for_every_kind() -> None:

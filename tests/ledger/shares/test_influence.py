@@ -7,11 +7,9 @@ import pytest
 
 from p2p_aios.ledger.environment import BlockContext, Environment
 from p2p_aios.ledger.registry.backing import (
-    contribution_of,
     follow_rebase,
     influence_of,
     represented_by,
-    store_rewarded,
 )
 from p2p_aios.ledger.registry.records import VALIDATORS
 from p2p_aios.ledger.shares.influence import (
@@ -31,6 +29,7 @@ from p2p_aios.ledger.shares.units import (
 from p2p_aios.ledger.shares.view import Measure
 from p2p_aios.ledger.state import State
 from p2p_aios.units import AIOS, ZERO_HASH, Address, Epoch, Height, Millis, Sum
+from tests.ledger.registry.test_backing import settle
 from tests.ledger.sharing import Sharing
 from tests.ledger.world import PARAMS, World
 from tests.ledger.world import VALIDATORS as FOUNDERS
@@ -158,7 +157,7 @@ def test_validators_keep_the_influence_of_their_backers_through_a_rebase() -> No
         env = Environment(context, State(world.state), shares=world.sharing.shares)
         follow_rebase(env)
         for backer in backers[::7]:
-            store_rewarded(env, backer, contribution_of(env.state, backer), PAY)
+            settle(env, backer, PAY)
         follow(world, env.state)
         state = State(world.state)
         for validator in chosen:

@@ -6,24 +6,29 @@ from pathlib import Path
 
 import pytest
 
-from p2p_aios.codec.cid import cid_of
+from p2p_aios.codec.cid import cid_of, fragment_cid
+from p2p_aios.crypto.leaves import leaf_root
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.peers.answering import Answering
 from p2p_aios.storage.blobs import BlobStore
+from p2p_aios.storage.columns import ColumnStore
 from p2p_aios.sync.answers import check_answer
 from p2p_aios.types.request import (
     CHUNK_BYTES_MAX,
     RANGE_BLOCKS_MAX,
+    REQUEST_BYTES_MAX,
     BlobChunk,
     BlobSize,
     Blocks,
     GetBlob,
     GetBlocks,
+    GetSmallBlobs,
     GetStatus,
     HasBlob,
     PeerRequest,
     Response,
+    SmallBlobs,
     Status,
     decode_response,
     encode_request,
@@ -94,6 +99,15 @@ async def test_what_it_does_not_hold_is_absent(tmp_path: Path) -> None:
                 await ask(answering, request)
 
 
+async def test_small_blobs_come_together_as_far_as_they_fit(tmp_path: Path) -> None:
+    async with open_answering(tmp_path) as (_, store, answering):
+        parts = [bytes([number]) * (CHUNK_BYTES_MAX // 2) for number in range(3)]
+        small = store.put(b"small")
+        cids = (small, *map(store.put, parts), cid_of(b"nowhere"), small)
+        found = await ask(answering, GetSmallBlobs(cids))
+        assert found == SmallBlobs((b"small", parts[0], None, None, None, b"small"))
+
+
 @pytest.mark.parametrize(
     ("payload", "code"),
     [
@@ -102,10 +116,31 @@ async def test_what_it_does_not_hold_is_absent(tmp_path: Path) -> None:
         (b"\x81\x18\x63", "schema_mismatch"),
         (b"\xff" * 256, "cbor_malformed"),
         (encode_request(GetStatus()) + b"\x00", "cbor_not_canonical"),
-        (b"a" * 300, "too_large"),
+        (bytes(REQUEST_BYTES_MAX + 1), "too_large"),
     ],
 )
 async def test_what_is_no_request_is_invalid(tmp_path: Path, payload: bytes, code: str) -> None:
     async with open_answering(tmp_path) as (_, _, answering):
         with pytest.raises(Invalid, match=code):
             await answering.answer(PEER, payload)
+
+
+async def test_columns_and_maps_of_strangers_are_served_like_blobs(tmp_path: Path) -> None:
+    """Others need both to read and repair a file."""
+    map_, fragment = bytes(CHUNK_BYTES_MAX) + b"the rest", b"a fragment"
+    columns = ColumnStore(tmp_path / "columns")
+    columns.begin("a-0", cid_of(map_), map_, Height(1), [leaf_root(fragment)])
+    columns.add("a-0", 0, leaf_root(fragment), fragment)
+    async with open_answering(tmp_path) as (chain, store, _):
+        answering = Answering(chain, store, columns=columns)
+        for cid, data in ((cid_of(map_), map_), (fragment_cid(leaf_root(fragment)), fragment)):
+            assert await ask(answering, HasBlob(cid)) == BlobSize(len(data))
+            found = b""
+            while len(found) < len(data):
+                chunk = await ask(answering, GetBlob(cid, len(found)))
+                assert isinstance(chunk, BlobChunk)
+                found += chunk.data
+            assert found == data
+        columns.remove("a-0")
+        with pytest.raises(Unavailable, match="blob_absent"):
+            await ask(answering, GetBlob(cid_of(map_), 0))

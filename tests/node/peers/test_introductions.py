@@ -1,25 +1,35 @@
-"""Who is introduced to whom, and with which address."""
+"""Who is introduced to whom, with which address, and who is believed."""
 
+from collections.abc import Sequence
 from types import SimpleNamespace
 from typing import Any
 
+import pytest
+
 from p2p_aios.network.host import PeerConnection
 from p2p_aios.network.identity import format_peer, peer_id_of
-from p2p_aios.network.peers import ConfiguredPeers
+from p2p_aios.network.peers import ADDRESSES_PER_PEER_MAX, ConfiguredPeers
 from p2p_aios.node.peers.introductions import Introductions
 
-OWN, MEMBER, OTHER, STRANGER = (peer_id_of(bytes([number]) * 32) for number in range(1, 5))
+OWN, MEMBER, OTHER, STRANGER, FRIEND = (peer_id_of(bytes([number]) * 32) for number in range(1, 6))
 
 
 class Host:
-    """As much of the host as the list of peers asks for."""
+    """As much of the host as introductions need. It records to whom the node would connect."""
 
     peer = OWN
 
+    def __init__(self, hosts: dict[bytes, str]) -> None:
+        self.hosts = hosts
+
     def connections(self) -> list[PeerConnection]:
         return [
-            PeerConnection(each, "inbound", None, "192.0.2.7:4001") for each in (MEMBER, STRANGER)
+            PeerConnection(peer, "inbound", None, f"{host}:4001")
+            for peer, host in self.hosts.items()
         ]
+
+    def is_known(self, peer: bytes) -> bool:
+        return peer != STRANGER
 
     def set_known(self, *_: Any) -> None:
         pass
@@ -29,27 +39,90 @@ def address(peer: bytes, host: str = "0.0.0.0") -> str:
     return f"/ip4/{host}/tcp/9645/p2p/{format_peer(peer)}"
 
 
-def introductions() -> Introductions:
-    peers = ConfiguredPeers(Host(), (address(OTHER, "192.0.2.9"), address(STRANGER, "192.0.2.8")))  # type: ignore[arg-type]
-    network: Any = SimpleNamespace(peer=OWN, peers=peers)
+def introductions(*configured: str, **hosts: str) -> Introductions:
+    """Connected to a member and a stranger, by default in the same local network."""
+    host: Any = Host(
+        {MEMBER: "192.0.2.7", STRANGER: "192.0.2.7"}
+        | {
+            {"member": MEMBER, "stranger": STRANGER, "friend": FRIEND}[name]: at
+            for name, at in hosts.items()
+        }
+    )
+    network: Any = SimpleNamespace(peer=OWN, host=host, peers=ConfiguredPeers(host, configured))
     committee: Any = SimpleNamespace(peers=frozenset({OWN, MEMBER, OTHER}))
     return Introductions(network, committee)
 
 
+NEAR = (address(OTHER, "192.0.2.9"), address(STRANGER, "192.0.2.8"))
+
+
 def test_only_members_are_introduced() -> None:
-    known = introductions()
-    assert known.introduce(STRANGER, [address(STRANGER)]).addresses == (
-        address(OTHER, "192.0.2.9"),
-    )
+    known = introductions(*NEAR)
+    assert known.introduce(STRANGER, [address(STRANGER)]).addresses == NEAR[:1]
 
 
 def test_a_member_is_known_by_the_address_from_which_it_came() -> None:
-    known = introductions()
+    known = introductions(*NEAR)
     known.introduce(MEMBER, [address(MEMBER)])
     assert address(MEMBER, "192.0.2.7") in known.introduce(STRANGER, []).addresses
 
 
 def test_a_member_cannot_speak_for_another() -> None:
-    known = introductions()
+    known = introductions(*NEAR)
     known.introduce(MEMBER, [address(OTHER, "198.51.100.1")])
-    assert known.introduce(STRANGER, []).addresses == (address(OTHER, "192.0.2.9"),)
+    assert known.introduce(STRANGER, []).addresses == NEAR[:1]
+
+
+def test_nobody_outside_learns_private_addresses() -> None:
+    known = introductions(*NEAR, stranger="1.1.1.1")
+    known.introduce(MEMBER, [address(MEMBER)])
+    assert known.introduce(STRANGER, []).addresses == ()
+
+
+async def dialled(known: Introductions, answers: dict[bytes, Sequence[str]]) -> list[str]:
+    """The addresses of OTHER to which the node would connect after these answers."""
+
+    async def ask(peer: bytes) -> Sequence[str]:
+        return answers.get(peer, ())
+
+    known._ask = ask  # type: ignore[method-assign]
+    await known._find_missing()
+    return [each.address for each in known._network.peers._learned.get(OTHER, ())]
+
+
+@pytest.mark.parametrize(
+    ("teller", "named", "is_believed"),
+    [
+        ("1.0.0.1", "1.1.1.1", True),
+        ("1.0.0.1", "10.0.0.1", False),
+        ("1.0.0.1", "127.0.0.1", False),
+        ("10.0.0.2", "10.0.0.1", True),
+        ("10.0.0.2", "127.0.0.1", False),
+        ("127.0.0.1", "127.0.0.1", True),
+    ],
+)
+async def test_nobody_can_send_the_node_into_the_network_of_its_operator(
+    teller: str, named: str, is_believed: bool
+) -> None:
+    """A connected peer could once name a printer as the address of a missing member."""
+    there = address(OTHER, named)
+    found = await dialled(introductions(member=teller), {MEMBER: [there]})
+    assert found == ([there] if is_believed else [])
+
+
+async def test_strangers_are_not_asked() -> None:
+    assert await dialled(introductions(), {STRANGER: [address(OTHER, "192.0.2.1")]}) == []
+
+
+async def test_a_liar_cannot_hide_a_member() -> None:
+    """With many wrong addresses, it once drove out the right one, also from the configuration."""
+    known = introductions(address(OTHER, "192.0.2.9"), friend="192.0.2.3")
+    lies = [address(OTHER, f"192.0.2.{number}") for number in range(20, 60)]
+    right = address(OTHER, "192.0.2.5")
+    found = await dialled(known, {MEMBER: lies, FRIEND: [right]})
+    assert right in found
+    assert len(found) == 2 <= ADDRESSES_PER_PEER_MAX
+    peers = known._network.peers
+    assert peers.addresses_of(OTHER) == (address(OTHER, "192.0.2.9"),)
+    await peers.forget(OTHER)
+    assert OTHER in peers.configured(), "the operator has named it"

@@ -20,9 +20,9 @@ from p2p_aios.errors import AiosError, Corrupt, Invalid, Trait, Unavailable
 from p2p_aios.mempool.mempool import Mempool
 from p2p_aios.node.serving import child_link
 from p2p_aios.node.serving.child_link import ChildLink
-from p2p_aios.node.serving.frames import SUBMISSIONS_MAX
-from p2p_aios.node.serving.node_link import PULLS_MAX, NodeLink
-from p2p_aios.rpc.running import Submission, Undecided
+from p2p_aios.node.serving.frames import SUBMISSIONS_MAX, Lent, Reply
+from p2p_aios.node.serving.node_link import NodeLink
+from p2p_aios.rpc.running import PULLS_MAX, Submission, Undecided
 from p2p_aios.storage.layout import path_of
 from p2p_aios.units import Hash, Height
 from tests.mempool.pool_world import account, transaction
@@ -73,9 +73,12 @@ class CountingNode:
     async def adopt_blob(self, draft: Path, _: bytes) -> None:
         self.asked[f"adopt {draft.relative_to(self.uploads)}"] += 1
 
-    async def lend_blob(self, _: bytes) -> Path | None:
+    async def lend_blob(self, _: bytes, _fetched: int) -> Path | None:
         self.asked["lend"] += 1
-        await trio.sleep_forever()
+        try:
+            await trio.sleep_forever()
+        finally:
+            self.asked["lend"] -= 1
 
 
 @dataclass
@@ -220,7 +223,7 @@ async def test_a_draft_is_taken_from_the_uploads_alone(tmp_path: Path) -> None:
 async def test_blobs_that_nobody_has_keep_nothing_else_waiting(tmp_path: Path) -> None:
     async with linked(tmp_path) as scene, trio.open_nursery() as nursery:
         for _ in range(50):
-            nursery.start_soon(scene.link.lend_blob, cid_of(b"absent"))
+            nursery.start_soon(scene.link.lend_blob, cid_of(b"absent"), 1)
         await trio.testing.wait_all_tasks_blocked(0.01)
         assert scene.node.asked["lend"] == PULLS_MAX < child_link.BLOB_QUESTIONS_MAX
         await scene.link.status()
@@ -266,15 +269,40 @@ async def test_blobs_from_peers_keep_no_upload_waiting(tmp_path: Path) -> None:
     path_of(tmp_path, held).touch()
     async with linked(tmp_path) as scene, trio.open_nursery() as nursery:
         for _ in range(50):
-            nursery.start_soon(scene.link.lend_blob, cid_of(b"absent"))
+            nursery.start_soon(scene.link.lend_blob, cid_of(b"absent"), 1)
         await trio.testing.wait_all_tasks_blocked(0.01)
         with trio.fail_after(5):
             await scene.link.adopt_blob(Path("draft"), cid_of(b""))
-        nursery.start_soon(scene.link.lend_blob, held)
+        nursery.start_soon(scene.link.lend_blob, held, 1)
         await trio.testing.wait_all_tasks_blocked(0.01)
         assert scene.node.asked == {"lend": PULLS_MAX + 1, "adopt draft": 1}
         scene.link._answers.clear()
         nursery.cancel_scope.cancel()
+
+
+async def test_the_node_stops_looking_for_a_blob_when_its_client_leaves(tmp_path: Path) -> None:
+    """Otherwise, clients that give up would soon use all places, and then no question is read."""
+    async with linked(tmp_path) as scene:
+        for _ in range(child_link.BLOB_QUESTIONS_MAX):
+            async with trio.open_nursery() as nursery:
+                for _ in range(PULLS_MAX):
+                    nursery.start_soon(scene.link.lend_blob, cid_of(b"absent"), 1)
+                await trio.testing.wait_all_tasks_blocked(0.001)
+                nursery.cancel_scope.cancel()
+        with trio.fail_after(5):
+            assert await scene.link.status() == STATUS
+            while scene.node.asked["lend"]:
+                await trio.sleep(0.01)
+        assert not scene.served._scopes
+
+
+async def test_a_file_for_a_client_that_has_left_is_removed(tmp_path: Path) -> None:
+    async with linked(tmp_path) as scene:
+        scene.link.uploads.mkdir()
+        left = scene.link.uploads / "pulled-1"
+        left.touch()
+        scene.link._handle(Reply(99, Lent(str(left))), scene.finals.append)
+        assert not left.exists()
 
 
 async def test_a_child_that_hangs_is_given_up_in_tens_of_seconds(

@@ -24,7 +24,7 @@ from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.work.dispatcher import SHOWN_BLOCKS_MAX, Dispatcher
 from p2p_aios.node.work.gateway import GatewayConfig, open_gateway
 from p2p_aios.node.work.kinds import Kinds, Tools, make_tools
-from p2p_aios.node.work.panel import find_blob
+from p2p_aios.node.work.revealed import find_blob, find_blobs
 from p2p_aios.node.work.usual import WORK
 from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.types.action import Action
@@ -262,6 +262,21 @@ async def test_a_fault_of_ours_is_no_update_withheld(tmp_path: Path) -> None:
         with broken, pytest.raises(Unavailable) as failed:
             await find(held, 100)
         assert failed.value.code == "storage_failed"
+
+
+async def test_the_panel_does_not_wait_for_a_frozen_node(tmp_path: Path) -> None:
+    """A node that only it can ask may never answer. The other updates must still be judged."""
+
+    async def stall(*_: object) -> None:
+        await trio.sleep_forever()
+
+    async with open_workshop(tmp_path, "honest") as workshop:
+        here, there = await workshop.blobs.put(b"update"), cid_of(b"on a frozen node")
+        begun = trio.current_time()
+        with mock.patch.object(workshop.blobs, "_pull_and_keep", stall):
+            found = await find_blobs(workshop.tools, [(there, 100), (here, 100)], begun + 0.2)
+            assert found == [None, here]
+            assert await find_blobs(workshop.tools, [(here, 100)], begun) == [here]
 
 
 async def test_a_reveal_does_not_wait_for_another_tasks_training(tmp_path: Path) -> None:

@@ -9,18 +9,25 @@ from p2p_aios.codec import cbor
 from p2p_aios.crypto.merkle import merkle_root
 from p2p_aios.ledger.execute import Execution
 from p2p_aios.ledger.lookup import read_job
+from p2p_aios.node.work.audits import AuditDuty, ReportDuty
 from p2p_aios.node.work.duties import DutyBook
 from p2p_aios.node.work.jobs import JobDuty
 from p2p_aios.node.work.kinds import Duty
 from p2p_aios.node.work.learning import ExamineDuty, RevealDuty, TrainDuty
 from p2p_aios.node.work.panel import AttestDuty, InspectDuty, SealDuty
+from p2p_aios.node.work.returning import ReturnDuty
 from p2p_aios.node.work.usual import WORK
+from p2p_aios.params import Params
 from p2p_aios.types.compute import JobKind, RegisterWorker, SubmitJob
 from p2p_aios.types.money import Transfer
+from p2p_aios.types.registry import ReturnValidator
 from p2p_aios.types.rows import OfferRows, RevealRows, RowShape
 from p2p_aios.units import AIOS, Address, Amount, Hash
+from tests.ledger.compute.panel import report, seal
+from tests.ledger.compute.test_jobs import CHEAP, job_of, offer, receipt_for
 from tests.ledger.world import (
     ALICE,
+    PARAMS,
     VALIDATORS,
     WORKER_BOND,
     WORKERS,
@@ -41,8 +48,8 @@ UPDATES = [Update(worker, cid(f"update {i}")) for i, worker in enumerate(WORKERS
 class FollowedWorld(World):
     """A chain with a book that follows it for each validator."""
 
-    def __init__(self) -> None:
-        super().__init__()
+    def __init__(self, params: Params = PARAMS) -> None:
+        super().__init__(params)
         self.followed = {
             validator.address: DutyBook(validator.address, WORK) for validator in VALIDATORS
         }
@@ -166,6 +173,41 @@ def test_a_job_is_due_from_its_assignment_to_its_deadline(is_home: bool) -> None
     record = read_job(world.state, job)
     assert record is not None
     assert all(isinstance(duty, JobDuty) and duty.assignment > 0 for duty in due(world))
+
+
+def test_an_audit_is_due_until_each_member_has_published_its_output(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    """Also after the decision: who has sealed the right output in time is paid for it."""
+    monkeypatch.setattr("p2p_aios.ledger.compute.audits.AUDITED_ONE_OF", 1)
+    world = FollowedWorld()
+    world.do((WORKERS[0], offer()))
+    id = world.last_id(ALICE, CHEAP)
+    world.block()
+    world.do((WORKERS[0], receipt_for(job_of(world, id))))
+    world.block()
+    for validator in VALIDATORS:
+        assert due(world, validator.address) == {AuditDuty(id)}
+    world.block(*(seal(world, id, cid("output"), seat) for seat in range(4)))
+    assert due(world) == due(world, ELSEWHERE) == {ReportDuty(id)}
+    world.say(report(id, cid("output")), 1, 2, 3)
+    assert due(world, ELSEWHERE) == set()
+    assert due(world) == {ReportDuty(id)}
+    world.say(report(id, cid("output")), 0)
+    assert due(world) == set()
+
+
+def test_a_validator_that_was_away_returns() -> None:
+    # Founders with so much influence that a few rewards change nothing.
+    world = FollowedWorld(replace(PARAMS, founding_epochs=5817))
+    for number in range(20 * world.params.epoch_blocks):
+        world.block(proposer=1 + number % 3)
+        if ReturnDuty() in world.followed[HOME].due:
+            break
+    assert due(world) == {ReturnDuty()}
+    assert due(world, ELSEWHERE) == set()
+    world.say(ReturnValidator(), 0)
+    assert due(world) == set()
 
 
 def test_a_worker_that_moves_takes_its_duties_along() -> None:

@@ -41,7 +41,7 @@ def test_a_block_looks_at_a_bounded_number_and_all_have_their_turn() -> None:
         assert due.asked <= LOOKS_MAX
         assert len(now) <= STRANGERS_MAX
         for duty in now:
-            queue.fail(duty, second)
+            queue.fail(duty, second, 4)
         begun.update(now)
     assert len(begun) > 4096 // 2
 
@@ -55,7 +55,7 @@ def test_what_has_just_fallen_due_goes_before_what_failed_already() -> None:
     due |= {newcomer: None, own: None}
     queue.add([newcomer, own])
     assert list(queue.begin(0.0)) == [own], "their places are taken, ours never are"
-    queue.fail(training(0, 0), 0.0)
+    queue.fail(training(0, 0), 0.0, 4)
     queue.add([newcomer])
     assert list(queue.begin(0.0)) == [newcomer]
 
@@ -82,11 +82,24 @@ def test_a_duty_that_fails_rests_and_one_that_is_lost_does_not() -> None:
     queue.add(due)
     assert list(queue.begin(0.0)) == [duty]
     assert list(queue.begin(0.0)) == []
-    queue.fail(duty, 0.0)
+    queue.fail(duty, 0.0, 4)
     assert list(queue.begin(0.9)) == []
     assert list(queue.begin(1.0)) == [duty]
     queue.finish(duty)
     assert list(queue.begin(1.0)) == [duty], "the state still asks for it"
+
+
+def test_pauses_double_up_to_the_longest_one_of_the_kind() -> None:
+    duty = training(0, 0)
+    queue, now_s, pauses = DutyQueue({duty: None}), 0, []
+    queue.add([duty])
+    for _ in range(6):
+        begun_s = now_s
+        while not list(queue.begin(now_s)):
+            now_s += 1
+        pauses.append(now_s - begun_s)
+        queue.fail(duty, now_s, 12)
+    assert pauses == [0, 1, 2, 4, 8, 12]
 
 
 def test_no_kind_keeps_the_validator_from_another(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -82,4 +82,4 @@ def test_a_node_without_a_gateway_does_what_needs_none() -> None:
     nothing: Any = None
     tools = make_tools(ALICE, nothing, nothing, nothing, None)
     work = Dispatcher(tools, (*WORK, GIVE, replace(GIVE, needs_gateway=False)))
-    assert [each.kind for each in work.figures()] == ["give"]
+    assert [each.kind for each in work.figures()] == ["read", "return", "give"]

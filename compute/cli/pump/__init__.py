@@ -1,0 +1,1 @@
+"""`aios pump`, which can use a Ray cluster."""

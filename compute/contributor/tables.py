@@ -1,0 +1,174 @@
+"""Turns a table of a dataset into rows for training.
+
+One column is the label. All others are features, except the key of the table: the number of a row
+says nothing about it.
+"""
+
+import re
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
+from io import BytesIO
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import numpy as np
+import numpy.typing as npt
+
+from compute.contributor.local_data import LABEL_MAX, LocalData
+from compute.exact.quantize import Float32s
+from p2p_aios.codec.limits import Size
+from p2p_aios.errors import Corrupt, Invalid
+from p2p_aios.pump.dataset import DataChunk, Dataset, DataTable, DataText
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+BATCH_ROWS: Final = 8192
+FEATURE_USUAL: Final = 10.0
+"""Features should be between -1 and 1. With much larger ones, the training diverges."""
+_NUMBERS: Final = re.compile(r"u?int\d+|halffloat|float|double|decimal\d+\(.*|bool")
+"""Arrow's names of types that are numbers."""
+
+FetchChunk = Callable[[DataChunk], Path | BytesIO]
+"""Gives the Parquet file of a chunk."""
+
+
+@dataclass(frozen=True, slots=True)
+class TableUse:
+    """How a table becomes rows for training."""
+
+    table: DataText = ""
+    """Its name. Empty if the dataset has only one table."""
+    label: DataText = ""
+    """Column with the classes."""
+    left_out: Annotated[tuple[DataText, ...], Size(0, 1 << 16)] = ()
+    """Columns that are no features."""
+    classes: Annotated[tuple[DataText, ...], Size(0, LABEL_MAX)] = ()
+    """All values of the label, in the order of their class numbers. Empty: see `number_classes`."""
+
+
+def read_rows(table: DataTable, use: TableUse, fetch: FetchChunk, data: LocalData) -> None:
+    """Fill `data`, chunk by chunk. It has room for as many rows as the manifest says.
+
+    Raises Invalid(`data_malformed`), Corrupt(`dataset_damaged`).
+    """
+    import pyarrow as pa
+    import pyarrow.parquet as pq
+
+    names = choose_features(table, use)
+    labels: list[pa.Array] = []
+    done = 0
+    try:
+        for chunk in table.chunks:
+            with pq.ParquetFile(fetch(chunk)) as file:
+                for batch in file.iter_batches(BATCH_ROWS, columns=[*names, use.label]):
+                    _fill(data.x[done : done + len(batch)], batch, names)
+                    labels.append(batch.column(use.label))
+                    done += len(batch)
+    except (pa.ArrowException, KeyError, ValueError):
+        done = -1
+    if done != table.rows:
+        raise Corrupt("dataset_damaged", f"{table.title} has not the rows that the manifest says")
+    data.y[:] = number_classes(pa.chunked_array(labels), use)
+
+
+def find_unscaled(data: LocalData, features: Sequence[str]) -> list[str]:
+    """Features with large values. Models learn badly from them."""
+    sizes = np.maximum(data.x.max(axis=0), -data.x.min(axis=0))
+    return [name for name, size in zip(features, sizes, strict=True) if size > FEATURE_USUAL]
+
+
+def choose_table(dataset: Dataset, name: str) -> DataTable:
+    """Raises Invalid(`data_malformed`) if it is not clear which one, or if it is empty."""
+    found = [each for each in dataset.tables if name in ("", each.name, each.title)]
+    if len(found) != 1:
+        known = ", ".join(each.title for each in dataset.tables[:8])
+        raise _unfit(f"choose one of its tables with --table: {known}")
+    if found[0].rows < 1:
+        raise _unfit(f"the table {found[0].title!r} has no rows")
+    return found[0]
+
+
+def choose_features(table: DataTable, use: TableUse) -> list[str]:
+    """Names of the columns that are features. Raises Invalid(`data_malformed`)."""
+    names = [column.name for column in table.columns]
+    shown = ", ".join(names[:8]) + (", …" if len(names) > 8 else "")
+    if use.label not in names:
+        raise _unfit(f"name the column with the classes with --label: one of {shown}")
+    if unknown := set(use.left_out) - set(names):
+        raise _unfit(f"there is no column {min(unknown)!r} to leave out; it has {shown}")
+    features = {
+        column.name: column.kind
+        for column in table.columns
+        if column.name not in (use.label, *table.key, *use.left_out)
+    }
+    for name, kind in features.items():
+        if not _NUMBERS.fullmatch(kind):
+            raise _unfit(
+                f"the column {name!r} is {kind}, and a model needs numbers: leave it out with "
+                f"--leave-out {name}"
+            )
+    if not features:
+        raise _unfit("it has no columns besides the label and the key")
+    return list(features)
+
+
+def number_classes(labels: "pa.ChunkedArray", use: TableUse) -> npt.NDArray[np.int64]:
+    """Class numbers, (rows,).
+
+    Numbers from 0 are class numbers already. So contributors agree about them, also if one of them
+    lacks a class. Other values are numbered in their order, unless `use` names all classes.
+
+    Raises Invalid(`data_malformed`).
+    """
+    import pyarrow as pa
+    import pyarrow.compute as pc
+
+    if labels.null_count:
+        raise _missing(use.label)
+    if _NUMBERS.fullmatch(str(labels.type)):
+        try:
+            labels = labels.cast(pa.int64())
+        except pa.ArrowInvalid:
+            raise _unfit(f"the label {use.label!r} has fractions: it is no class") from None
+        if not use.classes and pc.min(labels).as_py() >= 0:
+            return _checked(labels.to_numpy())
+    if use.classes:
+        labels, known = labels.cast(pa.string()), pa.array(use.classes, pa.string())
+    else:
+        known = pc.unique(labels).sort()
+    numbers = pc.index_in(labels, value_set=known)
+    if numbers.null_count:
+        raise _unfit(f"the label {use.label!r} has a value that no --class names")
+    return _checked(numbers.to_numpy().astype(np.int64))
+
+
+def _checked(numbers: npt.NDArray[Any]) -> npt.NDArray[np.int64]:
+    if numbers.max() > LABEL_MAX:
+        raise _unfit(f"a class number is above {LABEL_MAX}: choose another --label")
+    return numbers
+
+
+def _fill(x: Float32s, batch: "pa.RecordBatch", names: Sequence[str]) -> None:
+    """x: (rows, features). Raises Invalid(`data_malformed`)."""
+    import pyarrow as pa
+
+    for place, name in enumerate(names):
+        column = batch.column(name)
+        if column.null_count:
+            raise _missing(name)
+        with np.errstate(over="ignore"):
+            x[:, place] = column.cast(pa.float64(), safe=False).to_numpy(zero_copy_only=False)
+        if not np.isfinite(x[:, place]).all():
+            raise _unfit(f"the column {name!r} has values that are infinite, or no numbers")
+
+
+def _missing(name: str) -> Invalid:
+    return _unfit(
+        f"the column {name!r} has missing values: fill them in the database, or leave out these "
+        "rows or this column"
+    )
+
+
+def _unfit(why: str) -> Invalid:
+    return Invalid("data_malformed", f"this dataset cannot be used for training: {why}")

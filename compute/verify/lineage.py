@@ -1,0 +1,165 @@
+"""Follows a model back to the data that it learned from, for `aios verify model`.
+
+    model  →  rounds  →  task  →  datasets  →  the data from which they were made
+
+Each step is calculated again:
+
+- Each round gives the next model (`compute.verify.rounds`). The first one begins with the base of
+  the task, and the last one ends with the model.
+- The id of the task is the hash of the transaction that names the datasets.
+- The id of a dataset is the hash of its record, eq. (6). It covers a commitment to the content, and
+  the records of its sources.
+
+Only the owner, or somebody with the salt, can compare the content: `aios data verify`. Nobody can
+prove which rows a contributor really used.
+"""
+
+from collections.abc import Callable, Iterator, Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Annotated, Final
+
+from compute.verify.rounds import verify_settled_round
+from p2p_aios.codec.cid import format_cid
+from p2p_aios.codec.limits import Size
+from p2p_aios.ledger.datasets.queries import GetLineage, get_lineage
+from p2p_aios.ledger.datasets.records import DatasetRecord
+from p2p_aios.ledger.learning.queries import TaskView
+from p2p_aios.ledger.learning.records import RoundPhase
+from p2p_aios.provenance.documents import name_in, read_document
+from p2p_aios.sdk import Client
+from p2p_aios.types.datasets import DatasetId, dataset_id
+from p2p_aios.types.learning import TaskId
+from p2p_aios.types.transaction import transaction_id
+from p2p_aios.units import Cid
+
+if TYPE_CHECKING:
+    from rich.tree import Tree
+
+NAME_CHARS_MAX: Final = 60
+SomeText = Annotated[str, Size(0, 1 << 16)]
+Texts = Annotated[tuple[SomeText, ...], Size(0, 1 << 16)]
+
+
+@dataclass(frozen=True, slots=True)
+class TracedDataset:
+    """A dataset from which the model learned, or from which such a dataset was made."""
+
+    record: DatasetRecord
+    name: SomeText
+    """As its owner wrote it."""
+
+
+@dataclass(frozen=True, slots=True)
+class ModelTrace:
+    """The way from a model back to its data."""
+
+    task: TaskId
+    model: Cid
+    rounds: int
+    """Number of settled rounds. All were calculated again."""
+    named: Annotated[tuple[DatasetId, ...], Size(0, 1 << 16)]
+    """Datasets that the task names."""
+    datasets: Annotated[tuple[TracedDataset, ...], Size(0, 1 << 16)]
+    """Those, and their sources."""
+    differences: Texts
+    """What is not as the chain says. Empty if all is right."""
+
+
+async def trace_model(
+    client: Client, task: TaskId, report: Callable[[float], None] = lambda _: None
+) -> ModelTrace:
+    """Follow the latest model of a task. report: gets the finished share.
+
+    Raises as `verify_settled_round`; Corrupt(`metadata_mismatch`).
+    """
+    view = await client.task(task)
+    sent = (await client.transaction(task)).transaction.body
+    differences = []
+    if transaction_id(sent) != task or sent.action != view.specification:
+        differences.append("the task is not the one that its submitter has signed")
+    rounds, found = await _repeat_rounds(client, view, report)
+    data = view.specification.data
+    named = () if data is None else data.datasets
+    datasets = await _read_datasets(client, named)
+    differences += found
+    differences += [
+        f"{each.name}: the record is not the one of its id" for each in _forged(datasets)
+    ]
+    return ModelTrace(task, view.model, rounds, named, datasets, tuple(differences))
+
+
+async def _repeat_rounds(
+    client: Client, view: TaskView, report: Callable[[float], None]
+) -> tuple[int, list[str]]:
+    """Number of settled rounds, and what differs in them."""
+    model, settled, differences = view.specification.base, 0, []
+    for number in range(view.round + 1):
+        round = await client.round(view.id, number)
+        if round.phase is RoundPhase.SETTLED and round.aggregate is not None:
+            if round.base != model:
+                differences.append(f"round {number}: it did not begin with the model before it")
+            found = await verify_settled_round(client, view.id, number)
+            differences += [f"round {number}: {each}" for each in found.differences]
+            model, settled = round.aggregate, settled + 1
+        report((number + 1) / (view.round + 1))
+    if model != view.model:
+        differences.append(f"the rounds lead to {format_cid(model)}, not to the model")
+    return settled, differences
+
+
+async def _read_datasets(client: Client, named: tuple[DatasetId, ...]) -> tuple[TracedDataset, ...]:
+    found: dict[DatasetId, TracedDataset] = {}
+    for id in named:
+        for record in await client.read(get_lineage, GetLineage(id)):
+            if record.id not in found:
+                name = name_in(await read_document(client, record))[:NAME_CHARS_MAX]
+                found[record.id] = TracedDataset(record, name)
+    return tuple(found.values())
+
+
+def _forged(datasets: tuple[TracedDataset, ...]) -> Iterator[TracedDataset]:
+    """Datasets whose id does not follow from their record, eq. (6)."""
+    for each in datasets:
+        record = each.record
+        id = dataset_id(
+            record.owner,
+            record.content,
+            record.previous,
+            record.sources,
+            record.timestamp_ms,
+            record.metadata,
+        )
+        if id != record.id:
+            yield each
+
+
+def draw_trace(trace: ModelTrace, notes: Mapping[DatasetId, str]) -> "Tree":
+    """The way as a tree, from the model to its data. notes: more about some of the datasets."""
+    from rich.text import Text
+    from rich.tree import Tree
+
+    known = {each.record.id: each for each in trace.datasets}
+    shown: set[DatasetId] = set()
+
+    def add(branch: Tree, why: str, id: DatasetId) -> None:
+        name = known[id].name if id in known else "?"
+        twig = branch.add(Text(f"{why} {name}  {id.hex()[:16]}"))
+        if id not in known or id in shown:
+            return
+        shown.add(id)
+        if id in notes:
+            twig.add(Text(notes[id]))
+        record = known[id].record
+        if record.previous is not None:
+            add(twig, "replaces", record.previous)
+        for source in record.sources:
+            add(twig, "made from", source)
+
+    tree = Tree(Text(f"model {format_cid(trace.model)}"))
+    rounds = tree.add(Text(f"{trace.rounds} round{'s' * (trace.rounds != 1)} of training"))
+    task = rounds.add(Text(f"task {trace.task.hex()[:16]}"))
+    for id in sorted(trace.named, key=lambda id: known[id].name if id in known else ""):
+        add(task, "dataset", id)
+    if not trace.named:
+        task.add(Text("it names no datasets"))
+    return tree

@@ -1,0 +1,1 @@
+"""`aios data`: records of datasets."""

@@ -1,0 +1,203 @@
+"""Options that commands of `aios pump` share, also from a file."""
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+from enum import StrEnum
+from pathlib import Path
+from typing import Annotated, Any, Final
+
+import typer
+
+from p2p_aios.cli.pump.secrets import hash_key
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_toml, shown_name
+from p2p_aios.errors import Invalid
+from p2p_aios.pump.outlet import IfExists, OutletOrder
+from p2p_aios.pump.source import PumpOrder
+from p2p_aios.pump.veil import mark_of
+from p2p_aios.pump.writing.renaming import NewNames
+
+FILE_BYTES_MAX: Final = 1 << 20
+MINUTES_PER_DAY: Final = 24 * 60
+
+
+def read_options(context: typer.Context, file: Path | None) -> None:
+    """Take values for options from a file in TOML: `include = ["orders"]`, `part-rows = 1000`.
+
+    The command line goes first. Raises Invalid(`pump_options_malformed`).
+    """
+    if file is None:
+        return
+    try:
+        given = read_toml(file, FILE_BYTES_MAX)
+    except (FileMissing, FileMalformed, FileUnreadable) as fault:
+        raise Invalid("pump_options_malformed", f"cannot use {file}: {fault}") from None
+    known = {
+        name.removeprefix("--"): parameter
+        for parameter in context.command.params
+        for name in parameter.opts
+        if name.startswith("--")
+    }
+    if unknown := [name for name in given if name not in known]:
+        raise Invalid(
+            "pump_options_malformed",
+            f"{file} has the unknown {shown_name(unknown[0])}; known: {', '.join(sorted(known))}",
+        )
+    defaults = {str(known[name].name): value for name, value in given.items()}
+    context.default_map = {**(context.default_map or {}), **defaults}
+
+
+@dataclass(frozen=True, slots=True)
+class Selection:
+    """Options that choose tables, and the file with more options."""
+
+    include: Annotated[
+        list[str] | None,
+        typer.Option(metavar="TABLE", help="Only these tables. `public.*` stands for several."),
+    ] = None
+    exclude: Annotated[
+        list[str] | None, typer.Option(metavar="TABLE", help="All tables but these.")
+    ] = None
+    options: Annotated[
+        Path | None,
+        typer.Option(
+            is_eager=True,
+            callback=read_options,
+            metavar="FILE",
+            help='Take options from a file in TOML, such as `include = ["orders"]`.',
+        ),
+    ] = None
+
+
+class DatasetContent(StrEnum):
+    """What a dataset holds."""
+
+    ALL = "all"
+    DATA = "data"
+    METADATA = "metadata"
+
+
+@dataclass(frozen=True, slots=True)
+class Choice:
+    """Options that say what is read."""
+
+    query: Annotated[
+        str, typer.Option(metavar="SQL", help="Read the result of a query instead of tables.")
+    ] = ""
+    split_by: Annotated[
+        list[str] | None,
+        typer.Option(metavar="COLUMN", help="Divide the rows by this column. Repeat it for more."),
+    ] = None
+    text: Annotated[
+        list[str] | None,
+        typer.Option(metavar="COLUMN", help="Read this column as text. Repeat it for more."),
+    ] = None
+    since: Annotated[
+        str,
+        typer.Option(
+            metavar="COLUMN",
+            help="Let the dataset grow: the same command later adds rows with higher values.",
+        ),
+    ] = ""
+    part_rows: Annotated[
+        int,
+        typer.Option(min=0, help="Rows of each part. Default: as many as fit well into memory."),
+    ] = 0
+    drop: Annotated[
+        list[str] | None, typer.Option(metavar="COLUMN", help="Leave this column out.")
+    ] = None
+    hash: Annotated[
+        list[str] | None,
+        typer.Option(metavar="COLUMN", help="Keep only hashes of its values, with AIOS_HASH_KEY."),
+    ] = None
+    mask: Annotated[
+        list[str] | None,
+        typer.Option(metavar="COLUMN", help="Replace its letters by x and its digits by 0."),
+    ] = None
+    sample: Annotated[
+        float, typer.Option(min=0.0001, max=100, metavar="PERCENT", help="Read only some rows.")
+    ] = 100.0
+    network: Annotated[
+        bool,
+        typer.Option(
+            "--network", help="Keep the rows on the storage network, encrypted with your key."
+        ),
+    ] = False
+    days: Annotated[
+        float | None,
+        typer.Option(
+            min=0.001,
+            help="Pay storage providers to keep the rows for so long, as in --network.",
+        ),
+    ] = None
+    content: Annotated[DatasetContent, typer.Option(help="Rows, their description, or both.")] = (
+        DatasetContent.ALL
+    )
+
+    def order(self, source: str, selection: Selection) -> PumpOrder:
+        """Raises Invalid(`hash_key_wrong`)."""
+        return PumpOrder(
+            source,
+            self.query,
+            include=tuple(selection.include or ()),
+            exclude=tuple(selection.exclude or ()),
+            key=tuple(self.split_by or ()),
+            text=tuple(self.text or ()),
+            part_rows=self.part_rows,
+            drop=tuple(self.drop or ()),
+            hashed=tuple(self.hash or ()),
+            masked=tuple(self.mask or ()),
+            hash_mark=mark_of(hash_key()) if self.hash else "",
+            sample_ppm=round(self.sample * 10_000),
+            since=self.since,
+            is_remote=self.network or self.days is not None,
+            kept_minutes=math.ceil((self.days or 0) * MINUTES_PER_DAY),
+            content=self.content.value,
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class Landing:
+    """Options that say how tables are written into a database."""
+
+    if_exists: Annotated[
+        IfExists, typer.Option(help="What to do with a table that exists already.")
+    ] = IfExists.REFUSE
+    ddl_only: Annotated[bool, typer.Option("--ddl-only", help="Only create the tables.")] = False
+    rename_schema: Annotated[
+        list[str] | None, typer.Option(metavar="OLD=NEW", help="Give a schema another name.")
+    ] = None
+    rename_table: Annotated[
+        list[str] | None, typer.Option(metavar="OLD=NEW", help="Give a table another name.")
+    ] = None
+    rename_column: Annotated[
+        list[str] | None, typer.Option(metavar="OLD=NEW", help="Give a column another name.")
+    ] = None
+
+    no_constraints: Annotated[
+        bool,
+        typer.Option(
+            "--no-constraints",
+            help="Leave out constraints and indexes. Those of strangers can harm your database.",
+        ),
+    ] = False
+
+    def order(self, selection: Selection | None = None) -> OutletOrder:
+        """Raises typer.BadParameter."""
+        names = NewNames(
+            _pairs(self.rename_schema), _pairs(self.rename_table), _pairs(self.rename_column)
+        )
+        include, exclude = (selection.include, selection.exclude) if selection else ((), ())
+        return OutletOrder(
+            include or (), exclude or (), self.if_exists, self.ddl_only, names, self.no_constraints
+        )
+
+
+def _pairs(given: Sequence[str] | None) -> dict[str, Any]:
+    pairs = {}
+    for each in given or ():
+        old, mark, new = each.partition("=")
+        if not (old and mark and new):
+            raise typer.BadParameter("write a new name as OLD=NEW")
+        pairs[old] = new
+    return pairs

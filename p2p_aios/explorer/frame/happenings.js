@@ -1,0 +1,86 @@
+// Events of the ledger in plain words. An event that has none here is shown by its name.
+
+import { amount, words } from "./format.js";
+
+const coins = (units) => `${amount(units)} AIOS`;
+const kept = ({ escrow, end }) => `Until epoch ${end}, for ${coins(escrow)}`;
+const returned = ({ bond }) => `${coins(bond)} came back`;
+const round = (event) => `Round ${event.round + 1}`;
+const until = ({ deadline }) => `Until block ${deadline}`;
+
+/** By the type of the event: what happened, and the detail that a person asks for first. */
+const HAPPENINGS = {
+  ChapterSupported: ["A validator voted for new rules"],
+  ChapterAdopted: ["New rules were adopted", ({ epoch }) => `From epoch ${epoch} on`],
+  ChapterActivated: ["New rules are in force"],
+  ChapterDropped: ["New rules could not be used, and were dropped"],
+  EvidenceRecorded: ["A validator contradicted itself, and lost its place", ({ bond }) => `And its bond of ${coins(bond)}`],
+  ValidatorRegistered: ["A validator has joined", ({ bond }) => `Bond ${coins(bond)}`],
+  ValidatorRetired: ["A validator wants to leave"],
+  ValidatorLeft: ["A validator has left", returned],
+  ValidatorBacked: ["A contributor lends its influence to a validator"],
+  ValidatorAway: ["A validator was off for too long, and gets no seat"],
+  ValidatorReturned: ["A validator is back"],
+  OracleOpened: ["Validators are asked how much bitcoin is dormant"],
+  OracleUnsealed: ["Validators publish how much bitcoin is dormant"],
+  OracleClosed: ["Validators did not agree how much bitcoin is dormant"],
+  DormantAgreed: ["Validators agree how much bitcoin is dormant"],
+  DormantRefused: ["A validator reported another amount of dormant bitcoin"],
+  SupplyFollowed: ["The supply follows the dormant bitcoin", ({ minted, burned }) => `${coins(minted)} minted, ${coins(burned)} burned`],
+  Transferred: ["Coins were sent", ({ amount: units }) => coins(units)],
+  WorkerRegistered: ["A worker offers to calculate", ({ bond }) => `Bond ${coins(bond)}`],
+  WorkerRetired: ["A worker gets no new work"],
+  WorkerLeft: ["A worker has left", returned],
+  JobSubmitted: ["A job was submitted", ({ escrow }) => `For ${coins(escrow)}`],
+  JobAssigned: ["A worker was drawn for a job", until],
+  JobSettled: ["A job is done", ({ paid }) => `${coins(paid)} paid`],
+  JobRefunded: ["A job was not done", ({ refunded }) => `${coins(refunded)} came back`],
+  AuditOpened: ["Validators repeat a job", until],
+  ReportsOpened: ["Validators publish what a job should return"],
+  AuditPassed: ["A worker was right"],
+  WorkerStruck: ["A worker was wrong, and lost its place", ({ lost }) => `And ${coins(lost)} of its bond`],
+  RowsOffered: ["Test rows are offered", ({ bond }) => `Bond ${coins(bond)}`],
+  RowsWithdrawn: ["An offer of test rows has ended", returned],
+  RowsUsed: ["Test rows were used", ({ paid }) => `${coins(paid)} paid`],
+  RowsRefused: ["Test rows could not be used", ({ code }) => words(code)],
+  TaskOpened: ["A learning task begins", ({ escrow }) => `With ${coins(escrow)}`],
+  RoundOpened: ["A round begins, and workers train", round],
+  UpdateCommitted: ["A worker has finished its update", round],
+  RevealOpened: ["Workers show their updates", round],
+  InspectOpened: ["Validators look at the updates", round],
+  SealOpened: ["Validators calculate the new model", round],
+  AttestOpened: ["Validators publish the new model", round],
+  UpdateRefused: ["An update was refused", ({ code }) => words(code)],
+  UpdateMissed: ["An update came too late, because blocks were full", round],
+  BondsReturned: ["Workers got their bonds back", round],
+  AttestationRefused: ["A validator had another result than the others", round],
+  RoundSettled: ["A round is finished, and its workers are paid", round],
+  RoundVoided: ["A round made no model", ({ code }) => words(code)],
+  TaskFinished: ["A learning task is finished", ({ refunded }) => `${coins(refunded)} came back`],
+  DatasetRegistered: ["A dataset was registered"],
+  CheckOrdered: ["A check of a data card was ordered", ({ surcharge }) => `For ${coins(surcharge)}`],
+  CheckersDrawn: ["Validators were drawn to check a data card"],
+  CardChecked: ["A validator has checked a data card", ({ finding }) => words(finding)],
+  CheckEnded: ["The check of a data card has ended"],
+  StorageOffered: ["A node offers storage", ({ bond }) => `Bond ${coins(bond)}`],
+  StorageWithdrawn: ["A storage provider gets no new files", ({ code }) => words(code)],
+  ProviderLeft: ["A storage provider has left", returned],
+  DealOpened: ["A file is to be stored", kept],
+  DealExtended: ["A file is kept for longer", kept],
+  FileGranted: ["Somebody was allowed to read a file"],
+  GrantRevoked: ["Somebody may no longer read a file"],
+  DealEnded: ["A file is no longer stored", ({ refunded }) => `${coins(refunded)} came back`],
+  ColumnAssigned: ["A provider was drawn for a part of a file", until],
+  ColumnStored: ["A provider has stored a part of a file"],
+  ColumnLost: ["A provider has lost a part of a file", ({ lost }) => `And ${coins(lost)} of its bond`],
+  StorageProven: ["A provider has proven that it stores its files", ({ paid }) => `${coins(paid)} paid`],
+  ChallengeMissed: ["A provider has not proven that it stores its files", ({ forfeited }) => `${coins(forfeited)} not paid`],
+  EpochClosed: ["An epoch has ended"],
+  RewardPaid: ["A contributor was paid", ({ amount: units, epoch }) => `${coins(units)} for epoch ${epoch}`],
+  EpochPaid: ["All rewards of an epoch are paid", ({ epoch }) => `Epoch ${epoch}`],
+};
+
+/** What happened, by the type of an event. */
+export const happening = (type) => HAPPENINGS[type]?.[0] ?? words(type);
+
+export const detail = (event) => HAPPENINGS[event.type]?.[1]?.(event) ?? "";

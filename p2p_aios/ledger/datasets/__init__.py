@@ -1,0 +1,1 @@
+"""Where datasets come from, and for what they may be used."""

@@ -1,0 +1,44 @@
+"""Provenance: records of where data comes from (paper §3.2, eq. 6; DESIGN §11)."""
+
+from typing import Final
+
+from p2p_aios.ledger.chapter import Chapter, Rule, Situation
+from p2p_aios.ledger.datasets.checks import (
+    CHECK_INDEX,
+    CHECKS,
+    advance_checks,
+    list_checkers,
+)
+from p2p_aios.ledger.datasets.findings import CHECK_RULES
+from p2p_aios.ledger.datasets.queries import QUERIES
+from p2p_aios.ledger.datasets.records import DATASETS, LATEST
+from p2p_aios.ledger.datasets.registration import check_dataset, register_dataset
+from p2p_aios.types.cardchecks import CardChecked, CheckEnded, CheckersDrawn, CheckOrdered
+from p2p_aios.types.datasets import DatasetRegistered, RegisterDataset
+from p2p_aios.units import Address
+
+RECORD_BYTES: Final = 512
+"""Bytes in the fee for the record."""
+
+
+def _check_registration(here: Situation, sender: Address, action: RegisterDataset) -> None:
+    check_dataset(here.state, sender, action)
+
+
+PROVENANCE: Final = Chapter(
+    "datasets",
+    version=1,
+    rules=(
+        Rule(
+            RegisterDataset,
+            register_dataset,
+            check=_check_registration,
+            stores=lambda _, __: RECORD_BYTES,
+        ),
+        *CHECK_RULES,
+    ),
+    events=(DatasetRegistered, CheckOrdered, CheckersDrawn, CardChecked, CheckEnded),
+    tables=(DATASETS, LATEST, CHECKS, CHECK_INDEX),
+    begin_block=advance_checks,
+    queries=(*QUERIES, list_checkers),
+)

@@ -1,0 +1,84 @@
+"""`python -m p2p_aios.provenance.checker < ORDER`: checks a data card for a validator.
+
+The data comes from strangers. So this is a process of its own, with limited memory and without any
+key of the node. If processor time or memory is scarce, the node goes first. It fetches and decrypts
+the files, but another process parses them, in a sandbox (`provenance.counting`). Rows are kept in
+memory only. It prints its finding, or an error, as JSON.
+"""
+
+import json
+import sys
+from typing import Final
+
+import trio
+
+from p2p_aios.codec import schema
+from p2p_aios.errors import AiosError, Corrupt, Invalid
+from p2p_aios.ledger.datasets.queries import GetDataset, get_dataset
+from p2p_aios.provenance.card import DataCard
+from p2p_aios.provenance.commitment import content_digest
+from p2p_aios.provenance.croissant import read_cards
+from p2p_aios.provenance.documents import read_document
+from p2p_aios.provenance.order import CardReading, CheckingOrder
+from p2p_aios.provenance.recount import compare_cards
+from p2p_aios.provenance.trail import ReadingTrail
+from p2p_aios.pump.dataset import Dataset
+from p2p_aios.pump.packed import open_packed
+from p2p_aios.pump.source import require_libraries
+from p2p_aios.sdk.client import Client
+from p2p_aios.storage.objects.keys import commitment_of
+from p2p_aios.storage.objects.node_store import NodeStore
+from p2p_aios.storage.objects.transfer import fetch_map, open_object
+from p2p_aios.system.refusal import tell_refusal
+from p2p_aios.system.sandbox.inside import ProcessLimits, limit_process
+from p2p_aios.types.cardchecks import CardFinding
+from p2p_aios.units import ZERO_HASH
+
+LIMITS: Final = ProcessLimits(memory_bytes=8 << 30, processor_s=300)
+"""A few small files of a stranger could otherwise fill the memory of the node."""
+OTHER_DATA: Final = CardReading(CardFinding.OTHER_DATA, ZERO_HASH)
+
+
+async def check_card(order: CheckingOrder) -> CardReading:
+    """Count the rows again.
+
+    Raises Invalid(`pump_not_installed`), as `compare_cards`, and Unavailable if the file cannot be
+    read now.
+    """
+    require_libraries()
+    async with Client(order.node, order.token) as client:
+        record = await client.read(get_dataset, GetDataset(order.dataset))
+        published = read_cards(await read_document(client, record))
+        store = NodeStore(client)
+        try:
+            stored = await open_object(store, await fetch_map(store, order.file), order.key)
+            dataset, read = await open_packed(stored)
+            if commitment_of(order.salt, content_digest(dataset)) != record.content:
+                return OTHER_DATA
+            return await _count(dataset, published, ReadingTrail(read, order.seed))
+        except (Invalid, Corrupt):
+            return OTHER_DATA
+
+
+async def _count(
+    dataset: Dataset, published: tuple[DataCard, ...], trail: ReadingTrail
+) -> CardReading:
+    finding = await compare_cards(dataset, published, trail.read)
+    if finding is CardFinding.OTHER_DATA:
+        return OTHER_DATA
+    # The parser may have ended before the last chunk.
+    return CardReading(finding, await trail.finish(dataset))
+
+
+def main() -> None:
+    limit_process(LIMITS)
+    try:
+        order = schema.from_json(CheckingOrder, json.load(sys.stdin))
+        answer = schema.to_json(trio.run(check_card, order))
+    except (AiosError, OSError) as error:
+        answer = {"refusal": tell_refusal(error)}
+    print(json.dumps(answer), flush=True)
+
+
+if __name__ == "__main__":
+    main()

@@ -1,0 +1,90 @@
+"""Looks at datasets: how far a pump is, and whether all chunks are what the manifest says."""
+
+import hashlib
+import time
+from collections.abc import Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from p2p_aios.errors import Corrupt, Invalid, Unavailable
+from p2p_aios.pump.dataset import DataChunk, Dataset, read_manifest
+from p2p_aios.pump.intake import CHUNKS, STOP, describe, is_busy
+from p2p_aios.pump.journal import JOURNAL, open_journal
+from p2p_aios.pump.shelf import Shelf, ShelfFolder
+
+STOP_POLL_S: Final = 0.1
+STOP_S_MAX: Final = 600.0
+
+
+@dataclass(frozen=True, slots=True)
+class PumpStatus:
+    """How far a dataset is."""
+
+    progress: str
+    """`complete`, `running` or `interrupted`."""
+    dataset: Dataset
+    """What is done so far."""
+
+
+def look_at(folder: Path) -> PumpStatus:
+    """Raises Invalid(`dataset_missing`), Corrupt(`dataset_damaged`)."""
+    if not (folder / JOURNAL).exists():
+        return PumpStatus("complete", read_manifest(folder))
+    progress = "running" if is_busy(folder) else "interrupted"
+    journal = open_journal(folder, is_read_only=True)
+    journal.close()
+    return PumpStatus(progress, describe(journal))
+
+
+def stop_pump(folder: Path) -> bool:
+    """Ask a pump to stop, and wait until it has. Returns False if there was none.
+
+    Raises Invalid(`dataset_missing`), Unavailable(`dataset_busy`).
+    """
+    if not folder.is_dir():
+        raise Invalid("dataset_missing", f"there is no folder {folder}")
+    if not is_busy(folder):
+        return False
+    (folder / STOP).touch()
+    deadline = time.monotonic() + STOP_S_MAX
+    while is_busy(folder):
+        if time.monotonic() > deadline:
+            raise Unavailable("dataset_busy", "the pump has not stopped yet: it reads a long part")
+        time.sleep(STOP_POLL_S)
+    (folder / STOP).unlink(missing_ok=True)
+    return True
+
+
+def verify_dataset(
+    folder: Path, report: Callable[[int, int], None], shelf: Shelf | None = None
+) -> Dataset:
+    """Read every chunk, and compare it with the manifest.
+
+    report: gets the rows that were checked, and the rows of the dataset. shelf: where the chunks
+    are, if not in the folder.
+
+    Raises Invalid: `dataset_missing`, `chunk_missing`; Corrupt: `dataset_damaged`, `chunk_damaged`.
+    """
+    dataset = read_manifest(folder)
+    shelf = shelf or ShelfFolder(folder / CHUNKS)
+    done = 0
+    for table in dataset.tables:
+        for chunk in table.chunks:
+            _check(shelf, chunk, [column.name for column in table.columns])
+            done += chunk.rows
+            report(done, dataset.rows)
+    return dataset
+
+
+def _check(shelf: Shelf, chunk: DataChunk, names: list[str]) -> None:
+    import pyarrow.parquet as pq
+
+    path = shelf.fetch(chunk.cid)
+    with path.open("rb") as file:
+        digest = hashlib.file_digest(file, "sha256").digest()
+    if digest != chunk.cid[4:]:
+        raise Corrupt("chunk_damaged", f"{path} is damaged: copy the dataset again")
+    found = pq.read_metadata(path)
+    if found.num_rows != chunk.rows or found.schema.to_arrow_schema().names != names:
+        raise Corrupt("chunk_damaged", f"{path} does not hold the rows that the manifest says")

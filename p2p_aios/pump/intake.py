@@ -1,0 +1,312 @@
+"""Copies tables into a dataset: `aios pump in`.
+
+1. The source opens one state of its database. All parts are read from it.
+2. Each table is divided into ranges of its key. Several threads read ranges, and write their rows
+   as Parquet files that are named by their content.
+3. The journal notes each range when its files are safe on disk.
+4. When all ranges are done, the manifest is written, and the journal is removed.
+
+After any interruption, `resume_intake` goes on with the ranges that the journal does not have. If
+the database is still in the same state, the dataset is as if nothing had happened. Otherwise the
+manifest says that there are several states. Tables without a lasting key are then read again as a
+whole.
+"""
+
+import hashlib
+import os
+import time
+from collections.abc import Callable, Iterator, Sequence
+from concurrent.futures import Future, ThreadPoolExecutor, as_completed
+from contextlib import contextmanager
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from secrets import token_hex
+from typing import TYPE_CHECKING, Final
+
+from p2p_aios.codec.cid import cid_of_digest
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.pump.dataset import (
+    MANIFEST,
+    VERSION,
+    Consistency,
+    DataChunk,
+    Dataset,
+    DataTable,
+    read_manifest,
+    write_manifest,
+)
+from p2p_aios.pump.growth import join_datasets, next_window
+from p2p_aios.pump.journal import JOURNAL, PumpJournal, PumpPlan, create_journal, open_journal
+from p2p_aios.pump.parts import DatasetPart, PartReader, RowFile, read_part
+from p2p_aios.pump.places import DataPlace
+from p2p_aios.pump.shelf import Shelf, ShelfFolder
+from p2p_aios.pump.source import DataSource, PumpOrder
+from p2p_aios.pump.veil import open_veiled_source
+from p2p_aios.system.files import sync_folder
+from p2p_aios.system.locks import try_lock
+from p2p_aios.units import Millis
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+CHUNKS: Final = "chunks"
+STOP: Final = "stop"
+"""While this file exists, a pump stops after the parts that it is reading."""
+PART_BYTES: Final = 16 << 20
+"""Size of a part in memory."""
+PART_ROWS: Final = (1_000, 1_000_000)
+Chunks = tuple[DataChunk, ...]
+RowReport = Callable[[int, int], None]
+"""Gets the rows that are done, and about how many there are."""
+
+
+def start_intake(
+    place: DataPlace,
+    order: PumpOrder,
+    folder: Path,
+    readers: int,
+    report: RowReport,
+    hash_key: str = "",
+    shelf: Shelf | None = None,
+    read: PartReader = read_part,
+) -> Dataset:
+    """Copy tables into a new dataset.
+
+    hash_key: for the hashes of hidden values. shelf: for the chunks, instead of the folder. read:
+    reads parts, perhaps on other machines.
+
+    Raises Invalid(`dataset_exists`), Unavailable: `dataset_busy`, `pump_stopped`; as
+    `open_veiled_source`; and OSError.
+    """
+    with _making(folder), _holding(folder):
+        known = _find_grown(folder, order)
+        source = open_veiled_source(place, order, readers, hash_key, known)
+        try:
+            tables = _described(source.tables, order)
+            if known and list(map(_shape, known)) != list(map(_shape, tables)):
+                raise _changed()
+            plan = PumpPlan(order, source.dialect, source.is_protected, tables)
+            return _run(source, read, create_journal(folder, plan), folder, shelf, report)
+        finally:
+            source.close()
+
+
+def resume_intake(
+    place: DataPlace,
+    order: PumpOrder,
+    folder: Path,
+    readers: int,
+    report: RowReport,
+    hash_key: str = "",
+    shelf: Shelf | None = None,
+    read: PartReader = read_part,
+) -> Dataset:
+    """Go on with a dataset that is not complete. Raises as `start_intake`, and Invalid:
+    `dataset_missing`, `source_changed`; Corrupt(`dataset_damaged`)."""
+    with _holding(folder):
+        journal = open_journal(folder)
+        source = open_veiled_source(place, order, readers, hash_key, journal.plan.tables)
+        try:
+            if _described(source.tables, order) != journal.plan.tables:
+                raise _changed()
+            return _run(source, read, journal, folder, shelf, report)
+        finally:
+            source.close()
+            journal.close()
+
+
+def _find_grown(folder: Path, order: PumpOrder) -> tuple[DataTable, ...]:
+    """Tables of a dataset that can grow; none for a new dataset. Raises Invalid."""
+    has_manifest = (folder / MANIFEST).exists()
+    if not has_manifest and not (folder / JOURNAL).exists():
+        return ()
+    if has_manifest and not (folder / JOURNAL).exists() and order.since:
+        dataset = read_manifest(folder)
+        if all(table.grown_to or not table.chunks for table in dataset.tables):
+            return next_window(dataset)
+    is_complete = not (folder / JOURNAL).exists()
+    further = "" if is_complete else ", or go on with `aios pump resume`"
+    raise Invalid(
+        "dataset_exists", f"{folder} already holds a dataset: choose another folder{further}"
+    )
+
+
+def _shape(table: DataTable) -> tuple[object, ...]:
+    return table.title, table.columns
+
+
+def _changed() -> Invalid:
+    return Invalid(
+        "source_changed",
+        "the tables or their columns are not the same as at the beginning: start again in another "
+        "folder",
+    )
+
+
+def _described(tables: Sequence[DataTable], order: PumpOrder) -> tuple[DataTable, ...]:
+    """The tables as the manifest describes them."""
+    if order.content != "data":
+        return tuple(tables)
+    bare = (tuple(replace(each, comment="") for each in table.columns) for table in tables)
+    return tuple(
+        replace(table, comment="", constraints=(), columns=columns)
+        for table, columns in zip(tables, bare, strict=True)
+    )
+
+
+@contextmanager
+def _making(folder: Path) -> Iterator[None]:
+    """Make the folder of a dataset. If nothing comes into it, it disappears again."""
+    is_new = not folder.exists()
+    folder.mkdir(0o700, parents=True, exist_ok=True)
+    (folder / CHUNKS).mkdir(exist_ok=True)
+    try:
+        yield
+    finally:
+        if is_new and [each.name for each in folder.iterdir()] == [CHUNKS]:
+            (folder / CHUNKS).rmdir()
+            folder.rmdir()
+
+
+@contextmanager
+def _holding(folder: Path) -> Iterator[None]:
+    """Keeps other pumps out of the folder."""
+    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        if not try_lock(handle, folder):
+            raise Unavailable("dataset_busy", f"another pump is working in {folder}")
+        (folder / STOP).unlink(missing_ok=True)
+        yield
+    finally:
+        os.close(handle)
+
+
+def is_busy(folder: Path) -> bool:
+    """Whether a pump is working in the folder."""
+    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
+    try:
+        return not try_lock(handle, folder)
+    finally:
+        os.close(handle)
+
+
+def _run(
+    source: DataSource,
+    read: PartReader,
+    journal: PumpJournal,
+    folder: Path,
+    shelf: Shelf | None,
+    report: RowReport,
+) -> Dataset:
+    if journal.states and any(state != source.state for state, _ in journal.states):
+        for number in range(len(source.tables)):
+            if not source.keeps_keys(number):
+                journal.forget(number)
+    journal.begin(source.state, time.time_ns() // 1_000_000)
+    shelf = shelf or ShelfFolder(folder / CHUNKS)
+    take = partial(_take_part, source, read, shelf, folder)
+    _read_parts(source, journal, take, folder, report)
+    dataset = describe(journal)
+    if not source.is_protected:
+        dataset = replace(dataset, consistency=Consistency.UNPROTECTED)
+    if journal.plan.order.since and (folder / MANIFEST).exists():
+        dataset = join_datasets(read_manifest(folder), dataset)
+    kept = {chunk.cid for table in dataset.tables for chunk in table.chunks}
+    for cid in shelf.held():
+        if cid not in kept:
+            shelf.drop(cid)
+    write_manifest(folder, dataset)
+    journal.remove()
+    sync_folder(folder)
+    return dataset
+
+
+def describe(journal: PumpJournal) -> Dataset:
+    """The manifest for the parts that are done."""
+    pairs = zip(journal.plan.tables, journal.tables, strict=True)
+    consistency = Consistency.ONE_STATE
+    if not journal.plan.is_protected:
+        consistency = Consistency.UNPROTECTED
+    elif len({state for state, _ in journal.states}) > 1:
+        consistency = Consistency.SEVERAL_STATES
+    return Dataset(
+        VERSION,
+        journal.plan.dialect,
+        consistency,
+        tuple(Millis(now) for _, now in journal.states),
+        tuple(replace(table, chunks=progress.chunks) for table, progress in pairs),
+    )
+
+
+def _read_parts(
+    source: DataSource,
+    journal: PumpJournal,
+    take: Callable[[DatasetPart], Chunks],
+    folder: Path,
+    report: RowReport,
+) -> None:
+    """Read all parts that the journal does not have."""
+    expected = sum(map(source.guess_rows, range(len(source.tables))))
+    running: dict[Future[Chunks], DatasetPart] = {}
+
+    def note(future: Future[Chunks]) -> None:
+        part = running.pop(future)
+        journal.finish(part.table, part.number, future.result())
+        report(journal.rows, expected)
+
+    report(journal.rows, expected)
+    with ThreadPoolExecutor(source.readers + 1) as threads:
+        try:
+            for part in _missing_parts(source, journal):
+                if (folder / STOP).exists():
+                    raise Unavailable("pump_stopped", "stopped; `aios pump resume` goes on")
+                running[threads.submit(take, part)] = part
+                if len(running) > source.readers:
+                    note(next(as_completed(running)))
+            while running:
+                note(next(as_completed(running)))
+        finally:
+            for future in [each for each in running if each.exception() is None]:
+                note(future)
+
+
+def _missing_parts(source: DataSource, journal: PumpJournal) -> Iterator[DatasetPart]:
+    """The parts that are not done. Divides the tables on the way."""
+    if journal.plan.order.content == "metadata":
+        return
+    for table, progress in enumerate(journal.tables):
+        number, low, rows = 0, None, journal.plan.order.part_rows
+        while not number or low is not None:
+            if number == len(progress.bounds):
+                rows = rows or rows_per_part(source.sample(table))
+                journal.divide(table, source.next_bound(table, low, rows))
+            high = progress.bounds[number]
+            if number not in progress.parts:
+                yield DatasetPart(table, number, low, high)
+            number, low = number + 1, high
+
+
+def rows_per_part(sample: "pa.Table") -> int:
+    """How many rows like these make a part."""
+    width = max(1, int(sample.nbytes) // max(1, int(sample.num_rows)))
+    return min(max(PART_BYTES // width, PART_ROWS[0]), PART_ROWS[1])
+
+
+def _take_part(
+    source: DataSource, read: PartReader, shelf: Shelf, folder: Path, part: DatasetPart
+) -> Chunks:
+    """Read a part, and put its rows on the shelf."""
+    return tuple(_store(file, shelf, folder) for file in read(source, part))
+
+
+def _store(file: RowFile, shelf: Shelf, folder: Path) -> DataChunk:
+    cid = cid_of_digest(hashlib.sha256(file.data).digest())
+    if not shelf.has(cid):
+        draft = folder / f".{token_hex(8)}"
+        try:
+            draft.write_bytes(file.data)
+            shelf.take(cid, draft)
+        finally:
+            draft.unlink(missing_ok=True)
+    return DataChunk(cid, file.rows, len(file.data))

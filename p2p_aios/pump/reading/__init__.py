@@ -1,0 +1,1 @@
+"""Reads tables of databases, and files."""

@@ -1,0 +1,245 @@
+"""Reads CSV and JSON Lines in parts. A part is a range of bytes that holds whole records.
+
+The first records decide the columns and their types. If a number would lose digits, such as the
+zeros in `00123`, its column is read as text.
+"""
+
+import io
+import re
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, Protocol, TypeVar
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.csv
+import pyarrow.json
+from numpy.typing import NDArray
+
+from p2p_aios.errors import Invalid
+from p2p_aios.pump.ranges import Bound
+from p2p_aios.pump.reading.fitting import file_table, fingerprint, unfit
+
+FIRST_BYTES: Final = 4 << 20
+"""Part of the file that decides the types."""
+RECORD_BYTES_MAX: Final = 1 << 30
+SAMPLE_ROWS: Final = 1000
+_BYTE_ORDER_MARK: Final = b"\xef\xbb\xbf"
+CODES: Final = {"int64": r"^\+|^-?0\d", "double": r"^\+|^-?0\d|^-?\d{16,}$"}
+"""Texts that a column of this type would not give back, such as codes with zeros in front."""
+T = TypeVar("T")
+_MISFIT: Final = re.compile(r"column #(\d+)|Column\(/([^)/]+)\)")
+
+
+class LineFormat(Protocol):
+    """A format whose records end with a line."""
+
+    @property
+    def dialect(self) -> str: ...
+
+    def end_of(self, block: bytes) -> int:
+        """Where the last whole record ends; 0 if there is none."""
+
+    def header(self, block: bytes) -> tuple[int, list[str]]:
+        """Length of the header, and the names of the columns in it."""
+
+    def parse(self, data: bytes, names: Sequence[str], schema: pa.Schema | None) -> pa.Table:
+        """Records as a table; without a schema, with guessed types. Raises ArrowInvalid."""
+
+
+@dataclass(frozen=True, slots=True)
+class CsvFormat:
+    """CSV with a header. Nothing between two separators is NULL, and `""` is an empty text."""
+
+    separator: str = ","
+    dialect: str = "csv"
+
+    def end_of(self, block: bytes) -> int:
+        ends = _ends_of(block)
+        return int(ends[-1]) + 1 if len(ends) else 0
+
+    def header(self, block: bytes) -> tuple[int, list[str]]:
+        with pa.csv.open_csv(io.BytesIO(block), parse_options=self._parsing()) as reader:
+            names = reader.schema.names
+        ends = _ends_of(block)
+        return int(ends[0]) + 1 if len(ends) else len(block), names
+
+    def parse(self, data: bytes, names: Sequence[str], schema: pa.Schema | None) -> pa.Table:
+        return pa.csv.read_csv(
+            io.BytesIO(data),
+            pa.csv.ReadOptions(column_names=names, use_threads=False),
+            self._parsing(has_one_column=len(names) == 1),
+            pa.csv.ConvertOptions(
+                column_types=schema,
+                null_values=[""],
+                strings_can_be_null=True,
+                quoted_strings_can_be_null=False,
+            ),
+        )
+
+    def _parsing(self, *, has_one_column: bool = False) -> pa.csv.ParseOptions:
+        return pa.csv.ParseOptions(
+            delimiter=self.separator,
+            newlines_in_values=True,
+            # In a file with one column, an empty line is a NULL.
+            ignore_empty_lines=not has_one_column,
+        )
+
+
+@dataclass(frozen=True, slots=True)
+class JsonLines:
+    """One JSON object a line."""
+
+    dialect: str = "jsonl"
+
+    def end_of(self, block: bytes) -> int:
+        return block.rfind(b"\n") + 1
+
+    def header(self, _block: bytes) -> tuple[int, list[str]]:
+        return 0, []
+
+    def parse(self, data: bytes, _names: Sequence[str], schema: pa.Schema | None) -> pa.Table:
+        options = pa.json.ParseOptions(
+            explicit_schema=schema,
+            unexpected_field_behavior="error" if schema else "infer",
+            newlines_in_values=False,
+        )
+        reading = pa.json.ReadOptions(use_threads=False, block_size=max(len(data), 1))
+        return pa.json.read_json(io.BytesIO(data), reading, options)
+
+
+class LineFile:
+    """A file with lines as a `DataSource` with one table."""
+
+    def __init__(self, path: Path, form: LineFormat, text: Sequence[str], readers: int) -> None:
+        """text: columns that are read as text. Raises Invalid(`data_file_malformed`), OSError."""
+        self.readers = readers
+        # Other processes may have another working folder.
+        self._path = path.absolute()
+        self._form = form
+        self.dialect = form.dialect
+        self.state = fingerprint(path)
+        self._size: int = path.stat().st_size
+        with path.open("rb") as file:
+            first = file.read(FIRST_BYTES)
+        start = len(_BYTE_ORDER_MARK) if first.startswith(_BYTE_ORDER_MARK) else 0
+        length, self._names = self._guard(lambda: form.header(first[start:]), start)
+        self._start: int = start + length
+        if repeated := [name for name in self._names if self._names.count(name) > 1]:
+            raise Invalid("data_file_malformed", f"{path} has two columns {repeated[0]!r}")
+        records = self._bytes_of(self._start, self._next_end(self._start, FIRST_BYTES))
+        if records.strip():
+            found = self._guard(lambda: form.parse(records, self._names, None), self._start)
+        else:
+            found = pa.table([pa.array([], pa.string()) for _ in self._names], self._names)
+        self._names = found.column_names
+        self._schema = self._decide(found, records, text)
+        self._row_bytes = max(1, len(records) // max(1, int(found.num_rows)))
+        self.tables = (file_table(path, self._schema),)
+
+    def _decide(self, found: pa.Table, records: bytes, text: Sequence[str]) -> pa.Schema:
+        """The types of the columns."""
+        kinds = {field.name: _settled(field.type) for field in found.schema}
+        as_text = {*text, *self._codes(found, records)}
+        return pa.schema(
+            [(name, pa.string() if name in as_text else kind) for name, kind in kinds.items()]
+        )
+
+    def _codes(self, found: pa.Table, records: bytes) -> list[str]:
+        """Columns of CSV that were read as numbers, but would lose something, as `00123`."""
+        patterns = {
+            field.name: CODES[str(field.type)]
+            for field in found.schema
+            if self.dialect == "csv" and str(field.type) in CODES
+        }
+        if not patterns or not found.num_rows:
+            return []
+        plain = pa.schema([(name, pa.string()) for name in self._names])
+        written = self._form.parse(records, self._names, plain)
+        return [
+            name
+            for name, pattern in patterns.items()
+            if pc.any(pc.match_substring_regex(written[name], pattern)).as_py()
+        ]
+
+    @property
+    def is_protected(self) -> bool:
+        return fingerprint(self._path) == self.state
+
+    def keeps_keys(self, _number: int) -> bool:
+        return False
+
+    def guess_rows(self, _number: int) -> int:
+        return (self._size - self._start) // self._row_bytes
+
+    def next_bound(self, _number: int, after: Bound | None, rows: int) -> Bound | None:
+        end = self._next_end(int(after[0]) if after else self._start, rows * self._row_bytes)
+        return (str(end),) if end < self._size else None
+
+    def read(self, _number: int, low: Bound | None, high: Bound | None) -> Iterator[pa.Table]:
+        start = int(low[0]) if low else self._start
+        data = self._bytes_of(start, int(high[0]) if high else self._size)
+        if data.strip():
+            found = self._guard(lambda: self._form.parse(data, self._names, self._schema), start)
+            if codes := self._codes(found, data):
+                raise unfit(codes[0])
+            yield found
+
+    def sample(self, _number: int) -> pa.Table:
+        end = self._next_end(self._start, SAMPLE_ROWS * self._row_bytes)
+        found = list(self.read(0, None, (str(end),)))
+        return found[0] if found else self._schema.empty_table()
+
+    def close(self) -> None:
+        """Nothing is open."""
+
+    def _next_end(self, start: int, length: int) -> int:
+        """End of the last record of about `length` bytes; the end of the file after the last."""
+        with self._path.open("rb") as file:
+            while start + length < self._size:
+                file.seek(start)
+                if end := self._form.end_of(file.read(length)):
+                    return start + end
+                if length > RECORD_BYTES_MAX:
+                    raise self._malformed(start)
+                length *= 2
+        return self._size
+
+    def _bytes_of(self, start: int, end: int) -> bytes:
+        with self._path.open("rb") as file:
+            file.seek(start)
+            return file.read(end - start)
+
+    def _guard(self, parse: Callable[[], T], start: int) -> T:
+        """Errors of the parser repeat values: say only where they are."""
+        try:
+            return parse()
+        except pa.ArrowInvalid as error:
+            misfit = _MISFIT.search(str(error))
+        if misfit is not None and self._names:
+            raise unfit(misfit[2] or self._names[int(misfit[1])])
+        raise self._malformed(start)
+
+    def _malformed(self, start: int) -> Invalid:
+        return Invalid(
+            "data_file_malformed",
+            f"{self._path} has a record after byte {start} that does not fit to the first ones",
+        )
+
+
+def _ends_of(block: bytes) -> NDArray[np.intp]:
+    """Positions of the line ends that are not between quotes."""
+    octets = np.frombuffer(block, np.uint8)
+    is_quoted = np.cumsum(octets == ord('"'), dtype=np.int64) % 2 == 1
+    return np.flatnonzero((octets == ord("\n")) & ~is_quoted)
+
+
+def _settled(kind: pa.DataType) -> pa.DataType:
+    """A type that also holds the values of later records."""
+    if pa.types.is_null(kind):
+        return pa.string()
+    if pa.types.is_timestamp(kind):
+        return pa.timestamp("us", kind.tz)
+    return pa.time64("us") if pa.types.is_time(kind) else kind

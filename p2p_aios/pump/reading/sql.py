@@ -1,0 +1,199 @@
+"""Reads tables from a database with SQL, in ranges of their keys.
+
+What differs between databases is behind `SqlLink`.
+"""
+
+from collections.abc import Iterable, Iterator, Sequence
+from dataclasses import dataclass, field
+from itertools import pairwise
+from typing import TYPE_CHECKING, Any, Final, Protocol
+
+from p2p_aios.pump.dataset import DataColumn, DataTable
+from p2p_aios.pump.ranges import Bound, TableKey, condition
+from p2p_aios.pump.wording import quote_query
+
+if TYPE_CHECKING:
+    import pyarrow as pa
+
+SAMPLE_ROWS: Final = 1000
+BOUND_SAMPLES: Final = 2000
+"""Rows of a sample for each part. So the parts differ by a few percent."""
+
+
+@dataclass(frozen=True, slots=True)
+class SqlTable:
+    """A table or a query, and how it can be read in parts."""
+
+    table: DataTable
+    origin: str
+    """What stands after FROM."""
+    key: TableKey | None
+    """None: the table can only be read as a whole."""
+    is_key_lasting: bool = True
+    """Whether a row keeps its key when the table changes. A place on disk does not last."""
+    is_protected: bool = True
+    """Whether the database can read a fixed state of this table."""
+    pages: int = 0
+    """Size on disk, if the key is the place of a row in PostgreSQL (`ctid`)."""
+    rows_per_page: int = 1
+    where: str = ""
+    """Condition for the rows that are read at all."""
+
+    def conditions(self, low: Bound | None = None, high: Bound | None = None) -> list[str]:
+        """Conditions for the rows of a range."""
+        found = [self.where] if self.where else []
+        return found if self.key is None else [*found, condition(self.key, low, high)]
+
+
+def query_table(query: str, columns: Iterable[DataColumn]) -> SqlTable:
+    """The result of a query as a table."""
+    table = DataTable("", "query", "", tuple(columns), (), (), ())
+    return SqlTable(table, quote_query(query), None, False)
+
+
+class SqlLink(Protocol):
+    """A connection to a database that reads one state of it."""
+
+    dialect: str
+    readers: int
+    """Threads that may call `fetch` at the same time."""
+    state: str
+    """Names the state that is read. Equal states have the same rows."""
+    sampling: str
+    """What stands after a table's name to read only `{}` percent of it; empty if impossible."""
+
+    chance: str
+    """Expression for a random number from 0 to 1."""
+
+    def list_tables(self) -> Sequence[SqlTable]:
+        """All tables of users."""
+
+    def describe(self, query: str) -> SqlTable:
+        """The result of a query as a table. Raises Invalid(`database_refused`)."""
+
+    def ask(self, sql: str) -> list[tuple[Any, ...]]:
+        """A small answer."""
+
+    def fetch(self, sql: str, columns: Sequence[DataColumn]) -> "pa.Table":
+        """The rows of a query that selects these columns, in their declared types."""
+
+    def quote(self, name: str) -> str:
+        """A name as it stands in SQL."""
+
+    def literal(self, column: str, origin: str) -> str:
+        """Expression for a value of a column as an SQL literal, as text. origin: its type."""
+
+    def expression(self, column: DataColumn) -> str:
+        """What is selected for a column, so that `fetch` gets all of its value."""
+
+    def guess_rows(self, table: SqlTable) -> int:
+        """About how many rows there are."""
+
+    def close(self) -> None: ...
+
+
+@dataclass(frozen=True, slots=True)
+class SqlSource:
+    """A database as a `DataSource`."""
+
+    link: SqlLink
+    found: tuple[SqlTable, ...]
+    sample_ppm: int = 1_000_000
+    """Share of the rows that is read, in millionths."""
+    bounds: dict[int, dict[Bound | None, Bound | None]] = field(default_factory=dict)
+    """For each table: the bound that follows another one."""
+
+    @property
+    def tables(self) -> tuple[DataTable, ...]:
+        return tuple(each.table for each in self.found)
+
+    @property
+    def dialect(self) -> str:
+        return self.link.dialect
+
+    @property
+    def state(self) -> str:
+        return self.link.state
+
+    @property
+    def readers(self) -> int:
+        return self.link.readers
+
+    @property
+    def is_protected(self) -> bool:
+        return all(each.is_protected for each in self.found)
+
+    def keeps_keys(self, number: int) -> bool:
+        return self.found[number].is_key_lasting
+
+    def guess_rows(self, number: int) -> int:
+        return self.link.guess_rows(self.found[number])
+
+    def close(self) -> None:
+        self.link.close()
+
+    def next_bound(self, number: int, after: Bound | None, rows: int) -> Bound | None:
+        """Key of the row about `rows` rows after a bound; None near the end of the table."""
+        table = self.found[number]
+        if table.key is None:
+            return None
+        if table.pages:
+            return _next_page(table, after, rows)
+        known = self.bounds.setdefault(number, {})
+        if after not in known:
+            found = self._divide(table, table.key, after, rows)
+            if not found or self._can_sample(table):
+                found.append(None)
+            known.update(pairwise([after, *dict.fromkeys(found)]))
+        return known[after]
+
+    def _can_sample(self, table: SqlTable) -> bool:
+        return bool(self.link.sampling) and not table.origin.startswith("(")
+
+    def _divide(
+        self, table: SqlTable, key: TableKey, after: Bound | None, rows: int
+    ) -> list[Bound | None]:
+        """The next bound; or about all others, if the database can give a sample of a table."""
+        origins = {self.link.quote(each.name): each.origin for each in table.table.columns}
+        values = ", ".join(
+            self.link.literal(column, origins.get(column, "")) for column in key.columns
+        )
+        rest = f"WHERE {' AND '.join(table.conditions(after))}"
+        if not self._can_sample(table):
+            order = f"ORDER BY {key.order} LIMIT 1 OFFSET {rows - 1}"
+            found = self.link.ask(f"SELECT {values} FROM {table.origin} {rest} {order}")
+        else:
+            step = min(rows, BOUND_SAMPLES)
+            sample = self.link.sampling.format(100 * step / rows)
+            place = f"row_number() OVER (ORDER BY {key.order}) AS aios_place"
+            found = self.link.ask(
+                f"SELECT {values} FROM (SELECT {key.order}, {place} FROM {table.origin} {sample} "
+                f"{rest}) AS q WHERE aios_place % {step} = 0 ORDER BY aios_place"
+            )
+        return [tuple(map(str, each)) for each in found]
+
+    def read(self, number: int, low: Bound | None, high: Bound | None) -> Iterator["pa.Table"]:
+        """The rows of one range."""
+        table = self.found[number]
+        conditions = table.conditions(low, high)
+        if self.sample_ppm < 1_000_000:
+            conditions.append(f"{self.link.chance} < {self.sample_ppm / 1_000_000}")
+        yield self._fetch(table, f" WHERE {' AND '.join(conditions)}" if conditions else "")
+
+    def sample(self, number: int) -> "pa.Table":
+        """Some rows, whichever the database gives first."""
+        table = self.found[number]
+        where = f" WHERE {table.where}" if table.where else ""
+        return self._fetch(table, f"{where} LIMIT {SAMPLE_ROWS}")
+
+    def _fetch(self, table: SqlTable, end: str) -> "pa.Table":
+        columns = table.table.columns
+        selected = ", ".join(map(self.link.expression, columns))
+        return self.link.fetch(f"SELECT {selected} FROM {table.origin}{end}", columns)
+
+
+def _next_page(table: SqlTable, after: Bound | None, rows: int) -> Bound | None:
+    """As `next_bound`, for places on disk: '(page, 0)' comes before all rows of the page."""
+    page = int(after[0].strip("'()").partition(",")[0]) if after else 0
+    page += max(1, rows // table.rows_per_page)
+    return (f"'({page},0)'",) if page < table.pages else None

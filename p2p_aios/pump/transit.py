@@ -1,0 +1,47 @@
+"""Copies tables from one place to another by way of a dataset: `aios pump copy`."""
+
+import hashlib
+import json
+import shutil
+from collections.abc import Callable
+from contextlib import AbstractContextManager
+from pathlib import Path
+
+from p2p_aios.codec import schema
+from p2p_aios.pump.dataset import MANIFEST, Dataset
+from p2p_aios.pump.intake import RowReport, resume_intake, start_intake
+from p2p_aios.pump.journal import JOURNAL
+from p2p_aios.pump.outlet import OutletOrder, write_out
+from p2p_aios.pump.places import DataPlace
+from p2p_aios.pump.source import PumpOrder
+
+RowProgress = Callable[[str], AbstractContextManager[RowReport]]
+"""Opens a bar with a title."""
+
+
+def copy_data(
+    source: DataPlace,
+    order: PumpOrder,
+    target: DataPlace,
+    outlet: OutletOrder,
+    work: Path,
+    readers: int,
+    progress: RowProgress,
+    hash_key: str = "",
+) -> Dataset:
+    """Copy tables. The same call goes on after an interruption.
+
+    work: folder for datasets on their way. They are removed when all is written.
+
+    Raises as `start_intake` and `write_out`.
+    """
+    facts = [schema.to_json(order), target.text]
+    folder = work / hashlib.sha256(json.dumps(facts).encode()).hexdigest()[:16]
+    if not (folder / MANIFEST).exists():
+        take = resume_intake if (folder / JOURNAL).exists() else start_intake
+        with progress("Reading") as report:
+            take(source, order, folder, readers, report, hash_key)
+    with progress("Writing") as report:
+        written = write_out(folder, target, outlet, report)
+    shutil.rmtree(folder)
+    return written

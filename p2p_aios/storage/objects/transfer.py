@@ -1,0 +1,321 @@
+"""Stores objects fragment by fragment, and reads them again.
+
+At any time, only about two segments are in memory. An upload that was interrupted continues if it
+is started again, because the same file becomes the same fragments. A download continues after the
+last full segment in the file.
+"""
+
+import hashlib
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager
+from typing import BinaryIO, Final, Protocol
+
+import trio
+
+from p2p_aios.codec.cid import cid_of, format_cid, fragment_cid
+from p2p_aios.crypto.leaves import Bytes
+from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.storage.objects.decoding import (
+    Fragments,
+    ObjectDecoder,
+    SegmentPart,
+    all_cids,
+    read_map,
+)
+from p2p_aios.storage.objects.encoding import (
+    EncodedObject,
+    EncodedSegment,
+    ObjectEncoder,
+)
+from p2p_aios.storage.objects.erasure import ErasureCode
+from p2p_aios.storage.objects.keys import commitment_of
+from p2p_aios.storage.objects.records import PackedFile
+from p2p_aios.types.possession import FRAGMENT_BYTES
+from p2p_aios.types.storage import FragmentMap
+from p2p_aios.types.views import CID_PAGE_MAX
+from p2p_aios.units import Cid
+
+_READ_BYTES: Final = 1 << 20
+SIZE_MAX: Final = 2**63 - 1
+SPARE_S: Final = 0.5
+"""Additional time for the other fragments after the first one."""
+
+FetchFragment = Callable[[Cid], Awaitable[Bytes | None]]
+"""Returns a fragment. None if it is lost."""
+TellProgress = Callable[[int], None]
+"""Gets the number of bytes of the content that are done."""
+
+
+class ReadableFile(Protocol):
+    """What can be stored: a file, a pipe, or `packing.PackedFolder`."""
+
+    def read(self, size: int, /) -> bytes: ...
+
+
+class FragmentStore(Protocol):
+    """Where fragments and their maps are. Many tasks call it at the same time."""
+
+    async def keep(self, owner: Cid, cids: Sequence[Cid]) -> Sequence[Cid]:
+        """Keep blobs until the object `owner` is released. Returns those that it does not have."""
+        ...
+
+    async def release(self, owner: Cid) -> bool:
+        """Stop keeping the blobs of an object. Returns whether it was kept."""
+        ...
+
+    async def put(self, cid: Cid, data: Bytes) -> None: ...
+
+    async def get(self, cid: Cid) -> Bytes | None:
+        """The content, which matches the CID. None if it is absent or damaged."""
+        ...
+
+
+async def put_object(
+    store: FragmentStore,
+    encoder: ObjectEncoder,
+    file: ReadableFile,
+    name: str,
+    files: tuple[PackedFile, ...] = (),
+    progress: TellProgress = lambda _: None,
+) -> EncodedObject:
+    """Store the rest of an open file. Raises as `put_pieces`."""
+
+    async def read() -> AsyncIterator[bytes]:
+        while True:
+            yield await trio.to_thread.run_sync(_read_full, file, encoder.segment_bytes)
+
+    return await put_pieces(store, encoder, read(), name, files, progress)
+
+
+async def put_pieces(
+    store: FragmentStore,
+    encoder: ObjectEncoder,
+    pieces: AsyncIterable[bytes],
+    name: str,
+    files: tuple[PackedFile, ...] = (),
+    progress: TellProgress = lambda _: None,
+) -> EncodedObject:
+    """Store content. While a segment is sent, the next one is encoded.
+
+    pieces: all but the last have `encoder.segment_bytes`.
+
+    Until the object is complete, its fragments are kept for an object of their own, which has only
+    a label. It stays if the upload is interrupted.
+
+    Raises as `ObjectEncoder.finish`, the errors of the store, and Unavailable(`object_incomplete`).
+    """
+    begun = encoder.label(name)
+    upload = cid_of(begun)
+    await store.keep(upload, [upload])
+    await store.put(upload, begun)
+    sending, encoded = trio.open_memory_channel[tuple[EncodedSegment, int]](0)
+
+    async def send_all() -> None:
+        async for segment, done in encoded:
+            await _send(store, upload, segment)
+            progress(done)
+
+    async with first_error(), trio.open_nursery() as nursery:
+        nursery.start_soon(send_all)
+        done, rest = 0, b""
+        async with sending:
+            async for piece in pieces:
+                done += len(piece)
+                if len(piece) < encoder.segment_bytes:
+                    rest = piece
+                    break
+                encoding = trio.to_thread.run_sync(encoder.add, piece)
+                del piece  # It would stay in memory until the next one is read.
+                await sending.send((await encoding, done))
+            ended = await trio.to_thread.run_sync(encoder.finish, rest, name, files)
+            for segment in ended.segments:
+                await sending.send((segment, done))
+    # The map comes last: whoever sees it can read the object.
+    await store.put(ended.cid, ended.map_bytes)
+    await keep_object(store, ended)
+    await store.release(upload)
+    return ended
+
+
+async def keep_object(store: FragmentStore, encoded: EncodedObject) -> None:
+    """Keep all blobs of an object. Raises Unavailable(`object_incomplete`) if one is missing."""
+    cids = [encoded.cid, *all_cids(encoded.map)]
+    for start in range(0, len(cids), CID_PAGE_MAX):
+        absent = await store.keep(encoded.cid, cids[start : start + CID_PAGE_MAX])
+        if absent:
+            raise Unavailable(
+                "object_incomplete", f"the node has lost {len(absent)} fragments: store it again"
+            )
+
+
+async def _send(store: FragmentStore, upload: Cid, encoded: EncodedSegment) -> None:
+    missing = set(await store.keep(upload, encoded.cids))
+    async with trio.open_nursery() as nursery:
+        for cid, fragment in zip(encoded.cids, encoded.fragments, strict=True):
+            if cid in missing:
+                nursery.start_soon(store.put, cid, fragment)
+
+
+class StoredObject:
+    """An object that can be read."""
+
+    def __init__(self, store: FragmentStore, decoder: ObjectDecoder, key: bytes) -> None:
+        self._store = store
+        self.key = key
+        """Key of the object. Whoever has it can read everything."""
+        self._decoder = decoder
+        self.map = decoder.map
+        self.manifest = decoder.manifest
+
+    async def read(self, start: int, end: int) -> bytes:
+        """These bytes of the content, or fewer at its end. Raises as `copy`."""
+        return b"".join([piece async for piece in self.pieces(start, end)])
+
+    async def pieces(self, start: int = 0, end: int = SIZE_MAX) -> AsyncIterator[bytes]:
+        """These bytes of the content, segment by segment. Raises as `copy`."""
+        for part in self._decoder.parts(start, end):
+            yield await self._read(part)
+
+    async def copy(self, file: BinaryIO, progress: TellProgress = lambda _: None) -> None:
+        """Write the whole content to a file that is open for reading and writing.
+
+        What the file has of it already is not fetched again. At the end, the whole content is
+        checked.
+
+        Raises Unavailable(`object_unavailable`) if too few fragments are left; Invalid(
+        `object_mismatch`) if the file had another content before, and then it is empty.
+        """
+        size, step = self.manifest.size, self._decoder.segment_bytes
+        done = min(file.seek(0, 2), size) // step * step
+        file.truncate(done)
+        file.seek(done)
+        async for piece in self.pieces(done):
+            progress(done)
+            done += await trio.to_thread.run_sync(file.write, piece)
+            del piece  # It would stay in memory until the next one is there.
+        progress(done)
+        content = await trio.to_thread.run_sync(_digest, file)
+        if commitment_of(self.manifest.salt, content) != self.manifest.commitment:
+            file.truncate(0)
+            raise Invalid(
+                "object_mismatch", "the beginning of the file was not that of the object: try again"
+            )
+
+    async def _read(self, part: SegmentPart) -> bytes:
+        fragments: Fragments = {}
+        if cids := self._decoder.cids(part.segment):
+            fragments = await gather(self._store.get, cids, self.map.needed)
+        return await trio.to_thread.run_sync(self._decoder.decode, part, fragments)
+
+
+async def restore_object(
+    store: FragmentStore, cid: Cid, progress: TellProgress = lambda _: None
+) -> int:
+    """Keep a whole object in this store, and make its missing fragments from others.
+
+    This needs no key. Returns the number of fragments that were missing. Raises as `fetch_map`
+    and `gather`.
+    """
+    data = await store.get(cid)
+    if data is None:
+        raise _unavailable(f"nobody has {format_cid(cid)}")
+    map_, restored = read_map(bytes(data)), 0
+    if await store.keep(cid, [cid]):
+        await store.put(cid, data)
+    code = ErasureCode(map_.needed, len(map_.rows[0]))
+    for done, row in enumerate(map_.rows, start=1):
+        cids = [*map(fragment_cid, row)]
+        if absent := {*await store.keep(cid, cids)}:
+            found = await gather(store.get, cids, map_.needed)
+            all_ = await trio.to_thread.run_sync(code.restore, found)
+            for each, fragment in zip(cids, all_, strict=True):
+                if each in absent:
+                    await store.put(each, fragment)
+        restored += len(absent)
+        progress(done * code.needed * FRAGMENT_BYTES)
+    return restored
+
+
+async def fetch_map(store: FragmentStore, cid: Cid) -> FragmentMap:
+    """The map of an object. Raises Invalid(`map_malformed`), Unavailable(`object_unavailable`)."""
+    data = await store.get(cid)
+    if data is None:
+        raise _unavailable(f"nobody has {format_cid(cid)}")
+    return read_map(bytes(data))
+
+
+async def open_object(store: FragmentStore, map_: FragmentMap, key: bytes) -> StoredObject:
+    """Read the manifest of an object.
+
+    Raises Invalid: `map_malformed`, `object_locked`; Unavailable(`object_unavailable`).
+    """
+    last = await gather(store.get, [*map(fragment_cid, map_.rows[-1])], map_.needed)
+    return StoredObject(store, ObjectDecoder(map_, key, last), key)
+
+
+async def gather(fetch: FetchFragment, cids: Sequence[Cid], needed: int) -> Fragments:
+    """Fetch `needed` fragments of a segment, those that come first.
+
+    Others are fetched instead of those that are lost or take much longer than the first one.
+
+    Raises Unavailable(`object_unavailable`).
+    """
+    found: dict[int, Bytes] = {}
+    left, running, first = iter(enumerate(cids)), needed, trio.Event()
+
+    async def fetch_one() -> None:
+        nonlocal running
+        for number, cid in left:
+            fragment = await fetch(cid)
+            if fragment is not None:
+                found[number] = fragment
+                first.set()
+                break
+        running -= 1
+        if len(found) >= needed or not running:
+            nursery.cancel_scope.cancel()
+
+    async with first_error(), trio.open_nursery() as nursery:
+        begun_s = trio.current_time()
+        for _ in range(needed):
+            nursery.start_soon(fetch_one)
+        await first.wait()
+        while True:
+            await trio.sleep(SPARE_S + trio.current_time() - begun_s)
+            running += 1
+            nursery.start_soon(fetch_one)
+    if len(found) < needed:
+        raise _unavailable(f"only {len(found)} of {len(cids)} fragments are left, {needed} needed")
+    return found
+
+
+@asynccontextmanager
+async def first_error() -> AsyncIterator[None]:
+    """Raise the first expected error of several tasks, not a group."""
+    try:
+        yield
+    except BaseExceptionGroup as group:
+        found: BaseException | None = group.subgroup(AiosError)
+        while isinstance(found, BaseExceptionGroup):
+            found = found.exceptions[0]
+        raise found or group from None
+
+
+def _digest(file: BinaryIO) -> bytes:
+    file.seek(0)
+    content = hashlib.sha256()
+    while piece := file.read(_READ_BYTES):
+        content.update(piece)
+    return content.digest()
+
+
+def _unavailable(why: str) -> Unavailable:
+    return Unavailable("object_unavailable", f"the object cannot be read: {why}", Trait.UNSERVED)
+
+
+def _read_full(file: ReadableFile, size: int) -> bytes:
+    """Read exactly `size` bytes, or all that is left. A pipe gives less at a time."""
+    data = file.read(size)
+    while 0 < len(data) < size and (more := file.read(size - len(data))):
+        data += more
+    return data

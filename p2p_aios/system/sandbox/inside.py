@@ -1,0 +1,94 @@
+"""For a program that parses the files of strangers: `serve` fences it, and then lets it work.
+
+    def main() -> None:
+        serve(count_rows, ProcessLimits(memory_bytes=4 << 30, processor_s=300))
+
+    def count_rows(read: ReadPiece) -> int:
+        order = json.loads(read())
+        ...
+
+Before `serve`, the program must import all that it needs: afterwards, it can open no file. For
+the same reason, libraries must have started their threads. `outside.ask_sandboxed` starts such a
+program.
+"""
+
+import json
+import os
+import resource
+import sys
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from p2p_aios.errors import AiosError, Unavailable
+from p2p_aios.system.refusal import tell_refusal
+from p2p_aios.system.sandbox.callfilter import filter_calls
+
+SIZE_BYTES: Final = 8
+"""Before each piece, its length as a big-endian number."""
+NICENESS: Final = 10
+FIRST_TO_END: Final = "1000"
+"""If the machine has no memory left, Linux ends this process, and not the node."""
+
+ReadPiece = Callable[[], bytes]
+"""Reads what the parent has sent, piece by piece."""
+
+
+@dataclass(frozen=True, slots=True)
+class ProcessLimits:
+    memory_bytes: int
+    """Address space, with that of Python and its libraries."""
+    processor_s: int
+
+
+def serve(work: Callable[[ReadPiece], Any], limits: ProcessLimits) -> None:
+    """Fence this process, do the work, and print its result as JSON, or its error."""
+    try:
+        enter_sandbox(limits)
+        answer = {"answer": work(_read_piece)}
+    except (AiosError, OSError) as error:
+        answer = {"refusal": tell_refusal(error)}
+    except Exception as error:  # noqa: BLE001 - a parser may raise anything for the file of a stranger
+        # Its text could be as long as the file.
+        fault = Unavailable("sandbox_ended", f"the parser failed: {type(error).__name__}")
+        answer = {"refusal": tell_refusal(fault)}
+    print(json.dumps(answer), flush=True)
+
+
+def enter_sandbox(limits: ProcessLimits) -> None:
+    """From now on, this process can only calculate, and use what is open.
+
+    Raises Unavailable(`sandbox_missing`).
+    """
+    limit_process(limits)
+    filter_calls()
+
+
+def limit_process(limits: ProcessLimits) -> None:
+    """Limit this process, which can write no files any more. Others go first."""
+    os.nice(max(0, NICENESS - os.nice(0)))
+    with suppress(OSError):
+        Path("/proc/self/oom_score_adj").write_text(FIRST_TO_END)
+    for kind, most in (
+        (resource.RLIMIT_AS, limits.memory_bytes),
+        (resource.RLIMIT_CPU, limits.processor_s),
+        (resource.RLIMIT_FSIZE, 0),
+        (resource.RLIMIT_CORE, 0),
+    ):
+        # Nobody but root may raise a limit that the user has set.
+        _, allowed = resource.getrlimit(kind)
+        limit = most if allowed == resource.RLIM_INFINITY else min(most, allowed)
+        resource.setrlimit(kind, (limit, limit))
+
+
+def _read_piece() -> bytes:
+    return _read(int.from_bytes(_read(SIZE_BYTES), "big"))
+
+
+def _read(length: int) -> bytes:
+    data = sys.stdin.buffer.read(length)
+    if len(data) != length:
+        raise Unavailable("sandbox_ended", "the parent has ended")
+    return data

@@ -1,0 +1,126 @@
+"""Starts a program that parses the files of strangers, and that fences itself (`inside`).
+
+It gets no secret, no open file but those it needs, and its data through a pipe. A stranger who
+finds a hole in the parser can still choose the answer. So callers check the answer like all that
+comes from strangers.
+"""
+
+import json
+import re
+import subprocess
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
+from contextlib import asynccontextmanager, suppress
+from functools import partial
+from typing import Any, Final
+
+import trio
+from trio.abc import ReceiveStream, SendStream
+
+from p2p_aios.errors import Unavailable
+from p2p_aios.system.children import bare_environment, python_command
+from p2p_aios.system.refusal import KINDS, read_refusal
+from p2p_aios.system.sandbox.inside import SIZE_BYTES
+from p2p_aios.system.threads import ONE_THREAD
+
+ANSWER_BYTES_MAX: Final = 1 << 20
+MESSAGE_CHARS_MAX: Final = 1000
+STEP_S_MAX: Final = 300.0
+"""Longest time in which the program may take no data, or give no answer."""
+ARROW_SETTINGS: Final = {"ARROW_DEFAULT_MEMORY_POOL": "system"}
+"""Arrow's own pools reserve much address space."""
+
+_CODE: Final = re.compile("[a-z0-9_]{1,64}")
+
+SendPiece = Callable[[bytes], Awaitable[None]]
+
+
+class _EndedEarly(Exception):
+    """The program takes no more data. Its answer says why."""
+
+
+async def ask_sandboxed(
+    module: str,
+    *arguments: object,
+    feed: Callable[[SendPiece], Awaitable[None]],
+    files: Sequence[int] = (),
+) -> Any:
+    """The answer of a program that uses `inside.serve`, as JSON.
+
+    feed: sends the program its data, piece by piece.
+
+    files: descriptors that the program may use, too.
+
+    Raises Unavailable(`sandbox_ended`) if it crashes or breaks its limits; the errors of `feed`,
+    and those that the program tells.
+    """
+    async with _started(python_command(module, *arguments), files) as process:
+        assert process.stdin is not None
+        assert process.stdout is not None
+        with suppress(_EndedEarly):
+            await feed(partial(_send, process.stdin))
+        await process.stdin.aclose()
+        with trio.move_on_after(STEP_S_MAX):
+            return _read_answer(await _receive(process.stdout))
+        raise _ended("it gave no answer in time")
+
+
+@asynccontextmanager
+async def _started(command: Sequence[str], files: Sequence[int]) -> AsyncIterator[trio.Process]:
+    process = await trio.lowlevel.open_process(
+        command,
+        stdin=subprocess.PIPE,
+        stdout=subprocess.PIPE,
+        # Strangers could otherwise write into our log.
+        stderr=subprocess.DEVNULL,
+        pass_fds=files,
+        env={**bare_environment(), **ONE_THREAD, **ARROW_SETTINGS},
+    )
+    try:
+        yield process
+    finally:
+        process.kill()
+        with trio.CancelScope(shield=True):
+            await process.wait()
+
+
+async def _send(stream: SendStream, piece: bytes) -> None:
+    with trio.move_on_after(STEP_S_MAX):
+        try:
+            await stream.send_all(len(piece).to_bytes(SIZE_BYTES, "big"))
+            await stream.send_all(piece)
+        except trio.BrokenResourceError:
+            raise _EndedEarly from None
+        return
+    raise _ended("it took no data for too long")
+
+
+async def _receive(stream: ReceiveStream) -> bytes:
+    data = b""
+    async for part in stream:
+        data += part
+        if len(data) > ANSWER_BYTES_MAX:
+            raise _ended("its answer is too long")
+    return data
+
+
+def _read_answer(data: bytes) -> Any:
+    """Raises as `ask_sandboxed`."""
+    match _parse(data):
+        case {"answer": answer}:
+            return answer
+        case {"refusal": [str(kind), str(code), str(message)]} if kind in KINDS:
+            if _CODE.fullmatch(code):
+                shown = "".join(filter(str.isprintable, message[:MESSAGE_CHARS_MAX]))
+                raise read_refusal((kind, code, shown))
+    raise _ended("it crashed, or needed too much memory or time")
+
+
+def _parse(data: bytes) -> Any:
+    try:
+        return json.loads(data)
+    except (ValueError, RecursionError):
+        return None
+
+
+def _ended(why: str) -> Unavailable:
+    return Unavailable("sandbox_ended", f"the program that reads this data was ended: {why}")

@@ -1,0 +1,64 @@
+"""The network of a demonstration, and its folder."""
+
+import shutil
+import tempfile
+from collections.abc import AsyncIterator, Iterator
+from contextlib import asynccontextmanager, contextmanager
+from functools import partial
+from pathlib import Path
+
+import trio
+from rich.console import Console
+
+from testnet.demo.view import DemoView
+from testnet.ensemble.control import open_testnet, start_supervisor, take_down, wait_ready
+from testnet.ensemble.screen import invite
+from testnet.ensemble.state import EnsembleState
+from testnet.folder.layout import DEFAULT_ROOT, Layout, Plan, layout_at
+
+
+@contextmanager
+def open_folder(root: Path | None, is_kept: bool, console: Console) -> Iterator[Layout]:
+    """The folder of the testnet. A temporary one is deleted at the end, except after an error."""
+    if root is not None or is_kept:
+        yield layout_at(root or DEFAULT_ROOT)
+        return
+    folder = Path(tempfile.mkdtemp(prefix="aios-demo-"))
+    try:
+        yield layout_at(folder)
+    except BaseException:
+        console.print(f"the logs of all processes are in {folder / 'logs'}")
+        raise
+    shutil.rmtree(folder, ignore_errors=True)
+
+
+@asynccontextmanager
+async def open_network(
+    layout: Layout, is_kept: bool, on_progress: "partial[None]"
+) -> AsyncIterator[None]:
+    if not is_kept:
+        async with open_testnet(layout, on_progress):
+            yield
+        return
+    supervisor = start_supervisor(layout)
+    try:
+        await wait_ready(layout, supervisor, on_progress)
+        yield
+    except BaseException:
+        with trio.CancelScope(shield=True):
+            await take_down(layout)
+        raise
+
+
+def tell_start(view: DemoView, state: EnsembleState) -> None:
+    if state.waiting_for:
+        view.note(f"waiting for {', '.join(state.waiting_for)}")
+
+
+def tell_kept(console: Console, layout: Layout, plan: Plan) -> None:
+    """Say how to look at the network that keeps running, and how to stop it."""
+    where = "" if layout.root == DEFAULT_ROOT.resolve() else f" --dir {layout.root}"
+    console.print(
+        f"`aios testnet status{where}` shows the network, `aios testnet down{where}` stops it"
+    )
+    console.print(invite(plan), highlight=False, soft_wrap=True)

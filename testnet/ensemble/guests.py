@@ -1,0 +1,70 @@
+"""Contributors that join a running testnet, and leave it again.
+
+They run beside the testnet's own processes. If their program is killed, `aios testnet down` and the
+next start of the testnet end them too.
+"""
+
+from collections.abc import AsyncIterator, Sequence
+from contextlib import asynccontextmanager, suppress
+from dataclasses import dataclass
+from typing import Final
+
+import trio
+
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.sdk.client import Client
+from p2p_aios.types.compute import RetireWorker
+from testnet.ensemble.readiness import REGISTERED, require_hope
+from testnet.ensemble.service import ServiceProcess
+from testnet.folder.layout import Plan
+
+JOIN_S_MAX: Final = 90.0
+LEAVE_S_MAX: Final = 20.0
+POLL_S: Final = 0.2
+
+
+@dataclass(frozen=True, slots=True)
+class Guest:
+    """A contributor that is not part of the testnet's plan."""
+
+    key: KeyPair
+    service: ServiceProcess
+
+
+@asynccontextmanager
+async def joined(plan: Plan, client: Client, guests: Sequence[Guest]) -> AsyncIterator[None]:
+    """Run these contributors until the end of the block. Then they retire.
+
+    Raises Unavailable: `testnet_failed`, `testnet_slow`.
+    """
+    services = [guest.service for guest in guests]
+    async with trio.open_nursery() as nursery:
+        for service in services:
+            nursery.start_soon(service.run)
+        try:
+            await _until_registered(plan, services)
+            yield
+        finally:
+            with trio.CancelScope(shield=True):
+                with trio.move_on_after(LEAVE_S_MAX):
+                    await _retire(client, guests)
+                async with trio.open_nursery() as stopping:
+                    for service in services:
+                        stopping.start_soon(service.stop)
+
+
+async def _until_registered(plan: Plan, services: Sequence[ServiceProcess]) -> None:
+    with trio.move_on_after(JOIN_S_MAX):
+        while not all(service.has_said(REGISTERED) for service in services):
+            require_hope(plan, services)
+            await trio.sleep(POLL_S)
+        return
+    raise Unavailable("testnet_slow", f"they did not join within {JOIN_S_MAX:.0f} s")
+
+
+async def _retire(client: Client, guests: Sequence[Guest]) -> None:
+    """Otherwise, later tasks would draw contributors that are no longer there."""
+    for guest in guests:
+        with suppress(Invalid):  # it has not registered
+            await client.send_and_wait(guest.key, RetireWorker())

@@ -1,0 +1,57 @@
+"""`aios data` on a real chain, with a real dataset."""
+
+import json
+from pathlib import Path
+
+import pyarrow.parquet as pq
+import pytest
+
+from tests.cli.conftest import Run
+from tests.provenance.test_provenance import ROWS, make
+
+pytestmark = pytest.mark.usefixtures("keys", "node")
+
+
+def register(run: Run, folder: Path, *options: str) -> str:
+    sent = run("data", "register", str(folder), "--key", "alice", "--json", *options).json
+    return str(sent["receipt"]["events"][0]["dataset"])
+
+
+def test_a_dataset_from_its_registration_to_its_lineage(run: Run, tmp_path: Path) -> None:
+    make(tmp_path / "first")
+    make(tmp_path / "second", ROWS[:20])
+    folder = tmp_path / "first" / "data"
+    first = register(run, folder, "--name", "first", "--label", "sex", "--use", "research")
+    second = register(run, tmp_path / "second" / "data", "--name", "second", "--source", first)
+    shown = run("data", "show", first)
+    assert "research" in shown.out
+    assert "a     20     50.0 %" in shown.out
+    assert json.loads(run("data", "show", first, "--croissant").out)["name"] == "first"
+    lineage = run("data", "lineage", second, "--plot", str(tmp_path / "lineage.svg")).out
+    assert lineage.splitlines() == [
+        f"second  {second[:16]}",
+        f"  made from first  {first[:16]}",
+    ]
+    assert "second" in (tmp_path / "lineage.svg").read_text()
+
+    salt = run("data", "verify", first, str(folder), "--key", "alice", "--json").json["salt"]
+    assert "✓" in run("data", "verify", first, str(folder), "--salt", salt).out
+    assert "[content_mismatch]" in run("data", "verify", first, str(folder), "--key", "bob").err
+    assert "[content_mismatch]" in run("data", "verify", second, str(folder), "--key", "alice").err
+    # The same values in other rows: the manifest and the data card are still right.
+    chunk = next((folder / "chunks").iterdir())
+    rows = pq.read_table(chunk)
+    names = rows.schema.names
+    pq.write_table(
+        rows.set_column(1, names[1], rows.column(1).take([*range(len(rows))][::-1])), chunk
+    )
+    assert "other rows" in run("data", "verify", first, str(folder), "--salt", salt).err
+
+
+def test_wrong_terms_are_usage_errors(run: Run, tmp_path: Path) -> None:
+    make(tmp_path / "first")
+    folder = str(tmp_path / "first" / "data")
+    assert "unknown_choice" in run("data", "register", folder, "--use", "fun").err
+    terms = ("--use", "research", "--use", "no-restriction")
+    both = run("data", "register", folder, "--key", "alice", *terms)
+    assert "[terms_malformed]" in both.err

@@ -1,0 +1,68 @@
+"""`aios verify model`: from a trained model back to its data. A forged step is found."""
+
+from dataclasses import replace
+from typing import Any
+
+from rich.console import Console
+
+from compute.verify.lineage import draw_trace, trace_model
+from p2p_aios.ledger.datasets.queries import get_lineage
+from p2p_aios.sdk import Client
+from p2p_aios.types.datasets import (
+    DatasetId,
+    DatasetRegistered,
+    DataUse,
+    Purpose,
+    RegisterDataset,
+    Use,
+    UseTerms,
+)
+from p2p_aios.units import ZERO_HASH, Hash
+from testnet.solo.chain import Solo
+from tests.compute.lesson import CAST, Lesson, honest, open_lesson, teach
+from tests.rpc.serving import serving
+from tests.rpc.world import ALICE
+
+
+class LyingClient(Client):
+    """Its node shows another model, and another content of the datasets."""
+
+    async def task(self, id: Hash, height: Any = None) -> Any:
+        found = await super().task(id, height)
+        return replace(found, model=found.specification.base)
+
+    async def read(self, query: Any, asked: Any, height: Any = None) -> Any:
+        found = await super().read(query, asked, height)
+        if query is not get_lineage:
+            return found
+        return tuple(replace(record, content=Hash(b"\x01" * 32)) for record in found)
+
+
+async def register(solo: Solo, client: Client, name: str, *sources: DatasetId) -> DatasetId:
+    document = f'{{"name":"{name}"}}'.encode()
+    terms = UseTerms((Use.RESEARCH,))
+    (id,) = await solo.act((ALICE, RegisterDataset(ZERO_HASH, None, sources, document, terms)))
+    receipt = (await client.transaction(id)).receipt
+    assert receipt is not None
+    (event,) = receipt.events
+    assert isinstance(event, DatasetRegistered)
+    return event.dataset
+
+
+async def test_a_model_leads_back_to_its_data(backend: Solo) -> None:
+    async with serving(backend=backend) as served, Client(served.url) as client:
+        table = await register(backend, client, "table")
+        part = await register(backend, client, "part", table)
+        task = await open_lesson(backend, DataUse((part,), Purpose.RESEARCH))
+        await teach(backend, task, Lesson(), (honest,) * len(CAST))
+        trace = await trace_model(client, task)
+        assert (trace.differences, trace.rounds) == ((), 1)
+        assert trace.model == (await client.task(task)).model
+        console = Console(width=120)
+        with console.capture() as shown:
+            console.print(draw_trace(trace, {table: "897 rows"}))
+        steps = [line.strip("│├└─ ").split("  ")[0] for line in shown.get().splitlines()]
+        assert steps[3:] == ["dataset part", "made from table", "897 rows"]
+        async with LyingClient(served.url) as liar:
+            found = (await trace_model(liar, task)).differences
+        assert [each.split()[0] for each in found] == ["the", "part:", "table:"]

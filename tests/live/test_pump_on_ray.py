@@ -1,0 +1,74 @@
+"""`aios pump in --ray`: all machines of a real Ray cluster read the same snapshot of PostgreSQL,
+or the same file."""
+
+import json
+import subprocess
+import sys
+import threading
+from pathlib import Path
+
+import psycopg
+import pytest
+
+from p2p_aios.pump.dataset import read_manifest
+from p2p_aios.system.children import child_environment
+from testnet.bench.databases import serve_postgres
+from tests.live.raylets import TwoMachines, two_machines
+from tests.pump.conftest import serve
+from tests.pump.datasets import PASSWORD, rows_of
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+ROWS = 4000
+
+
+def test_two_machines_read_one_snapshot(tmp_path: Path) -> None:
+    """Meanwhile, somebody changes all rows again and again."""
+    is_over = threading.Event()
+
+    def disturb(address: str) -> None:
+        with psycopg.connect(address, password=PASSWORD, autocommit=True) as database:
+            while not is_over.wait(0.05):
+                database.execute("UPDATE bank SET money = money + 1")
+
+    for address in serve(serve_postgres):
+        with psycopg.connect(address, password=PASSWORD, autocommit=True) as database:
+            database.execute("CREATE TABLE bank (id int PRIMARY KEY, name text, money int)")
+            database.execute(
+                "INSERT INTO bank SELECT i, 'owner ' || i, 0 FROM generate_series(1, %s) i", [ROWS]
+            )
+        writer = threading.Thread(target=disturb, args=[address])
+        writer.start()
+        try:
+            with two_machines() as cluster:
+                done = pump_in(cluster, address, tmp_path / "bank", "--mask", "name")
+                lines = "".join(f"{number},{number:07}\n" for number in range(ROWS))
+                (tmp_path / "t.csv").write_text("id,code\n" + lines)
+                pump_in(cluster, str(tmp_path / "t.csv"), tmp_path / "file")
+                assert cluster.have_all_worked()
+        finally:
+            is_over.set()
+            writer.join()
+    assert json.loads(done)["consistency"] == "one_state"
+    rows = rows_of(tmp_path / "bank", read_manifest(tmp_path / "bank"))
+    assert sorted(id for id, _, _ in rows) == list(range(1, ROWS + 1))
+    assert len({money for _, _, money in rows}) == 1
+    assert {name.rstrip("0") for _, name, _ in rows} == {"xxxxx "}
+    found = rows_of(tmp_path / "file", read_manifest(tmp_path / "file"))
+    assert found == [(number, f"{number:07}") for number in range(ROWS)]
+
+
+def pump_in(cluster: TwoMachines, source: str, dataset: Path, *options: str) -> str:
+    """Returns what the command prints."""
+    done = subprocess.run(
+        [
+            *(sys.executable, "-m", "p2p_aios.cli.main", "pump", "in", source, str(dataset)),
+            *("--ray", cluster.address, "--ray-token-file", str(cluster.token_file)),
+            *("--jobs", "4", "--part-rows", "100", "--json", *options),
+        ],
+        capture_output=True,
+        text=True,
+        env=child_environment() | {"AIOS_DATABASE_PASSWORD": PASSWORD},
+        check=False,
+    )
+    assert done.returncode == 0, done.stdout + done.stderr
+    return done.stdout

@@ -1,0 +1,116 @@
+"""Data on a real network: only a drawn worker can read it, and its owner need not be there.
+
+At the end, validators check the data card.
+"""
+
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+import pytest
+import trio
+
+from p2p_aios.cli.data.confirming import confirm_card
+from p2p_aios.cli.storage.delegation import serve_workers
+from p2p_aios.codec.cid import parse_cid
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.crypto.keystore import load_keystore, save_keystore
+from p2p_aios.errors import Invalid
+from p2p_aios.ledger.learning.records import RoundPhase
+from p2p_aios.pump.dataset import MANIFEST
+from p2p_aios.sdk import Client
+from p2p_aios.storage.objects.access import open_readable
+from p2p_aios.storage.objects.node_store import NodeStore
+from p2p_aios.types.cardchecks import CardFinding
+from p2p_aios.types.money import Transfer
+from p2p_aios.units import AIOS, Address, Amount, Cid
+from testnet.demo.owner import LABEL, DataOwner
+from testnet.demo.submission import submit_digits
+from testnet.ensemble.control import open_testnet
+from testnet.ensemble.guests import Guest, joined
+from testnet.ensemble.roster import worker_service
+from testnet.ensemble.service import ServiceProcess
+from testnet.folder.creation import Wish, create, place_worker
+from testnet.folder.digits import digits_task, divide_among
+from testnet.folder.layout import Layout, Plan, layout_at
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
+DELEGATE, STRANGER, WORKER = (KeyPair.from_secret(bytes([number]) * 32) for number in (7, 8, 9))
+FUNDS: Final = Amount(50 * AIOS)
+MARK: Final = b'"name": "p63"'
+"""In the manifest of the dataset: the name of a column."""
+WAIT_S_MAX: Final = 600.0
+
+
+async def test_a_drawn_worker_reads_what_nobody_else_can(tmp_path: Path) -> None:
+    layout = layout_at(tmp_path / "net")
+    plan = await trio.to_thread.run_sync(create, layout, Wish(nodes=4, workers=0))
+    owner, url = DataOwner(tmp_path / "owner", layout.wallet("alice")), plan.nodes[0].url
+    async with open_testnet(layout), Client(plan.nodes[1].url) as client:
+        folder, text = await store_digits(owner, url)
+        cid = parse_cid(text)
+        await fund(layout, client)
+        guest = await trio.to_thread.run_sync(make_guest, layout, plan, text)
+        async with joined(plan, client, [guest]):
+            task = replace(digits_task(layout, plan, 1), commit_blocks=1000)
+            id = await submit_digits(layout, client, task)
+            await check_locked(client, cid, STRANGER, WORKER)
+            grant = ("storage", "grant", text, DELEGATE.public_key.hex(), "--work", id.hex())
+            await owner.run(url, grant)
+            served: list[Address] = []
+            with trio.fail_after(WAIT_S_MAX):
+                async with trio.open_nursery() as nursery:
+                    store = NodeStore(client)
+                    tell = lambda _, worker: served.append(worker)  # noqa: E731
+                    nursery.start_soon(serve_workers, store, [cid], DELEGATE, tell)
+                    while (await client.round(id, 0)).phase is not RoundPhase.SETTLED:
+                        await trio.sleep(0.5)
+                    nursery.cancel_scope.cancel()
+            assert served == [WORKER.address]
+            (seat,) = (await client.round(id, 0)).seats
+            assert seat.update is not None
+        await check_locked(client, cid, STRANGER)
+        (dataset,) = await owner.register(url, [folder], [text])
+        alice = load_keystore(owner.key, None)
+        found = await confirm_card(NodeStore(client), dataset, cid, alice)
+        assert [each.finding for each in found] == [CardFinding.RIGHT] * 3
+    assert MARK in (folder / MANIFEST).read_bytes()
+    assert find_readable(layout, plan) == []
+
+
+async def store_digits(owner: DataOwner, url: str) -> tuple[Path, str]:
+    """A table of handwritten digits as a dataset: its folder, and its CID at the providers."""
+    parts = await trio.to_thread.run_sync(divide_among, 1)
+    await trio.to_thread.run_sync(owner.write_table, parts)
+    ((folder, _),) = await owner.pump(url, 1)
+    (object,) = await owner.store(url, [folder])
+    return folder, object
+
+
+async def fund(layout: Layout, client: Client) -> None:
+    treasury = client.sender(load_keystore(layout.wallet("treasury"), None))
+    paid = [Transfer(key.address, FUNDS) for key in (DELEGATE, WORKER)]
+    await client.wait((await treasury.send_all(paid))[-1])
+
+
+def make_guest(layout: Layout, plan: Plan, object: str) -> Guest:
+    """A contributor that names a dataset, but cannot read it yet."""
+    assert plan.ray is not None
+    place = place_worker(plan.nodes, plan.ray, "contributor-1", 0, is_hostile=False)
+    save_keystore(layout.worker(place.name) / "key.pem", WORKER, None)
+    data = {"--data": object, "--label": LABEL}
+    spec = worker_service(layout, plan, plan.ray, place, data=data)
+    return Guest(WORKER, ServiceProcess(spec, plan.id, lambda: None))
+
+
+async def check_locked(client: Client, cid: Cid, *readers: KeyPair) -> None:
+    for reader in readers:
+        with pytest.raises(Invalid, match="object_locked"):
+            await open_readable(NodeStore(client), cid, reader)
+
+
+def find_readable(layout: Layout, plan: Plan) -> list[Path]:
+    """Files of the nodes that contain a part of the dataset as plain text."""
+    files = [path for node in plan.nodes for path in layout.node(node.name).rglob("*")]
+    assert len(files) > 100
+    return [path for path in files if path.is_file() and MARK in path.read_bytes()]

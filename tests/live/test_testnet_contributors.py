@@ -1,0 +1,167 @@
+"""Contributors join a running network by the commands of the guide, and leave it again.
+
+One leaves in the middle of a round, and comes back. Others attack, or deliver wrong outputs.
+"""
+
+import json
+import os
+import shutil
+import signal
+import subprocess
+import sys
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+import pytest
+import trio
+
+from p2p_aios.crypto.keystore import load_keystore
+from p2p_aios.ledger.learning.queries import RoundView
+from p2p_aios.ledger.learning.records import RoundPhase
+from p2p_aios.sdk import Client
+from p2p_aios.types.learning import TaskId, Verdict
+from p2p_aios.units import AIOS, Address
+from testnet.demo.submission import submit_digits
+from testnet.folder.creation import Wish
+from testnet.folder.digits import digits_task
+from testnet.folder.layout import variables
+from tests.live.standing_testnet import Standing, standing_testnet
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
+
+WAIT_S_MAX = 120.0
+WORKER = ("-m", "compute.cli.worker.commands")
+LIAR = Path(__file__).parent / "lying_worker.py"
+
+
+@dataclass(frozen=True)
+class Machine:
+    """A contributor's machine: its home folder, and the network that it uses."""
+
+    environment: dict[str, str]
+    folder: Path
+
+    def aios(self, *arguments: str) -> Any:
+        """Run a command with --json. Returns the last value that it prints."""
+        command = [sys.executable, "-m", "p2p_aios.cli.main", "--json", *arguments]
+        done = subprocess.run(
+            command, env=self.environment, capture_output=True, text=True, timeout=WAIT_S_MAX
+        )
+        assert done.returncode == 0, done.stderr
+        return json.loads(done.stdout.splitlines()[-1])
+
+    @contextmanager
+    def joined(self, *options: str, program: Sequence[str] = WORKER) -> Iterator[None]:
+        """`aios worker join`, from its registration until Ctrl-C."""
+        command = ["join", "--data", str(self.folder / "mine.npz"), "--key", "carol", "--json"]
+        process = subprocess.Popen(
+            [sys.executable, *program, *command, *options],
+            env=self.environment,
+            stdout=subprocess.PIPE,
+            text=True,
+        )
+        try:
+            assert process.stdout is not None
+            events = (json.loads(line)["event"] for line in process.stdout)
+            assert "registered" in events
+            yield
+        finally:
+            process.send_signal(signal.SIGINT)
+            process.communicate(timeout=WAIT_S_MAX)
+
+
+@pytest.fixture(scope="module")
+def testnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Standing]:
+    root = tmp_path_factory.mktemp("leaving") / "net"
+    with standing_testnet(root, Wish(nodes=1, workers=2)) as standing:
+        yield standing
+
+
+@pytest.fixture
+def machine(testnet: Standing, tmp_path: Path) -> Machine:
+    """That of carol, who has 20 AIOS and the same rows as a worker of the testnet."""
+    home = {"AIOS_HOME": str(tmp_path / "home")}
+    home["AIOS_KEY"] = str(testnet.layout.wallet("treasury"))
+    made = Machine(os.environ | variables(testnet.layout, testnet.plan) | home, tmp_path)
+    shutil.copyfile(testnet.layout.worker("worker-0") / "data.npz", tmp_path / "mine.npz")
+    made.aios("key", "new", "carol", "--no-passphrase")
+    made.aios("tx", "send", "carol", "20")
+    return made
+
+
+def test_attackers_join_take_part_and_leave(testnet: Standing, machine: Machine) -> None:
+    options = ["--dir", str(testnet.layout.root), "--attack", "sign-flip", "--rounds", "2"]
+    (found,) = machine.aios("attack", "--testnet", *options)["attacks"]
+    assert found["rounds"] == 2
+    assert found["hostile_aios"] < 0.05 * found["honest_aios"]
+    assert len(machine.aios("worker", "list")) == len(testnet.plan.workers)
+
+
+def test_a_wrong_output_costs_place_and_bond(testnet: Standing, machine: Machine) -> None:
+    files = [str(testnet.layout.base_model), str(testnet.layout.test_shard)]
+    # Only the bond of a worker that takes one job at a time covers this payment. And it is so high
+    # that the job is always audited.
+    order = ["--layers", "64,64,10", "--payment", "5", "--wait"]
+    with machine.joined("--capacity", "1", program=[str(LIAR)]):
+        assert len(machine.aios("worker", "list")) == len(testnet.plan.workers) + 1
+        machine.aios("job", "submit", "evaluate", *files, *order)
+        until = time.monotonic() + WAIT_S_MAX
+        while len(machine.aios("worker", "list")) > len(testnet.plan.workers):
+            assert time.monotonic() < until
+        balance = int(machine.aios("account", "show", "carol")["balance"])
+    assert balance < 15 * AIOS, "the payment of 5 AIOS does not make up for the bond of 10"
+
+
+async def test_a_contributor_drains_leaves_and_comes_back(
+    testnet: Standing, machine: Machine, tmp_path: Path
+) -> None:
+    carol = load_keystore(tmp_path / "home/keys/carol.pem", None).address
+    allowed = ("--allow-submitter", str(testnet.layout.wallet("treasury")))
+    async with testnet.client() as client:
+        with machine.joined(*allowed):
+            task = await submit(testnet, client, rounds=4)
+            left_in = await wait_seated(client, task, carol)
+            left = await trio.to_thread.run_sync(
+                machine.aios, "worker", "retire", "--key", "carol", "--drain"
+            )
+            assert left["bond"] == "10 AIOS"
+            assert (await client.account(carol)).balance > 19.9 * AIOS, "both bonds are back"
+        rounds = await wait_finished(client, task)
+        assert verdict_of(rounds[left_in], carol) is Verdict.ACCEPTED, "it finished its work"
+        assert all(verdict_of(each, carol) is None for each in rounds[left_in + 1 :])
+        assert all(each.phase is RoundPhase.SETTLED for each in rounds), "nobody missed it"
+        with machine.joined(*allowed):
+            (again,) = await wait_finished(client, await submit(testnet, client, rounds=1))
+            assert verdict_of(again, carol) is Verdict.ACCEPTED
+
+
+async def submit(testnet: Standing, client: Client, rounds: int) -> TaskId:
+    """A task with a seat for carol."""
+    task = digits_task(testnet.layout, testnet.plan, rounds)
+    return await submit_digits(testnet.layout, client, replace(task, seats=3, updates_min=2))
+
+
+async def wait_seated(client: Client, task: TaskId, worker: Address) -> int:
+    """The number of the first round in which the worker has a seat, and has not committed yet."""
+    with trio.fail_after(WAIT_S_MAX):
+        while True:
+            for each in await client.rounds(task):
+                if each.phase is RoundPhase.COMMIT and worker in {s.worker for s in each.seats}:
+                    return each.round
+            await trio.sleep(0.05)
+
+
+async def wait_finished(client: Client, task: TaskId) -> tuple[RoundView, ...]:
+    with trio.fail_after(WAIT_S_MAX):
+        while not (await client.task(task)).is_finished:
+            await trio.sleep(0.2)
+    return await client.rounds(task)
+
+
+def verdict_of(seen: RoundView, worker: Address) -> Verdict | None:
+    """None if the worker had no seat."""
+    return next((seat.verdict for seat in seen.seats if seat.worker == worker), None)

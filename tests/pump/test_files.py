@@ -1,0 +1,159 @@
+"""Files as sources and targets: no digit is lost, wherever a file is divided."""
+
+import json
+import os
+import pickle
+from datetime import UTC, date, datetime
+from decimal import Decimal
+from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import pytest
+from hypothesis import given
+from hypothesis import strategies as st
+
+from p2p_aios.errors import Invalid
+from p2p_aios.pump import intake
+from p2p_aios.pump.dataset import Consistency
+from p2p_aios.pump.outlet import IfExists, OutletOrder, write_out
+from p2p_aios.pump.parts import encode_rows
+from p2p_aios.pump.places import parse_place
+from p2p_aios.pump.reading import lines as reading
+from p2p_aios.pump.reading.lines import CsvFormat
+from p2p_aios.pump.source import PumpOrder, open_source
+from tests.pump.datasets import pump, rows_of, silent
+
+CSV = '''\ufeffid,zip,price,big,word,day,at,none
+-1,00123,1.50,99999999999999999999,"a,
+""b""",2024-02-29,2024-02-29T12:00:00.000001Z,
+2,12345,2,1,"",2024-03-01,,
+'''
+
+
+def test_csv_keeps_what_numbers_would_lose(tmp_path: Path) -> None:
+    (tmp_path / "t.csv").write_text(CSV)
+    made = pump(tmp_path / "t.csv", tmp_path / "out")
+    at = datetime(2024, 2, 29, 12, 0, 0, 1, UTC)
+    assert rows_of(tmp_path / "out", made) == [
+        (-1, "00123", 1.5, "9" * 20, 'a,\n"b"', date(2024, 2, 29), at, None),
+        (2, "12345", 2.0, "1", "", date(2024, 3, 1), None, None),
+    ]
+
+
+@given(st.lists(st.text(st.sampled_from('a",\n'), max_size=5), max_size=9), st.integers(0, 60))
+def test_csv_is_cut_only_between_records(words: list[str], length: int) -> None:
+    records = [f'"{word.replace(chr(34), chr(34) * 2)}",1\n' for word in words]
+    ends, whole = [0], ""
+    for record in records:
+        whole += record
+        ends.append(len(whole))
+    cut = CsvFormat().end_of(whole[:length].encode())
+    assert cut == max(end for end in ends if end <= length)
+
+
+def test_many_parts_are_the_whole(tmp_path: Path) -> None:
+    rows = [(number, f'"{number}\n"') for number in range(3000)]
+    lines = "".join(f'{number},"{word.replace(chr(34), chr(34) * 2)}"\n' for number, word in rows)
+    (tmp_path / "t.csv").write_text("id,word\n" + lines)
+    objects = (json.dumps({"id": number, "word": word}) + "\n" for number, word in rows)
+    (tmp_path / "t.jsonl").write_text("".join(objects))
+    for name in ("t.csv", "t.jsonl"):
+        made = pump(tmp_path / name, tmp_path / f"{name}-out", part_rows=200)
+        assert len(made.tables[0].chunks) >= 10
+        assert rows_of(tmp_path / f"{name}-out", made) == rows
+
+
+def test_a_later_value_of_another_type_is_no_silent_loss(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(reading, "FIRST_BYTES", 100)
+    lines = "".join(f"{number},word\n" for number in range(50))
+    (tmp_path / "t.csv").write_text(f"id,word\n{lines}hidden,x\n")
+    with pytest.raises(Invalid, match=r"value_unfit.*'id'") as caught:
+        pump(tmp_path / "t.csv", tmp_path / "out")
+    assert "hidden" not in str(caught.value)
+    (tmp_path / "t.csv").write_text(f"id,word\n{lines}007,x\n")
+    with pytest.raises(Invalid, match=r"value_unfit.*'id'"):
+        pump(tmp_path / "t.csv", tmp_path / "out1")
+    (tmp_path / "short.csv").write_text("id,word\n1,hidden\n2\n")
+    with pytest.raises(Invalid, match="data_file_malformed") as caught:
+        pump(tmp_path / "short.csv", tmp_path / "out2")
+    assert "hidden" not in str(caught.value)
+
+
+def test_one_column_can_be_null(tmp_path: Path) -> None:
+    (tmp_path / "t.csv").write_bytes(b"a\r\n1\r\n\r\n2")
+    made = pump(tmp_path / "t.csv", tmp_path / "out")
+    assert rows_of(tmp_path / "out", made) == [(1,), (None,), (2,)]
+    (tmp_path / "twice.csv").write_text("a,a\n1,2\n")
+    with pytest.raises(Invalid, match=r"data_file_malformed.*two columns 'a'"):
+        pump(tmp_path / "twice.csv", tmp_path / "out2")
+
+
+def test_a_table_goes_through_all_files(tmp_path: Path) -> None:
+    table = pa.table(
+        {
+            "id": pa.array([1, 2]),
+            "exact": pa.array([Decimal("1.50"), None], pa.decimal128(30, 2)),
+            "word": pa.array(["", None]),
+            "raw": pa.array([b"\x00\xff", None]),
+            "list": pa.array([[1, 2], None]),
+        }
+    )
+    pq.write_table(table, tmp_path / "t.parquet", row_group_size=1)
+    made = pump(tmp_path / "t.parquet", tmp_path / "out", part_rows=1)
+    assert len(made.tables[0].chunks) == 2
+    for name in ("b.parquet", "b.csv", "b.jsonl"):
+        place = parse_place(str(tmp_path / name))
+        write_out(tmp_path / "out", place, OutletOrder(), silent)
+        with pytest.raises(Invalid, match="table_exists"):
+            write_out(tmp_path / "out", place, OutletOrder(), silent)
+        write_out(tmp_path / "out", place, OutletOrder(if_exists=IfExists.REPLACE), silent)
+    assert pq.read_table(tmp_path / "b.parquet").equals(table)
+    assert (tmp_path / "b.csv").read_text().splitlines()[1] == '1,1.50,"","AP8=","[1, 2]"'
+    first = json.loads((tmp_path / "b.jsonl").read_text().splitlines()[0])
+    assert first == {"id": 1, "exact": "1.50", "word": "", "raw": "AP8=", "list": [1, 2]}
+
+
+def test_keys_and_amounts_need_little_space() -> None:
+    """Each type comes back, also those that Parquet stores as integers."""
+    small = pa.array([n % 100 for n in range(50_000)], pa.int8())
+    kinds = [
+        *(pa.int8(), pa.uint16(), pa.int32(), pa.int64(), pa.float64(), pa.bool_(), pa.string()),
+        *(pa.date32(), pa.time64("us"), pa.timestamp("us"), pa.timestamp("us", "UTC")),
+        *(pa.decimal128(9, 2), pa.decimal128(18, 2), pa.decimal128(19, 2), pa.decimal128(38, 9)),
+    ]
+    wide = {kind: small if "decimal" in str(kind) else small.cast("int64") for kind in kinds}
+    wide[pa.date32()] = small.cast("int32")
+    rows = pa.table({f"a.{kind}": values.cast(kind) for kind, values in wide.items()})
+    assert pq.read_table(pa.BufferReader(encode_rows(rows))).equals(rows)
+    keys = pa.table({"id": pa.array(range(50_000)), "amount": small.cast(pa.decimal128(12, 2))})
+    assert len(encode_rows(keys)) < 5_000
+
+
+@pytest.mark.parametrize("name", ["t.csv", "t.jsonl", "t.parquet"])
+def test_a_file_that_changes_is_told(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, name: str
+) -> None:
+    """Also to processes elsewhere, which get the same source."""
+    pq.write_table(pa.table({"id": range(9)}), tmp_path / "first.parquet")
+    pump(tmp_path / "first.parquet", tmp_path / "first")
+    write_out(tmp_path / "first", parse_place(str(tmp_path / name)), OutletOrder(), silent)
+    assert pump(tmp_path / name, tmp_path / "calm").consistency is Consistency.ONE_STATE
+    monkeypatch.chdir(tmp_path)
+    source = open_source(parse_place(name), PumpOrder(name), 5)
+    monkeypatch.chdir("/")
+    sent = pickle.loads(pickle.dumps(source))
+    assert (sent.readers, sent.is_protected) == (5, True)
+    assert next(sent.read(0, None, None)) == next(source.read(0, None, None))
+    take = intake._take_part
+
+    def change(*given: Any) -> Any:
+        os.utime(tmp_path / name, (0, 0))
+        return take(*given)
+
+    monkeypatch.setattr(intake, "_take_part", change)
+    made = pump(tmp_path / name, tmp_path / "changed")
+    assert (made.consistency, sent.is_protected) == (Consistency.UNPROTECTED, False)

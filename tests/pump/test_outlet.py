@@ -1,0 +1,197 @@
+"""`aios pump out` writes into SQLite what came from it, once, also after an interruption."""
+
+import json
+import sqlite3
+from collections.abc import Sequence
+from contextlib import closing
+from pathlib import Path
+from typing import Any
+
+import pytest
+
+from p2p_aios.cli.main import main
+from p2p_aios.cli.pump.secrets import open_place
+from p2p_aios.errors import Invalid
+from p2p_aios.pump import intake, outlet
+from p2p_aios.pump.dataset import DataColumn
+from p2p_aios.pump.estimation import estimate_pump
+from p2p_aios.pump.outlet import IfExists, OutletOrder, open_target, write_out
+from p2p_aios.pump.places import parse_place
+from p2p_aios.pump.source import PumpOrder
+from p2p_aios.pump.writing.target import basic_kind, define_table
+from tests.pump.datasets import pump, rows_of, silent
+
+ROWS = [(number, f"é'{number}", number / 3, bytes([number]), None) for number in range(30)]
+
+
+@pytest.fixture
+def database(tmp_path: Path) -> Path:
+    with closing(sqlite3.connect(tmp_path / "from.db")) as database, database:
+        database.execute(
+            "CREATE TABLE things (id INTEGER PRIMARY KEY, word VARCHAR(9) NOT NULL, share REAL, "
+            "raw BLOB, none TEXT)"
+        )
+        database.executemany("INSERT INTO things VALUES (?, ?, ?, ?, ?)", ROWS)
+    return tmp_path / "from.db"
+
+
+@pytest.fixture
+def dataset(database: Path, tmp_path: Path) -> Path:
+    pump(database, tmp_path / "set", part_rows=5)
+    return tmp_path / "set"
+
+
+def write(dataset: Path, target: Path, if_exists: IfExists = IfExists.REFUSE, **more: Any) -> None:
+    write_out(dataset, parse_place(str(target)), OutletOrder(if_exists=if_exists, **more), silent)
+
+
+def read(target: Path, sql: str = "SELECT * FROM things ORDER BY id") -> Sequence[Any]:
+    with closing(sqlite3.connect(target)) as database:
+        return database.execute(sql).fetchall()
+
+
+def test_a_table_comes_back_as_it_was(dataset: Path, tmp_path: Path) -> None:
+    target = tmp_path / "to.db"
+    write(dataset, target)
+    assert read(target) == ROWS
+    columns = "SELECT name, type, \"notnull\", pk FROM pragma_table_info('things')"
+    assert read(target, columns) == read(tmp_path / "from.db", columns)
+    assert read(target, "SELECT name FROM sqlite_schema") == [("things",)]
+
+
+def test_a_table_that_exists(dataset: Path, tmp_path: Path) -> None:
+    target = tmp_path / "to.db"
+    write(dataset, target, is_empty=True)
+    assert read(target) == []
+    with pytest.raises(Invalid, match="table_exists"):
+        write(dataset, target)
+    write(dataset, target, IfExists.SKIP)
+    assert read(target) == []
+    write(dataset, target, IfExists.APPEND)
+    assert read(target) == ROWS
+    write(dataset, target, IfExists.REPLACE)
+    assert read(target) == ROWS
+
+
+@pytest.mark.parametrize("stop", range(1, 7))
+def test_an_interrupted_writing_goes_on(
+    dataset: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stop: int
+) -> None:
+    """The rows of a chunk are there, but its transaction has not ended."""
+    from p2p_aios.pump.writing.sqlite import SqliteTarget
+
+    target, load, turns = tmp_path / "to.db", SqliteTarget.load, []
+
+    def interrupted(self: SqliteTarget, table: str, rows: Any) -> None:
+        load(self, table, rows)
+        turns.append(rows)
+        if len(turns) == stop:
+            raise KeyboardInterrupt
+
+    with monkeypatch.context() as patch:
+        patch.setattr(SqliteTarget, "load", interrupted)
+        with pytest.raises(KeyboardInterrupt):
+            write(dataset, target)
+    assert len(read(target)) == 5 * (stop - 1)
+    write(dataset, target)
+    assert read(target) == ROWS
+
+
+def test_a_copy_goes_on_and_leaves_nothing_behind(
+    database: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, capsys: Any
+) -> None:
+    """The reading is stopped once, and the writing is stopped once."""
+    monkeypatch.setenv("AIOS_HOME", str(tmp_path / "home"))
+    command = ["pump", "copy", str(database), str(tmp_path / "to.db"), "--json"]
+    for module, name in ((intake, "_take_part"), (outlet, "_write_chunk")):
+        call, turns = getattr(module, name), []
+
+        def broken(*given: Any, call: Any = call, turns: list[Any] = turns) -> Any:
+            turns.append(given)
+            if len(turns) == 3:
+                raise OSError(28, "No space left on device")
+            return call(*given)
+
+        with monkeypatch.context() as patch:
+            patch.setattr(module, name, broken)
+            assert main([*command, "--part-rows", "5"]) == 3
+        assert json.loads(capsys.readouterr().out)["error"]["code"] == "disk_full"
+    assert main([*command, "--part-rows", "5"]) == 0
+    assert json.loads(capsys.readouterr().out)["rows"] == 30
+    assert read(tmp_path / "to.db") == ROWS
+    assert list((tmp_path / "home" / "pump").iterdir()) == []
+
+
+def test_an_estimate_is_near(database: Path) -> None:
+    order = PumpOrder(str(database), part_rows=10)
+    (found,) = estimate_pump(parse_place(order.source), order)
+    assert (found.table, found.rows) == ("things", 30)
+    assert 0 < found.seconds < 5
+    assert found.bytes > 1000
+
+
+def test_new_names_and_options_from_a_file(dataset: Path, tmp_path: Path) -> None:
+    (tmp_path / "names.toml").write_text(
+        'rename-table = ["things=stuff"]\nrename-column = ["things.id=number", "word=text"]\n'
+    )
+    command = ["pump", "out", str(dataset), str(tmp_path / "to.db")]
+    assert main([*command, "--options", str(tmp_path / "names.toml")]) == 0
+    columns = "SELECT name FROM pragma_table_info('stuff')"
+    assert read(tmp_path / "to.db", columns) == [
+        (n,) for n in ("number", "text", "share", "raw", "none")
+    ]
+    assert read(tmp_path / "to.db", "SELECT * FROM stuff ORDER BY number") == ROWS
+    assert main([*command, "--rename-column", "nothing=x"]) == 1
+    (tmp_path / "names.toml").write_text("rename = 1")
+    assert main([*command, "--options", str(tmp_path / "names.toml")]) == 1
+
+
+COMPUTED = "(id int PRIMARY KEY, twice int GENERATED ALWAYS AS (id * 2) STORED)"
+
+
+@pytest.mark.parametrize(
+    "kind",
+    ["sqlite", *(pytest.param(each, marks=pytest.mark.slow) for each in ("postgres", "mariadb"))],
+)
+def test_a_table_computes_its_own_columns(
+    request: pytest.FixtureRequest, tmp_path: Path, kind: str
+) -> None:
+    target = str(tmp_path / "t.db") if kind == "sqlite" else request.getfixturevalue(kind)
+    place = open_place(target, None, False)
+    there = open_target(place)
+    there.ask(f"CREATE TABLE t {COMPUTED}")
+    there.ask("INSERT INTO t (id) VALUES (3)")
+    made = pump(target, tmp_path / "out")
+    assert rows_of(tmp_path / "out", made) == [(3, 6)]
+    there.ask("DELETE FROM t")
+    write_out(tmp_path / "out", place, OutletOrder(if_exists=IfExists.APPEND), silent)
+    assert [tuple(map(int, row)) for row in there.ask("SELECT * FROM t")] == [(3, 6)]
+    there.close()
+
+
+@pytest.mark.parametrize(
+    ("origin", "is_type"),
+    [
+        ("character varying(40)", True),
+        ("timestamp(3) without time zone", True),
+        ('public."Mood"[]', True),
+        ("numeric(5,-2)", True),
+        ("decimal(10, 2) unsigned zerofill", True),
+        ("enum('a b','it''s','é;')", True),
+        ("varchar(9) COLLATE utf8mb4_bin", True),
+        ("int); DROP TABLE things; --", False),
+        ("int) SELECT * FROM secrets", False),
+        ("int DEFAULT (SELECT (1))", False),
+        ("int -- ", False),
+        ("enum('\\') SELECT 1 -- ')", False),
+    ],
+)
+def test_a_type_in_a_dataset_cannot_contain_orders(
+    tmp_path: Path, origin: str, is_type: bool
+) -> None:
+    """Datasets come from others, too."""
+    target = open_target(parse_place(str(tmp_path / "to.db")))
+    column = DataColumn("a", "int64", origin, True, "")
+    assert (origin in define_table(target, "t", [column], (), "sqlite")) == is_type
+    assert basic_kind(f"decimal128(9, 2) {origin}") == "string"
+    target.close()
