@@ -48,6 +48,10 @@ def test_one_step_of_the_other_programs_is_one_of_ours(tmp_path: Path) -> None:
 
 def test_clients_train_with_their_own_rows(tmp_path: Path) -> None:
     path = write_lesson(tmp_path / "lesson.npz", 3)
+    # The order of a client's rows is secret. If they are all equal, it cannot change the update.
+    mixed = load(path)
+    first = np.zeros_like(mixed.y[0])
+    np.savez(path, **vars(mixed) | {"x": mixed.x[:, first], "y": mixed.y[:, first]})
     lesson, chosen = load(path), (2, 0)
     base = write_parameters(quantize(lesson.base))
     (together,) = train_together(TrainClients(str(path), chosen, 1), [base]).blobs
@@ -55,8 +59,7 @@ def test_clients_train_with_their_own_rows(tmp_path: Path) -> None:
     for client, update, blob in zip(chosen, read_updates(together), alone, strict=True):
         expected = lesson.train(lesson.base, client, 1) - lesson.base
         for found in (update, read_model(blob, MODEL)):
-            # Only the order of the rows differs.
-            assert np.corrcoef(dequantize(found), expected)[0, 1] > 0.95
+            np.testing.assert_allclose(dequantize(found), expected, atol=1e-5)
 
 
 def test_what_a_program_uses_is_sampled(tmp_path: Path) -> None:
