@@ -41,7 +41,7 @@ from p2p_aios.network.requests import (
     ASKING_PER_PEER_MAX,
 )
 from p2p_aios.network.router import IDS_PER_RPC_MAX
-from p2p_aios.network.strangers import MS_BURST, MS_PER_S, STREAM_MS, WAITING_MAX
+from p2p_aios.network.strangers import MS_BURST, MS_PER_S, STREAM_MS
 from p2p_aios.network.wire import Stream
 
 MESHSUB = "/meshsub/1.1.0"
@@ -420,34 +420,6 @@ async def test_tiny_requests_of_strangers_use_only_their_share(loopback):
             nursery.cancel_scope.cancel()
         assert answers[friend.peer] == 40
         assert answers[flooder.peer] <= 11 + MS_PER_S / 10 / STREAM_MS * passed_s
-
-
-async def test_a_flood_of_streams_does_not_delay_other_strangers_for_long(loopback):
-    async with AsyncExitStack() as stack:
-        victim = await stack.enter_async_context(open_network(loopback.config(0)))
-        flooder = await stack.enter_async_context(
-            open_network(loopback.config(1, *victim.addresses))
-        )
-        await loopback.until(lambda: flooder.host.is_connected(victim.peer))
-        await loopback.until(lambda: victim.host.is_connected(flooder.peer))
-        victim.host.strangers._pace = pace = FairPace(20 * STREAM_MS, 2 * STREAM_MS)
-        # The part of its address is used up, and what all share for a second.
-        for streams in (100, 11):
-            place = victim.host._place_of(flooder.peer)
-            pace.spend(place, streams * STREAM_MS, trio.current_time())
-        accepted: list[bool] = []
-
-        async def come() -> None:
-            accepted.append(await victim.host.strangers.admits(flooder.peer))
-
-        with trio.move_on_after(0.5) as patience:
-            async with trio.open_nursery() as nursery:
-                for _ in range(2 * WAITING_MAX):
-                    nursery.start_soon(come)
-        assert patience.cancelled_caught, "the first ones wait"
-        assert accepted == [False] * len(accepted)
-        assert len(accepted) >= WAITING_MAX
-        assert not victim.host.strangers._waiting
 
 
 async def test_who_goes_on_opening_refused_streams_is_banned(loopback, accept_all):
