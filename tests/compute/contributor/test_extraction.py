@@ -5,11 +5,10 @@ nothing; on blurred training alone; and on the trainer, which looks at base and 
 counts stand in docs/guide.md.
 """
 
-import secrets
 from collections.abc import Callable
 from dataclasses import replace
-from functools import partial
 from pathlib import Path
+from random import Random
 
 import numpy as np
 import pytest
@@ -55,9 +54,11 @@ BATCHES = TrainingPlan(epochs=4, batch=16, learning_rate=10**6)
 
 
 def plainly(
-    rows: LocalData, blur: Blur | None, spec: ModelSpec, plan: TrainingPlan, base: Int32s
-) -> Int32s:
-    return train_update(spec, plan, base, rows, secrets.token_bytes(32), blur)
+    rows: LocalData, blur: Blur | None
+) -> Callable[[ModelSpec, TrainingPlan, Int32s], Int32s]:
+    """Training without the checks of the trainer. Each call has another order of the rows."""
+    seeds = Random(1)
+    return lambda spec, plan, base: train_update(spec, plan, base, rows, seeds.randbytes(32), blur)
 
 
 LONGEST = "units that few rows move"
@@ -112,11 +113,11 @@ def test_no_row_is_read(
     tmp_path: Path, make: Callable[[], Trap], rows: LocalData, least: int, refusal: str | None
 ) -> None:
     trap = make()
-    plain, _ = attack(trap, partial(plainly, rows, None), rows)
-    blurred, known = attack(trap, partial(plainly, rows, Blur()), rows)
+    plain, _ = attack(trap, plainly(rows, None), rows)
+    blurred, known = attack(trap, plainly(rows, Blur()), rows)
     print(f"read {plain} of {len(rows.y)}; blurred {blurred}, known again {known}")
     assert plain >= least
-    # The noise is secret, so each run has its own: by luck it may leave a row that one would know.
+    # By luck, the noise may leave a row that one would know.
     lucky = len(rows.y) // 100
     assert blurred == 0
     assert known <= lucky
@@ -135,7 +136,7 @@ def test_no_row_is_read(
 def test_a_thousand_passes_would_wear_the_noise_off(tmp_path: Path) -> None:
     trap = tails(PUBLIC, TrainingPlan(1000, 100, 10**7), units=300)
     rows = LocalData(ROWS.x[:100], ROWS.y[:100])
-    _, known = attack(trap, partial(plainly, rows, Blur()), rows)
+    _, known = attack(trap, plainly(rows, Blur()), rows)
     # About 23. After one pass, it is one at most.
     assert known > 10
     trainer = Trainer(rows, Consent(), PrivacyBudget(tmp_path / "privacy.json", None))
