@@ -345,6 +345,7 @@ async def test_a_peer_has_only_so_many_gossip_streams(loopback, accept_all):
             with contextlib.suppress(Unavailable):
                 await stream.write(b"\xff")
             await trio.sleep(0.05)
+        await loopback.until(lambda: pubsub._readers[ID(attacker.peer)] >= STREAMS_PER_PEER_MAX)
         assert max(pubsub._readers.values()) == STREAMS_PER_PEER_MAX
 
 
@@ -433,7 +434,7 @@ async def test_who_goes_on_opening_refused_streams_is_banned(loopback, accept_al
             if not victim.host.is_banned(attacker.peer):
                 await connection.muxed_conn.secured_conn.write(opening)
                 await trio.sleep(0.005)
-        assert victim.host.is_banned(attacker.peer)
+        await loopback.until(lambda: victim.host.is_banned(attacker.peer))
         strangers._pace = FairPace(MS_PER_S, MS_BURST)
 
 
@@ -445,6 +446,7 @@ async def test_known_peers_can_open_a_second_gossip_stream_in_a_crowd(loopback, 
         for known, count in ((frozenset(), 1), (frozenset({attacker.peer}), 2)):
             victim.host.set_known("test", known)
             streams = [await attacker.open_stream(victim.peer, MESHSUB) for _ in range(2)]
+            await loopback.until(lambda count=count: readers[ID(attacker.peer)] >= count)
             await trio.sleep(0.2)
             assert readers[ID(attacker.peer)] == count
             for stream in streams:

@@ -61,8 +61,11 @@ async def test_a_stopped_peer_is_noticed_and_comes_back(loopback):
         node.peers.add(member.address)
         node.committee.set_committee([node.peer, member.peer])
         await expect(node, PeerJoined(member.peer), 5)
-        await trio.sleep(2)
-        assert [c.rtt_ms is not None and c.rtt_ms < 1000 for c in node.peers.connected()] == [True]
+        await loopback.until(
+            lambda: (
+                [c.rtt_ms is not None and c.rtt_ms < 1000 for c in node.peers.connected()] == [True]
+            )
+        )
 
         member.send_signal(signal.SIGSTOP)
         # With more waiting to be written than any socket buffer holds.
@@ -108,7 +111,9 @@ async def test_peers_that_dial_each_other_at_once_settle(loopback):
         await expect(one, PeerJoined(two.peer), 5)
         await expect(two, PeerJoined(one.peer), 5)
         await trio.sleep(1)
-        assert len(one.host.connections()) == len(two.host.connections()) == 1
+        await loopback.until(
+            lambda: len(one.host.connections()) == len(two.host.connections()) == 1
+        )
 
 
 async def test_a_peer_that_is_not_there_is_dialed_until_it_is(loopback):
