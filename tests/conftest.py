@@ -5,6 +5,8 @@ import os
 import signal
 from collections.abc import AsyncIterator, Iterator
 from pathlib import Path
+from random import Random
+from types import SimpleNamespace
 from typing import TYPE_CHECKING, Any
 
 import hypothesis
@@ -98,6 +100,21 @@ def cheap_passphrases() -> Iterator[None]:
     """Encrypting a key takes long by design, to make guessing dear. The tests encrypt hundreds."""
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(pkcs8, "PBKDF2_ROUNDS", 1000)
+        yield
+
+
+@pytest.fixture(autouse=True)
+def repeatable_training() -> Iterator[None]:
+    """A contributor takes its noise and the order of its rows from the system. Here they come from
+    a seed, so that no test of a trained result can fail by chance."""
+    # Imported here: numpy must be loaded after its threads are set.
+    from compute.contributor import blur, exposure, trainer
+
+    seeded = Random(0)
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setattr(blur, "os", SimpleNamespace(urandom=seeded.randbytes))
+        patch.setattr(trainer, "secrets", SimpleNamespace(token_bytes=seeded.randbytes))
+        patch.setattr(exposure, "secrets", SimpleNamespace(randbits=seeded.getrandbits))
         yield
 
 

@@ -1,13 +1,10 @@
 """Tasks and data that the tests of compute share."""
 
 from collections.abc import Callable
-from random import Random
-from types import SimpleNamespace
 
 import numpy as np
 import pytest
 
-from compute.contributor import blur, exposure, trainer
 from compute.contributor.local_data import LocalData
 from compute.exact.shard import make_shard, write_shard
 from p2p_aios.codec import cbor
@@ -19,16 +16,6 @@ from p2p_aios.types.model import ModelSpec, TrainingPlan
 from p2p_aios.units import Amount
 
 MakeTask = Callable[..., SubmitTask]
-
-
-@pytest.fixture(autouse=True)
-def repeatable_training(monkeypatch: pytest.MonkeyPatch) -> None:
-    """A contributor takes its noise and the order of its rows from the system. Here they come from
-    a seed, so that no test of a trained result can fail by chance."""
-    seeded = Random(0)
-    monkeypatch.setattr(blur, "os", SimpleNamespace(urandom=seeded.randbytes))
-    monkeypatch.setattr(trainer, "secrets", SimpleNamespace(token_bytes=seeded.randbytes))
-    monkeypatch.setattr(exposure, "secrets", SimpleNamespace(randbits=seeded.getrandbits))
 
 
 @pytest.fixture(scope="session")

@@ -29,7 +29,7 @@ from tests.rpc.world import ALICE, TASK, WORKER, register_worker
 
 PATH = "tests.compute.torch_nets:digits"
 MODULE = ModelSpec(ModelKind.TORCH, (64, 10), module=PATH, size=4810)
-PLAN = TrainingPlan(epochs=2, batch=32, learning_rate=100_000_000)
+PLAN = TrainingPlan(epochs=6, batch=32, learning_rate=100_000_000)
 
 
 def task_of(base: bytes, shard: bytes) -> SubmitTask:
