@@ -127,14 +127,15 @@ class _Splicing(Restructuring):
             at, id_at = links_at + width * index, ids_at + ID_BYTES * index
             node_id = stored[id_at : id_at + ID_BYTES]
             child = nodes.get(node_id) or load_id(read, node_id)
+            is_branch = codec.is_branch(child)
             # The most frequent change by far: a leaf gets a new value.
-            leaf = revalue(child, key, value) if end == low + 1 else None
+            leaf = revalue(child, key, value) if end == low + 1 and not is_branch else None
             if leaf is not None:
                 changed, spliced[at : at + width] = leaf
                 spliced[id_at : id_at + ID_BYTES] = self.exchange(node_id, changed)
             else:
-                old = stored[at : at + width] + node_id
-                new = self.subtree(old, entries, low, end, depth + 1)
+                apply = self.branch if is_branch else self.unbranched
+                new = apply(stored[at : at + width] + node_id, child, entries, low, end, depth + 1)
                 if new is None:
                     moves.append((slot, None))
                 else:

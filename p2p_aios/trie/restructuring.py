@@ -49,8 +49,13 @@ class Restructuring:
         if reference is None:
             return self.build(living(entries, low, high), depth)
         stored = self.load(reference)
-        if self.codec.is_branch(stored):
-            return self.branch(reference, stored, entries, low, high, depth)
+        apply = self.branch if self.codec.is_branch(stored) else self.unbranched
+        return apply(reference, stored, entries, low, high, depth)
+
+    def unbranched(
+        self, reference: bytes, stored: bytes, entries: Entries, low: int, high: int, depth: int
+    ) -> bytes | None:
+        """Apply entries to a stored leaf or extension."""
         node = open_node(self.codec, stored)
         if isinstance(node, Leaf):
             return self.leaf(reference, node, entries, low, high, depth)

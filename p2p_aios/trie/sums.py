@@ -43,10 +43,10 @@ def _record_layout(count: int) -> Struct:
 def add_links(encoded: bytes, at: int, children: int, count: int) -> bytes:
     """The sums of `children` links, which begin at `at`. Raises Invalid(`sum_overflow`)."""
     words = _layout(children, count).unpack_from(encoded, at)
-    step = 2 * count
-    return pack_sums(
-        [(sum(words[i::step]) << 64) + sum(words[i + 1 :: step]) for i in range(0, step, 2)]
-    )
+    step, packed = 2 * count, b""
+    for first in range(0, step, 2):
+        packed += _pack_sum((sum(words[first::step]) << 64) + sum(words[first + 1 :: step]))
+    return packed
 
 
 def each_sum(encoded: bytes, at: int, children: int, count: int, which: int) -> Iterator[int]:
@@ -64,8 +64,12 @@ def _layout(children: int, count: int) -> Struct:
 
 def pack_sums(sums: Iterable[int]) -> bytes:
     """Raises Invalid(`sum_overflow`)."""
+    return b"".join(map(_pack_sum, sums))
+
+
+def _pack_sum(total: int) -> bytes:
     try:
-        return b"".join([total.to_bytes(SUM_BYTES, "big") for total in sums])
+        return total.to_bytes(SUM_BYTES, "big")
     except OverflowError:
         raise Invalid("sum_overflow", "a sum has more than 128 bits") from None
 
