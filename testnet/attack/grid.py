@@ -8,9 +8,9 @@ from statistics import fmean
 from typing import Any, Final, TypeVar
 
 from compute.attacks.catalogue import ATTACKS
-from testnet.attack.heat_map import HeatMap, Tile
+from testnet.attack.heat_map import HeatMap, Tile, income_tile
 from testnet.attack.results import Results
-from testnet.attack.tables import accuracy_tile, heads_of, income_tile, ratio_error
+from testnet.attack.tables import accuracy_tile, heads_of, ratio_error
 from testnet.attack.trial import Trial, TrialResult
 
 HONEST: Final = 10

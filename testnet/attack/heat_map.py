@@ -38,6 +38,13 @@ class HeatMap:
     """Name and tiles of each row."""
 
 
+def income_tile(income: float, error: float | None = None) -> Tile:
+    """Percent of honest work, and the standard error: green up to half of it, red from one and a
+    half."""
+    text = f"{100 * income:.0f}" + ("" if error is None else f" ±{100 * error:.0f}")
+    return Tile(text, 1.5 - income)
+
+
 def table_of(heat_map: HeatMap) -> Group:
     """For the terminal."""
     table = Table(box=None, pad_edge=False)

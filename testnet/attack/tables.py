@@ -9,7 +9,7 @@ from typing import Any, Final
 from rich.table import Table
 
 from p2p_aios.units import AIOS
-from testnet.attack.heat_map import HeatMap, Tile
+from testnet.attack.heat_map import HeatMap, Tile, income_tile
 from testnet.attack.live import LiveResult
 from testnet.attack.results import Results
 from testnet.attack.trial import ABSENT, HONEST, Trial
@@ -126,13 +126,6 @@ def heads_of(rules: Sequence[str]) -> tuple[str, ...]:
 def accuracy_tile(accuracy: float, best: float) -> Tile:
     """Percent, from red (guessing) to green (`best`)."""
     return Tile(f"{100 * accuracy:.1f}", (accuracy - CHANCE) / (best - CHANCE))
-
-
-def income_tile(income: float, error: float | None = None) -> Tile:
-    """Percent of honest work, and the standard error: green up to half of it, red from one and a
-    half."""
-    text = f"{100 * income:.0f}" + ("" if error is None else f" ±{100 * error:.0f}")
-    return Tile(text, 1.5 - income)
 
 
 def ratio_error(parts: Sequence[float], wholes: Sequence[float]) -> float | None:

@@ -6,8 +6,7 @@ from math import sqrt
 from statistics import fmean
 from typing import Any, Final
 
-from testnet.attack.heat_map import HeatMap, Tile
-from testnet.attack.tables import income_tile
+from testnet.attack.heat_map import HeatMap, Tile, income_tile
 from testnet.economy.strategies import HONEST
 from testnet.economy.trial import EconomyResult, EconomyTrial, play
 
@@ -38,8 +37,10 @@ class Comparison:
     scene: Scene
     income_aios: float
     """Mean income of an owner with this strategy."""
+    fair_aios: float
+    """Mean income of all owners if all are honest."""
     ratio: float
-    """The same as a share of what it would earn with honest work."""
+    """`income_aios` as a share of `fair_aios`."""
     error: float
     """Standard error of `ratio`, because the chain draws who gets which work."""
     luck: float
@@ -90,6 +91,7 @@ def _compare(
         strategy,
         scene,
         income,
+        fair,
         income / fair,
         spread / fair / sqrt(sum(trial.followers for trial in trials)),
         honest / fair,
@@ -106,16 +108,19 @@ def _fair_income(results: EconomyResults, trial: EconomyTrial) -> float:
 
 
 def income_map(comparisons: Sequence[Comparison]) -> HeatMap:
-    """Income of each strategy, in percent of honest work. The last row is that of honest work."""
-    return _heat_map(
-        "income, % of honest work",
-        comparisons,
-        lambda each: (
-            Tile(f"{each.income_aios:,.0f} AIOS")
-            if each.strategy == HONEST.name
-            else income_tile(round(each.ratio, 2) + 0.0)  # never -0
-        ),
-    )
+    """Income of each strategy, in percent of honest work.
+
+    The row of honest work shows the luck of the same owners, with its standard error. The last row
+    says how much 100 % is.
+    """
+
+    def make_tile(each: Comparison) -> Tile:
+        error = each.error if each.strategy == HONEST.name and each.error else None
+        return income_tile(round(each.ratio, 2) + 0.0, error)  # never -0
+
+    shares = _heat_map("income, % of honest work", comparisons, make_tile)
+    wholes = {each.scene: Tile(f"{each.fair_aios:,.0f} AIOS") for each in comparisons}
+    return replace(shares, rows=(*shares.rows, ("100 % is", tuple(wholes.values()))))
 
 
 def harm_map(comparisons: Sequence[Comparison]) -> HeatMap:

@@ -45,8 +45,9 @@ blocks, take a larger part of an epoch.
 
 {winners}
 
-The chain draws who gets which work, so incomes differ by chance. A strategy counts only if its lead
-is larger than three standard errors, also over honest work by the same owners.
+The chain draws who gets which work, so incomes differ by chance. The row "honest" shows what the
+same owners earn with honest work, and its standard error. Their luck is part of every row of that
+column. A strategy counts only if it leads both this row and 100 % by three standard errors.
 
 ## Harm
 

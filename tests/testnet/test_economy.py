@@ -8,11 +8,11 @@ import pytest
 
 from p2p_aios.cli.main import main
 from p2p_aios.errors import Invalid
-from testnet.economy.figures import compare, run_economies
+from testnet.economy.figures import compare, income_map, run_economies
 from testnet.economy.rating import price_of_point
 from testnet.economy.seats import return_of_seats
 from testnet.economy.strategies import STRATEGIES
-from testnet.economy.trial import EconomyTrial, gini, play
+from testnet.economy.trial import EconomyResult, EconomyTrial, gini, play
 
 SMALL = EconomyTrial("honest", contributors=2, epochs=2, payment=1, seed=0)
 
@@ -73,3 +73,11 @@ def test_no_strategy_earns_more_than_honest_work() -> None:
     assert not [each for each in compared if each.pays]
     honest = [each.ratio for each in compared if each.strategy == "honest"]
     assert honest == pytest.approx([1, 1], abs=0.5)
+
+
+def test_the_table_tells_luck_from_a_strategy() -> None:
+    """One lucky owner earns 190 AIOS, whatever it does. Nine others earn 90."""
+    lucky = EconomyResult(190, 90, spread_aios=20, reward_gini=0, influence_gini=0)
+    results = {EconomyTrial(name, 10, 1, 1.0, 0): lucky for name in ("honest", "copying")}
+    shown = {name: tile.text for name, (tile,) in income_map(compare(results)).rows}
+    assert shown == {"honest": "190 ±20", "copying": "190", "100 % is": "100 AIOS"}
