@@ -22,8 +22,8 @@ class Bench:
 
     measures: str
     takes: str | None = None
-    """Option of its function `measure`: `seconds`, `largest`, `environments`, `megabytes`, or
-    `attack` and `seconds`."""
+    """Option of its function `measure`: `seconds`, `largest`, `environments`, `megabytes`, `rows`
+    and `environments`, or `attack` and `seconds`."""
     has_page: bool = False
     """Whether its function `write_page` makes a page in Markdown from the figures."""
 
@@ -50,7 +50,7 @@ BENCHES: Final = {
     "scan": Bench("reading the files of Bitcoin Core, to find dormant bitcoin"),
     "pump": Bench(
         "reading tables of PostgreSQL and SQLite into a dataset, beside other programs",
-        "environments",
+        "rows",
     ),
     "storage": Bench(
         "encrypting, storing and reading objects, also after losses, and the memory", "megabytes"
@@ -106,7 +106,7 @@ def run_bench(
     progress = Console(stderr=True)
     if BENCHES[name].takes == "attack":
         chosen["report"] = lambda *known: progress.print(attack_line(*known), highlight=False)
-    if BENCHES[name].takes == "environments":
+    if BENCHES[name].takes in ("environments", "rows"):
         chosen["report"] = partial(progress.print, highlight=False, markup=False)
     with progress.status(f"{name}: {BENCHES[name].measures}"):
         figures, peers = bench.measure(**chosen)
@@ -155,8 +155,12 @@ def _command_of(name: str) -> Callable[..., None]:
     ) -> None:
         run_bench(name, as_json or current().is_json, seconds=seconds, attack=attack)
 
-    def accompanied(environments: Environments = None, as_json: JsonOption = False) -> None:
-        run_bench(name, as_json or current().is_json, environments=environments)
+    def accompanied(
+        rows: Annotated[int | None, typer.Option(help="Size of the table.", min=1000)] = None,
+        environments: Environments = None,
+        as_json: JsonOption = False,
+    ) -> None:
+        run_bench(name, as_json or current().is_json, rows=rows, environments=environments)
 
     def described(
         environments: Environments = None,
@@ -179,7 +183,7 @@ def _command_of(name: str) -> Callable[..., None]:
         "seconds": timed,
         "largest": sized,
         "attack": attacked,
-        "environments": accompanied,
+        "rows": accompanied,
         "megabytes": filled,
     }
     return described if BENCHES[name].has_page else commands[BENCHES[name].takes]

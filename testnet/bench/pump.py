@@ -67,11 +67,12 @@ def measure(
     """Returns (figures, peers) for a table with this many rows.
 
     environments: folder in which the other programs are installed, and stay installed. None means a
-    temporary one. report: is told why they are missing.
+    temporary one. report: is told each step, and why a program is missing.
 
     Raises Invalid(`pump_not_installed`), Unavailable(`database_missing`).
     """
     require_libraries()
+    report(f"filling PostgreSQL and SQLite with {rows:,} rows")
     with tempfile.TemporaryDirectory(prefix="aios-bench-pump-") as name, _filled(rows) as place:
         folder = Path(name)
         database = folder / "orders.db"
@@ -83,6 +84,7 @@ def measure(
             "sqlite3_sqlite": lambda out: _sqlite3(database, out),
         }
         timers = {each: partial(_time, run, place) for each, run in runs.items()}
+        report("preparing connectorx and dlt; a new installation takes a minute or more")
         try:
             python = make_environment((environments or folder) / "dlt", OTHERS)
             timers["connectorx_postgres"] = partial(_time_connectorx, python, place)
@@ -99,14 +101,21 @@ def _take_turns(
     timers: Mapping[str, Callable[[Path], Taken]], folder: Path, report: Callable[[str], None]
 ) -> Iterator[dict[str, Taken]]:
     """Run all programs, again and again. folder: gets what they write."""
+    left = dict(timers)
     for turn in range(REPEATS):
         taken = {}
         # Whoever comes first finds other caches than the last one.
-        for each in list(timers)[:: -1 if turn % 2 else 1]:
+        for each in list(left)[:: -1 if turn % 2 else 1]:
             try:
-                taken[each] = timers[each](folder / f"{each}-{turn}")
+                taken[each] = left[each](folder / f"{each}-{turn}")
             except Unavailable as error:
+                if each in OWN:
+                    raise
+                # A program that hangs would cost its whole time-out in each turn.
+                del left[each]
                 report(f"without {each}: {error.message}")
+            else:
+                report(f"turn {turn + 1} of {REPEATS}: {each} took {taken[each][1]:.2f} s")
         yield taken
 
 
