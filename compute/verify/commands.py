@@ -1,14 +1,13 @@
 """`aios verify`: repeats calculations of the chain, and compares the results."""
 
-from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from p2p_aios.cli.shell.arguments import JsonOption, checked, parse_id
+from p2p_aios.cli.shell.arguments import checked, parse_id
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.progress import open_progress
-from p2p_aios.cli.shell.session import ask, current, reopen_session
+from p2p_aios.cli.shell.session import ask, current
 
 if TYPE_CHECKING:
     from p2p_aios.sdk import Trusted
@@ -24,18 +23,6 @@ verify_app = typer.Typer(
     add_completion=False,
 )
 
-Url = Annotated[
-    str | None, typer.Option("--rpc", metavar="URL", help="URL of any node of the network.")
-]
-
-Checkpoint = Annotated[
-    Path | None,
-    typer.Option(
-        help="Committee to start from. Get it with `aios node checkpoint` from a node that you "
-        "trust. Default: the committee that the node itself names."
-    ),
-]
-
 
 @verify_app.command("round")
 def verify_round(
@@ -43,9 +30,6 @@ def verify_round(
         bytes, typer.Option(parser=checked(parse_id), metavar="ID", help="Id of the learning task.")
     ],
     number: Annotated[int, typer.Option("--round", min=0, help="Number of the round, from 0.")],
-    rpc: Url = None,
-    checkpoint: Checkpoint = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Calculate a settled round again. Status 1 means that the result differs.
 
@@ -59,8 +43,7 @@ def verify_round(
     from p2p_aios.crypto.keys import format_address
 
     id: Hash = parse_id(task.hex())
-    reopen_session(rpc, as_json)
-    trusted = _read_trusted(checkpoint)
+    trusted = _read_trusted()
     found = ask(lambda client: verify_settled_round(client, id, number), checked=trusted)
     result = {
         "task": task.hex(),
@@ -79,9 +62,6 @@ def verify_model(
     task: Annotated[
         bytes, typer.Option(parser=checked(parse_id), metavar="ID", help="Id of the learning task.")
     ],
-    rpc: Url = None,
-    checkpoint: Checkpoint = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Follow a model back to its data: calculate all rounds again, and check each record.
 
@@ -98,9 +78,8 @@ def verify_model(
     from p2p_aios.codec import schema
 
     id: Hash = parse_id(task.hex())
-    reopen_session(rpc, as_json)
     # The committee that the node names now cannot prove earlier blocks.
-    trusted = None if checkpoint is None else _read_trusted(checkpoint)
+    trusted = current().read_trusted()
     with open_progress("calculating the rounds") as report:
         found = ask(lambda client: trace_model(client, id, report), checked=trusted)
     if not current().is_json:
@@ -110,11 +89,7 @@ def verify_model(
 
 
 @verify_app.command("supply")
-def verify_supply(
-    rpc: Url = None,
-    checkpoint: Checkpoint = None,
-    as_json: JsonOption = False,
-) -> None:
+def verify_supply() -> None:
     """Count all coins in the state at one height. Status 1 means that the sum is wrong.
 
     The sum must match eq. (10) of the paper. The node must prove all records, so it cannot change
@@ -127,8 +102,7 @@ def verify_supply(
     from p2p_aios.codec import schema
     from p2p_aios.units import format_amount
 
-    reopen_session(rpc, as_json)
-    trusted = _read_trusted(checkpoint)
+    trusted = _read_trusted()
     with open_progress("reading the state") as progress:
         found = ask(lambda client: audit_supply(client, progress), checked=trusted)
     supply = found.supply
@@ -148,9 +122,6 @@ def verify_supply(
 @verify_app.command("epoch")
 def verify_epoch(
     number: Annotated[int, typer.Argument(metavar="EPOCH", min=0)],
-    rpc: Url = None,
-    checkpoint: Checkpoint = None,
-    as_json: JsonOption = False,
 ) -> None:
     """Calculate the rewards of an epoch again. Status 1 means that somebody got another amount.
 
@@ -163,9 +134,8 @@ def verify_epoch(
     from compute.verify.epochs import verify_epoch
     from p2p_aios.units import Epoch, format_amount
 
-    reopen_session(rpc, as_json)
     # The committee that the node names now cannot prove earlier blocks.
-    trusted = None if checkpoint is None else _read_trusted(checkpoint)
+    trusted = current().read_trusted()
     found = ask(lambda client: verify_epoch(client, Epoch(number)), checked=trusted)
     result = {
         "epoch": number,
@@ -179,12 +149,9 @@ def verify_epoch(
     _tell(result, good, found.differences)
 
 
-def _read_trusted(checkpoint: Path | None) -> "Trusted":
-    from p2p_aios.sdk.checkpoint import read_checkpoint
-
-    if checkpoint is None:
-        return ask(lambda client: client.checkpoint())
-    return read_checkpoint(checkpoint)
+def _read_trusted() -> "Trusted":
+    """The committee of --checkpoint, or else the one that the node itself names."""
+    return current().read_trusted() or ask(lambda client: client.checkpoint())
 
 
 def _tell(result: dict[str, Any], good: str, differences: tuple[str, ...]) -> None:

@@ -3,15 +3,13 @@
 import json
 import webbrowser
 from base64 import urlsafe_b64encode
-from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
 from p2p_aios.cli.shell.display import emit_fields
-from p2p_aios.cli.shell.session import ask, current, reopen_session
+from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
-from p2p_aios.errors import Invalid
 
 if TYPE_CHECKING:
     from p2p_aios.sdk import Trusted
@@ -24,20 +22,9 @@ app = typer.Typer(add_completion=False)
 
 @app.command()
 def explorer(
-    node: Annotated[
-        str | None,
-        typer.Option(metavar="URL", help="URL of the node to look at. Default: as for --rpc."),
-    ] = None,
     port: Annotated[
         int, typer.Option(min=0, max=65535, help="Port on this machine. 0 selects a free one.")
     ] = PORT_DEFAULT,
-    checkpoint: Annotated[
-        Path | None,
-        typer.Option(
-            help="Committee with which the page checks the node. Get it with `aios node "
-            "checkpoint` from a node that you trust."
-        ),
-    ] = None,
     is_opened: Annotated[bool, typer.Option("--open", help="Open the page in your browser.")] = (
         False
     ),
@@ -45,27 +32,20 @@ def explorer(
     """Show the network in a browser. Stop with Ctrl-C.
 
     Every node serves the same page. But a dishonest node could change its page to hide wrong
-    answers. This command serves the page from your own installation.
+    answers. This command serves the page from your own installation. With --checkpoint, the page
+    starts from this committee.
 
     \b
     aios explorer --open
-    aios explorer --node https://node.example --checkpoint checkpoint.json
+    aios explorer --rpc https://node.example --checkpoint checkpoint.json
     """
     import trio
 
     from p2p_aios.explorer.remote import serve_explorer
-    from p2p_aios.sdk.checkpoint import read_checkpoint
 
-    if node is not None:
-        reopen_session(node, False)
     url = current().rpc
-    trusted = None if checkpoint is None else read_checkpoint(checkpoint)
+    trusted = current().read_trusted()
     chain_id, genesis = ask(lambda client: client.chain())
-    if trusted is not None and trusted.chain_id != chain_id:
-        raise Invalid(
-            "chain_differs",
-            f"the checkpoint is of chain {trusted.chain_id.hex()}, the node of {chain_id.hex()}",
-        )
 
     async def serve() -> None:
         async with trio.open_nursery() as nursery:

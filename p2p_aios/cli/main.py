@@ -59,15 +59,17 @@ GROUPS: Final = {
         "Register datasets, and see where they come from.",
     ),
     "pash": ("p2p_aios.cli.pash.commands:app", "Show contributions and their rewards."),
+    "verify": (
+        "compute.verify.commands:verify_app",
+        "Repeat calculations of the chain, and compare the results.",
+    ),
     "validator": ("p2p_aios.cli.node.validator:app", "Vote on blocks, or choose who does."),
     "provider": ("p2p_aios.cli.node.provider:app", "Store files for others, and earn coins."),
     "db": ("p2p_aios.cli.node.db:app", "Check and compact the data of a stopped node."),
 }
 """Name of each group, its module, and its line in `aios --help`, which loads no module."""
-GLOBAL: Final = ("--rpc", "--profile")
+GLOBAL: Final = ("--rpc", "--profile", "--checkpoint")
 """Global options that take a value, and can stand anywhere."""
-CHECKPOINT: Final = "--checkpoint"
-"""The same, but it stands before the command: some commands have an option with this name."""
 REFUSED: Final = 1
 USAGE: Final = 2
 UNAVAILABLE: Final = 3
@@ -109,11 +111,9 @@ def root(
     checkpoint: Annotated[
         Path | None,
         typer.Option(
-            CHECKPOINT,
             metavar="FILE",
             help="Committee from `aios node checkpoint`, of a node that you trust. Then the node "
-            "must prove what it says. Write it before the command. Default: $AIOS_CHECKPOINT, then "
-            "the profile.",
+            "must prove what it says. Default: $AIOS_CHECKPOINT, then the profile.",
         ),
     ] = None,
     is_json: Annotated[
@@ -169,7 +169,7 @@ def _run(given: list[str], is_json: bool) -> int:
 
 
 def hoist(arguments: list[str]) -> list[str]:
-    """Move --rpc, --profile and --json to the front, so that they can stand anywhere.
+    """Move the global options to the front, so that they can stand anywhere.
 
     Commands of other packages parse these options themselves.
     """
@@ -194,7 +194,7 @@ def _group(arguments: list[str]) -> str | None:
     """The command group: the first word that is no option and no value of a global option."""
     words = iter(arguments)
     for word in words:
-        if word in (*GLOBAL, CHECKPOINT):
+        if word in GLOBAL:
             next(words, None)
         elif not word.startswith("-"):
             return word

@@ -49,7 +49,12 @@ async def run_aios(home: Path, url: str, commands: Sequence[Sequence[object]]) -
     Raises Unavailable(`check_failed`) with the error of a command.
     """
     lines = [["--rpc", url, "--json", *map(str, words)] for words in commands]
-    variables = {"AIOS_HOME": str(home), "AIOS_PROFILE": "", "AIOS_TOKEN": ""}
+    variables = {
+        "AIOS_HOME": str(home),
+        "AIOS_PROFILE": "",
+        "AIOS_TOKEN": "",
+        "AIOS_CHECKPOINT": "",
+    }
     answers = await run_program("testnet.demo.batch", (), json.dumps(lines).encode(), variables)
     # Some commands print a list.
     if isinstance(answers[-1], dict) and (error := answers[-1].get("error")):

@@ -40,6 +40,8 @@ FORGOTTEN: Final = (
     "RAY_ADDRESS",
     "RAY_AUTH_TOKEN",
     "AIOS_RPC",
+    "AIOS_PROFILE",
+    "AIOS_CHECKPOINT",
     "AIOS_RAY_ADDRESS",
     "AIOS_RAY_TOKEN_FILE",
 )
@@ -123,6 +125,8 @@ def _ray_options(layout: Layout, plan: Plan, name: str) -> tuple[str, ...]:
 
 def _service(layout: Layout, name: str, argv: tuple[str, ...]) -> ServiceSpec:
     kept = {key: v for key, v in child_environment().items() if key not in FORGOTTEN}
+    # The profile of the user may name the checkpoint of another chain.
+    kept["AIOS_HOME"] = str(layout.root / "home")
     return ServiceSpec(
         name=name,
         argv=argv,

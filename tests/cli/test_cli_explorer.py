@@ -35,7 +35,7 @@ def test_the_command_serves_until_it_is_interrupted(
 ) -> None:
     opened = tmp_path / "opened"
     monkeypatch.setenv("BROWSER", f"sh -c 'echo $0 > {opened}' %s")
-    command = [sys.executable, "-c", PROGRAM, "--json", "explorer", "--node", node.url]
+    command = [sys.executable, "-c", PROGRAM, "--json", "explorer", "--rpc", node.url]
     with subprocess.Popen([*command, "--port", "0", "--open"], stdout=subprocess.PIPE) as process:
         try:
             assert process.stdout is not None
@@ -53,7 +53,7 @@ def test_the_command_serves_until_it_is_interrupted(
 
 @pytest.mark.usefixtures("node")
 def test_the_command_says_what_is_wrong(run: Run, tmp_path: Path) -> None:
-    elsewhere = run("explorer", "--node", "http://127.0.0.1:1")
+    elsewhere = run("explorer", "--rpc", "http://127.0.0.1:1")
     assert (elsewhere.code, "[node_unreachable]" in elsewhere.err) == (3, True)
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = str(taken.getsockname()[1])
@@ -61,4 +61,4 @@ def test_the_command_says_what_is_wrong(run: Run, tmp_path: Path) -> None:
     other = tmp_path / "checkpoint.json"
     trusted = schema.to_json(trust_genesis(GENESIS))
     other.write_text(json.dumps({**trusted, "chain_id": "00" * 32}))
-    assert "[chain_differs]" in run("explorer", "--checkpoint", str(other)).err
+    assert "[genesis_wrong]" in run("explorer", "--checkpoint", str(other)).err

@@ -43,6 +43,7 @@ def test_a_node_cannot_claim_that_something_is_on_the_chain(
     monkeypatch.setattr(PlainReader, "transaction", lie)
     assert run(*SEND).code == 0, "without a checkpoint, it trusts the node"
     assert "proof" in run("--checkpoint", str(file), *SEND).json["error"]["code"]
+    assert "proof" in run(*SEND, "--checkpoint", str(file)).json["error"]["code"]
     monkeypatch.setenv("AIOS_CHECKPOINT", str(file))
     assert "proof" in run(*SEND).json["error"]["code"]
     monkeypatch.setattr(PlainReader, "transaction", TELL)
@@ -51,6 +52,15 @@ def test_a_node_cannot_claim_that_something_is_on_the_chain(
     monkeypatch.delenv("AIOS_CHECKPOINT")
     assert read_settings(open_session(None, False, "").home).find(None).checkpoint == str(file)
     assert open_session(None, False).checkpoint == file
+
+
+@pytest.mark.parametrize(
+    "command", ["explorer", "verify supply", "pash leaderboard", "node status"]
+)
+def test_the_option_means_the_same_before_and_after_a_command(run: Run, command: str) -> None:
+    words, option = command.split(), ["--checkpoint", "absent.json"]
+    for line in (words + option, option + words):
+        assert "[checkpoint_malformed]" in run(*line).err
 
 
 def test_a_checkpoint_stays_usable(run: Run, node: Node, tmp_path: Path) -> None:

@@ -303,7 +303,7 @@ async def test_a_page_from_the_node_itself_says_so(chain: Chain, tmp_path: Path)
                 "document.querySelector('main')?.innerText.includes('prove little')"
             )
             text = await browser.run("document.querySelector('main').innerText")
-            assert f"aios explorer --node {served.url}" in text
+            assert f"aios explorer --rpc {served.url}" in text
         again = RpcConfig(port=served.port)
         async with STRANGERS.open_chain(tmp_path / "other") as other:
             await STRANGERS.extend(other)

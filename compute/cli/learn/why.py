@@ -1,7 +1,6 @@
 """`aios learn why`: what each contributor of a round earned, and why."""
 
 from dataclasses import replace
-from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
@@ -17,7 +16,7 @@ from p2p_aios.units import Address, Amount, Hash, format_amount
 if TYPE_CHECKING:
     from compute.verify.rounds import Verification
     from p2p_aios.ledger.learning.income import RoundIncome, SeatIncome
-    from p2p_aios.sdk import Client, Trusted
+    from p2p_aios.sdk import Client
 
 EXIT_DIFFERENT: Final = 1
 """Exit status if the new calculation gives another result."""
@@ -41,13 +40,6 @@ def why(
             "--recompute", help="Also calculate the round again. Status 1 means that it differs."
         ),
     ] = False,
-    checkpoint: Annotated[
-        Path | None,
-        typer.Option(
-            help="Committee from `aios node checkpoint`, of a node that you trust. Then the node "
-            "must prove what it says about the round."
-        ),
-    ] = None,
 ) -> None:
     """Show what each contributor of a round earned, and why.
 
@@ -57,7 +49,8 @@ def why(
     """
     owner = None if worker is None else checked(parse_owner)(worker)
     task = Hash(id)
-    trusted = None if checkpoint is None else _read_checkpoint(checkpoint)
+    # Both questions start from the same committee: a newer one cannot prove earlier blocks.
+    trusted = current().read_trusted()
     income = ask(lambda client: _read_income(client, task, number), checked=trusted)
     found = None
     if is_recomputed:
@@ -69,12 +62,6 @@ def why(
     _tell(income if owner is None else _only(income, owner), found)
     if found is not None and found.differences:
         raise typer.Exit(EXIT_DIFFERENT)
-
-
-def _read_checkpoint(path: Path) -> "Trusted":
-    from p2p_aios.sdk.checkpoint import read_checkpoint
-
-    return read_checkpoint(path)
 
 
 async def _read_income(client: "Client", id: Hash, number: int | None) -> "RoundIncome":

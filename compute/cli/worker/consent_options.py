@@ -85,13 +85,6 @@ class ConsentOptions:
             rich_help_panel=_PANEL,
         ),
     ] = None
-    checkpoint: Annotated[
-        Path | None,
-        typer.Option(
-            help="Committee to start from, made by `aios node checkpoint`.",
-            rich_help_panel=_PANEL,
-        ),
-    ] = None
     is_cluster_trusted: Annotated[
         bool,
         typer.Option(
@@ -130,9 +123,8 @@ class ConsentOptions:
     def source(self, chain_id: Hash, folder: Path) -> "ChainSource | None":
         """The node with which orders are checked. Raises Invalid(`checkpoint_malformed`)."""
         from compute.contributor.orders import ChainSource
-        from p2p_aios.sdk.checkpoint import read_checkpoint
 
         if self.is_cluster_trusted:
             return None
-        checkpoint = None if self.checkpoint is None else read_checkpoint(self.checkpoint)
+        checkpoint = current().read_trusted()
         return ChainSource(current().rpc, current().token, chain_id, folder, checkpoint)

@@ -90,10 +90,6 @@ def examine(
     key: KeyOption = "default",
     folder: RowsFolder = None,
     fee_max: Annotated[str, typer.Option(help="Highest fee of one transaction, in AIOS.")] = "0.1",
-    checkpoint: Annotated[
-        Path | None,
-        typer.Option(help="Committee to start from, made by `aios node checkpoint`."),
-    ] = None,
     passphrase_file: PassphraseOption = None,
 ) -> None:
     """Reveal your offered test rows when they are due, until you press Ctrl-C.
@@ -111,10 +107,9 @@ def examine(
     from compute.contributor import enrolment
     from compute.contributor.examining import run_examiner
     from compute.contributor.orders import ChainSource
-    from p2p_aios.sdk.checkpoint import read_checkpoint
 
     limit, session = checked(parse_amount)(fee_max), current()
-    trusted = None if checkpoint is None else read_checkpoint(checkpoint)
+    trusted = session.read_trusted()
     keys = unlock(key, passphrase_file)
     kept = folder or enrolment.default_folder(session.home, keys.address)
     kept.mkdir(parents=True, exist_ok=True, mode=0o700)

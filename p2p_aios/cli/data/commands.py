@@ -11,7 +11,6 @@ from p2p_aios.cli.blob.files import write_file
 from p2p_aios.cli.data.cards import check_rows, make_cards, print_card
 from p2p_aios.cli.data.confirming import confirm_card, tell_checkers
 from p2p_aios.cli.shell.arguments import (
-    CheckpointOption,
     IdArgument,
     checked,
     parse_id,
@@ -22,7 +21,7 @@ from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.pictures import picture_format
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, submit
-from p2p_aios.cli.storage.access import ObjectArgument, Owning
+from p2p_aios.cli.storage.access import ObjectArgument, Owning, use_store
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import parse_cid
 from p2p_aios.crypto.keys import KeyPair
@@ -35,9 +34,7 @@ from p2p_aios.provenance.croissant import Description, read_cards, write_croissa
 from p2p_aios.provenance.documents import read_document, read_names
 from p2p_aios.provenance.lineage import draw_lineage, write_lineage
 from p2p_aios.pump.dataset import Dataset, read_manifest
-from p2p_aios.sdk.checkpoint import read_checkpoint
 from p2p_aios.storage.objects.keys import OwnerKeys, commitment_of
-from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.types.datasets import DatasetId, DatasetRegistered, RegisterDataset, Use, UseTerms
 from p2p_aios.units import Address, Amount, Cid, Epoch, parse_amount
 
@@ -276,7 +273,6 @@ def confirm(
             "each 256 MiB.",
         ),
     ] = None,
-    checkpoint: CheckpointOption = None,
 ) -> None:
     """Let validators check the data card of your dataset. The object is its folder.
 
@@ -289,12 +285,8 @@ def confirm(
     aios data confirm 3f9c… bafy…
     """
     owner, dataset = owning.unlock(), DatasetId(id)
-    trusted = None if checkpoint is None else read_checkpoint(checkpoint)
     price = None if surcharge is None else Amount(surcharge)
-    checkers = ask(
-        lambda client: confirm_card(NodeStore(client), dataset, Cid(object), owner, price),
-        checked=trusted,
-    )
+    checkers = use_store(lambda store: confirm_card(store, dataset, Cid(object), owner, price))
     if current().is_json:
         emit(checkers, CardCheckers)
     else:

@@ -1,6 +1,5 @@
 """`aios pash`: what accounts contribute, and what they get for this."""
 
-from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
@@ -9,7 +8,6 @@ from p2p_aios.cli.pash.history import history
 from p2p_aios.cli.pash.reasons import REASONS
 from p2p_aios.cli.shell.arguments import (
     KEY_DEFAULT,
-    CheckpointOption,
     OwnerArgument,
     checked,
     parse_owner,
@@ -23,7 +21,7 @@ from p2p_aios.units import FIXED_ONE, Address, Amount, format_amount
 if TYPE_CHECKING:
     from p2p_aios.ledger.scores.queries import ContributionView, KindRewardView, PayoutView
     from p2p_aios.ledger.shares.records import Contribution
-    from p2p_aios.sdk import Client, Trusted
+    from p2p_aios.sdk import Client
 
 REWARD_COLUMNS: Final = ("kind", "value C", "Pash P", "all Pash", "pool", "reward", "reason")
 STANDING_COLUMNS: Final = ("kind", "reputation", "value C", "Pash P")
@@ -37,14 +35,14 @@ app.command()(history)
 
 
 @app.command()
-def show(owner: OwnerArgument = KEY_DEFAULT, checkpoint: CheckpointOption = None) -> None:
+def show(owner: OwnerArgument = KEY_DEFAULT) -> None:
     """Show what an account has contributed since its last rewards, its reputation and influence.
 
     \b
     aios pash show
     aios pash show aios1... --json
     """
-    found = _read(owner, checkpoint)
+    found = _read(owner)
     if current().is_json:
         emit(found)
         return
@@ -66,14 +64,14 @@ def show(owner: OwnerArgument = KEY_DEFAULT, checkpoint: CheckpointOption = None
 
 
 @app.command()
-def why(owner: OwnerArgument = KEY_DEFAULT, checkpoint: CheckpointOption = None) -> None:
+def why(owner: OwnerArgument = KEY_DEFAULT) -> None:
     """Explain the last rewards of an account, also if it got none.
 
     \b
     aios pash why
     aios pash why aios1... --checkpoint committee.json
     """
-    found = _read(owner, checkpoint)
+    found = _read(owner)
     if current().is_json:
         emit(found)
         return
@@ -85,7 +83,7 @@ def why(owner: OwnerArgument = KEY_DEFAULT, checkpoint: CheckpointOption = None)
 
 
 @app.command()
-def proof(owner: OwnerArgument = KEY_DEFAULT, checkpoint: CheckpointOption = None) -> None:
+def proof(owner: OwnerArgument = KEY_DEFAULT) -> None:
     """Prove the part of an account in all Pash and influence.
 
     \b
@@ -94,7 +92,7 @@ def proof(owner: OwnerArgument = KEY_DEFAULT, checkpoint: CheckpointOption = Non
     from p2p_aios.sdk.shares import read_share
 
     address: Address = checked(parse_owner)(signing_name(owner))
-    share, header = ask(lambda client: read_share(client, address), checked=_trusted(checkpoint))
+    share, header = ask(lambda client: read_share(client, address))
     proven = {
         "height": header.height,
         "pash_root": header.pash_root.hex(),
@@ -111,7 +109,6 @@ def leaderboard(
     count: Annotated[
         int, typer.Option("--count", "-n", min=1, help="Largest number of accounts.")
     ] = 20,
-    checkpoint: CheckpointOption = None,
 ) -> None:
     """List the accounts with the most influence.
 
@@ -120,7 +117,7 @@ def leaderboard(
     \b
     aios pash leaderboard --count 50
     """
-    people = ask(_read_all, checked=_trusted(checkpoint))
+    people = ask(_read_all)
     total = sum(weight for _, weight, _ in people)
     ranked = sorted(people, key=lambda each: (-each[1], each[0]))[:count]
     rows: list[dict[str, Any]] = [
@@ -163,20 +160,12 @@ def epoch(number: Annotated[int, typer.Argument(metavar="EPOCH", min=0)]) -> Non
     print(f"\nnot paid yet: {format_amount(found.left)} AIOS")
 
 
-def _read(owner: str, checkpoint: Path | None) -> "ContributionView":
+def _read(owner: str) -> "ContributionView":
     from p2p_aios.ledger.scores.queries import GetContribution, get_contribution
 
     address: Address = checked(parse_owner)(signing_name(owner))
     asked = GetContribution(address)
-    return ask(lambda client: client.read(get_contribution, asked), checked=_trusted(checkpoint))
-
-
-def _trusted(checkpoint: Path | None) -> "Trusted | None":
-    if checkpoint is None:
-        return None
-    from p2p_aios.sdk.checkpoint import read_checkpoint
-
-    return read_checkpoint(checkpoint)
+    return ask(lambda client: client.read(get_contribution, asked))
 
 
 async def _read_all(client: "Client") -> list[tuple[Address, int, "Contribution"]]:

@@ -82,13 +82,6 @@ OwnerArgument = Annotated[
         metavar="ADDRESS|KEY", envvar="AIOS_KEY", help="An address, or one of your keys."
     ),
 ]
-CheckpointOption = Annotated[
-    Path | None,
-    typer.Option(
-        help="Committee from `aios node checkpoint`, of a node that you trust. Then the node must "
-        "prove what it says."
-    ),
-]
 ConfigOption = Annotated[
     Path, typer.Option("--config", "-c", help="Configuration file of the node.")
 ]

@@ -63,6 +63,12 @@ class Session:
         """Folder in which commands record what they have sent, so that others see it."""
         return None if self.folder is None else self.folder / "outbox"
 
+    def read_trusted(self) -> "Trusted | None":
+        """The committee in `checkpoint`. Raises Invalid(`checkpoint_malformed`)."""
+        from p2p_aios.sdk.checkpoint import read_checkpoint
+
+        return None if self.checkpoint is None else read_checkpoint(self.checkpoint)
+
 
 _CURRENT: Final[ContextVar[Session]] = ContextVar("session")
 
@@ -132,12 +138,11 @@ def ask(
     import trio
 
     from p2p_aios.sdk import Client
-    from p2p_aios.sdk.checkpoint import read_checkpoint, renew_checkpoint
+    from p2p_aios.sdk.checkpoint import renew_checkpoint
 
     session = current()
     file = session.checkpoint if checked is None else None
-    if file is not None:
-        checked = read_checkpoint(file)
+    checked = checked or session.read_trusted()
 
     async def run() -> T:
         token = None if rpc else session.token

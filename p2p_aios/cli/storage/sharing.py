@@ -4,10 +4,9 @@ from typing import Annotated, Final
 
 import typer
 
-from p2p_aios.cli.shell.arguments import CheckpointOption, checked, parse_id
+from p2p_aios.cli.shell.arguments import checked, parse_id
 from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.optiongroup import spread
-from p2p_aios.cli.shell.session import ask
 from p2p_aios.cli.storage.access import ObjectArgument, Owning, use_store
 from p2p_aios.cli.storage.deals import act
 from p2p_aios.cli.storage.delegation import serve_workers
@@ -16,7 +15,6 @@ from p2p_aios.cli.storage.readers import find_reader
 from p2p_aios.cli.storage.renewal import renew
 from p2p_aios.codec.cid import format_cid, parse_cid
 from p2p_aios.crypto.keys import address_of, format_address
-from p2p_aios.sdk.checkpoint import read_checkpoint
 from p2p_aios.storage.objects.access import open_readable
 from p2p_aios.storage.objects.keys import wrap
 from p2p_aios.storage.objects.node_store import NodeStore
@@ -96,7 +94,6 @@ def delegate(
         typer.Argument(parser=checked(parse_cid), metavar="OBJECT", help="Their CIDs."),
     ],
     owning: Owning,
-    checkpoint: CheckpointOption = None,
 ) -> None:
     """Let workers read objects when the chain draws them, until you press Ctrl-C.
 
@@ -108,12 +105,8 @@ def delegate(
     aios storage delegate bafy... --key carol
     """
     account = owning.unlock()
-    trusted = None if checkpoint is None else read_checkpoint(checkpoint)
 
     def tell(cid: Cid, worker: Address) -> None:
         emit_fields({"object": format_cid(cid), "worker": format_address(worker)})
 
-    ask(
-        lambda client: serve_workers(NodeStore(client), [*map(Cid, objects)], account, tell),
-        checked=trusted,
-    )
+    use_store(lambda store: serve_workers(store, [*map(Cid, objects)], account, tell))
