@@ -7,6 +7,7 @@ its own, and every `aios` command would wait for it.
 import json
 from collections.abc import AsyncIterable, AsyncIterator, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
+from io import BytesIO
 from typing import Any, BinaryIO, Final
 
 import httpcore
@@ -29,6 +30,8 @@ IDLE_S_MAX: Final = 5
 """An idle connection is closed after this time."""
 PIECE_BYTES: Final = 1 << 18
 """Number of bytes of a file that are in memory while it is sent or received."""
+RESERVED_BYTES_MAX: Final = 1 << 20
+"""Memory that an answer gets before its bytes arrive."""
 TRAITS: Final = {trait.name.lower(): trait for trait in Trait}
 """Traits by their names in an answer."""
 
@@ -220,12 +223,16 @@ async def _in_pieces(stream: AsyncIterable[bytes]) -> AsyncIterator[bytearray]:
 
 
 async def _read_all(response: httpcore.Response, bytes_max: int) -> bytes:
-    data = bytearray()
+    lengths = (value for name, value in response.headers if name.lower() == b"content-length")
+    announced = int(next(lengths, 0))
+    # A buffer that grows would leave holes in the memory. BytesIO gives its bytes without a copy.
+    data = BytesIO(bytes(min(announced, bytes_max, RESERVED_BYTES_MAX)))
     async for piece in response.aiter_stream():
-        data += piece
-        if len(data) > bytes_max:
+        data.write(piece)
+        if data.tell() > bytes_max:
             raise Invalid("answer_too_large", f"more than {bytes_max} bytes arrived")
-    return bytes(data)
+    data.truncate()
+    return data.getvalue()
 
 
 def fault_of(error: Any) -> AiosError:

@@ -8,9 +8,10 @@ encrypted nor safe from losses.
 
 `large_put_s` and `large_get_s` are the times of the commands `aios storage put` and `get` as a
 whole, with a file of `--megabytes`. The memory is theirs, too. Most of it is the program itself, as
-`ls` shows. The disk needs four times as much space as the file.
+`ls` shows. The disk needs four times as much space as the file. The node has room for 4,000 MiB.
 """
 
+import filecmp
 import json
 import os
 import random
@@ -18,8 +19,9 @@ import subprocess
 import tempfile
 import time
 from collections import defaultdict
-from collections.abc import Awaitable, Callable, Sequence
+from collections.abc import Awaitable, Callable, Iterable, Sequence
 from io import BytesIO
+from itertools import chain
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -30,9 +32,14 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import invariant
 from p2p_aios.sdk import Client
 from p2p_aios.storage.layout import path_of
-from p2p_aios.storage.objects.decoding import ObjectDecoder, bytes_stored, read_label
-from p2p_aios.storage.objects.encoding import TESTNET_CODE, EncodedObject, ObjectEncoder
-from p2p_aios.storage.objects.erasure import ErasureCode
+from p2p_aios.storage.objects.decoding import Fragments, ObjectDecoder, bytes_stored, read_label
+from p2p_aios.storage.objects.encoding import (
+    TESTNET_CODE,
+    EncodedObject,
+    FragmentBatch,
+    ObjectEncoder,
+)
+from p2p_aios.storage.objects.erasure import ErasureCode, reserve_fragments
 from p2p_aios.storage.objects.keys import OwnerKeys
 from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.storage.objects.transfer import fetch_map, open_object, put_object
@@ -63,7 +70,9 @@ T = TypeVar("T")
 def measure(megabytes: int = MEGABYTES) -> Measured:
     """Returns (figures, peers). megabytes: size of the large file, in MiB."""
     figures = measure_coding()
-    small = ObjectEncoder(OWNER, CODE).finish(random.Random(1).randbytes(SMALL_BYTES), "small")
+    encoder = ObjectEncoder(OWNER, CODE)
+    _fragments(chain(encoder.add(random.Random(1).randbytes(SMALL_BYTES)), encoder.finish("small")))
+    small = encoder.describe()
     figures["bytes_for_10_kib"] = float(len(small.map_bytes) + bytes_stored(small.map))
     with tempfile.TemporaryDirectory(prefix="aios-bench-") as folder:
         layout = layout_at(Path(folder) / "net")
@@ -78,21 +87,27 @@ def measure_coding() -> dict[str, float]:
     piece, encode_s, decode_s = random.Random(1).randbytes(encoder.segment_bytes), [], []
     for _ in range(SEGMENTS):
         begun_s = time.process_time()
-        encoded = encoder.add(piece)
+        encoded = _fragments(encoder.add(piece))
         encode_s.append(time.process_time() - begun_s)
-    ended = encoder.finish(b"")
-    last = dict(enumerate(ended.segments[-1].fragments))
+    last, ended = _fragments(encoder.finish()), encoder.describe()
     decoder = ObjectDecoder(ended.map, read_label(OWNER, ended.map.label).key, last)
-    kept = {number: bytes(encoded.fragments[number]) for number in range(LOST, CODE.count)}
+    kept = {number: encoded[number] for number in range(LOST, CODE.count)}
+    room = reserve_fragments(CODE.needed)
     for part in decoder.parts(0, ended.manifest.size):
         begun_s = time.process_time()
-        invariant(decoder.decode(part, kept) == piece, "the segment is restored")
+        text = decoder.decode(part.segment, kept, room)
         decode_s.append(time.process_time() - begun_s)
+        invariant(bytes(text) == piece, "the segment is restored")
     size_mb = len(piece) / 1e6
     return {
         "encode_mb_per_s": size_mb / (median(encode_s) or 1),
         "decode_mb_per_s": size_mb / (median(decode_s) or 1),
     }
+
+
+def _fragments(batches: Iterable[FragmentBatch]) -> Fragments:
+    """Copies of the fragments of one segment."""
+    return dict(enumerate(bytes(each) for batch in batches for each in batch.fragments))
 
 
 async def _measure_node(
@@ -176,7 +191,7 @@ def _measure_large(layout: Layout, plan: Plan, megabytes: int) -> dict[str, floa
         cid = json.loads(printed)["object"]
         _, get_mb, get_s = _run(environment, "storage", "get", cid, "--out", back)
         _, list_mb, _ = _run(environment, "storage", "ls")
-        invariant(back.stat().st_size == large.stat().st_size, "the large file comes back")
+        invariant(filecmp.cmp(back, large, shallow=False), "the large file comes back")
     memory = {"put_memory_mb": put_mb, "get_memory_mb": get_mb, "ls_memory_mb": list_mb}
     return {"large_put_s": put_s, "large_get_s": get_s, **memory}
 

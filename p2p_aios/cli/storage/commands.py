@@ -115,7 +115,7 @@ def get(
         stored = await open_readable(store, cid, account)
         if start or length is not None or out == Path("-"):
             with open_output(None if out == Path("-") else out) as file:
-                await send_part(stored, file, start, end)
+                await send_part(stored.open_reader(), file, start, end)
             return None if out == Path("-") else out
         place = choose_place(stored, out)
         await receive(stored, cid, place)

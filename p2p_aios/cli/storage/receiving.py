@@ -8,7 +8,7 @@ from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.storage.objects.packing import place_of
-from p2p_aios.storage.objects.transfer import StoredObject, TellProgress
+from p2p_aios.storage.objects.transfer import ContentReader, StoredObject, TellProgress
 from p2p_aios.system.refusal import reason
 from p2p_aios.units import Cid
 
@@ -55,18 +55,19 @@ async def _receive_file(stored: StoredObject, place: Path, show: TellProgress) -
 
 async def _receive_folder(stored: StoredObject, folder: Path, show: TellProgress) -> None:
     """Files that are complete from an earlier run are not fetched again."""
+    reader = stored.open_reader()
     for each in stored.manifest.files:
         place = place_of(folder, each)
         if not place.exists():
             place.parent.mkdir(parents=True, exist_ok=True)
             unfinished = folder / UNFINISHED
             with unfinished.open("wb") as file:
-                await send_part(stored, file, each.start, each.start + each.size)
+                await send_part(reader, file, each.start, each.start + each.size)
             unfinished.replace(place)
         show(each.start + each.size)
 
 
-async def send_part(stored: StoredObject, file: BinaryIO, start: int, end: int) -> None:
+async def send_part(reader: ContentReader, file: BinaryIO, start: int, end: int) -> None:
     """Write these bytes of the content to a file or pipe."""
-    async for piece in stored.pieces(start, end):
-        file.write(piece)
+    async for view in reader.views(start, end):
+        file.write(view)

@@ -1,6 +1,6 @@
 """Restores a file from encrypted fragments."""
 
-from collections.abc import Mapping
+from collections.abc import Iterator, Mapping
 from typing import NamedTuple
 
 from p2p_aios.codec import schema
@@ -9,7 +9,7 @@ from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import Invalid
 from p2p_aios.storage.objects.encoding import segment_bytes
 from p2p_aios.storage.objects.erasure import ErasureCode
-from p2p_aios.storage.objects.keys import OwnerKeys, decrypt
+from p2p_aios.storage.objects.keys import OwnerKeys, decrypt_in_place
 from p2p_aios.storage.objects.records import SEGMENT_BYTES_MAX, Label, Manifest
 from p2p_aios.types.possession import FRAGMENT_BYTES, Column, column_of
 from p2p_aios.types.storage import MAP_BYTES_MAX, FragmentMap
@@ -55,20 +55,20 @@ class ObjectDecoder:
         self.map = map_
         self._code = ErasureCode(map_.needed, len(map_.rows[0]))
         self.segment_bytes = segment_bytes(map_.needed)
-        sealed = self._code.decode(last)[: map_.last_bytes]
-        self.manifest = schema.decode(Manifest, decrypt(key, sealed), SEGMENT_BYTES_MAX)
+        text = bytes(decrypt_in_place(key, self._code.decode(last)[: map_.last_bytes]))
+        self.manifest = schema.decode(Manifest, text, SEGMENT_BYTES_MAX)
         held = len(self.manifest.keys) * self.segment_bytes + len(self.manifest.rest)
         if len(map_.rows) != len(self.manifest.keys) + 1 or held < self.manifest.size:
             raise Invalid("map_malformed", "the manifest does not fit the object")
 
-    def parts(self, start: int, end: int) -> list[SegmentPart]:
+    def parts(self, start: int, end: int) -> Iterator[SegmentPart]:
         """Where the bytes from `start` to `end` of the content are."""
         step, end = self.segment_bytes, min(end, self.manifest.size)
-        return [
+        return (
             SegmentPart(at, max(start - at * step, 0), min(end - at * step, step))
             for at in range(start // step, -(-end // step))
             if start < end
-        ]
+        )
 
     def cids(self, segment: int) -> list[Cid]:
         """CIDs of the fragments of a full segment. Empty for `rest`, which needs none."""
@@ -78,12 +78,16 @@ class ObjectDecoder:
             else []
         )
 
-    def decode(self, part: SegmentPart, fragments: Fragments) -> bytes:
-        """The bytes of `part`, from at least `needed` fragments of its segment."""
-        if part.segment == len(self.manifest.keys):
-            return self.manifest.rest[part.start : part.end]
-        text = decrypt(self.manifest.keys[part.segment], self._code.decode(fragments))
-        return text[part.start : part.end]
+    def decode(self, segment: int, fragments: Fragments, room: memoryview) -> memoryview:
+        """The content of a segment, from at least `needed` of its fragments.
+
+        room: for `needed` fragments. The result is valid until the room is used again.
+
+        Raises Invalid: `fragments_unequal`, `object_locked`.
+        """
+        if segment == len(self.manifest.keys):
+            return memoryview(self.manifest.rest)
+        return decrypt_in_place(self.manifest.keys[segment], self._code.decode(fragments, room))
 
 
 def columns_of(map_: FragmentMap) -> tuple[Column, ...]:

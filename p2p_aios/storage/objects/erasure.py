@@ -11,6 +11,7 @@ not store it. Otherwise, a fragment that is made again could have another hash.
 A wrong fragment gives wrong data, without an error. So check the hash of each one first.
 """
 
+import mmap
 from collections.abc import Iterator, Mapping, Sequence
 from functools import cache
 from typing import Any, Final
@@ -19,6 +20,7 @@ from pyeclib.ec_iface import ECDriver
 
 from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import Invalid, invariant
+from p2p_aios.types.possession import FRAGMENT_BYTES
 from p2p_aios.types.storage import COLUMNS_MAX
 
 _SLICE_BYTES: Final = 1 << 15
@@ -49,33 +51,42 @@ class ErasureCode:
 
         The data fragments are parts of `data`, not copies.
         """
-        length, rest = divmod(len(data), self.needed)
-        invariant(rest == 0, "the data can be divided into equal fragments")
-        parts = [memoryview(data)[at * length : (at + 1) * length] for at in range(self.needed)]
-        parities = [memoryview(bytearray(length)) for _ in range(self.count - self.needed)]
+        room = memoryview(bytearray(len(data) // self.needed * (self.count - self.needed)))
+        parts = divide(data, self.needed)
+        return [*parts, *self.make_parities(parts, room)]
+
+    def make_parities(self, parts: Sequence[memoryview], room: memoryview) -> list[memoryview]:
+        """The parities of these data fragments. They are written to the beginning of `room`."""
+        length, spare = len(parts[0]), self.count - self.needed
+        parities = divide(room[: spare * length], spare)
         for here in _slices(length):
             coded = self._driver.encode(b"".join(part[here] for part in parts))
             for parity, made in zip(parities, coded[self.needed :], strict=True):
                 parity[here] = memoryview(made)[_HEADER_BYTES:]
-        return [*parts, *parities]
+        return parities
 
-    def decode(self, fragments: Mapping[int, Bytes]) -> bytes:
+    def decode(self, fragments: Mapping[int, Bytes], room: memoryview | None = None) -> memoryview:
         """The data, from at least `needed` fragments by their numbers.
+
+        room: gets the data, and must have exactly its size. Default: new memory.
 
         Raises Invalid(`fragments_unequal`) if they cannot belong together.
         """
         chosen = self._choose(fragments)
-        if chosen[-1] < self.needed:
-            return b"".join(fragments[number] for number in chosen)
         length = len(fragments[chosen[0]])
-        data = bytearray(self.needed * length)
+        data = memoryview(bytearray(self.needed * length)) if room is None else room
+        if len(data) != self.needed * length:
+            raise Invalid("fragments_unequal", "the fragments do not have the size of the segment")
+        parts = divide(data, self.needed)
+        if chosen[-1] < self.needed:
+            for number, part in enumerate(parts):
+                part[:] = fragments[number]
+            return data
         for here in _slices(length):
-            size = here.stop - here.start
-            whole = memoryview(self._driver.decode(self._cut(fragments, chosen, here)))
-            for at in range(self.needed):
-                place = at * length + here.start
-                data[place : place + size] = whole[at * size : (at + 1) * size]
-        return bytes(data)
+            whole = self._driver.decode(self._cut(fragments, chosen, here))
+            for part, made in zip(parts, divide(whole, self.needed), strict=True):
+                part[here] = made
+        return data
 
     def restore(self, fragments: Mapping[int, Bytes]) -> list[memoryview]:
         """All fragments, from at least `needed` of them."""
@@ -112,6 +123,18 @@ class ErasureCode:
     def _make_headers(self, length: int) -> list[bytes]:
         """The library's header of each fragment. It depends only on number and length."""
         return [made[:_HEADER_BYTES] for made in self._driver.encode(bytes(self.needed * length))]
+
+
+def divide(data: Bytes, count: int) -> list[memoryview]:
+    """`count` parts of equal length. They are no copies."""
+    length, rest = divmod(len(data), count)
+    invariant(rest == 0, "the data can be divided into equal fragments")
+    return [memoryview(data)[at * length : (at + 1) * length] for at in range(count)]
+
+
+def reserve_fragments(count: int) -> memoryview:
+    """Room for full fragments. Only its used part needs memory, and the system gets it back."""
+    return memoryview(mmap.mmap(-1, count * FRAGMENT_BYTES, mmap.MAP_PRIVATE))
 
 
 def _slices(length: int) -> Iterator[slice]:

@@ -77,9 +77,22 @@ def decrypt(key: bytes, sealed: bytes) -> bytes:
     try:
         return ChaCha20Poly1305(key).decrypt(_NONCE, sealed, None)
     except InvalidTag:
-        raise Invalid(
-            "object_locked", "this key does not open the object: it belongs to somebody else"
-        ) from None
+        raise _locked() from None
+
+
+def encrypt_in_place(key: bytes, room: memoryview) -> None:
+    """As `encrypt`, without a copy. room: the text, and then `TAG_BYTES` free bytes."""
+    ChaCha20Poly1305(key).encrypt_into(_NONCE, room[:-TAG_BYTES], None, room)
+
+
+def decrypt_in_place(key: bytes, sealed: memoryview) -> memoryview:
+    """As `decrypt`, without a copy. Returns the part of `sealed` that now has the text."""
+    text = sealed[:-TAG_BYTES]
+    try:
+        ChaCha20Poly1305(key).decrypt_into(_NONCE, sealed, None, text)
+    except InvalidTag:
+        raise _locked() from None
+    return text
 
 
 def seal_for_readers(key: bytes, purpose: bytes, text: bytes) -> bytes:
@@ -114,6 +127,12 @@ def unwrap(wrapped: bytes, reader: KeyPair) -> bytes:
     except ValueError:
         raise Invalid("object_locked", "the grant is damaged") from None
     return decrypt(secret, wrapped[33:])
+
+
+def _locked() -> Invalid:
+    return Invalid(
+        "object_locked", "this key does not open the object: it belongs to somebody else"
+    )
 
 
 def _shared(secret: bytes, other: PublicKey, about: bytes) -> bytes:

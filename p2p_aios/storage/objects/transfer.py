@@ -1,12 +1,12 @@
 """Stores objects fragment by fragment, and reads them again.
 
-At any time, only about two segments are in memory. An upload that was interrupted continues if it
+At any time, at most two segments are in memory. An upload that was interrupted continues if it
 is started again, because the same file becomes the same fragments. A download continues after the
 last full segment in the file.
 """
 
 import hashlib
-from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Sequence
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
 from typing import BinaryIO, Final, Protocol
 
@@ -18,16 +18,15 @@ from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.storage.objects.decoding import (
     Fragments,
     ObjectDecoder,
-    SegmentPart,
     all_cids,
     read_map,
 )
 from p2p_aios.storage.objects.encoding import (
     EncodedObject,
-    EncodedSegment,
+    FragmentBatch,
     ObjectEncoder,
 )
-from p2p_aios.storage.objects.erasure import ErasureCode
+from p2p_aios.storage.objects.erasure import ErasureCode, reserve_fragments
 from p2p_aios.storage.objects.keys import commitment_of
 from p2p_aios.storage.objects.records import PackedFile
 from p2p_aios.types.possession import FRAGMENT_BYTES
@@ -35,7 +34,8 @@ from p2p_aios.types.storage import FragmentMap
 from p2p_aios.types.views import CID_PAGE_MAX
 from p2p_aios.units import Cid
 
-_READ_BYTES: Final = 1 << 20
+_PIECE_BYTES: Final = 1 << 18
+"""Files are read in pieces of this size."""
 SIZE_MAX: Final = 2**63 - 1
 SPARE_S: Final = 0.5
 """Additional time for the other fragments after the first one."""
@@ -80,11 +80,14 @@ async def put_object(
 ) -> EncodedObject:
     """Store the rest of an open file. Raises as `put_pieces`."""
 
-    async def read() -> AsyncIterator[bytes]:
-        while True:
-            yield await trio.to_thread.run_sync(_read_full, file, encoder.segment_bytes)
+    def read() -> Iterator[FragmentBatch]:
+        while piece := file.read(_PIECE_BYTES):
+            yield from encoder.add(piece)
 
-    return await put_pieces(store, encoder, read(), name, files, progress)
+    async with _open_upload(store, encoder, name, progress) as send:
+        await send(read())
+        await send(encoder.finish(name, files))
+    return await _complete(store, encoder, name)
 
 
 async def put_pieces(
@@ -95,45 +98,55 @@ async def put_pieces(
     files: tuple[PackedFile, ...] = (),
     progress: TellProgress = lambda _: None,
 ) -> EncodedObject:
-    """Store content. While a segment is sent, the next one is encoded.
-
-    pieces: all but the last have `encoder.segment_bytes`.
+    """Store content that arrives in pieces of any size.
 
     Until the object is complete, its fragments are kept for an object of their own, which has only
     a label. It stays if the upload is interrupted.
 
     Raises as `ObjectEncoder.finish`, the errors of the store, and Unavailable(`object_incomplete`).
     """
+    async with _open_upload(store, encoder, name, progress) as send:
+        async for piece in pieces:
+            await send(encoder.add(piece))
+        await send(encoder.finish(name, files))
+    return await _complete(store, encoder, name)
+
+
+@asynccontextmanager
+async def _open_upload(
+    store: FragmentStore, encoder: ObjectEncoder, name: str, progress: TellProgress
+) -> AsyncIterator[Callable[[Iterator[FragmentBatch]], Awaitable[None]]]:
+    """Gives a function that sends batches. While one is sent, a thread makes the next one."""
     begun = encoder.label(name)
     upload = cid_of(begun)
     await store.keep(upload, [upload])
     await store.put(upload, begun)
-    sending, encoded = trio.open_memory_channel[tuple[EncodedSegment, int]](0)
+    # The channel holds nothing. So a batch is sent before the encoder uses its memory again.
+    sending, encoded = trio.open_memory_channel[dict[Cid, memoryview]](0)
 
     async def send_all() -> None:
-        async for segment, done in encoded:
-            await _send(store, upload, segment)
-            progress(done)
+        async for fragments in encoded:
+            await _send(store, fragments)
+            progress(encoder.size)
 
-    async with first_error(), trio.open_nursery() as nursery:
+    async def encode(batches: Iterator[FragmentBatch]) -> None:
+        while batch := await trio.to_thread.run_sync(next, batches, None):
+            missing = {*await store.keep(upload, batch.cids)}
+            named = zip(batch.cids, batch.fragments, strict=True)
+            await sending.send({cid: fragment for cid, fragment in named if cid in missing})
+
+    async with first_error(), trio.open_nursery() as nursery, sending:
         nursery.start_soon(send_all)
-        done, rest = 0, b""
-        async with sending:
-            async for piece in pieces:
-                done += len(piece)
-                if len(piece) < encoder.segment_bytes:
-                    rest = piece
-                    break
-                encoding = trio.to_thread.run_sync(encoder.add, piece)
-                del piece  # It would stay in memory until the next one is read.
-                await sending.send((await encoding, done))
-            ended = await trio.to_thread.run_sync(encoder.finish, rest, name, files)
-            for segment in ended.segments:
-                await sending.send((segment, done))
+        yield encode
+
+
+async def _complete(store: FragmentStore, encoder: ObjectEncoder, name: str) -> EncodedObject:
+    """Turn the upload into an object."""
+    ended = await trio.to_thread.run_sync(encoder.describe)
     # The map comes last: whoever sees it can read the object.
     await store.put(ended.cid, ended.map_bytes)
     await keep_object(store, ended)
-    await store.release(upload)
+    await store.release(cid_of(encoder.label(name)))
     return ended
 
 
@@ -148,12 +161,34 @@ async def keep_object(store: FragmentStore, encoded: EncodedObject) -> None:
             )
 
 
-async def _send(store: FragmentStore, upload: Cid, encoded: EncodedSegment) -> None:
-    missing = set(await store.keep(upload, encoded.cids))
+async def _send(store: FragmentStore, fragments: dict[Cid, memoryview]) -> None:
     async with trio.open_nursery() as nursery:
-        for cid, fragment in zip(encoded.cids, encoded.fragments, strict=True):
-            if cid in missing:
-                nursery.start_soon(store.put, cid, fragment)
+        for cid, fragment in fragments.items():
+            nursery.start_soon(store.put, cid, fragment)
+
+
+class ContentReader:
+    """Reads parts of an object, for one task. It keeps the latest segment for the next part."""
+
+    def __init__(self, store: FragmentStore, decoder: ObjectDecoder) -> None:
+        self._store = store
+        self._decoder = decoder
+        self._room = reserve_fragments(decoder.map.needed)
+        self._latest: tuple[int, memoryview] | None = None
+
+    async def views(self, start: int, end: int) -> AsyncIterator[memoryview]:
+        """These bytes of the content. Each view is valid until the next one. Raises as `gather`."""
+        for part in self._decoder.parts(start, end):
+            yield (await self._segment(part.segment))[part.start : part.end]
+
+    async def _segment(self, number: int) -> memoryview:
+        if self._latest is None or self._latest[0] != number:
+            self._latest, decoder = None, self._decoder
+            cids = decoder.cids(number)
+            found = await gather(self._store.get, cids, decoder.map.needed) if cids else {}
+            text = await trio.to_thread.run_sync(decoder.decode, number, found, self._room)
+            self._latest = number, text
+        return self._latest[1]
 
 
 class StoredObject:
@@ -173,8 +208,12 @@ class StoredObject:
 
     async def pieces(self, start: int = 0, end: int = SIZE_MAX) -> AsyncIterator[bytes]:
         """These bytes of the content, segment by segment. Raises as `copy`."""
-        for part in self._decoder.parts(start, end):
-            yield await self._read(part)
+        async for view in self.open_reader().views(start, end):
+            yield bytes(view)
+
+    def open_reader(self) -> ContentReader:
+        """For many parts that lie side by side."""
+        return ContentReader(self._store, self._decoder)
 
     async def copy(self, file: BinaryIO, progress: TellProgress = lambda _: None) -> None:
         """Write the whole content to a file that is open for reading and writing.
@@ -188,24 +227,20 @@ class StoredObject:
         size, step = self.manifest.size, self._decoder.segment_bytes
         done = min(file.seek(0, 2), size) // step * step
         file.truncate(done)
-        file.seek(done)
-        async for piece in self.pieces(done):
+        file.seek(0)
+        content = hashlib.sha256()
+        while piece := await trio.to_thread.run_sync(file.read, _PIECE_BYTES):
+            content.update(piece)
+        async for view in self.open_reader().views(done, size):
             progress(done)
-            done += await trio.to_thread.run_sync(file.write, piece)
-            del piece  # It would stay in memory until the next one is there.
+            content.update(view)
+            done += await trio.to_thread.run_sync(file.write, view)
         progress(done)
-        content = await trio.to_thread.run_sync(_digest, file)
-        if commitment_of(self.manifest.salt, content) != self.manifest.commitment:
+        if commitment_of(self.manifest.salt, content.digest()) != self.manifest.commitment:
             file.truncate(0)
             raise Invalid(
                 "object_mismatch", "the beginning of the file was not that of the object: try again"
             )
-
-    async def _read(self, part: SegmentPart) -> bytes:
-        fragments: Fragments = {}
-        if cids := self._decoder.cids(part.segment):
-            fragments = await gather(self._store.get, cids, self.map.needed)
-        return await trio.to_thread.run_sync(self._decoder.decode, part, fragments)
 
 
 async def restore_object(
@@ -301,21 +336,5 @@ async def first_error() -> AsyncIterator[None]:
         raise found or group from None
 
 
-def _digest(file: BinaryIO) -> bytes:
-    file.seek(0)
-    content = hashlib.sha256()
-    while piece := file.read(_READ_BYTES):
-        content.update(piece)
-    return content.digest()
-
-
 def _unavailable(why: str) -> Unavailable:
     return Unavailable("object_unavailable", f"the object cannot be read: {why}", Trait.UNSERVED)
-
-
-def _read_full(file: ReadableFile, size: int) -> bytes:
-    """Read exactly `size` bytes, or all that is left. A pipe gives less at a time."""
-    data = file.read(size)
-    while 0 < len(data) < size and (more := file.read(size - len(data))):
-        data += more
-    return data

@@ -2,7 +2,7 @@
 
 import hashlib
 import random
-from itertools import combinations
+from itertools import chain, combinations
 
 import pytest
 from hypothesis import given, settings
@@ -12,6 +12,7 @@ from p2p_aios.codec.cid import fragment_cid, matches
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.leaves import leaf_root
 from p2p_aios.errors import Invalid
+from p2p_aios.storage.objects import encoding
 from p2p_aios.storage.objects.decoding import (
     Fragments,
     ObjectDecoder,
@@ -21,8 +22,8 @@ from p2p_aios.storage.objects.decoding import (
     read_label,
     read_map,
 )
-from p2p_aios.storage.objects.encoding import EncodedObject, EncodedSegment, ObjectEncoder
-from p2p_aios.storage.objects.erasure import ErasureCode
+from p2p_aios.storage.objects.encoding import EncodedObject, FragmentBatch, ObjectEncoder
+from p2p_aios.storage.objects.erasure import ErasureCode, reserve_fragments
 from p2p_aios.storage.objects.keys import OwnerKeys, commitment_of
 from p2p_aios.storage.objects.records import Label
 from p2p_aios.types.possession import (
@@ -46,19 +47,20 @@ def pattern(size: int) -> bytes:
 
 def encode(
     data: bytes, code: ErasureCode = CODE, owner: OwnerKeys = OWNER, name: str = "x"
-) -> tuple[list[EncodedSegment], EncodedObject]:
-    encoder, at, segments = ObjectEncoder(owner, code), 0, []
-    while len(data) - at >= encoder.segment_bytes:
-        segments.append(encoder.add(data[at : at + encoder.segment_bytes]))
-        at += encoder.segment_bytes
-    ended = encoder.finish(data[at:], name)
-    return [*segments, *ended.segments], ended
+) -> tuple[list[FragmentBatch], EncodedObject]:
+    """Each batch of the result is a copy of a whole segment."""
+    encoder = ObjectEncoder(owner, code)
+    batches, segments = chain(encoder.add(data), encoder.finish(name)), []
+    for parts, parities in zip(batches, batches, strict=True):
+        copies = [memoryview(bytes(each)) for each in (*parts.fragments, *parities.fragments)]
+        segments.append(FragmentBatch(parts.roots + parities.roots, copies))
+    return segments, encoder.describe()
 
 
 class Store:
     """Fragments by CID, with losses."""
 
-    def __init__(self, segments: list[EncodedSegment]) -> None:
+    def __init__(self, segments: list[FragmentBatch]) -> None:
         self.held = {
             cid: bytes(fragment)
             for segment in segments
@@ -78,10 +80,11 @@ def read(ended: EncodedObject, store: Store, start: int = 0, end: int = 1 << 60)
     map_ = read_map(ended.map_bytes)
     last = store.find([fragment_cid(root) for root in map_.rows[-1]])
     decoder = ObjectDecoder(map_, read_label(OWNER, map_.label).key, last)
-    return b"".join(
-        decoder.decode(part, store.find([*decoder.cids(part.segment)]))
-        for part in decoder.parts(start, end)
-    )
+    room, found = reserve_fragments(map_.needed), b""
+    for part in decoder.parts(start, end):
+        text = decoder.decode(part.segment, store.find(decoder.cids(part.segment)), room)
+        found += text[part.start : part.end]
+    return found
 
 
 @settings(max_examples=30, deadline=None)
@@ -169,6 +172,28 @@ def test_sizes_around_a_full_segment(less: int) -> None:
     assert ended.manifest.commitment == commitment_of(
         ended.manifest.salt, hashlib.sha256(data).digest()
     )
+
+
+def test_the_bytes_of_an_object_do_not_change() -> None:
+    """The CID is from an encoder that copied each step into new memory."""
+    _, ended = encode(pattern((2 << 20) + 77), SMALL)
+    assert (
+        ended.cid.hex()
+        == "01711220ca04767173fccdad9bfef85d6d6c6c0c0226fd87b2b4b4f29c35fbc0ff84b3b9"
+    )
+
+
+def test_the_manifest_of_a_large_object_stays_small(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(encoding, "LARGE_SEGMENTS_MIN", 1)
+    data = pattern(3 << 20)
+    segments, ended = encode(data, SMALL)
+    assert ended.manifest.rest == b""
+    assert read(ended, Store(segments)) == data
+
+
+def test_short_fragments_are_no_full_segment() -> None:
+    with pytest.raises(Invalid, match="fragments_unequal"):
+        SMALL.decode({0: b"ab", 3: b"cd"}, reserve_fragments(2))
 
 
 def test_equal_content_is_stored_once_for_one_owner() -> None:

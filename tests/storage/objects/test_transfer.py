@@ -1,5 +1,6 @@
 """Objects on a node: uploads and downloads that break off, losses, and what the node keeps."""
 
+import math
 import random
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
@@ -135,6 +136,18 @@ async def test_a_download_continues_after_the_last_full_segment() -> None:
         with pytest.raises(Invalid, match="object_mismatch"):
             await stored.copy(file)
         assert file.getvalue() == b""
+
+
+async def test_small_files_of_one_segment_share_its_fragments(
+    monkeypatch: pytest.MonkeyPatch,
+) -> None:
+    monkeypatch.setattr("p2p_aios.storage.objects.transfer.SPARE_S", math.inf)
+    async with open_store() as (store, _):
+        reader = (await find(store, (await put(store)).cid)).open_reader()
+        store.fetched = 0
+        for at in (0, 10, 20, 3 << 20):
+            assert [bytes(each) async for each in reader.views(at, at + 9)] == [DATA[at : at + 9]]
+        assert store.fetched == 2 * 2
 
 
 async def test_what_another_object_needs_is_kept() -> None:
