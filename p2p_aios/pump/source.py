@@ -160,12 +160,12 @@ def _open_file(place: DataPlace, order: PumpOrder, readers: int) -> DataSource:
         from p2p_aios.pump.reading.parquet import ParquetSource
 
         return ParquetSource(path, readers)
-    from p2p_aios.pump.reading.lines import CsvFormat, JsonLines, LineFile
+    from p2p_aios.pump.reading.csv_format import CsvFormat, find_separator
+    from p2p_aios.pump.reading.lines import JsonLines, LineFile
 
     if place.dialect == "jsonl":
         return LineFile(path, JsonLines(), order.text, readers)
-    separator = "\t" if path.suffix.lower() == ".tsv" else ","
-    return LineFile(path, CsvFormat(separator), order.text, readers)
+    return LineFile(path, CsvFormat(find_separator(path)), order.text, readers)
 
 
 def _open_link(place: DataPlace, readers: int) -> "SqlLink":

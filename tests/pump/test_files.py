@@ -21,7 +21,7 @@ from p2p_aios.pump.outlet import IfExists, OutletOrder, write_out
 from p2p_aios.pump.parts import encode_rows
 from p2p_aios.pump.places import parse_place
 from p2p_aios.pump.reading import lines as reading
-from p2p_aios.pump.reading.lines import CsvFormat
+from p2p_aios.pump.reading.csv_format import CsvFormat
 from p2p_aios.pump.source import PumpOrder, open_source
 from tests.pump.datasets import pump, rows_of, silent
 
@@ -81,6 +81,51 @@ def test_a_later_value_of_another_type_is_no_silent_loss(
     with pytest.raises(Invalid, match="data_file_malformed") as caught:
         pump(tmp_path / "short.csv", tmp_path / "out2")
     assert "hidden" not in str(caught.value)
+
+
+@pytest.mark.parametrize(
+    ("preface", "separator", "end"),
+    [
+        ("", ";", "\r\n"),
+        ("", "\t", "\n"),
+        ("", ",", "\r"),
+        ("\n", ",", "\n"),
+        ("\ufeffsep=|\r\n", "|", "\r\n"),
+    ],
+)
+def test_csv_of_spreadsheets_and_people(
+    tmp_path: Path, preface: str, separator: str, end: str
+) -> None:
+    lines = [("id", 'size"'), ("1", '5" disk'), ("2", '"ü,\n"";"'), ("3", "x")]
+    text = preface + "".join(separator.join(line) + end for line in lines)
+    (tmp_path / "t.csv").write_bytes(text.encode())
+    made = pump(tmp_path / "t.csv", tmp_path / "out", part_rows=1)
+    assert rows_of(tmp_path / "out", made) == [(1, '5" disk'), (2, 'ü,\n";'), (3, "x")]
+
+
+def test_unclear_numbers_stay_text(tmp_path: Path) -> None:
+    texts = ("0x1F", " 007", "12345678901234567.25", "1.234", "1,5")
+    numbers = ("0.30000000000000004", "1.000000000000000056e-01")
+    (tmp_path / "t.csv").write_text("a;b;c;d;e;f;g\n" + ";".join(texts + numbers))
+    made = pump(tmp_path / "t.csv", tmp_path / "out")
+    assert rows_of(tmp_path / "out", made) == [(*texts, *map(float, numbers))]
+
+
+@pytest.mark.parametrize(
+    ("name", "data", "cause"),
+    [
+        ("t.csv", b"", "is empty"),
+        ("t.csv", b'a,b\n1,"open\n2,x\n', "not closed"),
+        ("t.csv", b"Report\na,b\n1,2\n", "2 values instead of 1 in row 1 after the header"),
+        ("t.csv", b"a\n\xfc\n", "not UTF-8 near byte 2"),
+        ("t.csv", "a,b\n1,2\n".encode("utf-16"), "not UTF-8"),
+        ("t.jsonl", b'{"a": "\xfc"}\n', "not UTF-8"),
+    ],
+)
+def test_a_refusal_names_its_cause(tmp_path: Path, name: str, data: bytes, cause: str) -> None:
+    (tmp_path / name).write_bytes(data)
+    with pytest.raises(Invalid, match=f"data_file_malformed.*{cause}"):
+        pump(tmp_path / name, tmp_path / "out")
 
 
 def test_one_column_can_be_null(tmp_path: Path) -> None:

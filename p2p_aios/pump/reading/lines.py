@@ -11,15 +11,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
-import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
-import pyarrow.csv
 import pyarrow.json
-from numpy.typing import NDArray
 
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.ranges import Bound
+from p2p_aios.pump.reading.csv_format import QuoteOpen
 from p2p_aios.pump.reading.fitting import file_table, fingerprint, unfit
 
 FIRST_BYTES: Final = 4 << 20
@@ -27,10 +25,10 @@ FIRST_BYTES: Final = 4 << 20
 RECORD_BYTES_MAX: Final = 1 << 30
 SAMPLE_ROWS: Final = 1000
 _BYTE_ORDER_MARK: Final = b"\xef\xbb\xbf"
-CODES: Final = {"int64": r"^\+|^-?0\d", "double": r"^\+|^-?0\d|^-?\d{16,}$"}
-"""Texts that a column of this type would not give back, such as codes with zeros in front."""
+_HEADER_FIRST: Final = "the first line must name each column, without a title above it"
 T = TypeVar("T")
 _MISFIT: Final = re.compile(r"column #(\d+)|Column\(/([^)/]+)\)")
+_UNEVEN: Final = re.compile(r"CSV parse error: Row #(\d+): Expected (\d+) columns, got (\d+)")
 
 
 class LineFormat(Protocol):
@@ -39,6 +37,10 @@ class LineFormat(Protocol):
     @property
     def dialect(self) -> str: ...
 
+    @property
+    def codes(self) -> dict[str, str]:
+        """By type, a pattern of the texts that it would not give back, such as `00123`."""
+
     def end_of(self, block: bytes) -> int:
         """Where the last whole record ends; 0 if there is none."""
 
@@ -46,46 +48,7 @@ class LineFormat(Protocol):
         """Length of the header, and the names of the columns in it."""
 
     def parse(self, data: bytes, names: Sequence[str], schema: pa.Schema | None) -> pa.Table:
-        """Records as a table; without a schema, with guessed types. Raises ArrowInvalid."""
-
-
-@dataclass(frozen=True, slots=True)
-class CsvFormat:
-    """CSV with a header. Nothing between two separators is NULL, and `""` is an empty text."""
-
-    separator: str = ","
-    dialect: str = "csv"
-
-    def end_of(self, block: bytes) -> int:
-        ends = _ends_of(block)
-        return int(ends[-1]) + 1 if len(ends) else 0
-
-    def header(self, block: bytes) -> tuple[int, list[str]]:
-        with pa.csv.open_csv(io.BytesIO(block), parse_options=self._parsing()) as reader:
-            names = reader.schema.names
-        ends = _ends_of(block)
-        return int(ends[0]) + 1 if len(ends) else len(block), names
-
-    def parse(self, data: bytes, names: Sequence[str], schema: pa.Schema | None) -> pa.Table:
-        return pa.csv.read_csv(
-            io.BytesIO(data),
-            pa.csv.ReadOptions(column_names=names, use_threads=False),
-            self._parsing(has_one_column=len(names) == 1),
-            pa.csv.ConvertOptions(
-                column_types=schema,
-                null_values=[""],
-                strings_can_be_null=True,
-                quoted_strings_can_be_null=False,
-            ),
-        )
-
-    def _parsing(self, *, has_one_column: bool = False) -> pa.csv.ParseOptions:
-        return pa.csv.ParseOptions(
-            delimiter=self.separator,
-            newlines_in_values=True,
-            # In a file with one column, an empty line is a NULL.
-            ignore_empty_lines=not has_one_column,
-        )
+        """Records as a table; without a schema, with guessed types. Raises ValueError."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -93,6 +56,10 @@ class JsonLines:
     """One JSON object a line."""
 
     dialect: str = "jsonl"
+
+    @property
+    def codes(self) -> dict[str, str]:
+        return {}
 
     def end_of(self, block: bytes) -> int:
         return block.rfind(b"\n") + 1
@@ -125,10 +92,12 @@ class LineFile:
         with path.open("rb") as file:
             first = file.read(FIRST_BYTES)
         start = len(_BYTE_ORDER_MARK) if first.startswith(_BYTE_ORDER_MARK) else 0
+        if form.dialect == "csv" and not first[start:].strip():
+            raise self._malformed("is empty")
         length, self._names = self._guard(lambda: form.header(first[start:]), start)
         self._start: int = start + length
         if repeated := [name for name in self._names if self._names.count(name) > 1]:
-            raise Invalid("data_file_malformed", f"{path} has two columns {repeated[0]!r}")
+            raise self._malformed(f"has two columns {repeated[0]!r}: {_HEADER_FIRST}")
         records = self._bytes_of(self._start, self._next_end(self._start, FIRST_BYTES))
         if records.strip():
             found = self._guard(lambda: form.parse(records, self._names, None), self._start)
@@ -150,9 +119,9 @@ class LineFile:
     def _codes(self, found: pa.Table, records: bytes) -> list[str]:
         """Columns of CSV that were read as numbers, but would lose something, as `00123`."""
         patterns = {
-            field.name: CODES[str(field.type)]
+            field.name: self._form.codes[str(field.type)]
             for field in found.schema
-            if self.dialect == "csv" and str(field.type) in CODES
+            if str(field.type) in self._form.codes
         }
         if not patterns or not found.num_rows:
             return []
@@ -203,37 +172,47 @@ class LineFile:
                 if end := self._form.end_of(file.read(length)):
                     return start + end
                 if length > RECORD_BYTES_MAX:
-                    raise self._malformed(start)
+                    raise self._misfit(start)
                 length *= 2
         return self._size
 
     def _bytes_of(self, start: int, end: int) -> bytes:
         with self._path.open("rb") as file:
             file.seek(start)
-            return file.read(end - start)
+            data = file.read(end - start)
+        if not data.isascii():
+            self._guard(data.decode, start)
+        return data
 
     def _guard(self, parse: Callable[[], T], start: int) -> T:
         """Errors of the parser repeat values: say only where they are."""
         try:
             return parse()
+        except UnicodeDecodeError as error:
+            why = f"is not UTF-8 near byte {start + error.start}: save it as UTF-8"
+            raise self._malformed(why) from None
+        except QuoteOpen:
+            raise self._malformed(f"has a quote after byte {start} that is not closed") from None
         except pa.ArrowInvalid as error:
-            misfit = _MISFIT.search(str(error))
+            misfit, uneven = _MISFIT.search(str(error)), _UNEVEN.match(str(error))
+        if uneven is not None:
+            row, expected, found = uneven.groups()
+            after = "the header" if start == self._start else f"byte {start}"
+            raise self._malformed(
+                f"has {found} values instead of {expected} in row {row} after {after}: "
+                f"{_HEADER_FIRST}, and each row needs all columns"
+            )
         if misfit is not None and self._names:
             raise unfit(misfit[2] or self._names[int(misfit[1])])
-        raise self._malformed(start)
+        raise self._misfit(start)
 
-    def _malformed(self, start: int) -> Invalid:
-        return Invalid(
-            "data_file_malformed",
-            f"{self._path} has a record after byte {start} that does not fit to the first ones",
+    def _misfit(self, start: int) -> Invalid:
+        return self._malformed(
+            f"has a record after byte {start} that does not fit to the first ones"
         )
 
-
-def _ends_of(block: bytes) -> NDArray[np.intp]:
-    """Positions of the line ends that are not between quotes."""
-    octets = np.frombuffer(block, np.uint8)
-    is_quoted = np.cumsum(octets == ord('"'), dtype=np.int64) % 2 == 1
-    return np.flatnonzero((octets == ord("\n")) & ~is_quoted)
+    def _malformed(self, why: str) -> Invalid:
+        return Invalid("data_file_malformed", f"{self._path} {why}")
 
 
 def _settled(kind: pa.DataType) -> pa.DataType:
