@@ -6,7 +6,7 @@ from io import BytesIO
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
-from unittest.mock import AsyncMock
+from unittest.mock import AsyncMock, Mock
 
 import httpx
 import pytest
@@ -58,6 +58,22 @@ def test_files_come_back_although_fragments_are_lost(run: Run, node: Node, folde
     assert run("storage", "repair", object, "--json").json["restored_fragments"] == 0
     healthy = run("storage", "health", object, "--json").json
     assert (healthy["state"], healthy["readable_columns"]) == ("complete", 7)
+
+
+def test_no_file_is_lost_silently(run: Run, folder: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (folder / "odd").mkdir()
+    for name in (".unfinished", "z"):
+        (folder / "odd" / name).write_text(name)
+    object = run("storage", "put", "odd", "--json").json["object"]
+    run("storage", "get", object, "--out", "again")
+    assert {path.read_text() for path in (folder / "again").iterdir()} == {".unfinished", "z"}
+    assert "[file_exists]" in run("storage", "get", object, "--length", "1", "-o", "large.bin").err
+    (folder / "odd" / "\udcfc").touch()
+    for path in ("odd", "odd/\udcfc"):
+        assert "is not UTF-8" in run("storage", "put", path).err
+    with monkeypatch.context() as patch:
+        patch.setattr("os.scandir", Mock(side_effect=PermissionError(13, "denied", "again")))
+        assert "[file_unreadable]" in run("storage", "put", "again").err
 
 
 def test_folders_are_packed_and_listed_until_they_are_removed(run: Run, folder: Path) -> None:

@@ -114,9 +114,10 @@ def get(
             return await fetch_file(store, cid, out or Path(format_cid(cid)), start, end)
         stored = await open_readable(store, cid, account)
         if start or length is not None or out == Path("-"):
-            with open_output(None if out == Path("-") else out) as file:
+            target = None if out in (None, Path("-")) else choose_place(stored, out)
+            with open_output(target) as file:
                 await send_part(stored.open_reader(), file, start, end)
-            return None if out == Path("-") else out
+            return target
         place = choose_place(stored, out)
         await receive(stored, cid, place)
         return place

@@ -2,7 +2,7 @@
 
 import os
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import BinaryIO
 
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.codec.cid import format_cid
@@ -11,9 +11,6 @@ from p2p_aios.storage.objects.packing import place_of
 from p2p_aios.storage.objects.transfer import ContentReader, StoredObject, TellProgress
 from p2p_aios.system.refusal import reason
 from p2p_aios.units import Cid
-
-UNFINISHED: Final = ".unfinished"
-"""Name of the file of a folder that is being written."""
 
 
 def choose_place(stored: StoredObject, out: Path | None) -> Path:
@@ -55,12 +52,13 @@ async def _receive_file(stored: StoredObject, place: Path, show: TellProgress) -
 
 async def _receive_folder(stored: StoredObject, folder: Path, show: TellProgress) -> None:
     """Files that are complete from an earlier run are not fetched again."""
+    # This file lies beside the folder, because the object may use every name inside.
+    unfinished = folder.with_suffix(".next")
     reader = stored.open_reader()
     for each in stored.manifest.files:
         place = place_of(folder, each)
         if not place.exists():
             place.parent.mkdir(parents=True, exist_ok=True)
-            unfinished = folder / UNFINISHED
             with unfinished.open("wb") as file:
                 await send_part(reader, file, each.start, each.start + each.size)
             unfinished.replace(place)

@@ -17,7 +17,7 @@ from p2p_aios.storage.objects.encoding import TESTNET_CODE, ObjectEncoder
 from p2p_aios.storage.objects.erasure import ErasureCode
 from p2p_aios.storage.objects.keys import OwnerKeys
 from p2p_aios.storage.objects.node_store import NodeStore
-from p2p_aios.storage.objects.packing import PackedFolder, list_files
+from p2p_aios.storage.objects.packing import PackedFolder, check_name, list_files
 from p2p_aios.storage.objects.records import PackedFile
 from p2p_aios.storage.objects.transfer import ReadableFile, put_object
 from p2p_aios.types.storage import FragmentMap
@@ -44,7 +44,7 @@ async def send(
     `file_unreadable`), and as `put_object`.
     """
     encoder = await open_encoder(store, account, has_providers=days is not None)
-    name = "" if path == STANDARD_INPUT else path.resolve().name
+    name = "" if path == STANDARD_INPUT else check_name(path.resolve().name)
     with _open(path, encoder.segment_bytes) as source, open_progress(f"Storing {path}") as show:
         size = source.size
         ended = await put_object(

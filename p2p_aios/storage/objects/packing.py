@@ -21,11 +21,13 @@ empty."""
 def list_files(folder: Path, segment_bytes: int) -> tuple[PackedFile, ...]:
     """All regular files below a folder, and where they go. Links are left out.
 
-    Raises Invalid(`object_too_large`).
+    Raises Invalid(`object_too_large`), Unavailable(`file_unreadable`), and as `check_name`.
     """
     least = LARGE_SEGMENTS * segment_bytes
-    files = [path for path in folder.rglob("*") if path.is_file() and not path.is_symlink()]
-    sizes = {path.relative_to(folder).as_posix(): path.stat().st_size for path in files}
+    sizes = {
+        check_name(path.relative_to(folder).as_posix()): path.stat().st_size
+        for path in _walk(folder)
+    }
     if len(sizes) > FILES_MAX or any(len(os.fsencode(name)) > NAME_BYTES_MAX for name in sizes):
         raise Invalid(
             "object_too_large",
@@ -40,6 +42,28 @@ def list_files(folder: Path, segment_bytes: int) -> tuple[PackedFile, ...]:
         found.append(PackedFile(name, start, sizes[name]))
         start += sizes[name]
     return tuple(found)
+
+
+def check_name(name: str) -> str:
+    """Returns the name of a file. Raises Invalid(`storage_file_unreadable`) if it is no text."""
+    try:
+        name.encode()
+    except UnicodeEncodeError:
+        raise Invalid(
+            "storage_file_unreadable", f"the name {name!r} is not UTF-8: rename the file"
+        ) from None
+    return name
+
+
+def _walk(folder: Path) -> Iterator[Path]:
+    """Regular files. `Path.rglob` would silently leave out a folder that it may not read."""
+
+    def refuse(error: OSError) -> None:
+        raise Unavailable("file_unreadable", f"cannot read {error.filename}: {reason(error)}")
+
+    for place, _, names in os.walk(folder, onerror=refuse):
+        paths = (Path(place, name) for name in names)
+        yield from (path for path in paths if path.is_file() and not path.is_symlink())
 
 
 class PackedFolder:
