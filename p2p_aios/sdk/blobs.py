@@ -1,7 +1,8 @@
 """Calls for blobs. Their CIDs prove their content."""
 
 import hashlib
-from typing import BinaryIO, Final
+from collections.abc import Awaitable
+from typing import BinaryIO, Final, TypeVar
 
 import trio
 
@@ -22,6 +23,7 @@ from p2p_aios.units import Cid
 
 BLOB_BYTES_MAX: Final = 64 << 20
 _READ_BYTES: Final = 1 << 20
+B = TypeVar("B", bound=Bytes)
 
 
 class Blobs:
@@ -59,13 +61,12 @@ class Blobs:
 
     async def find(self, cid: Cid, bytes_max: int = BLOB_BYTES_MAX) -> bytes | None:
         """As `get`, or None if nobody has the blob, or the node sends other bytes."""
-        try:
-            data = await self._calls.nodes.get_blob(format_cid(cid), bytes_max)
-        except Unavailable as fault:
-            if fault.has(Trait.UNSERVED):
-                return None
-            raise
-        return data if matches(cid, data) else None
+        return await _if_found(cid, self._calls.nodes.get_blob(format_cid(cid), bytes_max))
+
+    async def find_into(self, cid: Cid, room: memoryview) -> memoryview | None:
+        """As `find`, without new memory. Returns the part of `room` that has the blob."""
+        name = format_cid(cid)
+        return await _if_found(cid, self._calls.nodes.ask(lambda node: node.place_blob(name, room)))
 
     async def get_into(self, cid: Cid, file: BinaryIO) -> int:
         """Write a blob to a file that is open for reading and writing. Returns its size.
@@ -89,6 +90,16 @@ class Blobs:
     async def has(self, cid: Cid) -> bool:
         """Whether the node itself has the blob."""
         return await self._calls.ask(bool, "blob.has", cid=format_cid(cid))
+
+
+async def _if_found(cid: Cid, fetching: Awaitable[B]) -> B | None:
+    try:
+        data = await fetching
+    except Unavailable as fault:
+        if fault.has(Trait.UNSERVED):
+            return None
+        raise
+    return data if matches(cid, data) else None
 
 
 async def _digest(file: BinaryIO, hasher: Hasher) -> bytes:

@@ -5,7 +5,7 @@ its own, and every `aios` command would wait for it.
 """
 
 import json
-from collections.abc import AsyncIterable, AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import AbstractAsyncContextManager
 from io import BytesIO
 from typing import Any, BinaryIO, Final
@@ -30,8 +30,6 @@ IDLE_S_MAX: Final = 5
 """An idle connection is closed after this time."""
 PIECE_BYTES: Final = 1 << 18
 """Number of bytes of a file that are in memory while it is sent or received."""
-RESERVED_BYTES_MAX: Final = 1 << 20
-"""Memory that an answer gets before its bytes arrive."""
 TRAITS: Final = {trait.name.lower(): trait for trait in Trait}
 """Traits by their names in an answer."""
 
@@ -115,6 +113,23 @@ class Transport:
             raise _malformed(f"HTTP {status}")
         return body
 
+    async def place_blob(self, cid: str, room: memoryview) -> memoryview:
+        """As `get_blob`, without new memory. Returns the part of `room` that has the blob."""
+        size = 0
+
+        async def take(stream: AsyncIterable[bytes]) -> None:
+            nonlocal size
+            async for piece in stream:
+                start, size = size, size + len(piece)
+                _require_size(size, len(room))
+                room[start:size] = piece
+
+        status, body = await self._request("GET", f"/blob/{cid}", None, {}, 0, take=take)
+        if status != 200:
+            _result(_parse(body))
+            raise _malformed(f"HTTP {status}")
+        return room[:size]
+
     async def blob_size(self, cid: str) -> int | None:
         """Size of a blob in bytes, or None. See `Blobs.size`."""
         heads: list[Head] = []
@@ -134,7 +149,11 @@ class Transport:
                 file.seek(held - 1 if head[0] == 206 else 0)
                 file.truncate()
 
-        status, body = await self._request("GET", f"/blob/{cid}", None, headers, 0, start, file)
+        async def take(stream: AsyncIterable[bytes]) -> None:
+            async for piece in _in_pieces(stream):
+                await trio.to_thread.run_sync(file.write, piece)
+
+        status, body = await self._request("GET", f"/blob/{cid}", None, headers, 0, start, take)
         if status not in (200, 206):
             _result(_parse(body))
             raise _malformed(f"HTTP {status}")
@@ -153,9 +172,9 @@ class Transport:
         headers: dict[str, str],
         bytes_max: int,
         meet: Callable[[Head], object] = lambda _: None,
-        file: BinaryIO | None = None,
+        take: Callable[[AsyncIterable[bytes]], Awaitable[None]] | None = None,
     ) -> tuple[int, bytes]:
-        """Status and body of the answer. If it is a success and `file` is given, the body goes
+        """Status and body of the answer. If it is a success and `take` is given, the body goes
         there. `meet` sees the head of the answer first."""
         try:
             if not self._is_met:
@@ -164,9 +183,8 @@ class Transport:
             async with self._stream(verb, path, body, headers, ANSWER_S_MAX) as response:
                 is_success = 200 <= response.status < 300
                 meet((response.status, {name.lower(): value for name, value in response.headers}))
-                if file is not None and is_success:
-                    async for piece in _in_pieces(response.aiter_stream()):
-                        await trio.to_thread.run_sync(file.write, piece)
+                if take is not None and is_success:
+                    await take(response.aiter_stream())
                     return response.status, b""
                 limit = bytes_max if is_success else ANSWER_BYTES_MAX
                 return response.status, await _read_all(response, limit)
@@ -223,16 +241,16 @@ async def _in_pieces(stream: AsyncIterable[bytes]) -> AsyncIterator[bytearray]:
 
 
 async def _read_all(response: httpcore.Response, bytes_max: int) -> bytes:
-    lengths = (value for name, value in response.headers if name.lower() == b"content-length")
-    announced = int(next(lengths, 0))
-    # A buffer that grows would leave holes in the memory. BytesIO gives its bytes without a copy.
-    data = BytesIO(bytes(min(announced, bytes_max, RESERVED_BYTES_MAX)))
+    data = BytesIO()  # It gives its bytes without a copy.
     async for piece in response.aiter_stream():
         data.write(piece)
-        if data.tell() > bytes_max:
-            raise Invalid("answer_too_large", f"more than {bytes_max} bytes arrived")
-    data.truncate()
+        _require_size(data.tell(), bytes_max)
     return data.getvalue()
+
+
+def _require_size(size: int, bytes_max: int) -> None:
+    if size > bytes_max:
+        raise Invalid("answer_too_large", f"more than {bytes_max} bytes arrived")
 
 
 def fault_of(error: Any) -> AiosError:

@@ -68,7 +68,8 @@ class ErasureCode:
     def decode(self, fragments: Mapping[int, Bytes], room: memoryview | None = None) -> memoryview:
         """The data, from at least `needed` fragments by their numbers.
 
-        room: gets the data, and must have exactly its size. Default: new memory.
+        room: gets the data, and must have exactly its size. Data fragments may already be at
+        their places in it. Default: new memory.
 
         Raises Invalid(`fragments_unequal`) if they cannot belong together.
         """

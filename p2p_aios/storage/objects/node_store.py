@@ -36,6 +36,9 @@ class NodeStore:
             cid, FRAGMENT_BYTES if is_fragment(cid) else MAP_BYTES_MAX
         )
 
+    async def get_into(self, cid: Cid, room: memoryview) -> memoryview | None:
+        return await self.client.blobs.find_into(cid, room)
+
     async def list_objects(self) -> list[Cid]:
         """All objects that the node keeps."""
         found: list[Cid] = []

@@ -1,6 +1,6 @@
 """Stores objects fragment by fragment, and reads them again.
 
-At any time, at most two segments are in memory. An upload that was interrupted continues if it
+At any time, only one segment is in memory. An upload that was interrupted continues if it
 is started again, because the same file becomes the same fragments. A download continues after the
 last full segment in the file.
 """
@@ -8,7 +8,7 @@ last full segment in the file.
 import hashlib
 from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterator, Sequence
 from contextlib import asynccontextmanager
-from typing import BinaryIO, Final, Protocol
+from typing import BinaryIO, Final, Protocol, TypeVar
 
 import trio
 
@@ -26,7 +26,7 @@ from p2p_aios.storage.objects.encoding import (
     FragmentBatch,
     ObjectEncoder,
 )
-from p2p_aios.storage.objects.erasure import ErasureCode, reserve_fragments
+from p2p_aios.storage.objects.erasure import ErasureCode, divide, reserve_fragments
 from p2p_aios.storage.objects.keys import commitment_of
 from p2p_aios.storage.objects.records import PackedFile
 from p2p_aios.types.possession import FRAGMENT_BYTES
@@ -40,7 +40,8 @@ SIZE_MAX: Final = 2**63 - 1
 SPARE_S: Final = 0.5
 """Additional time for the other fragments after the first one."""
 
-FetchFragment = Callable[[Cid], Awaitable[Bytes | None]]
+T = TypeVar("T")
+FetchFragment = Callable[[T], Awaitable[Bytes | None]]
 """Returns a fragment. None if it is lost."""
 TellProgress = Callable[[int], None]
 """Gets the number of bytes of the content that are done."""
@@ -67,6 +68,10 @@ class FragmentStore(Protocol):
 
     async def get(self, cid: Cid) -> Bytes | None:
         """The content, which matches the CID. None if it is absent or damaged."""
+        ...
+
+    async def get_into(self, cid: Cid, room: memoryview) -> memoryview | None:
+        """As `get`, without new memory. Returns the part of `room` that has the content."""
         ...
 
 
@@ -173,7 +178,11 @@ class ContentReader:
     def __init__(self, store: FragmentStore, decoder: ObjectDecoder) -> None:
         self._store = store
         self._decoder = decoder
-        self._room = reserve_fragments(decoder.map.needed)
+        count = len(decoder.map.rows[0])
+        room = reserve_fragments(count)
+        self._places = divide(room, count)
+        """Where each fragment arrives. The data fragments are then decrypted where they are."""
+        self._data = room[: decoder.map.needed * FRAGMENT_BYTES]
         self._latest: tuple[int, memoryview] | None = None
 
     async def views(self, start: int, end: int) -> AsyncIterator[memoryview]:
@@ -184,11 +193,14 @@ class ContentReader:
     async def _segment(self, number: int) -> memoryview:
         if self._latest is None or self._latest[0] != number:
             self._latest, decoder = None, self._decoder
-            cids = decoder.cids(number)
-            found = await gather(self._store.get, cids, decoder.map.needed) if cids else {}
-            text = await trio.to_thread.run_sync(decoder.decode, number, found, self._room)
+            wanted = [*zip(decoder.cids(number), self._places, strict=False)]
+            found = await gather(self._fetch, wanted, decoder.map.needed) if wanted else {}
+            text = await trio.to_thread.run_sync(decoder.decode, number, found, self._data)
             self._latest = number, text
         return self._latest[1]
+
+    async def _fetch(self, wanted: tuple[Cid, memoryview]) -> memoryview | None:
+        return await self._store.get_into(*wanted)
 
 
 class StoredObject:
@@ -288,7 +300,7 @@ async def open_object(store: FragmentStore, map_: FragmentMap, key: bytes) -> St
     return StoredObject(store, ObjectDecoder(map_, key, last), key)
 
 
-async def gather(fetch: FetchFragment, cids: Sequence[Cid], needed: int) -> Fragments:
+async def gather(fetch: FetchFragment[T], names: Sequence[T], needed: int) -> Fragments:
     """Fetch `needed` fragments of a segment, those that come first.
 
     Others are fetched instead of those that are lost or take much longer than the first one.
@@ -296,12 +308,12 @@ async def gather(fetch: FetchFragment, cids: Sequence[Cid], needed: int) -> Frag
     Raises Unavailable(`object_unavailable`).
     """
     found: dict[int, Bytes] = {}
-    left, running, first = iter(enumerate(cids)), needed, trio.Event()
+    left, running, first = iter(enumerate(names)), needed, trio.Event()
 
     async def fetch_one() -> None:
         nonlocal running
-        for number, cid in left:
-            fragment = await fetch(cid)
+        for number, name in left:
+            fragment = await fetch(name)
             if fragment is not None:
                 found[number] = fragment
                 first.set()
@@ -320,7 +332,7 @@ async def gather(fetch: FetchFragment, cids: Sequence[Cid], needed: int) -> Frag
             running += 1
             nursery.start_soon(fetch_one)
     if len(found) < needed:
-        raise _unavailable(f"only {len(found)} of {len(cids)} fragments are left, {needed} needed")
+        raise _unavailable(f"only {len(found)} of {len(names)} fragments are left, {needed} needed")
     return found
 
 

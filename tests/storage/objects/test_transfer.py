@@ -46,9 +46,9 @@ class CountingStore(NodeStore):
         await super().put(cid, data)
         self.sent += is_fragment(cid)
 
-    async def get(self, cid: Cid) -> bytes | None:
+    async def get_into(self, cid: Cid, room: memoryview) -> memoryview | None:
         self.fetched += is_fragment(cid)
-        return await super().get(cid)
+        return await super().get_into(cid, room)
 
 
 @asynccontextmanager
@@ -95,14 +95,14 @@ async def test_a_provider_that_never_sends_delays_nobody(monkeypatch: pytest.Mon
     async with open_store() as (store, _):
         ended = await put(store)
         silent = {fragment_cid(row[0]) for row in ended.map.rows}
-        get = store.get
+        get = store.get_into
 
-        async def hang(cid: Cid) -> bytes | None:
+        async def hang(cid: Cid, room: memoryview) -> memoryview | None:
             if cid in silent:
                 await trio.sleep_forever()
-            return await get(cid)
+            return await get(cid, room)
 
-        monkeypatch.setattr(store, "get", hang)
+        monkeypatch.setattr(store, "get_into", hang)
         with trio.fail_after(60):
             assert await content(store, ended.cid) == DATA
 
@@ -124,6 +124,13 @@ async def test_an_upload_continues_where_it_broke_off() -> None:
         assert await content(store, ended.cid) == DATA
 
 
+@pytest.fixture
+def _patient(monkeypatch: pytest.MonkeyPatch) -> None:
+    """No spare fragment is fetched, however slow the machine is."""
+    monkeypatch.setattr("p2p_aios.storage.objects.transfer.SPARE_S", math.inf)
+
+
+@pytest.mark.usefixtures("_patient")
 async def test_a_download_continues_after_the_last_full_segment() -> None:
     async with open_store() as (store, _):
         stored = await find(store, (await put(store)).cid)
@@ -138,10 +145,16 @@ async def test_a_download_continues_after_the_last_full_segment() -> None:
         assert file.getvalue() == b""
 
 
-async def test_small_files_of_one_segment_share_its_fragments(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr("p2p_aios.storage.objects.transfer.SPARE_S", math.inf)
+async def test_a_blob_must_fit_into_its_room() -> None:
+    async with open_store() as (store, blobs):
+        cid, room = blobs.put(b"abc"), memoryview(bytearray(4))
+        assert await store.get_into(cid, room) == b"abc"
+        with pytest.raises(Invalid, match="answer_too_large"):
+            await store.get_into(cid, room[:2])
+
+
+@pytest.mark.usefixtures("_patient")
+async def test_small_files_of_one_segment_share_its_fragments() -> None:
     async with open_store() as (store, _):
         reader = (await find(store, (await put(store)).cid)).open_reader()
         store.fetched = 0
