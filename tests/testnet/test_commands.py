@@ -172,11 +172,13 @@ def test_children_use_one_thread_and_nobody_elses_cluster(
     made: Layout, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("RAY_ADDRESS", "10.0.0.1:6379")
+    monkeypatch.setenv("AIOS_CHECKPOINT", "other-chain.json")
     for stage in stages_of(made, read_plan(made)):
         for spec in stage:
             assert spec.environment["OMP_NUM_THREADS"] == "1"
             assert spec.environment["RAY_ENABLE_UV_RUN_RUNTIME_ENV"] == "0"
-            assert "RAY_ADDRESS" not in spec.environment
+            assert not {"RAY_ADDRESS", "AIOS_CHECKPOINT"} & {*spec.environment}
+            assert Path(spec.environment["AIOS_HOME"]).parent == made.root
 
 
 def test_a_damaged_genesis_has_its_code(tmp_path: Path) -> None:
