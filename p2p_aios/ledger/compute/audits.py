@@ -11,7 +11,8 @@ bond covers, with all others that it has at the same time.
 
 The number of open audits is limited. If all places are taken, a more valuable job gets the place
 of the cheapest one. So nobody can protect wrong outputs with cheap jobs of their own, whose inputs
-validators cannot fetch.
+validators cannot fetch. A decided audit only waits for late reports, so every job can take its
+place. Otherwise a busy chain would have no free places, and wrong outputs would be safe.
 """
 
 from dataclasses import dataclass, replace
@@ -63,6 +64,7 @@ AUDIT_BLOCKS: Final = 120
 SEALING_BLOCKS: Final = 40
 """When enough members have sealed an output, the others have so many blocks to do the same. After
 that, outputs are public, and nobody can tell a slow member from one that copies."""
+_DECIDED_OFFER: Final = Amount(0)
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,13 +162,23 @@ def open_reports(env: Environment, audit: JobAudit) -> None:
     env.events.append(ReportsOpened(audit.job))
 
 
+def release_place(state: State, audit: JobAudit) -> None:
+    """The audit is decided. It keeps its place only until another job needs it."""
+    index = state.require(AUDIT_INDEX)
+    entries = tuple(
+        replace(due, offer=_DECIDED_OFFER) if due.id == audit.job else due for due in index.open
+    )
+    state.put(AUDIT_INDEX, b"", replace(index, open=entries))
+
+
 def _choose(env: Environment, job: ComputeJob) -> None:
     state = env.state
     assert job.worker is not None
     assert job.receipt is not None
     seed = draw_seed("audit", state.require(CHAIN).mix, job.id)
     is_drawn = _is_drawn(seed, job.order, state.require(WORKERS, job.worker).bond)
-    if not is_drawn or not _make_room(env, value_of(job.order)):
+    offer = Amount(max(value_of(job.order), _DECIDED_OFFER + 1))
+    if not is_drawn or not _make_room(env, offer):
         change_duties(env, job.worker, audits=-1)
         _forget_standing(state, job)
         return
@@ -174,7 +186,7 @@ def _choose(env: Environment, job: ComputeJob) -> None:
     audit = JobAudit(job.id, job.worker, job.receipt.output, env.context.epoch)
     state.put(AUDITS, job.id, audit)
     index = state.require(AUDIT_INDEX)
-    due = Due(until, job.id, value_of(job.order))
+    due = Due(until, job.id, offer)
     state.put(AUDIT_INDEX, b"", replace(index, open=with_due(index.open, due)))
     env.events.append(AuditOpened(job.id, job.worker, until))
 

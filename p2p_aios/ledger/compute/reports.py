@@ -20,6 +20,7 @@ from p2p_aios.ledger.compute.audits import (
     JobAudit,
     await_seals,
     open_reports,
+    release_place,
 )
 from p2p_aios.ledger.compute.records import JOBS
 from p2p_aios.ledger.compute.workers import change_duties, strike_worker
@@ -139,6 +140,7 @@ def _decide(env: Environment, audit: JobAudit) -> None:
             forfeit_reputation(env.state, audit.worker, kind)
         env.events.append(WorkerStruck(audit.job, audit.worker, lost))
     change_duties(env, audit.worker, audits=-1)
+    release_place(env.state, audit)
 
 
 def _judge(env: Environment, audit: JobAudit, finding: AuditFinding) -> None:

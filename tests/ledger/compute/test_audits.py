@@ -209,6 +209,21 @@ def test_a_valuable_job_takes_the_place_of_a_cheap_one(monkeypatch: pytest.Monke
     assert sum(each.audits for each in registered_workers(State(world.state))) == 1
 
 
+@pytest.mark.parametrize("order", [CHEAP, ORDER])
+def test_a_decided_audit_gives_its_place_to_any_job(
+    monkeypatch: pytest.MonkeyPatch, order: SubmitJob
+) -> None:
+    """Else all places are taken on a busy chain, and wrong outputs are safe."""
+    monkeypatch.setattr("p2p_aios.ledger.compute.audits.AUDITS_OPEN_MAX", 1)
+    world, decided = audited()
+    audit(world, decided, RIGHT, 0, 1, 2)
+    wrong = finish_job(world, WRONG, order)
+    world.block()
+    assert [event.job for event in world.found(AuditOpened)] == [wrong]
+    audit(world, wrong, RIGHT, 0, 1, 2)
+    assert world.found(WorkerStruck) == [WorkerStruck(wrong, WORKERS[0].address, WORKER_BOND)]
+
+
 def test_no_block_decides_about_many_audits(monkeypatch: pytest.MonkeyPatch) -> None:
     """Else a thousand results in one block delay the next one by half a second."""
     monkeypatch.setattr("p2p_aios.ledger.compute.audits.CHOSEN_PER_BLOCK", 1)
