@@ -161,10 +161,11 @@ def _open_file(place: DataPlace, order: PumpOrder, readers: int) -> DataSource:
 
         return ParquetSource(path, readers)
     from p2p_aios.pump.reading.csv_format import CsvFormat, find_separator
-    from p2p_aios.pump.reading.lines import JsonLines, LineFile
+    from p2p_aios.pump.reading.json_format import JsonLines
+    from p2p_aios.pump.reading.lines import LineFile
 
     if place.dialect == "jsonl":
-        return LineFile(path, JsonLines(), order.text, readers)
+        return LineFile(path, JsonLines(order.text), order.text, readers)
     return LineFile(path, CsvFormat(find_separator(path)), order.text, readers)
 
 

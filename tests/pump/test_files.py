@@ -128,6 +128,44 @@ def test_a_refusal_names_its_cause(tmp_path: Path, name: str, data: bytes, cause
         pump(tmp_path / name, tmp_path / "out")
 
 
+@pytest.mark.parametrize(
+    ("written", "expected"),
+    [
+        (["18446744073709551615", "1"], ["18446744073709551615", "1"]),
+        (["0.5", "-9007199254740993", "null"], ["0.5", "-9007199254740993", None]),
+        (['{"b": [18446744073709551615]}'], ['{"b": [18446744073709551615]}']),
+        (["9007199254740993"], [9007199254740993]),
+        (["1e300", "9007199254740992"], [1e300, 2.0**53]),
+    ],
+)
+def test_integers_of_json_keep_their_digits(
+    tmp_path: Path, written: list[str], expected: list[object]
+) -> None:
+    (tmp_path / "t.jsonl").write_text("".join(f'{{"a": {each}, "c": 0.1}}\n' for each in written))
+    made = pump(tmp_path / "t.jsonl", tmp_path / "out")
+    assert rows_of(tmp_path / "out", made) == [(each, 0.1) for each in expected]
+
+
+@pytest.mark.parametrize("later", ["9007199254740993", "true", "[1]"])
+def test_a_later_json_value_that_does_not_fit_can_be_read_as_text(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch, later: str
+) -> None:
+    monkeypatch.setattr(reading, "FIRST_BYTES", 16)
+    (tmp_path / "t.jsonl").write_text(f'{{"a": 0.50}}\n\n{{"a": {later}}}\n')
+    with pytest.raises(Invalid, match=r"value_unfit.*--text a"):
+        pump(tmp_path / "t.jsonl", tmp_path / "refused")
+    made = pump(tmp_path / "t.jsonl", tmp_path / "out", text=("a",))
+    assert rows_of(tmp_path / "out", made) == [("0.50",), (later,)]
+
+
+def test_json_with_words_among_numbers_can_be_read_as_text(tmp_path: Path) -> None:
+    (tmp_path / "t.jsonl").write_text('{"n": 1, "a": 7}\n{"n": 2, "a": "ü"}\n')
+    with pytest.raises(Invalid, match=r"value_unfit.*--text a"):
+        pump(tmp_path / "t.jsonl", tmp_path / "refused")
+    made = pump(tmp_path / "t.jsonl", tmp_path / "out", text=("a",))
+    assert rows_of(tmp_path / "out", made) == [(1, "7"), (2, "ü")]
+
+
 def test_one_column_can_be_null(tmp_path: Path) -> None:
     (tmp_path / "t.csv").write_bytes(b"a\r\n1\r\n\r\n2")
     made = pump(tmp_path / "t.csv", tmp_path / "out")

@@ -9,6 +9,7 @@ from typing import Final
 
 import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 import pyarrow.csv
 from numpy.typing import NDArray
 
@@ -33,11 +34,20 @@ class CsvFormat:
     separator: str = ","
     dialect: str = "csv"
 
-    @property
-    def codes(self) -> dict[str, str]:
+    def altered(self, found: pa.Table, data: bytes) -> list[str]:
         # Semicolons are usual in countries where 1.234 means 1234.
         unclear = [_THOUSANDS] if self.separator == ";" else []
-        return {"int64": _CODE, "double": "|".join([_CODE, _TOO_EXACT, *unclear])}
+        codes = {pa.int64(): _CODE, pa.float64(): "|".join([_CODE, _TOO_EXACT, *unclear])}
+        patterns = {field.name: codes[field.type] for field in found.schema if field.type in codes}
+        if not patterns or not found.num_rows:
+            return []
+        names = found.column_names
+        written = self.parse(data, names, pa.schema([(name, pa.string()) for name in names]))
+        return [
+            name
+            for name, pattern in patterns.items()
+            if pc.any(pc.match_substring_regex(written[name], pattern)).as_py()
+        ]
 
     def end_of(self, block: bytes) -> int:
         ends = self._ends_of(block)

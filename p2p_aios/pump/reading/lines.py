@@ -4,16 +4,12 @@ The first records decide the columns and their types. If a number would lose dig
 zeros in `00123`, its column is read as text.
 """
 
-import io
 import re
 from collections.abc import Callable, Iterator, Sequence
-from dataclasses import dataclass
 from pathlib import Path
 from typing import Final, Protocol, TypeVar
 
 import pyarrow as pa
-import pyarrow.compute as pc
-import pyarrow.json
 
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.ranges import Bound
@@ -37,10 +33,6 @@ class LineFormat(Protocol):
     @property
     def dialect(self) -> str: ...
 
-    @property
-    def codes(self) -> dict[str, str]:
-        """By type, a pattern of the texts that it would not give back, such as `00123`."""
-
     def end_of(self, block: bytes) -> int:
         """Where the last whole record ends; 0 if there is none."""
 
@@ -50,31 +42,8 @@ class LineFormat(Protocol):
     def parse(self, data: bytes, names: Sequence[str], schema: pa.Schema | None) -> pa.Table:
         """Records as a table; without a schema, with guessed types. Raises ValueError."""
 
-
-@dataclass(frozen=True, slots=True)
-class JsonLines:
-    """One JSON object a line."""
-
-    dialect: str = "jsonl"
-
-    @property
-    def codes(self) -> dict[str, str]:
-        return {}
-
-    def end_of(self, block: bytes) -> int:
-        return block.rfind(b"\n") + 1
-
-    def header(self, _block: bytes) -> tuple[int, list[str]]:
-        return 0, []
-
-    def parse(self, data: bytes, _names: Sequence[str], schema: pa.Schema | None) -> pa.Table:
-        options = pa.json.ParseOptions(
-            explicit_schema=schema,
-            unexpected_field_behavior="error" if schema else "infer",
-            newlines_in_values=False,
-        )
-        reading = pa.json.ReadOptions(use_threads=False, block_size=max(len(data), 1))
-        return pa.json.read_json(io.BytesIO(data), reading, options)
+    def altered(self, found: pa.Table, data: bytes) -> list[str]:
+        """Columns that `parse` read as numbers, although they lose something, as `00123` does."""
 
 
 class LineFile:
@@ -111,27 +80,13 @@ class LineFile:
     def _decide(self, found: pa.Table, records: bytes, text: Sequence[str]) -> pa.Schema:
         """The types of the columns."""
         kinds = {field.name: _settled(field.type) for field in found.schema}
-        as_text = {*text, *self._codes(found, records)}
+        as_text = {*text, *self._altered(found, records, self._start)}
         return pa.schema(
             [(name, pa.string() if name in as_text else kind) for name, kind in kinds.items()]
         )
 
-    def _codes(self, found: pa.Table, records: bytes) -> list[str]:
-        """Columns of CSV that were read as numbers, but would lose something, as `00123`."""
-        patterns = {
-            field.name: self._form.codes[str(field.type)]
-            for field in found.schema
-            if str(field.type) in self._form.codes
-        }
-        if not patterns or not found.num_rows:
-            return []
-        plain = pa.schema([(name, pa.string()) for name in self._names])
-        written = self._form.parse(records, self._names, plain)
-        return [
-            name
-            for name, pattern in patterns.items()
-            if pc.any(pc.match_substring_regex(written[name], pattern)).as_py()
-        ]
+    def _altered(self, found: pa.Table, data: bytes, start: int) -> list[str]:
+        return self._guard(lambda: self._form.altered(found, data), start)
 
     @property
     def is_protected(self) -> bool:
@@ -152,8 +107,8 @@ class LineFile:
         data = self._bytes_of(start, int(high[0]) if high else self._size)
         if data.strip():
             found = self._guard(lambda: self._form.parse(data, self._names, self._schema), start)
-            if codes := self._codes(found, data):
-                raise unfit(codes[0])
+            if altered := self._altered(found, data, start):
+                raise unfit(altered[0])
             yield found
 
     def sample(self, _number: int) -> pa.Table:
@@ -193,7 +148,7 @@ class LineFile:
             raise self._malformed(why) from None
         except QuoteOpen:
             raise self._malformed(f"has a quote after byte {start} that is not closed") from None
-        except pa.ArrowInvalid as error:
+        except (ValueError, ArithmeticError, RecursionError) as error:
             misfit, uneven = _MISFIT.search(str(error)), _UNEVEN.match(str(error))
         if uneven is not None:
             row, expected, found = uneven.groups()
@@ -202,7 +157,7 @@ class LineFile:
                 f"has {found} values instead of {expected} in row {row} after {after}: "
                 f"{_HEADER_FIRST}, and each row needs all columns"
             )
-        if misfit is not None and self._names:
+        if misfit is not None and (misfit[2] or self._names):
             raise unfit(misfit[2] or self._names[int(misfit[1])])
         raise self._misfit(start)
 
