@@ -90,6 +90,7 @@ def test_a_later_value_of_another_type_is_no_silent_loss(
         ("", "\t", "\n"),
         ("", ",", "\r"),
         ("\n", ",", "\n"),
+        ('"sep=|"\n', "|", "\n"),
         ("\ufeffsep=|\r\n", "|", "\r\n"),
     ],
 )
@@ -105,8 +106,9 @@ def test_csv_of_spreadsheets_and_people(
 
 def test_unclear_numbers_stay_text(tmp_path: Path) -> None:
     texts = ("0x1F", " 007", "12345678901234567.25", "1.234", "1,5")
+    texts += ("9007199254740993.0", "1e400", "1e-400")
     numbers = ("0.30000000000000004", "1.000000000000000056e-01")
-    (tmp_path / "t.csv").write_text("a;b;c;d;e;f;g\n" + ";".join(texts + numbers))
+    (tmp_path / "t.csv").write_text("a;b;c;d;e;f;g;h;i;j\n" + ";".join(texts + numbers))
     made = pump(tmp_path / "t.csv", tmp_path / "out")
     assert rows_of(tmp_path / "out", made) == [(*texts, *map(float, numbers))]
 
@@ -115,6 +117,10 @@ def test_unclear_numbers_stay_text(tmp_path: Path) -> None:
     ("name", "data", "cause"),
     [
         ("t.csv", b"", "is empty"),
+        ("t.csv", b"name;price, EUR\nA;1,5\n", "name the separator"),
+        ("t.csv", b'a,b\n1,"x\n2,y\n3,"z\n4,w\n', "not closed"),
+        ("t.csv", b"Report\na;b\n1;2\n", "without a title"),
+        ("t.csv", "a,b\n1,2\n".encode("utf-16-le"), "not UTF-8"),
         ("t.csv", b'a,b\n1,"open\n2,x\n', "not closed"),
         ("t.csv", b"Report\na,b\n1,2\n", "2 values instead of 1 in row 1 after the header"),
         ("t.csv", b"a\n\xfc\n", "not UTF-8 near byte 2"),
@@ -164,6 +170,18 @@ def test_json_with_words_among_numbers_can_be_read_as_text(tmp_path: Path) -> No
         pump(tmp_path / "t.jsonl", tmp_path / "refused")
     made = pump(tmp_path / "t.jsonl", tmp_path / "out", text=("a",))
     assert rows_of(tmp_path / "out", made) == [(1, "7"), (2, "ü")]
+
+
+def test_the_rows_decide_between_two_separators(tmp_path: Path) -> None:
+    (tmp_path / "t.csv").write_text("name;price, EUR, net\nA;1,5\n")
+    made = pump(tmp_path / "t.csv", tmp_path / "out")
+    assert rows_of(tmp_path / "out", made) == [("A", "1,5")]
+
+
+def test_a_part_with_only_nulls_is_kept(tmp_path: Path) -> None:
+    (tmp_path / "t.csv").write_text("a\n1\n" + "\n" * 9)
+    made = pump(tmp_path / "t.csv", tmp_path / "out", part_rows=2)
+    assert rows_of(tmp_path / "out", made) == [(1,), *[(None,)] * 9]
 
 
 def test_one_column_can_be_null(tmp_path: Path) -> None:

@@ -105,7 +105,8 @@ class LineFile:
     def read(self, _number: int, low: Bound | None, high: Bound | None) -> Iterator[pa.Table]:
         start = int(low[0]) if low else self._start
         data = self._bytes_of(start, int(high[0]) if high else self._size)
-        if data.strip():
+        # In CSV with one column, an empty line is a row.
+        if data.strip() or (data and self.dialect == "csv" and len(self._names) == 1):
             found = self._guard(lambda: self._form.parse(data, self._names, self._schema), start)
             if altered := self._altered(found, data, start):
                 raise unfit(altered[0])
