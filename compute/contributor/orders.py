@@ -38,6 +38,8 @@ from p2p_aios.types.learning_work import RevealSlice, TrainRound
 from p2p_aios.types.proof import StateProof
 from p2p_aios.units import Address, Hash
 
+FOLLOWED: Final = "followed.json"
+"""File with the checkpoint from which the stored committee was proven."""
 TRUSTED: Final = "trusted.json"
 """File in a worker's folder with the newest committee that it has checked."""
 RETRY_S: Final = 3.0
@@ -190,13 +192,15 @@ class ProvenOrders:
         """Store the committee for the next start, because nodes do not keep old committees."""
         if trusted is None or trusted == self._kept:
             return
-        replace_file(self._source.folder / TRUSTED, json.dumps(schema.to_json(trusted)).encode())
+        _write_committee(self._source.folder / TRUSTED, trusted)
+        if self._source.checkpoint is not None:
+            _write_committee(self._source.folder / FOLLOWED, self._source.checkpoint)
         self._kept = trusted
 
 
 async def _open(source: ChainSource) -> Client:
     """Raises Invalid: `chain_differs`, `checkpoint_malformed`; and as `Client.chain`."""
-    trusted: Trusted | Genesis | None = source.checkpoint or read_trusted(source.folder)
+    trusted: Trusted | Genesis | None = choose_start(source)
     if trusted is None:
         async with Client(source.url, source.token) as client:
             trusted = (await client.chain())[1]
@@ -204,6 +208,22 @@ async def _open(source: ChainSource) -> Client:
     if found != source.chain_id:
         raise Invalid("chain_differs", f"{source.url} or the checkpoint has chain {found.hex()}")
     return Client(source.url, source.token, checked=trusted)
+
+
+def choose_start(source: ChainSource) -> Trusted | None:
+    """The stored committee, unless the owner has named another checkpoint since it was proven.
+
+    An old checkpoint is no start, because nodes do not keep the proofs that lead on from it.
+    Raises Invalid(`checkpoint_malformed`).
+    """
+    path = source.folder / FOLLOWED
+    if source.checkpoint is None or (path.exists() and read_checkpoint(path) == source.checkpoint):
+        return read_trusted(source.folder) or source.checkpoint
+    return source.checkpoint
+
+
+def _write_committee(path: Path, trusted: Trusted) -> None:
+    replace_file(path, json.dumps(schema.to_json(trusted)).encode())
 
 
 def read_trusted(folder: Path) -> Trusted | None:

@@ -113,7 +113,8 @@ def root(
         typer.Option(
             metavar="FILE",
             help="Committee from `aios node checkpoint`, of a node that you trust. Then the node "
-            "must prove what it says. Default: $AIOS_CHECKPOINT, then the profile.",
+            "must prove what it says. Commands may renew the file with a later committee. "
+            "Default: $AIOS_CHECKPOINT, then the profile.",
         ),
     ] = None,
     is_json: Annotated[

@@ -10,7 +10,14 @@ from unittest import mock
 import pytest
 import trio
 
-from compute.contributor.orders import TRUSTED, ChainSource, DueSlice, ProvenOrders, read_trusted
+from compute.contributor.orders import (
+    TRUSTED,
+    ChainSource,
+    DueSlice,
+    ProvenOrders,
+    choose_start,
+    read_trusted,
+)
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.merkle import merkle_root
 from p2p_aios.errors import Invalid, Trait, Unavailable
@@ -18,6 +25,7 @@ from p2p_aios.ledger.learning.records import ROUNDS, TASKS, round_key
 from p2p_aios.ledger.lookup import list_open_jobs, read_round
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.rpc.history import prove_state
+from p2p_aios.sdk.checkpoint import renew_checkpoint
 from p2p_aios.sdk.light import LightClient
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import JobKind, RegisterWorker, SubmitJob
@@ -92,6 +100,21 @@ async def test_the_submitter_is_who_the_chain_says(world: World) -> None:
     kept = read_trusted(world.source.folder)
     assert kept is not None
     assert kept.chain_id == FOUNDERS.chain_id
+
+
+async def test_only_a_new_checkpoint_replaces_the_proven_committee(world: World) -> None:
+    source = world.source
+    for _ in range(2):  # The first start gives the checkpoint of the second one.
+        source = replace(source, checkpoint=read_trusted(source.folder))
+        orders = ProvenOrders(source)
+        await orders.wait_proven()
+        await orders.aclose()
+    old = source.checkpoint
+    assert old is not None
+    new, proven = (replace(old, committee=replace(old.committee, epoch=each)) for each in (5, 9))
+    renew_checkpoint(source.folder / TRUSTED, proven)
+    assert choose_start(source) == proven
+    assert choose_start(replace(source, checkpoint=new)) == new
 
 
 async def test_an_order_is_read_once_but_its_round_each_time(
