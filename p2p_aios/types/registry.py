@@ -2,11 +2,12 @@
 
 from dataclasses import dataclass
 
+from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.types.action import Action
 from p2p_aios.types.committee import PeerIdBytes
 from p2p_aios.types.event import Event
 from p2p_aios.types.vote import Vote
-from p2p_aios.units import Address, Amount, Epoch, Hash, PublicKey
+from p2p_aios.units import Address, Amount, Epoch, Hash, PublicKey, Signature
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,10 +38,17 @@ class RegisterValidator(Action, tag=5):
     """Account that receives its rewards, and its bond when it leaves."""
     peer_id: PeerIdBytes
     """Identity of its node on the peer-to-peer network."""
+    peer_proof: Signature
+    """Of `peer_claim`, with the key in the peer id. So nobody can claim the node of others."""
     anchor: Hash
     """Last element of its first beacon chain: see `SetBeaconAnchor`."""
     bond: Amount
     """Units that the sender locks. Other places are given up for a higher bond."""
+
+
+def peer_claim(chain_id: Hash, validator: Address) -> Hash:
+    """What a node signs with its peer key, to say that it belongs to this validator."""
+    return signing_digest("peer-claim", chain_id, validator)
 
 
 @dataclass(frozen=True, slots=True)

@@ -126,7 +126,7 @@ async def test_the_node_connects_to_a_provider_for_a_blob(
         scene.peer.requests.serve(note)
         provider.requests.serve(Answering(scene.blobs._chain, scene.theirs).answer)
         cid, address = scene.theirs.put(DATA), parse_address(provider.addresses[0])
-        monkeypatch.setattr(scene.blobs._holders, "find", lambda *_: {address.peer: address})
+        monkeypatch.setattr(scene.blobs._holders, "find", lambda *_: {address.peer: {address}})
         assert await scene.blobs.fetch(cid) == DATA
         assert asked == []
 

@@ -10,7 +10,7 @@ from p2p_aios.ledger.lookup import read_committee, read_validator
 from p2p_aios.network.identity import peer_id_of
 from p2p_aios.node.identity import NodeKeys
 from p2p_aios.types.committee import Member as Seated
-from p2p_aios.types.registry import BackValidator, RegisterValidator, RetireValidator
+from p2p_aios.types.registry import BackValidator, RegisterValidator, RetireValidator, peer_claim
 from p2p_aios.units import Address, Amount
 from tests.live.node_cluster import Cluster, Member, open_cluster
 from tests.live.test_node_cluster import BRISK, proposers
@@ -37,6 +37,7 @@ async def test_a_newcomer_gets_a_seat_and_a_founder_leaves(tmp_path: Path) -> No
             NEWCOMER.public_key,
             ALICE.address,
             peer_id_of(PEER.secret),
+            PEER.sign_digest(peer_claim(cluster.founders.chain_id, NEWCOMER.address)),
             chain.anchor,
             PARAMS.validator_bond_min,
         )

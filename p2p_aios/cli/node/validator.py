@@ -21,7 +21,7 @@ from p2p_aios.crypto.beacon import beacon_chain, beacon_seed
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.registry.queries import Validators
-from p2p_aios.types.registry import BackValidator, RegisterValidator, RetireValidator
+from p2p_aios.types.registry import BackValidator, RegisterValidator, RetireValidator, peer_claim
 from p2p_aios.units import Address, Amount, format_amount, parse_amount
 
 app = typer.Typer(
@@ -86,7 +86,7 @@ def register(
             "validator_key_missing",
             f"{config} names no validator_key; `aios node init --validator` makes one",
         )
-    _, genesis = ask(lambda client: client.chain())
+    chain_id, genesis = ask(lambda client: client.chain())
     locked = Amount(genesis.params.validator_bond_min if bond is None else bond)
     account = ask(lambda client: client.account(key.address))
     if account.balance <= locked:
@@ -98,8 +98,14 @@ def register(
         )
     seed = beacon_seed(key.secret, genesis.network)
     chain = beacon_chain(seed, genesis.params.beacon_chain_length)
+    proof = identity.peer.sign_digest(peer_claim(chain_id, key.address))
     action = RegisterValidator(
-        key.public_key, Address(owner), peer_id_of(identity.peer.secret), chain.anchor, locked
+        key.public_key,
+        Address(owner),
+        peer_id_of(identity.peer.secret),
+        proof,
+        chain.anchor,
+        locked,
     )
     submit(Signing(fee=fee, no_wait=no_wait, timeout_s=timeout_s), action, key=key)
 

@@ -59,7 +59,7 @@ def _is_free(here: Situation, sender: Address, action: SetBeaconAnchor) -> bool:
 
 
 def _check_registration(here: Situation, sender: Address, action: RegisterValidator) -> None:
-    check_registration(here.state, here.params, sender, action)
+    check_registration(here.state, here.params, here.chain_id, sender, action)
 
 
 def _bond(_: Situation, __: Address, action: RegisterValidator) -> int:

@@ -14,7 +14,7 @@ from bisect import insort
 from dataclasses import replace
 from typing import Final
 
-from p2p_aios.crypto.keys import address_of
+from p2p_aios.crypto.keys import address_of, is_signed
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.money.accounts import credit, debit
@@ -42,8 +42,9 @@ from p2p_aios.types.registry import (
     ValidatorLeft,
     ValidatorRegistered,
     ValidatorRetired,
+    peer_claim,
 )
-from p2p_aios.units import Address, Amount, Epoch, format_amount
+from p2p_aios.units import Address, Amount, Epoch, Hash, PublicKey, format_amount
 
 PEER_ID_HEAD: Final = bytes.fromhex("002508021221")
 """A peer id contains the public key itself, encoded as libp2p does it."""
@@ -53,10 +54,10 @@ FIXED_EPOCHS: Final = 1
 
 
 def check_registration(
-    state: State, params: Params, sender: Address, action: RegisterValidator
+    state: State, params: Params, chain_id: Hash, sender: Address, action: RegisterValidator
 ) -> None:
     """Raises Invalid: `key_mismatch`, `validator_key_used`, `validator_peer_malformed`,
-    `peer_id_taken`, `bond_too_low`, `validator_places_taken`."""
+    `peer_id_taken`, `peer_proof_wrong`, `bond_too_low`, `validator_places_taken`."""
     if address_of(action.public_key) != sender:
         raise Invalid("key_mismatch", "sign the registration with the key of the validator")
     if state.get(VALIDATORS, sender) is not None:
@@ -69,6 +70,9 @@ def check_registration(
         raise Invalid("validator_peer_malformed", "this is not the peer id of a secp256k1 key")
     if state.get(PEER_CLAIMS, action.peer_id) is not None:
         raise Invalid("peer_id_taken", "another validator has this peer id; make a new peer key")
+    peer_key = PublicKey(action.peer_id.removeprefix(PEER_ID_HEAD))
+    if not is_signed(peer_key, peer_claim(chain_id, sender), action.peer_proof):
+        raise Invalid("peer_proof_wrong", "the key of this peer id has not signed for the sender")
     if action.bond < params.validator_bond_min:
         raise Invalid(
             "bond_too_low",
@@ -84,7 +88,7 @@ def register_validator(env: Environment, sender: Address, action: RegisterValida
     Raises as `check_registration`, and Invalid(`funds_insufficient`).
     """
     state = env.state
-    check_registration(state, env.context.params, sender, action)
+    check_registration(state, env.context.params, env.context.chain_id, sender, action)
     least = _place_to_take(state, action.bond)
     if least is not None:
         _depart(env, least)

@@ -221,7 +221,7 @@ class BlobService:
     ) -> None:
         """Fetch a blob from a peer, first from those that should have it."""
         holders = self._holders.find(cid, providers)
-        if addresses := [each for each in holders.values() if each is not None]:
+        if addresses := [each for named in holders.values() for each in named]:
             visits = self._network.visits
             await visits.connect(filter(visits.allows, addresses))
         await self._puller.pull_into(file, cid, bytes_max, rounds, holders)

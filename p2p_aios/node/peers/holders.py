@@ -56,10 +56,11 @@ class Holders:
         if len(self._homes) > HOMES_MAX:
             del self._homes[next(iter(self._homes))]
 
-    def find(
-        self, cid: Cid, providers: Collection[Address] = ()
-    ) -> dict[bytes, PeerAddress | None]:
-        """The providers by peer id, with their addresses. None: the chain does not know it.
+    def find(self, cid: Cid, providers: Collection[Address] = ()) -> dict[bytes, set[PeerAddress]]:
+        """The providers by peer id, with the addresses that the chain knows.
+
+        A provider can name the peer id of another one. So all addresses count, and the handshake
+        shows which one is right.
 
         providers: those that should have the blob, if the caller knows them from a deal. Otherwise
         the chain tells it. Empty if the chain or this node does not know the file.
@@ -67,7 +68,11 @@ class Holders:
         with self._chain.state() as reader:
             known = providers or self._providers(reader, cid)
             found = [_locate(reader, each) for each in known]
-        return {peer: address for peer, address in found if peer}
+        addresses: dict[bytes, set[PeerAddress]] = {peer: set() for peer, _ in found if peer}
+        for peer, address in found:
+            if address is not None:
+                addresses[peer].add(address)
+        return addresses
 
     def node_of(self, home: Address) -> bytes:
         """Peer id of a validator's node. Empty if the chain does not know it."""

@@ -8,23 +8,29 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.ledger.lookup import read_committee, read_validator
 from p2p_aios.ledger.registry import registration
 from p2p_aios.ledger.registry.registration import PEER_ID_HEAD
+from p2p_aios.types.genesis import chain_id
 from p2p_aios.types.registry import (
     RegisterValidator,
     RetireValidator,
     ValidatorLeft,
     ValidatorRetired,
+    peer_claim,
 )
-from p2p_aios.units import AIOS, Address, Amount, Epoch, Hash
+from p2p_aios.units import AIOS, ZERO_HASH, Address, Amount, Epoch, Hash
 from tests.ledger.registry.test_committees import NOTARIZE_A, NOTARIZE_B, report
-from tests.ledger.world import ALICE, BOB, PARAMS, VALIDATORS, World, key
+from tests.ledger.world import ALICE, BOB, PARAMS, VALIDATORS, World, key, make_genesis
 
 NEWCOMER = key("newcomer")
+CHAIN_ID = chain_id(make_genesis())
 BOND = PARAMS.validator_bond_min
 
 
 def registration_of(validator: KeyPair, **changes: object) -> RegisterValidator:
     peer = PEER_ID_HEAD + validator.public_key
-    action = RegisterValidator(validator.public_key, BOB.address, peer, Hash(b"a" * 32), BOND)
+    proof = validator.sign_digest(peer_claim(CHAIN_ID, validator.address))
+    action = RegisterValidator(
+        validator.public_key, BOB.address, peer, proof, Hash(b"a" * 32), BOND
+    )
     return replace(action, **changes)  # type: ignore[arg-type]
 
 
@@ -74,6 +80,7 @@ def test_who_retires_keeps_the_seats_that_are_fixed() -> None:
         ({"bond": Amount(BOND - 1)}, "bond_too_low"),
         ({"public_key": ALICE.public_key}, "key_mismatch"),
         ({"peer_id": b"peer"}, "validator_peer_malformed"),
+        ({"peer_proof": BOB.sign_digest(peer_claim(ZERO_HASH, BOB.address))}, "peer_proof_wrong"),
         ({"bond": Amount(10**6 * AIOS)}, "funds_insufficient"),
     ],
 )
@@ -128,3 +135,14 @@ def test_if_all_places_are_taken_only_influence_and_higher_bonds_keep_them(
     assert world.do((late, registration_of(late, bond=Amount(BOND + 1)))) == ("ok",)
     (retired,) = world.found(ValidatorRetired)
     assert retired.validator == NEWCOMER.address
+
+
+def test_nobody_can_claim_the_peer_id_of_a_node_that_has_not_registered_yet() -> None:
+    world, honest = World(), registration_of(NEWCOMER)
+    world.fund(NEWCOMER)
+    stolen = registration_of(BOB, peer_id=honest.peer_id)
+    copied = replace(honest, public_key=BOB.public_key)
+    no_key = registration_of(BOB, peer_id=PEER_ID_HEAD + bytes(33))
+    for claim in (stolen, copied, no_key):
+        assert world.do((BOB, claim)) == ("peer_proof_wrong",)
+    assert world.do((NEWCOMER, honest)) == ("ok",)

@@ -67,13 +67,13 @@ def test_the_chain_leads_to_the_provider_of_each_fragment() -> None:
     pledges = [read_validator(world.state, each.holder) for each in cloud.deal(deal).columns]
     known = [None if each is None else each.peer_id for each in pledges]
     assert known.count(None) == 1
-    assert holders.find(map_cid) == {each: None for each in known if each is not None}
+    assert holders.find(map_cid) == {each: set() for each in known if each is not None}
     fragments = [fragment_cid(root) for root in map_.rows[17]]
     assert [holders.find(each) for each in fragments] == [{}] * 4, "the map is not known yet"
     assert holders.map_limit(map_cid) == map_bytes_max(1, 4), "not what strangers like to send"
     assert holders.map_limit(fragments[0]) == holders.map_limit(cid("no file")) == 0
     holders.remember(map_cid, schema.encode(map_))
-    places = [{} if each is None else {each: None} for each in known]
+    places = [{} if each is None else {each: set()} for each in known]
     assert [holders.find(each) for each in fragments] == places
     file = world.state.pop(FILES.prefix + map_cid)
     assert [holders.find(each) for each in fragments] == [{}] * 4
@@ -86,7 +86,7 @@ def test_the_chain_leads_to_the_provider_of_each_fragment() -> None:
     assert world.do((provider, terms)) == ("ok",)
     address = parse_address(node)
     lost = fragments[known.index(None)]
-    assert holders.find(lost) == {address.peer: address}
+    assert holders.find(lost) == {address.peer: {address}}
     assert holders.find(lost, [VALIDATORS[0].address]) != holders.find(lost), "the caller knows"
 
 
@@ -98,7 +98,7 @@ def test_what_a_contributor_has_made_is_at_its_home(monkeypatch: pytest.MonkeyPa
     for update, validator in zip(updates, VALIDATORS, strict=False):
         holders.expect(update, validator.address)
     homes = [read_validator(world.state, validator.address) for validator in VALIDATORS[1:3]]
-    expected = [{home.peer_id: None} for home in homes if home is not None]
+    expected = [{home.peer_id: set()} for home in homes if home is not None]
     assert [holders.find(update) for update in updates] == [{}, *expected]
 
 
@@ -114,6 +114,18 @@ def test_nobody_hides_the_providers_of_a_file_by_claiming_to_have_made_it() -> N
     assert len(providers) == 4
     holders.expect(file, VALIDATORS[0].address)
     assert set(holders.find(file)) == providers
+
+
+def test_nobody_hides_the_address_of_a_provider_by_naming_its_peer_id() -> None:
+    world = World()
+    cloud = Cloud(world, VALIDATORS[:2])
+    cloud.offer()
+    peer = peer_id_of(ALICE.secret)
+    nodes = [f"/ip4/203.0.113.{host}/tcp/1/p2p/{format_peer(peer)}" for host in (1, 2)]
+    for provider, node in zip(cloud.keys, nodes, strict=True):
+        world.last_id(provider, replace(cloud.provider(provider).offer, node=node))
+    found = Holders(chain_of(world)).find(CID, [each.address for each in cloud.keys])
+    assert found == {peer: {*map(parse_address, nodes)}}
 
 
 class Crowd:

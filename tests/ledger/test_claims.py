@@ -1,0 +1,36 @@
+"""Actions that name a key or a node: nobody may gain by naming that of somebody else.
+
+A new field of this kind fails here, until somebody has thought about a false claim.
+"""
+
+import re
+from collections.abc import Iterator
+from dataclasses import is_dataclass
+from typing import Any, Final, get_args, get_type_hints
+
+from p2p_aios.ledger.chapters import RULEBOOK
+
+CLAIMS: Final = {
+    "Grant.reader": "a gift: it binds the reader to nothing",
+    "OfferStorage.node": "reserves nothing; readers try all addresses that are named for a peer",
+    "RegisterValidator.peer_id": "its key signs the sender's address",
+    "RegisterValidator.peer_proof": "this signature",
+    "RegisterValidator.public_key": "it signs the transaction",
+    "RegisterWorker.home": "reserves nothing; a worker that is not there misses its own work",
+    "RevokeGrants.readers": "only for the sender's own file",
+}
+
+
+def claims_in(kind: Any) -> Iterator[str]:
+    for part in get_args(kind):
+        yield from claims_in(part)
+    if isinstance(kind, type) and is_dataclass(kind):
+        for name, hint in get_type_hints(kind).items():
+            if "PublicKey" in repr(hint) or re.search("peer|node|home|url", name):
+                yield f"{kind.__name__}.{name}"
+            yield from claims_in(hint)
+
+
+def test_every_named_key_and_node_has_an_answer_to_false_claims() -> None:
+    actions = [rule.action for chapter in RULEBOOK.chapters for rule in chapter.rules]
+    assert {claim for action in actions for claim in claims_in(action)} == CLAIMS.keys()
