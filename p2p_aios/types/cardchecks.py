@@ -32,7 +32,7 @@ class CardFinding(IntEnum):
 
 @dataclass(frozen=True, slots=True)
 class OrderCheck(Action, tag=97):
-    """Let validators check the card of the sender's dataset."""
+    """Let validators check the card of the sender's dataset. The first check locks a deposit."""
 
     dataset: DatasetId
     file: DealId
@@ -84,9 +84,11 @@ class CheckOrdered(Event, tag=99):
     dataset: DatasetId
     owner: Address
     surcharge: Amount
+    deposit: Amount
+    """Locked until the card is confirmed. 0 for further checks of the same dataset."""
 
     def payments(self) -> Iterable[Payment]:
-        return ((self.owner, -self.surcharge),)
+        return ((self.owner, -self.surcharge - self.deposit),)
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +109,8 @@ class CheckEnded(Event, tag=100):
     dataset: DatasetId
     owner: Address
     refunded: Amount
-    """The surcharge, if another order took the place, or nobody could be drawn. Otherwise 0."""
+    """The surcharge, if another order took the place, or nobody could be drawn. Also the deposit,
+    if the card is now confirmed."""
     paid: Amount
     """What the reserve has got: the surcharge, or as much from the order that took the place."""
 

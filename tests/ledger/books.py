@@ -246,9 +246,9 @@ class Books:
 
     def _enter_check(self, event: Event) -> None:
         match event:
-            case CheckOrdered(owner=owner, surcharge=surcharge):
-                self.balances[owner] -= surcharge
-                self.checks += surcharge
+            case CheckOrdered(owner=owner, surcharge=surcharge, deposit=deposit):
+                self.balances[owner] -= surcharge + deposit
+                self.checks += surcharge + deposit
             case CheckEnded(owner=owner, refunded=refunded, paid=paid):
                 self.balances[owner] += refunded
                 self.reserve += paid

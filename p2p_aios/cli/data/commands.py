@@ -280,6 +280,9 @@ def confirm(
     chain records what they found. This costs one AIOS for each 256 MiB. If the node is not your
     own, use --checkpoint. Otherwise, it could claim that the chain has drawn somebody else.
 
+    The first check also locks 50 AIOS. You get them back only when at least half of all drawn
+    validators have confirmed the card. So let the command run until it ends.
+
     \b
     aios storage put patients/ --days 30
     aios data confirm 3f9c… bafy…

@@ -11,7 +11,12 @@ from p2p_aios.cli.storage.deals import act
 from p2p_aios.cli.storage.keeping import require_deal
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.ledger.datasets.checks import CardChecker, list_checkers, price_of_check
+from p2p_aios.ledger.datasets.checks import (
+    DRAWING_BLOCKS,
+    CardChecker,
+    list_checkers,
+    price_of_check,
+)
 from p2p_aios.ledger.datasets.queries import GetDataset, get_dataset
 from p2p_aios.ledger.storage.queries import DealView
 from p2p_aios.provenance.commitment import content_digest
@@ -57,8 +62,8 @@ async def confirm_card(
     ordered = await client.send_and_wait(owner, OrderCheck(id, deal.id, sealed, price))
     require_success(ordered)
     with open_progress("Waiting for validators") as show, trio.move_on_after(CHECK_S_MAX):
-        # The next block draws them. It must be one that the node can prove.
-        while (await client.block()).header.height <= (ordered.height or 0):
+        # The node must be able to prove the block that draws them.
+        while (await client.block()).header.height <= (ordered.height or 0) + DRAWING_BLOCKS:
             await trio.sleep(POLL_S)
         await _grant(client, id, deal, stored.key, owner)
         while True:

@@ -58,7 +58,7 @@ const HAPPENINGS = {
   RoundVoided: ["A round made no model", ({ code }) => words(code)],
   TaskFinished: ["A learning task is finished", ({ refunded }) => `${coins(refunded)} came back`],
   DatasetRegistered: ["A dataset was registered"],
-  CheckOrdered: ["A check of a data card was ordered", ({ surcharge }) => `For ${coins(surcharge)}`],
+  CheckOrdered: ["A check of a data card was ordered", ({ surcharge, deposit }) => `For ${coins(surcharge)}, deposit ${coins(deposit)}`],
   CheckersDrawn: ["Validators were drawn to check a data card"],
   CardChecked: ["A validator has checked a data card", ({ finding }) => words(finding)],
   CheckEnded: ["The check of a data card has ended"],

@@ -1,8 +1,12 @@
 """Checks of data cards by validators (`types.cardchecks`).
 
-The block after the order draws the validators. So the owner cannot choose them. What they have
+The chain draws the validators after the order. So the owner cannot choose them. What they have
 found stays in the record, and so does the fact that some found nothing. Otherwise an owner could
 let only friends read the data, or order checks until the result is pleasant.
+
+An owner could also register the same data again, until the chain draws friends. The chain cannot
+see this: commitments are salted, and accounts cost nothing. So the first check of each dataset
+locks a deposit. It returns only when at least half of all drawn validators have confirmed the card.
 
 Validators can check only some cards at the same time. If all places are taken, a higher surcharge
 gets the place of the lowest one. So nobody can keep others out by ordering many checks. The owner
@@ -48,6 +52,9 @@ CHECKERS: Final = 3
 """So many validators check a card. Each of them can read the data."""
 CHECKERS_MAX: Final = 15
 """Largest number of validators for one dataset, in all its checks."""
+DRAWING_BLOCKS: Final = 12
+"""So many blocks lie between order and draw. Friends of the owner can foresee the draw only if they
+lead all of them."""
 SEALING_BLOCKS: Final = 1200
 """How long they have to check it: ten minutes."""
 REPORTING_BLOCKS: Final = 120
@@ -58,11 +65,13 @@ CHECKED_KIB_MAX: Final = 1 << 20
 PRICED_KIB: Final = 1 << 18
 CHECK_PRICE: Final = Amount(AIOS)
 """Lowest surcharge for each 256 MiB. It pays for the work of the validators."""
+CHECK_DEPOSIT: Final = Amount(50 * AIOS)
+"""Locked for a dataset until at least half of its drawn validators have confirmed the card."""
 
 
 class CheckPhase(IntEnum):
     ORDERED = 1
-    """The next block draws the validators."""
+    """The validators are not drawn yet."""
     SEALING = 2
     """They read the data, and seal what they have found."""
     REPORTING = 3
@@ -98,6 +107,8 @@ class CardCheck:
     """Of the latest check."""
     surcharge: Amount
     """Locked until the latest check is over."""
+    deposit: Amount
+    """Locked until the card is confirmed."""
     checkers: CardCheckers
     """The latest are the last."""
     earlier: Count = 0
@@ -110,13 +121,19 @@ class CardCheck:
         """The validators of the latest check."""
         return self.checkers[self.earlier :]
 
+    @property
+    def is_confirmed(self) -> bool:
+        """Whether at least half of the validators of all checks have found the card right."""
+        right = sum(each.finding is CardFinding.RIGHT for each in self.checkers)
+        return 2 * right >= len(self.checkers) > 0
+
 
 @dataclass(frozen=True, slots=True)
 class CheckIndex:
     open: Annotated[tuple[Due, ...], Size(0, CHECKS_OPEN_MAX)]
 
 
-CHECKS: Final = table(b"\x31", CardCheck, holds=lambda check: check.surcharge)
+CHECKS: Final = table(b"\x31", CardCheck, holds=lambda check: check.surcharge + check.deposit)
 """By dataset id."""
 CHECK_INDEX: Final = table(b"\x32", CheckIndex)
 _EMPTY: Final = CheckIndex(())
@@ -132,6 +149,11 @@ def list_checkers(state: State, _: Params, asked: GetDataset) -> tuple[CardCheck
 def price_of_check(leaves: int, needed: int) -> Amount:
     """Lowest surcharge for a file that can be read from `needed` columns of `leaves` KiB."""
     return Amount(CHECK_PRICE * -(-leaves * needed // PRICED_KIB))
+
+
+def deposit_due(state: State, dataset: DatasetId) -> Amount:
+    """What an order locks besides its surcharge."""
+    return CHECK_DEPOSIT if state.get(CHECKS, dataset) is None else Amount(0)
 
 
 def check_order(state: State, sender: Address, action: OrderCheck) -> CardCheck | None:
@@ -162,7 +184,8 @@ def order_check(env: Environment, sender: Address, action: OrderCheck) -> None:
     """Raises as `check_order`, and Invalid(`funds_insufficient`)."""
     state = env.state
     displaced = check_order(state, sender, action)
-    debit(state, sender, action.surcharge)
+    deposit = deposit_due(state, action.dataset)
+    debit(state, sender, action.surcharge + deposit)
     spent = Amount(0)
     if displaced is not None:
         spent = displaced.surcharge
@@ -177,11 +200,12 @@ def order_check(env: Environment, sender: Address, action: OrderCheck) -> None:
         action.salt,
         CheckPhase.ORDERED,
         Amount(action.surcharge - spent),
+        deposit if before is None else before.deposit,
         checkers,
         earlier=len(checkers),
     )
-    _schedule(env, opened, blocks=0)
-    env.events.append(CheckOrdered(action.dataset, sender, action.surcharge))
+    _schedule(env, opened, DRAWING_BLOCKS)
+    env.events.append(CheckOrdered(action.dataset, sender, action.surcharge, deposit))
 
 
 def advance_checks(env: Environment) -> None:
@@ -265,10 +289,13 @@ def _schedule(env: Environment, check: CardCheck, blocks: int) -> None:
 
 
 def _end(env: Environment, check: CardCheck, refunded: Amount, paid: Amount) -> None:
-    """refunded: what its owner gets. paid: what the reserve gets."""
+    """refunded: what its owner gets of the surcharge. paid: what the reserve gets."""
     state = env.state
     left = without_due(state.require(CHECK_INDEX).open, check.dataset)
     state.put(CHECK_INDEX, b"", CheckIndex(left) if left else None)
+    if check.is_confirmed:
+        refunded = Amount(refunded + check.deposit)
+        check = replace(check, deposit=Amount(0))
     state.put(CHECKS, check.dataset, replace(check, phase=CheckPhase.OVER, surcharge=Amount(0)))
     credit(state, check.owner, refunded)
     add(state, "reserve", paid)

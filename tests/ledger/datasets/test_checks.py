@@ -39,6 +39,11 @@ from tests.ledger.world import ALICE, BOB, VALIDATORS
 TRAIL = Hash(b"t" * 32)
 
 
+@pytest.fixture(autouse=True)
+def draw_at_once(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr(checks, "DRAWING_BLOCKS", 0)
+
+
 def order(cloud: Cloud, dataset: Hash, deal: Hash, surcharge: int = CHECK_PRICE) -> str:
     action = OrderCheck(dataset, deal, bytes(SEALED_SALT_BYTES), Amount(surcharge))
     (code,) = cloud.world.do((ALICE, action))

@@ -35,9 +35,10 @@ from tests.rpc.test_openrpc import FILE
 from tests.rpc.world import ALICE, VALIDATOR
 
 
-def is_ordered(solo: Solo, dataset: DatasetId) -> bool:
+def is_drawn(solo: Solo, dataset: DatasetId) -> bool:
     with solo.chain.state() as reader:
-        return State(reader).get(CHECKS, dataset) is not None
+        check = State(reader).get(CHECKS, dataset)
+    return check is not None and bool(check.drawn)
 
 
 async def validate(solo: Solo, url: str, dataset: DatasetId) -> None:
@@ -45,7 +46,7 @@ async def validate(solo: Solo, url: str, dataset: DatasetId) -> None:
     rpc = RpcSection(urlsplit(url).netloc)
     check, report = CardWork(rpc).kinds()
     tools = make_tools(VALIDATOR, solo.chain, solo.transactions, None, None)  # type: ignore[arg-type]
-    while not is_ordered(solo, dataset):
+    while not is_drawn(solo, dataset):
         await trio.sleep(0.05)
     for kind, duty in ((check, CheckCardDuty(dataset)), (report, ReportCardDuty(dataset))):
         is_done = False
