@@ -44,11 +44,11 @@ class Params:
     block_interval_ms: Millis
     """Minimum time between two blocks (paper §7.2: half a second)."""
     block_bytes_max: PositiveCount
-    """Largest total size of the transactions of a block."""
+    """Largest total weight of the transactions of a block: their bytes, and more for much work."""
     block_transactions_max: PositiveCount
     """Largest number of transactions in a block."""
     transaction_bytes_max: PositiveCount
-    """Largest size of a transaction."""
+    """Largest weight of a transaction."""
     transaction_lifetime_blocks: PositiveCount
     """Largest distance between a block and the last height of a transaction in it."""
     delta_ms: Millis

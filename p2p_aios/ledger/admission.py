@@ -31,6 +31,8 @@ class Admissible:
     """The sender's account in the state."""
     cost: int
     """Most units that the transaction can take from this account, including the fee."""
+    weight: int
+    """The space that it takes in a block."""
 
 
 def check_admission(
@@ -49,7 +51,8 @@ def check_admission(
     state, body, sender = State(reader), transaction.body, transaction.sender
     rules = rulebook.rules(state)
     params, rule = rules.params(params), rules.find(body.action)
-    check_form(params, Height(height + 1), transaction)
+    weight = rules.weigh(transaction)
+    check_form(params, Height(height + 1), transaction, weight)
     account = account_of(state, sender)
     if body.nonce < account.nonce:
         raise Invalid(
@@ -74,4 +77,4 @@ def check_admission(
     # missing coins only from the receipt, after paying the fee.
     cost = body.fee + rule.spends(here, sender, body.action)
     check_funds(account, cost)
-    return Admissible(account, cost)
+    return Admissible(account, cost, weight)

@@ -49,6 +49,10 @@ def _stores_nothing(_: Params, __: Any) -> int:
     return 0
 
 
+def _weighs_nothing(_: Any) -> int:
+    return 0
+
+
 @dataclass(frozen=True, slots=True, eq=False)
 class Rule(Generic[A]):
     """What the chain does with one kind of action."""
@@ -64,6 +68,9 @@ class Rule(Generic[A]):
     """Most units that the action takes from the sender's account, without the fee."""
     stores: Callable[[Params, A], int] = _stores_nothing
     """Bytes that the action adds to the state. The minimum fee includes a price for them."""
+    weight: Callable[[A], int] = _weighs_nothing
+    """The most work that the action can cause, also if it fails: as many bytes as plain transfers
+    with the same work would have. Block limit and fee count them like bytes of the transaction."""
     is_free: Callable[[Situation, Address, A], bool] | None = None
     """Whether the action needs no fee, because the chain itself needs it. Raises Invalid if the
     action would have no effect. Such a transaction may not be in a block, because nobody pays for

@@ -86,12 +86,13 @@ def execute_block(
         raise Invalid(
             "block_too_many_transactions", f"at most {params.block_transactions_max} are allowed"
         )
-    if sum(len(transaction.raw) for transaction in transactions) > params.block_bytes_max:
-        raise Invalid("block_too_large", f"at most {params.block_bytes_max} bytes are allowed")
     env, rules = _begin_block(rulebook, reader, context, shares)
     begun = _take_events(env)
-    receipts = [_include(env, rules, transaction) for transaction in transactions]
-    return _end_block(env, rules, transactions, receipts, begun)
+    weights = list(map(rules.weigh, transactions))
+    if sum(weights) > params.block_bytes_max:
+        raise Invalid("block_too_large", f"it may weigh at most {params.block_bytes_max} bytes")
+    receipts = list(map(partial(_include, env, rules), transactions, weights))
+    return _end_block(env, rules, sum(weights), receipts, begun)
 
 
 def build_block(
@@ -112,19 +113,20 @@ def build_block(
     selected: list[CheckedTransaction] = []
     receipts: list[Receipt] = []
     rejected: list[tuple[CheckedTransaction, Invalid]] = []
-    size_bytes = 0
+    total = 0
     for transaction in candidates:
-        size_bytes += len(transaction.raw)
+        weight = rules.weigh(transaction)
+        is_full = len(selected) == params.block_transactions_max
         # Stop here and do not look for a smaller one, so that no sender's nonce is skipped.
-        if size_bytes > params.block_bytes_max or len(selected) == params.block_transactions_max:
+        if is_full or total + weight > params.block_bytes_max:
             break
         try:
-            receipts.append(_include(env, rules, transaction))
+            receipts.append(_include(env, rules, transaction, weight))
             selected.append(transaction)
+            total += weight
         except Invalid as error:
-            size_bytes -= len(transaction.raw)
             rejected.append((transaction, error))
-    execution = _end_block(env, rules, selected, receipts, begun)
+    execution = _end_block(env, rules, total, receipts, begun)
     return BuiltBlock(tuple(selected), execution, tuple(rejected))
 
 
@@ -151,12 +153,12 @@ def _begin_block(
 def _end_block(
     env: Environment,
     rules: Rules,
-    transactions: Sequence[CheckedTransaction],
+    weight: int,
     receipts: Sequence[Receipt],
     begun: tuple[Event, ...],
 ) -> Execution:
     collect_fees(env)
-    _note_crowd(env, transactions)
+    _note_crowd(env, len(receipts), weight)
     for chapter in rules.chapters:
         chapter.end_block(env)
     if is_epoch_end(env.context.height, env.context.params):
@@ -166,22 +168,23 @@ def _end_block(
     return Execution(env.state.writes(), tuple(receipts), begun + _take_events(env))
 
 
-def _note_crowd(env: Environment, transactions: Sequence[CheckedTransaction]) -> None:
+def _note_crowd(env: Environment, count: int, weight: int) -> None:
     """Count a block that may have had no space for another transaction."""
     params = env.context.params
-    size_bytes = sum(len(transaction.raw) for transaction in transactions)
-    is_full = size_bytes > params.block_bytes_max - params.transaction_bytes_max
-    if is_full or len(transactions) >= min(ROOM_TRANSACTIONS, params.block_transactions_max):
+    is_full = weight > params.block_bytes_max - params.transaction_bytes_max
+    if is_full or count >= min(ROOM_TRANSACTIONS, params.block_transactions_max):
         chain = env.state.require(CHAIN)
         env.state.put(CHAIN, b"", replace(chain, crowded=chain.crowded + 1))
 
 
-def _include(env: Environment, rules: Rules, transaction: CheckedTransaction) -> Receipt:
+def _include(
+    env: Environment, rules: Rules, transaction: CheckedTransaction, weight: int
+) -> Receipt:
     """Apply one transaction. If it may not be in the block, raises Invalid and changes nothing."""
     body, sender = transaction.body, transaction.sender
     context, state = env.context, env.state
     rule = rules.find(body.action)
-    check_form(context.params, context.height, transaction)
+    check_form(context.params, context.height, transaction, weight)
     account = account_of(state, sender)
     if body.nonce < account.nonce:
         raise Invalid(

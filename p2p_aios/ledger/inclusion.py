@@ -15,14 +15,21 @@ from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Amount, Height, format_amount
 
 
-def check_form(params: Params, height: Height, transaction: CheckedTransaction) -> None:
+def weight_of(rule: Rule[Any], transaction: CheckedTransaction) -> int:
+    """The space that a transaction takes in a block: its bytes, and the weight of its action."""
+    return len(transaction.raw) + rule.weight(transaction.body.action)
+
+
+def check_form(
+    params: Params, height: Height, transaction: CheckedTransaction, weight: int
+) -> None:
     """Check what does not depend on the state, for a transaction in a block at `height`.
 
     Raises Invalid: `too_large`, `expired`, `expires_too_far`.
     """
-    size, expires = len(transaction.raw), transaction.body.expires
-    if size > params.transaction_bytes_max:
-        raise Invalid("too_large", f"{size} bytes; the maximum is {params.transaction_bytes_max}")
+    most, expires = params.transaction_bytes_max, transaction.body.expires
+    if weight > most:
+        raise Invalid("too_large", f"it weighs {weight} bytes; the maximum is {most}")
     if expires < height:
         raise Invalid(
             "expired", f"its last height was {expires}, and this is height {height}", Trait.PAST
@@ -67,8 +74,9 @@ def check_fee(least: int, fee: Amount, account: Account) -> None:
 
 
 def least_fee(params: Params, rule: Rule[Any], transaction: CheckedTransaction) -> int:
-    """Minimum fee, for the bytes of the transaction and those that its action adds to the state."""
-    return fee_of(params, len(transaction.raw) + rule.stores(params, transaction.body.action))
+    """Minimum fee, for the weight of the transaction and the bytes that it adds to the state."""
+    stored = rule.stores(params, transaction.body.action)
+    return fee_of(params, weight_of(rule, transaction) + stored)
 
 
 def fee_of(params: Params, size_bytes: int) -> int:

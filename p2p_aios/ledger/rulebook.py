@@ -17,7 +17,7 @@ from p2p_aios.errors import Invalid, Outdated, invariant
 from p2p_aios.ledger.activation.records import ACTIVE
 from p2p_aios.ledger.bounds import check_params
 from p2p_aios.ledger.chapter import Chapter, Rule
-from p2p_aios.ledger.inclusion import fee_of
+from p2p_aios.ledger.inclusion import fee_of, weight_of
 from p2p_aios.ledger.query import Query
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import Table
@@ -47,6 +47,11 @@ class Rules:
             raise Invalid("unknown_action", "no active chapter has this action")
         return rule
 
+    def weigh(self, transaction: CheckedTransaction) -> int:
+        """As `weight_of`. If no chapter has the action, only the bytes count."""
+        rule = self._rules.get(type(transaction.body.action))
+        return len(transaction.raw) if rule is None else weight_of(rule, transaction)
+
     def params(self, genesis: Params) -> Params:
         """The protocol parameters after the changes by the editions."""
         return replace(genesis, **self._adjusted) if self._adjusted else genesis
@@ -74,10 +79,10 @@ class Rulebook:
         }
         """Tables by prefix."""
         rules = [rule for chapter in self.chapters for rule in chapter.rules]
-        self._stores = {rule.action: rule.stores for rule in rules}
+        self._latest = {rule.action: rule for rule in rules}
         self._priorities = {rule.action: rule.priority for rule in rules}
         events = {event for chapter in self.chapters for event in chapter.events}
-        self.vocabulary = Vocabulary((*self._stores, *events))
+        self.vocabulary = Vocabulary((*self._latest, *events))
         self._select = lru_cache(EDITIONS_REMEMBERED)(self._find)
 
     def rules(self, state: State) -> Rules:
@@ -125,9 +130,9 @@ class Rulebook:
 
     def fee_min(self, params: Params, size_bytes: int, action: Action | None = None) -> int:
         """Minimum fee of a transaction with this size and action."""
-        stores = self._stores.get(type(action))
-        stored = 0 if stores is None else stores(params, action)
-        return fee_of(params, size_bytes + stored)
+        rule = self._latest.get(type(action))
+        more = 0 if rule is None else rule.weight(action) + rule.stores(params, action)
+        return fee_of(params, size_bytes + more)
 
     def least_fee(self, params: Params, transaction: CheckedTransaction) -> int:
         """Minimum fee of this transaction."""

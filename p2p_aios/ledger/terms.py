@@ -22,8 +22,8 @@ from p2p_aios.units import Amount, Hash, Height, PublicKey, Signature
 
 LIFETIME_BLOCKS: Final = 240
 """For how many blocks a transaction can be included: two minutes. A chain may allow less."""
-UNWRITTEN_BYTES: Final = 1024
-"""More than the size of a contributor's commitment, reveal or receipt. The fee of such a
+UNWRITTEN_BYTES: Final = 3072
+"""More than the weight of a contributor's commitment, reveal or receipt. The fee of such a
 transaction is calculated from this, before the transaction exists."""
 
 

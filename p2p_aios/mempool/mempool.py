@@ -2,7 +2,8 @@
 
 **Order.** Transactions of one account can only be included in the order of their nonces. So each
 account has a queue. Between accounts, the transaction with the highest price (fee per byte) goes
-first. If prices are equal, the earlier one goes first.
+first. If prices are equal, the earlier one goes first. For the price, and for the space in a block,
+a transaction counts with its weight. So much work gets no place for the fee of a few bytes.
 
 **Selection and removal.** Two rankings have one entry for each account. `_heads` contains the price
 of the next transaction of each account, and is used to select transactions for a block. `_tails`
@@ -46,7 +47,7 @@ REPEAT_BLOCKS: Final = 4
 """If a waiting transaction arrives again, it is sent to others again after this number of blocks,
 then after twice as many, and so on. Some nodes may have missed it, but repetitions cost work."""
 _PRICE_SHIFT: Final = 16
-"""Prices are integers, ⌊fee · 2^16 / bytes⌋, so that all nodes have the same order."""
+"""Prices are integers, ⌊fee · 2^16 / weight⌋, so that all nodes have the same order."""
 
 
 class AddStatus(IntEnum):
@@ -135,10 +136,12 @@ class Mempool:
         replaces: Hash | None = None,
         cost: int = 0,
         balance: int = 0,
+        weight: int | None = None,
     ) -> Added:
         """Add a transaction.
 
         cost: the largest amount that it can take from the sender's account.
+        weight: the space that it takes in a block. By default, its bytes.
         account_nonce, balance: those of the sender in the finalized state.
         is_heard: whether it came by gossip. Otherwise it came from a client, and this node sends it
         to others. replaces: id of a waiting transaction that the client wants to replace.
@@ -164,12 +167,15 @@ class Mempool:
         if replaced is not None:
             check_replacement(replaced.transaction, transaction)
         check_means(queue, replaced, cost, balance)
-        rank = self._rank(transaction)
+        weight = weight or len(transaction.raw)
+        rank = self._rank(transaction, weight)
         is_ready = nonce <= pending_nonce
         displaced = self._make_room(transaction, rank[0] if is_ready else WAITING_PRICE, replaced)
         # The gossip message itself is passed on, so this node need not send the transaction again.
         is_told = is_heard and is_ready
-        entry = Entry(transaction, rank, cost, is_told, now_height + REPEAT_BLOCKS, REPEAT_BLOCKS)
+        entry = Entry(
+            transaction, rank, weight, cost, is_told, now_height + REPEAT_BLOCKS, REPEAT_BLOCKS
+        )
         self._insert(entry, account_nonce)
         if is_ready:
             self._tell(self._queues[sender], nonce)
@@ -196,7 +202,7 @@ class Mempool:
             self._unannounced = OrderedDict.fromkeys(waiting)
 
     def select(
-        self, bytes_max: int, count_max: int, ahead: Mapping[Address, int]
+        self, weight_max: int, count_max: int, ahead: Mapping[Address, int]
     ) -> tuple[CheckedTransaction, ...]:
         """Select transactions for a block: first some free ones, then those with the highest price.
 
@@ -206,7 +212,7 @@ class Mempool:
         block counts as full.
         """
         free = self._free.counts
-        return tuple(choose(self._heads, self._queues, free, ahead, bytes_max, count_max))
+        return tuple(choose(self._heads, self._queues, free, ahead, weight_max, count_max))
 
     def forget_finalized(self, nonces: Mapping[Address, int], height: Height) -> None:
         """Remove transactions that a final block has included, and those that have expired.
@@ -268,12 +274,12 @@ class Mempool:
                 Trait.OUTRUN,
             )
 
-    def _rank(self, transaction: CheckedTransaction) -> Rank:
+    def _rank(self, transaction: CheckedTransaction, weight: int) -> Rank:
         self._arrivals += 1
         queue = self._queues.get(transaction.sender)
         waiting = (entry.transaction for entry in queue.entries.values()) if queue else ()
         fee = transaction.body.fee * price_weight(self._priority, transaction, waiting)
-        price = (fee << _PRICE_SHIFT) // len(transaction.raw)
+        price = (fee << _PRICE_SHIFT) // weight
         return (-price, self._arrivals, transaction.sender)
 
     def _lane(self, transaction: CheckedTransaction) -> Lane:

@@ -17,6 +17,8 @@ FREE_COUNT_MAX: Final = 64
 """Largest number of free transactions in a block. This is enough for a committee."""
 FREE_BYTES_MAX: Final = 64 * 1024
 """Their largest total size: an eighth of a block."""
+FREE_WEIGHT_MAX: Final = 256 * 1024
+"""Their largest total weight: half of a block."""
 FREE_LOOKS_MAX: Final = 1024
 """Largest number of accounts in which free transactions are searched. The mempool has no more."""
 
@@ -25,6 +27,8 @@ FREE_LOOKS_MAX: Final = 1024
 class Entry:
     transaction: CheckedTransaction
     rank: Rank
+    weight: int
+    """The space that the transaction takes in a block."""
     cost: int
     """Largest amount that the transaction can take from the sender's account."""
     is_told: bool
@@ -82,7 +86,7 @@ def choose(
     queues: Mapping[Address, Queue],
     free_counts: Mapping[Address, int],
     ahead: Mapping[Address, int],
-    bytes_max: int,
+    weight_max: int,
     count_max: int,
 ) -> list[CheckedTransaction]:
     """Transactions for a block: first free ones, then all others by price.
@@ -91,15 +95,16 @@ def choose(
     transactions of each account. For accounts in `ahead`, the
     transaction with the given nonce is used instead.
     """
-    chosen = _choose_free(
+    free = _choose_free(
         heads,
         queues,
         free_counts,
         ahead,
-        min(bytes_max, FREE_BYTES_MAX),
+        min(weight_max, FREE_WEIGHT_MAX),
         min(count_max, FREE_COUNT_MAX),
     )
-    bytes_max -= sum(len(transaction.raw) for transaction in chosen)
+    chosen = [entry.transaction for entry in free]
+    weight_max -= sum(entry.weight for entry in free)
     turns: list[Rank] = []
     entry_of: dict[Address, Entry] = {}
     begun = {transaction.sender: transaction.body.nonce + 1 for transaction in chosen}
@@ -117,12 +122,13 @@ def choose(
             continue
         if not turns:
             break
-        transaction = entry_of.pop(heappop(turns)[2]).transaction
-        if len(transaction.raw) > bytes_max:
+        entry = entry_of.pop(heappop(turns)[2])
+        if entry.weight > weight_max:
             misfits += 1
             continue
+        transaction = entry.transaction
         chosen.append(transaction)
-        bytes_max -= len(transaction.raw)
+        weight_max -= entry.weight
         queue = queues[transaction.sender]
         _take_turn(queue, transaction.body.nonce + 1, turns, entry_of)
     return chosen
@@ -133,28 +139,30 @@ def _choose_free(
     queues: Mapping[Address, Queue],
     free_counts: Mapping[Address, int],
     ahead: Mapping[Address, int],
-    bytes_max: int,
+    weight_max: int,
     count_max: int,
-) -> list[CheckedTransaction]:
+) -> list[Entry]:
     """Select free transactions, one of each account. Accounts with few of them go first, and among
     these the oldest transaction. So nobody can keep out others by repeating their own.
 
     The chain needs them, but by price alone they would never enter a full block.
     """
-    found: list[tuple[int, Rank, CheckedTransaction]] = []
+    found: list[tuple[int, Rank, Entry]] = []
     for rank in islice(heads.from_price(0), FREE_LOOKS_MAX):
         account = rank[2]
         queue = queues[account]
         entry = queue.entries.get(ahead.get(account, queue.next_nonce))
         if entry is not None and is_free(entry.transaction):
-            found.append((free_counts[account], rank, entry.transaction))
-    chosen: list[CheckedTransaction] = []
-    for _, _, transaction in sorted(found, key=lambda each: each[:2]):
+            found.append((free_counts[account], rank, entry))
+    chosen: list[Entry] = []
+    bytes_max = FREE_BYTES_MAX
+    for _, _, entry in sorted(found, key=lambda each: each[:2]):
         if len(chosen) == count_max:
             break
-        if len(transaction.raw) <= bytes_max:
-            chosen.append(transaction)
-            bytes_max -= len(transaction.raw)
+        if len(entry.transaction.raw) <= bytes_max and entry.weight <= weight_max:
+            chosen.append(entry)
+            bytes_max -= len(entry.transaction.raw)
+            weight_max -= entry.weight
     return chosen
 
 

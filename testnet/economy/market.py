@@ -38,6 +38,10 @@ from p2p_aios.units import Address, Amount, Hash, Height, Millis, PublicKey, Sig
 EPOCH_BLOCKS: Final = 10
 """Blocks in an epoch. There are 1,200 on the main network. An epoch pays as much as there."""
 PARAMS: Final = replace(MAINNET, epoch_blocks=EPOCH_BLOCKS, beacon_chain_length=1 << 15)
+_ROOMY: Final = replace(
+    PARAMS, block_bytes_max=MAINNET.block_bytes_max * MAINNET.epoch_blocks // EPOCH_BLOCKS
+)
+"""The few blocks of an epoch may weigh as much as all of them there. No genesis allows this."""
 DORMANT_SAT: Final = 15 * 10**13
 """1.5 million bitcoin. The supply follows from them."""
 VALIDATORS_COUNT: Final = 4
@@ -105,7 +109,7 @@ class Market:
         position = beacon_position(self.state.require(VALIDATORS, proposer), epoch)
         reveal = _secrets(proposer)[position.reveals + 1]
         now = Millis(height * PARAMS.block_interval_ms)
-        return BlockContext(self.chain_id, PARAMS, height, epoch, now, proposer, reveal)
+        return BlockContext(self.chain_id, _ROOMY, height, epoch, now, proposer, reveal)
 
     def _transactions(self, actions: Iterable[tuple[Address, Action]]) -> list[CheckedTransaction]:
         state, sent = self.state, Counter[Address]()

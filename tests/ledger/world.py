@@ -66,7 +66,7 @@ PARAMS = replace(
 )
 FUNDS = Amount(1000 * AIOS)
 DORMANT_SAT = 10**9
-FEE = Amount(AIOS // 100)
+FEE = Amount(AIOS // 40)
 """Ample, but for tasks of many rounds or seats."""
 FEE_BYTES = 1024
 WORKER_BOND = PARAMS.worker_bond_min

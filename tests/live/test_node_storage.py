@@ -23,7 +23,7 @@ from p2p_aios.types.request import GetBlob
 from p2p_aios.types.storage import FragmentMap, OfferStorage, OrderStorage
 from p2p_aios.units import AIOS, Amount, Hash
 from tests.live.node_cluster import QUICK, Cluster, Member, open_cluster
-from tests.node.founders import ALICE, key
+from tests.node.founders import ALICE, FEE, key
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 CODE = ErasureCode(2, 4)
@@ -148,4 +148,4 @@ def provider_income(at: Member, member: Member) -> int:
     with at.parts.chain.state() as state:
         provider = State(state).require(PROVIDERS, address)
     assert provider.misses == 0
-    return at.balance(address) - 10 * AIOS
+    return at.balance(address) - 10 * AIOS + FEE

@@ -40,7 +40,7 @@ PARAMS = replace(
     attest_blocks_min=3,
 )
 FUNDS = Amount(1000 * AIOS)
-FEE = Amount(AIOS // 100)
+FEE = Amount(AIOS // 40)
 
 
 def key(name: str) -> KeyPair:

@@ -3,6 +3,7 @@
 from typing import Final
 
 from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger import weights
 from p2p_aios.ledger.chapter import Chapter, Rule, Situation
 from p2p_aios.ledger.compute.assignment import advance_jobs
 from p2p_aios.ledger.compute.audits import (
@@ -137,18 +138,38 @@ COMPUTE: Final = Chapter(
             register_worker,
             check=lambda here, sender, offer: check_offer(here.state, here.params, sender, offer),
             spends=_bond_to_add,
+            weight=weights.always(weights.INDEX),
         ),
-        Rule(RetireWorker, retire_worker),
+        Rule(RetireWorker, retire_worker, weight=weights.always(weights.INDEX)),
         Rule(
             SubmitJob,
             submit_job,
             check=lambda here, _, job: check_order(here.params, job),
             spends=lambda _, __, job: escrow_of(job),
             stores=_stored_bytes,
+            weight=weights.always(3 * weights.INDEX),
         ),
-        Rule(SubmitReceipt, submit_receipt, check=_check_receipt, priority=8),
-        Rule(SealOutput, seal_output, check=_check_seal, is_free=_is_free_seal),
-        Rule(ReportOutput, report_output, check=_check_report, is_free=_is_free_report),
+        Rule(
+            SubmitReceipt,
+            submit_receipt,
+            check=_check_receipt,
+            priority=16,
+            weight=weights.always(weights.INDEX),
+        ),
+        Rule(
+            SealOutput,
+            seal_output,
+            check=_check_seal,
+            is_free=_is_free_seal,
+            weight=weights.always(weights.RECORD),
+        ),
+        Rule(
+            ReportOutput,
+            report_output,
+            check=_check_report,
+            is_free=_is_free_report,
+            weight=weights.always(weights.RECORD),
+        ),
     ),
     events=(
         WorkerRegistered,

@@ -9,6 +9,7 @@ from dataclasses import replace
 from typing import Final
 
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger import weights
 from p2p_aios.ledger.chapter import Rule, Situation
 from p2p_aios.ledger.datasets.checks import (
     CHECKS,
@@ -110,6 +111,7 @@ CHECK_RULES: Final = (
         check=_check_order,
         spends=lambda here, _, order: order.surcharge + deposit_due(here.state, order.dataset),
         stores=lambda _, __: CHECK_BYTES,
+        weight=weights.always(weights.INDEX + weights.RECORD),
     ),
     Rule(SealCard, seal_card, is_free=_seals_for_free),
     Rule(ReportCard, report_card, is_free=_reports_for_free),

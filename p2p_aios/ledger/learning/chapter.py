@@ -3,6 +3,7 @@
 from typing import Final
 
 from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger import weights
 from p2p_aios.ledger.chapter import Chapter, Rule, Situation
 from p2p_aios.ledger.compute.records import WORKERS
 from p2p_aios.ledger.datasets.registration import check_use
@@ -81,6 +82,8 @@ from p2p_aios.types.rows import (
 )
 from p2p_aios.units import Address
 
+TASK_WEIGHT: Final = 256 * weights.SEAT
+"""A new task can displace one that has so many seats."""
 ROUND_BYTES: Final = 512
 """Most bytes that a round adds to state and receipts, without its seats."""
 ROW_OFFER_BYTES: Final = 256
@@ -204,13 +207,15 @@ LEARNING: Final = Chapter(
             check=_check_task,
             spends=_spent_on_task,
             stores=_stored_bytes,
+            weight=weights.always(TASK_WEIGHT),
         ),
         Rule(
             CommitUpdate,
             commit_update,
             check=_check_commit,
             spends=lambda here, _, commit: here.state.require(TASKS, commit.task).spec.bond,
-            priority=8,
+            priority=32,
+            weight=weights.always(weights.LARGE_RECORD),
         ),
         Rule(
             OfferRows,
@@ -224,16 +229,41 @@ LEARNING: Final = Chapter(
             withdraw_rows,
             check=_check_withdrawal,
         ),
-        Rule(RevealRows, reveal_rows, check=_check_rows, priority=64),
-        Rule(RevealUpdate, reveal_update, check=_check_reveal, priority=64),
+        Rule(
+            RevealRows,
+            reveal_rows,
+            check=_check_rows,
+            priority=256,
+            weight=weights.always(weights.LARGE_RECORD),
+        ),
+        Rule(
+            RevealUpdate,
+            reveal_update,
+            check=_check_reveal,
+            priority=256,
+            weight=weights.always(weights.LARGE_RECORD),
+        ),
         Rule(
             InspectUpdates,
             inspect_updates,
             check=_check_inspection,
             is_free=_is_free_inspection,
+            weight=lambda action: weights.LARGE_RECORD + weights.SEAT * len(action.verdicts),
         ),
-        Rule(SealResult, seal_result, check=_check_seal, is_free=_is_free_seal),
-        Rule(AttestRound, attest_round, check=_check_attestation, is_free=_is_free_attestation),
+        Rule(
+            SealResult,
+            seal_result,
+            check=_check_seal,
+            is_free=_is_free_seal,
+            weight=weights.always(weights.LARGE_RECORD),
+        ),
+        Rule(
+            AttestRound,
+            attest_round,
+            check=_check_attestation,
+            is_free=_is_free_attestation,
+            weight=lambda action: weights.LARGE_RECORD + weights.SEAT * len(action.result.impacts),
+        ),
     ),
     events=(
         RowsOffered,

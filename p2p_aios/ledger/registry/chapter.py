@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from p2p_aios.ledger import weights
 from p2p_aios.ledger.chapter import Chapter, Rule, Situation
 from p2p_aios.ledger.environment import Environment, epoch_of
 from p2p_aios.ledger.registry.absence import check_return, note_absence, return_validator
@@ -104,13 +105,14 @@ REGISTRY: Final = Chapter(
     version=1,
     rules=(
         Rule(SetBeaconAnchor, set_beacon_anchor, check=_check_anchor, is_free=_is_free),
-        Rule(ReportEvidence, report_evidence),
+        Rule(ReportEvidence, report_evidence, weight=weights.always(weights.RECORD)),
         Rule(
             RegisterValidator,
             register_validator,
             check=_check_registration,
             spends=_bond,
             stores=_stored_bytes,
+            weight=weights.always(3 * weights.INDEX),
         ),
         Rule(RetireValidator, retire_validator, check=_check_retirement),
         Rule(

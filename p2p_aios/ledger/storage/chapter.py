@@ -2,6 +2,7 @@
 
 from typing import Final
 
+from p2p_aios.ledger import weights
 from p2p_aios.ledger.chapter import Chapter, Rule, Situation
 from p2p_aios.ledger.environment import Environment, epoch_of, is_epoch_start
 from p2p_aios.ledger.registry.records import CHAIN
@@ -164,11 +165,13 @@ STORAGE: Final = Chapter(
             offer_storage,
             check=_check_offer,
             spends=_bond_to_add,
+            weight=weights.always(weights.INDEX),
         ),
         Rule(
             WithdrawStorage,
             withdraw_storage,
             check=_check_withdrawal,
+            weight=weights.always(weights.INDEX),
         ),
         Rule(
             OrderStorage,
@@ -176,15 +179,33 @@ STORAGE: Final = Chapter(
             check=_check_order,
             spends=lambda _, __, order: cost_of(order),
             stores=_fee_bytes,
+            weight=weights.always(weights.RECORD),
         ),
-        Rule(ExtendStorage, extend_storage, check=_check_extension, spends=_extension_cost),
+        Rule(
+            ExtendStorage,
+            extend_storage,
+            check=_check_extension,
+            spends=_extension_cost,
+            weight=weights.always(weights.RECORD),
+        ),
         Rule(
             EndStorage,
             end_storage,
             check=_check_end,
+            weight=weights.always(weights.RECORD),
         ),
-        Rule(ConfirmColumn, confirm_column, is_free=_confirms_for_free),
-        Rule(ProveStorage, prove_storage, is_free=_proves_for_free),
+        Rule(
+            ConfirmColumn,
+            confirm_column,
+            is_free=_confirms_for_free,
+            weight=weights.always(weights.RECORD),
+        ),
+        Rule(
+            ProveStorage,
+            prove_storage,
+            is_free=_proves_for_free,
+            weight=lambda action: weights.RECORD * len(action.proofs),
+        ),
         Rule(ReportReads, report_reads, is_free=_reports_for_free),
         *GRANT_RULES,
     ),

@@ -11,6 +11,7 @@ from typing import Annotated, Final
 from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.keys import address_of
 from p2p_aios.errors import Invalid, Trait
+from p2p_aios.ledger import weights
 from p2p_aios.ledger.chapter import Rule, Situation
 from p2p_aios.ledger.compute.records import JOBS, JobStatus
 from p2p_aios.ledger.environment import Environment
@@ -35,6 +36,8 @@ from p2p_aios.units import Address, Cid, Hash
 
 PASSED_MAX: Final = 256
 """So many workers have a key from a delegate at the same time. Those who have trained make room."""
+DRAWN_WEIGHT: Final = 512
+"""To find out whether the reader of a grant was drawn."""
 GRANT_BYTES: Final = 192
 """Bytes in the fee for each grant."""
 
@@ -208,9 +211,26 @@ def _fee_bytes(_: Params, action: GrantFile | PassKey) -> int:
 
 
 GRANT_RULES: Final = (
-    Rule(GrantFile, grant_file, check=_check_owner, stores=_fee_bytes),
-    Rule(RevokeGrants, revoke_grants, check=_check_owner),
+    Rule(
+        GrantFile,
+        grant_file,
+        check=_check_owner,
+        stores=_fee_bytes,
+        weight=weights.always(weights.LARGE_RECORD),
+    ),
+    Rule(
+        RevokeGrants,
+        revoke_grants,
+        check=_check_owner,
+        weight=weights.always(weights.LARGE_RECORD),
+    ),
     # Its fee counts only once, although a worker needs the key soon. Everybody can be the delegate
     # for a file of their own, and repeat this. That must not displace the results of workers.
-    Rule(PassKey, pass_key, check=_check_pass, stores=_fee_bytes),
+    Rule(
+        PassKey,
+        pass_key,
+        check=_check_pass,
+        stores=_fee_bytes,
+        weight=lambda action: weights.LARGE_RECORD + DRAWN_WEIGHT * len(action.grants),
+    ),
 )

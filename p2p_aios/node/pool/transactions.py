@@ -294,6 +294,7 @@ class TransactionPool:
             is_heard=is_heard,
             replaces=replaces,
             cost=found.cost,
+            weight=found.weight,
             balance=found.account.balance,
         )
         if added.admission is AddStatus.READY:

@@ -50,7 +50,7 @@ async def test_the_offer_reaches_the_chain_with_the_least_fee(
         assert (worker.capacity, worker.kinds, worker.submitters) == (3, (JobKind.TRAIN,), ())
         assert worker.bond == params.worker_bond_min
         fee = FUNDS - worker.bond - (await client.account(ALICE.address)).balance
-        assert params.fee_base <= fee <= params.fee_base + 1000 * params.fee_per_byte
+        assert params.fee_base <= fee <= params.fee_base + 2000 * params.fee_per_byte
 
 
 async def test_the_bond_is_the_one_that_the_chain_asks_now(

@@ -56,7 +56,7 @@ def test_a_job_pays_for_the_time_it_may_hold_a_worker() -> None:
         SubmitJob(JobKind.EVALUATE, (cid("nobody has it"),), b"", Amount(0), blocks)
         for blocks in (1, world.params.window_blocks_max)
     )
-    cheap = Amount(2 * RULEBOOK.fee_min(world.params, 512))
+    cheap = Amount(2 * RULEBOOK.fee_min(world.params, 512, brief))
     world.block(world.transaction(ALICE, brief, fee=cheap))
     with pytest.raises(Invalid, match="fee_too_low"):
         world.block(world.transaction(ALICE, longest, fee=cheap))

@@ -53,7 +53,7 @@ def blocks_until_served(cloud: Cloud) -> int:
     raise AssertionError("nobody looks for its providers")
 
 
-@pytest.mark.parametrize(("accounts", "columns"), [(300, 1), (90, 1), (80, 7), (20, 32)])
+@pytest.mark.parametrize(("accounts", "columns"), [(300, 1), (85, 1), (80, 7), (20, 32)])
 def test_one_coin_delays_others_by_one_block(accounts: int, columns: int) -> None:
     cloud, crowd = crowd_of(accounts)
     built = cloud.world.build([*worthless_orders(cloud, crowd, columns)])

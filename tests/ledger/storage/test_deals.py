@@ -350,7 +350,7 @@ def test_money_adds_up_in_random_economies(monkeypatch: pytest.MonkeyPatch) -> N
         assert cloud.world.balance(ALICE.address) < FUNDS
     cloud.world.blocks(8 * EPOCH)
     left = {TABLES[key[:1]].name for key in cloud.world.state if key[:1] in TABLES}
-    assert left <= {"Provider"}, "nothing is left of deals that have ended"
+    assert left <= {"Provider", "Marks"}, "nothing is left of deals that have ended"
 
 
 def check_lists(cloud: Cloud) -> None:

@@ -79,7 +79,7 @@ def test_a_delegate_serves_the_workers_of_its_task_and_nobody_else() -> None:
     world = cloud.world
     world.register_workers()
     deal = cloud.order(ALICE, epochs=90)
-    task = world.last_id(ALICE, make_task(seats=2))
+    task = world.last_id(ALICE, make_task(seats=2, commit_blocks=50))
     other = world.last_id(BOB, make_task())
     world.block()
     drawn = {seat.worker for seat in world.round(task).seats}

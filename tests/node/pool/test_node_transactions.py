@@ -18,6 +18,7 @@ from p2p_aios.node.serving.running import LocalNode
 from p2p_aios.node.work.contributors import Contributors
 from p2p_aios.rpc.stored import StoredBackend
 from p2p_aios.types.block import FinalizedBlock
+from p2p_aios.types.compute import RetireWorker
 from p2p_aios.types.gateway import Answered, Signed, Terms
 from p2p_aios.types.learning import CommitUpdate
 from p2p_aios.types.money import Transfer
@@ -146,6 +147,15 @@ async def test_our_own_leave_alone_what_came_first(
     own = await pool.submit_own(ALICE, PAY, Amount(AIOS))
     chosen = pool.select(chain.footing(chain.tip.hash), MANY)
     assert [(each.id, each.body.nonce) for each in chosen] == [(rival.id, 0), (own, 1)]
+
+
+async def test_the_same_fee_counts_less_for_more_work(chain: Chain, pool: TransactionPool) -> None:
+    heavy = FOUNDERS.transaction(chain, BOB, RetireWorker())
+    light = FOUNDERS.transaction(chain, ALICE, PAY)
+    assert len(heavy.raw) < len(light.raw)
+    for each in (heavy, light):
+        await pool.submit(each.raw)
+    assert pool.select(chain.footing(chain.tip.hash), MANY) == (light, heavy)
 
 
 def contributors_that(

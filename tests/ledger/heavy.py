@@ -1,0 +1,162 @@
+"""The most work that a stranger can cause with each action: full tables and the largest records."""
+
+from dataclasses import replace
+
+from p2p_aios.codec import cbor
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.compute import audits
+from p2p_aios.ledger.compute.records import (
+    JOBS,
+    WORKER_INDEX,
+    WORKERS,
+    WORKERS_MAX,
+    Place,
+    WorkerIndex,
+)
+from p2p_aios.ledger.datasets import checks
+from p2p_aios.ledger.learning.records import ROUNDS, round_key
+from p2p_aios.ledger.registry import records as registered
+from p2p_aios.ledger.rulebook import Rulebook
+from p2p_aios.ledger.schedule import Due
+from p2p_aios.ledger.state import State
+from p2p_aios.ledger.storage import records as stored
+from p2p_aios.ledger.storage.grants import GRANTS, PASSED_MAX, FileGrants
+from p2p_aios.types import audit, cardchecks, compute, grants, learning, registry, rows, storage
+from p2p_aios.types.action import Action
+from p2p_aios.types.datasets import SOURCES_MAX
+from p2p_aios.types.genesis import GenesisAccount
+from p2p_aios.types.money import Transfer
+from p2p_aios.units import AIOS, ZERO_HASH, Amount, Epoch, Hash, PublicKey
+from tests.ledger.datasets.test_datasets import OPEN, record, register
+from tests.ledger.full_state import FAR, KINDS, crowd, fill
+from tests.ledger.registry.test_committees import NOTARIZE_A, NOTARIZE_B, vote
+from tests.ledger.registry.test_registration import registration_of
+from tests.ledger.storage.columns import BOND, Cloud
+from tests.ledger.world import PARAMS, VALIDATORS, World, attest, cid, inspect, key, make_task
+
+MUCH = Amount(30 * AIOS)
+SALT = bytes(cardchecks.SEALED_SALT_BYTES)
+USERS = tuple(sorted(map(crowd, range(64))))
+
+
+def grant(number: int) -> grants.Grant:
+    return grants.Grant(PublicKey(number.to_bytes(33, "big")), bytes(grants.WRAPPED_BYTES))
+
+
+class HeavyChain:
+    """Each sender has large records of its own, so that no other one has read them before."""
+
+    def __init__(self, count: int) -> None:
+        self.senders = [key(f"heavy {number}") for number in range(count)]
+        rich = tuple(GenesisAccount(each.address, Amount(200 * AIOS)) for each in self.senders)
+        self.world = world = World(replace(PARAMS, epoch_blocks=1200), accounts=rich)
+        world.audit_each_block = False
+        self._cloud = Cloud(world, ())
+        self._sources = [self._register(each) for each in self.senders]
+        self._deals = [self._cloud.order(each, columns=32, leaves=1) for each in self.senders]
+        world.blocks(2)
+        offer = storage.OfferStorage(USERS[0], 1, Amount(1), BOND)
+        world.do(*((each, offer) for each in self.senders))
+        fill(world)
+        state = State(world.state)
+        self._fill_indexes(state)
+        for number in range(count):
+            self._fill_work(state, number)
+            self._fill_file(state, number)
+        world.state |= {name: value for name, value in state.writes().items() if value}
+        # Only the work of transactions counts, not what each block does by itself.
+        kernel, *rest = (replace(each, begin_block=lambda _: None) for each in RULEBOOK.chapters)
+        world.rulebook = Rulebook(kernel, rest)
+
+    def actions(self, number: int) -> list[Action]:
+        """Of one sender. Those of a panel fail, but only after they have read their records."""
+        sender, deal, sources = self.senders[number], self._deals[number], self._sources[number]
+        task, job = sha256(b"task %d" % number), sha256(b"job %d" % number)
+        proof = sender.sign_digest(registry.peer_claim(self.world.chain_id, sender.address))
+        votes = [vote(self.world, VALIDATORS[1], each) for each in (NOTARIZE_A, NOTARIZE_B)]
+        digest = compute.input_digest((cid("m"),), cbor.encode([]))
+        receipt = compute.JobReceipt(job, 0, ZERO_HASH, digest, ZERO_HASH, cid("output"), 1)
+        passed = replace(grant(0), reader=sender.public_key, work=task)
+        check = sha256(b"check %d" % number)
+        return [
+            Transfer(crowd(number), MUCH),
+            registration_of(sender, peer_proof=proof, bond=MUCH),
+            registry.ReportEvidence(*votes),
+            registry.BackValidator(VALIDATORS[0].address),
+            compute.RegisterWorker(VALIDATORS[0].address, 1, KINDS, MUCH),
+            compute.RetireWorker(),
+            compute.SubmitJob(compute.JobKind.EVALUATE, (), b"", MUCH, 1),
+            compute.SubmitReceipt(receipt),
+            audit.SealOutput(job, ZERO_HASH),
+            audit.ReportOutput(job, cid("output"), ZERO_HASH, ZERO_HASH),
+            record("made of many", sources=sources),
+            cardchecks.OrderCheck(sources[0], deal, SALT, MUCH),
+            cardchecks.SealCard(check, ZERO_HASH),
+            cardchecks.ReportCard(check, cardchecks.CardFinding.RIGHT, ZERO_HASH, ZERO_HASH),
+            make_task(),
+            learning.CommitUpdate(task, 0, ZERO_HASH),
+            learning.RevealUpdate(task, 0, cid("update"), ZERO_HASH),
+            rows.RevealRows(task, 0, cid("rows"), ()),
+            inspect(task),
+            learning.SealResult(task, 0, ZERO_HASH),
+            attest(task),
+            storage.OfferStorage(USERS[0], 1, Amount(1), MUCH),
+            storage.WithdrawStorage(),
+            self._cloud.order_for("another", columns=1, needed=1),
+            storage.ExtendStorage(deal, 1 + number),
+            storage.EndStorage(deal),
+            storage.ConfirmColumn(deal, 0),
+            grants.GrantFile(deal, (grant(0),)),
+            grants.RevokeGrants(deal, (grant(0).reader,)),
+            grants.PassKey(deal, (passed,)),
+            grants.PassKey(deal, (passed,) * grants.GRANTS_MAX),
+        ]
+
+    def _register(self, owner: KeyPair) -> tuple[Hash, ...]:
+        terms = replace(OPEN, users=USERS)
+        ids = [register(self.world, owner, "data", terms=terms) for _ in range(SOURCES_MAX)]
+        return tuple(sorted(ids))
+
+    def _fill_indexes(self, state: State) -> None:
+        own = [each.address for each in self.senders]
+        people = sorted([*own, *map(crowd, range(len(own), stored.PROVIDERS_MAX))])
+        places = tuple(stored.ProviderPlace(each, BOND) for each in people)
+        state.put(stored.PROVIDER_INDEX, b"", stored.ProviderIndex(places, (), ()))
+        founder = state.require(registered.VALIDATORS, VALIDATORS[0].address)
+        addresses = tuple(sorted(map(crowd, range(registered.VALIDATORS_MAX))))
+        for each in addresses:
+            state.put(registered.VALIDATORS, each, replace(founder, address=each, influence=0))
+        state.put(registered.VALIDATOR_INDEX, b"", registered.ValidatorIndex(addresses))
+        checkers = tuple(map(checks.CardChecker, USERS[: checks.CHECKERS_MAX]))
+        rest = (USERS[0], ZERO_HASH, SALT, checks.CheckPhase.SEALING, BOND, BOND, checkers)
+        dues = [Due(FAR, sha256(b"check %d" % n), BOND) for n in range(checks.CHECKS_OPEN_MAX)]
+        for due in dues:
+            state.put(checks.CHECKS, due.id, checks.CardCheck(due.id, *rest))
+        state.put(checks.CHECK_INDEX, b"", checks.CheckIndex(tuple(dues)))
+
+    def _fill_work(self, state: State, number: int) -> None:
+        sender, job = self.senders[number].address, sha256(b"job %d" % number)
+        state.put(WORKERS, sender, replace(state.require(WORKERS, crowd(0)), address=sender))
+        places = state.require(WORKER_INDEX).places
+        state.put(WORKER_INDEX, b"", WorkerIndex((*places[1:], Place(sender, BOND))))
+        state.put(JOBS, job, replace(state.require(JOBS, job), worker=sender))
+        findings = tuple(audits.AuditFinding(each, ZERO_HASH) for each in USERS)
+        state.put(audits.AUDITS, job, audits.JobAudit(job, sender, cid("o"), Epoch(0), findings))
+        for seated in sorted(map(crowd, range(WORKERS_MAX)))[:256]:
+            state.put(WORKERS, seated, replace(state.require(WORKERS, seated), seats=256))
+        place = round_key(sha256(b"task %d" % number), 0)
+        found = state.require(ROUNDS, place)
+        seats = (*found.seats[1:], replace(found.seats[0], worker=sender))
+        state.put(ROUNDS, place, replace(found, seats=seats))
+
+    def _fill_file(self, state: State, number: int) -> None:
+        sender, deal = self.senders[number], state.require(stored.DEALS, self._deals[number])
+        columns = tuple(replace(each, heir=sender.address) for each in deal.columns)
+        state.put(stored.DEALS, deal.id, replace(deal, columns=columns))
+        provider = state.require(stored.PROVIDERS, sender.address)
+        state.put(stored.PROVIDERS, sender.address, replace(provider, fetching=1, used=1))
+        delegate = replace(grant(0), reader=sender.public_key, work=sha256(b"task %d" % number))
+        given = (*map(grant, range(grants.GRANTS_MAX - 1)), delegate)
+        state.put(GRANTS, deal.id, FileGrants(given, tuple(map(grant, range(PASSED_MAX)))))
