@@ -17,6 +17,7 @@ from p2p_aios.ledger.compute.queries import (
     list_workers,
 )
 from p2p_aios.ledger.compute.records import JobStatus
+from p2p_aios.ledger.datasets.checks import get_check
 from p2p_aios.ledger.datasets.queries import GetDataset, GetLineage, get_dataset, get_lineage
 from p2p_aios.ledger.learning.queries import (
     GetRound,
@@ -233,6 +234,7 @@ def test_what_does_not_exist_is_refused_with_a_reason() -> None:
         get_oracle: (NoParameters(), "oracle_absent"),
         get_rewards: (GetRewards(Epoch(99)), "unknown_rewards"),
         get_dataset: (GetDataset(none), "unknown_dataset"),
+        get_check: (GetDataset(none), "unknown_check"),
         get_lineage: (GetLineage(none), "unknown_dataset"),
         get_provider: (GetProvider(ALICE.address), "unknown_provider"),
         get_deal: (GetDeal(none), "unknown_deal"),

@@ -21,6 +21,7 @@ from p2p_aios.rpc.registry import JSON, read_parameters
 from p2p_aios.sdk import Client, sign_action
 from p2p_aios.sdk.socket import open_socket
 from p2p_aios.types.action import Action
+from p2p_aios.types.cardchecks import SEALED_SALT_BYTES, OrderCheck
 from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.grants import WRAPPED_BYTES, Grant, GrantFile
 from p2p_aios.types.storage import OfferStorage, OrderStorage
@@ -140,6 +141,8 @@ async def test_answers_about_files_and_data_satisfy_their_schemas() -> None:
         (registered,) = await served.backend.act((ALICE, record("data")))
         receipt = (await served.call("tx.get", [registered.hex()]))["result"]["receipt"]
         dataset = {"id": receipt["events"][0]["dataset"]}
+        id = bytes.fromhex(dataset["id"])
+        await served.backend.act((ALICE, OrderCheck(id, deal, bytes(SEALED_SALT_BYTES), AIOS)))
         file = {"owner": format_address(ALICE.address), "file": format_cid(FILE.map)}
         questions = {
             "storage.providers": {},
@@ -155,6 +158,7 @@ async def test_answers_about_files_and_data_satisfy_their_schemas() -> None:
             "data.get": dataset,
             "data.list": {},
             "data.lineage": dataset,
+            "data.check": dataset,
             "data.checkers": dataset,
         }
         for name, asked in questions.items():

@@ -281,7 +281,8 @@ def confirm(
     own, use --checkpoint. Otherwise, it could claim that the chain has drawn somebody else.
 
     The first check also locks 50 AIOS. You get them back only when at least half of all drawn
-    validators have confirmed the card. So let the command run until it ends.
+    validators have confirmed the card. If the command was interrupted, or validators were silent,
+    run it again.
 
     \b
     aios storage put patients/ --days 30

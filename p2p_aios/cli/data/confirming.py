@@ -10,15 +10,16 @@ from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.storage.deals import act
 from p2p_aios.cli.storage.keeping import require_deal
 from p2p_aios.crypto.keys import KeyPair, format_address
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.datasets.checks import (
-    DRAWING_BLOCKS,
+    CHECKERS,
+    CardCheck,
     CardChecker,
-    list_checkers,
+    CheckPhase,
+    get_check,
     price_of_check,
 )
 from p2p_aios.ledger.datasets.queries import GetDataset, get_dataset
-from p2p_aios.ledger.storage.queries import DealView
 from p2p_aios.provenance.commitment import content_digest
 from p2p_aios.pump.packed import open_packed
 from p2p_aios.sdk import Client
@@ -29,6 +30,7 @@ from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.types.cardchecks import CardFinding, OrderCheck
 from p2p_aios.types.datasets import DatasetId
 from p2p_aios.types.grants import Grant, GrantFile
+from p2p_aios.types.storage import DealId
 from p2p_aios.units import Amount, Cid
 
 POLL_S: Final = 1.0
@@ -41,6 +43,8 @@ async def confirm_card(
     store: NodeStore, id: DatasetId, cid: Cid, owner: KeyPair, surcharge: Amount | None = None
 ) -> Checkers:
     """Order a check, let the drawn validators read the data, and wait for them.
+
+    If a check of this file is open, it is continued instead.
 
     cid: the dataset's folder on the storage network.
 
@@ -59,31 +63,54 @@ async def confirm_card(
         raise Invalid("content_mismatch", "the object does not hold the registered data")
     sealed = seal_for_readers(stored.key, id, salt)
     price = surcharge or price_of_check(deal.leaves, deal.needed)
-    ordered = await client.send_and_wait(owner, OrderCheck(id, deal.id, sealed, price))
-    require_success(ordered)
-    with open_progress("Waiting for validators") as show, trio.move_on_after(CHECK_S_MAX):
-        # The node must be able to prove the block that draws them.
-        while (await client.block()).header.height <= (ordered.height or 0) + DRAWING_BLOCKS:
+    ordered_at = 0
+    if not await _is_open(client, id, deal.id):
+        ordered = await client.send_and_wait(owner, OrderCheck(id, deal.id, sealed, price))
+        require_success(ordered)
+        ordered_at = ordered.height or 0
+    with trio.move_on_after(CHECK_S_MAX):
+        # An older state could show the end of an earlier check.
+        while (await client.block()).header.height < ordered_at:
             await trio.sleep(POLL_S)
-        await _grant(client, id, deal, stored.key, owner)
+        check = await _attend(client, id, stored.key, owner)
+        if check.is_confirmed or (check.checkers and not check.silent):
+            return check.checkers
+    raise Unavailable("check_pending", "too few validators have answered: run this command again")
+
+
+async def _is_open(client: Client, id: DatasetId, file: DealId) -> bool:
+    try:
+        check = await client.read(get_check, GetDataset(id))
+    except Invalid as fault:
+        if fault.has(Trait.ABSENT):
+            return False
+        raise
+    return check.phase is not CheckPhase.OVER and check.file == file
+
+
+async def _attend(client: Client, id: DatasetId, key: bytes, owner: KeyPair) -> CardCheck:
+    """Grant the data when the validators are drawn, and wait until the check is over."""
+    is_granted = False
+    with open_progress("Waiting for validators") as show:
         while True:
-            checkers = await client.read(list_checkers, GetDataset(id))
-            answered = sum(each.finding is not None for each in checkers)
-            if answered == len(checkers):
-                return checkers
-            show(answered / len(checkers))
+            check = await client.read(get_check, GetDataset(id))
+            if check.phase is CheckPhase.OVER:
+                return check
+            if check.phase is CheckPhase.SEALING:
+                if not is_granted:
+                    await _grant(client, check, key, owner)
+                    is_granted = True
+                show(sum(each.seal is not None for each in check.drawn) / CHECKERS)
             await trio.sleep(POLL_S)
-    raise Unavailable("check_pending", "not all validators have answered: look at it later")
 
 
-async def _grant(client: Client, id: DatasetId, deal: DealView, key: bytes, owner: KeyPair) -> None:
+async def _grant(client: Client, check: CardCheck, key: bytes, owner: KeyPair) -> None:
     """Let the drawn validators read the data."""
-    checkers = await client.read(list_checkers, GetDataset(id))
-    drawn = {each.validator for each in checkers if each.finding is None}
+    drawn = {each.validator for each in check.drawn}
     readers = [each.public_key for each in await client.validators() if each.address in drawn]
     if readers:
         grants = tuple(Grant(reader, wrap(key, reader)) for reader in readers)
-        await act(client, owner, GrantFile(deal.id, grants))
+        await act(client, owner, GrantFile(check.file, grants))
 
 
 def tell_checkers(checkers: Checkers) -> str:

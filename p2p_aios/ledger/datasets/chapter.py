@@ -7,6 +7,7 @@ from p2p_aios.ledger.datasets.checks import (
     CHECK_INDEX,
     CHECKS,
     advance_checks,
+    get_check,
     list_checkers,
 )
 from p2p_aios.ledger.datasets.findings import CHECK_RULES
@@ -40,5 +41,5 @@ PROVENANCE: Final = Chapter(
     events=(DatasetRegistered, CheckOrdered, CheckersDrawn, CardChecked, CheckEnded),
     tables=(DATASETS, LATEST, CHECKS, CHECK_INDEX),
     begin_block=advance_checks,
-    queries=(*QUERIES, list_checkers),
+    queries=(*QUERIES, list_checkers, get_check),
 )

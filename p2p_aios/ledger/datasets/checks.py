@@ -7,6 +7,7 @@ let only friends read the data, or order checks until the result is pleasant.
 An owner could also register the same data again, until the chain draws friends. The chain cannot
 see this: commitments are salted, and accounts cost nothing. So the first check of each dataset
 locks a deposit. It returns only when at least half of all drawn validators have confirmed the card.
+Silent validators can be asked again, so an interrupted or displaced check does not lose it.
 
 Validators can check only some cards at the same time. If all places are taken, a higher surcharge
 gets the place of the lowest one. So nobody can keep others out by ordering many checks. The owner
@@ -122,6 +123,11 @@ class CardCheck:
         return self.checkers[self.earlier :]
 
     @property
+    def silent(self) -> tuple[Address, ...]:
+        """The validators of all checks that have not answered."""
+        return tuple(each.validator for each in self.checkers if each.finding is None)
+
+    @property
     def is_confirmed(self) -> bool:
         """Whether at least half of the validators of all checks have found the card right."""
         right = sum(each.finding is CardFinding.RIGHT for each in self.checkers)
@@ -144,6 +150,16 @@ def list_checkers(state: State, _: Params, asked: GetDataset) -> tuple[CardCheck
     """The validators that were drawn to check a data card, and what they have found."""
     check = state.get(CHECKS, asked.id)
     return () if check is None else check.checkers
+
+
+def _no_check(asked: GetDataset) -> Invalid:
+    return Invalid("unknown_check", f"no check of dataset {asked.id.hex()} was ordered")
+
+
+@query("data.check", GetDataset, CardCheck, absent=_no_check)
+def get_check(state: State, _: Params, asked: GetDataset) -> CardCheck | None:
+    """How far the latest check of a data card is, and the deposit that is still locked."""
+    return state.get(CHECKS, asked.id)
 
 
 def price_of_check(leaves: int, needed: int) -> Amount:
@@ -175,8 +191,8 @@ def check_order(state: State, sender: Address, action: OrderCheck) -> CardCheck 
     before = state.get(CHECKS, action.dataset)
     if before is not None and before.phase is not CheckPhase.OVER:
         raise Unavailable("check_open", "validators are already checking this data card")
-    if before is not None and len(before.checkers) + CHECKERS > CHECKERS_MAX:
-        raise Invalid("checked_enough", "enough validators were already drawn for this dataset")
+    if before is not None and len(before.checkers) == CHECKERS_MAX and not before.silent:
+        raise Invalid("checked_enough", "enough validators have already checked this dataset")
     return _place_to_take(state, action.surcharge, price)
 
 
@@ -262,19 +278,28 @@ def _place_to_take(state: State, surcharge: Amount, price: Amount) -> CardCheck 
 
 
 def _draw(env: Environment, check: CardCheck) -> None:
-    """Nobody is drawn twice for the same dataset. If nobody is left, the check costs nothing."""
+    """Draw new validators. If there are too few, ask those again who have been silent longest.
+
+    If nobody is left, the check costs nothing.
+    """
     state = env.state
     known = [each.validator for each in check.checkers]
     committee = state.require(COMMITTEES, epoch_key(env.context.epoch)).members
     others = [member for member in committee if member.address not in known]
     seed = draw_seed("data-card", state.require(CHAIN).mix, check.dataset)
-    drawn = draw_weighted(seed, others, [member.weight for member in others], CHECKERS)
-    if not drawn:
+    count = min(CHECKERS, CHECKERS_MAX - len(known))
+    new = draw_weighted(seed, others, [member.weight for member in others], count)
+    seated = {member.address for member in committee}
+    again = (validator for validator in check.silent if validator in seated)
+    validators = (*(member.address for member in new), *again)[:CHECKERS]
+    if not validators:
         _end(env, check, refunded=check.surcharge, paid=Amount(0))
         return
-    validators = tuple(member.address for member in drawn)
-    checkers = (*check.checkers, *map(CardChecker, validators))
-    sealing = replace(check, checkers=checkers, seed=seed, phase=CheckPhase.SEALING)
+    earlier = [each for each in check.checkers if each.validator not in validators]
+    checkers = (*earlier, *map(CardChecker, validators))
+    sealing = replace(
+        check, checkers=checkers, earlier=len(earlier), seed=seed, phase=CheckPhase.SEALING
+    )
     _schedule(env, sealing, SEALING_BLOCKS)
     env.events.append(CheckersDrawn(check.dataset, validators))
 

@@ -169,20 +169,22 @@ def test_another_check_draws_others_and_forgets_nothing(monkeypatch: pytest.Monk
     (event,) = cloud.world.found(CheckersDrawn)
     after = check_of(cloud, dataset)
     found = {each.validator: each.finding for each in after.checkers}
-    assert [*found][: len(first.checkers)] == [each.validator for each in first.checkers]
+    assert len(found) == len(after.checkers) == len(VALIDATORS)
     assert found[key.address] is CardFinding.RIGHT
     assert after.drawn == tuple(map(CardChecker, event.validators))
-    assert len(event.validators) == 1, "all others of the four were drawn before"
+    silent = tuple(each for each in first.silent if each != key.address)
+    assert event.validators[1:] == silent, "only one of the four is new, so these are asked again"
 
 
-def test_a_check_costs_nothing_if_all_validators_were_drawn_before(
-    monkeypatch: pytest.MonkeyPatch,
-) -> None:
-    monkeypatch.setattr("p2p_aios.ledger.datasets.checks.SEALING_BLOCKS", 1)
+def test_a_check_costs_nothing_if_all_validators_have_answered_before() -> None:
     cloud, (dataset,), deal = start_check()
-    cloud.world.blocks(4)
-    assert order(cloud, dataset, deal) == "ok"
-    cloud.world.blocks(4)
+    report = ReportCard(dataset, CardFinding.RIGHT, TRAIL, ZERO_HASH)
+    for is_first in (True, False):
+        assert is_first or order(cloud, dataset, deal) == "ok"
+        cloud.world.block()
+        checkers = drawn(cloud, dataset)
+        assert refusals(cloud, *((key, seal(cloud, key, report)) for key in checkers)) == []
+        assert refusals(cloud, *((key, report) for key in checkers)) == []
     assert len(check_of(cloud, dataset).checkers) == len(VALIDATORS)
     assert order(cloud, dataset, deal) == "ok"
     cloud.world.block()

@@ -4,7 +4,7 @@ import pytest
 
 from p2p_aios.ledger.datasets import checks
 from p2p_aios.ledger.datasets.checks import CHECK_DEPOSIT, CHECK_PRICE, CheckPhase
-from p2p_aios.types.cardchecks import CardFinding, ReportCard
+from p2p_aios.types.cardchecks import CardFinding, CheckEnded, ReportCard
 from p2p_aios.units import ZERO_HASH, Hash
 from tests.ledger.datasets.test_checks import TRAIL, check_of, drawn, order, refusals, seal
 from tests.ledger.datasets.test_datasets import register
@@ -64,6 +64,31 @@ def test_a_further_check_needs_no_deposit_and_all_who_were_drawn_count(
         assert order(cloud, dataset, deal) == "ok"
         answer(cloud, dataset, *(RIGHT,) * confirming)
     assert spent_since(cloud, balance) == 2 * CHECK_PRICE + lost
+
+
+@pytest.mark.parametrize("checkers_max", [3, 15])
+@pytest.mark.parametrize("failures", [1, 6])
+@pytest.mark.parametrize("is_displaced", [False, True])
+def test_checks_that_ended_without_an_answer_do_not_lose_the_deposit(
+    cloud: Cloud,
+    monkeypatch: pytest.MonkeyPatch,
+    checkers_max: int,
+    failures: int,
+    is_displaced: bool,
+) -> None:
+    monkeypatch.setattr(checks, "CHECKS_OPEN_MAX", 1)
+    monkeypatch.setattr(checks, "CHECKERS_MAX", checkers_max)
+    dataset, other = (register(cloud.world, ALICE, name) for name in ("data", "other"))
+    for number in range(failures):
+        deal = cloud.order(ALICE, str(number), epochs=900)  # Without providers, it ends soon.
+        assert order(cloud, dataset, deal) == "ok"
+        if is_displaced:
+            assert order(cloud, other, deal, 3 * CHECK_PRICE) == "ok"
+        answer(cloud, dataset)
+    assert check_of(cloud, dataset).deposit == CHECK_DEPOSIT
+    assert order(cloud, dataset, deal) == "ok"
+    answer(cloud, dataset, RIGHT, RIGHT, RIGHT)
+    assert [ended.refunded for ended in cloud.world.found(CheckEnded)] == [CHECK_DEPOSIT]
 
 
 def test_an_owner_cannot_free_the_deposit_by_displacing_the_check(

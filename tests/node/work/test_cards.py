@@ -94,6 +94,12 @@ async def test_a_validator_counts_again_what_the_owner_grants(
         await solo.act((ALICE, replace(FILE, map=cid, epochs=100)))
         nursery.start_soon(partial(solo.run, 0.02))
         with trio.fail_after(300):
+            # The first command is interrupted. The second one continues its check.
+            async with trio.open_nursery() as interrupted:
+                interrupted.start_soon(confirm_card, NodeStore(client), dataset, cid, ALICE)
+                while not is_drawn(solo, dataset):
+                    await trio.sleep(0.01)
+                interrupted.cancel_scope.cancel()
             async with trio.open_nursery() as work:
                 work.start_soon(validate, solo, served.url, dataset)
                 found = await confirm_card(NodeStore(client), dataset, cid, ALICE)
