@@ -89,7 +89,7 @@ def store_column(env: Environment, deal: Deal, number: int) -> Deal:
     )
     state.put(PROVIDERS, heir, holding)
     env.events.append(ColumnStored(deal.id, number, heir))
-    deal = _changed(deal, number, holder=heir, slot=slot, since=epoch, heir=None)
+    deal = _changed(deal, number, holder=heir, slot=slot, since=epoch, heir=None, lost_by=None)
     if deal.completed is None and all(column.holder for column in deal.columns):
         deal = replace(deal, completed=epoch)
     show_deal(state, deal)
@@ -116,7 +116,7 @@ def lose_column(env: Environment, deal: Deal, number: int) -> Deal:
     add(env.state, "reserve", lost)
     keep_bond(env.state, provider, Amount(provider.bond - lost))
     env.events.append(ColumnLost(deal.id, number, holder, lost))
-    return release_column(env, deal, number)
+    return _changed(release_column(env, deal, number), number, lost_by=holder)
 
 
 def _without(provider: Provider, deal: Deal, column: StoredColumn) -> Provider:

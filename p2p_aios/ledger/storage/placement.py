@@ -161,7 +161,10 @@ def _is_in_vain(env: Environment, deal: Deal) -> bool:
 
 
 def _draw_heirs(env: Environment, deal: Deal, sample: Sequence[Address]) -> Deal:
-    """Draw a provider for each column that needs one, in proportion to their free room."""
+    """Draw a provider for each column that needs one, in proportion to their free room.
+
+    Providers that have just lost a column come last. They may be dead, or refuse reads.
+    """
     state = env.state
     if deal.sought is None:
         deal = replace(deal, sought=env.context.epoch)
@@ -173,7 +176,11 @@ def _draw_heirs(env: Environment, deal: Deal, sample: Sequence[Address]) -> Deal
     named = {each for column in deal.columns for each in (column.holder, column.heir) if each}
     owners = {state.require(PROVIDERS, address).offer.owner for address in named}
     fitting = [each for each in providers if _fits(env, each, deal, named)]
-    for number, heir in zip(numbers, _choose(seed, fitting, owners, len(numbers)), strict=False):
+    losers = {column.lost_by for column in deal.columns}
+    others = [each for each in fitting if each.address not in losers]
+    heirs = _choose(seed, others, owners, len(numbers))
+    heirs += [each for each in fitting if each.address in losers]
+    for number, heir in zip(numbers, heirs, strict=False):
         deal = assign_column(env, deal, number, heir.address)
     return deal
 

@@ -126,6 +126,8 @@ class StoredColumn:
     """Last height for the heir to confirm."""
     paid: Count
     """For how many epochs earlier holders were paid."""
+    lost_by: Address | None = None
+    """Provider that has lost it, until it is stored again."""
 
 
 @dataclass(frozen=True, slots=True)
