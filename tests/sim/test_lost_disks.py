@@ -108,7 +108,7 @@ def test_losses_at_any_moment_contradict_nobody(seed: int) -> None:
         assert not validator.core.is_silent
 
 
-@pytest.mark.parametrize("late", combinations(range(4), 2))
+@pytest.mark.parametrize("late", list(combinations(range(4), 2)))
 def test_founders_may_come_minutes_apart(late: tuple[int, int]) -> None:
     """Three of four are a quorum: the chain begins with the third, and the fourth joins in."""
     first, second = late

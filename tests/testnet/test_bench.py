@@ -37,10 +37,11 @@ KEYS = [KeyPair.from_secret(number.to_bytes(32, "big")) for number in range(1, 4
 def test_each_says_what_it_measures(name: str) -> None:
     bench = load_bench(name)
     assert name == bench.NAME
-    known = {"seconds", "largest", "attack", "environments", "megabytes"}
+    known = {"seconds", "largest", "attack", "environments", "megabytes", "rows"}
     options = inspect.signature(bench.measure).parameters.keys() & known
     takes = BENCHES[name].takes
-    assert options == {takes, *(["seconds"] if takes == "attack" else [])} - {None}
+    also = {"attack": "seconds", "rows": "environments"}.get(takes)
+    assert options == {takes, also} - {None}
 
 
 def test_the_load_is_valid_and_each_account_keeps_to_one_node_in_order(tmp_path: Path) -> None:
