@@ -1,4 +1,4 @@
-"""`aios pash`, after an epoch in which a validator proposed all blocks."""
+"""`aios pash`, before and after an epoch in which a validator proposed all blocks."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -15,13 +15,14 @@ from tests.rpc.world import BOB, GENESIS, VALIDATOR, await_histories, make_block
 WORKER = format_address(VALIDATOR.address)
 
 
-@pytest.fixture(autouse=True)
+@pytest.fixture
 def after_an_epoch(node: Node) -> Iterator[None]:
     with node.paused():
         node.call(make_blocks, node.backend, GENESIS.params.epoch_blocks + 1)
         yield
 
 
+@pytest.mark.usefixtures("after_an_epoch")
 def test_why_an_account_got_its_rewards(run: Run) -> None:
     found = run("pash", "why", WORKER, "--json").json
     assert (found["reason"], found["epoch"]) == ("paid", 0)
@@ -35,6 +36,7 @@ def test_why_an_account_got_its_rewards(run: Run) -> None:
     assert "never_contributed" in run("pash", "why", format_address(BOB.address)).out
 
 
+@pytest.mark.usefixtures("after_an_epoch")
 def test_past_rewards_are_listed(run: Run, node: Node, tmp_path: Path) -> None:
     backend = node.backend
     backend.histories = AccountHistories(tmp_path, backend.chain.snapshot, RULEBOOK.vocabulary)
@@ -48,6 +50,7 @@ def test_past_rewards_are_listed(run: Run, node: Node, tmp_path: Path) -> None:
     assert run("pash", "history", format_address(BOB.address)).out == "none\n"
 
 
+@pytest.mark.usefixtures("after_an_epoch")
 def test_shares_are_proven(run: Run) -> None:
     assert run("pash", "proof", WORKER, "--json").json["influence_share"] == "100.00 %"
     (first,) = run("pash", "leaderboard", "--json").json
@@ -55,12 +58,13 @@ def test_shares_are_proven(run: Run) -> None:
     assert "100.0 %" in run("pash", "show", WORKER).out
 
 
+@pytest.mark.usefixtures("after_an_epoch")
 def test_what_an_epoch_pays(run: Run) -> None:
     assert "blocks" in run("pash", "epoch", "0").out
     assert "[unknown_rewards]" in run("pash", "epoch", "99").err
 
 
-@pytest.mark.usefixtures("plugins")
+@pytest.mark.usefixtures("after_an_epoch", "plugins")
 def test_the_rewards_of_an_epoch_are_calculated_again(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -70,3 +74,9 @@ def test_the_rewards_of_an_epoch_are_calculated_again(
     # If the rules had paid one unit more, every contributor would be a difference.
     monkeypatch.setattr("compute.verify.epochs.reward_of", lambda *_: Amount(1))
     assert "but earned 0.00000001" in run("verify", "epoch", "0").out
+
+
+def test_why_says_when_no_epoch_was_paid_yet(run: Run, node: Node) -> None:
+    with node.paused():
+        node.call(make_blocks, node.backend, 1)
+        assert "has not paid its first epoch" in run("pash", "why", WORKER).out

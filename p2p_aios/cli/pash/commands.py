@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from p2p_aios.cli.pash.history import history
-from p2p_aios.cli.pash.reasons import REASONS
+from p2p_aios.cli.pash.reasons import NOTHING_PAID, REASONS
 from p2p_aios.cli.shell.arguments import (
     KEY_DEFAULT,
     OwnerArgument,
@@ -76,7 +76,7 @@ def why(owner: OwnerArgument = KEY_DEFAULT) -> None:
         emit(found)
         return
     print(f"{format_address(found.address)}: {found.reason}")
-    print(REASONS[found.reason].format(epoch=found.epoch))
+    print(NOTHING_PAID if found.epoch is None else REASONS[found.reason].format(epoch=found.epoch))
     if found.payout is not None:
         print()
         _tell_payout(found.payout)

@@ -2,6 +2,7 @@
 
 from typing import Final
 
+NOTHING_PAID: Final = "The chain has not paid its first epoch yet."
 REASONS: Final = {
     "paid": "It was paid for its work in epoch {epoch}.",
     "no_work": "It did no work that counts in epoch {epoch}. This costs nothing.",
