@@ -52,7 +52,8 @@ def commit(checkout: Path, readme: str) -> None:
 
 def ci(checkout: Path, shared: str | None = None) -> subprocess.CompletedProcess[str]:
     environment = {name: value for name, value in os.environ.items() if name != "AIOS_SHARED"}
-    environment |= {"TMPDIR": str(checkout.parent)}
+    # With CI=true, it would install programs on this machine.
+    environment |= {"TMPDIR": str(checkout.parent), "CI": "false"}
     if shared is not None:
         environment["AIOS_SHARED"] = shared
     return subprocess.run(
