@@ -7,7 +7,6 @@ of the genesis, that of a checkpoint from the owner, or the last one that it has
 the last one in its folder.
 """
 
-import json
 import logging
 from collections import OrderedDict
 from dataclasses import dataclass, field
@@ -16,7 +15,6 @@ from typing import Any, Final, Protocol
 
 import trio
 
-from p2p_aios.codec import schema
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.records import JOBS, JobStatus
 from p2p_aios.ledger.learning.records import (
@@ -28,7 +26,7 @@ from p2p_aios.ledger.learning.records import (
 )
 from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.ledger.table import Record, Table
-from p2p_aios.sdk.checkpoint import read_checkpoint
+from p2p_aios.sdk.checkpoint import encode_checkpoint, read_checkpoint
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.system.files import replace_file
@@ -192,9 +190,9 @@ class ProvenOrders:
         """Store the committee for the next start, because nodes do not keep old committees."""
         if trusted is None or trusted == self._kept:
             return
-        _write_committee(self._source.folder / TRUSTED, trusted)
+        replace_file(self._source.folder / TRUSTED, encode_checkpoint(trusted))
         if self._source.checkpoint is not None:
-            _write_committee(self._source.folder / FOLLOWED, self._source.checkpoint)
+            replace_file(self._source.folder / FOLLOWED, encode_checkpoint(self._source.checkpoint))
         self._kept = trusted
 
 
@@ -220,10 +218,6 @@ def choose_start(source: ChainSource) -> Trusted | None:
     if source.checkpoint is None or (path.exists() and read_checkpoint(path) == source.checkpoint):
         return read_trusted(source.folder) or source.checkpoint
     return source.checkpoint
-
-
-def _write_committee(path: Path, trusted: Trusted) -> None:
-    replace_file(path, json.dumps(schema.to_json(trusted)).encode())
 
 
 def read_trusted(folder: Path) -> Trusted | None:

@@ -28,8 +28,13 @@ def read_checkpoint(path: Path) -> Trusted:
     raise Invalid("checkpoint_malformed", f"{path} does not contain a committee: {why}")
 
 
+def encode_checkpoint(trusted: Trusted) -> bytes:
+    """The content of a file that `read_checkpoint` reads."""
+    return json.dumps(schema.to_json(trusted), indent=1).encode() + b"\n"
+
+
 def renew_checkpoint(path: Path, trusted: Trusted) -> None:
     """Replace the committee by a newer one that was proven. If the file cannot be written, the old
     one stays."""
     with suppress(OSError):
-        replace_file(path, json.dumps(schema.to_json(trusted), indent=1).encode() + b"\n", 0o644)
+        replace_file(path, encode_checkpoint(trusted), 0o644)

@@ -11,6 +11,7 @@ from p2p_aios.cli.shell.arguments import ConfigOption
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, emit_table
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
+from p2p_aios.sdk.checkpoint import encode_checkpoint
 from p2p_aios.types.views import Peers
 
 app = typer.Typer(
@@ -97,7 +98,7 @@ def checkpoint(
     aios node checkpoint --rpc http://192.0.2.1:8645 --out checkpoint.json
     """
     trusted = ask(lambda client: client.checkpoint())
-    write_file(out, json.dumps(schema.to_json(trusted), indent=1).encode() + b"\n")
+    write_file(out, encode_checkpoint(trusted))
     emit_fields(
         {
             "file": str(out),
