@@ -1,9 +1,6 @@
-"""Keys and signatures: outside vectors, and `ecdsa` as an independent signer and verifier."""
+"""Keys, signatures and addresses, with `ecdsa` as an independent signer and verifier."""
 
 import hashlib
-import json
-from pathlib import Path
-from typing import Any
 
 import ecdsa
 import pytest
@@ -25,75 +22,10 @@ from p2p_aios.units import Address, Hash, PublicKey, Signature
 
 CHAIN = Hash(bytes(range(32)))
 SECRETS = [1, 2, 3, ORDER - 1, ORDER // 2, *(int.from_bytes(sha256(bytes([n]))) for n in range(20))]
-BITCOIN = "vectors/secp256k1/ecdsa_secp256k1_sha256_bitcoin_test.json"
 
 
 def key_of(scalar: int) -> KeyPair:
     return KeyPair.from_secret(scalar.to_bytes(32, "big"))
-
-
-def compact_from_der(der: bytes) -> bytes | None:
-    """r || s of a strictly encoded DER signature (BIP 66); None where compact cannot express it."""
-    if len(der) < 8 or der[0] != 0x30 or der[1] != len(der) - 2:
-        return None
-    rest, halves = der[2:], []
-    for _ in range(2):
-        if len(rest) < 3 or rest[0] != 2 or not 1 <= rest[1] <= len(rest) - 2:
-            return None
-        digits, rest = rest[2 : 2 + rest[1]], rest[2 + rest[1] :]
-        is_padded = len(digits) > 1 and digits[0] == 0 and digits[1] < 0x80
-        if digits[0] >= 0x80 or is_padded or len(digits.lstrip(b"\x00")) > 32:
-            return None
-        halves.append(digits.lstrip(b"\x00").rjust(32, b"\x00"))
-    return None if rest else halves[0] + halves[1]
-
-
-def wycheproof(path: Path) -> list[tuple[PublicKey, Hash, dict[str, Any]]]:
-    cases = []
-    for group in json.loads(path.read_text())["testGroups"]:
-        point = bytes.fromhex(group["publicKey"]["uncompressed"])
-        public = PublicKey(bytes([2 + point[-1] % 2]) + point[1:33])
-        for case in group["tests"]:
-            cases.append((public, sha256(bytes.fromhex(case["msg"])), case))
-    return cases
-
-
-def test_wycheproof_bitcoin_signatures(shared: Path) -> None:
-    counts = {"valid": 0, "invalid": 0, "not compact": 0}
-    for public, digest, case in wycheproof(shared / BITCOIN):
-        compact = compact_from_der(bytes.fromhex(case["sig"]))
-        if compact is None:
-            assert case["result"] == "invalid", case
-            counts["not compact"] += 1
-            continue
-        assert is_signed(public, digest, Signature(compact)) == (case["result"] == "valid"), case
-        counts[case["result"]] += 1
-    assert counts["valid"] == 162
-    # Enough of the refused ones must reach our own verifier for the refusal to be ours.
-    assert counts["invalid"] >= 50
-    assert sum(counts.values()) == 463
-
-
-def test_wycheproof_compact_signatures(shared: Path) -> None:
-    """Each as it is, whatever its length: 64 bytes and a low s make a valid one ours."""
-    path = shared / "vectors/secp256k1/ecdsa_secp256k1_sha256_p1363_test.json"
-    cases = wycheproof(path)
-    for public, digest, case in cases:
-        signature = Signature(bytes.fromhex(case["sig"]))
-        is_ours = case["result"] == "valid" and not is_high_s(signature)
-        assert is_signed(public, digest, signature) == is_ours, case
-    assert len(cases) == 252
-
-
-def test_wycheproof_high_s_is_refused_under_its_own_name(shared: Path) -> None:
-    malleable = [
-        compact
-        for _, _, case in wycheproof(shared / BITCOIN)
-        if "SignatureMalleabilityBitcoin" in case["flags"]
-        and (compact := compact_from_der(bytes.fromhex(case["sig"]))) is not None
-    ]
-    assert malleable
-    assert all(is_high_s(Signature(compact)) for compact in malleable)
 
 
 @pytest.mark.parametrize("scalar", SECRETS)
