@@ -9,11 +9,12 @@ So a program can look for accounts in actions and events that it knows only by t
 import types
 import typing
 from collections.abc import Callable, Iterator
-from dataclasses import fields, is_dataclass
+from dataclasses import is_dataclass
 from functools import cache
 from typing import Annotated, Any, NewType, Union, get_args, get_origin
 
 from p2p_aios.codec.limits import Variants
+from p2p_aios.codec.versions import record_fields
 
 Find = Callable[[Any], Iterator[Any]]
 
@@ -34,8 +35,8 @@ def finder(annotation: Any, wanted: Any) -> Find | None:
         variants = next((each for each in members[1:] if isinstance(each, Variants)), None)
         return finder(members[0], wanted) if variants is None else _of_variants(variants, wanted)
     if is_dataclass(annotation):
-        hints = typing.get_type_hints(annotation, include_extras=True)
-        return _of_places([hints[field.name] for field in fields(annotation)], wanted)
+        described = record_fields(typing.cast(type, annotation))
+        return _of_places([field.annotation for field in described], wanted)
     if origin is tuple:
         is_list = members[1:] == (Ellipsis,)
         return _of_list(members[0], wanted) if is_list else _of_places(members, wanted)
@@ -55,7 +56,8 @@ def _of_places(annotations: typing.Sequence[Any], wanted: Any) -> Find | None:
 
     def find_all(value: Any) -> Iterator[Any]:
         for place, find in parts:
-            yield from find(value[place])
+            if place < len(value):  # An added field may be left out.
+                yield from find(value[place])
 
     return find_all if parts else None
 

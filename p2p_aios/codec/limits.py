@@ -1,6 +1,6 @@
 """Limits for annotations: `Annotated[bytes, Size(0, 64)]`, `Annotated[int, Range(1, 9)]`."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from typing import Final
 
 WIDE_BYTES: Final = 16
@@ -40,3 +40,5 @@ class Variants:
     """Tags of the dataclasses in a union. Each is encoded as [tag, *fields]. Never reuse a tag."""
 
     by_tag: dict[int, type]
+    since: dict[int, int] = field(default_factory=dict)
+    """By tag: the schema version of each member that was added later (`codec.versions`)."""

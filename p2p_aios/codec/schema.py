@@ -3,7 +3,8 @@
 A dataclass becomes the array of its fields, in order. A union of dataclasses, annotated with
 `Variants`, becomes [tag, *fields]. The annotations `Size` and `Range` set the bounds, and decoding
 checks them. Members of an open family (`codec.tagged`) are decoded with the vocabulary that the
-caller passes. The converter of a type is compiled once, from its annotations.
+caller passes. The converter of a type is compiled once, from its annotations. `codec.versions`
+says how a released type can grow.
 
     @dataclass(frozen=True, slots=True)
     class Transfer:
@@ -18,8 +19,7 @@ import types
 import typing
 from dataclasses import fields, is_dataclass
 from functools import cache
-from operator import attrgetter
-from typing import Annotated, Any, Final, NewType, TypeVar, Union, get_args, get_origin
+from typing import Annotated, Any, Final, NamedTuple, NewType, TypeVar, Union, get_args, get_origin
 
 from p2p_aios.codec import cbor
 from p2p_aios.codec.converters import (
@@ -36,12 +36,23 @@ from p2p_aios.codec.converters import (
 )
 from p2p_aios.codec.limits import Range, Size, Variants
 from p2p_aios.codec.tagged import Sealed, Tagged, Vocabulary, is_family
+from p2p_aios.codec.versions import field_reader, record_fields, version_of
 from p2p_aios.errors import Invalid
 
 T = TypeVar("T")
 
 NAME_SHOWN_MAX: Final = 64
 """Characters of an unknown field name that an error message repeats."""
+
+
+class Dialect(NamedTuple):
+    """What a converter depends on, apart from its type."""
+
+    vocabulary: Vocabulary | None
+    version: int | None
+    """The newest schema version in the JSON that it writes. None: everything."""
+    is_lenient: bool
+    """Whether it ignores unknown fields in the JSON that it reads."""
 
 
 def encode(value: Any) -> bytes:
@@ -84,12 +95,15 @@ def decode_as(
     return value
 
 
-def to_json(value: Any, annotation: Any = None) -> Any:
+def to_json(value: Any, annotation: Any = None, version: int | None = None) -> Any:
     """Convert to JSON: dataclasses become objects, addresses and CIDs text, other bytes hex.
 
     Amounts become decimal strings of units, because JavaScript cannot hold them exactly.
+
+    version: the schema version of the reader. Newer fields are left out. A member of a family that
+    needs a newer version is `Sealed`, so that the reader can still calculate its hash.
     """
-    return converter(annotation or type(value)).to_json(value)
+    return converter(annotation or type(value), version=version).to_json(value)
 
 
 def from_json(kind: type[T], value: Any, vocabulary: Vocabulary | None = None) -> T:
@@ -99,13 +113,19 @@ def from_json(kind: type[T], value: Any, vocabulary: Vocabulary | None = None) -
     return result
 
 
-def converter(annotation: Any, vocabulary: Vocabulary | None = None) -> Converter:
+def converter(
+    annotation: Any,
+    vocabulary: Vocabulary | None = None,
+    *,
+    version: int | None = None,
+    is_lenient: bool = False,
+) -> Converter:
     """The compiled converter of a type. Raises TypeError if the schema does not support it."""
-    return _compile(annotation, vocabulary)
+    return _compile(annotation, Dialect(vocabulary, version, is_lenient))
 
 
 @cache
-def _compile(annotation: Any, known: Vocabulary | None) -> Converter:
+def _compile(annotation: Any, dialect: Dialect) -> Converter:
     bounds: list[Any] = []
     alias: str | None = None
     while True:
@@ -129,79 +149,96 @@ def _compile(annotation: Any, known: Vocabulary | None) -> Converter:
     if isinstance(annotation, type) and issubclass(annotation, int):
         return enumeration(annotation)
     if is_family(annotation):
-        return _family(annotation, known)
+        return _family(annotation, dialect)
     if is_dataclass(annotation):
-        return _record(typing.cast(type, annotation), known)
+        return _record(typing.cast(type, annotation), dialect)
     origin = get_origin(annotation)
     if origin is tuple:
-        return _sequence(get_args(annotation), size, known)
+        return _sequence(get_args(annotation), size, dialect)
     if origin in (Union, types.UnionType):
         variants = next((b for b in bounds if isinstance(b, Variants)), None)
-        return _union(annotation, variants, known)
+        return _union(annotation, variants, dialect)
     raise TypeError(f"no schema for {annotation!r}")
 
 
-def _record(kind: type, known: Vocabulary | None) -> Converter:
-    hints = typing.get_type_hints(kind, include_extras=True)
-    names = [f.name for f in fields(kind)]
-    parts = [converter(hints[name], known) for name in names]
+def _record(kind: type, dialect: Dialect) -> Converter:
+    described = record_fields(kind)
+    parts = [_compile(field.annotation, dialect) for field in described]
     encoders = [(i, part.to_plain) for i, part in enumerate(parts) if part.to_plain != unchanged]
     decoders = [part.from_plain for part in parts]
-    read = (
-        attrgetter(*names)
-        if len(names) > 1
-        else lambda value: [getattr(value, name) for name in names]
-    )
+    read = field_reader(kind)
+    least, most = sum(not field.is_added for field in described), len(described)
+    lengths = str(most) if least == most else f"{least}..{most}"
 
     def to_plain(value: Any) -> list[Any]:
         plain = list(read(value))
         for index, convert in encoders:
-            plain[index] = convert(plain[index])
+            if index < len(plain):
+                plain[index] = convert(plain[index])
         return plain
 
     def from_plain(value: Any) -> Any:
-        if type(value) is not list or len(value) != len(names):
-            raise mismatch(f"{kind.__name__} as an array of {len(names)}", value)
+        if type(value) is not list or not least <= len(value) <= most:
+            raise mismatch(f"{kind.__name__} as an array of {lengths}", value)
         decoded = []
-        for index, (convert, item) in enumerate(zip(decoders, value, strict=True)):
+        for index, item in enumerate(value):
             try:
-                decoded.append(convert(item))
+                decoded.append(decoders[index](item))
             except Invalid as error:
-                raise _within(f"{kind.__name__}.{names[index]}", error) from None
+                raise _within(f"{kind.__name__}.{described[index].name}", error) from None
         return kind(*decoded)
 
+    return Converter(to_plain, from_plain, *_json_object(kind, parts, dialect))
+
+
+def _json_object(kind: type, parts: list[Converter], dialect: Dialect) -> tuple[Convert, Convert]:
+    """`to_json` and `from_json` of a record. parts: the converters of its fields."""
+    described = list(zip(record_fields(kind), parts, strict=True))
+    names = [field.name for field, _ in described]
+    needed = [field.name for field, _ in described if not field.is_added]
+    written = [
+        (field.name, part.to_json)
+        for field, part in described
+        if dialect.version is None or field.since <= dialect.version
+    ]
+
     def to_json(value: Any) -> dict[str, Any]:
-        return {n: p.to_json(getattr(value, n)) for n, p in zip(names, parts, strict=True)}
+        return {name: convert(getattr(value, name)) for name, convert in written}
 
     def from_json(value: Any) -> list[Any]:
         if not isinstance(value, dict):
-            raise mismatch(f"{kind.__name__} as an object with {', '.join(names)}", value)
-        if missing := [name for name in names if name not in value]:
+            raise mismatch(f"{kind.__name__} as an object with {', '.join(needed)}", value)
+        if missing := [name for name in needed if name not in value]:
             raise Invalid("schema_mismatch", f"{kind.__name__} needs {', '.join(missing)}")
-        if len(value) > len(names):
-            unknown = next(str(name)[:NAME_SHOWN_MAX] for name in value if name not in names)
-            raise Invalid("schema_mismatch", f"{kind.__name__} has no field {unknown!r}")
+        if len(value) > len(needed) and not dialect.is_lenient:
+            for name in value:
+                if name not in names:
+                    shown = str(name)[:NAME_SHOWN_MAX]
+                    raise Invalid("schema_mismatch", f"{kind.__name__} has no field {shown!r}")
         converted = []
-        for name, part in zip(names, parts, strict=True):
+        for field, part in described:
             try:
-                converted.append(part.from_json(value[name]))
+                if field.name in value:
+                    converted.append(part.from_json(value[field.name]))
+                else:
+                    converted.append(part.to_plain(field.default))
             except Invalid as error:
-                raise _within(f"{kind.__name__}.{name}", error) from None
+                raise _within(f"{kind.__name__}.{field.name}", error) from None
         return converted
 
-    return Converter(to_plain, from_plain, to_json, from_json)
+    return to_json, from_json
 
 
 def _within(place: str, error: Invalid) -> Invalid:
     return Invalid(error.code, f"{place}: {error.message}")
 
 
-def _sequence(args: tuple[Any, ...], size: Size | None, known: Vocabulary | None) -> Converter:
+def _sequence(args: tuple[Any, ...], size: Size | None, dialect: Dialect) -> Converter:
     if len(args) == 2 and args[1] is Ellipsis:
         if size is None:
             raise TypeError(f"tuple[{args[0]}, ...] needs a Size")
-        return _list(converter(args[0], known), size)
-    parts = [converter(arg, known) for arg in args]
+        return _list(_compile(args[0], dialect), size)
+    parts = [_compile(arg, dialect) for arg in args]
 
     def each(method: int) -> Convert:
         converts = [part[method] for part in parts]
@@ -233,18 +270,18 @@ def _list(part: Converter, size: Size) -> Converter:
     )
 
 
-def _union(annotation: Any, variants: Variants | None, known: Vocabulary | None) -> Converter:
+def _union(annotation: Any, variants: Variants | None, dialect: Dialect) -> Converter:
     members = get_args(annotation)
     if variants is None:
         present = [member for member in members if member is not type(None)]
         if len(present) != 1 or len(members) != 2:
             raise TypeError(f"{annotation} needs Variants")
-        return _optional(converter(present[0], known))
+        return _optional(_compile(present[0], dialect))
     if set(variants.by_tag.values()) != set(members):
         raise TypeError(f"Variants of {annotation} do not cover its members")
     if any(field.name == "type" for member in members for field in fields(member)):
         raise TypeError(f"a member of {annotation} has a field 'type', a name that JSON needs")
-    by_tag = {tag: converter(kind, known) for tag, kind in variants.by_tag.items()}
+    by_tag = {tag: _compile(kind, dialect) for tag, kind in variants.by_tag.items()}
     tags = {kind: tag for tag, kind in variants.by_tag.items()}
     by_name = {kind.__name__: tag for kind, tag in tags.items()}
 
@@ -273,8 +310,9 @@ def _union(annotation: Any, variants: Variants | None, known: Vocabulary | None)
     return Converter(to_plain, from_plain, to_json, from_json)
 
 
-def _family(family: type[Tagged], known: Vocabulary | None) -> Converter:
+def _family(family: type[Tagged], dialect: Dialect) -> Converter:
     """In CBOR [tag, encoding of the member]; in JSON an object whose `type` names the member."""
+    known, version = dialect.vocabulary, dialect.version
 
     def to_plain(value: Any) -> list[Any]:
         if type(value) is Sealed:
@@ -292,7 +330,12 @@ def _family(family: type[Tagged], known: Vocabulary | None) -> Converter:
         return converter(member).from_plain(plain)
 
     def to_json(value: Any) -> dict[str, Any]:
-        return {"type": type(value).__name__, **converter(type(value)).to_json(value)}
+        if version is not None and version_of(value) > version:
+            value = Sealed(*to_plain(value))
+        return {
+            "type": type(value).__name__,
+            **converter(type(value), version=version).to_json(value),
+        }
 
     def from_json(value: Any) -> list[Any]:
         name = value.get("type") if isinstance(value, dict) else None
@@ -300,7 +343,7 @@ def _family(family: type[Tagged], known: Vocabulary | None) -> Converter:
         if member is None:
             raise mismatch(f"an object whose type is that of an {family.__name__}", value)
         rest = {name: item for name, item in value.items() if name != "type"}
-        plain = converter(member, known).from_json(rest)
+        plain = _compile(member, dialect).from_json(rest)
         return plain if member is Sealed else [member.TAG, cbor.encode(plain)]
 
     return Converter(to_plain, from_plain, to_json, from_json)

@@ -35,11 +35,15 @@ class Tagged:
     __slots__ = ()
     TAG: ClassVar[int]
     """Identifies a member in its family. It is never used again for another member."""
+    SINCE: ClassVar[int] = 1
+    """The schema version that added the member (`codec.versions`)."""
 
-    def __init_subclass__(cls, tag: int | None = None) -> None:
-        # `dataclass(slots=True)` creates the class a second time, without the argument.
+    def __init_subclass__(cls, tag: int | None = None, since: int | None = None) -> None:
+        # `dataclass(slots=True)` creates the class a second time, without the arguments.
         if tag is not None:
             cls.TAG = tag
+        if since is not None:
+            cls.SINCE = since
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,15 +7,15 @@ times as long. Both produce the same bytes.
 
 import types
 import typing
-from dataclasses import fields, is_dataclass
+from dataclasses import is_dataclass
 from functools import cache
-from operator import attrgetter
 from typing import Annotated, Any, NamedTuple, NewType, Union, get_args, get_origin
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.converters import Convert
 from p2p_aios.codec.limits import Range, Variants
 from p2p_aios.codec.scalars import wide_to_bytes
+from p2p_aios.codec.versions import field_reader, record_fields
 
 
 class Passage(NamedTuple):
@@ -58,24 +58,22 @@ def passage(annotation: Any) -> Passage:
 
 
 def _record(kind: type) -> Passage:
-    hints = typing.get_type_hints(kind, include_extras=True)
-    names = [field.name for field in fields(kind)]
-    parts = [passage(hints[name]) for name in names]
+    parts = [passage(field.annotation) for field in record_fields(kind)]
     encoders = [(i, part.to_plain) for i, part in enumerate(parts) if part.to_plain]
     decoders = [(i, part.from_plain) for i, part in enumerate(parts) if part.from_plain]
-    read: Convert = (
-        attrgetter(*names) if len(names) > 1 else lambda value: [getattr(value, names[0])]
-    )
+    read = field_reader(kind)
 
     def to_plain(value: Any) -> Any:
         plain = list(read(value))
         for index, convert in encoders:
-            plain[index] = convert(plain[index])
+            if index < len(plain):
+                plain[index] = convert(plain[index])
         return plain
 
     def from_plain(plain: Any) -> Any:
         for index, convert in decoders:
-            plain[index] = convert(plain[index])
+            if index < len(plain):
+                plain[index] = convert(plain[index])
         return kind(*plain)
 
     return Passage(
