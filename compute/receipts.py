@@ -12,7 +12,7 @@ import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
 from functools import cache
-from importlib.metadata import version
+from importlib.metadata import PackageNotFoundError, packages_distributions, version
 from pathlib import Path
 from typing import Final
 
@@ -24,7 +24,9 @@ from p2p_aios.types.job_work import RunJob
 from p2p_aios.units import Cid, Hash
 
 SOURCES: Final = Path(__file__).parent.parent
-"""The folder with the packages of AIOS."""
+"""The folder with the packages of AIOS. After an installation, the libraries are there, too."""
+PACKAGES: Final = ("compute", "p2p_aios")
+"""The packages of AIOS that a job can import."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,13 +64,23 @@ def environment_digest() -> Hash:
     return digest_environment(
         f"{platform.python_implementation()} {platform.python_version()}",
         f"{platform.system()} {platform.machine()}",
-        {name: version(name) for name in job_program().libraries},
+        {name: library_version(name) for name in job_program().libraries},
     )
 
 
 @cache
 def job_program() -> Program:
     return read_program(SOURCES, run_job.__module__)
+
+
+def library_version(name: str) -> str:
+    """Version of the library that is imported by this name. An optional one may be `absent`."""
+    try:
+        return version(name)
+    except PackageNotFoundError:
+        # It may be installed under another name: `sklearn` is scikit-learn.
+        distributions = sorted(set(packages_distributions().get(name, ())))
+        return ",".join(map(version, distributions)) or "absent"
 
 
 def digest_modules(folder: Path, modules: tuple[Path, ...]) -> Hash:
@@ -88,14 +100,18 @@ def digest_environment(interpreter: str, machine: str, libraries: dict[str, str]
 
 
 def read_program(folder: Path, name: str) -> Program:
-    """Find all imports of a module in the packages of `folder`, without running the code."""
+    """Find all imports of a module in `folder`, without running the code.
+
+    Imports are followed in its own package and in PACKAGES. All other packages are libraries.
+    """
+    followed = {name.partition(".")[0], *PACKAGES}
     modules: set[Path] = set()
     libraries: set[str] = set()
     waiting = [name]
     while waiting:
         name = waiting.pop()
         package = name.partition(".")[0]
-        if not (folder / package).is_dir():
+        if package not in followed:
             libraries |= {package} - sys.stdlib_module_names
             continue
         for module in _modules_of(folder, name):

@@ -4,6 +4,7 @@ import json
 import shutil
 import subprocess
 import sys
+from importlib.metadata import version
 from pathlib import Path
 
 import pytest
@@ -16,6 +17,7 @@ from compute.receipts import (
     digest_modules,
     environment_digest,
     job_program,
+    library_version,
     read_program,
 )
 
@@ -88,3 +90,19 @@ def test_the_environment_names_versions(monkeypatch: pytest.MonkeyPatch) -> None
     known = environment_digest()
     monkeypatch.setattr("compute.receipts.version", lambda _: "0.0.1")
     assert environment_digest.__wrapped__() != known
+
+
+def test_libraries_beside_our_packages_are_no_part_of_the_program(tmp_path: Path) -> None:
+    """pip puts all packages into one folder."""
+    for name in job_program().modules:
+        (tmp_path / name).parent.mkdir(parents=True, exist_ok=True)
+        shutil.copy(SOURCES / name, tmp_path / name)
+    for library in job_program().libraries:
+        (tmp_path / library).mkdir()
+        (tmp_path / library / "__init__.py").write_text("from . import core\n")
+    assert read_program(tmp_path, "compute.jobs") == job_program()
+
+
+def test_a_library_may_have_another_name_or_be_absent() -> None:
+    assert library_version("sklearn") == version("scikit-learn")
+    assert library_version("no_such_library") == "absent"
