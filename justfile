@@ -35,6 +35,18 @@ lint: setup
 bench name *arguments: setup
     {{ bin }}/uv run aios bench {{ name }} {{ arguments }}
 
+# Write tests/releases/surface-COMMIT.txt: what a release offers, and all later ones must keep
+lock-release commit="HEAD": setup
+    #!/usr/bin/env bash
+    set -euo pipefail
+    name=$(git rev-parse --short=7 --verify {{ quote(commit + "^{commit}") }})
+    source=$(mktemp -d)
+    trap 'rm -rf "$source"' EXIT
+    git archive "$name" p2p_aios compute testnet docs README.md | tar -x -C "$source"
+    PYTHONPATH="$source:$PWD" {{ bin }}/python -P -m tests.releases.surface.describe > "$source/lock"
+    mv "$source/lock" "tests/releases/surface-$name.txt"
+    echo "wrote tests/releases/surface-$name.txt"
+
 # What CI runs: the README's line in a clean copy of the last commit
 ci:
     .ci/run

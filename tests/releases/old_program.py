@@ -1,0 +1,65 @@
+"""A released program, run from its source with today's interpreter and libraries."""
+
+import os
+import subprocess
+import sys
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+
+from tests.sources import PACKAGES, ROOT
+
+RUN_S_MAX = 120
+
+
+@dataclass(frozen=True)
+class Program:
+    source: Path
+
+    @property
+    def variables(self) -> dict[str, str]:
+        """They make a process and its children import this program, and then today's tests."""
+        return {"PYTHONPATH": os.pathsep.join(map(str, dict.fromkeys((self.source, ROOT))))}
+
+    def run(self, *arguments: object, **variables: object) -> str:
+        """What Python prints with these arguments."""
+        done = subprocess.run(
+            [sys.executable, "-P", *map(str, arguments)],
+            env=os.environ | self.variables | {name: str(variables[name]) for name in variables},
+            capture_output=True,
+            text=True,
+            timeout=RUN_S_MAX,
+        )
+        assert done.returncode == 0, f"{self.source}: {arguments}\n{done.stdout}\n{done.stderr}"
+        return done.stdout
+
+
+TODAY = Program(ROOT)
+
+
+def find_release(commit: str, scratch: Path) -> Program:
+    """The source of a release: in $AIOS_RELEASES, or else from the history of the checkout."""
+    if named := os.environ.get("AIOS_RELEASES"):
+        source = Path(named, commit).resolve()
+        if not (source / "p2p_aios").is_dir():
+            pytest.fail(f"AIOS_RELEASES is {named!r}, where there is no source in {commit!r}")
+    else:
+        source = scratch / commit
+        source.mkdir()
+        subprocess.run(["tar", "-x", "-C", source], input=_archive(commit), check=True)
+    program = Program(source)
+    asked = f"import {', '.join(PACKAGES)}; print({', '.join(f'{p}.__file__' for p in PACKAGES)})"
+    expected = " ".join(str(source / package / "__init__.py") for package in PACKAGES)
+    assert program.run("-c", asked).strip() == expected, "the release is not what Python imports"
+    return program
+
+
+def _archive(commit: str) -> bytes:
+    command = ["git", "-C", ROOT, "archive", commit, *PACKAGES, "docs", "README.md"]
+    try:
+        return subprocess.run(command, capture_output=True, check=True).stdout
+    except (OSError, subprocess.CalledProcessError):
+        pytest.skip(
+            f"git has no commit {commit}: set AIOS_RELEASES to a folder that holds {commit}"
+        )

@@ -1,0 +1,168 @@
+"""Describes what is stored, signed or sent: records, chapters, and the names on the network."""
+
+import ast
+import re
+import sys
+import types
+from collections.abc import Iterable, Iterator
+from dataclasses import fields, is_dataclass
+from enum import Enum
+from importlib import import_module
+from typing import Annotated, NewType, Union, get_args, get_origin, get_type_hints
+
+from p2p_aios.codec import schema
+from p2p_aios.codec.limits import Range, Size, Variants
+from p2p_aios.codec.tagged import family_of, is_family
+from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.network.config import NetworkConfig
+from p2p_aios.network.gossip import Topic
+from p2p_aios.types import workload
+from tests.releases.surface import source, versions
+from tests.releases.surface.lock import Entry, Section
+
+CODERS = ("schema.decode", "schema.decode_as", "schema.encode_as", "schema.from_json")
+PIPED = {
+    *("NodeFrame", "QuestionFrame", "CardReading", "CheckingOrder", "CountingOrder"),
+    *("ParsingOrder", "ReadingOrder", "RowsForm", "ModelTrace"),
+}
+"""What only a program and its own child process exchange. Both are always of one release."""
+INDIRECT = {"Roots", "Sealed", "StoredTip"}
+"""Encoded types that no call of the codec names."""
+NAMED_TYPES = ("record", "enum", "union", "scalar")
+
+
+class Shapes:
+    """Names types, and collects a section for each type that they contain."""
+
+    def __init__(self) -> None:
+        self.sections: dict[str, Section] = {}
+
+    def name(self, annotation) -> str:
+        origin, members = get_origin(annotation), get_args(annotation)
+        if origin is Annotated:
+            return self._name_annotated(members[0], members[1:])
+        if origin in (Union, types.UnionType):
+            return " | ".join(map(self.name, members))
+        if origin is tuple and members[-1] is Ellipsis:
+            return f"list[{self.name(members[0])}]"
+        if origin is not None:
+            return f"{origin.__name__}[{', '.join(map(self.name, members))}]"
+        if annotation is types.NoneType:
+            return "None"
+        if isinstance(annotation, NewType):
+            self._add("scalar", annotation, self._scalar)
+        elif issubclass(annotation, Enum):
+            self._add("enum", annotation, self._enum)
+        elif is_dataclass(annotation) and not is_family(annotation):
+            self._add("record", annotation, self._record)
+        return annotation.__name__
+
+    def _name_annotated(self, kind, marks) -> str:
+        for mark in marks:
+            if isinstance(mark, Variants):
+                name = _name_union(mark)
+                self.sections[f"union {name}"] = {
+                    str(tag): Entry(self.name(variant), since=versions.of_variant(mark, tag))
+                    for tag, variant in sorted(mark.by_tag.items())
+                }
+                return name
+        bounds = (f"({m.least}..{m.most})" for m in marks if isinstance(m, Size | Range))
+        return self.name(kind) + "".join(bounds)
+
+    def _add(self, word: str, kind, describe) -> None:
+        heading = f"{word} {kind.__name__}"
+        if heading not in self.sections:
+            self.sections[heading] = {}  # a record may contain itself
+            self.sections[heading] = describe(kind)
+
+    def _scalar(self, kind) -> Section:
+        return {"is": Entry(self.name(kind.__supertype__))}
+
+    def _enum(self, kind) -> Section:
+        return {
+            str(member.value): Entry(member.name.lower(), since=versions.of_member(member))
+            for member in kind
+        }
+
+    def _record(self, kind) -> Section:
+        hints = get_type_hints(kind, include_extras=True)
+        section = {}
+        for place, field in enumerate(fields(kind)):
+            since = versions.of_field(hints[field.name])
+            # Older bytes lack such a field, so its default is a part of their meaning.
+            default = f" = {field.default!r}" if since > 1 else ""
+            form = f"{field.name} {self.name(hints[field.name])}{default}"
+            section[str(place)] = Entry(form, since=since)
+        return section
+
+
+def describe_encodings(shapes: Shapes, locked: Iterable[str]) -> dict[str, Section]:
+    """`shapes` gets the types that the source hands to the codec, those of `p2p_aios.types`, and
+    those that `locked` headings name."""
+    arguments = (call.args[0] for call in source.calls(*CODERS))
+    names = {argument.id for argument in arguments if isinstance(argument, ast.Name)}
+    names = {name for name in names - PIPED if re.match("[A-Z].*[a-z]", name)} | INDIRECT
+    names |= {heading.split()[1] for heading in locked if heading.startswith(NAMED_TYPES)}
+    for kind in filter(None, map(source.find_type, sorted(names))):
+        shapes.name(kind)
+    for kind in _encodable("p2p_aios.types."):
+        shapes.name(kind)
+    prices = {name: getattr(workload, name) for name in source.defined_in(workload.__name__)}
+    return {
+        **describe_chapters(RULEBOOK.chapters, shapes),
+        "stored prefixes of hashes": {
+            text.decode(): Entry() for text in source.constants(bytes) if text.startswith(b"aios/")
+        },
+        "stored prices of work": {
+            name: Entry(str(price)) for name, price in prices.items() if type(price) is int
+        },
+        "network protocols and topics": dict.fromkeys(_protocols(), Entry()),
+    }
+
+
+def describe_chapters(chapters, shapes: Shapes) -> dict[str, Section]:
+    sections: dict[str, Section] = {}
+    order = list(dict.fromkeys(chapter.name for chapter in chapters))
+    for chapter in chapters:
+        earlier = order[: order.index(chapter.name)]
+        section = {f"runs after {name}": Entry() for name in earlier}
+        section["parameters"] = Entry(shapes.name(chapter.parameters or types.NoneType))
+        for table in sorted(chapter.tables, key=lambda table: table.prefix):
+            section[f"table 0x{table.prefix.hex()}"] = Entry(shapes.name(table.kind))
+        members = (*(rule.action for rule in chapter.rules), *chapter.events)
+        for member in sorted(members, key=lambda kind: (family_of(kind).__name__, kind.TAG)):
+            family = family_of(member).__name__
+            entry = Entry(shapes.name(member), since=versions.of_tagged(member))
+            section[f"{family.lower()} {member.TAG}"] = entry
+            sections.setdefault(f"family {family}", {})[str(member.TAG)] = entry
+        sections[f"chapter {chapter.name} {chapter.version}"] = section
+    return sections
+
+
+def _encodable(package: str) -> Iterator[type]:
+    for module in (name for name in source.modules() if name.startswith(package)):
+        for name in source.defined_in(module):
+            kind = getattr(import_module(module), name)
+            if isinstance(kind, type) or get_origin(kind) is Annotated:
+                try:
+                    schema.converter(kind)
+                except TypeError:
+                    continue
+                yield kind
+
+
+def _protocols() -> list[str]:
+    config = NetworkConfig(bytes(32), bytes(32))
+    names = sorted({*source.first_texts(".protocol"), *Topic})
+    own = [config.protocol(name).replace(config.chain_tag, "CHAIN") for name in names]
+    return own + [text for text in source.constants(str) if re.fullmatch(r"/ipfs/\w+/[\d.]+", text)]
+
+
+def _name_union(variants: Variants) -> str:
+    """The name of its type alias. Without one, it is named after its first variant."""
+    first = variants.by_tag[min(variants.by_tag)]
+    for module in filter(sys.modules.__contains__, source.modules()):
+        for name in source.defined_in(module):
+            if any(mark is variants for mark in get_args(getattr(sys.modules[module], name, None))):
+                return name
+    return f"{first.__name__}…"
