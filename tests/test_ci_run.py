@@ -3,11 +3,13 @@
 import os
 import shutil
 import subprocess
+import sys
 from pathlib import Path
 
 import pytest
 
 ROOT = Path(__file__).parent.parent
+STEPS = ("torch", "helia", "compiler", "programs", "wheel")
 README = """# A project
 
 ## Run it
@@ -50,10 +52,12 @@ def commit(checkout: Path, readme: str) -> None:
     git(checkout, "commit", "-q", "-m", "test")
 
 
-def ci(checkout: Path, shared: str | None = None) -> subprocess.CompletedProcess[str]:
-    environment = {name: value for name, value in os.environ.items() if name != "AIOS_SHARED"}
-    # With CI=true, it would install programs on this machine.
-    environment |= {"TMPDIR": str(checkout.parent), "CI": "false"}
+def ci(
+    checkout: Path, shared: str | None = None, *, installs: bool = False
+) -> subprocess.CompletedProcess[str]:
+    ours = ("AIOS_", "PYTEST_")
+    environment = {name: value for name, value in os.environ.items() if not name.startswith(ours)}
+    environment |= {"TMPDIR": str(checkout.parent), "CI": "true" if installs else "false"}
     if shared is not None:
         environment["AIOS_SHARED"] = shared
     return subprocess.run(
@@ -127,6 +131,76 @@ def test_a_readme_without_the_line_is_a_failure(checkout: Path, readme: str) -> 
     done = ci(checkout)
     assert done.returncode == 2
     assert "Test it" in done.stderr
+
+
+def with_installer(checkout: Path, failing: str = "", failures: int = 0) -> Path:
+    """Give the checkout an installer that installs nothing. Returns the file with its calls."""
+    calls = checkout.parent / "calls"
+    script = checkout / ".ci" / "install"
+    script.write_text(
+        f"#!/bin/sh\necho $1 >> {calls}\n"
+        f'[ $1 != "{failing}" ] || [ $(grep -c $1 {calls}) -gt {failures} ]\n'
+    )
+    script.chmod(0o755)
+    return calls
+
+
+@pytest.mark.parametrize("step", STEPS)
+def test_an_installation_is_tried_twice_and_then_fails_the_run(checkout: Path, step: str) -> None:
+    calls = with_installer(checkout, step, failures=2)
+    commit(checkout, README.format("echo tested # pytest"))
+    done = ci(checkout, installs=True)
+    assert (done.returncode, done.stdout) == (2, "")
+    assert f"the second try to install {step} failed" in done.stderr
+    assert calls.read_text().split().count(step) == 2
+    assert copies(checkout) == []
+
+
+def test_the_tests_get_what_was_installed_at_the_second_try(checkout: Path) -> None:
+    calls = with_installer(checkout, "helia", failures=1)
+    commit(checkout, README.format("basename -a $AIOS_HELIA $AIOS_WHEEL # pytest"))
+    done = ci(checkout, installs=True)
+    assert (done.returncode, done.stdout.split()) == (0, ["helia", "wheel"])
+    assert sorted(calls.read_text().split()) == sorted([*STEPS, "helia"])
+
+
+@pytest.mark.parametrize(
+    ("reason", "status"),
+    [
+        ("PyTorch is not installed", 2),
+        ("Chromium is not installed", 2),
+        ("database_missing: MariaDB is not installed: install the package mariadb-server", 2),
+        ("AIOS_HELIA names no folder with Helia", 2),
+        ("AIOS_WHEEL names no folder", 2),
+        ("byzfl is not installed", 0),
+    ],
+)
+def test_no_test_is_skipped_for_lack_of_what_was_installed(
+    checkout: Path, reason: str, status: int
+) -> None:
+    with_installer(checkout)
+    (checkout / "test_it.py").write_text(f"import pytest\ndef test_it(): pytest.skip({reason!r})")
+    plain = "PYTEST_DISABLE_PLUGIN_AUTOLOAD=1"
+    commit(checkout, README.format(f"{plain} {sys.executable} -m pytest -ra"))
+    done = ci(checkout, installs=True)
+    assert done.returncode == status, done.stderr
+    assert "slowest 25 durations" in done.stdout
+
+
+def test_releases_are_unpacked_from_the_history(checkout: Path) -> None:
+    commit(checkout, "released\n")
+    git(checkout, "tag", "first")
+    surfaces = checkout / "tests" / "releases"
+    surfaces.mkdir(parents=True)
+    (surfaces / "surface-first.txt").touch()
+    commit(checkout, README.format("cat $AIOS_RELEASES/first/README.md # pytest"))
+    assert ci(checkout).stdout == "released\n"
+    assert copies(checkout) == []
+    (surfaces / "surface-0000000.txt").touch()
+    commit(checkout, README.format("true # pytest"))
+    done = ci(checkout)
+    assert done.returncode == 2
+    assert "no release 0000000" in done.stderr
 
 
 def test_our_own_readme_has_both_lines() -> None:

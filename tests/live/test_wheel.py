@@ -1,0 +1,149 @@
+"""AIOS as pip installs it: without extras, far from the checkout, and used from another folder.
+
+    .ci/install wheel /tmp/aios && AIOS_WHEEL=/tmp/aios pytest tests/live/test_wheel.py
+
+To try another command, write a test with the fixture `user`, or with `testnet` if it needs a node.
+"""
+
+import json
+import os
+import subprocess
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+
+import httpx
+import numpy as np
+import pytest
+
+from compute.data.digits import load_digits_split
+from compute.receipts import code_digest
+from p2p_aios.pump.source import LIBRARIES
+from tests.sources import PACKAGES, ROOT
+
+INSTALLED = os.environ.get("AIOS_WHEEL", "")
+COMMAND_S_MAX = 300
+LAYERS = ("--layers", "64,64,10")
+IMPORT_ALL = """
+import importlib, json, sys
+missing = {}
+for module in sys.argv[1:]:
+    try:
+        importlib.import_module(module)
+    except ModuleNotFoundError as error:
+        missing[module] = error.name
+print(json.dumps(missing))
+"""
+
+pytestmark = [
+    pytest.mark.slow,
+    pytest.mark.timeout(2 * COMMAND_S_MAX),
+    pytest.mark.skipif(
+        not INSTALLED,
+        reason="AIOS_WHEEL names no folder from `.ci/install wheel`, which needs gcc and libgmp",
+    ),
+]
+
+
+@dataclass(frozen=True)
+class User:
+    """Somebody who has only the installed programs, and a working folder."""
+
+    folder: Path
+    environment: dict[str, str] = field(repr=False)
+
+    def run(self, program, *words):
+        """The output of an installed program, which must succeed."""
+        done = subprocess.run(
+            [Path(INSTALLED).resolve() / "bin" / program, *words],
+            cwd=self.folder,
+            env=self.environment,
+            capture_output=True,
+            text=True,
+            timeout=COMMAND_S_MAX,
+        )
+        assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    def aios(self, *words):
+        """The last value that a command prints with `--json`."""
+        return json.loads(self.run("aios", "--json", *words).splitlines()[-1])
+
+
+def make_user(folder):
+    ours = ("AIOS_", "PYTHON", "VIRTUAL_ENV")
+    kept = {name: value for name, value in os.environ.items() if not name.startswith(ours)}
+    # The programs of the checkout are not on the path, and neither are the installed ones.
+    return User(folder, kept | {"PATH": os.defpath, "AIOS_HOME": str(folder / "home")})
+
+
+@pytest.fixture
+def user(tmp_path):
+    return make_user(tmp_path)
+
+
+@pytest.fixture(scope="module")
+def testnet(tmp_path_factory):
+    """A user whose testnet runs, and who has the files `base.bin` and `test.bin`."""
+    user = make_user(tmp_path_factory.mktemp("wheel"))
+    _, test = load_digits_split()
+    np.savez(user.folder / "test.npz", x=test.x, y=test.y)
+    user.aios("learn", "base", *LAYERS, "--out", "base.bin")
+    user.aios("learn", "shard", "test.npz", "--out", "test.bin")
+    try:
+        user.aios("testnet", "up", "--nodes", "1", "--workers", "2", "--detach")
+        exports = user.run("aios", "testnet", "env").splitlines()
+        variables = dict(line.removeprefix("export ").split("=", 1) for line in exports)
+        yield replace(user, environment=user.environment | variables)
+    finally:
+        assert "nothing is left running" in user.run("aios", "testnet", "down")
+
+
+def source_files():
+    files = (path for package in PACKAGES for path in (ROOT / package).rglob("*"))
+    return [
+        path.relative_to(ROOT)
+        for path in files
+        if path.is_file() and "__pycache__" not in path.parts
+    ]
+
+
+def test_all_files_are_installed_outside_the_checkout(user):
+    package = Path(user.run("python", "-c", "import compute; print(*compute.__path__)").strip())
+    assert package.is_relative_to(Path(INSTALLED).resolve())
+    assert not package.is_relative_to(ROOT)
+    assert [file for file in source_files() if not (package.parent / file).is_file()] == []
+
+
+def test_only_the_pump_needs_an_extra_to_be_imported(user):
+    """The programs in `bench/peers` run in environments of their own."""
+    modules = [
+        ".".join(file.with_suffix("").parts).removesuffix(".__init__")
+        for file in source_files()
+        if file.suffix == ".py" and file.parent != Path("testnet/bench/peers")
+    ]
+    missing = json.loads(user.run("python", "-c", IMPORT_ALL, *modules))
+    assert {module: name for module, name in missing.items() if name not in LIBRARIES} == {}
+
+
+def test_a_job_ends_with_the_receipt_that_a_checkout_would_give(testnet):
+    done = testnet.aios("job", "submit", "evaluate", "base.bin", "test.bin", *LAYERS, "--wait")
+    assert done["score"]["rows"] == 360
+    job = testnet.aios("job", "show", done["id"])
+    assert job["state"] == "settled"
+    assert job["receipt"]["code"] == code_digest().hex()
+
+
+def test_a_task_gives_a_model_that_can_be_verified(testnet):
+    example = testnet.run("aios", "learn", "example")
+    (testnet.folder / "task.toml").write_text(example.replace("rounds = 20", "rounds = 2"))
+    task = testnet.aios("learn", "submit", "task.toml", "--follow")["task"]
+    trace = testnet.aios("verify", "model", "--task", task)
+    assert (trace["rounds"], trace["differences"]) == (2, [])
+    score = testnet.aios("learn", "show", task)["score"]
+    assert score["correct"] / score["rows"] > 0.7
+
+
+def test_the_node_serves_the_explorer(testnet):
+    page = httpx.get(testnet.environment["AIOS_RPC"], follow_redirects=True, trust_env=False)
+    assert page.status_code == 200
+    assert "frame/main.js" in page.text
