@@ -7,10 +7,10 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
-from compute.contributor.archive import read_arrays
 from compute.exact.quantize import Float32s
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.tables.archive import read_arrays
 
 LABEL_MAX: Final = (1 << 20) - 1
 """Largest class number: one less than the largest number of outputs of a model."""

@@ -45,12 +45,12 @@ from p2p_aios.pump.source import DataSource, PumpOrder
 from p2p_aios.pump.veil import open_veiled_source
 from p2p_aios.system.files import sync_folder
 from p2p_aios.system.locks import try_lock
+from p2p_aios.tables.dataset import CHUNKS as CHUNKS
 from p2p_aios.units import Millis
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-CHUNKS: Final = "chunks"
 STOP: Final = "stop"
 """While this file exists, a pump stops after the parts that it is reading."""
 PART_BYTES: Final = 16 << 20

@@ -4,14 +4,13 @@ import os
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final, Protocol
+from typing import Protocol
 
 from p2p_aios.codec.cid import format_cid, parse_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import sync_folder
+from p2p_aios.tables.dataset import SUFFIX as SUFFIX
 from p2p_aios.units import Cid
-
-SUFFIX: Final = ".parquet"
 
 
 class Shelf(Protocol):

@@ -12,6 +12,7 @@ from p2p_aios.pump.dataset import DataTable, DataText, DataTexts
 from p2p_aios.pump.growth import limit_growth
 from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.ranges import Bound, TableKey
+from p2p_aios.tables.options import TableOptions
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -145,28 +146,13 @@ def _open_file(place: DataPlace, order: PumpOrder, readers: int) -> DataSource:
     if path is None or not path.is_file():
         raise Invalid("data_file_missing", f"there is no file {path}")
     is_sampled = order.sample_ppm < 1_000_000
-    if (
-        order.query
-        or order.key
-        or order.since
-        or is_sampled
-        or (order.text and place.dialect == "parquet")
-    ):
+    if order.query or order.key or order.since or is_sampled:
         raise Invalid(
-            "pump_option_unfit",
-            "--query, --split-by, --since and --sample need a database; --text is not for Parquet",
+            "pump_option_unfit", "--query, --split-by, --since and --sample need a database"
         )
-    if place.dialect == "parquet":
-        from p2p_aios.pump.reading.parquet import ParquetSource
+    from p2p_aios.pump.reading.files import FileSource
 
-        return ParquetSource(path, readers)
-    from p2p_aios.pump.reading.csv_format import CsvFormat, find_separator
-    from p2p_aios.pump.reading.json_format import JsonLines
-    from p2p_aios.pump.reading.lines import LineFile
-
-    if place.dialect == "jsonl":
-        return LineFile(path, JsonLines(order.text), order.text, readers)
-    return LineFile(path, CsvFormat(find_separator(path)), order.text, readers)
+    return FileSource(path, TableOptions(text=order.text, exact=True), readers)
 
 
 def _open_link(place: DataPlace, readers: int) -> "SqlLink":

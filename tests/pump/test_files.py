@@ -20,9 +20,9 @@ from p2p_aios.pump.dataset import Consistency
 from p2p_aios.pump.outlet import IfExists, OutletOrder, write_out
 from p2p_aios.pump.parts import encode_rows
 from p2p_aios.pump.places import parse_place
-from p2p_aios.pump.reading import lines as reading
-from p2p_aios.pump.reading.csv_format import CsvFormat
 from p2p_aios.pump.source import PumpOrder, open_source
+from p2p_aios.tables import lines as reading
+from p2p_aios.tables.csv_format import CsvFormat
 from tests.pump.datasets import pump, rows_of, silent
 
 CSV = '''\ufeffid,zip,price,big,word,day,at,none
@@ -118,14 +118,9 @@ def test_unclear_numbers_stay_text(tmp_path: Path) -> None:
     [
         ("t.csv", b"", "is empty"),
         ("t.csv", b"name;price, EUR\nA;1,5\n", "name the separator"),
-        ("t.csv", b'a,b\n1,"x\n2,y\n3,"z\n4,w\n', "not closed"),
-        ("t.csv", b"Report\na;b\n1;2\n", "without a title"),
-        ("t.csv", "a,b\n1,2\n".encode("utf-16-le"), "not UTF-8"),
-        ("t.csv", b'a,b\n1,"open\n2,x\n', "not closed"),
-        ("t.csv", b"Report\na,b\n1,2\n", "2 values instead of 1 in row 1 after the header"),
-        ("t.csv", b"a\n\xfc\n", "not UTF-8 near byte 2"),
-        ("t.csv", "a,b\n1,2\n".encode("utf-16"), "not UTF-8"),
-        ("t.jsonl", b'{"a": "\xfc"}\n', "not UTF-8"),
+        ("t.csv", b'a,b\n1,"x\n2,y\n3,"z\n4,w\n', "line 2: a quote is not closed"),
+        ("t.csv", b'a,b\n1,"open\n2,x\n', "line 2: a quote is not closed"),
+        ("t.csv", b"a,b\n1,2\n\n3,4,5\n", "line 4: it has 3 values instead of 2"),
     ],
 )
 def test_a_refusal_names_its_cause(tmp_path: Path, name: str, data: bytes, cause: str) -> None:

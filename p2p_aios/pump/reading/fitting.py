@@ -3,7 +3,7 @@
 import hashlib
 import re
 from collections.abc import Sequence
-from pathlib import Path
+from pathlib import Path, PurePath
 from typing import Final
 
 import pyarrow as pa
@@ -71,7 +71,7 @@ def _check_range(numbers: pa.ChunkedArray, bounds: tuple[int, int]) -> None:
         raise pa.ArrowInvalid("out of range")
 
 
-def file_table(path: Path, schema: pa.Schema) -> DataTable:
+def file_table(path: PurePath, schema: pa.Schema) -> DataTable:
     """The table in a file."""
     columns = (DataColumn(each.name, str(each.type), "", each.nullable, "") for each in schema)
     return DataTable("", path.stem, "", tuple(columns), (), (), ())

@@ -29,8 +29,12 @@ _KINDS: Final = "biuf"
 EXPECTED: Final = "write it with numpy.savez(FILE, x=x, y=y)"
 
 
-def read_arrays(path: Path, names: Sequence[str]) -> dict[str, npt.NDArray[Any]]:
+def read_arrays(
+    path: Path, names: Sequence[str], optional: Sequence[str] = ()
+) -> dict[str, npt.NDArray[Any]]:
     """Read the arrays with these names. They must contain plain numbers. Ignores other arrays.
+
+    optional: arrays that are read if they are there.
 
     Raises FileMissing, FileUnreadable, FileMalformed.
     """
@@ -43,7 +47,8 @@ def read_arrays(path: Path, names: Sequence[str]) -> dict[str, npt.NDArray[Any]]
         if archive is None:
             raise FileMalformed(f"the archive is damaged or incomplete; {EXPECTED}")
         with archive:
-            return {name: _read_array(archive, name) for name in names}
+            present = [name for name in optional if f"{name}.npy" in archive.namelist()]
+            return {name: _read_array(archive, name) for name in (*names, *present)}
 
 
 def _check_kind(file: IO[bytes]) -> None:

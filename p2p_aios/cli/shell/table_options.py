@@ -1,0 +1,81 @@
+"""Options that say how to read a table, for every command that takes one from a file.
+
+@app.command()
+@spread
+def predict(file: Path, reading: TableReading) -> None:
+    loaded = load_table(file, reading.options())
+"""
+
+import csv
+from dataclasses import dataclass
+from typing import Annotated, Any, Final
+
+import typer
+
+from p2p_aios.tables.options import SKIPPED_MAX, TableOptions
+
+_SEPARATORS: Final = {"tab": "\t", "\\t": "\t", "space": " "}
+
+
+def _option(*flags: str, **settings: Any) -> Any:
+    return typer.Option(
+        *flags, show_default=False, rich_help_panel="If a file is not read as it should", **settings
+    )
+
+
+@dataclass(frozen=True, slots=True)
+class TableReading:
+    """The values of these options. Without them, the reader finds out or refuses."""
+
+    separator: Annotated[
+        str, _option(metavar="CHARACTER", help="What stands between cells, such as ';' or tab.")
+    ] = ""
+    decimal: Annotated[str, _option(metavar=".|,", help="The decimal mark of numbers.")] = ""
+    encoding: Annotated[str, _option(metavar="NAME", help="Such as cp1250 or shift_jis.")] = ""
+    header: Annotated[
+        bool | None, _option("--header/--no-header", help="The first row names the columns.")
+    ] = None
+    names: Annotated[str, _option(metavar="A,B,…", help="Names for all columns.")] = ""
+    skip_rows: Annotated[
+        int | None, _option(min=0, max=SKIPPED_MAX, metavar="N", help="Lines above the table.")
+    ] = None
+    skip_footer: Annotated[
+        int | None, _option(min=0, max=SKIPPED_MAX, metavar="N", help="Lines below the table.")
+    ] = None
+    sheet: Annotated[
+        str, _option(metavar="NAME", help="The sheet of a workbook, or the file in a zip archive.")
+    ] = ""
+    day_first: Annotated[
+        bool | None, _option("--day-first/--month-first", help="The order in 01/02/2024.")
+    ] = None
+    quotes: Annotated[
+        bool | None, _option("--quotes/--no-quotes", help='Whether " encloses a cell.')
+    ] = None
+    text: Annotated[
+        list[str] | None,
+        _option(metavar="COLUMN", help="Read this column as text. Repeat it for more."),
+    ] = None
+    missing: Annotated[
+        list[str] | None,
+        _option(metavar="WORD", help="This stands for a missing value. Repeat it for more."),
+    ] = None
+
+    def options(self, *, exact: bool = False) -> TableOptions:
+        """Raises Invalid(`table_option_wrong`)."""
+        return TableOptions(
+            separator=_SEPARATORS.get(self.separator, self.separator),
+            decimal=self.decimal,
+            encoding=self.encoding,
+            header=self.header,
+            names=tuple(
+                name.strip() for row in csv.reader(self.names.splitlines()) for name in row
+            ),
+            skip_rows=self.skip_rows,
+            skip_footer=self.skip_footer,
+            sheet=self.sheet,
+            day_first=self.day_first,
+            quotes=self.quotes,
+            text=tuple(self.text or ()),
+            missing=tuple(self.missing or ()),
+            exact=exact,
+        )

@@ -1,0 +1,67 @@
+"""Reads a file with one table, through the reader that training uses too (`tables.parts`)."""
+
+from collections.abc import Iterator
+from pathlib import Path
+
+import pyarrow as pa
+
+from p2p_aios.errors import Invalid
+from p2p_aios.pump.ranges import Bound
+from p2p_aios.pump.reading.fitting import file_table, fingerprint
+from p2p_aios.tables.formats import unpacked_name
+from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.parts import open_parts
+
+
+class FileSource:
+    """A file as a `DataSource` with one table."""
+
+    def __init__(self, path: Path, options: TableOptions, readers: int) -> None:
+        """Raises as `open_parts`, and Invalid(`pump_option_unfit`)."""
+        self.readers = readers
+        # Other processes may have another working folder.
+        self._path = path.absolute()
+        self.state = fingerprint(path)
+        opened = open_parts(path, options)
+        self._parts, self._file = opened.parts, opened.file
+        self.dialect, self.notes = opened.form, opened.notes
+        self.tables = (file_table(unpacked_name(path.name), self._parts.schema),)
+        unused = {"parquet": (options.text, options.names), "jsonl": (options.names,)}
+        if any(unused.get(self.dialect, ())):
+            self.close()
+            raise Invalid(
+                "pump_option_unfit",
+                "--text is not for Parquet, and --names neither for Parquet nor for JSON Lines",
+            )
+
+    @property
+    def is_shared(self) -> bool:
+        """Whether other machines can read parts of it."""
+        return not self._file.is_copy
+
+    @property
+    def is_protected(self) -> bool:
+        return fingerprint(self._path) == self.state
+
+    def keeps_keys(self, _number: int) -> bool:
+        return False
+
+    def guess_rows(self, _number: int) -> int:
+        return self._parts.rows
+
+    def next_bound(self, _number: int, after: Bound | None, rows: int) -> Bound | None:
+        end = self._parts.next_bound(_position(after), rows)
+        return None if end is None else (str(end),)
+
+    def read(self, _number: int, low: Bound | None, high: Bound | None) -> Iterator[pa.Table]:
+        yield self._parts.read(_position(low), _position(high))
+
+    def sample(self, _number: int) -> pa.Table:
+        return self._parts.sample()
+
+    def close(self) -> None:
+        self._file.close()
+
+
+def _position(bound: Bound | None) -> int | None:
+    return int(bound[0]) if bound else None

@@ -1,0 +1,217 @@
+"""Gives columns of text their types. A type is used only if all values of the column have it.
+
+Where a column can be read in two ways, such as `1,234` or `01/02/2024`, the other columns of the
+file decide. If they cannot, it is refused. With `TableOptions.exact` it stays text, with a note.
+"""
+
+import re
+import unicodedata
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from p2p_aios.tables import notations
+from p2p_aios.tables.faults import ambiguous, as_argument, unfit_value
+from p2p_aios.tables.notations import TEXT, Notation, grouped_number, matches
+from p2p_aios.tables.options import TableOptions
+
+MISSING_WORDS: Final = (
+    *("NA", "N/A", "n/a", "na", "n.a.", "#N/A", "<NA>", "NaN", "nan", "NAN", "-nan", "NaT"),
+    *("NULL", "null", "Null", "None", "none", "\\N", "?", "-", "--", ".", "\u2013", "\u2014"),
+    *("#DIV/0!", "#VALUE!", "#NUM!", "#REF!", "#NAME?", "#NULL!"),
+)
+"""Among numbers and dates, these stand for a missing value. Among words, NA may be Namibia."""
+STRAY_SAMPLE: Final = 200
+_VERSION: Final = re.compile(r"(?<![a-z])(version|release)", re.IGNORECASE)
+_CHOICES: Final = {
+    "decimal": "this mark may stand before decimals or between thousands: say --decimal . or "
+    "--decimal ,",
+    "day": "the day or the month may come first: say --day-first or --month-first",
+}
+Locate = Callable[[int, str], str]
+"""Names file, line and column, for a row (from 0) and the name of a column."""
+
+
+@dataclass(frozen=True, slots=True)
+class ColumnReading:
+    """A column in one notation."""
+
+    notation: Notation
+    values: pa.ChunkedArray
+    choice: tuple[str, str] | None = None
+    """What it assumes of the file, such as `("decimal", ",")`."""
+
+
+def guess_types(
+    columns: Mapping[str, pa.ChunkedArray],
+    options: TableOptions,
+    locate: Locate,
+    notes: list[str],
+) -> dict[str, ColumnReading]:
+    """How each column of text is to be read. Raises Invalid(`data_file_ambiguous`).
+
+    options: with the separator that the file has, and with `text` as the file spells it.
+    """
+    kept = set(options.text)
+    texts = {name: clean_texts(column, options) for name, column in columns.items()}
+    readings = {
+        name: [] if name in kept else _readings(name, column, options)
+        for name, column in texts.items()
+    }
+    proven = {ways[0].choice for ways in readings.values() if len(ways) == 1}
+    chosen = {}
+    for name, ways in readings.items():
+        if len(ways) > 1:
+            ways = [_settle(name, ways, proven, options, locate)]
+        if not ways and name not in kept:
+            notes.extend(_why_text(name, texts[name], options, locate))
+        chosen[name] = ways[0] if ways else ColumnReading(TEXT, texts[name])
+    return chosen
+
+
+def read_column(
+    name: str, column: pa.ChunkedArray, notation: Notation, options: TableOptions, locate: Locate
+) -> pa.ChunkedArray:
+    """Later rows of a column whose type is settled. Raises Invalid(`value_unfit`)."""
+    texts = clean_texts(column, options)
+    if notation == TEXT:
+        return texts
+    texts = bare_values(texts, options)
+    values = notation.read(texts)
+    if values is None:
+        raise unfit_value(locate(notation.first_misfit(texts), name), name)
+    return values
+
+
+def clean_texts(texts: pa.ChunkedArray, options: TableOptions) -> pa.ChunkedArray:
+    """The cells as a column of text holds them."""
+    if options.exact:
+        return _without(texts, options.missing)
+    texts = _without(pc.utf8_trim(texts, characters=_BLANKS), ("", *options.missing))
+    if pc.all(pc.string_is_ascii(texts)).as_py() is not False:
+        return texts
+    distinct = pc.unique(texts).drop_null()
+    composed = [unicodedata.normalize("NFC", text) for text in distinct.to_pylist()]
+    return pc.take(pa.array(composed, pa.string()), pc.index_in(texts, value_set=distinct))
+
+
+_BLANKS: Final = " \t\r\n\0\u00a0\u2009\u202f\u3000\ufeff\u200b"
+
+
+def bare_values(texts: pa.ChunkedArray, options: TableOptions) -> pa.ChunkedArray:
+    """Clean texts as a column of another type sees them."""
+    return pc.ascii_trim(texts, " \t") if options.exact else _without(texts, MISSING_WORDS)
+
+
+def _without(texts: pa.ChunkedArray, words: Sequence[str]) -> pa.ChunkedArray:
+    if not words:
+        return texts
+    is_missing = pc.is_in(texts, value_set=pa.array(words, pa.string()))
+    return pc.if_else(is_missing, None, texts) if pc.any(is_missing).as_py() else texts
+
+
+def _readings(name: str, texts: pa.ChunkedArray, options: TableOptions) -> list[ColumnReading]:
+    """The ways to read a column: none for text, two if it is ambiguous."""
+    values = bare_values(texts, options)
+    if values.null_count == len(values):
+        return []
+    first = values[pc.index(pc.is_valid(values), True).as_py() if values.null_count else 0].as_py()
+
+    def read(
+        candidates: Iterable[Notation], choice: tuple[str, str] | None = None
+    ) -> list[ColumnReading]:
+        for notation in candidates:
+            if notation.allows(first) and (typed := notation.read(values)) is not None:
+                return [ColumnReading(notation, typed, choice)]
+        return []
+
+    integer = notations.INTEGER if options.exact else notations.SIGNED_INTEGER
+    if plain := read((integer, notations.BOOLEAN, *notations.EXACT_TIMES)):
+        return plain
+    numbers = [
+        way for mark, ways in _numbers(options).items() for way in read(ways, ("decimal", mark))
+    ]
+    if numbers:
+        return [] if _is_code(name, values) else _distinct(numbers)
+    if not options.exact and (clear := read((*notations.ROUNDED_TIMES, *notations.CLEAR_DATES))):
+        return clear
+    if options.day_first is not None:
+        return read(notations.DAY_FIRST if options.day_first else notations.MONTH_FIRST)
+    if options.exact:
+        return []
+    return read(notations.DOTTED_DATES) or _distinct(
+        read(notations.DAY_FIRST, ("day", "first")) + read(notations.MONTH_FIRST, ("day", "second"))
+    )
+
+
+def _numbers(options: TableOptions) -> dict[str, tuple[Notation, ...]]:
+    """Notations of numbers with fractions, by their decimal mark."""
+    if options.exact and not options.decimal:
+        return {".": (notations.WARY_FLOAT if options.separator == ";" else notations.EXACT_FLOAT,)}
+    plain = notations.EXACT_FLOAT if options.exact else notations.FLOAT
+    ways = {
+        ".": (plain, grouped_number(".", is_exact=options.exact)),
+        ",": (grouped_number(",", is_exact=options.exact),),
+    }
+    return {options.decimal: ways[options.decimal]} if options.decimal else ways
+
+
+def _distinct(ways: list[ColumnReading]) -> list[ColumnReading]:
+    """Two ways that give the same values are one, which proves nothing about the file."""
+    if len(ways) == 2 and _first_difference(ways) < 0:
+        return [ColumnReading(ways[0].notation, ways[0].values)]
+    return ways
+
+
+def _first_difference(ways: Sequence[ColumnReading]) -> int:
+    return int(pc.index(pc.not_equal(ways[0].values, ways[1].values), True).as_py())
+
+
+def _is_code(name: str, values: pa.ChunkedArray) -> bool:
+    """Whether what could be floats are articles (12E3), versions (1.10) or long identifiers."""
+    if _VERSION.search(name) and pc.any(matches(values, r"\.\d+0$")).as_py():
+        return True
+    code = r"^\+?\d+([eE]\d+)?$"
+    return all(pc.all(matches(part, code)).as_py() is not False for part in (values[:9], values))
+
+
+def _settle(
+    name: str,
+    ways: Sequence[ColumnReading],
+    proven: set[tuple[str, str] | None],
+    options: TableOptions,
+    locate: Locate,
+) -> ColumnReading:
+    """One of two ways. Raises Invalid(`data_file_ambiguous`)."""
+    backed = [way for way in ways if way.choice in proven]
+    if ways[0].notation == notations.FLOAT:
+        # 1.234 has decimals, unless the file gives a reason for doubt.
+        is_doubted = options.separator == ";" or (options.separator and backed == [ways[1]])
+        backed = backed if is_doubted else [ways[0]]
+    if len(backed) == 1:
+        return backed[0]
+    assert ways[0].choice is not None, "two ways differ in a choice"
+    raise ambiguous(
+        locate(_first_difference(ways), name),
+        f"{_CHOICES[ways[0].choice[0]]}, or keep the column with --text {as_argument(name)}",
+    )
+
+
+def _why_text(
+    name: str, texts: pa.ChunkedArray, options: TableOptions, locate: Locate
+) -> list[str]:
+    """A note if a column is text although most of its values look like numbers."""
+    values = bare_values(texts, options)
+    number = r"^[-+]?[\d.,]*\d$"
+    if (pc.mean(matches(values[:STRAY_SAMPLE], number)).as_py() or 0) <= 0.5:
+        return []
+    ways = [way for group in _numbers(options).values() for way in group]
+    if any(way.read(values) is not None for way in ways):
+        return []
+    row = max(way.first_misfit(values) for way in ways)
+    is_unclear = options.exact and not options.decimal and re.search("[.,]", values[row].as_py())
+    advice = "; if it is one, name its decimal mark with --decimal" if is_unclear else ""
+    return [f"{locate(row, name)}: this is no plain number, so the column is text{advice}"]

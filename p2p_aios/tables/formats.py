@@ -1,0 +1,24 @@
+"""Which format a file has, by its name."""
+
+from pathlib import PurePath
+from typing import Final
+
+TABLE_ENDINGS: Final = {
+    **dict.fromkeys((".csv", ".tsv", ".tab", ".txt", ".data"), "csv"),
+    **dict.fromkeys((".jsonl", ".ndjson"), "jsonl"),
+    ".parquet": "parquet",
+    **dict.fromkeys((".xlsx", ".xlsm", ".xlsb", ".xls", ".ods"), "excel"),
+    ".npz": "npz",
+}
+PACKED_ENDINGS: Final = (".gz", ".bz2", ".xz", ".zst", ".zip")
+
+
+def unpacked_name(name: str) -> PurePath:
+    """`table.csv` for `table.csv.gz`."""
+    path = PurePath(name)
+    return path.with_suffix("") if path.suffix.lower() in PACKED_ENDINGS else path
+
+
+def format_of(name: str) -> str:
+    """The format that the ending names, also before that of a compression. Empty if none."""
+    return TABLE_ENDINGS.get(unpacked_name(name).suffix.lower(), "")

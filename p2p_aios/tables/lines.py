@@ -1,0 +1,150 @@
+"""Cuts CSV and JSON Lines into parts. A part is a range of bytes that holds whole records."""
+
+import codecs
+import re
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
+from typing import Final, Generic, TypeVar
+
+from p2p_aios.tables.csv_format import CsvFormat, csv_format, find_separator, line_ends
+from p2p_aios.tables.encodings import NOT_UTF8
+from p2p_aios.tables.faults import RECORD_BYTES_MAX, TableFault, malformed, place, too_large
+from p2p_aios.tables.json_format import JsonLines
+from p2p_aios.tables.layout import find_layout
+from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.unpacking import PlainFile, count_lines
+
+FIRST_BYTES: Final = 4 << 20
+"""Part of the file that decides its form, and for the pump the types."""
+TAIL_BYTES: Final = 4 << 20
+_PREFACE: Final = re.compile(rb'(?:"?sep=([,;\t|])"?(?:\r\n|\r|\n))?[\r\n]*')
+"""What may stand before the header: the line `sep=;` of Excel, and empty lines."""
+_LINES: Final = CsvFormat(quotes=False)
+Form = TypeVar("Form", CsvFormat, JsonLines)
+
+
+@dataclass(frozen=True, slots=True)
+class LineFile(Generic[Form]):
+    """The records of a file."""
+
+    file: PlainFile
+    form: Form
+    start: int
+    """Of the first row."""
+    end: int
+
+    def next_end(self, start: int, length: int) -> int:
+        """End of the last record within about `length` bytes.
+
+        Raises Invalid(`data_file_too_large`).
+        """
+        while start + length < self.end:
+            if end := self.form.end_of(self.file.read(start, start + length)):
+                return start + end
+            if length >= RECORD_BYTES_MAX:
+                raise too_large(
+                    place(self.file.path, self.file.line_at(start)),
+                    f"this record is longer than {RECORD_BYTES_MAX >> 20} MiB, or a quote in it is "
+                    "not closed",
+                )
+            length = min(2 * length, RECORD_BYTES_MAX)
+        return self.end
+
+    def ranges(self) -> Iterator[tuple[int, int]]:
+        """Start and end of all parts; of one at least."""
+        start = self.start
+        while (end := self.next_end(start, FIRST_BYTES)) < self.end:
+            yield start, end
+            start = end
+        yield start, end
+
+    def first_part(self) -> bytes:
+        return self.read(*next(self.ranges()))
+
+    def read(self, start: int, end: int) -> bytes:
+        """Raises Invalid(`data_file_malformed`) for what is not UTF-8."""
+        data = self.file.read(start, end)
+        try:
+            if not data.isascii():
+                data.decode()
+        except UnicodeDecodeError as error:
+            line = self.file.line_at(start + error.start)
+            raise malformed(place(self.file.path, line), NOT_UTF8) from None
+        return data
+
+    @contextmanager
+    def placing(self, start: int) -> Iterator[None]:
+        """Gives file and line to the faults of the part that begins here."""
+        try:
+            yield
+        except TableFault as fault:
+            raise fault.at(self.file.path, self.file.line_at(start)) from None
+
+    def locate(self, start: int, data: bytes, row: int, column: str) -> str:
+        """Names the place of a row of a part."""
+        lines = self.form.lines_of(data)
+        line = self.file.line_at(start) + int(lines[min(row, len(lines) - 1)])
+        return place(self.file.path, line, column)
+
+
+def open_json(file: PlainFile, options: TableOptions) -> LineFile[JsonLines]:
+    return LineFile(file, JsonLines(), *_bounds(file, options))
+
+
+def open_csv(file: PlainFile, options: TableOptions, notes: list[str]) -> LineFile[CsvFormat]:
+    """Finds separator, quoting and header. Raises as `find_layout`."""
+    start, end = _bounds(file, options)
+    preface = _PREFACE.match(file.read(start, min(end, start + FIRST_BYTES)))
+    assert preface is not None, "an empty preface always matches"
+    lines = LineFile(file, _LINES, start + preface.end(), end)
+    data = lines.first_part()
+    with lines.placing(lines.start):
+        separator = options.separator or (preface[1] or b"").decode()
+        is_tsv = file.name.suffix.lower() in (".tsv", ".tab")
+        form = csv_format(separator or find_separator(data, options, is_tsv=is_tsv), options)
+        if form.separator == "\t" and form.quotes is None and _has_bare_quotes(lines, form):
+            notes.append(f"{file.path}: quotes are read as characters; if not, say --quotes")
+            form = replace(form, quotes=False)
+        data = replace(lines, form=form).first_part()
+        head, starts = form.head(data, file.line_at(lines.start))
+        form.checked(data[: starts[-1]])
+    layout = find_layout(file.path, head, options, notes)
+    return LineFile(
+        file, replace(form, names=layout.names), lines.start + starts[layout.first], end
+    )
+
+
+def _has_bare_quotes(lines: LineFile[CsvFormat], form: CsvFormat) -> bool:
+    """Whether the first part of a TSV file is a table only if its quotes enclose nothing."""
+    data = lines.first_part()
+    if b'"' not in data:
+        return False
+    widths = replace(form, quotes=False).survey(data)[1]
+    widths = widths[widths > 1]
+    if len(widths) and widths.min() < widths.max():
+        return False
+    whole = data if lines.start + len(data) == lines.end else data[: form.end_of(data)] or data
+    try:
+        replace(form, names=("",) * int(widths.max(initial=1))).checked(whole)
+    except TableFault:
+        return True
+    return False
+
+
+def _bounds(file: PlainFile, options: TableOptions) -> tuple[int, int]:
+    """Start and end of the file without a byte order mark, and without the lines to skip."""
+    start = len(codecs.BOM_UTF8) if file.read(0, 3) == codecs.BOM_UTF8 else 0
+    end = file.size
+    if options.skip_rows:
+        ends = line_ends(file.read(start, start + TAIL_BYTES))
+        if len(ends) < options.skip_rows:
+            raise malformed(file.path, "nothing is left after --skip-rows")
+        start += int(ends[options.skip_rows - 1]) + 1
+    if options.skip_footer:
+        begin = max(start, end - TAIL_BYTES)
+        tail = file.read(begin, end).rstrip()
+        if count_lines(tail) < options.skip_footer:
+            raise malformed(file.path, "nothing is left before --skip-footer")
+        end = begin + int(line_ends(tail)[-options.skip_footer]) + 1
+    return start, end

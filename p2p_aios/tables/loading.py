@@ -1,0 +1,167 @@
+"""Brings all cells of a file into memory, as the file has them, each row with its line."""
+
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import numpy as np
+import pyarrow as pa
+
+from p2p_aios.codec.cid import format_cid, matches
+from p2p_aios.documents import FileMalformed
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.archive import read_arrays
+from p2p_aios.tables.csv_format import CsvFormat, Positions
+from p2p_aios.tables.dataset import CHUNKS, SUFFIX, DataChunk, damaged, read_manifest
+from p2p_aios.tables.faults import ambiguous, check_columns, check_loaded, malformed, unfit_value
+from p2p_aios.tables.json_format import JsonLines, JsonMisfit, find_rounded
+from p2p_aios.tables.lines import LineFile, open_csv, open_json
+from p2p_aios.tables.names import default_name, listed
+from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.parquet import ParquetParts
+from p2p_aios.tables.unpacking import PlainFile, count_lines
+
+
+@dataclass(frozen=True, slots=True)
+class TableCells:
+    """A table whose columns of text have no types yet."""
+
+    table: pa.Table
+    lines: Positions | None = None
+    """Of each row, from 1. None: the rows are counted."""
+    unit: str = "row"
+    separator: str = ""
+    """Of CSV."""
+    is_written: bool = False
+    """Whether all cells are text because the format has no types, or none that can be trusted."""
+    key: tuple[str, ...] = ()
+    """Columns that only identify a row."""
+
+
+def load_cells(file: PlainFile, form: str, options: TableOptions, notes: list[str]) -> TableCells:
+    """form: the format. Raises Invalid, with the codes of `reader.load_table`."""
+    if form == "parquet":
+        return TableCells(ParquetParts(file).load())
+    if form == "npz":
+        return TableCells(_load_arrays(file))
+    if form == "excel":
+        from p2p_aios.tables.workbook import read_sheet
+
+        return TableCells(*read_sheet(file, options, notes), is_written=True)
+    check_loaded(file.path, 0, 0, file.size)
+    if form == "jsonl":
+        return _load_json(open_json(file, options), options)
+    return _load_csv(open_csv(file, options, notes))
+
+
+def _load_csv(records: LineFile[CsvFormat]) -> TableCells:
+    parts, lines = [], []
+    line, rows = records.file.line_at(records.start), 0
+    for start, end in records.ranges():
+        data = records.read(start, end)
+        with records.placing(start):
+            parts.append(records.form.parse(data))
+        count, passed = parts[-1].num_rows, count_lines(data)
+        is_plain = count == passed and data.endswith(b"\n")
+        lines.append(line + (np.arange(count) if is_plain else records.form.lines_of(data)))
+        line, rows = line + passed, rows + count
+        check_loaded(records.file.path, rows, len(records.form.names))
+    table = pa.concat_tables(parts)
+    return TableCells(table, np.concatenate(lines), "line", records.form.separator, is_written=True)
+
+
+def _load_json(records: LineFile[JsonLines], options: TableOptions) -> TableCells:
+    """A column whose values have several types becomes text."""
+    while True:
+        parts, lines = [], []
+        line, rows = records.file.line_at(records.start), 0
+        kinds: dict[str, set[pa.DataType]] = {}
+        for start, end in records.ranges():
+            data = records.read(start, end)
+            parts.append(_parse_json(records, start, data, options))
+            lines.append(line + records.form.lines_of(data))
+            if len(lines[-1]) != parts[-1].num_rows:
+                raise malformed(records.file.path, "each line must be one JSON object")
+            line, rows = line + count_lines(data), rows + parts[-1].num_rows
+            for field in parts[-1].schema:
+                kinds.setdefault(field.name, set()).add(field.type)
+            check_loaded(records.file.path, rows, len(kinds))
+        mixed = {name for name, types in kinds.items() if len(types - {pa.null()}) > 1}
+        if not mixed:
+            table = pa.concat_tables(parts, promote_options="permissive")
+            return TableCells(table, np.concatenate(lines), "line")
+        records = replace(records, form=JsonLines(frozenset(mixed)))
+
+
+def _parse_json(
+    records: LineFile[JsonLines], start: int, data: bytes, options: TableOptions
+) -> pa.Table:
+    form = records.form
+    with records.placing(start):
+        while True:
+            try:
+                table = form.parse(data)
+                as_text = set(find_rounded(table, data)) if options.exact else set()
+            except JsonMisfit as misfit:
+                if misfit.column in form.text:
+                    where = records.locate(start, data, misfit.row, misfit.column)
+                    raise unfit_value(where, misfit.column) from None
+                as_text = {misfit.column}
+            if not as_text:
+                return table
+            form = JsonLines(form.text | as_text)
+
+
+def _load_arrays(file: PlainFile) -> pa.Table:
+    """The columns of `x` have no names. `y` is the last column, if it is there."""
+    try:
+        arrays = read_arrays(file.location, ("x",), ("y",))
+    except FileMalformed as fault:
+        raise malformed(file.path, str(fault)) from None
+    x = arrays.pop("x")
+    if x.ndim != 2 or any(y.shape != x.shape[:1] for y in arrays.values()):
+        raise malformed(file.path, "x must be rows × columns, and y one value for each row")
+    check_columns(file.path, x.shape[1])
+    columns = {default_name(number): column for number, column in enumerate(x.T)} | arrays
+    return pa.table({name: _native(column) for name, column in columns.items()})
+
+
+def _native(column: np.ndarray) -> np.ndarray:
+    """Arrow knows one byte order, and computes only with floats of 32 and 64 bits."""
+    is_odd = column.dtype.kind == "f" and column.itemsize not in (4, 8)
+    return column.astype(np.float64 if is_odd else column.dtype.newbyteorder("="))
+
+
+def load_dataset(folder: Path, name: str) -> TableCells:
+    """A table of a dataset. Its chunks are joined by the names of their columns.
+
+    Raises Invalid: `dataset_missing`, `chunk_missing`, `data_file_ambiguous`;
+    Corrupt(`dataset_damaged`).
+    """
+    tables = read_manifest(folder).tables
+    chosen = [table for table in tables if name in ("", table.name, table.title)]
+    if len(chosen) != 1:
+        known = listed([table.title for table in tables])
+        raise ambiguous(folder, f"choose one of its tables with --sheet: {known}")
+    names = [column.name for column in chosen[0].columns]
+    check_loaded(folder, chosen[0].rows, len(names), chosen[0].bytes)
+    parts = [_load_chunk(folder, chunk) for chunk in chosen[0].chunks]
+    empty = pa.schema([(column, pa.string()) for column in names]).empty_table()
+    try:
+        table = pa.concat_tables([part.select(names) for part in parts] or [empty])
+    except (KeyError, pa.ArrowInvalid):
+        table = None
+    if table is None or table.num_rows != chosen[0].rows:
+        raise damaged(folder, "its chunks are not what the manifest says")
+    return TableCells(table, key=chosen[0].key)
+
+
+def _load_chunk(folder: Path, chunk: DataChunk) -> pa.Table:
+    path = folder / CHUNKS / f"{format_cid(chunk.cid)}{SUFFIX}"
+    if not path.is_file():
+        raise Invalid(
+            "chunk_missing",
+            f"{folder} lacks a chunk: if it is on the storage network, use `aios pump out` first",
+        )
+    if not matches(chunk.cid, path.read_bytes()):
+        raise damaged(path, "it is not the chunk that the manifest names")
+    return ParquetParts(PlainFile(path, path)).load()

@@ -1,0 +1,53 @@
+"""Names of columns: when two are the same, and what a column without one is called."""
+
+import unicodedata
+from collections.abc import Sequence
+from typing import Final
+
+from p2p_aios.errors import Invalid
+
+SHOWN_CHARS_MAX: Final = 60
+SHOWN_NAMES_MAX: Final = 20
+_INVISIBLE: Final = dict.fromkeys(map(ord, "\ufeff\u200b\u2060"))
+
+
+def column_key(name: str) -> str:
+    """Equal for names that differ only in case, Unicode form, or blanks around their words."""
+    folded = unicodedata.normalize("NFKC", unicodedata.normalize("NFKC", name).casefold())
+    return " ".join(folded.translate(_INVISIBLE).split())
+
+
+def default_name(place: int) -> str:
+    """Name of a column that has none. place: from 0."""
+    return f"column_{place + 1}"
+
+
+def find_columns(names: Sequence[str], wanted: Sequence[str], owner: object) -> list[str]:
+    """The names that are meant, as `names` spells them. An exact spelling goes first.
+
+    owner: the file or table, for messages. Raises Invalid(`unknown_column`).
+    """
+    spellings: dict[str, list[str]] = {}
+    for name in names if wanted else ():
+        spellings.setdefault(column_key(name), []).append(name)
+    meant = []
+    for name in wanted:
+        alike = spellings.get(column_key(name), [])
+        if name not in alike and len(alike) != 1:
+            raise Invalid(
+                "unknown_column",
+                f"{owner} has no column {quoted(name)}; columns: {listed(alike or names)}",
+            )
+        meant.append(name if name in alike else alike[0])
+    return meant
+
+
+def quoted(name: str) -> str:
+    """A name for a message: short, and without codes that a terminal would obey."""
+    return repr(name[:SHOWN_CHARS_MAX]) + ("…" if len(name) > SHOWN_CHARS_MAX else "")
+
+
+def listed(names: Sequence[str]) -> str:
+    """The first names, for a message."""
+    more = ", …" if len(names) > SHOWN_NAMES_MAX else ""
+    return ", ".join(map(quoted, names[:SHOWN_NAMES_MAX])) + more

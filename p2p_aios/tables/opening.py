@@ -1,0 +1,62 @@
+"""Opens a file of any format: unpacks it, finds its format, and turns text into UTF-8."""
+
+import zipfile
+from pathlib import Path
+from typing import Final
+
+from p2p_aios.tables.encodings import as_utf8
+from p2p_aios.tables.faults import malformed
+from p2p_aios.tables.formats import format_of
+from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.unpacking import PlainFile, unpack, zip_format
+
+_SIGNS: Final = {b"PAR1\x15": "parquet", b"\xd0\xcf\x11\xe0": "excel", b"\x93NUMPY": "npz"}
+_OTHERS: Final = {
+    b"SQLite format 3\0": "it is a database: make a dataset of it with `aios pump in`",
+    b"%PDF-": "it is a PDF document, not a table",
+    b"<!DOCTYPE ": "it is a web page, not a table",
+    b"<!doctype ": "it is a web page, not a table",
+    b"<html": "it is a web page, not a table",
+    b"<?xml ": "it is XML: save the table as CSV or .xlsx",
+}
+
+
+def open_file(
+    path: Path, options: TableOptions, notes: list[str], bytes_max: int, checked_bytes: int
+) -> tuple[PlainFile, str]:
+    """The plain bytes, which the caller closes, and their format.
+
+    checked_bytes: how much of a text decides its encoding. Raises as `unpack` and `as_utf8`.
+    """
+    file = unpack(path, options.sheet, bytes_max)
+    try:
+        if binary := _binary_format(file):
+            return file, binary
+        file = as_utf8(file, options.encoding, checked_bytes, notes)
+    except BaseException:
+        file.close()
+        raise
+    named = format_of(str(file.name))
+    is_json = file.read(0, 1024).lstrip(b"\xef\xbb\xbf \t\r\n").startswith((b'{"', b"{ ", b"{\n"))
+    is_named_json = named == "jsonl" or file.name.suffix.lower() == ".json"
+    return file, "jsonl" if is_named_json or (is_json and named != "csv") else "csv"
+
+
+def _binary_format(file: PlainFile) -> str:
+    """The first bytes go before the name: many an .xls file is CSV."""
+    start = file.read(0, 16)
+    for sign, why in _OTHERS.items():
+        if start.startswith(sign):
+            raise malformed(file.path, why)
+    if start.startswith(b"PK\3\4"):
+        try:
+            with zipfile.ZipFile(file.location) as archive:
+                inner = zip_format(archive)
+        except (zipfile.BadZipFile, RuntimeError):
+            inner = ""
+        if not inner:
+            raise malformed(file.path, "it holds another archive: unpack it yourself")
+        return inner
+    named = format_of(str(file.name))
+    signed = (name for sign, name in _SIGNS.items() if start.startswith(sign))
+    return next(signed, named if named in ("parquet", "npz") else "")

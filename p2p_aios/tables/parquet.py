@@ -1,0 +1,95 @@
+"""Reads Parquet files in parts: ranges of their row groups."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from typing import Final
+
+import pyarrow as pa
+import pyarrow.compute as pc
+import pyarrow.parquet as pq
+
+from p2p_aios.tables.faults import check_columns, check_loaded, malformed
+from p2p_aios.tables.unpacking import PlainFile
+
+SAMPLE_ROWS: Final = 1000
+_NANOSECOND_YEARS_MS: Final = 9_223_372_036_000
+"""Nanoseconds in 64 bits reach so many milliseconds from 1970: from 1677 to 2262."""
+
+
+class ParquetParts:
+    """A Parquet file as `TableParts`. A bound is the number of a row group."""
+
+    def __init__(self, file: PlainFile) -> None:
+        """Raises Invalid: `data_file_malformed`, `data_file_too_large`; OSError."""
+        self._file = file
+        self._int96_unit = "ns"
+        with self._open() as parquet:
+            self._metadata = parquet.metadata
+            check_columns(file.path, self._metadata.num_columns)
+        if self._has_far_times():
+            self._int96_unit = "us"
+        with self._open() as parquet:
+            self.schema = parquet.schema_arrow.remove_metadata()
+        self.rows = int(self._metadata.num_rows)
+
+    def next_bound(self, after: int | None, rows: int) -> int | None:
+        group, taken = after or 0, 0
+        while group < self._metadata.num_row_groups and (
+            not taken or taken + self._rows_of(group) <= rows
+        ):
+            taken += self._rows_of(group)
+            group += 1
+        return group if group < self._metadata.num_row_groups else None
+
+    def read(self, low: int | None, high: int | None) -> pa.Table:
+        last = self._metadata.num_row_groups if high is None else high
+        with self._open() as parquet:
+            return parquet.read_row_groups(range(low or 0, last)).replace_schema_metadata()
+
+    def sample(self) -> pa.Table:
+        with self._open() as parquet:
+            batch = next(parquet.iter_batches(SAMPLE_ROWS), None)
+            return pa.Table.from_batches([] if batch is None else [batch], parquet.schema_arrow)
+
+    def load(self) -> pa.Table:
+        """All rows. Raises as `check_loaded`."""
+        groups = map(self._metadata.row_group, range(self._metadata.num_row_groups))
+        size = sum(group.total_byte_size for group in groups)
+        check_loaded(self._file.path, self.rows, self._metadata.num_columns, size)
+        return self.read(None, None)
+
+    def _rows_of(self, group: int) -> int:
+        return int(self._metadata.row_group(group).num_rows)
+
+    def _has_far_times(self) -> bool:
+        """Whether a time of the old type INT96, which Spark writes, overflows as nanoseconds."""
+        columns = map(self._metadata.schema.column, range(self._metadata.num_columns))
+        paths = [column.path for column in columns if column.physical_type == "INT96"]
+        if not paths:
+            return False
+        with self._open("ms") as parquet:
+            batches = parquet.iter_batches(columns=paths)
+            return any(_is_far(column) for batch in batches for column in batch.columns)
+
+    @contextmanager
+    def _open(self, int96_unit: str = "") -> Iterator[pq.ParquetFile]:
+        # Several threads cannot share an open file.
+        try:
+            with pq.ParquetFile(
+                self._file.location, coerce_int96_timestamp_unit=int96_unit or self._int96_unit
+            ) as parquet:
+                yield parquet
+        except (pa.ArrowInvalid, pa.ArrowNotImplementedError, OSError, UnicodeError) as error:
+            if isinstance(error, OSError) and error.errno:
+                raise
+            raise malformed(self._file.path, "it is no Parquet file, or it is damaged") from None
+
+
+def _is_far(values: pa.Array) -> bool:
+    if pa.types.is_timestamp(values.type):
+        return (pc.max(pc.abs(values.cast(pa.int64()))).as_py() or 0) > _NANOSECOND_YEARS_MS
+    if pa.types.is_struct(values.type):
+        return any(map(_is_far, values.flatten()))
+    if pa.types.is_map(values.type):
+        return _is_far(values.values)
+    return pa.types.is_nested(values.type) and _is_far(values.flatten())

@@ -1,0 +1,199 @@
+"""Reads a table in parts, in bounded memory, and by several threads or machines at once.
+
+The first records of CSV and JSON Lines decide the types. A later value that does not fit is
+refused. Workbooks and .npz files are read as a whole.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Any, Protocol
+
+import pyarrow as pa
+
+from p2p_aios.tables import lines
+from p2p_aios.tables.columns import guess_types, read_column
+from p2p_aios.tables.csv_format import CsvFormat
+from p2p_aios.tables.faults import UNPACKED_BYTES_MAX, malformed, unfit_value
+from p2p_aios.tables.json_format import JsonLines, JsonMisfit, find_rounded, without_times
+from p2p_aios.tables.lines import LineFile, open_csv, open_json
+from p2p_aios.tables.loading import load_cells
+from p2p_aios.tables.names import find_columns
+from p2p_aios.tables.notations import Notation
+from p2p_aios.tables.opening import open_file
+from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.parquet import SAMPLE_ROWS, ParquetParts
+from p2p_aios.tables.reader import type_cells
+from p2p_aios.tables.unpacking import PlainFile
+
+
+class TableParts(Protocol):
+    """A table that can be read in ranges. None is its beginning or its end."""
+
+    @property
+    def schema(self) -> pa.Schema: ...
+
+    @property
+    def rows(self) -> int:
+        """About how many there are."""
+
+    def next_bound(self, after: int | None, rows: int) -> int | None:
+        """End of the range that begins at `after` and has about `rows` rows."""
+
+    def read(self, low: int | None, high: int | None) -> pa.Table: ...
+
+    def sample(self) -> pa.Table:
+        """The first rows."""
+
+
+@dataclass(frozen=True, slots=True)
+class OpenedTable:
+    parts: TableParts
+    file: PlainFile
+    """The caller closes it."""
+    form: str
+    """Its format, such as `csv`."""
+    notes: tuple[str, ...]
+    """What the reader has assumed, for the user."""
+
+
+def open_parts(path: Path, options: TableOptions) -> OpenedTable:
+    """Raises as `reader.load_table`; and so do the parts, also Invalid(`value_unfit`)."""
+    notes: list[str] = []
+    file, form = open_file(path, options, notes, UNPACKED_BYTES_MAX, lines.FIRST_BYTES)
+    parts: TableParts
+    try:
+        if form == "parquet":
+            parts = ParquetParts(file)
+        elif form == "csv":
+            parts = _csv_parts(open_csv(file, options, notes), options, notes)
+        elif form == "jsonl":
+            parts = _json_parts(open_json(file, options), options, notes)
+        else:
+            cells = load_cells(file, form, options, notes)
+            parts = MemoryParts(type_cells(path, cells, options, notes).table)
+    except BaseException:
+        file.close()
+        raise
+    return OpenedTable(parts, file, form, tuple(notes))
+
+
+@dataclass(frozen=True, slots=True)
+class MemoryParts:
+    """A table in memory. A bound is the number of a row."""
+
+    table: pa.Table
+
+    @property
+    def schema(self) -> pa.Schema:
+        return self.table.schema
+
+    @property
+    def rows(self) -> int:
+        return int(self.table.num_rows)
+
+    def next_bound(self, after: int | None, rows: int) -> int | None:
+        end = (after or 0) + rows
+        return end if end < self.rows else None
+
+    def read(self, low: int | None, high: int | None) -> pa.Table:
+        return self.table[low:high]
+
+    def sample(self) -> pa.Table:
+        return self.table[:SAMPLE_ROWS]
+
+
+@dataclass(frozen=True, slots=True)
+class LineParts:
+    """CSV or JSON Lines. A bound is the position of a byte."""
+
+    records: LineFile[Any]
+    options: TableOptions
+    notations: Mapping[str, Notation]
+    """Of the columns that the format gives as text."""
+    schema: pa.Schema
+    row_bytes: int
+
+    @property
+    def rows(self) -> int:
+        return (self.records.end - self.records.start) // self.row_bytes
+
+    def next_bound(self, after: int | None, rows: int) -> int | None:
+        end = self.records.next_end(after or self.records.start, rows * self.row_bytes)
+        return end if end < self.records.end else None
+
+    def read(self, low: int | None, high: int | None) -> pa.Table:
+        start = low or self.records.start
+        data = self.records.read(start, self.records.end if high is None else high)
+        table = _parse(self.records, start, data)
+        locate = partial(self.records.locate, start, data)
+        if isinstance(self.records.form, JsonLines) and self.options.exact:
+            with self.records.placing(start):
+                rounded = find_rounded(table, data)
+            for name, row in rounded.items():
+                raise unfit_value(locate(row, name), name)
+        columns = [
+            read_column(name, column, self.notations[name], self.options, locate)
+            if name in self.notations
+            else column
+            for name, column in zip(table.column_names, table.columns, strict=True)
+        ]
+        return pa.table(columns, schema=self.schema)
+
+    def sample(self) -> pa.Table:
+        return self.read(None, self.next_bound(None, SAMPLE_ROWS))
+
+
+def _parse(records: LineFile[Any], start: int, data: bytes, *, is_guess: bool = False) -> pa.Table:
+    try:
+        with records.placing(start):
+            return records.form.guess(data) if is_guess else records.form.parse(data)
+    except JsonMisfit as misfit:
+        where = records.locate(start, data, misfit.row, misfit.column)
+        raise unfit_value(where, misfit.column) from None
+
+
+def _csv_parts(records: LineFile[CsvFormat], options: TableOptions, notes: list[str]) -> LineParts:
+    data = records.first_part()
+    text = find_columns(records.form.names, options.text, records.file.path)
+    options = replace(options, separator=records.form.separator, text=tuple(text))
+    return _typed_parts(records, data, _parse(records, records.start, data), options, notes)
+
+
+def _json_parts(records: LineFile[JsonLines], options: TableOptions, notes: list[str]) -> LineParts:
+    """JSON has types of its own, except for dates and times."""
+    data = records.first_part()
+    if not data.strip():
+        raise malformed(records.file.path, "it is empty")
+    records = replace(records, form=JsonLines(frozenset(options.text)))
+    guessed = _parse(records, records.start, data, is_guess=True)
+    text = set(find_columns(guessed.column_names, options.text, records.file.path))
+    with records.placing(records.start):
+        text |= set(find_rounded(guessed, data) if options.exact else ())
+    schema = pa.schema(
+        (name, pa.string() if name in text or kind == pa.null() else without_times(kind))
+        for name, kind in zip(guessed.column_names, guessed.schema.types, strict=True)
+    )
+    is_same = schema == guessed.schema
+    records = replace(records, form=JsonLines(schema=schema))
+    first = guessed if is_same else _parse(records, records.start, data)
+    if options.exact:
+        text |= {field.name for field in guessed.schema if not pa.types.is_timestamp(field.type)}
+    return _typed_parts(records, data, first, replace(options, text=tuple(text)), notes)
+
+
+def _typed_parts(
+    records: LineFile[Any], data: bytes, first: pa.Table, options: TableOptions, notes: list[str]
+) -> LineParts:
+    """first: the records in `data`, which decide the types."""
+    columns = zip(first.column_names, first.columns, strict=True)
+    texts = {name: column for name, column in columns if column.type == pa.string()}
+    readings = guess_types(texts, options, partial(records.locate, records.start, data), notes)
+    notations = {name: reading.notation for name, reading in readings.items()}
+    schema = pa.schema(
+        field.with_type(notations[field.name].kind) if field.name in notations else field
+        for field in first.schema
+    )
+    row_bytes = max(1, len(data) // max(1, int(first.num_rows)))
+    return LineParts(records, options, notations, schema, row_bytes)

@@ -1,0 +1,230 @@
+"""Reads a table into memory, from a file of any format or from the folder of a dataset.
+
+    table = read_table(Path("sales.csv"))               # a pyarrow.Table
+
+    loaded = load_table(Path("sales.csv"))              # the same, and where its rows come from
+    loaded.where(0, "amount")                           # "sales.csv, line 2, column 'amount'"
+    loaded.numbers("Amount")                            # floats, or an error with such a place
+    loaded.notes                                        # what was assumed; show it to the user
+
+All rows decide the types. For files that are larger than memory, see `parts`.
+"""
+
+import re
+from collections.abc import Sequence
+from contextlib import closing
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from numpy.typing import NDArray
+
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.columns import bare_values, clean_texts, guess_types
+from p2p_aios.tables.csv_format import Positions
+from p2p_aios.tables.faults import LOADED_BYTES_MAX, ambiguous, malformed, place
+from p2p_aios.tables.layout import name_columns
+from p2p_aios.tables.loading import TableCells, load_cells, load_dataset
+from p2p_aios.tables.names import column_key, default_name, find_columns
+from p2p_aios.tables.notations import Notation, grouped_number, matches
+from p2p_aios.tables.opening import open_file
+from p2p_aios.tables.options import TableOptions
+
+DEFAULT_OPTIONS: Final = TableOptions()
+_TOTAL: Final = re.compile(r"(grand )?(totals?|totale|totaal|sum|summe|gesamt|suma|somme):?")
+_PADDED_NUMBER: Final = Notation(pa.float64(), r"[-+]?\d+(\.\d*)?([eE][-+]?\d+)?")
+
+
+@dataclass(frozen=True, slots=True)
+class LoadedTable:
+    """A table, and where its rows are in their file."""
+
+    path: Path
+    table: pa.Table
+    lines: Positions
+    """Of each row, from 1."""
+    unit: str = "line"
+    """What `lines` counts: lines of text, or rows."""
+    notes: tuple[str, ...] = ()
+    """What the reader has assumed, for the user."""
+    key: tuple[str, ...] = ()
+    """Columns that only identify a row: the primary key in a dataset, the index of pandas."""
+
+    def where(self, row: int, column: str | None = None) -> str:
+        """Such as `sales.csv, line 7, column 'amount'`. row: from 0."""
+        return place(self.path, int(self.lines[row]), column, self.unit)
+
+    def find(self, *wanted: str) -> list[str]:
+        """These columns as the file spells them. Raises Invalid(`unknown_column`)."""
+        return find_columns(self.table.column_names, wanted, self.path)
+
+    def numbers(self, column: str) -> NDArray[np.float64]:
+        """A column that must hold numbers, (rows,). A missing value is NaN, and `007` is 7.
+
+        Raises Invalid: `unknown_column`, `value_unfit`.
+        """
+        name = column if self.table.schema.get_field_index(column) >= 0 else self.find(column)[0]
+        values = self.table[name]
+        if values.type == pa.string():
+            texts = bare_values(values, DEFAULT_OPTIONS)
+            values = _PADDED_NUMBER.read(texts)
+            if values is None:
+                ways = (_PADDED_NUMBER, grouped_number("."), grouped_number(","))
+                fits = [way.first_misfit(texts) for way in ways if way.read(texts) is None]
+                raise self._no_number(max(fits), name)
+        elif not _is_number(values.type) and values.null_count < len(values):
+            raise self._no_number(pc.index(pc.is_valid(values), True).as_py(), name)
+        if values.null_count == len(values):
+            return np.full(len(values), np.nan)
+        return np.asarray(values.cast(pa.float64(), safe=False).to_numpy(), np.float64)
+
+    def _no_number(self, row: int, name: str) -> Invalid:
+        return Invalid("value_unfit", f"{self.where(row, name)}: this is no number")
+
+
+def read_table(path: Path, options: TableOptions = DEFAULT_OPTIONS) -> pa.Table:
+    """The table in a file or dataset. An empty cell is null. Raises as `load_table`."""
+    return load_table(path, options).table
+
+
+def load_table(path: Path, options: TableOptions = DEFAULT_OPTIONS) -> LoadedTable:
+    """The table in a file or dataset, with the lines of its rows.
+
+    Raises Invalid: `data_file_missing`, `data_file_malformed`, `data_file_ambiguous`,
+    `data_file_too_large`, `table_option_wrong`, `unknown_column`; Unavailable(`data_unreadable`);
+    OSError; and as `load_dataset`.
+    """
+    notes: list[str] = []
+    if path.is_dir():
+        return type_cells(path, load_dataset(path, options.sheet), options, notes)
+    file, form = open_file(path, options, notes, LOADED_BYTES_MAX, LOADED_BYTES_MAX)
+    with closing(file):
+        return type_cells(path, load_cells(file, form, options, notes), options, notes)
+
+
+def type_cells(
+    path: Path, cells: TableCells, options: TableOptions, notes: list[str]
+) -> LoadedTable:
+    """Gives the columns their names and types. Raises as `load_table`."""
+    table = cells.table
+    if not table.num_columns:
+        raise malformed(path, "it is empty")
+    if not cells.is_written:
+        table = table.rename_columns(rename(path, table.column_names, options))
+    lines = np.arange(1, table.num_rows + 1) if cells.lines is None else cells.lines
+    loaded = LoadedTable(path, table, lines, cells.unit, key=cells.key)
+    kept = frozenset(loaded.find(*options.text))
+    options = replace(options, separator=cells.separator, text=tuple(kept))
+    named = zip(table.column_names, table.columns, strict=True)
+    columns = {name: _plain(column, name in kept, options) for name, column in named}
+    loaded = replace(loaded, table=pa.table(columns))
+    if cells.is_written and not options.exact:
+        loaded = _only_values(loaded, options)
+    columns = dict(zip(loaded.table.column_names, loaded.table.columns, strict=True))
+    if cells.is_written or not options.exact:
+        texts = {name: column for name, column in columns.items() if column.type == pa.string()}
+        readings = guess_types(texts, options, loaded.where, notes)
+        columns |= {name: reading.values for name, reading in readings.items()}
+    key = loaded.key or _row_index(columns, has_header=bool(cells.separator))
+    return replace(loaded, table=pa.table(columns), notes=tuple(notes), key=key)
+
+
+def rename(path: Path, names: Sequence[str], options: TableOptions) -> list[str]:
+    """Names for the columns of a format that always has some."""
+    if options.names and len(options.names) != len(names):
+        raise Invalid(
+            "table_option_wrong",
+            f"{path}: there are {len(names)} columns, but --names has {len(options.names)}",
+        )
+    return list(name_columns(path, options.names or names))
+
+
+def _is_number(kind: pa.DataType) -> bool:
+    tests = (pa.types.is_integer, pa.types.is_floating, pa.types.is_decimal, pa.types.is_boolean)
+    return any(test(kind) for test in tests)
+
+
+def _plain(column: pa.ChunkedArray, is_text: bool, options: TableOptions) -> pa.ChunkedArray:
+    """One type for all kinds of text, and one way to say that a value is missing."""
+    if pa.types.is_dictionary(column.type):
+        column = column.cast(column.type.value_type)
+    if column.type in (pa.float32(), pa.float64()) and not options.exact:
+        is_nan = pc.is_nan(column)
+        column = pc.if_else(is_nan, None, column) if pc.any(is_nan).as_py() else column
+    is_flat = not pa.types.is_nested(column.type) and "binary" not in str(column.type)
+    if (is_text and is_flat) or column.type in (pa.large_string(), pa.string_view(), pa.null()):
+        return column.cast(pa.string())
+    return column
+
+
+def _only_values(loaded: LoadedTable, options: TableOptions) -> LoadedTable:
+    """Without empty rows, repeated headers, and empty columns that have no name."""
+    names = loaded.table.column_names
+    is_kept = np.zeros(loaded.table.num_rows, np.bool_)
+    used = []
+    for number, (name, column) in enumerate(zip(names, loaded.table.columns, strict=True)):
+        is_unnamed = name == default_name(number)
+        if is_unnamed or not is_kept.all():
+            is_filled = clean_texts(column, DEFAULT_OPTIONS).is_valid().to_numpy()
+            is_kept |= is_filled
+        if not is_unnamed or is_filled.any():
+            used.append(name)
+    if used and all(name == default_name(number) for number, name in enumerate(names)):
+        # Without a header, an empty column between others is one of the table.
+        used = names[: names.index(used[-1]) + 1]
+    loaded = replace(loaded, table=loaded.table.select(used or names))
+    is_kept[_repeated_headers(loaded)] = False
+    if not is_kept.all():
+        loaded = replace(loaded, table=loaded.table.filter(is_kept), lines=loaded.lines[is_kept])
+    if options.skip_footer is None:
+        _check_total(loaded)
+    return loaded
+
+
+def _repeated_headers(loaded: LoadedTable) -> list[int]:
+    """Rows at which the next file begins, if somebody has joined several. Raises Invalid."""
+    keys = list(map(column_key, loaded.table.column_names))
+    if len(keys) < 2:
+        return []
+    first = pc.utf8_lower(clean_texts(loaded.table.column(0), DEFAULT_OPTIONS))
+    known = pa.array([name.lower() for name in loaded.table.column_names])
+    suspects = np.flatnonzero(pc.is_in(first, value_set=known).to_numpy())
+    second = pc.utf8_lower(clean_texts(loaded.table.column(1).take(suspects), DEFAULT_OPTIONS))
+    headers = []
+    for row in suspects[pc.is_in(second, value_set=known).to_numpy()].tolist():
+        cells = [column_key(column[row].as_py() or "") for column in loaded.table.columns]
+        if cells == keys:
+            headers.append(row)
+        elif sorted(cells) == sorted(keys):
+            raise malformed(
+                loaded.where(row),
+                "the header comes again, with its columns in another order: keep the files apart",
+            )
+    return headers
+
+
+def _check_total(loaded: LoadedTable) -> None:
+    """Raises Invalid(`data_file_ambiguous`) if the last row seems to sum up the others."""
+    last = loaded.table.num_rows - 1
+    for name, column in zip(loaded.table.column_names[:3], loaded.table.columns, strict=False):
+        word = column_key(column[last].as_py() or "") if last > 0 else ""
+        if _TOTAL.fullmatch(word) and not pc.any(matches(column[:last], f"(?i)^ *{word}")).as_py():
+            raise ambiguous(
+                loaded.where(last, name),
+                "this row seems to sum up the others: leave it out with --skip-footer 1, or keep "
+                "it with --skip-footer 0",
+            )
+
+
+def _row_index(columns: dict[str, pa.ChunkedArray], *, has_header: bool) -> tuple[str, ...]:
+    """The column in which pandas or R have numbered the rows, if there is one."""
+    names = list(columns)
+    is_unnamed = has_header and names[0] == default_name(0) and names[1:2] != [default_name(1)]
+    indexes = [name for name in names if re.fullmatch(r"__index_level_\d+__|Unnamed: 0", name)]
+    first = columns[names[0]]
+    if is_unnamed and len(names) > 1 and pc.count_distinct(first).as_py() == len(first):
+        return (names[0], *indexes)
+    return tuple(indexes)
