@@ -1,19 +1,24 @@
-"""`aios db`: checks and compacts the chain on disk. The node must be stopped."""
+"""`aios db`: checks, replays and compacts the chain on disk."""
 
 import sys
 from dataclasses import asdict
 from pathlib import Path
-from typing import Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from p2p_aios.cli.shell.arguments import ConfigOption
 from p2p_aios.cli.shell.display import emit_fields
+from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import current
-from p2p_aios.errors import Corrupt
+from p2p_aios.errors import Corrupt, Invalid, Unavailable
+from p2p_aios.system.refusal import reason
+
+if TYPE_CHECKING:
+    from p2p_aios.ledger.rulebook import Rulebook
 
 app = typer.Typer(
-    help="Check and compact the data of a stopped node.",
+    help="Check, replay and compact the chain of a node.",
     no_args_is_help=True,
     add_completion=False,
 )
@@ -23,7 +28,7 @@ app = typer.Typer(
 def check(config: ConfigOption = Path("node.toml")) -> None:
     """Check all blocks and the whole state for damage. This changes nothing.
 
-    The command lists all problems, and returns status 4 if there are any.
+    The command lists all problems, and returns status 4 if there are any. Stop the node first.
 
     \b
     aios db check --config mynode/node.toml
@@ -56,11 +61,60 @@ def check(config: ConfigOption = Path("node.toml")) -> None:
 
 
 @app.command()
+def replay(
+    config: ConfigOption = Path("node.toml"),
+    program: Annotated[
+        str | None,
+        typer.Option(
+            metavar="MODULE:NAME",
+            help="The NodeProgram of a chain with chapters of its own. Its code runs here.",
+        ),
+    ] = None,
+    scratch: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FOLDER",
+            help="Where the new state is kept meanwhile. Default: the folder for temporary files.",
+        ),
+    ] = None,
+) -> None:
+    """Execute all blocks again with the rules of this program, and compare the results.
+
+    This changes nothing, and the node may go on running. So you can try a new version of AIOS
+    before your node uses it. The command names the first block and field that differ, and then
+    returns status 4.
+
+    \b
+    aios db replay --config mynode/node.toml
+    """
+    from contextlib import closing
+    from tempfile import TemporaryDirectory
+
+    from p2p_aios.node.chain.replay import replay_chain
+    from p2p_aios.node.config import load_config
+    from p2p_aios.node.identity import load_genesis
+    from p2p_aios.store.compact import require_chain
+    from p2p_aios.store.reading import open_reading
+
+    node, rulebook = load_config(config).node, _load_rulebook(program)
+    genesis, folder = load_genesis(node.genesis), node.data / "chain"
+    require_chain(folder)
+    try:
+        temporary = TemporaryDirectory(prefix="aios-replay-", dir=scratch)
+    except OSError as error:
+        place = scratch or "the folder for temporary files"
+        raise Unavailable("folder_unwritable", f"cannot write {place}: {reason(error)}") from None
+    with temporary as name, closing(open_reading(folder)) as store, open_progress("blocks") as show:
+        done = replay_chain(genesis, store.snapshot, rulebook, Path(name), show)
+    emit_fields({**asdict(done), "block": done.block.hex(), "verdict": "same"})
+
+
+@app.command()
 def compact(config: ConfigOption = Path("node.toml")) -> None:
     """Free the disk space that the chain no longer uses.
 
     Until it is done, this needs additional space for a copy of the chain. You can interrupt it at
-    any time.
+    any time. Stop the node first.
 
     \b
     aios db compact --config mynode/node.toml
@@ -70,6 +124,29 @@ def compact(config: ConfigOption = Path("node.toml")) -> None:
 
     done = compact_chain(load_config(config).node.data / "chain")
     emit_fields(asdict(done))
+
+
+def _load_rulebook(program: str | None) -> "Rulebook":
+    """Raises Invalid(`program_unusable`)."""
+    from p2p_aios.ledger.chapters import RULEBOOK
+
+    if program is None:
+        return RULEBOOK
+    from pkgutil import resolve_name
+
+    from p2p_aios.node.program import NodeProgram
+
+    try:
+        named = resolve_name(program)
+    except (ImportError, AttributeError, ValueError) as error:
+        raise Invalid(
+            "program_unusable",
+            f"cannot load {program!r}: {error}; install its module, or name its folder in "
+            "PYTHONPATH",
+        ) from None
+    if not isinstance(named, NodeProgram):
+        raise Invalid("program_unusable", f"{program!r} is no NodeProgram; write it as MODULE:NAME")
+    return named.rulebook
 
 
 def _tell_progress() -> Any:

@@ -122,6 +122,23 @@ def execute_candidate(
     Raises Invalid: `wrong_chain`, the codes of `execute_block`, and `<field>_wrong` for the first
     header field that differs from the result of the execution.
     """
+    expected, candidate = recalculate(ground, block, digest, transactions, next_id)
+    if (name := first_difference(block.header, expected)) is not None:
+        raise Invalid(f"{name}_wrong", f"{name} in the header differs from the result")
+    return candidate
+
+
+def recalculate(
+    ground: Ground,
+    block: Block,
+    digest: Hash,
+    transactions: tuple[CheckedTransaction, ...],
+    next_id: int,
+) -> tuple[Header, Candidate]:
+    """The header that a block must have, and its results. They count only if it has this header.
+
+    Raises Invalid: `wrong_chain`, and the codes of `execute_block`.
+    """
     given = block.header
     if given.chain_id != ground.chain_id:
         raise Invalid("wrong_chain", "the block belongs to another chain")
@@ -131,10 +148,14 @@ def execute_candidate(
     change = _change(ground, execution, next_id)
     outcome = encode_outcome(execution.receipts, execution.events)
     expected = _header(ground, slot, block.transactions, outcome, change)
-    if expected != given:
-        name = next(n for n in Header.__slots__ if getattr(expected, n) != getattr(given, n))
-        raise Invalid(f"{name}_wrong", f"{name} in the header differs from the result")
-    return Candidate(block, digest, transactions, execution, change, outcome)
+    return expected, Candidate(block, digest, transactions, execution, change, outcome)
+
+
+def first_difference(given: Header, expected: Header) -> str | None:
+    """Name of the first field in which two headers differ."""
+    if given == expected:
+        return None
+    return next(n for n in Header.__slots__ if getattr(expected, n) != getattr(given, n))
 
 
 def _context(ground: Ground, slot: Slot, height: Height | None = None) -> BlockContext:

@@ -197,8 +197,8 @@ class Chain:
         invariant([c.hash for c in final] == list(blocks), "final blocks follow the tip")
 
         def write() -> None:
-            records = [_record(candidate, None) for candidate in final[:-1]]
-            records.append(_record(final[-1], certificate))
+            records = [block_record(candidate, None) for candidate in final[:-1]]
+            records.append(block_record(final[-1], certificate))
             next_id = max(candidate.change.next_id for candidate in final)
             self.store.commit(FinalizedBatch(records, next_id))
 
@@ -235,14 +235,15 @@ async def open_chain(
     the chain uses a chapter that `rulebook` does not contain.
     """
     if store.tip() is None:
-        await writer.run(store.commit, _genesis_batch(genesis, rulebook))
+        await writer.run(store.commit, genesis_batch(genesis, rulebook))
     chain = Chain(genesis, store, writer, rulebook)
     with chain.state() as state:
         rulebook.rules(State(state))
     return chain
 
 
-def _genesis_batch(genesis: Genesis, rulebook: Rulebook) -> FinalizedBatch:
+def genesis_batch(genesis: Genesis, rulebook: Rulebook) -> FinalizedBatch:
+    """What a store holds at height 0. Raises as `genesis_state`."""
     state = genesis_state(genesis, rulebook)
     change = update_state(lambda _: None, NO_ROOTS, state, 0)
     record = BlockRecord(
@@ -260,7 +261,8 @@ def _genesis_batch(genesis: Genesis, rulebook: Rulebook) -> FinalizedBatch:
     return FinalizedBatch([record], change.next_id)
 
 
-def _record(candidate: Candidate, certificate: Certificate | None) -> BlockRecord:
+def block_record(candidate: Candidate, certificate: Certificate | None) -> BlockRecord:
+    """What a store holds of a final block."""
     execution = candidate.execution
     return BlockRecord(
         height=candidate.block.header.height,

@@ -1,0 +1,206 @@
+"""Executes a stored chain again from its genesis, and compares each block with the result.
+
+This shows that a program has the rules under which the chain was made. Each block gets the checks
+of a block from a peer: signatures, execution, header and certificate. Its stored receipts and
+events are compared, too.
+
+The new state is built in a store of its own, which keeps only the latest tries and no blocks. So
+the memory does not grow with the chain. The original is only read, and a node may run on it.
+"""
+
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, fields, is_dataclass, replace
+from pathlib import Path
+from typing import Any, Final
+
+from p2p_aios.codec import schema
+from p2p_aios.consensus.committee import verify_certificate
+from p2p_aios.errors import Corrupt, Invalid
+from p2p_aios.ledger.lookup import read_committee
+from p2p_aios.ledger.rulebook import Rulebook
+from p2p_aios.node.chain.candidate import Candidate, Ground, first_difference, recalculate
+from p2p_aios.node.chain.local_chain import block_record, genesis_batch
+from p2p_aios.store.chain import ChainStore
+from p2p_aios.store.check import OUTCOME_BYTES_MAX
+from p2p_aios.store.records import FinalizedBatch, StoredTip
+from p2p_aios.store.snapshot import Snapshot
+from p2p_aios.store.states import HistoricalState
+from p2p_aios.types.block import BLOCK_BYTES_MAX, Block, block_hash
+from p2p_aios.types.genesis import Genesis, chain_id
+from p2p_aios.types.receipt import BlockOutcome
+from p2p_aios.types.transaction import check_transaction
+from p2p_aios.types.vote import Ballot, Certificate, VoteKind
+from p2p_aios.units import Hash, Height
+
+SHOWN_CHARACTERS_MAX: Final = 200
+"""Of a value in the description of a difference."""
+
+
+@dataclass(frozen=True, slots=True)
+class Replay:
+    """A chain that gave the same results again."""
+
+    height: Height
+    """Of the tip when the replay began."""
+    block: Hash
+    transactions: int
+
+
+@dataclass(frozen=True, slots=True)
+class _Difference:
+    field: str
+    """A path such as `header.state_root` or `receipts[2].code`."""
+    stored: object
+    replayed: object
+
+
+def replay_chain(
+    genesis: Genesis,
+    open_snapshot: Callable[[], Snapshot],
+    rulebook: Rulebook,
+    scratch: Path,
+    progress: Callable[[float], None] = lambda _: None,
+) -> Replay:
+    """Replay the chain that `open_snapshot` reads. scratch: an empty folder for the new state.
+
+    Raises Corrupt: `replay_differs` for the first difference, with the details `height`, `field`,
+    `stored` and `replayed`; `store_other_chain`, `store_damaged`. Raises Outdated if `rulebook`
+    lacks a chapter of the chain, and Unavailable as `LmdbEnvironment.write`.
+    """
+    first, id, transactions = genesis_batch(genesis, rulebook), chain_id(genesis), 0
+    with open_snapshot() as stored:
+        last = _check_genesis(stored, first, id)
+    with ChainStore.open(scratch, id, keep_blocks=0, sync=False) as store:
+        store.commit(first)
+        for height in map(Height, range(1, last.height + 1)):
+            # A snapshot for each block: a long one would make the file of a running node grow.
+            with open_snapshot() as stored, store.snapshot() as replayed:
+                tip = replayed.tip()
+                assert tip is not None
+                before = (tip.block_hash, tip.height, tip.roots, ())
+                reads = (replayed.read_state, replayed.read_node)
+                ground = Ground(rulebook, genesis.params, id, *before, *reads)
+                candidate = _replay_block(stored, ground, tip.next_id)
+            record = replace(block_record(candidate, None), block=b"", outcome=b"", transactions=())
+            store.commit(FinalizedBatch([record], candidate.change.next_id))
+            transactions += len(candidate.transactions)
+            progress(height / last.height)
+        tip = store.tip()
+    assert tip is not None
+    if tip.block_hash != last.block_hash:
+        raise _differs(last.height, _Difference("hash", last.block_hash, tip.block_hash))
+    return Replay(last.height, last.block_hash, transactions)
+
+
+def _check_genesis(stored: Snapshot, first: FinalizedBatch, id: Hash) -> StoredTip:
+    """Returns the stored tip."""
+    tip, roots = stored.tip(), stored.read_roots(0)
+    if tip is None:
+        raise Invalid("chain_missing", "the store has no blocks; run the node first")
+    if stored.find_block(id) != 0:
+        raise Corrupt("store_other_chain", "the stored chain has another genesis than this node")
+    (record,) = first.blocks
+    if roots is not None and roots.hashes() != record.roots.hashes():
+        difference = _Difference("roots", b"".join(roots.hashes()), b"".join(record.roots.hashes()))
+        raise _differs(0, difference)
+    return tip
+
+
+def _replay_block(stored: Snapshot, ground: Ground, next_id: int) -> Candidate:
+    height, vocabulary = Height(ground.height + 1), ground.rulebook.vocabulary
+    encoded = stored.read_block(height)
+    if encoded is None:
+        raise Corrupt("store_damaged", f"block {height} is missing")
+    field = "block"
+    try:
+        block = schema.decode(Block, encoded, BLOCK_BYTES_MAX)
+        checked = []
+        for number, raw in enumerate(block.transactions):
+            field = f"transactions[{number}]"
+            checked.append(check_transaction(raw, ground.chain_id, vocabulary))
+        field, digest = "block", block_hash(block.header)
+        header, candidate = recalculate(ground, block, digest, tuple(checked), next_id)
+        difference = _compare_outcome(stored, ground.rulebook, candidate)
+        if difference is None and (name := first_difference(block.header, header)):
+            values = (getattr(block.header, name), getattr(header, name))
+            difference = _Difference(f"header.{name}", *values)
+        if difference is not None:
+            raise _differs(height, difference, _differing_record(stored, ground, candidate))
+        field = "certificate"
+        _check_certificate(stored.read_certificate(height), ground, candidate)
+    except Invalid as error:
+        raise _differs(height, _Difference(field, "valid", error)) from None
+    return candidate
+
+
+def _compare_outcome(stored: Snapshot, rules: Rulebook, candidate: Candidate) -> _Difference | None:
+    encoded = stored.read_outcome(candidate.block.header.height) or b""
+    if encoded == candidate.outcome.encoded():
+        return None
+    try:
+        before = schema.decode(BlockOutcome, encoded, OUTCOME_BYTES_MAX, rules.vocabulary)
+    except Invalid as error:
+        return _Difference("outcome", error, "valid")
+    now = BlockOutcome(candidate.execution.receipts, candidate.execution.events)
+    same_values = _Difference("outcome", encoded, candidate.outcome.encoded())
+    return next(_differences("", before, now), same_values)
+
+
+def _differences(path: str, stored: Any, replayed: Any) -> Iterator[_Difference]:
+    """The innermost fields in which two values differ, in their order."""
+    if type(stored) is type(replayed) and is_dataclass(stored):
+        for name in (field.name for field in fields(stored)):
+            inner = f"{path}.{name}".lstrip(".")
+            yield from _differences(inner, getattr(stored, name), getattr(replayed, name))
+    elif isinstance(stored, tuple) and isinstance(replayed, tuple):
+        for index in range(max(len(stored), len(replayed))):
+            pair = (items[index] if index < len(items) else None for items in (stored, replayed))
+            yield from _differences(f"{path}[{index}]", *pair)
+    elif stored != replayed:
+        yield _Difference(path, stored, replayed)
+
+
+def _differing_record(stored: Snapshot, ground: Ground, candidate: Candidate) -> str | None:
+    """Names a record that the block has now written differently, if its state is still stored."""
+    height = candidate.block.header.height
+    if stored.read_roots(height) is None:
+        return None
+    state = HistoricalState(stored, height)
+    for key, value in sorted(candidate.execution.writes.items()):
+        if state.get(key) != value:
+            table = ground.rulebook.tables.get(key[:1])
+            return f"{table.name if table else 'key'} {key.hex()}"
+    return None
+
+
+def _check_certificate(encoded: bytes | None, ground: Ground, candidate: Candidate) -> None:
+    """A block without one is final through a later block. Raises Invalid."""
+    if encoded is None:
+        return
+    header, certificate = candidate.block.header, schema.decode(Certificate, encoded)
+    committee = read_committee(ground, header.epoch)
+    assert committee is not None
+    if certificate.ballot != Ballot(VoteKind.FINALIZE, header.epoch, header.view, candidate.hash):
+        raise Invalid("ballot_malformed", "it does not finalize this block")
+    verify_certificate(committee, ground.chain_id, certificate)
+
+
+def _differs(height: int, difference: _Difference, record: str | None = None) -> Corrupt:
+    stored, replayed = _shown(difference.stored), _shown(difference.replayed)
+    where = "" if record is None else f" The first record that differs is {record}."
+    return Corrupt(
+        "replay_differs",
+        f"block {height}, {difference.field}: the chain has {stored}, but the replay gives "
+        f"{replayed}.{where} If `aios db check` finds no damage, this program has other rules "
+        "than the chain: do not run the node with it",
+        height=height,
+        field=difference.field,
+        stored=stored,
+        replayed=replayed,
+        record=record,
+    )
+
+
+def _shown(value: object) -> str:
+    text = value.hex() if isinstance(value, bytes) else "nothing" if value is None else str(value)
+    return text if len(text) <= SHOWN_CHARACTERS_MAX else f"{text[:SHOWN_CHARACTERS_MAX]}…"
