@@ -1,0 +1,142 @@
+"""Plays the rounds of a learning task: real training, real inspection, real results."""
+
+from collections.abc import Mapping
+from dataclasses import replace
+
+import numpy as np
+
+from compute.contributor.commitments import CommittedUpdate, make_committed
+from compute.contributor.local_data import LocalData
+from compute.contributor.training import train_update
+from compute.exact.parameters import read_model, write_parameters
+from compute.verify.judge import inspect, judge
+from compute.verify.rounds import panel_requests
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.ledger.learning.queries import view_round
+from p2p_aios.ledger.learning.records import RoundPhase, TaskStatus
+from p2p_aios.ledger.lookup import read_round, read_task
+from p2p_aios.types.learning import (
+    AttestRound,
+    CommitUpdate,
+    InspectUpdates,
+    RevealUpdate,
+    SealResult,
+    Verdict,
+    result_seal,
+    update_commitment,
+)
+from p2p_aios.types.learning_work import EarlierWork, inspected_blobs, judged_blobs
+from p2p_aios.types.model import count_classes
+from p2p_aios.types.workload import compared_rounds
+from p2p_aios.units import ZERO_HASH
+from tests.releases.freezing.stage import BY_ADDRESS, Stage
+
+COLUMNS = 6
+
+
+def make_rows(seed: int, classes: int = 3, count: int = 60) -> LocalData:
+    """Rows around one centre for each class."""
+    y = np.arange(count) % classes
+    noise = np.random.default_rng(seed).normal(0, 0.6, (count, COLUMNS))
+    return LocalData((np.eye(COLUMNS)[y] + noise).astype(np.float32), y)
+
+
+class Round:
+    """The current round of a task. Its steps are `commit`, `reveal` and `judge`."""
+
+    def __init__(self, stage: Stage, task: bytes) -> None:
+        self.stage, self.task = stage, task
+        record = read_task(stage.reader, task)
+        self.spec, self.number = record.spec, record.round
+
+    @property
+    def record(self):
+        return read_round(self.stage.reader, self.task, self.number)
+
+    async def seats(self) -> list[KeyPair]:
+        """Wait until the round is open. Returns its contributors."""
+        await self.stage.until(lambda: self.record)
+        return [BY_ADDRESS[seat.worker] for seat in self.record.seats]
+
+    def train(self, contributor: KeyPair, factor: int = 1) -> CommittedUpdate:
+        spec, base = self.spec, self.record.base
+        rows = make_rows(contributor.address[0], count_classes(spec.model))
+        start = read_model(self.stage.blobs.get(base), spec.model)
+        update = train_update(spec.model, spec.plan, start, rows, bytes([self.number]))
+        return make_committed(self.task, self.number, base, write_parameters(factor * update))
+
+    async def commit(self, updates: Mapping[KeyPair, CommittedUpdate]) -> None:
+        def commit(contributor: KeyPair, made: CommittedUpdate) -> CommitUpdate:
+            where = (self.stage.chain.chain_id, self.task, self.number, contributor.address)
+            commitment = update_commitment(*where, made.base, made.update, made.salt)
+            return CommitUpdate(self.task, self.number, commitment)
+
+        await self.stage.do(*((sender, commit(sender, made)) for sender, made in updates.items()))
+
+    async def reveal(self, updates: Mapping[KeyPair, CommittedUpdate]) -> None:
+        put = self.stage.blobs.put
+        await self.stage.do(
+            *(
+                (sender, RevealUpdate(self.task, self.number, put(made.blob), made.salt))
+                for sender, made in updates.items()
+            )
+        )
+
+    async def inspect(self) -> None:
+        stage = self.stage
+        await stage.until(lambda: self.record.phase is RoundPhase.INSPECT)
+        request, _ = self._requests()
+        verdicts = inspect(request, self._blobs(inspected_blobs(request)))
+        action = InspectUpdates(self.task, self.number, verdicts)
+        await stage.do(*((member, action) for member in self._panel()), fee=0)
+        await stage.until(lambda: self.record.phase is not RoundPhase.INSPECT)
+
+    async def judge(self, liar: KeyPair | None = None) -> None:
+        """The work of the panel. liar: a member that attests another result."""
+        await self.inspect()
+        _, request = self._requests()
+        judged = judge(request, self._blobs(judged_blobs(request)))
+        self.stage.blobs.put(judged.model)
+        results = dict.fromkeys(self._panel(), judged.result)
+        if liar is not None:
+            results[liar] = replace(judged.result, aggregate=self.record.base)
+        seals, attestations = [], []
+        for member, result in results.items():
+            where = (self.stage.chain.chain_id, self.task, self.number, member.address)
+            seal = result_seal(*where, result, ZERO_HASH)
+            seals.append((member, SealResult(self.task, self.number, seal)))
+            attestations.append((member, AttestRound(self.task, self.number, result, ZERO_HASH)))
+        await self.stage.do(*seals, fee=0)
+        await self.stage.do(*attestations, fee=0)
+        assert self.record.phase is RoundPhase.SETTLED
+
+    async def play(self, committed: Mapping[KeyPair, CommittedUpdate] | None = None) -> None:
+        """The whole round, with honest people. committed: updates that the chain already knows."""
+        known = committed or {}
+        fresh = {seat: self.train(seat) for seat in await self.seats() if seat not in known}
+        await self.commit(fresh)
+        await self.reveal({**known, **fresh})
+        await self.judge()
+
+    def _panel(self) -> list[KeyPair]:
+        return self.stage.committee(self.record.panel)
+
+    def _blobs(self, cids) -> dict:
+        return {cid: self.stage.blobs.get(cid) for cid in cids}
+
+    def _requests(self):
+        record, earlier = self.record, None
+        if record.previous is not None:
+            reader, numbers = self.stage.reader, compared_rounds(self.number)[1:]
+            bases = [read_round(reader, self.task, number).base for number in numbers]
+            seats = read_round(reader, self.task, record.previous).seats
+            used = [seat.update for seat in seats if seat.verdict is Verdict.ACCEPTED]
+            earlier = EarlierWork(tuple(dict.fromkeys(bases)), tuple(used))
+        view = replace(view_round(record), seed=record.seed or ZERO_HASH)
+        return panel_requests(self.spec, view, earlier)
+
+
+async def play_to_the_end(stage: Stage, task: bytes) -> None:
+    """All remaining rounds of a task. Nobody has committed to the current one yet."""
+    while read_task(stage.reader, task).status is not TaskStatus.FINISHED:
+        await Round(stage, task).play()

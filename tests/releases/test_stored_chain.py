@@ -1,0 +1,129 @@
+"""The chain that a release has stored gives the same results with today's rules, and goes on."""
+
+from collections import Counter
+from contextlib import closing
+from pathlib import Path
+
+import pytest
+import trio
+
+from p2p_aios.codec import schema
+from p2p_aios.ledger.audit import audit_supply
+from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.learning.records import RoundPhase, TaskStatus
+from p2p_aios.ledger.lookup import list_open_jobs, read_account, read_round, read_task
+from p2p_aios.node.chain.replay import replay_chain
+from p2p_aios.store.check import check_chain
+from p2p_aios.store.reading import open_reading
+from p2p_aios.types.block import BLOCK_BYTES_MAX, Block
+from p2p_aios.types.compute import JobSettled
+from p2p_aios.types.genesis import chain_id
+from p2p_aios.types.learning_events import RoundSettled, TaskFinished
+from p2p_aios.types.receipt import BlockOutcome
+from p2p_aios.types.storage import StorageProven
+from p2p_aios.types.transaction import check_transaction
+from testnet.demo.programs import run_aios
+from tests.releases.freezing.frozen import RELEASES, REPORT, Frozen, thaw
+from tests.releases.freezing.jobs import deliver
+from tests.releases.freezing.stage import KEYS, Stage, open_live
+
+EVENTS_ABSENT = {"UpdateMissed"}
+"""It needs blocks that are too full for a revealed update."""
+
+
+@pytest.fixture(params=RELEASES)
+def frozen(request: pytest.FixtureRequest, tmp_path: Path) -> Frozen:
+    return thaw(tmp_path / "frozen", request.param)
+
+
+def test_the_first_release_is_there() -> None:
+    assert "023ca4c" in RELEASES
+
+
+def test_the_chain_has_every_action_of_its_release(frozen: Frozen) -> None:
+    done, failed, events = set(), set(), Counter()
+    with frozen.open_store() as store:
+        id = chain_id(frozen.genesis)
+        for height in range(1, frozen.facts["height"] + 1):
+            block = schema.decode(Block, store.read_block(height), BLOCK_BYTES_MAX)
+            encoded = store.read_outcome(height)
+            outcome = schema.decode(BlockOutcome, encoded, len(encoded), RULEBOOK.vocabulary)
+            events.update(type(event).__name__ for event in outcome.events)
+            for raw, receipt in zip(block.transactions, outcome.receipts, strict=True):
+                action = check_transaction(raw, id, RULEBOOK.vocabulary).body.action
+                if receipt.code == "ok":
+                    done.add(type(action).__name__)
+                else:
+                    failed.add(receipt.code)
+                events.update(type(event).__name__ for event in receipt.events)
+    assert done == set(frozen.facts["actions"])
+    assert set(frozen.facts["events"]) - set(events) == EVENTS_ABSENT
+    assert len(failed) >= 5
+    assert events["EpochClosed"] >= 2
+
+
+def test_the_chain_replays_to_the_same_hashes(frozen: Frozen, tmp_path: Path) -> None:
+    with closing(open_reading(frozen.data / "chain")) as store:
+        replay = replay_chain(frozen.genesis, store.snapshot, RULEBOOK, tmp_path / "scratch")
+    assert (replay.height, replay.block.hex()) == (frozen.facts["height"], frozen.facts["block"])
+
+
+def test_the_tip_is_sound_and_has_open_work(frozen: Frozen) -> None:
+    with frozen.open_store() as store:
+        assert check_chain(store).problems == ()
+    state = frozen.state()
+    assert audit_supply(state.items()).is_sound
+    task = read_task(state, frozen.task)
+    current = read_round(state, frozen.task, task.round)
+    assert (task.status, current.phase) == (TaskStatus.RUNNING, RoundPhase.COMMIT)
+    assert sum(seat.commitment is not None for seat in current.seats) == 1
+    assert task.spec.commit_blocks > frozen.genesis.params.window_blocks_max, "as it was voted"
+    assert [job.id.hex() for job in list_open_jobs(state)] == [frozen.facts["job"]]
+
+
+async def finish_and_count(frozen: Frozen, stage: Stage) -> None:
+    """The open task pays its contributors, and its submitter gets the rest."""
+    submitter = KEYS["alice"].address
+    before = read_account(stage.reader, submitter).balance
+    await frozen.finish_task(stage)
+    (finished,) = stage.seen(TaskFinished)
+    assert [settled.round for settled in stage.seen(RoundSettled)] == [2, 3]
+    assert all(sum(settled.paid) > 0 for settled in stage.seen(RoundSettled))
+    assert read_task(stage.reader, frozen.task).escrow == 0
+    assert read_account(stage.reader, submitter).balance == before + finished.refunded
+    assert audit_supply(stage.chain.store.state_items()).is_sound
+
+
+async def test_the_open_task_ends_and_pays(frozen: Frozen) -> None:
+    async with frozen.scripted() as stage:
+        await finish_and_count(frozen, stage)
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+async def test_a_node_goes_on_with_the_folder(frozen: Frozen, tmp_path: Path) -> None:
+    """It votes with the old journal, proves its old column, and serves what it has stored."""
+    facts, copy = frozen.facts, tmp_path / "report.bin"
+    async with open_live(frozen.config) as stage:
+        await finish_and_count(frozen, stage)
+        await deliver(stage, bytes.fromhex(facts["job"]))
+        assert stage.seen(JobSettled)
+        await stage.until(lambda: stage.seen(StorageProven))
+        checkpoint = ("--checkpoint", frozen.folder / "checkpoint.json")
+        commands = [
+            ("verify", "round", "--task", facts["task"], "--round", facts["settled_round"]),
+            ("verify", "supply", *checkpoint),
+            ("storage", "get", facts["object"], "--out", copy),
+            ("storage", "get", facts["dataset_object"], "--out", tmp_path / "visits"),
+            ("data", "verify", facts["dataset"], tmp_path / "visits"),
+            ("account", "history", "--count", 500),
+            ("db", "replay", "--config", frozen.config),
+        ]
+        told = await run_aios(frozen.home, stage.url, commands)
+    repeated, supply, _, _, dataset, history, replay = told
+    assert (repeated["verified"], repeated["result"]) == (True, facts["settled_result"])
+    assert supply["supply_ok"]
+    assert await trio.Path(copy).read_bytes() == REPORT
+    assert dataset["verified"]
+    assert (history[0]["what"], history[-1]["place"]["height"]) == ("TaskFinished", 1)
+    assert replay["height"] > facts["height"]
