@@ -13,6 +13,7 @@ from p2p_aios.ledger.lookup import read_validator
 from p2p_aios.network.config import NetworkConfig
 from p2p_aios.network.identity import format_peer
 from p2p_aios.network.node import Network, open_network
+from p2p_aios.node.archivist import retention_periods
 from p2p_aios.node.chain.finality import Finality
 from p2p_aios.node.chain.local_chain import Chain, open_chain
 from p2p_aios.node.config import ComputeSection, NodeConfig
@@ -38,6 +39,7 @@ from p2p_aios.node.work.kinds import Kinds, make_tools
 from p2p_aios.node.work.waiting_reveals import WaitingReveals
 from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.storage.columns import ColumnStore
+from p2p_aios.storage.retention import describe_period
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.journal import open_journal
 from p2p_aios.store.writer import SerialWriter
@@ -129,8 +131,14 @@ def _open_files(
 ) -> tuple[BlobStore, ColumnStore]:
     """Open the blobs of this node, and the columns that it stores for others."""
     data, quota = config.node.data, config.store.blob_quota_bytes
-    blobs = BlobStore(data / "blobs", quota, chain.params.blob_bytes_max)
+    periods = retention_periods(config.store, chain.genesis)
+    blobs = BlobStore(data / "blobs", quota, chain.params.blob_bytes_max, periods)
     stack.callback(blobs.close)
+    log.info(
+        "models are kept %s, and rounds %s",
+        describe_period(periods.models_ms),
+        describe_period(periods.rounds_ms),
+    )
     columns = ColumnStore(data / "columns")
     stack.callback(columns.close)
     return blobs, columns

@@ -36,6 +36,8 @@ are in the genesis (`params`).
 
     [store]
     keep_blocks = 7200                  # keep the states of the last blocks; 0: all (archive node)
+    keep_models_days = 365              # after the end of their task; or "forever"
+    keep_rounds_days = 30               # the same for all that is needed to verify the rounds
 
     [log]
     level = "INFO"
@@ -44,11 +46,12 @@ are in the genesis (`params`).
 Paths are relative to the file. Unknown keys are errors.
 """
 
+import math
 import types
 import typing
 from dataclasses import MISSING, dataclass, field, fields
 from pathlib import Path
-from typing import Annotated, Any, Final, TypeVar
+from typing import Annotated, Any, Final, NewType, TypeVar
 
 from p2p_aios.codec.bearer import check_token
 from p2p_aios.codec.limits import Range, Size
@@ -72,7 +75,10 @@ KEEP_BLOCKS_MIN: Final = 64
 LOG_LEVELS: Final = ("DEBUG", "INFO", "WARNING", "ERROR", "CRITICAL")
 LOG_FORMATS: Final = ("text", "json")
 PORT_MAX: Final = 65_535
+DAYS_MAX: Final = 36_500
 
+Days = NewType("Days", float)
+"""In the file, a positive number or "forever", which is read as infinity."""
 S = TypeVar("S")
 
 
@@ -172,6 +178,11 @@ class StoreSection:
     """Number of recent blocks whose states are kept, at least KEEP_BLOCKS_MIN. 0: all (archive)."""
     blob_quota_bytes: int = 8 << 30
     """Largest total size of the stored blobs."""
+    keep_models_days: Days | None = None
+    """For how long the models of a task are kept after its end. The default depends on the network:
+    see `node.archivist`."""
+    keep_rounds_days: Days | None = None
+    """The same for the blobs with which its rounds can be calculated again."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -284,6 +295,8 @@ def _value(hint: Any, value: Any, folder: Path, place: str) -> Any:
         if not isinstance(value, list) or not all(isinstance(item, str) for item in value):
             raise Invalid("config_malformed", f"{place} must be a list of strings")
         return tuple(value)
+    if kind is Days:
+        return _days(value, place)
     if kind is Path and isinstance(value, str):
         return folder / Path(*expand_home([value]))
     if isinstance(kind, type) and hasattr(kind, "__dataclass_fields__"):
@@ -294,6 +307,19 @@ def _value(hint: Any, value: Any, folder: Path, place: str) -> Any:
     for bound in bounds:
         _check_bound(bound, value, place)
     return value
+
+
+def _days(value: Any, place: str) -> float:
+    if isinstance(value, str) and value.lower() in ("forever", "for ever"):
+        return math.inf
+    if type(value) not in (int, float):
+        raise Invalid("config_malformed", f'{place} must be a number of days, or "forever"')
+    if not 0 < value <= DAYS_MAX:
+        raise Invalid(
+            "config_out_of_range",
+            f'{place} is {value}; it must be above 0 and at most {DAYS_MAX}, or "forever"',
+        )
+    return float(value)
 
 
 def _check_bound(bound: Range | Size, value: Any, place: str) -> None:

@@ -31,7 +31,8 @@ from p2p_aios.types.vote import Certificate
 from p2p_aios.units import Height
 
 COLLECT_BLOCKS: Final = 120
-"""Number of blocks between two removals of blobs whose challenge window has ended."""
+"""Number of blocks between two removals of blobs whose time is over."""
+FETCH_MODELS_S: Final = 10
 SPREAD_MAX: Final = 32
 """Largest number of final blocks that wait for gossip. If there are more, peers must fetch them."""
 
@@ -131,6 +132,8 @@ async def serve_node(
         if parts.announcements is not None:
             nursery.start_soon(parts.announcements.run)
         nursery.start_soon(_follow, parts)
+        if parts.key is not None:
+            nursery.start_soon(_fetch_models, parts)
         if parts.voting is not None:
             nursery.start_soon(parts.voting.run)
         if parts.voting is not None and parts.introductions is not None:
@@ -152,6 +155,13 @@ async def _follow(parts: Parts) -> None:
     if parts.voting is not None:
         await parts.voting.unseated.wait()
     await parts.catchup.follow()
+
+
+async def _fetch_models(parts: Parts) -> None:
+    """Let a validator have every model, also if the round was settled without it."""
+    while True:
+        await trio.sleep(FETCH_MODELS_S)
+        await parts.blobs.fetch_models()
 
 
 def _wire(parts: Parts, rpc: RpcHost, spreader: "Spreader", metrics: Metrics) -> None:
@@ -176,8 +186,8 @@ def _wire(parts: Parts, rpc: RpcHost, spreader: "Spreader", metrics: Metrics) ->
 class Spreader:
     """Sends final blocks to nodes without a seat, and removes old blobs.
 
-    Blobs are removed when their challenge window has ended. Columns of files are removed when the
-    chain does not expect them from this node any more.
+    Blobs are removed when their time is over (`storage.blobs`). Columns of files are removed when
+    the chain does not expect them from this node any more.
     """
 
     def __init__(self, parts: Parts) -> None:
@@ -195,7 +205,7 @@ class Spreader:
 
     def _collect(self, height: Height) -> None:
         parts = self._parts
-        parts.blobs.store.collect(height)
+        parts.blobs.archivist.collect(height)
         if parts.storage is not None and parts.key is not None:
             with parts.chain.state() as state:
                 parts.storage.forget_columns(state, parts.key.address)

@@ -5,19 +5,24 @@
     <root>/uploads/                   files for other processes: see `adopt` and `lend`
     <root>/quarantine/                damaged files
     <root>/pins.sqlite                until which height each blob must be kept
+    <root>/retention.sqlite           which blobs are models or belong to rounds
 
 A blob stays until it is removed, or until its pin has expired and no kept object needs it.
-`pins.KEEP` never expires. `put` writes the
-pin to disk before the file. So after a crash there is no file without a pin that nobody would
-delete.
+`pins.KEEP` never expires. `put` writes the pin to disk before the file. So after a crash there is
+no file without a pin that nobody would delete.
+
+Models and the blobs of rounds stay after their pins have expired: they are then *archived*, until
+their period is over. They never take the space of a new blob. If the store or the disk is full,
+the oldest rounds give way first, and then the oldest models.
 
 The methods block. Call them in worker threads. They are thread-safe.
 """
 
 import logging
 import os
+import shutil
 import threading
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager, suppress
 from itertools import count
 from pathlib import Path
@@ -26,10 +31,17 @@ from typing import BinaryIO, Final
 from p2p_aios.codec.cid import RAW, cid_of, digest_of, format_cid, hasher_of, is_cid, matches
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.storage.layout import path_of, uploads_of
-from p2p_aios.storage.pins import Pins
+from p2p_aios.storage.pins import KEEP, Pins
+from p2p_aios.storage.retention import (
+    FOR_EVER,
+    ArchivedTask,
+    BlobArchive,
+    RetentionPeriods,
+)
 from p2p_aios.system.refusal import reason
 from p2p_aios.types.request import BLOB_BYTES_MAX, CHUNK_BYTES_MAX
-from p2p_aios.units import Cid, Height
+from p2p_aios.types.retention import BlobRetention, BlobRole
+from p2p_aios.units import Cid, Height, Millis
 
 QUOTA_BYTES: Final = 16 << 30
 """Default limit for the total size of all blobs."""
@@ -37,6 +49,10 @@ QUARANTINE_MAX: Final = 16
 """Largest number of damaged files that are kept."""
 CHECKED_MAX: Final = 4096
 """Largest number of files that are remembered as undamaged."""
+FREE_BYTES_MIN: Final = 512 << 20
+"""With less free space on the disk, archived blobs give way: the chain needs it more."""
+HEADROOM_PARTS: Final = 100
+"""A full store frees 1/100 of its quota more than it must, so that this is seldom needed."""
 _READ_BYTES: Final = 1 << 20
 
 _log = logging.getLogger(__name__)
@@ -46,7 +62,11 @@ class BlobStore:
     """The blobs in one folder. Only one process may use it."""
 
     def __init__(
-        self, root: Path, quota_bytes: int = QUOTA_BYTES, blob_bytes_max: int = BLOB_BYTES_MAX
+        self,
+        root: Path,
+        quota_bytes: int = QUOTA_BYTES,
+        blob_bytes_max: int = BLOB_BYTES_MAX,
+        periods: RetentionPeriods = FOR_EVER,
     ) -> None:
         """Open or create the store. Raises Corrupt(`pins_corrupt`)."""
         self.root = root
@@ -59,10 +79,13 @@ class BlobStore:
             unfinished.unlink()
         self.clear_uploads()
         self._pins = Pins(root / "pins.sqlite")
+        self._archive = BlobArchive(root / "retention.sqlite", periods)
+        self.periods = periods
         self.quota_bytes, self._blob_bytes_max = quota_bytes, blob_bytes_max
         self._lock = threading.Lock()
         self._sizes = dict(self._scan())
         self._bytes = sum(self._sizes.values())
+        self._enter_archive([cid for cid in self._sizes if self._pins.until(cid) is None])
         self._checked: dict[Cid, tuple[int, int]] = {}
         self._writes = count()
         self.damaged_count = 0
@@ -70,11 +93,17 @@ class BlobStore:
 
     def close(self) -> None:
         self._pins.close()
+        self._archive.close()
 
     @property
     def bytes_held(self) -> int:
         """Total size of all blobs, also of those that are being written."""
         return self._bytes
+
+    @property
+    def bytes_needed(self) -> int:
+        """The same without archived blobs, which give way if the store is full."""
+        return self._bytes - self._archive.bytes_held
 
     def __len__(self) -> int:
         return len(self._sizes)
@@ -159,14 +188,17 @@ class BlobStore:
         """Reserve space for a new blob and pin it. Returns False if the store has it already."""
         with self._lock:
             is_new = cid not in self._sizes
-            if is_new and self._bytes + size > self.quota_bytes:
+            if is_new and self.bytes_needed + size > self.quota_bytes:
                 raise Unavailable(
                     "storage_full",
                     f"{self._bytes} of {self.quota_bytes} bytes are used; delete blobs or raise "
                     "the quota",
                 )
+            if is_new and (lacking := self._bytes + size - self.quota_bytes) > 0:
+                headroom = self.quota_bytes // HEADROOM_PARTS
+                self._give_way(lacking + headroom, "store.blob_quota_bytes is used up")
             if until is not None:
-                self._pins.extend([cid], until)
+                self._pin([cid], until)
             self._bytes += size if is_new else 0
         return is_new
 
@@ -207,10 +239,25 @@ class BlobStore:
         """Keep a blob at least until this height. The blob may still be missing."""
         self.pin_all([cid], until)
 
-    def pin_all(self, cids: Iterable[Cid], until: Height) -> None:
-        """Pin several blobs in one step. After a crash, all are pinned or none."""
+    def pin_all(self, cids: Iterable[Cid], until: Height, needed_max: int | None = None) -> None:
+        """Pin several blobs in one step. After a crash, all are pinned or none.
+
+        needed_max: archived blobs stay archived if they would raise `bytes_needed` above this.
+        Otherwise, whoever names all of them could fill the store.
+        """
         with self._lock:
-            self._pins.extend(cids, until)
+            wanted = dict.fromkeys(cids)
+            archived = [cid for cid in wanted if self._archive.holds(cid)]
+            needed = self.bytes_needed + sum(self._sizes[cid] for cid in archived)
+            if needed_max is not None and needed > needed_max:
+                wanted = {cid: None for cid in wanted if not self._archive.holds(cid)}
+            self._pin(list(wanted), until)
+
+    def _pin(self, cids: Sequence[Cid], until: Height) -> None:
+        """The caller holds the lock."""
+        self._pins.extend(cids, until)
+        for cid in cids:
+            self._archive.leave(cid)
 
     def pinned_until(self, cid: Cid) -> Height | None:
         with self._lock:
@@ -219,6 +266,7 @@ class BlobStore:
     def keep(self, owner: Cid, cids: Sequence[Cid]) -> list[Cid]:
         """Keep the blobs of an object until it is released. Returns those that are absent."""
         with self._lock:
+            self._pin([cid for cid in cids if self._archive.holds(cid)], Height(0))
             self._pins.keep(owner, cids)
             return [cid for cid in cids if cid not in self._sizes]
 
@@ -246,26 +294,75 @@ class BlobStore:
 
     def remove(self, cid: Cid) -> bool:
         """Delete a blob and its pin. Returns whether the blob existed. Raises as `collect`."""
-        return bool(self._drop(lambda: [cid]))
+        with self._lock:
+            existed = bool(self._delete([cid]))
+            self._pins.drop([cid])
+        return existed
 
-    def collect(self, height: Height) -> tuple[Cid, ...]:
-        """Delete all blobs whose pins expired before `height`. Returns the deleted ones.
+    def collect(self, height: Height, now_ms: int = 0) -> tuple[Cid, ...]:
+        """Delete all blobs whose pins expired before `height`, or archive them. Delete archived
+        ones whose period ended before `now_ms`. Returns the deleted ones.
 
         Raises Unavailable(`storage_failed`). The next call deletes the rest.
         """
-        return self._drop(lambda: self._pins.run_out(height))
-
-    def _drop(self, choose: Callable[[], list[Cid]]) -> tuple[Cid, ...]:
         # Hold the lock all the time: a blob that is stored again in between must stay.
         with self._lock:
-            chosen = choose()
-            here = tuple(cid for cid in chosen if cid in self._sizes)
+            with _disk("see the free space"):
+                lacking = FREE_BYTES_MIN - shutil.disk_usage(self.root).free
+            deleted = self._give_way(lacking, "the disk is nearly full")
+            unpinned = self._pins.run_out(height)
+            self._enter_archive(unpinned)
             # Delete the files first. After a crash, the remaining pins cause no damage.
-            with _disk("remove a blob"):
-                for cid in chosen:
-                    self._path(cid).unlink(missing_ok=True)
-                    self._forget(cid)
-            self._pins.drop(chosen)
+            deleted += self._delete([cid for cid in unpinned if not self._archive.holds(cid)])
+            self._pins.drop(unpinned)
+            # Their tasks may have gone on since they were archived.
+            self._enter_archive(self._archive.expired(now_ms))
+            if expired := self._delete(self._archive.expired(now_ms)):
+                _log.info("deleted %d blobs of models and rounds: their time is over", len(expired))
+                self._archive.note_deleted(expired, gave_way=False)
+        return (*deleted, *expired)
+
+    def archive(self, task: ArchivedTask, blobs: Mapping[BlobRole, set[Cid]]) -> None:
+        """Keep these blobs of a task after their pins have expired. They may still be missing."""
+        with self._lock:
+            self._archive.record(task, blobs)
+            self._enter_archive(filter(self._archive.holds, set().union(*blobs.values())))
+
+    def archived_tasks(self) -> list[ArchivedTask]:
+        with self._lock:
+            return self._archive.tasks()
+
+    def retention(self, cid: Cid, time_of: Callable[[Height], Millis]) -> BlobRetention:
+        """Until when a blob is kept. time_of: when the chain will reach a height."""
+        with self._lock:
+            if cid not in self._sizes:
+                return self._archive.absent(cid)
+            pin = self._pins.until(cid)
+            ends = [] if pin is None else [None if pin == KEEP else time_of(pin)]
+            return self._archive.present(cid, ends)
+
+    def _enter_archive(self, cids: Iterable[Cid]) -> None:
+        """The caller holds the lock, also for the next two methods."""
+        self._archive.enter({cid: self._sizes[cid] for cid in cids if cid in self._sizes})
+
+    def _give_way(self, size: int, why: str) -> list[Cid]:
+        """Delete archived blobs of this total size, or all of them."""
+        chosen = self._archive.oldest(size)
+        if chosen:
+            self._delete(list(chosen))
+            _log.warning("%s: deleted the oldest %d blobs before their time", why, len(chosen))
+            for cid in (cid for cid, role in chosen.items() if role is BlobRole.MODEL):
+                _log.warning("%s: deleted a model before its time cid=%s", why, format_cid(cid))
+            self._archive.note_deleted(chosen, gave_way=True)
+        return list(chosen)
+
+    def _delete(self, cids: Sequence[Cid]) -> list[Cid]:
+        """Delete files, but not their pins. Returns those that existed."""
+        here = [cid for cid in cids if cid in self._sizes]
+        with _disk("remove a blob"):
+            for cid in cids:
+                self._path(cid).unlink(missing_ok=True)
+                self._forget(cid)
         return here
 
     def _path(self, cid: Cid) -> Path:
@@ -332,6 +429,7 @@ class BlobStore:
 
     def _forget(self, cid: Cid) -> None:
         """The caller holds the lock."""
+        self._archive.leave(cid)
         self._bytes -= self._sizes.pop(cid, 0)
         self._checked.pop(cid, None)
 

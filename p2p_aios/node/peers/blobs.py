@@ -13,6 +13,7 @@ import trio
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.network.node import Network
+from p2p_aios.node.archivist import Archivist
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.peers.gathering import Gatherer
 from p2p_aios.node.peers.holders import Holders
@@ -36,7 +37,9 @@ JOBS_QUARTERS: Final = 2
 because submitters of jobs do not pay for this space."""
 ROUNDS_QUARTERS: Final = 3
 """The same limit for blobs of rounds. The rest of the quota is for blobs that this node and its
-contributors make. Without space at its home, a contributor loses the bond of a revealed update."""
+contributors make. Without space at its home, a contributor loses the bond of a revealed update.
+
+Archived blobs do not count for these limits, because they give way."""
 
 PIN_STEP: Final = 120
 """Blobs are pinned until a multiple of this height."""
@@ -59,6 +62,7 @@ class BlobService:
         self._network = network
         self._columns = columns
         self.store = store
+        self.archivist = Archivist(chain, store)
         self._puller = Puller(network, chain.params.blob_bytes_max)
         self._holders = Holders(chain)
         self._gatherer = Gatherer(store, self._puller, self._holders)
@@ -88,7 +92,7 @@ class BlobService:
             found = await self._own(cid, bytes_max)
             if found is None:
                 found = await self._pull(cid, bytes_max, FETCH_ROUNDS)
-                if self.store.bytes_held + len(found) <= self.store.quota_bytes // 4 * quarters:
+                if self.store.bytes_needed + len(found) <= self._room(quarters):
                     await self._keep(cid, found)
             return found
 
@@ -119,19 +123,27 @@ class BlobService:
         for cid, home in homes.items():
             if home is not None:
                 self._holders.expect(cid, home)
-        await trio.to_thread.run_sync(self.store.pin_all, tuple(homes), self._needed_until())
-        room = self.store.quota_bytes // 4 * ROUNDS_QUARTERS
-        await self._gatherer.gather(homes, room)
+        await trio.to_thread.run_sync(self._pin, tuple(homes), ROUNDS_QUARTERS)
+        await self._gatherer.gather(homes, self._room(ROUNDS_QUARTERS))
 
     async def keep(self, cids: Sequence[Cid], bytes_max: int = BLOB_BYTES_MAX) -> None:
         """Keep these blobs for another challenge window. Fetch those that are missing.
 
         Raises Unavailable as `fetch`.
         """
-        await trio.to_thread.run_sync(self.store.pin_all, cids, self._needed_until())
+        await trio.to_thread.run_sync(self._pin, cids, ROUNDS_QUARTERS)
         for cid in cids:
             if not self.store.has(cid):
                 await self.hold(cid, bytes_max)
+
+    async def fetch_models(self) -> None:
+        """Fetch the models that the archivist misses, from the other validators."""
+        while self.archivist.missing_models:
+            cid = self.archivist.missing_models.popleft()
+            try:
+                await self.hold(cid)
+            except Unavailable as error:
+                log.info("model %s is not kept: %s", format_cid(cid), error)
 
     async def adopt(self, draft: Path, cid: Cid) -> None:
         """Store a client's file for a challenge window. Raises as `BlobStore.adopt`."""
@@ -158,9 +170,11 @@ class BlobService:
             return None
 
     async def _pull_for_client(self, cid: Cid, bytes_max: int) -> Path | None:
-        """Fetch a blob from a peer. Keep it only if the share of clients is not used up."""
+        """Fetch a blob from a peer. Keep it only if the share of clients is not used up, and no
+        archived blob must give way for it."""
         draft, size = await self._pull_to_disk(cid, bytes_max, rounds=1, for_client=True)
-        if self.store.bytes_held + size >= self.store.quota_bytes // CLIENTS_SHARE:
+        store, share = self.store, self.store.quota_bytes // CLIENTS_SHARE
+        if store.bytes_needed + size >= share or store.bytes_held + size > store.quota_bytes:
             return draft
         with trio.CancelScope(shield=True):
             await self.adopt(draft, cid)
@@ -262,14 +276,14 @@ class BlobService:
                 return await self._pull_and_keep(cid, bytes_max, quarters)
             if size > bytes_max:
                 raise _too_large(size, bytes_max)
-            await trio.to_thread.run_sync(self.store.pin, cid, self._needed_until())
+            await trio.to_thread.run_sync(self._pin, (cid,), quarters)
             return size
 
     async def _pull_and_keep(self, cid: Cid, bytes_max: int, quarters: int) -> int:
         """Fetch a blob from a peer, and store it if there is room. Returns its size."""
         draft, size = await self._pull_to_disk(cid, bytes_max, FETCH_ROUNDS)
         try:
-            if self.store.bytes_held + size <= self.store.quota_bytes // 4 * quarters:
+            if self.store.bytes_needed + size <= self._room(quarters):
                 await self.adopt(draft, cid)
         except Unavailable as error:
             # It can be fetched again when it is needed.
@@ -313,14 +327,21 @@ class BlobService:
         data = self.store.get(cid)
         if data is not None:
             # A blob in use is kept for another challenge window.
-            self.store.pin(cid, self._needed_until())
+            self._pin((cid,), quarters=0)
         return data
 
     def _lend(self, cid: Cid) -> Path | None:
         path = self.store.lend(cid)
         if path is not None:
-            self.store.pin(cid, self._needed_until())
+            self._pin((cid,), quarters=0)
         return path
+
+    def _pin(self, cids: Sequence[Cid], quarters: int) -> None:
+        """Pin blobs. Archived ones only within this number of quarters of the quota."""
+        self.store.pin_all(cids, self._needed_until(), self._room(quarters))
+
+    def _room(self, quarters: int) -> int:
+        return self.store.quota_bytes // 4 * quarters
 
     def _needed_until(self) -> Height:
         """For a challenge window from now on, rounded up. So a blob in use is not pinned again for

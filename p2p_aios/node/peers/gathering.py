@@ -34,8 +34,8 @@ class Gatherer:
         self._asking: KeyedLocks[bytes] = KeyedLocks()
         """By peer. Whoever needs the same blobs waits for the first request."""
 
-    async def gather(self, homes: Mapping[Cid, Address | None], bytes_held_max: int) -> None:
-        """Fetch the blobs that this node does not have, as long as it holds less than this.
+    async def gather(self, homes: Mapping[Cid, Address | None], needed_max: int) -> None:
+        """Fetch the blobs that this node lacks, as long as it needs fewer bytes than this.
 
         homes: the validators whose nodes should have them. None: unknown, so several nodes are
         asked. Large blobs and those that no node sends are missing after this.
@@ -52,7 +52,7 @@ class Gatherer:
                 wanted.setdefault(peer, []).append(cid)
 
         async def fetch(peer: bytes, cids: Sequence[Cid]) -> None:
-            await self._fetch(peer, cids, bytes_held_max)
+            await self._fetch(peer, cids, needed_max)
             if all(map(self._store.has, homes)):
                 nursery.cancel_scope.cancel()  # nobody has to wait for the other peers
 
@@ -60,13 +60,13 @@ class Gatherer:
             for peer, cids in wanted.items():
                 nursery.start_soon(fetch, peer, cids)
 
-    async def _fetch(self, peer: bytes, cids: Sequence[Cid], bytes_held_max: int) -> None:
+    async def _fetch(self, peer: bytes, cids: Sequence[Cid], needed_max: int) -> None:
         async with self._asking.take(peer):
             missing = [cid for cid in cids if not self._store.has(cid)]
             for start in range(0, len(missing), BLOBS_TOGETHER_MAX):
                 part = missing[start : start + BLOBS_TOGETHER_MAX]
                 found = await self._puller.pull_together(peer, part)
-                if self._store.bytes_held + sum(map(len, found.values())) > bytes_held_max:
+                if self._store.bytes_needed + sum(map(len, found.values())) > needed_max:
                     return
                 await self._keep(peer, found)
 
