@@ -1,8 +1,9 @@
-"""Loads what `aios worker join --data` names: an .npz file, or a dataset in a folder or object."""
+"""Loads what `aios worker join --data` names: a file, or a dataset in a folder or object."""
 
 import json
 import logging
 import os
+import zipfile
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
@@ -21,7 +22,7 @@ from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.documents import FileMalformed
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.pump.dataset import DataText
+from p2p_aios.pump.dataset import DataText, DataTexts
 from p2p_aios.pump.network_shelf import OBJECTS, read_objects
 from p2p_aios.sdk.client import Client
 from p2p_aios.storage.objects.access import find_key
@@ -32,6 +33,8 @@ from p2p_aios.storage.objects.transfer import fetch_map
 from p2p_aios.system.children import public_environment, python_command
 from p2p_aios.system.refusal import read_refusal
 from p2p_aios.system.threads import ONE_THREAD
+from p2p_aios.tables.formats import zip_format
+from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.units import Cid, Hash
 
 READER: Final = "compute.contributor.dataset_reader"
@@ -46,15 +49,17 @@ class DataOrigin:
     """Where the rows of a contributor are."""
 
     place: Path | Cid
-    """An .npz file, the folder of a dataset, or such a folder on the storage network."""
+    """A file, the folder of a dataset, or such a folder on the storage network."""
     use: TableUse
-    """For a dataset."""
+    """For a table."""
     node: str
     """URL of the node that fetches a dataset from the storage network."""
     token: str | None = field(default=None, repr=False)
     """Bearer token of this node."""
     bytes_max: int = field(default_factory=default_limit)
     """Memory that the rows of a dataset may need."""
+    reading: TableOptions = DEFAULT_OPTIONS
+    """For a table in a file."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,6 +90,9 @@ class ReadingOrder:
     token: WordText | None = field(default=None, repr=False)
     """Bearer token of this node."""
     bytes_max: int = field(default_factory=default_limit)
+    file: Annotated[bytes, Size(0, 1 << 16)] = b""
+    """Name of a file with a table, instead of a dataset."""
+    reading: TableOptions = DEFAULT_OPTIONS
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,29 +102,44 @@ class RowsForm:
     rows: int
     features: Annotated[tuple[DataText, ...], Size(1, 1 << 16)]
     """Name of each column of `LocalData.x`."""
+    notes: DataTexts = ()
+    """What the reader of a file has assumed."""
 
 
 async def load_data(origin: DataOrigin, reader: KeyPair) -> LocalData:
-    """The rows. They are never written to a disk.
+    """The rows. Those of a dataset are never written to a disk.
 
     reader: key of the contributor. It opens its own datasets, and those that were granted to it.
 
     Raises as `load_local_data`, `find_key`, and `dataset_reader.read_dataset`.
     """
     place = origin.place
-    if isinstance(place, Path) and not place.is_dir():
+    if isinstance(place, Path) and not place.is_dir() and not _is_table(place):
         return await trio.to_thread.run_sync(load_local_data, place)
     order = ReadingOrder(
         origin.use, node=origin.node, token=origin.token, bytes_max=origin.bytes_max
     )
     if not isinstance(place, Path):
         order = replace(order, stored=await _open_stored(place, origin, reader))
+    elif not place.is_dir():
+        order = replace(order, file=os.fsencode(place), reading=origin.reading)
     else:
         chunks = await open_chunks(place, origin, reader) if (place / OBJECTS).exists() else ()
         order = replace(order, folder=str(place.absolute()), chunks=chunks)
     with _file_in_memory() as file:
         form = await _read(order, file)
         return await trio.to_thread.run_sync(_take, file, form)
+
+
+def _is_table(path: Path) -> bool:
+    """Whether it is a file for the reader of tables. An .npz file needs no other process."""
+    if path.suffix.lower() in (".npz", ".npy") or not path.is_file():
+        return False
+    try:
+        with zipfile.ZipFile(path) as archive:
+            return zip_format(archive.namelist()) != "npz"
+    except (zipfile.BadZipFile, OSError, RuntimeError, ValueError):
+        return True
 
 
 def _take(file: int, form: RowsForm) -> LocalData:
@@ -126,6 +149,8 @@ def _take(file: int, form: RowsForm) -> LocalData:
         data = checked_data(written.x, written.y)
     except FileMalformed as fault:
         raise Invalid("data_malformed", f"this dataset cannot be used: {fault}") from None
+    for note in form.notes:
+        log.warning("%s", note)
     log.info("the features are %s", _shorten(form.features))
     if unscaled := find_unscaled(data, form.features):
         log.warning(
@@ -137,7 +162,8 @@ def _take(file: int, form: RowsForm) -> LocalData:
 
 
 def _shorten(names: Sequence[str]) -> str:
-    return shorten(", ".join(names), SHOWN_CHARS_MAX)
+    shown = (name if name.isprintable() else repr(name) for name in names)
+    return shorten(", ".join(shown), SHOWN_CHARS_MAX)
 
 
 async def _open_stored(cid: Cid, origin: DataOrigin, reader: KeyPair) -> OpenedObject:

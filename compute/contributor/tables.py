@@ -6,10 +6,10 @@ says nothing about it.
 
 import re
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from io import BytesIO
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
 import numpy as np
 import numpy.typing as npt
@@ -19,6 +19,7 @@ from compute.exact.quantize import Float32s
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Corrupt, Invalid
 from p2p_aios.pump.dataset import DataChunk, Dataset, DataTable, DataText
+from p2p_aios.tables.names import column_key
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -89,6 +90,17 @@ def choose_table(dataset: Dataset, name: str) -> DataTable:
     return found[0]
 
 
+def spell_as(table: DataTable, use: TableUse) -> TableUse:
+    """With the names of columns as the table has them, if they differ only in case or blanks."""
+    names = [column.name for column in table.columns]
+    spelled = {column_key(name): name for name in names}
+    label, *left_out = (
+        name if name in names else spelled.get(column_key(name), name)
+        for name in (use.label, *use.left_out)
+    )
+    return replace(use, label=label, left_out=tuple(left_out))
+
+
 def choose_features(table: DataTable, use: TableUse) -> list[str]:
     """Names of the columns that are features. Raises Invalid(`data_malformed`)."""
     names = [column.name for column in table.columns]
@@ -113,40 +125,43 @@ def choose_features(table: DataTable, use: TableUse) -> list[str]:
     return list(features)
 
 
-def number_classes(labels: "pa.ChunkedArray", use: TableUse) -> npt.NDArray[np.int64]:
+def number_classes(
+    labels: "pa.ChunkedArray", use: TableUse, locate: Callable[[int], str] | None = None
+) -> npt.NDArray[np.int64]:
     """Class numbers, (rows,).
 
     Numbers from 0 are class numbers already. So contributors agree about them, also if one of them
     lacks a class. Other values are numbered in their order, unless `use` names all classes.
 
-    Raises Invalid(`data_malformed`).
+    locate: names the place of a row in its file. Raises Invalid(`data_malformed`).
     """
     import pyarrow as pa
     import pyarrow.compute as pc
 
-    if labels.null_count:
-        raise _missing(use.label)
+    def refuse(is_wrong: "pa.ChunkedArray", why: str) -> None:
+        if (row := pc.index(is_wrong, True).as_py()) >= 0:
+            raise _unfit(f"the label {use.label!r} {why}", locate(row) if locate else "")
+
+    refuse(labels.is_null(), "has missing values: fill them, or leave out these rows")
+    if pa.types.is_nested(labels.type):
+        refuse(labels.is_valid(), "holds lists or objects: it is no class")
     if _NUMBERS.fullmatch(str(labels.type)):
-        try:
-            labels = labels.cast(pa.int64())
-        except pa.ArrowInvalid:
-            raise _unfit(f"the label {use.label!r} has fractions: it is no class") from None
+        numbers = labels.cast(pa.float64(), safe=False)
+        refuse(pc.not_equal(pc.floor(numbers), numbers), "has fractions: it is no class")
+        too_large = f"has a class number above {LABEL_MAX}: choose another --label"
+        refuse(pc.greater_equal(pc.abs(numbers), 2.0**63), too_large)
+        labels = labels.cast(pa.int64(), safe=False)
         if not use.classes and pc.min(labels).as_py() >= 0:
-            return _checked(labels.to_numpy())
+            refuse(pc.greater(labels, LABEL_MAX), too_large)
+            return np.asarray(labels.to_numpy(), np.int64)
     if use.classes:
         labels, known = labels.cast(pa.string()), pa.array(use.classes, pa.string())
     else:
         known = pc.unique(labels).sort()
     numbers = pc.index_in(labels, value_set=known)
-    if numbers.null_count:
-        raise _unfit(f"the label {use.label!r} has a value that no --class names")
-    return _checked(numbers.to_numpy().astype(np.int64))
-
-
-def _checked(numbers: npt.NDArray[Any]) -> npt.NDArray[np.int64]:
-    if numbers.max() > LABEL_MAX:
-        raise _unfit(f"a class number is above {LABEL_MAX}: choose another --label")
-    return numbers
+    refuse(numbers.is_null(), "has a value that no --class names")
+    refuse(pc.greater(numbers, LABEL_MAX), "has too many values: choose another --label")
+    return np.asarray(numbers.to_numpy(), np.int64)
 
 
 def _fill(x: Float32s, batch: "pa.RecordBatch", names: Sequence[str]) -> None:
@@ -170,5 +185,6 @@ def _missing(name: str) -> Invalid:
     )
 
 
-def _unfit(why: str) -> Invalid:
-    return Invalid("data_malformed", f"this dataset cannot be used for training: {why}")
+def _unfit(why: str, where: str = "") -> Invalid:
+    where = where or "this dataset cannot be used for training"
+    return Invalid("data_malformed", f"{where}: {why}")

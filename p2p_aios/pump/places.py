@@ -6,12 +6,14 @@
 An address never holds a password: others can read command lines, and shells remember them.
 """
 
+import os
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 from urllib.parse import SplitResult, parse_qsl, unquote, urlsplit
 
 from p2p_aios.errors import Invalid
+from p2p_aios.tables.formats import PACKED_ENDINGS, format_of
 
 SERVERS: Final = {
     "postgresql": "postgresql",
@@ -74,6 +76,18 @@ def parse_place(text: str) -> DataPlace:
         known = ", ".join(f"{name}://" for name in (*SERVERS, "sqlite"))
         raise _wrong(f"it must begin with one of {known}, or be the name of a file")
     return _server(text, parts, port)
+
+
+def parse_source(text: str) -> DataPlace:
+    """As `parse_place`, but also for the files that can only be read.
+
+    The content of a file decides its format in the end, so one that exists needs no known ending.
+    """
+    path = Path(text)
+    is_table = format_of(text) or path.suffix.lower() in PACKED_ENDINGS or os.path.isfile(text)
+    if "://" in text or path.suffix.lower() in ENDINGS or not is_table:
+        return parse_place(text)
+    return DataPlace(format_of(text) or "csv", text, path=path)
 
 
 def _server(text: str, parts: SplitResult, port: int | None) -> DataPlace:

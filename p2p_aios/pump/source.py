@@ -7,24 +7,22 @@ from fnmatch import fnmatchcase
 from typing import TYPE_CHECKING, Annotated, Final, Protocol
 
 from p2p_aios.codec.limits import Range
+from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.dataset import DataTable, DataText, DataTexts
 from p2p_aios.pump.growth import limit_growth
 from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.ranges import Bound, TableKey
-from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
     from p2p_aios.pump.reading.sql import SqlLink, SqlTable
 
-LIBRARIES: Final = (
-    *("pyarrow", "psycopg", "pymysql"),
-    *("adbc_driver_postgresql", "adbc_driver_sqlite"),
-)
+LIBRARIES: Final = ("psycopg", "pymysql", "adbc_driver_postgresql", "adbc_driver_sqlite")
 """What the extra `pump` installs."""
-FILES: Final = ("csv", "jsonl", "parquet")
+FILES: Final = ("csv", "jsonl", "parquet", "excel", "npz")
 """Dialects of files with one table."""
 
 
@@ -63,6 +61,8 @@ class PumpOrder:
     """For how long storage providers are paid to keep the chunks. 0: only one node has them."""
     content: DataText = "all"
     """`all`, `data` without comments and constraints, or `metadata` without rows."""
+    reading: Annotated[TableOptions, Since(2)] = DEFAULT_OPTIONS
+    """How a file is read."""
 
 
 class DataSource(Protocol):
@@ -121,11 +121,13 @@ def open_source(
     known: for a dataset that grows, its tables (`growth.limit_growth`).
 
     Raises Invalid: `pump_not_installed`, `database_refused`, `unknown_table`, `unknown_column`;
-    Unavailable(`database_silent`).
+    Unavailable(`database_silent`); and as `tables.parts.open_parts`.
     """
-    require_libraries()
     if place.dialect in FILES:
         return _open_file(place, order, readers)
+    if order.reading != DEFAULT_OPTIONS:
+        raise Invalid("pump_option_unfit", "options such as --separator are not for a database")
+    require_libraries()
     from p2p_aios.pump.reading.sql import SqlSource
 
     link = _open_link(place, readers)
@@ -152,7 +154,7 @@ def _open_file(place: DataPlace, order: PumpOrder, readers: int) -> DataSource:
         )
     from p2p_aios.pump.reading.files import FileSource
 
-    return FileSource(path, TableOptions(text=order.text, exact=True), readers)
+    return FileSource(path, replace(order.reading, text=order.text), readers)
 
 
 def _open_link(place: DataPlace, readers: int) -> "SqlLink":

@@ -25,6 +25,8 @@ MISSING_WORDS: Final = (
 )
 """Among numbers and dates, these stand for a missing value. Among words, NA may be Namibia."""
 STRAY_SAMPLE: Final = 200
+"""So many first values tell whether a column of text was meant to hold numbers."""
+_BLANKS: Final = " \t\r\n\0\u00a0\u2009\u202f\u3000\ufeff\u200b"
 _VERSION: Final = re.compile(r"(?<![a-z])(version|release)", re.IGNORECASE)
 _CHOICES: Final = {
     "decimal": "this mark may stand before decimals or between thousands: say --decimal . or "
@@ -65,10 +67,11 @@ def guess_types(
     chosen = {}
     for name, ways in readings.items():
         if len(ways) > 1:
-            ways = [_settle(name, ways, proven, options, locate)]
+            chosen[name] = _settle(name, ways, proven, options, locate)
+        else:
+            chosen[name] = ways[0] if ways else ColumnReading(TEXT, texts[name])
         if not ways and name not in kept:
             notes.extend(_why_text(name, texts[name], options, locate))
-        chosen[name] = ways[0] if ways else ColumnReading(TEXT, texts[name])
     return chosen
 
 
@@ -90,7 +93,7 @@ def clean_texts(texts: pa.ChunkedArray, options: TableOptions) -> pa.ChunkedArra
     """The cells as a column of text holds them."""
     if options.exact:
         return _without(texts, options.missing)
-    texts = _without(pc.utf8_trim(texts, characters=_BLANKS), ("", *options.missing))
+    texts = _without(trimmed(texts), options.missing)
     if pc.all(pc.string_is_ascii(texts)).as_py() is not False:
         return texts
     distinct = pc.unique(texts).drop_null()
@@ -98,7 +101,9 @@ def clean_texts(texts: pa.ChunkedArray, options: TableOptions) -> pa.ChunkedArra
     return pc.take(pa.array(composed, pa.string()), pc.index_in(texts, value_set=distinct))
 
 
-_BLANKS: Final = " \t\r\n\0\u00a0\u2009\u202f\u3000\ufeff\u200b"
+def trimmed(texts: pa.ChunkedArray) -> pa.ChunkedArray:
+    """Without blanks around them. What is empty then is missing."""
+    return _without(pc.utf8_trim(texts, characters=_BLANKS), ("",))
 
 
 def bare_values(texts: pa.ChunkedArray, options: TableOptions) -> pa.ChunkedArray:

@@ -1,5 +1,6 @@
 """Which format a file has, by its name."""
 
+from collections.abc import Collection
 from pathlib import PurePath
 from typing import Final
 
@@ -22,3 +23,10 @@ def unpacked_name(name: str) -> PurePath:
 def format_of(name: str) -> str:
     """The format that the ending names, also before that of a compression. Empty if none."""
     return TABLE_ENDINGS.get(unpacked_name(name).suffix.lower(), "")
+
+
+def zip_format(members: Collection[str]) -> str:
+    """Workbooks and .npz files are zip archives, too. Empty for other archives."""
+    if "[Content_Types].xml" in members or ("mimetype" in members and "content.xml" in members):
+        return "excel"
+    return "npz" if any(name.endswith(".npy") for name in members) else ""

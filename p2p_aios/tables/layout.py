@@ -15,7 +15,7 @@ from typing import Final
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.columns import MISSING_WORDS
 from p2p_aios.tables.faults import ambiguous, malformed, place
-from p2p_aios.tables.names import default_name, quoted
+from p2p_aios.tables.names import column_key, default_name, quoted
 from p2p_aios.tables.options import TableOptions
 
 HEAD_ROWS: Final = 60
@@ -69,14 +69,10 @@ def find_layout(
     # Some programs end only the header with a separator, or only the rows.
     if has_header and not any(any(row.cells[min(width, len(cells)) :]) for row in (top, *body)):
         cells = (cells + [""] * width)[:width]
-    if options.names and not len(cells) - _unused(rows[titles:]) <= len(options.names) <= len(
-        cells
-    ):
-        raise Invalid(
-            "table_option_wrong",
-            f"{where}: there are {len(cells)} columns, but --names has {len(options.names)}",
-        )
-    names = name_columns(where, [*options.names, *cells[len(options.names) :]])
+    given = options.names
+    if given and len(cells) - _unused(rows[titles:]) <= len(given):
+        given = (*given, *[""] * (len(cells) - len(given)))
+    names = name_columns(where, cells, given)
     # Without a header, empty rows at the top are rows like others.
     return TableLayout(names, head.index(top) + 1 if has_header else head.index(top) * bool(titles))
 
@@ -87,15 +83,33 @@ def usual_width(widths: Sequence[int]) -> int:
     return max(counts, key=lambda width: (counts[width] * width, counts[width]))
 
 
-def name_columns(where: object, cells: Sequence[str]) -> tuple[str, ...]:
-    """Names without blanks around them, and none empty. Raises Invalid(`data_file_malformed`)."""
-    names = tuple(cell.strip() or default_name(number) for number, cell in enumerate(cells))
+def name_columns(where: object, cells: Sequence[str], given: Sequence[str]) -> tuple[str, ...]:
+    """Names without blanks around them, and none empty.
+
+    given: names that replace the cells. If the cells have the same names, their order counts.
+
+    Raises Invalid: `data_file_malformed`, `table_option_wrong`.
+    """
+    if given and len(given) != len(cells):
+        raise Invalid(
+            "table_option_wrong",
+            f"{where}: there are {len(cells)} columns, but --names has {len(given)}",
+        )
+    if given and _are_same(cells, given):
+        spelled = {column_key(name): name for name in given}
+        given = [spelled[column_key(cell)] for cell in cells]
+    names = tuple(cell.strip() or default_name(n) for n, cell in enumerate(given or cells))
     name, count = Counter(names).most_common(1)[0] if names else ("", 0)
     if count > 1:
         raise malformed(
             where, f"it has two columns {quoted(name)}: name all columns with --names A,B,…"
         )
     return names
+
+
+def _are_same(cells: Sequence[str], names: Sequence[str]) -> bool:
+    keys = sorted(filter(None, map(column_key, cells)))
+    return len(set(keys)) == len(keys) and keys == sorted(filter(None, map(column_key, names)))
 
 
 def _unused(rows: Sequence[HeadRow]) -> int:
@@ -152,6 +166,8 @@ def _typed_cells(row: HeadRow, body: Sequence[HeadRow]) -> list[str]:
 def _has_header(
     where: str, top: HeadRow, body: Sequence[HeadRow], options: TableOptions, notes: list[str]
 ) -> bool:
+    if options.names and _are_same(top.cells, options.names):
+        return True
     body = [row for row in body if len(row.cells) == len(top.cells)]
     own = list(map(_kind, top.cells))
     kinds = _column_kinds(body or [top], len(own))
@@ -164,7 +180,7 @@ def _has_header(
         if own[number] == "text"
     )
     if not pairs and not is_repeated:
-        if options.names and [*top.cells] != [*options.names] and not any(kinds):
+        if options.names and not any(kinds):
             raise ambiguous(where, "this may be a header or a row: say --header or --no-header")
         return True
     is_unclear = _is_scale(top.cells, own) and not is_repeated if pairs else options.exact

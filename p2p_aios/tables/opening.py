@@ -6,9 +6,9 @@ from typing import Final
 
 from p2p_aios.tables.encodings import as_utf8
 from p2p_aios.tables.faults import malformed
-from p2p_aios.tables.formats import format_of
+from p2p_aios.tables.formats import format_of, zip_format
 from p2p_aios.tables.options import TableOptions
-from p2p_aios.tables.unpacking import PlainFile, unpack, zip_format
+from p2p_aios.tables.unpacking import PlainFile, unpack
 
 _SIGNS: Final = {b"PAR1\x15": "parquet", b"\xd0\xcf\x11\xe0": "excel", b"\x93NUMPY": "npz"}
 _OTHERS: Final = {
@@ -51,7 +51,7 @@ def _binary_format(file: PlainFile) -> str:
     if start.startswith(b"PK\3\4"):
         try:
             with zipfile.ZipFile(file.location) as archive:
-                inner = zip_format(archive)
+                inner = zip_format(archive.namelist())
         except (zipfile.BadZipFile, RuntimeError):
             inner = ""
         if not inner:

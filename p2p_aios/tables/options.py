@@ -62,3 +62,6 @@ class TableOptions:
 
 def _wrong(why: str) -> Invalid:
     return Invalid("table_option_wrong", why)
+
+
+DEFAULT_OPTIONS: Final = TableOptions()

@@ -1,7 +1,7 @@
 """Reads a table in parts, in bounded memory, and by several threads or machines at once.
 
-The first records of CSV and JSON Lines decide the types. A later value that does not fit is
-refused. Workbooks and .npz files are read as a whole.
+No value is changed (`TableOptions.exact`). The first records of CSV and JSON Lines decide the
+types, and a later value that does not fit is refused. Workbooks and .npz files are read as a whole.
 """
 
 from collections.abc import Mapping
@@ -13,7 +13,7 @@ from typing import Any, Protocol
 import pyarrow as pa
 
 from p2p_aios.tables import lines
-from p2p_aios.tables.columns import guess_types, read_column
+from p2p_aios.tables.columns import Locate, guess_types, read_column
 from p2p_aios.tables.csv_format import CsvFormat
 from p2p_aios.tables.faults import UNPACKED_BYTES_MAX, malformed, unfit_value
 from p2p_aios.tables.json_format import JsonLines, JsonMisfit, find_rounded, without_times
@@ -25,6 +25,7 @@ from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.parquet import SAMPLE_ROWS, ParquetParts
 from p2p_aios.tables.reader import type_cells
+from p2p_aios.tables.rows import find_headers
 from p2p_aios.tables.unpacking import PlainFile
 
 
@@ -61,6 +62,7 @@ class OpenedTable:
 def open_parts(path: Path, options: TableOptions) -> OpenedTable:
     """Raises as `reader.load_table`; and so do the parts, also Invalid(`value_unfit`)."""
     notes: list[str] = []
+    options = replace(options, exact=True)
     file, form = open_file(path, options, notes, UNPACKED_BYTES_MAX, lines.FIRST_BYTES)
     parts: TableParts
     try:
@@ -128,11 +130,13 @@ class LineParts:
         data = self.records.read(start, self.records.end if high is None else high)
         table = _parse(self.records, start, data)
         locate = partial(self.records.locate, start, data)
-        if isinstance(self.records.form, JsonLines) and self.options.exact:
+        if isinstance(self.records.form, JsonLines):
             with self.records.placing(start):
                 rounded = find_rounded(table, data)
             for name, row in rounded.items():
                 raise unfit_value(locate(row, name), name)
+        else:
+            _check_order(table, locate)
         columns = [
             read_column(name, column, self.notations[name], self.options, locate)
             if name in self.notations
@@ -143,6 +147,16 @@ class LineParts:
 
     def sample(self) -> pa.Table:
         return self.read(None, self.next_bound(None, SAMPLE_ROWS))
+
+
+def _check_order(cells: pa.Table, locate: Locate) -> None:
+    """Raises Invalid(`data_file_malformed`) where a file with another order was appended."""
+    for row, places in find_headers(cells):
+        if places != sorted(places):
+            raise malformed(
+                locate(row, cells.column_names[0]),
+                "the header comes again, with its columns in another order: keep the files apart",
+            )
 
 
 def _parse(records: LineFile[Any], start: int, data: bytes, *, is_guess: bool = False) -> pa.Table:
@@ -170,7 +184,7 @@ def _json_parts(records: LineFile[JsonLines], options: TableOptions, notes: list
     guessed = _parse(records, records.start, data, is_guess=True)
     text = set(find_columns(guessed.column_names, options.text, records.file.path))
     with records.placing(records.start):
-        text |= set(find_rounded(guessed, data) if options.exact else ())
+        text |= set(find_rounded(guessed, data))
     schema = pa.schema(
         (name, pa.string() if name in text or kind == pa.null() else without_times(kind))
         for name, kind in zip(guessed.column_names, guessed.schema.types, strict=True)
@@ -178,8 +192,7 @@ def _json_parts(records: LineFile[JsonLines], options: TableOptions, notes: list
     is_same = schema == guessed.schema
     records = replace(records, form=JsonLines(schema=schema))
     first = guessed if is_same else _parse(records, records.start, data)
-    if options.exact:
-        text |= {field.name for field in guessed.schema if not pa.types.is_timestamp(field.type)}
+    text |= {field.name for field in guessed.schema if not pa.types.is_timestamp(field.type)}
     return _typed_parts(records, data, first, replace(options, text=tuple(text)), notes)
 
 

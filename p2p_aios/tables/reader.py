@@ -11,7 +11,6 @@ All rows decide the types. For files that are larger than memory, see `parts`.
 """
 
 import re
-from collections.abc import Sequence
 from contextlib import closing
 from dataclasses import dataclass, replace
 from pathlib import Path
@@ -23,18 +22,17 @@ import pyarrow.compute as pc
 from numpy.typing import NDArray
 
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.columns import bare_values, clean_texts, guess_types
+from p2p_aios.tables.columns import bare_values, guess_types
 from p2p_aios.tables.csv_format import Positions
-from p2p_aios.tables.faults import LOADED_BYTES_MAX, ambiguous, malformed, place
+from p2p_aios.tables.faults import LOADED_BYTES_MAX, malformed, place
 from p2p_aios.tables.layout import name_columns
 from p2p_aios.tables.loading import TableCells, load_cells, load_dataset
-from p2p_aios.tables.names import column_key, default_name, find_columns
-from p2p_aios.tables.notations import Notation, grouped_number, matches
+from p2p_aios.tables.names import default_name, find_columns
+from p2p_aios.tables.notations import Notation, grouped_number
 from p2p_aios.tables.opening import open_file
-from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
+from p2p_aios.tables.rows import check_total, only_values
 
-DEFAULT_OPTIONS: Final = TableOptions()
-_TOTAL: Final = re.compile(r"(grand )?(totals?|totale|totaal|sum|summe|gesamt|suma|somme):?")
 _PADDED_NUMBER: Final = Notation(pa.float64(), r"[-+]?\d+(\.\d*)?([eE][-+]?\d+)?")
 
 
@@ -113,7 +111,7 @@ def type_cells(
     if not table.num_columns:
         raise malformed(path, "it is empty")
     if not cells.is_written:
-        table = table.rename_columns(rename(path, table.column_names, options))
+        table = table.rename_columns(name_columns(path, table.column_names, options.names))
     lines = np.arange(1, table.num_rows + 1) if cells.lines is None else cells.lines
     loaded = LoadedTable(path, table, lines, cells.unit, key=cells.key)
     kept = frozenset(loaded.find(*options.text))
@@ -122,7 +120,11 @@ def type_cells(
     columns = {name: _plain(column, name in kept, options) for name, column in named}
     loaded = replace(loaded, table=pa.table(columns))
     if cells.is_written and not options.exact:
-        loaded = _only_values(loaded, options)
+        table, is_kept = only_values(loaded.table)
+        table = table if is_kept.all() else table.filter(is_kept)
+        loaded = replace(loaded, table=table, lines=lines[is_kept])
+        if options.skip_footer is None:
+            check_total(table, loaded.where)
     columns = dict(zip(loaded.table.column_names, loaded.table.columns, strict=True))
     if cells.is_written or not options.exact:
         texts = {name: column for name, column in columns.items() if column.type == pa.string()}
@@ -130,16 +132,6 @@ def type_cells(
         columns |= {name: reading.values for name, reading in readings.items()}
     key = loaded.key or _row_index(columns, has_header=bool(cells.separator))
     return replace(loaded, table=pa.table(columns), notes=tuple(notes), key=key)
-
-
-def rename(path: Path, names: Sequence[str], options: TableOptions) -> list[str]:
-    """Names for the columns of a format that always has some."""
-    if options.names and len(options.names) != len(names):
-        raise Invalid(
-            "table_option_wrong",
-            f"{path}: there are {len(names)} columns, but --names has {len(options.names)}",
-        )
-    return list(name_columns(path, options.names or names))
 
 
 def _is_number(kind: pa.DataType) -> bool:
@@ -158,65 +150,6 @@ def _plain(column: pa.ChunkedArray, is_text: bool, options: TableOptions) -> pa.
     if (is_text and is_flat) or column.type in (pa.large_string(), pa.string_view(), pa.null()):
         return column.cast(pa.string())
     return column
-
-
-def _only_values(loaded: LoadedTable, options: TableOptions) -> LoadedTable:
-    """Without empty rows, repeated headers, and empty columns that have no name."""
-    names = loaded.table.column_names
-    is_kept = np.zeros(loaded.table.num_rows, np.bool_)
-    used = []
-    for number, (name, column) in enumerate(zip(names, loaded.table.columns, strict=True)):
-        is_unnamed = name == default_name(number)
-        if is_unnamed or not is_kept.all():
-            is_filled = clean_texts(column, DEFAULT_OPTIONS).is_valid().to_numpy()
-            is_kept |= is_filled
-        if not is_unnamed or is_filled.any():
-            used.append(name)
-    if used and all(name == default_name(number) for number, name in enumerate(names)):
-        # Without a header, an empty column between others is one of the table.
-        used = names[: names.index(used[-1]) + 1]
-    loaded = replace(loaded, table=loaded.table.select(used or names))
-    is_kept[_repeated_headers(loaded)] = False
-    if not is_kept.all():
-        loaded = replace(loaded, table=loaded.table.filter(is_kept), lines=loaded.lines[is_kept])
-    if options.skip_footer is None:
-        _check_total(loaded)
-    return loaded
-
-
-def _repeated_headers(loaded: LoadedTable) -> list[int]:
-    """Rows at which the next file begins, if somebody has joined several. Raises Invalid."""
-    keys = list(map(column_key, loaded.table.column_names))
-    if len(keys) < 2:
-        return []
-    first = pc.utf8_lower(clean_texts(loaded.table.column(0), DEFAULT_OPTIONS))
-    known = pa.array([name.lower() for name in loaded.table.column_names])
-    suspects = np.flatnonzero(pc.is_in(first, value_set=known).to_numpy())
-    second = pc.utf8_lower(clean_texts(loaded.table.column(1).take(suspects), DEFAULT_OPTIONS))
-    headers = []
-    for row in suspects[pc.is_in(second, value_set=known).to_numpy()].tolist():
-        cells = [column_key(column[row].as_py() or "") for column in loaded.table.columns]
-        if cells == keys:
-            headers.append(row)
-        elif sorted(cells) == sorted(keys):
-            raise malformed(
-                loaded.where(row),
-                "the header comes again, with its columns in another order: keep the files apart",
-            )
-    return headers
-
-
-def _check_total(loaded: LoadedTable) -> None:
-    """Raises Invalid(`data_file_ambiguous`) if the last row seems to sum up the others."""
-    last = loaded.table.num_rows - 1
-    for name, column in zip(loaded.table.column_names[:3], loaded.table.columns, strict=False):
-        word = column_key(column[last].as_py() or "") if last > 0 else ""
-        if _TOTAL.fullmatch(word) and not pc.any(matches(column[:last], f"(?i)^ *{word}")).as_py():
-            raise ambiguous(
-                loaded.where(last, name),
-                "this row seems to sum up the others: leave it out with --skip-footer 1, or keep "
-                "it with --skip-footer 0",
-            )
 
 
 def _row_index(columns: dict[str, pa.ChunkedArray], *, has_header: bool) -> tuple[str, ...]:

@@ -20,7 +20,7 @@ import pyarrow as pa
 from p2p_aios.documents import FileMissing, FileUnreadable, open_regular
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.tables.faults import ambiguous, malformed, too_large
-from p2p_aios.tables.formats import format_of, unpacked_name
+from p2p_aios.tables.formats import format_of, unpacked_name, zip_format
 from p2p_aios.tables.names import listed
 
 BLOCK_BYTES: Final = 1 << 20
@@ -133,18 +133,10 @@ def _open_stream(packed: IO[bytes], plain: PlainFile, member: str) -> tuple[Any,
         return pa.CompressedInputStream(packed, "zstd"), None
     if start.startswith((b"PK\3\4", b"PK\5\6")):
         archive = zipfile.ZipFile(packed)
-        if not zip_format(archive):
+        if not zip_format(archive.namelist()):
             name = _choose_member(plain.path, archive, member)
             return archive.open(name), PurePath(PurePath(name).name)
     return None, None
-
-
-def zip_format(archive: zipfile.ZipFile) -> str:
-    """Workbooks and .npz files are zip archives, too. Empty for others."""
-    names = archive.namelist()
-    if "[Content_Types].xml" in names or {"mimetype", "content.xml"} <= set(names):
-        return "excel"
-    return "npz" if names and all(name.endswith(".npy") for name in names) else ""
 
 
 def _choose_member(path: Path, archive: zipfile.ZipFile, member: str) -> str:

@@ -28,12 +28,16 @@ def silent(_done: int, _expected: int) -> None:
 
 def pump(address: str | Path, folder: Path, **options: Any) -> Dataset:
     order = PumpOrder(str(address), **options)
-    return start_intake(open_place(str(address), None, False), order, folder, 2, silent)
+    return start_intake(
+        open_place(str(address), None, False, is_source=True), order, folder, 2, silent
+    )
 
 
 def resume(folder: Path) -> Dataset:
     order = open_journal(folder, is_read_only=True).plan.order
-    return resume_intake(open_place(order.source, None, False), order, folder, 2, silent)
+    return resume_intake(
+        open_place(order.source, None, False, is_source=True), order, folder, 2, silent
+    )
 
 
 def verify(folder: Path) -> Dataset:

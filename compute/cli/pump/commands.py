@@ -3,7 +3,7 @@
 from collections.abc import Callable
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -15,6 +15,7 @@ from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.progress import open_row_progress
 from p2p_aios.cli.shell.session import current
+from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.storage.access import Owning
 from p2p_aios.codec import schema
 from p2p_aios.pump.estimation import estimate_pump
@@ -23,13 +24,17 @@ from p2p_aios.pump.intake import resume_intake, start_intake
 from p2p_aios.pump.journal import open_journal
 from p2p_aios.pump.outlet import write_out
 from p2p_aios.pump.parts import PartReader, read_part
-from p2p_aios.pump.source import require_libraries
 from p2p_aios.pump.transit import copy_data
+from p2p_aios.tables.names import quoted
 
 if TYPE_CHECKING:
     from p2p_aios.pump.dataset import Dataset
     from p2p_aios.pump.places import DataPlace
     from p2p_aios.pump.source import PumpOrder
+
+GUESSED: Final = ("csv", "jsonl", "excel")
+"""Formats in which the reader chooses the types."""
+SHOWN_COLUMNS_MAX: Final = 50
 
 app = typer.Typer(
     help="Copy data from databases and files, and back.",
@@ -41,11 +46,13 @@ SourceArgument = Annotated[
     str,
     typer.Argument(
         metavar="SOURCE",
-        help="postgresql://USER@HOST/DATABASE, mysql://…, or a file: .db, .csv, .jsonl, .parquet.",
+        help="postgresql://USER@HOST/DATABASE, mysql://…, or a file: .db, .csv, .jsonl, .parquet, "
+        ".xlsx, .npz, also compressed.",
     ),
 ]
 TargetArgument = Annotated[
-    str, typer.Argument(metavar="TARGET", help="A database or a file, as for SOURCE.")
+    str,
+    typer.Argument(metavar="TARGET", help="A database, or a file: .db, .csv, .jsonl, .parquet."),
 ]
 ReadersOption = Annotated[int, typer.Option(min=1, max=64, help="Parts that are read at once.")]
 
@@ -57,13 +64,14 @@ def take_in(
     dataset: DatasetArgument,
     selection: Selection,
     choice: Choice,
+    reading: TableReading,
     owning: Owning,
     clustered: Clustered,
     jobs: ReadersOption = 2,
     password_file: SecretOption = None,
     ask_password: AskOption = False,
 ) -> None:
-    """Copy tables of a database into a new dataset.
+    """Copy tables of a database or a file into a new dataset.
 
     All rows are from one moment, also while others write to the database. If the command is
     interrupted, `aios pump resume` goes on with it.
@@ -71,8 +79,12 @@ def take_in(
     \b
     aios pump in postgresql://reader@localhost/shop customers/ --include customers
     aios pump in shop.db shop/
+    aios pump in sales.csv.gz sales/ --decimal , --day-first
     """
-    place, order = open_place(source, password_file, ask_password), choice.order(source, selection)
+    place, order = (
+        open_place(source, password_file, ask_password, is_source=True),
+        choice.order(source, selection, reading),
+    )
     _fill(start_intake, place, order, dataset, jobs, owning, clustered)
 
 
@@ -109,6 +121,7 @@ def copy(
     target: TargetArgument,
     selection: Selection,
     choice: Choice,
+    reading: TableReading,
     landing: Landing,
     jobs: ReadersOption = 2,
     password_file: SecretOption = None,
@@ -129,15 +142,16 @@ def copy(
     aios pump copy table.csv postgresql://writer@localhost/archive
     """
     places = (
-        open_place(source, password_file, ask_password),
+        open_place(source, password_file, ask_password, is_source=True),
         open_place(target, target_password_file, ask_target_password, "AIOS_TARGET_PASSWORD"),
     )
-    order, outlet = choice.order(source, selection), landing.order()
+    order, outlet = choice.order(source, selection, reading), landing.order()
     work = current().home / "pump"
     copied = copy_data(
         places[0], order, places[1], outlet, work, jobs, open_row_progress, hash_key()
     )
     _show(copied, "complete")
+    _show_types(copied)
 
 
 @app.command()
@@ -146,6 +160,7 @@ def estimate(
     source: SourceArgument,
     selection: Selection,
     choice: Choice,
+    reading: TableReading,
     password_file: SecretOption = None,
     ask_password: AskOption = False,
 ) -> None:
@@ -154,8 +169,10 @@ def estimate(
     \b
     aios pump estimate postgresql://reader@localhost/shop
     """
-    place = open_place(source, password_file, ask_password)
-    found = [asdict(each) for each in estimate_pump(place, choice.order(source, selection))]
+    place = open_place(source, password_file, ask_password, is_source=True)
+    found = [
+        asdict(each) for each in estimate_pump(place, choice.order(source, selection, reading))
+    ]
     if current().is_json:
         emit_json(found)
         return
@@ -182,7 +199,7 @@ def resume(
     aios pump resume customers/
     """
     order = open_journal(dataset, is_read_only=True).plan.order
-    place = open_place(order.source, password_file, ask_password)
+    place = open_place(order.source, password_file, ask_password, is_source=True)
     _fill(resume_intake, place, order, dataset, jobs, owning, clustered)
 
 
@@ -215,7 +232,6 @@ def verify(dataset: DatasetArgument, owning: Owning) -> None:
     \b
     aios pump verify customers/
     """
-    require_libraries()
     with open_shelf(dataset, owning.unlock) as shelf, open_row_progress("Checking") as report:
         found = verify_dataset(dataset, report, shelf)
     emit_fields({"is_intact": True, "rows": found.rows, "bytes": found.bytes})
@@ -238,6 +254,7 @@ def _fill(
         read = _open_reader(clustered, place.dialect)
         made = intake(place, order, dataset, readers, report, hash_key(), shelf, read)
     _show(made, "complete")
+    _show_types(made)
 
 
 def _open_reader(clustered: Clustered, dialect: str) -> PartReader:
@@ -268,3 +285,14 @@ def _show(dataset: "Dataset", progress: str) -> None:
             for each in dataset.tables
         ],
     )
+
+
+def _show_types(dataset: "Dataset") -> None:
+    if current().is_json or dataset.dialect not in GUESSED:
+        return
+    columns = dataset.tables[0].columns
+    rows = [[quoted(column.name), column.kind] for column in columns[:SHOWN_COLUMNS_MAX]]
+    if len(columns) > len(rows):
+        rows.append([f"{len(columns) - len(rows)} more", "see --json"])
+    print()
+    print_table(["column", "read as"], rows)

@@ -9,7 +9,7 @@ import trio
 import typer
 
 from compute.cli.worker.consent_options import ConsentOptions
-from compute.cli.worker.data_options import DataOptions
+from compute.cli.worker.data_options import DataOption, DataOptions, parse_data
 from compute.cli.worker.listing import list_all, retire
 from compute.cli.worker.logs import log_to_stderr
 from compute.cli.worker.rows import examine, offer_rows, withdraw_rows
@@ -19,6 +19,7 @@ from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import PluginGroup
 from p2p_aios.cli.shell.session import current, reopen_session
+from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.errors import Invalid
 from p2p_aios.system.threads import ONE_THREAD
@@ -105,6 +106,9 @@ BondOption = Annotated[
         "the minimum. If all places are taken, a higher bond gets one.",
     ),
 ]
+CapacityOption = Annotated[
+    int, typer.Option(min=1, max=64, help="Number of jobs at the same time.")
+]
 LogFile = Annotated[
     Path | None, typer.Option(help="File for the output of Ray. Default: FOLDER/ray.log.")
 ]
@@ -149,7 +153,9 @@ def head(
 @spread
 def join(
     consent: ConsentOptions,
-    data: DataOptions,
+    data: DataOption,
+    use: DataOptions,
+    reading: TableReading,
     address: JoinAddress,
     token_file: TokenFile,
     key: KeyOption = "default",
@@ -159,9 +165,7 @@ def join(
     node_ip: NodeIpOption = None,
     folder: FolderOption = None,
     home: HomeOption = None,
-    capacity: Annotated[
-        int, typer.Option(min=1, max=64, help="Number of jobs at the same time.")
-    ] = 2,
+    capacity: CapacityOption = 2,
     kinds: Annotated[
         str, typer.Option(help="Kinds of job to accept, separated by commas.")
     ] = KINDS,
@@ -169,7 +173,10 @@ def join(
     fee_max: Annotated[str, typer.Option(help="Highest fee of one transaction, in AIOS.")] = "0.1",
     passphrase_file: PassphraseOption = None,
     ray_folder: RayFolder = None,
-    log_file: LogFile = None,
+    log_file: CapacityOption = Annotated[
+    int, typer.Option(min=1, max=64, help="Number of jobs at the same time.")
+]
+LogFile = None,
     as_json: JsonOption = False,
 ) -> None:
     """Contribute data and computing power, until you press Ctrl-C.
@@ -180,7 +187,7 @@ def join(
 
     \b
     aios worker join --address 192.168.1.5:6379 --token-file ray.token \\
-        --data mine.npz --key alice --rpc http://192.168.1.5:8645 --allow-submitter aios1...
+        --data mine.csv --label income --key alice --allow-submitter aios1...
     """
     # This must happen before the next line imports numpy.
     os.environ.update(ONE_THREAD)
@@ -209,7 +216,7 @@ def join(
         folder=kept,
         ray_folder=ray_folder or short_folder(kept),
         log_file=log_file or kept / "ray.log",
-        data=data.origin(),
+        data=use.origin(checked(parse_data)(data), reading),
         policy=Policy(chain, limit, allowed, checked(consent.consent)()),
         source=consent.source(chain, kept),
         rpc_url=url,

@@ -1,4 +1,4 @@
-"""Options of `aios worker join` that say with which data it trains."""
+"""Options that say how a table becomes the rows of a contributor or examiner."""
 
 from dataclasses import dataclass
 from pathlib import Path
@@ -6,15 +6,24 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.session import current
+from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.codec.cid import parse_cid
 from p2p_aios.units import Cid
 
 if TYPE_CHECKING:
     from compute.contributor.data_origin import DataOrigin
 
-_PANEL = "If your data is a dataset of `aios pump in`"
+_PANEL = "If your data is a table or a dataset"
+DataOption = Annotated[
+    str,
+    typer.Option(
+        metavar="FILE|DATASET|CID",
+        help="Your data: a table such as CSV, Excel or Parquet, an .npz file with x (rows × "
+        "columns) and y (class numbers), the folder of a dataset, or a dataset on the storage "
+        "network.",
+    ),
+]
 
 
 def parse_data(text: str) -> Path | Cid:
@@ -27,14 +36,6 @@ def parse_data(text: str) -> Path | Cid:
 class DataOptions:
     """The values of these options."""
 
-    data: Annotated[
-        str,
-        typer.Option(
-            metavar="FILE|DATASET|CID",
-            help="Your data: an .npz file with x (rows × columns) and y (class numbers), the "
-            "folder of a dataset, or a dataset on the storage network.",
-        ),
-    ]
     label: Annotated[
         str,
         typer.Option(metavar="COLUMN", help="Column with the classes.", rich_help_panel=_PANEL),
@@ -74,16 +75,19 @@ class DataOptions:
         ),
     ] = None
 
-    def origin(self) -> "DataOrigin":
-        """Raises as `parse_data`."""
+    def origin(self, place: Path | Cid, reading: TableReading) -> "DataOrigin":
+        """Raises Invalid(`table_option_wrong`)."""
         from compute.contributor.data_origin import DataOrigin
         from compute.contributor.row_memory import default_limit
         from compute.contributor.tables import TableUse
 
         use = TableUse(
-            self.table, self.label, tuple(self.left_out or ()), tuple(self.classes or ())
+            self.table or reading.sheet,
+            self.label,
+            tuple(self.left_out or ()),
+            tuple(self.classes or ()),
         )
-        place, bytes_max = checked(parse_data)(self.data), default_limit()
+        bytes_max = default_limit()
         if self.memory is not None:
             bytes_max = self.memory << 30
-        return DataOrigin(place, use, current().rpc, current().token, bytes_max)
+        return DataOrigin(place, use, current().rpc, current().token, bytes_max, reading.options())

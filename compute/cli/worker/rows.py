@@ -11,6 +11,7 @@ from typing import Annotated
 import trio
 import typer
 
+from compute.cli.worker.data_options import DataOptions
 from compute.cli.worker.logs import log_to_stderr
 from p2p_aios.cli.shell.arguments import (
     IdArgument,
@@ -23,6 +24,7 @@ from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.signing import Signing, submit
+from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.system.threads import ONE_THREAD
 from p2p_aios.types.rows import SLICES_MAX, OfferRows, RowShape, WithdrawRows
@@ -40,9 +42,15 @@ RowsFolder = Annotated[
 def offer_rows(
     data: Annotated[
         Path,
-        typer.Argument(metavar="DATA.npz", help="Rows: x (rows × columns) and y (class numbers)."),
+        typer.Argument(
+            metavar="DATA",
+            help="A table, a dataset, or an .npz file with x (rows × columns) and y (class "
+            "numbers).",
+        ),
     ],
     signing: Signing,
+    use: DataOptions,
+    reading: TableReading,
     rows: Annotated[int, typer.Option(min=1, help="Rows of a slice. Each round needs one.")] = 60,
     slices: Annotated[
         int | None,
@@ -70,14 +78,15 @@ def offer_rows(
 
     \b
     aios worker offer-rows secret.npz --rows 60 --price 1 --key carol
+    aios worker offer-rows secret.csv --label income --key carol
     """
+    from compute.contributor.data_origin import load_data
     from compute.contributor.enrolment import default_folder
-    from compute.contributor.local_data import load_local_data
     from compute.contributor.slices import OFFERED, SliceStore, divide_rows
 
     paid, locked = checked(parse_amount)(price), checked(parse_amount)(bond)
     key = signing.unlock()
-    known = load_local_data(data)
+    known = trio.run(load_data, use.origin(data, reading), key)
     blobs = divide_rows(known, rows, slices)
     # The rows must be safe before the chain expects them.
     store = SliceStore((folder or default_folder(current().home, key.address)) / OFFERED)

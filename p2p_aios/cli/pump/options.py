@@ -2,7 +2,7 @@
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from enum import StrEnum
 from pathlib import Path
 from typing import Annotated, Any, Final
@@ -10,6 +10,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from p2p_aios.cli.pump.secrets import hash_key
+from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_toml, shown_name
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.outlet import IfExists, OutletOrder
@@ -88,10 +89,6 @@ class Choice:
         list[str] | None,
         typer.Option(metavar="COLUMN", help="Divide the rows by this column. Repeat it for more."),
     ] = None
-    text: Annotated[
-        list[str] | None,
-        typer.Option(metavar="COLUMN", help="Read this column as text. Repeat it for more."),
-    ] = None
     since: Annotated[
         str,
         typer.Option(
@@ -134,15 +131,16 @@ class Choice:
         DatasetContent.ALL
     )
 
-    def order(self, source: str, selection: Selection) -> PumpOrder:
-        """Raises Invalid(`hash_key_wrong`)."""
+    def order(self, source: str, selection: Selection, reading: TableReading) -> PumpOrder:
+        """Raises Invalid: `hash_key_wrong`, `table_option_wrong`."""
+        options = reading.options()
         return PumpOrder(
             source,
             self.query,
             include=tuple(selection.include or ()),
             exclude=tuple(selection.exclude or ()),
             key=tuple(self.split_by or ()),
-            text=tuple(self.text or ()),
+            text=options.text,
             part_rows=self.part_rows,
             drop=tuple(self.drop or ()),
             hashed=tuple(self.hash or ()),
@@ -153,6 +151,7 @@ class Choice:
             is_remote=self.network or self.days is not None,
             kept_minutes=math.ceil((self.days or 0) * MINUTES_PER_DAY),
             content=self.content.value,
+            reading=replace(options, text=()),
         )
 
 

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from p2p_aios.cli.shell.arguments import ask_secret, read_first_line
-from p2p_aios.pump.places import DataPlace, parse_place
+from p2p_aios.pump.places import DataPlace, parse_place, parse_source
 
 SecretOption = Annotated[
     Path | None,
@@ -22,7 +22,12 @@ AskOption = Annotated[
 
 
 def open_place(
-    text: str, file: Path | None, is_asked: bool, variable: str = "AIOS_DATABASE_PASSWORD"
+    text: str,
+    file: Path | None,
+    is_asked: bool,
+    variable: str = "AIOS_DATABASE_PASSWORD",
+    *,
+    is_source: bool = False,
 ) -> DataPlace:
     """The place that an address names, with its password.
 
@@ -31,7 +36,7 @@ def open_place(
 
     Raises as `parse_place`, `read_first_line` and `ask_secret`.
     """
-    place = parse_place(text)
+    place = parse_source(text) if is_source else parse_place(text)
     if file is not None:
         return replace(place, secret=read_first_line(file))
     given = os.environ.get(variable, "")

@@ -19,7 +19,7 @@ _SEPARATORS: Final = {"tab": "\t", "\\t": "\t", "space": " "}
 
 def _option(*flags: str, **settings: Any) -> Any:
     return typer.Option(
-        *flags, show_default=False, rich_help_panel="If a file is not read as it should", **settings
+        *flags, show_default=False, rich_help_panel="How to read a table", **settings
     )
 
 
@@ -60,7 +60,7 @@ class TableReading:
         _option(metavar="WORD", help="This stands for a missing value. Repeat it for more."),
     ] = None
 
-    def options(self, *, exact: bool = False) -> TableOptions:
+    def options(self) -> TableOptions:
         """Raises Invalid(`table_option_wrong`)."""
         return TableOptions(
             separator=_SEPARATORS.get(self.separator, self.separator),
@@ -77,5 +77,4 @@ class TableReading:
             quotes=self.quotes,
             text=tuple(self.text or ()),
             missing=tuple(self.missing or ()),
-            exact=exact,
         )

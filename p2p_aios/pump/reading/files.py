@@ -1,5 +1,6 @@
 """Reads a file with one table, through the reader that training uses too (`tables.parts`)."""
 
+import logging
 from collections.abc import Iterator
 from pathlib import Path
 
@@ -11,6 +12,8 @@ from p2p_aios.pump.reading.fitting import file_table, fingerprint
 from p2p_aios.tables.formats import unpacked_name
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.parts import open_parts
+
+log = logging.getLogger(__name__)
 
 
 class FileSource:
@@ -24,20 +27,27 @@ class FileSource:
         self.state = fingerprint(path)
         opened = open_parts(path, options)
         self._parts, self._file = opened.parts, opened.file
-        self.dialect, self.notes = opened.form, opened.notes
+        self.dialect = opened.form
         self.tables = (file_table(unpacked_name(path.name), self._parts.schema),)
-        unused = {"parquet": (options.text, options.names), "jsonl": (options.names,)}
-        if any(unused.get(self.dialect, ())):
+        is_typed = self.dialect == "parquet" and options != TableOptions(sheet=options.sheet)
+        if is_typed or (self.dialect == "jsonl" and options.names):
             self.close()
             raise Invalid(
                 "pump_option_unfit",
-                "--text is not for Parquet, and --names neither for Parquet nor for JSON Lines",
+                "options such as --text are not for Parquet, and --names is not for JSON Lines",
             )
+        for note in opened.notes:
+            log.warning("%s", note)
 
-    @property
-    def is_shared(self) -> bool:
-        """Whether other machines can read parts of it."""
-        return not self._file.is_copy
+    def __getstate__(self) -> object:
+        """For other machines. Raises Invalid(`pump_option_unfit`)."""
+        if self._file.is_copy:
+            raise Invalid(
+                "pump_option_unfit",
+                "only this machine can read a file that is compressed or not in UTF-8: go on with "
+                "`aios pump resume`, without --ray",
+            )
+        return self.__dict__
 
     @property
     def is_protected(self) -> bool:
