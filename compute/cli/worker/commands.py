@@ -173,10 +173,7 @@ def join(
     fee_max: Annotated[str, typer.Option(help="Highest fee of one transaction, in AIOS.")] = "0.1",
     passphrase_file: PassphraseOption = None,
     ray_folder: RayFolder = None,
-    log_file: CapacityOption = Annotated[
-    int, typer.Option(min=1, max=64, help="Number of jobs at the same time.")
-]
-LogFile = None,
+    log_file: LogFile = None,
     as_json: JsonOption = False,
 ) -> None:
     """Contribute data and computing power, until you press Ctrl-C.
