@@ -9,13 +9,15 @@
     )
 
 Execution, admission, mempool, genesis, the audit of the supply, RPC and SDK use these definitions.
-ARCHITECTURE.md has a page "Add a chapter". All functions are deterministic.
+ARCHITECTURE.md has the sections "Add a chapter" and "Change a chapter". All functions are
+deterministic.
 """
 
 from collections.abc import Callable
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
+from p2p_aios.codec.versions import FIRST_SCHEMA
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.query import Query
 from p2p_aios.ledger.state import State
@@ -78,6 +80,10 @@ class Rule(Generic[A]):
     priority: int = 1
     """How many times its fee counts when transactions compete for space in a block. More than 1
     for work that is lost if it is included too late."""
+    began: Callable[[State, A], int | None] | None = None
+    """For an action that continues something, such as a task: the version of the chapter under
+    which this began, or None if it does not exist. The rule of that version then decides, except
+    for `stores`, `weight` and `priority`."""
 
 
 def _do_nothing(_: Any) -> None:
@@ -103,8 +109,8 @@ class Chapter:
     find the result in `BlockContext.params`. An edition without parameters replaces nothing. Only
     fields in `params.ADJUSTABLE` can be replaced, and each of them by one chapter only."""
     first_records: Callable[[State], None] = _do_nothing
-    """Writes the records that the rules expect. Called at genesis, or in the first block with this
-    version. A new version may change the records of the previous one here."""
+    """Writes all records that the rules expect, in a state without this chapter: at genesis, or in
+    the first block after its adoption."""
     begin_block: Callable[[Environment], None] = _do_nothing
     """Called before the transactions of each block."""
     end_block: Callable[[Environment], None] = _do_nothing
@@ -112,3 +118,9 @@ class Chapter:
     """Called in the last block of an epoch, after `end_block` of all chapters."""
     queries: tuple[Query[Any, Any], ...] = ()
     """What clients can read from the state of this chapter."""
+    upgrade: Callable[[Environment], None] | None = None
+    """Turns a state of the previous version into one of this version, before `begin_block` of its
+    first block. It must fit into one block, and cannot list records. Without it, the state stays as
+    it is, unless this version has `first_records` of its own, which then run in its place."""
+    schema: int = FIRST_SCHEMA
+    """The newest schema version (`codec.versions`) that its actions and parameters may use."""

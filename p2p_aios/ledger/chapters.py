@@ -15,3 +15,9 @@ from p2p_aios.ledger.storage.chapter import STORAGE
 
 CHAPTERS: Final = (REGISTRY, ORACLE_CHAPTER, MONEY, COMPUTE, PROVENANCE, LEARNING, STORAGE, SCORES)
 RULEBOOK: Final = Rulebook(ACTIVATION, CHAPTERS)
+FIRST_EDITIONS: Final = tuple(
+    edition
+    for edition in RULEBOOK.newest
+    if edition.chapter != ORACLE_CHAPTER.name and RULEBOOK.chapter(edition) is not ACTIVATION
+)
+"""What a new chain follows: the newest rules. The oracle is left out: it needs a schedule."""

@@ -1,7 +1,7 @@
 """Executes a block: takes its context and transactions, returns writes, receipts and events.
 
-1. Begin: in the first block of an epoch, adopted chapters become active. Then `begin_block` of each
-   chapter runs.
+1. Begin: in the first block of an epoch, adopted editions become active, and their first records
+   or upgrade steps are written. Then `begin_block` of each chapter runs.
 2. Each transaction: the sender pays the fee, and the nonce increases. Then the rule of the action
    runs. If the action fails, only fee and nonce have changed.
 3. End: the fees go to the pool. `end_block` of each chapter runs, and in the last block of an epoch
@@ -139,12 +139,13 @@ def _begin_block(
         raise Invalid("height_wrong", f"height {context.height} does not follow {chain.height}")
     if context.epoch != epoch_of(context.height, context.params):
         raise Invalid("epoch_wrong", f"height {context.height} is not in epoch {context.epoch}")
+    changes = []
     if is_epoch_start(context.height, context.params):
-        is_sound = partial(rulebook.is_sound, genesis=context.params)
-        for edition in activate_due(env, is_sound):
-            rulebook.chapter(edition).first_records(env.state)
+        changes = activate_due(env, partial(rulebook.complete, genesis=context.params))
     rules = rulebook.rules(env.state)
     env.context = replace(context, params=rules.params(context.params))
+    for before, edition in changes:
+        rulebook.upgrade(env, before, edition)
     for chapter in rules.chapters:
         chapter.begin_block(env)
     return env, rules

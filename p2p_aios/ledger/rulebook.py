@@ -2,30 +2,35 @@
 
 The state says which editions of them the chain uses (`activation`), and the rulebook finds their
 rules. A rulebook may contain more chapters than the chain uses. It may also contain several
-versions of a chapter, so that old blocks can be executed again.
+versions of a chapter, so that old blocks can be executed again (`succession`).
 """
 
 from collections import Counter
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import fields, replace
 from functools import lru_cache
-from typing import Any, Final
+from typing import Any, Final, TypeVar
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.tagged import Vocabulary
+from p2p_aios.codec.versions import FIRST_SCHEMA, version_of
 from p2p_aios.errors import Invalid, Outdated, invariant
 from p2p_aios.ledger.activation.records import ACTIVE
 from p2p_aios.ledger.bounds import check_params
 from p2p_aios.ledger.chapter import Chapter, Rule
+from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.inclusion import fee_of, weight_of
 from p2p_aios.ledger.query import Query
 from p2p_aios.ledger.state import State
+from p2p_aios.ledger.succession import Succession
 from p2p_aios.ledger.table import Table
 from p2p_aios.params import ADJUSTABLE, Params
 from p2p_aios.types.action import Action
 from p2p_aios.types.activation import Edition
 from p2p_aios.types.transaction import CheckedTransaction
 
+P = TypeVar("P")
+V = TypeVar("V")
 EDITIONS_REMEMBERED: Final = 16
 """Sets of editions whose rules stay in memory. More than one is needed, because blocks of two
 epochs may be executed at the same time."""
@@ -34,22 +39,34 @@ epochs may be executed at the same time."""
 class Rules:
     """The rules for one block."""
 
-    def __init__(self, chapters: tuple[Chapter, ...], adjusted: dict[str, Any]) -> None:
-        self.chapters = chapters
+    def __init__(
+        self, rules: Mapping[Chapter, Iterable[Rule[Any]]], adjusted: dict[str, Any]
+    ) -> None:
+        self.chapters = tuple(rules)
         """In the order of the rulebook."""
         self._adjusted = adjusted
-        self._rules = {rule.action: rule for chapter in chapters for rule in chapter.rules}
+        self._rules = {
+            rule.action: (rule, chapter.schema) for chapter in rules for rule in rules[chapter]
+        }
 
     def find(self, action: Action) -> Rule[Any]:
-        """Raises Invalid(`unknown_action`)."""
-        rule = self._rules.get(type(action))
+        """Raises Invalid(`unknown_action`), also for an action that uses a later addition.
+
+        A node without the addition cannot decode such an action. So both refuse its block.
+        """
+        rule, schema_version = self._rules.get(type(action), (None, FIRST_SCHEMA))
         if rule is None:
             raise Invalid("unknown_action", "no active chapter has this action")
+        if version_of(action) > schema_version:
+            raise Invalid(
+                "unknown_action",
+                "the action uses a field or value of newer rules, which the chain has not adopted",
+            )
         return rule
 
     def weigh(self, transaction: CheckedTransaction) -> int:
         """As `weight_of`. If no chapter has the action, only the bytes count."""
-        rule = self._rules.get(type(transaction.body.action))
+        rule, _ = self._rules.get(type(transaction.body.action), (None, FIRST_SCHEMA))
         return len(transaction.raw) if rule is None else weight_of(rule, transaction)
 
     def params(self, genesis: Params) -> Params:
@@ -64,25 +81,39 @@ class Rulebook:
     """
 
     def __init__(self, kernel: Chapter, chapters: Iterable[Chapter]) -> None:
-        """`kernel` is always active. The state says which of the other `chapters` are."""
-        self._kernel = kernel
+        """`kernel`, or a later version of it, is always active. The state says which of the other
+        `chapters` are."""
+        self._kernel = Edition(kernel.name, kernel.version)
         self.chapters = (kernel, *chapters)
         self._known = {(each.name, each.version): each for each in self.chapters}
-        invariant(len(self._known) == len(self.chapters), "a chapter version is listed twice")
+        self._successions = {
+            name: Succession([chapter for chapter in self.chapters if chapter.name == name])
+            for name, _ in self._known
+        }
         _check_owners(self.chapters)
-        self.queries: tuple[Query[Any, Any], ...] = tuple(
-            query for chapter in self.chapters for query in chapter.queries
+        self.newest = tuple(
+            Edition(name, succession.versions[-1].version)
+            for name, succession in sorted(self._successions.items())
         )
-        """What clients can read."""
+        """The last version of each chapter, without parameters, ascending by name."""
+        self.queries: tuple[Query[Any, Any], ...] = tuple(
+            query for succession in self._successions.values() for query in succession.queries()
+        )
+        """What clients can read. Each follows the active version of its chapter."""
+        following = {query.name: query for query in self.queries}
+        self._following = {
+            query: following[query.name] for chapter in self.chapters for query in chapter.queries
+        }
         self.tables: dict[bytes, Table[Any]] = {
             table.prefix: table for chapter in self.chapters for table in chapter.tables
         }
-        """Tables by prefix."""
-        rules = [rule for chapter in self.chapters for rule in chapter.rules]
-        self._latest = {rule.action: rule for rule in rules}
-        self._priorities = {rule.action: rule.priority for rule in rules}
+        """Tables by prefix. A prefix has the same record type in all versions."""
+        self._versions: dict[type, dict[tuple[str, int], Rule[Any]]] = {}
+        for edition, chapter in self._known.items():
+            for rule in chapter.rules:
+                self._versions.setdefault(rule.action, {})[edition] = rule
         events = {event for chapter in self.chapters for event in chapter.events}
-        self.vocabulary = Vocabulary((*self._latest, *events))
+        self.vocabulary = Vocabulary((*self._versions, *events))
         self._select = lru_cache(EDITIONS_REMEMBERED)(self._find)
 
     def rules(self, state: State) -> Rules:
@@ -91,6 +122,10 @@ class Rulebook:
         Raises Outdated if the chain uses an edition that this program does not contain.
         """
         return self._select(state.require(ACTIVE).editions)
+
+    def query(self, query: Query[P, V]) -> Query[P, V]:
+        """The query that answers in place of `query`: as the version that the state follows."""
+        return self._following.get(query, query)
 
     def chapter(self, edition: Edition) -> Chapter:
         """The chapter with the rules of an edition. Raises Outdated if there is none."""
@@ -111,11 +146,29 @@ class Rulebook:
         try:
             if chapter.adjusts_genesis:
                 check_params(replace(genesis, **self._adjustments(edition)))
-            else:
-                schema.decode(chapter.parameters, edition.parameters)
+                if not edition.parameters:
+                    return True
+            parameters: Any = schema.decode(chapter.parameters, edition.parameters)
         except Invalid:
             return False
-        return True
+        return version_of(parameters) <= chapter.schema
+
+    def complete(self, adopted: Edition, before: Edition | None, genesis: Params) -> Edition | None:
+        """The edition that follows `before`. None if its chapter refuses its parameters.
+
+        A new version that names no parameters keeps those that the chain has. Raises Outdated.
+        """
+        has_parameters = self.chapter(adopted).parameters is not None
+        if before and before.version != adopted.version and has_parameters:
+            adopted = replace(adopted, parameters=adopted.parameters or before.parameters)
+        return adopted if self.is_sound(adopted, genesis) else None
+
+    def upgrade(self, env: Environment, before: Edition | None, edition: Edition) -> None:
+        """Prepare the state for an edition: the first records, or each step from `before` on."""
+        if before is None and edition.chapter == self._kernel.chapter:
+            before = self._kernel
+        reached = None if before is None else before.version
+        self._successions[edition.chapter].upgrade(env, reached, edition.version)
 
     def current_params(self, genesis: Params, editions: Iterable[Edition]) -> Params:
         """The parameters of a chain with these active editions, for clients.
@@ -128,26 +181,55 @@ class Rulebook:
                 adjusted |= self._adjustments(edition)
         return replace(genesis, **adjusted)
 
-    def fee_min(self, params: Params, size_bytes: int, action: Action | None = None) -> int:
-        """Minimum fee of a transaction with this size and action."""
-        rule = self._latest.get(type(action))
-        more = 0 if rule is None else rule.weight(action) + rule.stores(params, action)
+    def fee_min(
+        self,
+        params: Params,
+        size_bytes: int,
+        action: Action | None = None,
+        editions: Iterable[Edition] = (),
+    ) -> int:
+        """Minimum fee of a transaction with this size and action.
+
+        editions: those that the chain follows, or will follow while the transaction waits. If none
+        of them has the action, the fee is enough for every version that this program contains.
+        """
+        versions = self._versions.get(type(action), {})
+        named = [(edition.chapter, edition.version) for edition in editions]
+        rules = [versions[name] for name in named if name in versions] or versions.values()
+        more = max((rule.weight(action) + rule.stores(params, action) for rule in rules), default=0)
         return fee_of(params, size_bytes + more)
 
-    def least_fee(self, params: Params, transaction: CheckedTransaction) -> int:
-        """Minimum fee of this transaction."""
-        return self.fee_min(params, len(transaction.raw), transaction.body.action)
+    def least_fee(
+        self, params: Params, transaction: CheckedTransaction, editions: Iterable[Edition] = ()
+    ) -> int:
+        """Minimum fee of this transaction, as `fee_min`."""
+        return self.fee_min(params, len(transaction.raw), transaction.body.action, editions)
+
+    def has_one_fee(self, action: Action) -> bool:
+        """Whether the fee of the action is the same in all versions of its chapter."""
+        rules = self._versions.get(type(action), {}).values()
+        return len({(rule.weight, rule.stores) for rule in rules}) <= 1
 
     def priority(self, action: Action) -> int:
-        """How many times the fee counts when transactions compete for space in a block."""
-        return self._priorities.get(type(action), 1)
+        """How many times the fee counts when transactions compete for space in a block.
+
+        Nodes need not agree on it. It is the highest of all versions.
+        """
+        rules = self._versions.get(type(action), {}).values()
+        return max((rule.priority for rule in rules), default=1)
 
     def _find(self, editions: tuple[Edition, ...]) -> Rules:
-        active = {self._kernel, *map(self.chapter, editions)}
+        by_name = {edition.chapter: edition for edition in (self._kernel, *editions)}
+        active = set(map(self.chapter, by_name.values()))
         adjusted: dict[str, Any] = {}
         for edition in editions:
             adjusted |= self._adjustments(edition)
-        return Rules(tuple(chapter for chapter in self.chapters if chapter in active), adjusted)
+        rules = {
+            chapter: self._successions[chapter.name].rules(chapter.version)
+            for chapter in self.chapters
+            if chapter in active
+        }
+        return Rules(rules, adjusted)
 
     def _adjustments(self, edition: Edition) -> dict[str, Any]:
         """Genesis parameters that an edition replaces. Raises Invalid as `schema.decode`."""

@@ -3,6 +3,7 @@
 The nonce is always the next free one of the account, after those of waiting transactions.
 """
 
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
@@ -25,6 +26,8 @@ LIFETIME_BLOCKS: Final = 240
 UNWRITTEN_BYTES: Final = 3072
 """More than the weight of a contributor's commitment, reveal or receipt. The fee of such a
 transaction is calculated from this, before the transaction exists."""
+Tariff = Callable[[Params, int, Action], int]
+"""The minimum fee for a size in bytes and an action: `Rulebook.fee_min`."""
 
 
 def lifetime(params: Params) -> int:
@@ -47,11 +50,12 @@ def sign_action(
     expires: Height,
     fee: Amount | None = None,
     salt: int = 0,
+    tariff: Tariff = RULEBOOK.fee_min,
 ) -> CheckedTransaction:
     """A signed transaction. If no fee is given, it has the minimum fee."""
     free = Amount(0)
     body = TransactionBody(chain_id, key.public_key, nonce, fee or free, expires, action, salt)
-    return sign_transaction(key, _with_least_fee(params, body) if fee is None else body)
+    return sign_transaction(key, _with_least_fee(params, body, tariff) if fee is None else body)
 
 
 def choose_terms(
@@ -63,13 +67,13 @@ def choose_terms(
         return replace(terms, fee=Amount(RULEBOOK.fee_min(params, UNWRITTEN_BYTES)))
     anybody = PublicKey(bytes(33))
     body = TransactionBody(chain_id, anybody, nonce, terms.fee, terms.expires, action)
-    return replace(terms, fee=_with_least_fee(params, body).fee)
+    return replace(terms, fee=_with_least_fee(params, body, RULEBOOK.fee_min).fee)
 
 
-def _with_least_fee(params: Params, body: TransactionBody) -> TransactionBody:
+def _with_least_fee(params: Params, body: TransactionBody, tariff: Tariff) -> TransactionBody:
     while True:
         size = len(schema.encode(Transaction(body, Signature(bytes(64)))))
-        least = Amount(RULEBOOK.fee_min(params, size, body.action))
+        least = Amount(tariff(params, size, body.action))
         # The encoding of a larger fee may take more bytes, which cost more. So try again: this ends
         # after one or two steps.
         if body.fee >= least:

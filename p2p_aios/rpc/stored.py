@@ -63,6 +63,7 @@ class StoredBackend:
     ) -> None:
         """histories: None if this node keeps no index of accounts."""
         self._snapshot = snapshot
+        self._rulebook = rulebook
         self._vocabulary = rulebook.vocabulary
         self._node = node
         self.histories = histories
@@ -133,6 +134,7 @@ class StoredBackend:
         return TransactionStatus(id, state, signed, None, None, undecided.replaced_by)
 
     async def read(self, query: Query[P, V], asked: P, height: Height | None = None) -> V | None:
+        query = self._rulebook.query(query)
         if height is None:
             with self._snapshot() as snapshot:
                 found = query.answer(FinalizedState(snapshot), self._params, asked)

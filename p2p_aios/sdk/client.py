@@ -138,7 +138,9 @@ class Client:
             if trusted is None
             else CheckingReader(self._calls, trusted, self._origin)
         )
-        self._transactions = Transactions(self._calls, self._origin, self._reader, outboxes)
+        self._transactions = Transactions(
+            self._calls, self._origin, self._reader, outboxes, rulebook
+        )
         self._blobs = Blobs(self._calls)
         self._subscriptions = Subscriptions(self._calls, token)
 
@@ -255,7 +257,7 @@ class Client:
 
         Raises the Invalid of the query if nothing is found.
         """
-        return await self._reader.read(query, asked, height)
+        return await self._reader.read(self._rulebook.query(query), asked, height)
 
     async def prove(
         self, query: Query[P, V], asked: P, height: Height | None = None
@@ -264,7 +266,7 @@ class Client:
 
         Raises Invalid(`nothing_trusted`) if the client was opened without `checked`.
         """
-        return await self._reader.prove(query, asked, height)
+        return await self._reader.prove(self._rulebook.query(query), asked, height)
 
     async def record(
         self,

@@ -2,7 +2,7 @@
 
 import random
 import secrets
-from collections.abc import AsyncIterator, Callable, Sequence
+from collections.abc import AsyncIterator, Awaitable, Callable, Sequence
 from contextlib import asynccontextmanager
 from pathlib import Path
 from typing import Final, Protocol
@@ -11,8 +11,9 @@ import trio
 
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.money.queries import AccountView
-from p2p_aios.ledger.terms import expiry, sign_action
+from p2p_aios.ledger.terms import Tariff, expiry, sign_action
 from p2p_aios.mempool.entrance import replacement_fee
 from p2p_aios.sdk.outbox import SENT_MAX, Outbox, Sent, outbox_file
 from p2p_aios.types.action import Action
@@ -53,8 +54,18 @@ class Sender:
     except in `replace`.
     """
 
-    def __init__(self, node: SenderNode, key: KeyPair, folder: Path | None = None) -> None:
-        """Programs that use the same `folder` take turns. See `sdk.outbox`."""
+    def __init__(
+        self,
+        node: SenderNode,
+        key: KeyPair,
+        folder: Path | None = None,
+        find_tariff: Callable[[Action], Awaitable[Tariff]] | None = None,
+    ) -> None:
+        """Programs that use the same `folder` take turns. See `sdk.outbox`.
+
+        Without `find_tariff`, the fee is enough for every version of the rules.
+        """
+        self._find_tariff = find_tariff
         self._node = node
         self._key = key
         self._folder = folder
@@ -216,6 +227,9 @@ class Sender:
 
     async def _sign_at(self, nonce: int, action: Action, fee: Amount | None) -> CheckedTransaction:
         chain_id, genesis = await self._node.chain()
+        tariff: Tariff = RULEBOOK.fee_min
+        if fee is None and self._find_tariff is not None:
+            tariff = await self._find_tariff(action)
         return sign_action(
             self._key,
             chain_id,
@@ -226,6 +240,7 @@ class Sender:
             fee=fee,
             # Two programs may want the same payment at the same time.
             salt=secrets.randbelow(SALT_MAX),
+            tariff=tariff,
         )
 
     async def _next_nonce(self, sent: Sent) -> int:

@@ -2,6 +2,7 @@
 
 from collections import OrderedDict
 from collections.abc import Awaitable, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -10,11 +11,17 @@ import trio
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair, address_of
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.ledger.activation.queries import list_chapters
+from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.money.queries import AccountView
+from p2p_aios.ledger.query import NoParameters
+from p2p_aios.ledger.rulebook import Rulebook
+from p2p_aios.ledger.terms import Tariff
 from p2p_aios.sdk.calls import Calls
 from p2p_aios.sdk.origin import Origin
 from p2p_aios.sdk.reading import ChainReader
 from p2p_aios.sdk.sender import Sender
+from p2p_aios.types.action import Action
 from p2p_aios.types.genesis import Genesis
 from p2p_aios.types.receipt import SUCCESS
 from p2p_aios.types.transaction import Transaction
@@ -38,13 +45,19 @@ class Transactions:
     """The methods `tx.*`, and one sender for each account for which the client signs."""
 
     def __init__(
-        self, calls: Calls, origin: Origin, reader: ChainReader, outboxes: Path | None
+        self,
+        calls: Calls,
+        origin: Origin,
+        reader: ChainReader,
+        outboxes: Path | None,
+        rulebook: Rulebook = RULEBOOK,
     ) -> None:
         """outboxes: see `sdk.outbox`."""
         self._calls = calls
         self._origin = origin
         self._reader = reader
         self._outboxes = outboxes
+        self._rulebook = rulebook
         self._senders: dict[Address, Sender] = {}
         self._sent: OrderedDict[Hash, bytes] = OrderedDict()
 
@@ -149,7 +162,18 @@ class Transactions:
         """The sender for the account of `key`. It counts the nonces of this account."""
         if len(self._senders) >= SENDERS_MAX:
             self._senders.pop(next(iter(self._senders)))
-        return self._senders.setdefault(key.address, Sender(self, key, self._outboxes))
+        return self._senders.setdefault(
+            key.address, Sender(self, key, self._outboxes, self._find_tariff)
+        )
+
+    async def _find_tariff(self, action: Action) -> Tariff:
+        """The fees of the active rules, and of adopted ones that begin with the next epoch."""
+        if self._rulebook.has_one_fee(action):
+            return self._rulebook.fee_min
+        chapters = await self._reader.read(list_chapters, NoParameters(), None)
+        soon = [dated for dated in chapters.coming if dated.epoch < chapters.epoch_min]
+        editions = [dated.edition for dated in (*chapters.active, *soon)]
+        return partial(self._rulebook.fee_min, editions=editions)
 
 
 def require_success(status: TransactionStatus) -> None:

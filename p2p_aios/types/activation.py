@@ -38,7 +38,7 @@ FOUNDING: Final = tuple(
     Edition(name, 1)
     for name in ("compute", "datasets", "learning", "money", "registry", "scores", "storage")
 )
-"""The chapters that a new chain follows from its first block on."""
+"""The chapters of a genesis that names none. New chains name `ledger.chapters.FIRST_EDITIONS`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -111,7 +111,7 @@ def adopt(
         typer.Option(
             metavar="HEX|FILE",
             help="Parameters: a file with JSON, or encoded as bytes or in hexadecimal. Default: "
-            "none.",
+            "for a new version those of the chain, otherwise none.",
         ),
     ] = "",
 ) -> None:
@@ -128,7 +128,7 @@ def adopt(
     key = signing.unlock()
     chapters, params = ask(_read_chapters)
     vote = AdoptChapter(edition, choose_epoch(chapters, edition, epoch))
-    if (objection := _objection(edition, params)) is not None:
+    if (objection := _objection(edition, chapters, params)) is not None:
         print(f"warning: {objection}", file=sys.stderr)
     if signing.fee is None and is_free_vote(chapters, key.address):
         signing = replace(signing, fee=0)
@@ -168,7 +168,7 @@ def _is_known(edition: Edition) -> bool:
     return True
 
 
-def _objection(edition: Edition, params: Params) -> str | None:
+def _objection(edition: Edition, chapters: ChaptersView, params: Params) -> str | None:
     """Why the vote may be a mistake."""
     called = f"version {edition.version} of the chapter {edition.chapter!r}"
     if not _is_known(edition):
@@ -176,7 +176,8 @@ def _objection(edition: Edition, params: Params) -> str | None:
             f"this program does not know {called}. A node that does not know it stops when the "
             "chain begins to follow it: install a version of AIOS that does"
         )
-    if not RULEBOOK.is_sound(edition, params):
+    active = {dated.edition.chapter: dated.edition for dated in chapters.active}
+    if RULEBOOK.complete(edition, active.get(edition.chapter), params) is None:
         return f"{called} refuses these parameters. The chain will never follow it with them"
     return None
 

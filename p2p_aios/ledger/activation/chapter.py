@@ -93,34 +93,37 @@ def vote_for_chapter(env: Environment, sender: Address, vote: AdoptChapter) -> N
     env.events.append(ChapterAdopted(vote.edition, vote.epoch))
 
 
-def activate_due(env: Environment, is_sound: Callable[[Edition], bool]) -> tuple[Edition, ...]:
+def activate_due(
+    env: Environment, complete: Callable[[Edition, Edition | None], Edition | None]
+) -> list[tuple[Edition | None, Edition]]:
     """In the first block of an epoch, activate the editions that were adopted for it.
 
-    Returns those with a new version. The others have only new parameters.
+    Returns the previous and the new edition of each chapter that has changed.
 
-    is_sound: whether the chapter accepts the parameters of an edition. If not, the edition is
-    dropped. Every node that contains the chapter gets the same answer.
+    complete: gives an adopted edition its final parameters, after the previous edition. None if its
+    chapter refuses them: then the edition is dropped. Every node that contains the chapter gets the
+    same answer.
     """
     active = env.state.require(ACTIVE)
     due = [vote.edition for vote in active.coming if vote.epoch <= env.context.epoch]
     if not due:
-        return ()
-    before = {dated.edition.chapter: dated for dated in active.active}
-    sound = [edition for edition in due if is_sound(edition)]
-    after = before | {each.chapter: DatedEdition(each, env.context.epoch) for each in sound}
-    followed = tuple(after[name] for name in sorted(after))
+        return []
+    followed = {dated.edition.chapter: dated for dated in active.active}
+    previous = {edition.chapter: edition for edition in active.editions}
+    changes = []
+    for adopted in due:
+        before = previous.get(adopted.chapter)
+        edition = complete(adopted, before)
+        if edition is None:
+            env.events.append(ChapterDropped(adopted))
+            continue
+        followed[edition.chapter] = DatedEdition(edition, env.context.epoch)
+        changes.append((before, edition))
+        env.events.append(ChapterActivated(edition))
     coming = tuple(vote for vote in active.coming if vote.epoch > env.context.epoch)
-    env.state.put(ACTIVE, b"", replace(active, active=followed, coming=coming))
-    for edition in due:
-        env.events.append(
-            ChapterActivated(edition) if edition in sound else ChapterDropped(edition)
-        )
-    return tuple(edition for edition in sound if _version(before, edition) != edition.version)
-
-
-def _version(followed: dict[str, DatedEdition], edition: Edition) -> int | None:
-    known = followed.get(edition.chapter)
-    return None if known is None else known.edition.version
+    ordered = tuple(followed[name] for name in sorted(followed))
+    env.state.put(ACTIVE, b"", replace(active, active=ordered, coming=coming))
+    return changes
 
 
 def _is_free(here: Situation, sender: Address, vote: AdoptChapter) -> bool:

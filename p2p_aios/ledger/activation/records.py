@@ -29,6 +29,12 @@ class ActiveChapters:
 P = TypeVar("P")
 
 
+def active_version(state: State, chapter: str) -> int | None:
+    """The version of a chapter that the chain follows. None if it follows none."""
+    editions = state.require(ACTIVE).editions
+    return next((edition.version for edition in editions if edition.chapter == chapter), None)
+
+
 def read_parameters(state: State, chapter: str, kind: type[P]) -> P:
     """The parameters of a chapter's active edition. They were checked when it became active."""
     edition = next(each for each in state.require(ACTIVE).editions if each.chapter == chapter)

@@ -90,6 +90,13 @@ ROW_OFFER_BYTES: Final = 256
 """Most bytes that an offer of test rows adds to the state."""
 SEAT_BYTES: Final = 128
 """Bytes that each seat adds. The senders of commits, reveals and attestations pay for those."""
+RoundStep = CommitUpdate | RevealUpdate | RevealRows | InspectUpdates | SealResult | AttestRound
+
+
+def task_version(state: State, action: RoundStep) -> int | None:
+    """The version of this chapter under which the action's task began."""
+    task = state.get(TASKS, action.task)
+    return None if task is None else task.version
 
 
 def _first_records(state: State) -> None:
@@ -166,12 +173,7 @@ def _is_free_attestation(here: Situation, sender: Address, action: AttestRound) 
     return True
 
 
-def _require_reached(
-    state: State,
-    sender: Address,
-    action: CommitUpdate | RevealUpdate | RevealRows | InspectUpdates | SealResult | AttestRound,
-    phase: RoundPhase,
-) -> None:
+def _require_reached(state: State, sender: Address, action: RoundStep, phase: RoundPhase) -> None:
     """Check that the round has reached `phase`, and that the sender may take part in it.
 
     Raises Unavailable: `unknown_task`, `round_not_yet`; Invalid: `unknown_round`, `not_seated`,
@@ -212,6 +214,7 @@ LEARNING: Final = Chapter(
         Rule(
             CommitUpdate,
             commit_update,
+            began=task_version,
             check=_check_commit,
             spends=lambda here, _, commit: here.state.require(TASKS, commit.task).spec.bond,
             priority=32,
@@ -232,6 +235,7 @@ LEARNING: Final = Chapter(
         Rule(
             RevealRows,
             reveal_rows,
+            began=task_version,
             check=_check_rows,
             priority=256,
             weight=weights.always(weights.LARGE_RECORD),
@@ -239,6 +243,7 @@ LEARNING: Final = Chapter(
         Rule(
             RevealUpdate,
             reveal_update,
+            began=task_version,
             check=_check_reveal,
             priority=256,
             weight=weights.always(weights.LARGE_RECORD),
@@ -246,6 +251,7 @@ LEARNING: Final = Chapter(
         Rule(
             InspectUpdates,
             inspect_updates,
+            began=task_version,
             check=_check_inspection,
             is_free=_is_free_inspection,
             weight=lambda action: weights.LARGE_RECORD + weights.SEAT * len(action.verdicts),
@@ -253,6 +259,7 @@ LEARNING: Final = Chapter(
         Rule(
             SealResult,
             seal_result,
+            began=task_version,
             check=_check_seal,
             is_free=_is_free_seal,
             weight=weights.always(weights.LARGE_RECORD),
@@ -260,6 +267,7 @@ LEARNING: Final = Chapter(
         Rule(
             AttestRound,
             attest_round,
+            began=task_version,
             check=_check_attestation,
             is_free=_is_free_attestation,
             weight=lambda action: weights.LARGE_RECORD + weights.SEAT * len(action.result.impacts),

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.learning.reasons import BondState, bond_state, reason_of_seat
 from p2p_aios.ledger.learning.records import (
@@ -24,6 +25,7 @@ from p2p_aios.ledger.query import page, query
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import Count
 from p2p_aios.params import Params
+from p2p_aios.types.activation import Version
 from p2p_aios.types.event import Code
 from p2p_aios.types.learning import Impact, Round, Score, SubmitTask, TaskId, Verdict
 from p2p_aios.types.rows import EXAMINERS_MAX, OfferId
@@ -49,6 +51,8 @@ class TaskView:
     """Score of this model. None before the first settled round."""
     remaining: Amount
     """Coins in escrow: the rest of the budget, and the price of the remaining rounds."""
+    version: Annotated[Version, Since(2)] = 1
+    """The version of the chapter `learning` whose rules the task follows."""
 
 
 Tasks = Annotated[tuple[TaskView, ...], Size(0, PAGE_MAX)]
@@ -257,6 +261,7 @@ def _view_task(state: State, task: LearningTask) -> TaskView:
         model=task.model,
         score=task.score,
         remaining=task.escrow,
+        version=task.version,
     )
 
 

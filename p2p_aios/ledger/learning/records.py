@@ -5,8 +5,10 @@ from enum import IntEnum
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.ledger.schedule import Due
 from p2p_aios.ledger.table import Count, table
+from p2p_aios.types.activation import Version
 from p2p_aios.types.event import Code
 from p2p_aios.types.learning import Round, RoundResult, Score, SubmitTask, TaskId, Verdict
 from p2p_aios.types.rows import EXAMINERS_MAX, OfferId, OfferRows
@@ -112,6 +114,8 @@ class LearningTask:
     """Score of `best`. None before the first settled round."""
     rows: Annotated[tuple[RowShare, ...], Size(0, EXAMINERS_MAX)]
     """Secret test rows that are reserved for the task. Empty if its test rows are public."""
+    version: Annotated[Version, Since(2)] = 1
+    """The version of this chapter under which it was submitted. It keeps these rules to its end."""
 
 
 @dataclass(frozen=True, slots=True)

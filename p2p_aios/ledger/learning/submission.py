@@ -3,6 +3,7 @@
 from dataclasses import replace
 
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.activation.records import active_version
 from p2p_aios.ledger.datasets.registration import check_use, count_use
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.learning.ending import find_round, void_round
@@ -54,6 +55,7 @@ def submit_task(env: Environment, sender: Address, spec: SubmitTask) -> None:
         best=spec.base,
         best_score=None,
         rows=reserve_rows(state, spec),
+        version=active_version(state, "learning") or 1,
     )
     state.put(TASKS, id, task)
     index = state.require(TASK_INDEX)

@@ -19,10 +19,11 @@ import trio
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger.activation.records import ACTIVE
 from p2p_aios.ledger.admission import check_admission
 from p2p_aios.ledger.inclusion import check_fee
 from p2p_aios.ledger.lookup import read_account, read_validator
-from p2p_aios.ledger.state import StateReader
+from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.ledger.terms import expiry, sign_action
 from p2p_aios.mempool.checked import is_sound_unread
 from p2p_aios.mempool.mempool import AddStatus, Mempool
@@ -120,6 +121,7 @@ class TransactionPool:
                     nonce=self.next_nonce(key.address),
                     expires=expiry(self._chain.params, self._chain.tip.height),
                     fee=fee,
+                    tariff=self._chain.rulebook.fee_min,
                 )
                 try:
                     return await self.submit(signed.raw)
@@ -269,7 +271,8 @@ class TransactionPool:
             return True
         try:
             account = read_account(state, transaction.sender)
-            least = self._chain.rulebook.least_fee(self._chain.params, transaction)
+            editions = State(state).require(ACTIVE).editions
+            least = self._chain.rulebook.least_fee(self._chain.params, transaction, editions)
             check_fee(least, transaction.body.fee, account)
         except Invalid:
             return False
