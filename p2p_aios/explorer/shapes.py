@@ -10,19 +10,21 @@ of every chapter, and no type is written down twice. A shape is one of these:
 
 A named type is one of these:
 
-    {"fields": [[name, shape], ...]}        an array in CBOR, an object in JSON
+    {"fields": [[name, shape], ...]}        an array in CBOR, an object in JSON; a field that was
+                                            added later is [name, shape, default in JSON]
     {"words": {number: word}}               an enumeration
     {"members": {tag: name}}                an open family: [tag, encoding of the member]
 """
 
 import types
-import typing
 from collections import Counter
-from dataclasses import fields, is_dataclass
-from typing import Annotated, Any, Final, NewType, Union, get_args, get_origin
+from dataclasses import is_dataclass
+from typing import Annotated, Any, Final, NewType, Union, cast, get_args, get_origin
 
+from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Variants
 from p2p_aios.codec.tagged import Sealed, Vocabulary, is_family
+from p2p_aios.codec.versions import RecordField, record_fields
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.types.block import Header
 from p2p_aios.types.committee import CommitteePair
@@ -100,9 +102,12 @@ class Shapes:
             members = self._vocabulary.members(kind)
             return {"members": {str(member.TAG): self.of(member) for member in members}}
         if is_dataclass(kind):
-            hints = typing.get_type_hints(kind, include_extras=True)
-            return {"fields": [[each.name, self.of(hints[each.name])] for each in fields(kind)]}
+            return {"fields": [self._field(field) for field in record_fields(cast(type, kind))]}
         return {"words": {str(int(member)): member.name.lower() for member in kind}}
+
+    def _field(self, field: RecordField) -> list[Any]:
+        default = [schema.to_json(field.default, field.annotation)] if field.is_added else []
+        return [field.name, self.of(field.annotation), *default]
 
     def _union(self, variants: Variants) -> dict[str, Any]:
         return {"variants": {str(tag): self.of(kind) for tag, kind in variants.by_tag.items()}}

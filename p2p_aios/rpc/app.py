@@ -27,13 +27,15 @@ from p2p_aios.rpc.dispatch import CallDispatcher
 from p2p_aios.rpc.gate import Gate, SameSite, host_of
 from p2p_aios.rpc.meter import CallMeter
 from p2p_aios.rpc.methods import make_methods
-from p2p_aios.rpc.registry import Service
+from p2p_aios.rpc.registry import Service, read_schema
 from p2p_aios.rpc.websocket import WebSocketSession
 
 BODY_S_MAX: Final = 10
 """Time limit for receiving the body of a request."""
 REQUESTS_MAX: Final = 256
 """Largest number of JSON-RPC messages at the same time. Most of them may be waiting for a block."""
+CLOSE_REFUSED: Final = 1008
+"""Close code of a WebSocket whose URL is wrong (RFC 6455 §7.4.1: policy violation)."""
 
 
 class RpcApp:
@@ -68,12 +70,19 @@ class RpcApp:
 
     async def open_session(self, socket: WebSocket) -> None:
         """`/ws`"""
-        await WebSocketSession(socket, self._dispatcher(socket), self._unsent).run()
+        try:
+            dispatcher = self._dispatcher(socket)
+        except Invalid as fault:
+            await socket.accept()
+            await socket.close(CLOSE_REFUSED, fault.code)
+            return
+        await WebSocketSession(socket, dispatcher, self._unsent).run()
 
     def _dispatcher(self, caller: HTTPConnection) -> CallDispatcher:
         host = host_of(caller)
+        is_exempt = self._gate.is_exempt(host, caller.headers)
         return CallDispatcher(
-            self._service.for_client(host, self._gate.is_exempt(host, caller.headers)),
+            self._service.for_client(host, is_exempt, read_schema(caller.query_params)),
             self._methods,
             self._gate.is_authorized(caller.headers),
             self._limits.batch_max,

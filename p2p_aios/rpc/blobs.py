@@ -27,7 +27,7 @@ from p2p_aios.rpc.gate import Gate, host_of
 from p2p_aios.rpc.methods.blob import find_blob, outdone
 from p2p_aios.rpc.places import Places
 from p2p_aios.rpc.reading import count_reading
-from p2p_aios.rpc.registry import Service
+from p2p_aios.rpc.registry import Service, read_schema
 from p2p_aios.storage.objects.unixfs import read_node
 from p2p_aios.types.request import BLOB_BYTES_MAX
 from p2p_aios.types.views import BlobView
@@ -76,6 +76,7 @@ class BlobRoutes:
                 raise Invalid("unauthorized", "PUT /blob needs the node's bearer token")
             named = request.path_params.get("cid")
             expected = None if named is None else parse_cid(named)
+            version = read_schema(request.query_params)
             self._gate.charge(request, 1)
             view: BlobView | None = None
             with self._hold(request):
@@ -84,7 +85,7 @@ class BlobRoutes:
                 raise outdone()
         except (Invalid, Unavailable) as fault:
             return refuse(fault)
-        return Response(write_json(schema.to_json(view)), media_type=JSON_TYPE)
+        return Response(write_json(schema.to_json(view, version=version)), media_type=JSON_TYPE)
 
     async def _store(self, request: Request, expected: Cid | None) -> BlobView:
         backend = self._service.backend

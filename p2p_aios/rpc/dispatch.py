@@ -183,7 +183,7 @@ class CallDispatcher:
 
     async def _run(self, method: Method, parameters: Any) -> Any:
         try:
-            return method.write(await method.handle(self.service, parameters))
+            return method.write(await method.handle(self.service, parameters), self.service.schema)
         except AiosError:
             raise
         except Exception:

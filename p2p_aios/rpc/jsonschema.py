@@ -11,11 +11,12 @@ accepts a little more than the codec, never less.
 
 import types
 import typing
-from dataclasses import fields, is_dataclass
+from dataclasses import is_dataclass
 from typing import Annotated, Any, Final, NewType, Union, get_args, get_origin
 
 from p2p_aios.codec.limits import Range, Size, Variants
 from p2p_aios.codec.tagged import Sealed, Vocabulary, is_family
+from p2p_aios.codec.versions import SCHEMA_VERSION, record_fields
 from p2p_aios.errors import invariant
 from p2p_aios.units import UINT64_MAX
 
@@ -40,8 +41,9 @@ _TEXT_FORMS: Final[dict[str, Schema]] = {
 class Schemas:
     """Makes schemas of annotations. Those with a name are collected in `named`."""
 
-    def __init__(self, prefix: str, vocabulary: Vocabulary) -> None:
-        """prefix: the place of `named` in the document."""
+    def __init__(self, prefix: str, vocabulary: Vocabulary, version: int = SCHEMA_VERSION) -> None:
+        """prefix: the place of `named` in the document. version: as for `schema.to_json`."""
+        self._version = version
         self._vocabulary = vocabulary
         self.named: dict[str, Schema] = {}
         self._prefix = prefix
@@ -93,7 +95,8 @@ class Schemas:
         if isinstance(owner, NewType):
             return _TEXT_FORMS.get(name) or self.of(owner.__supertype__)
         if is_family(owner):
-            members = (*self._vocabulary.members(owner), Sealed)
+            known = self._vocabulary.members(owner)
+            members = (*(kind for kind in known if self._version >= kind.SINCE), Sealed)
             return {"oneOf": [self.record(kind, kind.__name__) for kind in members]}
         if is_dataclass(owner):
             return self.record(typing.cast(type, owner))
@@ -101,8 +104,9 @@ class Schemas:
 
     def record(self, kind: type, tag: str | None = None) -> Schema:
         """The full schema of a dataclass. With `tag`: as a member of a union, with this `type`."""
-        hints = typing.get_type_hints(kind, include_extras=True)
-        properties = {field.name: self.of(hints[field.name]) for field in fields(kind)}
+        shown = [field for field in record_fields(kind) if field.since <= self._version]
+        added = {field.name for field in shown if field.is_added}
+        properties = {field.name: self.of(field.annotation) for field in shown}
         if tag is not None:
             properties = {"type": {"const": tag}, **properties}
         described = _summary(kind)
@@ -110,7 +114,7 @@ class Schemas:
             **({"description": described} if described else {}),
             "type": "object",
             "properties": properties,
-            "required": list(properties),
+            "required": [name for name in properties if name not in added],
             "additionalProperties": False,
         }
 

@@ -4,13 +4,14 @@ Nothing in it is written by hand, so it always agrees with the node. Source: Ope
 1.3.2 (spec.open-rpc.org).
 """
 
-import typing
 from collections.abc import Iterable
-from dataclasses import MISSING, fields
+from dataclasses import MISSING
 from typing import Any, Final
 
 import p2p_aios
+from p2p_aios.codec import schema
 from p2p_aios.codec.tagged import Vocabulary
+from p2p_aios.codec.versions import SCHEMA_VERSION, record_fields
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.rpc.faults import REFUSED, UNAVAILABLE
 from p2p_aios.rpc.jsonschema import Schemas
@@ -32,10 +33,12 @@ _ERRORS: Final = {
 
 
 def describe_interface(
-    methods: Iterable[Method], vocabulary: Vocabulary = RULEBOOK.vocabulary
+    methods: Iterable[Method],
+    vocabulary: Vocabulary = RULEBOOK.vocabulary,
+    version: int = SCHEMA_VERSION,
 ) -> dict[str, Any]:
-    """The whole document, methods by name."""
-    schemas = Schemas(_SCHEMAS_AT, vocabulary)
+    """The whole document, methods by name. version: the schema version of the answers."""
+    schemas = Schemas(_SCHEMAS_AT, vocabulary, version)
     described = [_describe(method, schemas) for method in methods]
     return {
         "openrpc": VERSION,
@@ -43,6 +46,7 @@ def describe_interface(
             "title": "AIOS node",
             "version": p2p_aios.__version__,
             "description": "JSON-RPC 2.0 at POST / and, with subscriptions, over WebSocket at /ws.",
+            "x-schema-version": version,
         },
         "methods": sorted(described, key=lambda method: str(method["name"])),
         "components": {"schemas": dict(sorted(schemas.named.items())), "errors": _ERRORS},
@@ -64,14 +68,15 @@ def _describe(method: Method, schemas: Schemas) -> dict[str, Any]:
 
 
 def _parameters(kind: type, schemas: Schemas) -> list[dict[str, Any]]:
-    hints = typing.get_type_hints(kind, include_extras=True)
     described: list[dict[str, Any]] = []
-    for field in fields(kind):
+    for field in record_fields(kind):
         is_required = field.default is MISSING
-        value = schemas.of(hints[field.name])
+        value = schemas.of(field.annotation)
         if not is_required:
             # allOf, because draft 7 ignores everything next to a $ref.
             default = list(field.default) if isinstance(field.default, tuple) else field.default
+            if field.is_added:
+                default = schema.to_json(field.default, field.annotation)
             value = {"allOf": [value], "default": default}
         described.append({"name": field.name, "required": is_required, "schema": value})
     return described

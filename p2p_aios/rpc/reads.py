@@ -1,8 +1,9 @@
 """Makes RPC methods from the queries of the ledger."""
 
-from dataclasses import make_dataclass
-from typing import Any, TypeVar
+from dataclasses import fields, make_dataclass
+from typing import Annotated, Any, TypeVar, cast
 
+from p2p_aios.codec.versions import Since, record_fields
 from p2p_aios.ledger.query import Query
 from p2p_aios.rpc.registry import Method, Service
 from p2p_aios.units import Height
@@ -14,22 +15,30 @@ V = TypeVar("V")
 def answer_query(query: Query[P, V]) -> Method:
     """The method that answers a query. It has the parameters of the query, and `height`."""
 
-    async def handle(service: Service, asked: Any) -> V:
-        found = await service.backend.read(query, asked, asked.height)
-        return query.require(found, asked)
+    names = [field.name for field in fields(cast(type, query.parameters))]
+
+    async def handle(service: Service, given: Any) -> V:
+        asked = query.parameters(**{name: getattr(given, name) for name in names})
+        view = await service.backend.read(query, asked, given.height)
+        return query.require(view, asked)
 
     parameters = with_height(query.parameters)
     return Method(query.name, parameters, query.view, handle, False, query.summary)
 
 
 def with_height(parameters: type) -> type:
-    """The same parameters and `height`, which selects the state after this block. None: the
-    latest."""
-    # A subclass, so that the query gets its own parameter type.
-    return make_dataclass(
-        parameters.__name__,
-        [("height", Height | None, None)],
-        bases=(parameters,),
-        frozen=True,
-        slots=True,
-    )
+    """The same parameters and `height`, which selects the state after this block. None: the latest.
+
+    Added parameters follow `height`, because clients may give parameters by position.
+    """
+    released: list[Any] = []
+    added: list[Any] = []
+    for field in record_fields(parameters):
+        if field.is_added:
+            added.append(
+                (field.name, Annotated[field.annotation, Since(field.since)], field.default)
+            )
+        else:
+            released.append((field.name, field.annotation, field.default))
+    height = ("height", Height | None, None)
+    return make_dataclass(parameters.__name__, [*released, height, *added], frozen=True, slots=True)

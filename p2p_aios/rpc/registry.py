@@ -11,11 +11,13 @@ Parameters are a frozen dataclass, which is read from JSON by its schema. Fields
 optional. So the whole interface can be described from the registry alone.
 """
 
-from collections.abc import Awaitable, Callable, Sequence
+import re
+from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import MISSING, dataclass, field, fields, replace
 from typing import Any, Final, TypeVar
 
 from p2p_aios.codec import schema
+from p2p_aios.codec.versions import FIRST_SCHEMA, SCHEMA_VERSION, record_fields
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.rulebook import Rulebook
@@ -40,10 +42,26 @@ class Service:
     """Whether the client has no limits: a program on this machine, or one with the token."""
     fetches: Fetches = field(default_factory=Fetches)
     """Counts what the node fetches from its peers for clients."""
+    schema: int = FIRST_SCHEMA
+    """The schema version of the answers."""
 
-    def for_client(self, host: str, is_exempt: bool) -> "Service":
+    def for_client(self, host: str, is_exempt: bool, schema: int = FIRST_SCHEMA) -> "Service":
         """The same service, for the calls of one client."""
-        return replace(self, client=host, is_exempt=is_exempt)
+        return replace(self, client=host, is_exempt=is_exempt, schema=schema)
+
+
+def read_schema(query: Mapping[str, str]) -> int:
+    """The schema version for a client whose URL has this query: `?schema=2`, or `?schema=latest`.
+
+    Clients of AIOS 0.1 name none, and refuse fields that they do not know. Raises
+    Invalid(`request_malformed`).
+    """
+    named = query.get("schema", str(FIRST_SCHEMA))
+    if named == "latest":
+        return SCHEMA_VERSION
+    if not re.fullmatch("[1-9][0-9]{0,8}", named):
+        raise Invalid("request_malformed", "schema must be a whole number from 1 on, or latest")
+    return min(int(named), SCHEMA_VERSION)
 
 
 Handler = Callable[[Service, Any], Awaitable[Any]]
@@ -69,9 +87,9 @@ class Method:
     """Runs once for all calls in a message whose methods share it. It never changes an answer, even
     if it fails."""
 
-    def write(self, result: Any) -> Any:
-        """Convert the result of a handler to JSON."""
-        return result if self.result is JSON else schema.to_json(result, self.result)
+    def write(self, result: Any, version: int | None = None) -> Any:
+        """Convert the result of a handler to JSON, in the shape of a schema version."""
+        return result if self.result is JSON else schema.to_json(result, self.result, version)
 
 
 def method(
@@ -109,6 +127,7 @@ def read_parameters(kind: type[P], value: Any) -> P:
 
 def _with_defaults(kind: type, value: Any) -> dict[str, Any]:
     known = {field.name: field.default for field in fields(kind)}
+    added = {field.name for field in record_fields(kind) if field.is_added}
     given = {} if value is None else value
     if isinstance(given, list):
         if len(given) > len(known):
@@ -122,7 +141,8 @@ def _with_defaults(kind: type, value: Any) -> dict[str, Any]:
         fault = f"unknown {unknown[0]!r}" if unknown else f"missing {missing[0]!r}"
         raise Invalid("params_invalid", f"{fault}; the parameters are {_signature(known)}")
     defaults = {name: list(d) if isinstance(d, tuple) else d for name, d in known.items()}
-    return {**defaults, **given}
+    # The codec itself has the defaults of added fields.
+    return {name: d for name, d in defaults.items() if name not in added} | given
 
 
 def _signature(known: dict[str, Any]) -> str:

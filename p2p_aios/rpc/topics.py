@@ -64,15 +64,16 @@ class Wanted:
 
     async def select(self, finalized: Finalized, service: Service) -> Iterable[str]:
         """The notices of one block, as JSON texts, each written only once for all subscribers."""
+        version = service.schema
         match self.topic:
             case "blocks":
-                return (finalized.summary_text,)
+                return (finalized.summary_text(version),)
             case "events":
-                return finalized.events.texts(self.kinds, self.subject)
+                return finalized.events.texts(self.kinds, self.subject, version)
             case "receipts":
-                return finalized.receipts.texts(self.kinds, self.subject)
+                return finalized.receipts.texts(self.kinds, self.subject, version)
             case _:
-                return await finalized.round_texts(service.backend, self.subject)
+                return await finalized.round_texts(service.backend, self.subject, version)
 
 
 def read_topic(asked: Subscribe, vocabulary: Vocabulary) -> Wanted:

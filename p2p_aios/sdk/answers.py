@@ -8,8 +8,11 @@ from p2p_aios.errors import Invalid, Trait, Unavailable
 
 
 def read_answer(annotation: Any, value: Any, vocabulary: Vocabulary) -> Any:
-    """Convert a node's JSON to the type `annotation`. Raises Unavailable(`answer_malformed`)."""
-    convert = schema.converter(annotation, vocabulary)
+    """Convert a node's JSON to the type `annotation`. Unknown fields are ignored.
+
+    Raises Unavailable(`answer_malformed`).
+    """
+    convert = schema.converter(annotation, vocabulary, is_lenient=True)
     try:
         return convert.from_plain(convert.from_json(value))
     except Invalid as error:

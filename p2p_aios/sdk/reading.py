@@ -6,6 +6,7 @@
 from typing import Any, Protocol, TypeVar
 
 from p2p_aios.codec import schema
+from p2p_aios.codec.versions import version_of
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.money.queries import AccountView, GetAccount, get_account
 from p2p_aios.ledger.query import Query
@@ -73,7 +74,8 @@ class PlainReader:
         self._calls = calls
 
     async def read(self, query: Query[P, V], asked: P, height: Height | None) -> V:
-        params = schema.to_json(asked) | {"height": height}
+        # An older node refuses added parameters, even at their defaults.
+        params = schema.to_json(asked, version=version_of(asked)) | {"height": height}
         answer: V = await self._calls.request(query.name, query.view, **params)
         return answer
 

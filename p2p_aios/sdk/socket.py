@@ -19,7 +19,7 @@ from trio_websocket import (
 from p2p_aios.codec.bearer import bearer_header
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.sdk.failover import TRIES, hint_s
-from p2p_aios.sdk.transport import ANSWER_S_MAX, fault_of
+from p2p_aios.sdk.transport import ANSWER_S_MAX, SCHEMA_QUERY, fault_of
 
 CONNECT_S_MAX: Final = 5
 DISCONNECT_S_MAX: Final = 2
@@ -184,4 +184,4 @@ def _malformed(text: str) -> Unavailable:
 
 
 def _socket_url(url: str) -> str:
-    return f"ws{url.removeprefix('http')}/ws"
+    return f"ws{url.removeprefix('http')}/ws{SCHEMA_QUERY}"

@@ -14,6 +14,7 @@ import httpcore
 import trio
 
 from p2p_aios.codec.bearer import bearer_header
+from p2p_aios.codec.versions import SCHEMA_VERSION
 from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 
@@ -30,6 +31,8 @@ IDLE_S_MAX: Final = 5
 """An idle connection is closed after this time."""
 PIECE_BYTES: Final = 1 << 18
 """Number of bytes of a file that are in memory while it is sent or received."""
+SCHEMA_QUERY: Final = f"?schema={SCHEMA_VERSION}"
+"""Tells a node which additions to its answers this client knows. An older node ignores it."""
 TRAITS: Final = {trait.name.lower(): trait for trait in Trait}
 """Traits by their names in an answer."""
 
@@ -101,7 +104,9 @@ class Transport:
             headers["content-length"] = str(data.seek(0, 2))
             data.seek(0)
             content = _pieces(data)
-        status, body = await self._request("PUT", path, content, headers, ANSWER_BYTES_MAX)
+        status, body = await self._request(
+            "PUT", path + SCHEMA_QUERY, content, headers, ANSWER_BYTES_MAX
+        )
         answer = _parse(body)
         return answer if status == 200 else _result(answer)
 
@@ -161,7 +166,7 @@ class Transport:
     async def _post(self, request: Any) -> Any:
         body = json.dumps(request, separators=(",", ":")).encode("ascii")
         headers = {"content-type": "application/json"}
-        _, answer = await self._request("POST", "/", body, headers, ANSWER_BYTES_MAX)
+        _, answer = await self._request("POST", f"/{SCHEMA_QUERY}", body, headers, ANSWER_BYTES_MAX)
         return _parse(answer)
 
     async def _request(

@@ -9,6 +9,8 @@ from enum import IntEnum
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
+from p2p_aios.types.activation import CHAPTERS_MAX, Edition
 from p2p_aios.types.block import BLOCK_TRANSACTIONS_MAX, Header
 from p2p_aios.types.event import Event
 from p2p_aios.types.receipt import BlockOutcome, Receipt
@@ -103,6 +105,8 @@ class NodeStatus:
     uptime_ms: Millis
     work: Annotated[tuple[WorkView, ...], Size(0, WORK_KINDS_MAX)] = ()
     """One entry for each kind of duty. Empty for a node that has no duties."""
+    chapters: Annotated[tuple[Edition, ...], Size(0, CHAPTERS_MAX), Since(2)] = ()
+    """The newest version of each chapter that the node's program contains."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,7 +18,7 @@ def names_in(shape: Any) -> set[str]:
         case str():
             return {shape} - SCALARS
         case {"fields": fields}:
-            return set().union(*(names_in(inner) for _, inner in fields))
+            return set().union(*(names_in(inner) for _, inner, *_ in fields))
         case {"words": _}:
             return set()
         case {"members": named} | {"variants": named}:

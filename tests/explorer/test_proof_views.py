@@ -11,13 +11,16 @@ import trio
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
+from p2p_aios.codec.tagged import Sealed
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.explorer.shapes import Shapes
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.sdk import trust_genesis
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.proof import FinalityProof, StateProof
 from p2p_aios.units import Amount, Height
-from tests.explorer.proving import CHROMIUM, PROVEN, proving
+from tests.codec.test_versions import KNOWN, OTHER, Box, Colour, Grown, Postcard, Stamp
+from tests.explorer.proving import CHROMIUM, PROVEN, proving, verdicts
 from tests.node.chain_backend import ChainBackend
 from tests.node.founders import ALICE, BOB, POOR, Founders
 from tests.node.full_chain import FILE, FullChain
@@ -160,3 +163,24 @@ async def test_no_honest_answer_is_called_wrong_while_the_chain_grows(
         while chain.tip.height < BLOCKS_MAX:
             found = await browser.run(f"({CHECK})({json.dumps(trusted)}, {json.dumps(reads)})")
             assert {each["state"] for each in found} == {"proven"}, found
+
+
+async def test_the_page_encodes_added_fields_as_the_node_does(chain: Chain, tmp_path: Path) -> None:
+    shapes = Shapes(KNOWN)
+    shapes.of(Box), shapes.of(Sealed)
+    letters = [Grown(1, (Colour.RED,)), Grown(1, (), Stamp(2)), Grown(1, (), copy_to=OTHER)]
+    boxes = [Box(letter, weight) for letter in (*letters, Postcard()) for weight in (0, 3)]
+    pairs = [(box, None) for box in boxes] + [(Box(letter), 1) for letter in letters]
+    check = f"""([json, hex]) => {{
+        const shapes = new proof.Shapes({{ types: {json.dumps(shapes.named)} }});
+        const decoded = shapes.decode("Box", proof.hexToBytes(hex));
+        return [proof.bytesToHex(shapes.encode("Box", json)), decoded];
+    }}"""
+    cases = [(schema.to_json(box, version=told), schema.encode(box).hex()) for box, told in pairs]
+    padded = (cases[0][0] | {"unproven": 1}, cases[0][1])
+    async with proving(tmp_path, ChainBackend(chain)) as browser:
+        *answers, refusal = await verdicts(browser, check, [*cases, padded])
+    assert answers == [
+        {"value": [schema.encode(box).hex(), schema.to_json(box)]} for box, _ in pairs
+    ]
+    assert refusal == {"code": "schema_mismatch"}

@@ -33,7 +33,7 @@ WebSocket.prototype.send = function (text) {
 """
 LOADED: Final = """
 performance.getEntriesByType("resource").filter(({startTime, name}) => (
-  startTime < performance.getEntriesByType("navigation")[0].loadEventStart && !name.endsWith("/ws")
+  startTime < performance.getEntriesByType("navigation")[0].loadEventStart && !name.includes("/ws?")
 )).length
 """
 

@@ -51,18 +51,18 @@ async def test_what_is_found_is_what_the_filters_pass(
     seen = Finalized(block, outcome)
     wanted = EventFilter(frozenset(kinds), subject)
     events = [
-        finalized._text(notice)
+        finalized._text(notice, 1)
         for notice in list_events(block.header, outcome)
         if wanted.passes(notice.event)
     ]
-    assert seen.events.texts(frozenset(kinds), subject) == events
+    assert seen.events.texts(frozenset(kinds), subject, 1) == events
     senders = [ALICE.address] * 6
     receipts = [
-        finalized._text(notice)
+        finalized._text(notice, 1)
         for notice in list_receipts(block.header, senders, outcome)
         if subject is None or is_about(notice, subject)
     ]
-    assert seen.receipts.texts(frozenset(), subject) == receipts
+    assert seen.receipts.texts(frozenset(), subject, 1) == receipts
 
 
 def test_who_is_named_deep_inside_an_event_finds_it() -> None:
@@ -76,10 +76,10 @@ def test_who_is_named_deep_inside_an_event_finds_it() -> None:
 async def test_what_nobody_asks_for_is_never_written(monkeypatch: pytest.MonkeyPatch) -> None:
     written: list[Any] = []
     write = finalized._text
-    monkeypatch.setattr(finalized, "_text", lambda each: written.append(each) or write(each))
+    monkeypatch.setattr(finalized, "_text", lambda each, _: written.append(each) or write(each))
     block, outcome = await block_of(20)
     seen = Finalized(block, outcome)
     for _ in range(50):
-        assert len(seen.events.texts(frozenset(), bytes(19) + b"\x03")) == 1
-        assert seen.receipts.texts(frozenset(), bytes(20).replace(b"\0", b"\xee")) == []
+        assert len(seen.events.texts(frozenset(), bytes(19) + b"\x03", 1)) == 1
+        assert seen.receipts.texts(frozenset(), bytes(20).replace(b"\0", b"\xee"), 1) == []
     assert len(written) == 1

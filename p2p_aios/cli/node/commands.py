@@ -140,7 +140,7 @@ def status() -> None:
     aios node status --rpc http://127.0.0.1:8646 --json
     """
     found = ask(lambda client: client.status())
-    emit(found, apart="work")
+    emit(found, apart=("work", "chapters"))
     if found.work and not current().is_json:
         print()
         emit_table(found.work, None, ("kind", "due", "under_way", "done", "failed"))

@@ -5,7 +5,7 @@ import shutil
 import sys
 import types
 import typing
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Collection, Iterator, Sequence
 from dataclasses import fields, is_dataclass
 from datetime import UTC, datetime, timedelta
 from enum import IntEnum
@@ -41,19 +41,16 @@ _SCALED: Final = {
 """Integer fields that stand for fractions, by name, with the integer that means 1.0."""
 
 
-def emit(value: Any, annotation: Any = None, *, apart: str | None = None) -> None:
-    """Print one value: as JSON, or with one field per line, without the one that the caller prints
+def emit(value: Any, annotation: Any = None, *, apart: Collection[str] = ()) -> None:
+    """Print one value: as JSON, or with one field per line, without those that the caller prints
     apart."""
     if current().is_json:
         emit_json(schema.to_json(value, annotation))
     elif is_dataclass(value):
-        _print_fields([(name, text) for name, text in _flatten(value) if not _is_in(name, apart)])
+        pairs = _flatten(value)
+        _print_fields([(name, text) for name, text in pairs if name.split(".")[0] not in apart])
     else:
         print(text_of(value, annotation or type(value)))
-
-
-def _is_in(name: str, field: str | None) -> bool:
-    return field is not None and name.split(".")[0] == field
 
 
 def warn(text: str) -> None:

@@ -75,7 +75,7 @@ class Connection {
 
   #open() {
     const scheme = location.protocol === "https:" ? "wss" : "ws";
-    const socket = new WebSocket(`${scheme}://${location.host}/ws`);
+    const socket = new WebSocket(`${scheme}://${location.host}/ws?schema=latest`);
     this.#socket = socket;
     socket.onopen = () => {
       this.#retryMs = RETRY_MS_MIN;

@@ -1,12 +1,13 @@
 // Converts between the JSON of the RPC and CBOR, with the shapes that `explorer/shapes.py` describes.
 
 import {
-  bytesToHex, decode, encode, formatAddress, formatCid, hexToBytes, parseAddress, parseCid,
-  wideFromBytes, wideToBytes,
+  areEqual, bytesToHex, decode, encode, formatAddress, formatCid, hexToBytes, parseAddress,
+  parseCid, wideFromBytes, wideToBytes,
 } from "./codec.js";
 import { ProofFault } from "./fault.js";
 
 const same = (value) => value;
+const isAdded = (field) => field.length > 2;
 
 /** [JSON to CBOR value, CBOR value to JSON] of single values. */
 const SCALARS = {
@@ -66,12 +67,23 @@ export class Shapes {
     if (fields) {
       // One more would be shown, too, although no hash covers it.
       const given = Object.keys(json).filter((key) => key !== "type").length;
-      if (given !== fields.length) throw new Error(`expected ${fields.length} fields`);
-      return fields.map(([field, shape]) => this.#toPlain(shape, json[field]));
+      const expected = fields.filter((field) => field[0] in json || !isAdded(field)).length;
+      if (given !== expected) throw new Error(`expected ${expected} fields`);
+      const plain = fields.map(([field, shape, usual]) => (
+        this.#toPlain(shape, field in json ? json[field] : usual)
+      ));
+      while (this.#isDefault(fields[plain.length - 1], plain.at(-1))) plain.pop();
+      return plain;
     }
     if (words) return Number(findKey(words, json));
     if (json.type === "Sealed") return this.#toPlain("Sealed", json);
     return [Number(findKey(members, json.type)), encode(this.#toPlain(json.type, json))];
+  }
+
+  /** Added fields at the end of a record are not encoded while they have their defaults. */
+  #isDefault(field, plain) {
+    if (field === undefined || !isAdded(field)) return false;
+    return areEqual(encode(plain), encode(this.#toPlain(field[1], field[2])));
   }
 
   #toJson(shape, plain) {
@@ -90,10 +102,12 @@ export class Shapes {
   #namedToJson(name, plain) {
     const { fields, words, members } = this.types[name];
     if (fields) {
-      if (plain.length !== fields.length) throw new Error(`expected ${fields.length} fields`);
-      return Object.fromEntries(
-        fields.map(([field, shape], index) => [field, this.#toJson(shape, plain[index])]),
-      );
+      if (plain.length > fields.length || !fields.slice(plain.length).every(isAdded)) {
+        throw new Error(`expected ${fields.length} fields`);
+      }
+      return Object.fromEntries(fields.map(([field, shape, usual], index) => (
+        [field, index < plain.length ? this.#toJson(shape, plain[index]) : usual]
+      )));
     }
     if (words) return words[plain];
     const [tag, data] = plain;

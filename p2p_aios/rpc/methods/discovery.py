@@ -15,12 +15,12 @@ def make_discovery(methods: Mapping[str, Method], vocabulary: Vocabulary) -> Met
     """The method that describes `methods`. These may still change until the first call."""
 
     @cache
-    def document() -> dict[str, Any]:
-        return describe_interface(methods.values(), vocabulary)
+    def document(version: int) -> dict[str, Any]:
+        return describe_interface(methods.values(), vocabulary, version)
 
     @method("rpc.discover", NoParameters, JSON)
-    async def discover(_: Service, __: NoParameters) -> dict[str, Any]:
+    async def discover(service: Service, _: NoParameters) -> dict[str, Any]:
         """Every method, parameter and result of this node, as an OpenRPC document."""
-        return document()
+        return document(service.schema)
 
     return discover

@@ -1,6 +1,6 @@
 """`node.*`: the node itself."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
@@ -12,7 +12,7 @@ from p2p_aios.types.views import LISTING_MAX, NodeStatus, Peers, PeerView
 @method("node.status", NoParameters, NodeStatus)
 async def status(service: Service, _: NoParameters) -> NodeStatus:
     """Chain, height, consensus position, peers and compute gateway of this node."""
-    return await service.backend.status()
+    return replace(await service.backend.status(), chapters=service.rulebook.newest)
 
 
 @dataclass(frozen=True, slots=True)
