@@ -174,6 +174,45 @@ def env(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
         typer.echo(f"export {name}={shlex.quote(value)}")
 
 
+@testnet_app.command()
+def upgrade(
+    root: Folder = DEFAULT_ROOT,
+    no_wait: Annotated[
+        bool, typer.Option("--no-wait", help="Only vote, and do not wait for the new rules.")
+    ] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Let a running testnet of an earlier version adopt the newest rules. Its chain stays.
+
+    Its validators vote for them. They begin one to two epochs later. Open tasks end under the rules
+    with which they began.
+
+    \b
+    aios testnet up --detach && aios testnet upgrade
+    """
+    from dataclasses import asdict
+    from functools import partial
+
+    import trio
+    from rich.console import Console
+
+    from testnet.upgrade import upgrade_testnet
+
+    with Console(stderr=True).status("asking the nodes") as shown:
+        upgrades = trio.run(
+            partial(upgrade_testnet, layout_at(root), shown.update, waits=not no_wait)
+        )
+    if as_json or current().is_json:
+        emit_json({"upgrades": [asdict(step) for step in upgrades]})
+        return
+    for step in upgrades:
+        change = "added in" if step.before is None else f"from version {step.before} to"
+        when = "from" if no_wait else "active since"
+        typer.echo(f"{step.chapter}: {change} version {step.after}, {when} epoch {step.epoch}")
+    if not upgrades:
+        typer.echo("the chain already follows the newest rules")
+
+
 testnet_app.add_typer(process_app)
 testnet_app.add_typer(demo_app)
 

@@ -79,7 +79,7 @@ async def attack_testnet(
         paid = await treasury.send_all([Transfer(each.key.address, FUNDS) for each in attackers])
         await client.wait(paid[-1])
         tell(f"{attack}: {hostile} hostile contributors join")
-        async with joined(plan, client, attackers):
+        async with joined(client, attackers):
             tell(f"{attack}: training for {rounds} rounds")
             return await _play(layout, plan, client, attackers, attack, rounds)
 

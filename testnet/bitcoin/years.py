@@ -24,8 +24,9 @@ from p2p_aios.bitcoin.scan import list_all_blocks
 from p2p_aios.codec import schema
 from p2p_aios.documents import shown
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.chapters import FIRST_EDITIONS
 from p2p_aios.ledger.oracle.records import NAME, OracleParameters
-from p2p_aios.types.activation import FOUNDING, Edition
+from p2p_aios.types.activation import Edition
 from testnet.bitcoin.coins import CoinSet, pack_snapshot
 
 BYTES_MAX: Final = 200_000_000
@@ -85,7 +86,7 @@ def write_years(data: Path, snapshots: Path) -> BitcoinYears:
         last_s - YEAR_S, YEAR_S, delay_s, DEPTH_BLOCKS, SEAL_BLOCKS, REPORT_BLOCKS
     )
     oracle = Edition(NAME, 1, schema.encode(schedule))
-    chapters = sorted((*FOUNDING, oracle), key=attrgetter("chapter"))
+    chapters = sorted((*FIRST_EDITIONS, oracle), key=attrgetter("chapter"))
     return BitcoinYears(dormant_sat, tuple(chapters))
 
 

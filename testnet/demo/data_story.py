@@ -245,7 +245,7 @@ async def _play(story: DataStory, wish: DataWish, names: dict[Address, str]) -> 
                 "kill", f"kill -9 {killed.pid}", f"{victim.name}, which she has used, is killed"
             )
             story.view.doing("the contributors fetch their data from the other nodes")
-            async with Client(alive[0].url) as client, joined(plan, client, guests):
+            async with Client(alive[0].url) as client, joined(client, guests):
                 story.done(
                     "fetch",
                     "aios worker join",

@@ -17,7 +17,6 @@ from p2p_aios.sdk.client import Client
 from p2p_aios.types.compute import RetireWorker
 from testnet.ensemble.readiness import REGISTERED, require_hope
 from testnet.ensemble.service import ServiceProcess
-from testnet.folder.layout import Plan
 
 JOIN_S_MAX: Final = 90.0
 LEAVE_S_MAX: Final = 20.0
@@ -33,7 +32,7 @@ class Guest:
 
 
 @asynccontextmanager
-async def joined(plan: Plan, client: Client, guests: Sequence[Guest]) -> AsyncIterator[None]:
+async def joined(client: Client, guests: Sequence[Guest]) -> AsyncIterator[None]:
     """Run these contributors until the end of the block. Then they retire.
 
     Raises Unavailable: `testnet_failed`, `testnet_slow`.
@@ -43,7 +42,7 @@ async def joined(plan: Plan, client: Client, guests: Sequence[Guest]) -> AsyncIt
         for service in services:
             nursery.start_soon(service.run)
         try:
-            await _until_registered(plan, services)
+            await _until_registered(services)
             yield
         finally:
             with trio.CancelScope(shield=True):
@@ -54,10 +53,10 @@ async def joined(plan: Plan, client: Client, guests: Sequence[Guest]) -> AsyncIt
                         stopping.start_soon(service.stop)
 
 
-async def _until_registered(plan: Plan, services: Sequence[ServiceProcess]) -> None:
+async def _until_registered(services: Sequence[ServiceProcess]) -> None:
     with trio.move_on_after(JOIN_S_MAX):
         while not all(service.has_said(REGISTERED) for service in services):
-            require_hope(plan, services)
+            require_hope(services)
             await trio.sleep(POLL_S)
         return
     raise Unavailable("testnet_slow", f"they did not join within {JOIN_S_MAX:.0f} s")

@@ -12,8 +12,6 @@ from p2p_aios.types.views import GatewayState
 from testnet.ensemble.ensemble import Ensemble
 from testnet.ensemble.logs import tail
 from testnet.ensemble.service import ServiceProcess
-from testnet.folder.age import remedy
-from testnet.folder.layout import Plan
 from testnet.health.status import Clients, ask_all, open_clients
 
 POLL_S: Final = 0.5
@@ -32,7 +30,7 @@ async def until_ready(ensemble: Ensemble) -> None:
     told: tuple[str, ...] = ()
     async with open_clients(ensemble.plan) as clients:
         while missing := await _missing(ensemble, clients):
-            require_hope(ensemble.plan, ensemble.services)
+            require_hope(ensemble.services)
             if missing != told:
                 LOG.info("%.1f s: waiting for %s", time.monotonic() - begun_s, ", ".join(missing))
                 ensemble.wait_for(missing)
@@ -61,14 +59,13 @@ async def _missing(ensemble: Ensemble, clients: Clients) -> tuple[str, ...]:
     return tuple(missing)
 
 
-def require_hope(plan: Plan, services: Iterable[ServiceProcess]) -> None:
+def require_hope(services: Iterable[ServiceProcess]) -> None:
     """Raises Unavailable(`testnet_failed`) if a service ends again and again."""
     for service in services:
         if service.restarts > RESTARTS_MAX:
             lines = "\n".join(tail(service.spec.log, LOG_LINES))
-            advice = remedy(plan)
             raise Unavailable(
                 "testnet_failed",
                 f"{service.spec.name} ends again and again (status {service.exit_status}); "
-                f"last lines of {service.spec.log}:\n{lines}" + (f"\n{advice}" if advice else ""),
+                f"last lines of {service.spec.log}:\n{lines}",
             )

@@ -16,11 +16,10 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import generate_key, save_keystore
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.chapters import FIRST_EDITIONS
 from p2p_aios.network.identity import address_of, peer_id_of
-from p2p_aios.types.activation import FOUNDING
 from p2p_aios.units import Address, Amount
 from testnet.bitcoin.years import blocks_of, write_years
-from testnet.folder.age import record_types
 from testnet.folder.digits import write_digits
 from testnet.folder.genesis import (
     DORMANT_SAT,
@@ -91,7 +90,7 @@ def create(layout: Layout, wish: Wish) -> Plan:
     params = params_of(wish.preset)
     _check_size(wish)
     _clear_half_made(layout)
-    dormant_sat, chapters = wish.dormant_sat, FOUNDING
+    dormant_sat, chapters = wish.dormant_sat, FIRST_EDITIONS
     if wish.bitcoin:
         years = write_years(Path(wish.bitcoin), layout.bitcoin)
         dormant_sat, chapters = years.dormant_sat, years.chapters
@@ -138,9 +137,7 @@ def _make_plan(wish: Wish) -> Plan:
         NodePlan(f"node-{number}", next(ports), next(ports)) for number in range(wish.nodes)
     )
     testnet_id = secrets.token_hex(8)
-    plan = Plan(
-        testnet_id, wish.preset, nodes, (), None, record_types(), wish.bitcoin, wish.modules
-    )
+    plan = Plan(testnet_id, wish.preset, nodes, (), None, wish.bitcoin, wish.modules)
     if not wish.has_ray:
         return plan
     head = RayPlan(f"{_loopback_network()}.{HEAD_HOST}", next(ports))

@@ -13,10 +13,11 @@ from p2p_aios.crypto.beacon import beacon_chain, beacon_seed
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import generate_key
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.chapters import FIRST_EDITIONS
 from p2p_aios.ledger.money.records import SUPPLY_PER_SATOSHI
 from p2p_aios.network.identity import peer_id_of
 from p2p_aios.params import PRESETS, Params
-from p2p_aios.types.activation import FOUNDING, Edition
+from p2p_aios.types.activation import Edition
 from p2p_aios.types.genesis import Genesis, GenesisAccount, GenesisValidator
 from p2p_aios.units import AIOS, Address, Amount, Millis
 
@@ -67,7 +68,7 @@ def make_genesis(
     validators: tuple[ValidatorKeys, ...],
     balances: Mapping[Address, Amount],
     dormant_sat: int = DORMANT_SAT,
-    chapters: tuple[Edition, ...] = FOUNDING,
+    chapters: tuple[Edition, ...] = FIRST_EDITIONS,
 ) -> Genesis:
     """A genesis with the current time. Adds each validator's working balance to `balances`."""
     funded = dict(balances)

@@ -79,8 +79,6 @@ class Plan:
     nodes: tuple[NodePlan, ...]
     workers: tuple[WorkerPlan, ...]
     ray: RayPlan | None
-    records: str = ""
-    """Digest of the types of records in its chain (`testnet.folder.age`). Empty in old folders."""
     bitcoin: str = ""
     """Data folder of Bitcoin Core that its oracle follows. Empty: it has no oracle."""
     modules: tuple[str, ...] = ()
@@ -214,7 +212,6 @@ def _plan_of(value: dict[str, Any]) -> Plan:
         nodes=tuple(NodePlan(**node) for node in value["nodes"]),
         workers=tuple(WorkerPlan(**worker) for worker in value["workers"]),
         ray=RayPlan(**value["ray"]) if value["ray"] else None,
-        records=str(value.get("records", "")),
         bitcoin=str(value.get("bitcoin", "")),
         modules=tuple(map(str, value.get("modules", ()))),
     )

@@ -51,7 +51,7 @@ async def test_a_drawn_worker_reads_what_nobody_else_can(tmp_path: Path) -> None
         cid = parse_cid(text)
         await fund(layout, client)
         guest = await trio.to_thread.run_sync(make_guest, layout, plan, text)
-        async with joined(plan, client, [guest]):
+        async with joined(client, [guest]):
             task = replace(digits_task(layout, plan, 1), commit_blocks=1000)
             id = await submit_digits(layout, client, task)
             await check_locked(client, cid, STRANGER, WORKER)

@@ -18,6 +18,7 @@ from compute.exact.shard import read_shard
 from p2p_aios.codec.cid import matches
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
+from p2p_aios.ledger.chapters import CHAPTERS
 from p2p_aios.network.identity import parse_address, peer_id_of
 from p2p_aios.node.config import load_config
 from p2p_aios.types.genesis import chain_id, genesis_from_json
@@ -195,23 +196,24 @@ def test_missing_and_damaged_plans_have_their_codes(tmp_path: Path) -> None:
         assert corrupt.value.code == "testnet_plan_corrupt"
 
 
-def test_a_failing_testnet_of_another_version_names_the_way_out(
-    made: Layout, tmp_path: Path
-) -> None:
+def test_a_failing_testnet_shows_its_log_and_keeps_its_chain(tmp_path: Path) -> None:
     log = tmp_path / "node-0.log"
     log.write_text("[state_corrupt] Worker: there are fields too many")
     failing: Any = SimpleNamespace(
         spec=SimpleNamespace(name="node-0", log=log), restarts=RESTARTS_MAX + 1, exit_status=4
     )
-    old = layout_at(tmp_path)
-    stored = json.loads(made.plan_file.read_text())
-    del stored["records"]
-    old.plan_file.write_text(json.dumps(stored))
-    for layout, is_old in ((made, False), (old, True)):
-        with pytest.raises(Unavailable, match="state_corrupt") as caught:
-            require_hope(read_plan(layout), [failing])
-        assert ("another version" in str(caught.value)) == is_old
-        assert ("--fresh" in str(caught.value)) == is_old
+    with pytest.raises(Unavailable, match="state_corrupt") as caught:
+        require_hope([failing])
+    assert "--fresh" not in str(caught.value)
+
+
+def test_a_new_testnet_begins_with_the_newest_rules(made: Layout) -> None:
+    named = json.loads(made.genesis_file.read_text())["chapters"]
+    newest = {}
+    for chapter in CHAPTERS:
+        newest[chapter.name] = max(chapter.version, newest.get(chapter.name, 0))
+    del newest["oracle"]
+    assert {edition["chapter"]: edition["version"] for edition in named} == newest
 
 
 def test_unix_sockets_fit_into_the_runtime_folder(made: Layout) -> None:

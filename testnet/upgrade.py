@@ -1,0 +1,156 @@
+"""Lets a running testnet adopt the newest rules, with the votes of its validators.
+
+The chain, its accounts and its open tasks stay. The programs of the nodes decide what is newest, so
+no node is left behind by the vote.
+"""
+
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.crypto.keystore import load_keystore
+from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger.activation.chapter import ACTIVATION
+from p2p_aios.ledger.activation.queries import ChaptersView, list_chapters
+from p2p_aios.ledger.chapters import FIRST_EDITIONS
+from p2p_aios.ledger.query import NoParameters
+from p2p_aios.sdk import Client
+from p2p_aios.types.activation import AdoptChapter, Edition
+from p2p_aios.types.views import NodeStatus
+from p2p_aios.units import Epoch
+from testnet.folder.layout import Layout, read_plan
+from testnet.health.inspection import wait_height
+from testnet.health.status import ask_all, open_clients
+
+BALLOTS_MAX: Final = 4
+"""Attempts for one chapter. The votes of an attempt come too late if an epoch ends among them."""
+STALL_S_MAX: Final = 120
+"""Longest wait for the next block."""
+Tell = Callable[[str], None]
+
+
+@dataclass(frozen=True, slots=True)
+class ChapterUpgrade:
+    chapter: str
+    before: int | None
+    """The active version. None if the chain does not have the chapter."""
+    after: int
+    epoch: Epoch
+    """The first one that follows the new version."""
+
+
+async def upgrade_testnet(layout: Layout, tell: Tell, *, waits: bool) -> list[ChapterUpgrade]:
+    """Vote for each version that all nodes have and the chain lacks. It can be repeated.
+
+    waits: whether to return only when the chain follows them. Raises Invalid: `testnet_missing`,
+    `testnet_outdated`, `upgrade_failed`; Unavailable: `node_unreachable`, `testnet_slow`.
+    """
+    plan = read_plan(layout)
+    keys = [load_keystore(layout.node(node.name) / "validator.pem", None) for node in plan.nodes]
+    async with open_clients(plan) as clients:
+        offered = _common_editions(await ask_all(clients))
+        client = clients[plan.nodes[0].name]
+        chapters = await _read(client)
+        upgrades = []
+        for edition in missing_editions(chapters, offered):
+            tell(f"voting for {edition.chapter} {edition.version}")
+            epoch = await _adopt(client, keys, edition)
+            before = _active(chapters).get(edition.chapter)
+            upgrades.append(ChapterUpgrade(edition.chapter, before, edition.version, epoch))
+        if waits and upgrades:
+            await _wait(client, upgrades, tell)
+        return upgrades
+
+
+def missing_editions(chapters: ChaptersView, offered: Sequence[Edition]) -> list[Edition]:
+    """Later versions of the chain's chapters, and chapters with which every new chain begins."""
+    reached = dict.fromkeys((edition.chapter for edition in FIRST_EDITIONS), 0)
+    reached |= {ACTIVATION.name: ACTIVATION.version} | _active(chapters)
+    return [
+        edition
+        for edition in offered
+        if edition.version > reached.get(edition.chapter, edition.version)
+    ]
+
+
+def _common_editions(statuses: dict[str, NodeStatus | None]) -> list[Edition]:
+    """The newest version of each chapter that every node has."""
+    programs: list[dict[str, int]] = []
+    for name, status in statuses.items():
+        if status is None:
+            raise Unavailable(
+                "node_unreachable",
+                f"{name} does not answer; start the testnet with `aios testnet up --detach`",
+                Trait.AGAIN,
+            )
+        if not status.chapters:
+            raise Invalid(
+                "testnet_outdated",
+                f"{name} still runs AIOS {status.version}; start it with this version first: "
+                "`aios testnet down`, then `aios testnet up --detach`. The chain stays",
+            )
+        programs.append({edition.chapter: edition.version for edition in status.chapters})
+    return [
+        Edition(chapter, min(program[chapter] for program in programs))
+        for chapter in programs[0]
+        if all(chapter in program for program in programs)
+    ]
+
+
+async def _adopt(client: Client, keys: Sequence[KeyPair], edition: Edition) -> Epoch:
+    """Vote with one key after the other, until it is adopted. Returns its first epoch."""
+    chapters = await _read(client)
+    last = "too little weight"
+    for key in [*keys] * BALLOTS_MAX:
+        if (epoch := _adopted_for(chapters, edition)) is not None:
+            return epoch
+        # The vote replaces what was adopted for this chapter, so it takes over those parameters.
+        coming = {dated.edition.chapter: dated.edition.parameters for dated in chapters.coming}
+        wanted = replace(edition, parameters=coming.get(edition.chapter, b""))
+        try:
+            await client.send_and_wait(key, AdoptChapter(wanted, chapters.epoch_min))
+        except Invalid as refusal:
+            # An epoch has ended, the key has no seat, or its vote stands already.
+            last = refusal.message
+        chapters = await _read(client)
+    if (epoch := _adopted_for(chapters, edition)) is not None:
+        return epoch
+    raise Invalid(
+        "upgrade_failed",
+        f"the testnet's own validators could not adopt {edition.chapter} {edition.version} "
+        f"({last}); other validators can vote with `aios chapter adopt`",
+    )
+
+
+def _adopted_for(chapters: ChaptersView, edition: Edition) -> Epoch | None:
+    for dated in (*chapters.active, *chapters.coming):
+        if (dated.edition.chapter, dated.edition.version) == (edition.chapter, edition.version):
+            return dated.epoch
+    return None
+
+
+async def _wait(client: Client, upgrades: Sequence[ChapterUpgrade], tell: Tell) -> None:
+    _, genesis = await client.chain()
+    first = max(upgrade.epoch for upgrade in upgrades) * genesis.params.epoch_blocks + 1
+    height: int = (await client.status()).height
+    while height < first:
+        left_s = (first - height) * genesis.params.block_interval_ms // 1000
+        tell(f"the new rules begin with block {first:,}, in about {left_s} s")
+        height = await wait_height(client, height + 1, STALL_S_MAX)
+    active = _active(await _read(client))
+    for upgrade in upgrades:
+        if active.get(upgrade.chapter) != upgrade.after:
+            raise Invalid(
+                "upgrade_failed",
+                f"{upgrade.chapter} {upgrade.after} needs other parameters than the chain has; "
+                "vote for them with `aios chapter adopt --parameters`",
+            )
+
+
+def _active(chapters: ChaptersView) -> dict[str, int]:
+    return {dated.edition.chapter: dated.edition.version for dated in chapters.active}
+
+
+async def _read(client: Client) -> ChaptersView:
+    return await client.read(list_chapters, NoParameters())

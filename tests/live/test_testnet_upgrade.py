@@ -1,0 +1,91 @@
+"""`aios testnet upgrade` with real nodes, whose program has one more version of `learning`."""
+
+import json
+from collections.abc import Iterator
+from dataclasses import replace
+from pathlib import Path
+
+import pytest
+import trio
+
+from p2p_aios.crypto.keystore import load_keystore
+from p2p_aios.errors import Invalid
+from p2p_aios.ledger.learning.queries import GetTask, get_task
+from p2p_aios.ledger.query import NoParameters
+from p2p_aios.sdk import Client
+from p2p_aios.system.children import python_command
+from p2p_aios.units import AIOS
+from testnet.health.inspection import wait_height
+from tests.live.test_gateway_ray import BASE, SHARD, TASK_SPEC
+from tests.live.test_toy_chapter import AIOS_ITSELF, START_S_MAX, Network
+from tests.toy.tallies import NEXT, TALLY_BOOK, ResetTally, get_tally
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+TASK = replace(TASK_SPEC, commit_blocks=40, reveal_blocks=40, attest_blocks=120, bond=AIOS)
+NEWER = python_command("tests.toy.tallies")
+
+
+@pytest.fixture
+def network(tmp_path: Path) -> Iterator[Network]:
+    made = Network(tmp_path)
+    yield made
+    for process in made.running.values():
+        process.kill()
+        process.wait(30)
+
+
+async def upgrade(network: Network, *options: str) -> tuple[int, str]:
+    command = python_command("p2p_aios.cli.main", "testnet", "upgrade", *options)
+    ended = await trio.run_process(
+        [*command, "--dir", str(network.layout.root)],
+        capture_stdout=True,
+        capture_stderr=True,
+        check=False,
+    )
+    return ended.returncode, (ended.stdout + ended.stderr).decode()
+
+
+async def wait_for(network: Network, *nodes: int) -> None:
+    for node in nodes:
+        async with network.client(node) as client:
+            await wait_height(client, 1, START_S_MAX)
+
+
+async def test_a_testnet_adopts_what_all_its_nodes_have(network: Network) -> None:
+    status, told = await upgrade(network)
+    assert (status != 0, "aios testnet up" in told) == (True, True), told
+    for node in range(4):
+        network.start(node, NEWER if node else AIOS_ITSELF)
+    await wait_for(network, 0, 1, 2, 3)
+    assert await upgrade(network) == (0, "the chain already follows the newest rules\n")
+    network.stop(0)
+    network.start(0, NEWER)
+    await wait_for(network, 0)
+
+    alice = load_keystore(network.layout.wallet("alice"), None)
+    url = network.plan.nodes[1].url
+    async with Client(url, rulebook=TALLY_BOOK, checked=network.genesis) as client:
+        for blob in (BASE, SHARD):
+            await client.put_blob(blob)
+        old = await client.send_and_wait(alice, TASK)
+        with pytest.raises(Invalid, match="unknown_action"):
+            await client.send(alice, ResetTally())
+        with pytest.raises(Invalid, match="chapter_inactive"):
+            await client.request("learn.tally", get_tally.view)
+
+        status, told = await upgrade(network, "--json")
+        assert status == 0, told
+        (step,) = json.loads(told)["upgrades"]
+        assert (step["chapter"], step["after"]) == (NEXT.chapter, NEXT.version)
+
+        first = step["epoch"] * network.genesis.params.epoch_blocks + 1
+        await wait_height(client, first, START_S_MAX)
+        new = await client.send_and_wait(alice, TASK)
+        assert new.receipt.fee < old.receipt.fee
+        await client.send_and_wait(alice, ResetTally())
+        assert (await client.read(get_tally, NoParameters())).since == first
+        views = [await client.read(get_task, GetTask(each.id)) for each in (old, new)]
+        assert [view.version for view in views] == [step["before"], NEXT.version]
+        assert (await client.read(get_task, GetTask(old.id), old.height)).remaining > 0
+        assert views[0].remaining == 0
+    assert await upgrade(network) == (0, "the chain already follows the newest rules\n")
