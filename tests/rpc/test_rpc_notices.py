@@ -76,7 +76,7 @@ def test_who_is_named_deep_inside_an_event_finds_it() -> None:
 async def test_what_nobody_asks_for_is_never_written(monkeypatch: pytest.MonkeyPatch) -> None:
     written: list[Any] = []
     write = finalized._text
-    monkeypatch.setattr(finalized, "_text", lambda each, _: written.append(each) or write(each))
+    monkeypatch.setattr(finalized, "_text", lambda *given: written.append(given) or write(*given))
     block, outcome = await block_of(20)
     seen = Finalized(block, outcome)
     for _ in range(50):
