@@ -1,5 +1,6 @@
 """A released program, run from its source with today's interpreter and libraries."""
 
+import json
 import os
 import subprocess
 import sys
@@ -10,7 +11,7 @@ import pytest
 
 from tests.sources import PACKAGES, ROOT
 
-RUN_S_MAX = 120
+RUN_S_MAX = 300
 
 
 @dataclass(frozen=True)
@@ -34,6 +35,12 @@ class Program:
         assert done.returncode == 0, f"{self.source}: {arguments}\n{done.stdout}\n{done.stderr}"
         return done.stdout
 
+    def ask(self, errand: str, testnet: Path, url: str, **named: object):
+        """What `old_client.py` finds out at a node, if it runs with this program."""
+        arguments = (errand, testnet, url, *(f"{name}={named[name]}" for name in named))
+        home = testnet / "home"
+        return json.loads(self.run("-m", "tests.releases.old_client", *arguments, AIOS_HOME=home))
+
 
 TODAY = Program(ROOT)
 
@@ -53,6 +60,13 @@ def find_release(commit: str, scratch: Path) -> Program:
     expected = " ".join(str(source / package / "__init__.py") for package in PACKAGES)
     assert program.run("-c", asked).strip() == expected, "the release is not what Python imports"
     return program
+
+
+def refusals(answers: dict) -> dict[str, dict]:
+    """The queries that the errand `read` asked in vain. All must have been for absent things."""
+    refused = {name: answer for name, answer in answers.items() if "refused" in answer}
+    assert all(answer["is_absent"] for answer in refused.values()), refused
+    return refused
 
 
 def _archive(commit: str) -> bytes:

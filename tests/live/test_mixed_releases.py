@@ -1,0 +1,206 @@
+"""Validators, contributors and clients of release 023ca4c work together with those of today.
+
+Two validators of four run each program, so neither side can finalize a block or settle a round
+alone. Each contributor is served by a node of the other program. The release made all folders.
+"""
+
+import os
+from dataclasses import dataclass
+from pathlib import Path
+
+import pytest
+import trio
+
+from p2p_aios import __version__
+from p2p_aios.crypto.keystore import load_keystore
+from p2p_aios.ledger.learning.records import RoundPhase
+from p2p_aios.types.committee import is_quorum
+from p2p_aios.types.learning import Verdict
+from testnet import faults
+from testnet.ensemble.control import start_supervisor, take_down, wait_ready
+from testnet.ensemble.processes import command_of, find_processes
+from testnet.folder.layout import EXAMINING, layout_at, read_plan
+from testnet.health.inspection import compare_nodes, wait_height
+from tests.live.standing_testnet import Standing
+from tests.releases.old_program import TODAY, Program, find_release, refusals
+from tests.sources import PACKAGES
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+
+OLD_NODES, NEW_NODES = (0, 2), (1, 3)
+NEW_SERVICES = ("node-1", "node-3", "worker-0")
+"""The home of worker-0 is node-0, and that of worker-1 is node-1."""
+SUPERVISOR = ("-m", "tests.live.mixed_testnet")
+CHAIN_S_MAX = 120
+
+
+@dataclass(frozen=True)
+class Mixed(Standing):
+    old: Program
+
+    def link(self, service, program):
+        link = self.layout.root / "programs" / service
+        link.parent.mkdir(exist_ok=True)
+        link.unlink(missing_ok=True)
+        link.symlink_to(program.source)
+
+    def ask(self, program, node, errand, **named):
+        return program.ask(errand, self.layout.root, self.plan.nodes[node].url, **named)
+
+    def validator(self, node):
+        return load_keystore(self.layout.node(f"node-{node}") / "validator.pem", None).address
+
+    def sources(self, service):
+        """Where each process of a service looks for our packages, by the module that it runs."""
+        sources = {}
+        for process in find_processes(self.plan.id, service):
+            command = command_of(process.id.pid)
+            if command[1:3] == ("-P", "-m") and command[3].startswith(PACKAGES):
+                variables = Path(f"/proc/{process.id.pid}/environ").read_text().split("\0")
+                search = dict(text.partition("=")[::2] for text in variables)["PYTHONPATH"]
+                sources[command[3]] = Path(search.split(os.pathsep)[0]).resolve()
+        return sources
+
+    async def reach(self, height):
+        for node in range(len(self.plan.nodes)):
+            async with self.client(node) as client:
+                await wait_height(client, height, CHAIN_S_MAX)
+
+
+@pytest.fixture(scope="module")
+def mixed(tmp_path_factory):
+    old = find_release("023ca4c", tmp_path_factory.mktemp("release"))
+    layout = layout_at(tmp_path_factory.mktemp("mixed") / "net")
+    old.run(*SUPERVISOR, layout.root)
+    mixed = Mixed(layout, read_plan(layout), old)
+    for service in mixed.plan.service_names():
+        mixed.link(service, TODAY if service in NEW_SERVICES else old)
+    reader, leash = os.pipe()
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("PYTHONPATH", old.variables["PYTHONPATH"])
+        supervisor = start_supervisor(layout, reader, SUPERVISOR)
+    os.close(reader)
+    try:
+        trio.run(wait_ready, layout, supervisor)
+        yield mixed
+    finally:
+        os.close(leash)
+        trio.run(take_down, layout)
+        supervisor.wait(30)
+    assert find_processes(mixed.plan.id) == ()
+
+
+def test_two_releases_run_one_chain_and_a_validator_changes_sides(mixed):
+    """The steps depend on each other, and the last one changes the network."""
+    trio.run(check_programs, mixed)
+    paid = pay_across(mixed)
+    work = mixed.ask(mixed.old, NEW_NODES[0], "order_work")
+    trio.run(check_round, mixed, bytes.fromhex(work["task"]))
+    height = trio.run(check_chain, mixed)
+    check_clients(mixed, height=height, payment=paid["payment"], **work)
+    assert set(mixed.restarts().values()) == {0}
+    trio.run(upgrade_validator, mixed, OLD_NODES[0])
+
+
+async def check_programs(mixed):
+    for service in set(mixed.plan.service_names()) - {EXAMINING}:
+        sources = mixed.sources(service)
+        program = TODAY if service in NEW_SERVICES else mixed.old
+        assert set(sources.values()) == {program.source.resolve()}, service
+        assert len(sources) >= 2, f"{service} has children: {sources}"
+    for nodes, version in ((OLD_NODES, "0.1.0"), (NEW_NODES, __version__)):
+        for node in nodes:
+            async with mixed.client(node) as client:
+                assert (await client.status()).version == version
+
+
+def pay_across(mixed):
+    """Each program's client pays through a node of the other one, and all nodes see the money."""
+    bob = load_keystore(mixed.layout.wallet("bob"), None).address
+    (before,) = trio.run(mixed.accounts, bob)
+    for program, node in ((mixed.old, NEW_NODES[0]), (TODAY, OLD_NODES[0])):
+        paid = mixed.ask(program, node, "pay")
+        trio.run(mixed.reach, paid["height"])
+    for node in (*OLD_NODES, *NEW_NODES):
+        (after,) = trio.run(lambda node=node: mixed.accounts(bob, node=node))
+        assert after.balance == before.balance + 20
+    return paid
+
+
+async def check_round(mixed, task):
+    async with mixed.client(NEW_NODES[0]) as client:
+        settled = await client.round(task, 0)
+    assert settled.phase is RoundPhase.SETTLED, settled.code
+    assert [seat.verdict for seat in settled.seats] == [Verdict.ACCEPTED] * 2
+    assert settled.score.correct > settled.score.rows // 2
+    attested = {member.validator for member in settled.members if member.has_attested}
+    for side in (OLD_NODES, NEW_NODES):
+        assert attested & set(map(mixed.validator, side))
+
+
+async def check_chain(mixed):
+    """All have the same blocks, also after the first epoch was paid. Returns such a height."""
+    async with mixed.client(NEW_NODES[0]) as client:
+        epoch_blocks = (await client.params()).epoch_blocks
+        height = max((await client.status()).height, epoch_blocks + 8)
+        await mixed.reach(height)
+        for epoch in (0, 1):
+            weights = {
+                seat.address: seat.weight for seat in (await client.committee(epoch)).members
+            }
+            for side in (OLD_NODES, NEW_NODES):
+                own = sum(weights[mixed.validator(node)] for node in side)
+                assert not is_quorum(own, sum(weights.values()))
+        validators = await client.validators()
+    assert [validator.wrong_attestations for validator in validators] == [0] * 4
+    assert await compare_nodes(mixed.plan.nodes) == ()
+    return height
+
+
+def check_clients(mixed, **named):
+    """The old client cannot tell today's node from its own, and today's client learns no less."""
+    released = mixed.ask(mixed.old, OLD_NODES[0], "read", **named)
+    assert not {"learn.get", "learn.round", "job.get", "pash.epoch"} & refusals(released).keys()
+    assert mixed.ask(mixed.old, NEW_NODES[0], "read", **named) == released
+    assert missing(released, mixed.ask(TODAY, OLD_NODES[0], "read", **named)) == []
+    printed = mixed.ask(mixed.old, NEW_NODES[0], "commands", **named)
+    today = mixed.ask(TODAY, OLD_NODES[0], "commands", **named)
+    assert missing(printed, today, are_values_compared=False) == []
+
+
+def missing(old, new, place="", *, are_values_compared=True):
+    """The places of the JSON value `old` that `new` lacks, or where it has another value."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        lacking = [f"{place}/{name}" for name in old if name not in new]
+        pairs = {name: (old[name], new[name]) for name in old if name in new}
+    elif isinstance(old, list) and isinstance(new, list):
+        lacking = [place] if are_values_compared and len(old) != len(new) else []
+        pairs = dict(enumerate(zip(old, new, strict=False)))
+    else:
+        return [place] if are_values_compared and old != new else []
+    for name, pair in pairs.items():
+        lacking += missing(*pair, f"{place}/{name}", are_values_compared=are_values_compared)
+    return lacking
+
+
+async def upgrade_validator(mixed, node):
+    """Today's program goes on with the folder of an old validator, which then votes again."""
+    name, address = f"node-{node}", mixed.validator(node)
+    with faults.kept_down(mixed.layout, name) as killed:
+        mixed.link(name, TODAY)
+    await faults.wait_restarted(mixed.layout, name, killed)
+    async with mixed.client(node) as upgraded, mixed.client(OLD_NODES[1]) as witness:
+        await wait_height(upgraded, (await witness.status()).height + 2, CHAIN_S_MAX)
+        assert (await upgraded.status()).version == __version__
+        has_proposed = has_voted = False
+        with trio.fail_after(CHAIN_S_MAX):
+            async with witness.subscribe_blocks() as blocks:
+                async for summary in blocks:
+                    members = (await witness.committee(summary.header.epoch)).members
+                    certificate = (await witness.block(summary.header.height)).certificate
+                    seats = certificate.seats if certificate else ()
+                    has_voted |= address in [members[seat].address for seat in seats]
+                    has_proposed |= summary.header.proposer == address
+                    if has_voted and has_proposed:
+                        break
+    assert await compare_nodes(mixed.plan.nodes) == ()
