@@ -12,6 +12,8 @@ import pytest
 from tests.sources import PACKAGES, ROOT
 
 RUN_S_MAX = 300
+PARTS = (*PACKAGES, "docs", "README.md")
+"""What is taken of a release. Its tests would hide today's, which have the same names."""
 
 
 @dataclass(frozen=True)
@@ -47,14 +49,9 @@ TODAY = Program(ROOT)
 
 def find_release(commit: str, scratch: Path) -> Program:
     """The source of a release: in $AIOS_RELEASES, or else from the history of the checkout."""
-    if named := os.environ.get("AIOS_RELEASES"):
-        source = Path(named, commit).resolve()
-        if not (source / "p2p_aios").is_dir():
-            pytest.fail(f"AIOS_RELEASES is {named!r}, where there is no source in {commit!r}")
-    else:
-        source = scratch / commit
-        source.mkdir()
-        subprocess.run(["tar", "-x", "-C", source], input=_archive(commit), check=True)
+    source = scratch / commit
+    source.mkdir()
+    subprocess.run(["tar", "-x", "-C", source], input=_archive(commit), check=True)
     program = Program(source)
     asked = f"import {', '.join(PACKAGES)}; print({', '.join(f'{p}.__file__' for p in PACKAGES)})"
     expected = " ".join(str(source / package / "__init__.py") for package in PACKAGES)
@@ -70,10 +67,11 @@ def refusals(answers: dict) -> dict[str, dict]:
 
 
 def _archive(commit: str) -> bytes:
-    command = ["git", "-C", ROOT, "archive", commit, *PACKAGES, "docs", "README.md"]
+    if named := os.environ.get("AIOS_RELEASES"):
+        if not Path(named, commit, "p2p_aios").is_dir():
+            pytest.fail(f"AIOS_RELEASES is {named!r}, where there is no source in {commit!r}")
+        return subprocess.check_output(["tar", "-c", "-C", Path(named, commit), *PARTS])
     try:
-        return subprocess.run(command, capture_output=True, check=True).stdout
+        return subprocess.check_output(["git", "-C", ROOT, "archive", commit, *PARTS])
     except (OSError, subprocess.CalledProcessError):
-        pytest.skip(
-            f"git has no commit {commit}: set AIOS_RELEASES to a folder that holds {commit}"
-        )
+        pytest.skip(f"git has no commit {commit}: set AIOS_RELEASES to a folder that holds it")

@@ -84,7 +84,7 @@ def _offered() -> Iterator[str]:
 
 
 def _documented() -> Iterator[str]:
-    for page in (*source.ROOT.glob("*.md"), *source.ROOT.glob("docs/**/*.md")):
+    for page in (source.ROOT / "README.md", *source.ROOT.glob("docs/**/*.md")):
         for module, names in _IMPORT.findall(page.read_text()):
             for name in re.findall(r"\w+", names):
                 if (inner := f"{module}.{name}") in source.modules():
