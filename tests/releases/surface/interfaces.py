@@ -105,7 +105,8 @@ def describe_command(command, line: str) -> Iterator[tuple[str, Section]]:
     section = {}
     arguments = [given for given in command.params if given.param_type_name == "argument"]
     for parameter in command.params:
-        entry = Entry(_takes(parameter), parameter.required)
+        # In 023ca4c, `worker join --data` has the mark for "no default" as its default.
+        entry = Entry(_takes(parameter), parameter.required or parameter.default is MISSING)
         if parameter in arguments:
             section[f"argument {arguments.index(parameter)}"] = entry
             continue
