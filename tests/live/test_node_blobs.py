@@ -19,8 +19,10 @@ from p2p_aios.node.peers import pulling
 from p2p_aios.node.peers.answering import Answering
 from p2p_aios.node.peers.blobs import JOBS_QUARTERS, ROUNDS_QUARTERS, BlobService
 from p2p_aios.storage.blobs import BlobStore
+from p2p_aios.storage.retention import ArchivedTask
 from p2p_aios.types.request import BlobChunk, GetBlob, decode_request, encode_response
-from p2p_aios.units import Height
+from p2p_aios.types.retention import BlobRole
+from p2p_aios.units import Height, Millis
 from tests.node.founders import Founders
 
 FOUNDERS = Founders()
@@ -87,6 +89,27 @@ async def test_what_strangers_ordered_leaves_room_for_our_own(
             assert len(await scene.blobs.fetch(cid, quarters=quarters)) == QUOTA // 4 + 1
         assert len(scene.store) == kept
         assert scene.store.has(await scene.blobs.put(bytes(QUOTA // 4 - 9)))
+
+
+async def test_archived_blobs_leave_room_for_duties_but_not_for_clients(tmp_path: Path) -> None:
+    async with open_scene(tmp_path) as scene:
+        old = {scene.store.put(bytes([n]) * (QUOTA // 4), until=Height(1)) for n in range(4)}
+        scene.store.archive(ArchivedTask(b"task", 1, True, Millis(0)), {BlobRole.ROUND: old})
+        scene.store.collect(Height(2))
+        cid = scene.theirs.put(b"new")
+        assert await scene.blobs.lend(cid) is not None
+        assert set(scene.store) == old
+        await scene.blobs.hold(cid)
+        assert set(scene.store) - old == {cid}
+        assert len(scene.store) == 4
+
+
+async def test_a_model_that_was_settled_without_us_is_fetched(tmp_path: Path) -> None:
+    async with open_scene(tmp_path) as scene:
+        model = scene.theirs.put(DATA)
+        scene.blobs.archivist.missing_models += (cid_of(b"nowhere"), model)
+        await scene.blobs.fetch_models()
+        assert list(scene.store) == [model]
 
 
 async def test_what_nobody_holds_is_absent(tmp_path: Path) -> None:
