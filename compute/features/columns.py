@@ -1,0 +1,81 @@
+"""Finds the columns of a features document in a table, by their names."""
+
+from collections.abc import Sequence
+from difflib import get_close_matches
+
+import pyarrow as pa
+
+from compute.features.document import FeaturesDocument, VectorFeature
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import column_key, listed, quoted
+
+NamedColumn = tuple[str, pa.ChunkedArray]
+
+
+class TableColumns:
+    """The columns of a table. Their order, and case and blanks in their names, do not matter."""
+
+    def __init__(self, table: pa.Table) -> None:
+        self._table = table
+        self._names: list[str] = table.column_names
+        self._places: dict[str, list[int]] = {}
+        for place, name in enumerate(self._names):
+            self._places.setdefault(column_key(name), []).append(place)
+
+    def require(self, names: Sequence[str]) -> list[pa.ChunkedArray]:
+        """Raises Invalid: `column_missing`, `column_ambiguous`."""
+        absent = [name for name in names if column_key(name) not in self._places]
+        if absent:
+            wanted = {column_key(name) for name in names}
+            others = [name for name in self._names if column_key(name) not in wanted]
+            similar = get_close_matches(absent[0], others, 1)
+            hint = f"is {quoted(similar[0])} meant?" if similar else f"it has {listed(self._names)}"
+            raise Invalid(
+                "column_missing",
+                f"the table has no column {listed(absent)}; {hint}",
+                columns=absent,
+            )
+        return [self._only(name) for name in names]
+
+    def of_features(self, document: FeaturesDocument) -> list[list[NamedColumn]]:
+        """For each feature its column. A vector has many.
+
+        Raises Invalid: `column_missing`, `column_ambiguous`.
+        """
+        single = [f.name for f in document.features if not isinstance(f, VectorFeature)]
+        columns = dict(zip(single, self.require(single), strict=True))
+        return [
+            self._of_vector(feature, document)
+            if isinstance(feature, VectorFeature)
+            else [(feature.name, columns[feature.name])]
+            for feature in document.features
+        ]
+
+    def _only(self, name: str) -> pa.ChunkedArray:
+        places = self._places[column_key(name)]
+        if len(places) > 1:
+            numbers = " and ".join(str(place + 1) for place in places[:2])
+            raise Invalid(
+                "column_ambiguous",
+                f"the columns {numbers} are both called {quoted(name)}; rename one",
+                columns=[name],
+            )
+        return self._table.column(places[0])
+
+    def _of_vector(self, vector: VectorFeature, document: FeaturesDocument) -> list[NamedColumn]:
+        """All columns that are not needed for something else. Only their order can tell which is
+        which, so their number must fit exactly."""
+        named = {column_key(f.name) for f in document.features if f is not vector}
+        keys = {place: column_key(name) for place, name in enumerate(self._names)}
+        rest = [place for place, key in keys.items() if key not in named]
+        label = column_key(document.label.name)
+        if len(rest) != vector.size or keys[rest[-1]] == label:
+            rest = [place for place in rest if keys[place] != label]
+        if len(rest) != vector.size:
+            raise Invalid(
+                "column_missing",
+                f"this model takes exactly {vector.size} columns of numbers, by their order, but "
+                f"the table has {len(rest)}; a label must be called {document.label.name!r}",
+                columns=[],
+            )
+        return [(self._names[place], self._table.column(place)) for place in rest]

@@ -1,0 +1,292 @@
+"""The features document: which columns a model takes, and how they become its inputs.
+
+Its canonical bytes are CBOR, and give its CID. `features.json` is the same document for people. It
+contains no floats: scales are decimal texts. The names of the classes and fields here are the
+format, and so are the rules of `cells` and `transform`. A change of any of them is a new VERSION.
+
+A document may come from anybody. `decode_features` and `parse_features` check all that the other
+modules rely on.
+"""
+
+import json
+import re
+from collections.abc import Iterable
+from dataclasses import dataclass
+from decimal import Decimal
+from enum import IntEnum
+from pathlib import Path
+from typing import Annotated, Any, Final
+
+from compute.features.cells import class_key, value_key
+from p2p_aios.codec import cbor, schema
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.codec.limits import Range, Size, Variants
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import column_key
+from p2p_aios.units import Cid
+
+VERSION: Final = 1
+COLUMNS_MAX: Final = 4096
+WIDTH_MAX: Final = 1 << 20
+"""Largest number of inputs, as for the models of the chain."""
+CATEGORIES_MAX: Final = 4096
+CLASSES_MAX: Final = 1 << 16
+TEXT_BYTES_MAX: Final = 256
+"""Longest name of a column, a category or a class."""
+DOCUMENT_BYTES_MAX: Final = 1 << 20
+JSON_BYTES_MAX: Final = 8 << 20
+UNPRINTABLE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
+"""What would move the cursor of a terminal, or turn its text around."""
+_DECIMAL: Final = re.compile(r"0|-?(0|[1-9][0-9]*)\.[0-9]*[1-9]|-?[1-9][0-9]*")
+
+FeatureText = Annotated[str, Size(1, TEXT_BYTES_MAX)]
+DecimalText = Annotated[str, Size(1, 64)]
+"""A number in its only spelling: no exponent, no plus, and no zeros that can be left out."""
+
+
+@dataclass(frozen=True, slots=True)
+class NumberFeature:
+    """One input: (value - center) / scale, or 0 if the value is missing."""
+
+    name: FeatureText
+    center: DecimalText
+    scale: DecimalText
+    marks_missing: bool
+    """Whether one more input is 1 if the value is missing."""
+
+
+@dataclass(frozen=True, slots=True)
+class CategoryFeature:
+    """One-hot: an input for each category, and then one for all unknown values."""
+
+    name: FeatureText
+    categories: Annotated[tuple[FeatureText, ...], Size(0, CATEGORIES_MAX)]
+    marks_missing: bool
+    """Whether a missing value has one more input. Otherwise it counts as unknown."""
+
+
+class DateCycle(IntEnum):
+    """A part of a date that comes back."""
+
+    SEASON = 1
+    WEEKDAY = 2
+    HOUR = 3
+
+
+CYCLE_STEPS: Final = {
+    DateCycle.SEASON: (2_629_746, 12),
+    DateCycle.WEEKDAY: (86_400, 7),
+    DateCycle.HOUR: (3_600, 24),
+}
+"""Seconds of a step, and steps of the cycle. A season is a twelfth of the mean year, so it is the
+month to within two days."""
+
+
+@dataclass(frozen=True, slots=True)
+class DateFeature:
+    """The seconds since 1970 (UTC) as for a number, and then each cycle one-hot."""
+
+    name: FeatureText
+    center: DecimalText
+    scale: DecimalText
+    marks_missing: bool
+    cycles: Annotated[tuple[DateCycle, ...], Size(0, len(DateCycle))]
+
+
+@dataclass(frozen=True, slots=True)
+class TextFeature:
+    """The hashing trick: input number crc32(word) mod buckets is 1 for each word of the text."""
+
+    name: FeatureText
+    buckets: Annotated[int, Range(2, 1 << 16)]
+
+
+@dataclass(frozen=True, slots=True)
+class VectorFeature:
+    """Columns without names, which are inputs as they are. None may be missing, or beyond ±128."""
+
+    name: FeatureText
+    size: Annotated[int, Range(1, WIDTH_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class ClassLabel:
+    """Classification. A class has the number of its place, from 0."""
+
+    name: FeatureText
+    classes: Annotated[tuple[FeatureText, ...], Size(2, CLASSES_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class NumberLabel:
+    """Regression. The model learns (value - center) / scale."""
+
+    name: FeatureText
+    center: DecimalText
+    scale: DecimalText
+
+
+Feature = Annotated[
+    NumberFeature | CategoryFeature | DateFeature | TextFeature | VectorFeature,
+    Variants(
+        {1: NumberFeature, 2: CategoryFeature, 3: DateFeature, 4: TextFeature, 5: VectorFeature}
+    ),
+]
+FeatureLabel = Annotated[ClassLabel | NumberLabel, Variants({1: ClassLabel, 2: NumberLabel})]
+
+
+@dataclass(frozen=True, slots=True)
+class FeaturesDocument:
+    version: Annotated[int, Range(VERSION, VERSION)]
+    label: FeatureLabel
+    features: Annotated[tuple[Feature, ...], Size(1, COLUMNS_MAX)]
+    """In the order of the model's inputs."""
+    missing: Annotated[tuple[FeatureText, ...], Size(0, 64)]
+    """Values that mean the same as an empty cell."""
+    clip: Annotated[int, Range(1, 127)]
+    """Scaled numbers and dates are limited to ± this."""
+
+    @property
+    def width(self) -> int:
+        """Number of inputs of the model."""
+        return sum(map(width_of, self.features))
+
+    @property
+    def cid(self) -> Cid:
+        return cid_of(encode_features(self))
+
+
+def width_of(feature: Feature) -> int:
+    """Number of inputs that one column gives."""
+    match feature:
+        case NumberFeature():
+            return 1 + feature.marks_missing
+        case CategoryFeature():
+            return len(feature.categories) + 1 + feature.marks_missing
+        case DateFeature():
+            steps = sum(CYCLE_STEPS[cycle][1] for cycle in feature.cycles)
+            return 1 + feature.marks_missing + steps
+        case TextFeature():
+            return feature.buckets
+        case VectorFeature():
+            return feature.size
+
+
+def numbered_features(columns: int, classes: int) -> FeaturesDocument:
+    """The document of rows that are inputs already: `x` and `y` of an .npz file.
+
+    Raises Invalid(`features_malformed`) if there are too many classes.
+    """
+    label = ClassLabel("y", tuple(map(str, range(classes))))
+    document = FeaturesDocument(VERSION, label, (VectorFeature("x", columns),), (), 127)
+    return decode_features(encode_features(document))
+
+
+def encode_features(document: FeaturesDocument) -> bytes:
+    """The canonical bytes."""
+    return schema.encode(document)
+
+
+def decode_features(data: bytes) -> FeaturesDocument:
+    """Raises Invalid: `features_malformed`, `features_too_large`, `features_too_new`."""
+    _check_size(len(data))
+    try:
+        plain = cbor.decode_lenient(data, DOCUMENT_BYTES_MAX)
+    except Invalid as fault:
+        raise _malformed(fault.message) from None
+    _check_version(plain[0] if isinstance(plain, list) and plain else None)
+    try:
+        document = schema.decode(FeaturesDocument, data, DOCUMENT_BYTES_MAX)
+    except Invalid as fault:
+        raise _malformed(fault.message) from None
+    _check(document)
+    return document
+
+
+def format_features(document: FeaturesDocument) -> bytes:
+    """The content of `features.json`."""
+    return json.dumps(schema.to_json(document), indent=2, ensure_ascii=False).encode() + b"\n"
+
+
+def parse_features(value: Any) -> FeaturesDocument:
+    """The document in a JSON value. Raises Invalid with the codes of `decode_features`."""
+    _check_version(value.get("version") if isinstance(value, dict) else None)
+    try:
+        document = schema.from_json(FeaturesDocument, value)
+    except Invalid as fault:
+        raise _malformed(fault.message) from None
+    return decode_features(encode_features(document))
+
+
+def read_features(path: Path) -> FeaturesDocument:
+    """Read a `features.json`.
+
+    Raises Invalid: `features_unreadable`, and the codes of `decode_features`.
+    """
+    try:
+        return parse_features(read_json(path, JSON_BYTES_MAX))
+    except (FileMissing, FileUnreadable) as fault:
+        raise Invalid("features_unreadable", str(fault)) from None
+    except FileMalformed as fault:
+        raise Invalid("features_malformed", f"{path}: {fault}") from None
+    except Invalid as fault:
+        raise Invalid(fault.code, f"{path}: {fault.message}") from None
+
+
+def _check_size(size: int) -> None:
+    if size > DOCUMENT_BYTES_MAX:
+        raise Invalid(
+            "features_too_large",
+            f"the features document has {size:,} bytes; at most {DOCUMENT_BYTES_MAX:,} are allowed",
+        )
+
+
+def _check_version(version: object) -> None:
+    if type(version) is int and version > VERSION:
+        raise Invalid(
+            "features_too_new",
+            f"the features document is newer than version {VERSION}; update AIOS to read it",
+        )
+
+
+def _check(document: FeaturesDocument) -> None:
+    if document.width > WIDTH_MAX:
+        raise Invalid(
+            "features_too_large",
+            f"the features give {document.width:,} inputs; at most {WIDTH_MAX:,} are allowed",
+        )
+    columns = (document.label, *document.features)
+    _check_texts([column.name for column in columns], column_key, "the columns")
+    _check_texts(document.missing, value_key, "the missing values")
+    for column in columns:
+        match column:
+            case NumberFeature() | DateFeature() | NumberLabel():
+                _check_scaling(column.name, column.center, column.scale)
+            case CategoryFeature():
+                _check_texts(column.categories, value_key, f"the categories of {column.name!r}")
+            case ClassLabel():
+                _check_texts(column.classes, class_key, "the classes")
+
+
+def _check_texts(texts: Iterable[str], key_of: Any, what: str) -> None:
+    spellings: dict[str, str] = {}
+    for text in texts:
+        key = key_of(text)
+        if UNPRINTABLE.search(text) or not key:
+            raise _malformed(f"{text!r} among {what} is blank or has a control character")
+        if key in spellings:
+            raise _malformed(f"{spellings[key]!r} and {text!r} among {what} are the same")
+        spellings[key] = text
+
+
+def _check_scaling(name: str, center: str, scale: str) -> None:
+    if not (_DECIMAL.fullmatch(center) and _DECIMAL.fullmatch(scale) and Decimal(scale) > 0):
+        raise _malformed(
+            f'center and scale of {name!r} must be written as "40" or "0.25", without needless '
+            "zeros, and the scale must be above 0"
+        )
+
+
+def _malformed(why: str) -> Invalid:
+    return Invalid("features_malformed", f"this is no features document: {why}")

@@ -1,0 +1,66 @@
+"""What `fit` measures in one column of a sample."""
+
+import re
+from collections import Counter
+from collections.abc import Callable, Collection
+from dataclasses import dataclass
+from decimal import Context, Decimal
+from typing import Final
+
+import numpy as np
+import pyarrow as pa
+
+from compute.exact.quantize import Float64s
+from compute.features import cells
+from compute.features.cells import tidy, value_key, words_of
+
+TAIL: Final = 0.005
+"""Share of the values at each end that has no influence on a scale."""
+
+
+@dataclass(frozen=True, slots=True)
+class SampleColumn:
+    """Its methods raise CellUnfit if the cells are of another kind."""
+
+    name: str
+    column: pa.ChunkedArray
+    missing: Collection[str]
+
+    def numbers(self) -> Float64s:
+        return cells.read_numbers(self.column, self.missing)
+
+    def seconds(self) -> Float64s:
+        return cells.read_seconds(self.column, self.missing)
+
+    def counts(self, key_of: Callable[[str], str] = value_key) -> Counter[str]:
+        """Rows of each value that is not missing, by its most frequent spelling."""
+        distinct = cells.read_texts(self.column)
+        rows = np.bincount(distinct.indices, minlength=len(distinct.texts)).tolist()
+        spellings: dict[str, str] = {}
+        counts: Counter[str] = Counter()
+        for count, text in sorted(zip(rows, distinct.texts, strict=True), key=_frequent_first):
+            if (key := key_of(text)) and key not in self.missing:
+                counts[spellings.setdefault(key, tidy(text))] += count
+        return counts
+
+    def is_named(self, pattern: re.Pattern[str]) -> bool:
+        apart = re.sub(r"(?<=[a-z])(?=[A-Z])", " ", self.name)
+        return bool(pattern.search(" ".join(words_of(value_key(apart)))))
+
+
+def _frequent_first(counted: tuple[int, str]) -> tuple[int, str]:
+    return -counted[0], counted[1]
+
+
+def scaling_of(numbers: Float64s) -> tuple[str, str]:
+    """Mean and standard deviation without the tails, rounded to the deviation's second digit."""
+    present = np.clip(numbers[np.isfinite(numbers)], -1e30, 1e30)
+    if not len(present):
+        return "0", "1"
+    low, high = np.quantile(present, [TAIL, 1 - TAIL], method="nearest")
+    values = np.clip(present, low, high) if low < high else present
+    deviation = float(values.std()) if np.ptp(values) > 1e-30 else abs(float(values[0])) or 1.0
+    scale = Context(prec=2).create_decimal(max(deviation, 1e-30))
+    digit, wide = Decimal(1).scaleb(scale.adjusted() - 1), Context(prec=80)
+    center = Decimal(float(values.mean())).quantize(digit, context=wide)
+    return value_key(f"{center:f}"), value_key(f"{scale:f}")

@@ -1,0 +1,58 @@
+"""A features document in words: what it does with each column, and what it reveals."""
+
+from typing import Final
+
+from compute.features.document import (
+    CategoryFeature,
+    ClassLabel,
+    DateFeature,
+    Feature,
+    FeatureLabel,
+    FeaturesDocument,
+    NumberFeature,
+    NumberLabel,
+    TextFeature,
+    VectorFeature,
+)
+
+NAMED_MAX: Final = 4
+"""Categories or classes that a line names."""
+
+
+def describe_column(column: Feature | FeatureLabel) -> tuple[str, str]:
+    """The kind of a column, and what the document says about it."""
+    match column:
+        case NumberFeature():
+            return "number", f"about {column.center} ± {column.scale}"
+        case CategoryFeature():
+            return "category", _some(column.categories)
+        case DateFeature():
+            return "date", ", ".join(("time", *(cycle.name.lower() for cycle in column.cycles)))
+        case TextFeature():
+            return "text", f"words in {column.buckets} buckets"
+        case VectorFeature():
+            return "numbers", f"{column.size} numbered columns, as they are"
+        case ClassLabel():
+            return "classification", _some(column.classes)
+        case NumberLabel():
+            return "regression", f"about {column.center} ± {column.scale}"
+
+
+def describe_revealed(document: FeaturesDocument) -> str:
+    """What a reader of the document learns about the sample from which it was made."""
+    columns = (*document.features, document.label)
+    scaled = sum(isinstance(c, NumberFeature | DateFeature | NumberLabel) for c in columns)
+    listed = sum(len(c.categories) for c in columns if isinstance(c, CategoryFeature))
+    parts = ["the names of the columns", "which of them have missing values"]
+    if scaled:
+        parts.append(f"the rounded mean and spread of {scaled} of them")
+    if listed:
+        parts.append(f"{listed} categories")
+    if isinstance(document.label, ClassLabel):
+        parts.append(f"all {len(document.label.classes)} classes, also rare ones")
+    return "; ".join(parts)
+
+
+def _some(texts: tuple[str, ...]) -> str:
+    rest = len(texts) - NAMED_MAX
+    return (", ".join(texts[:NAMED_MAX]) or "none") + (f" and {rest} more" if rest > 0 else "")

@@ -1,0 +1,216 @@
+"""Applies a features document to a table. Every machine gets the same bits.
+
+Numbers are scaled in float64 with one subtraction and one division, and then rounded to float32.
+IEEE 754 fixes the result of each step. `compute.exact.quantize` makes fixed point of them.
+"""
+
+from collections.abc import Collection, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from typing import Any, Final
+from zlib import crc32
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+
+from compute.exact.quantize import Float32s, Float64s, Int64s
+from compute.features.cells import (
+    CellUnfit,
+    class_key,
+    read_numbers,
+    read_seconds,
+    read_texts,
+    value_key,
+    words_of,
+)
+from compute.features.columns import TableColumns
+from compute.features.document import (
+    CYCLE_STEPS,
+    CategoryFeature,
+    ClassLabel,
+    DateFeature,
+    Feature,
+    FeaturesDocument,
+    NumberFeature,
+    NumberLabel,
+    TextFeature,
+    VectorFeature,
+    width_of,
+)
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import listed, quoted
+
+CELLS_MAX: Final = 1 << 29
+"""Largest number of inputs of all rows in one matrix: 2 GiB."""
+VALUE_MAX: Final = 128 - 2.0**-17
+"""The largest float32 in the range of fixed point."""
+
+
+@dataclass(frozen=True, slots=True)
+class LabelledRows:
+    """Rows from which a model can learn."""
+
+    x: Float32s = field(repr=False)
+    """(rows, width of the document), all within ±128."""
+    y: npt.NDArray[Any] = field(repr=False)
+    """(rows,): class numbers as int64, or scaled numbers as float32."""
+    unlabelled: int
+    """Number of rows that were left out because their label is missing."""
+
+
+def transform(document: FeaturesDocument, table: pa.Table, first_row: int = 0) -> Float32s:
+    """The inputs of a model for each row: (rows, width), all within ±128. It needs no label.
+
+    first_row: rows before `table`, if it is a part of a file. Messages count them.
+
+    Raises Invalid: `column_missing`, `column_ambiguous`, `cell_unfit`, `too_many_rows`.
+    """
+    if table.num_rows * document.width > CELLS_MAX:
+        raise Invalid(
+            "too_many_rows",
+            f"{table.num_rows:,} rows with {document.width:,} inputs each are too many; "
+            f"at most {CELLS_MAX // document.width:,} rows are allowed",
+        )
+    columns = TableColumns(table).of_features(document)
+    missing = {value_key(text) for text in document.missing}
+    x = np.zeros((table.num_rows, document.width), np.float32)
+    start = 0
+    for feature, named in zip(document.features, columns, strict=True):
+        inputs = x[:, start : start + width_of(feature)]
+        for place, (name, column) in enumerate(named):
+            with naming_cell(name, first_row):
+                _fill(inputs[:, place:], feature, column, missing, document.clip)
+        start += width_of(feature)
+    return x
+
+
+def transform_labelled(document: FeaturesDocument, table: pa.Table) -> LabelledRows:
+    """Inputs and labels of the rows that have a label.
+
+    Raises Invalid: `unknown_class`, `label_unfit` if no row has one, and the codes of `transform`.
+    """
+    label, missing = document.label, {value_key(text) for text in document.missing}
+    column = TableColumns(table).require([label.name])[0]
+    y: npt.NDArray[Any]
+    with naming_cell(label.name):
+        if isinstance(label, ClassLabel):
+            y = _class_numbers(label, column, missing)
+            is_labelled = y >= 0
+        else:
+            numbers = read_numbers(column, missing)
+            y, is_labelled = _scaled(numbers, label, VALUE_MAX), ~np.isnan(numbers)
+    if not is_labelled.any():
+        raise Invalid("label_unfit", f"no row has a value in the column {label.name!r}")
+    x = transform(document, table)
+    if is_labelled.all():
+        return LabelledRows(x, y, 0)
+    return LabelledRows(x[is_labelled], y[is_labelled], int((~is_labelled).sum()))
+
+
+@contextmanager
+def naming_cell(column: str, first_row: int = 0) -> Iterator[None]:
+    """Turns CellUnfit into Invalid(`cell_unfit`). Rows count from 1, without the header."""
+    try:
+        yield
+    except CellUnfit as fault:
+        message, details = _locate(fault, column, first_row)
+        raise Invalid("cell_unfit", message, **details) from None
+
+
+def _locate(fault: CellUnfit, column: str, first_row: int = 0) -> tuple[str, dict[str, Any]]:
+    """A message, and its parts for callers that know the file and the line."""
+    row = first_row + fault.row + 1
+    details = {"row": row, "column": column, "why": fault.why}
+    return f"row {row}, column {quoted(column)}: {fault.why}", details
+
+
+def _fill(
+    inputs: Float32s, feature: Feature, column: pa.ChunkedArray, missing: Collection[str], clip: int
+) -> None:
+    """Write the inputs that one column gives. inputs: zeros, (rows, at least their number)."""
+    match feature:
+        case NumberFeature():
+            _fill_number(inputs, feature, read_numbers(column, missing), clip)
+        case DateFeature():
+            seconds = read_seconds(column, missing)
+            _fill_number(inputs, feature, seconds, clip)
+            _fill_cycles(inputs[:, 1 + feature.marks_missing :], feature, seconds)
+        case CategoryFeature():
+            inputs[np.arange(len(inputs)), _category_numbers(feature, column, missing)] = 1
+        case TextFeature():
+            _fill_words(inputs, feature, column, missing)
+        case VectorFeature():
+            inputs[:, 0] = _unscaled(column, missing)
+
+
+def _fill_number(
+    inputs: Float32s, feature: NumberFeature | DateFeature, numbers: Float64s, clip: int
+) -> None:
+    inputs[:, 0] = _scaled(numbers, feature, clip)
+    if feature.marks_missing:
+        inputs[:, 1] = np.isnan(numbers)
+
+
+def _scaled(
+    numbers: Float64s, scaling: NumberFeature | DateFeature | NumberLabel, clip: float
+) -> Float32s:
+    with np.errstate(over="ignore"):
+        scaled = (numbers - float(scaling.center)) / float(scaling.scale)
+    # Adding 0 turns -0 into 0, so that equal values have equal bits.
+    result: Float32s = np.nan_to_num(np.clip(scaled, -clip, clip)).astype(np.float32) + 0
+    return result
+
+
+def _unscaled(column: pa.ChunkedArray, missing: Collection[str]) -> Float64s:
+    numbers = read_numbers(column, missing)
+    is_unfit = ~(np.abs(numbers) <= VALUE_MAX)
+    if is_unfit.any():
+        raise CellUnfit(int(is_unfit.argmax()), "this model needs a number between -128 and 128")
+    return numbers + 0
+
+
+def _fill_cycles(inputs: Float32s, feature: DateFeature, seconds: Float64s) -> None:
+    rows = np.flatnonzero(~np.isnan(seconds))
+    whole, start = seconds[rows].astype(np.int64), 0
+    for cycle in feature.cycles:
+        step_s, steps = CYCLE_STEPS[cycle]
+        inputs[rows, start + whole // step_s % steps] = 1
+        start += steps
+
+
+def _category_numbers(
+    feature: CategoryFeature, column: pa.ChunkedArray, missing: Collection[str]
+) -> Int64s:
+    unknown = len(feature.categories)
+    places = dict.fromkeys(("", *missing), unknown + feature.marks_missing)
+    places |= {value_key(text): place for place, text in enumerate(feature.categories)}
+    distinct = read_texts(column)
+    numbers = [places.get(value_key(text), unknown) for text in distinct.texts]
+    return np.array(numbers, np.int64)[distinct.indices]
+
+
+def _fill_words(
+    inputs: Float32s, feature: TextFeature, column: pa.ChunkedArray, missing: Collection[str]
+) -> None:
+    distinct = read_texts(column)
+    bags = np.zeros((len(distinct.texts), feature.buckets), np.bool_)
+    for bag, key in zip(bags, map(value_key, distinct.texts), strict=True):
+        if key not in missing:
+            bag[[crc32(word.encode()) % feature.buckets for word in words_of(key)]] = True
+    inputs[:] = bags[distinct.indices]
+
+
+def _class_numbers(label: ClassLabel, column: pa.ChunkedArray, missing: Collection[str]) -> Int64s:
+    """(rows,), -1 where the label is missing."""
+    places = dict.fromkeys(("", *missing), -1)
+    places |= {class_key(text): place for place, text in enumerate(label.classes)}
+    distinct = read_texts(column)
+    numbers = [places.get(class_key(text), places.get(value_key(text))) for text in distinct.texts]
+    if None in numbers:
+        fault = distinct.unfit(
+            numbers.index(None), f"this is none of the classes {listed(label.classes)}"
+        )
+        message, details = _locate(fault, label.name)
+        raise Invalid("unknown_class", message, **details)
+    return np.array(numbers, np.int64)[distinct.indices]
