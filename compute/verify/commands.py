@@ -1,11 +1,12 @@
 """`aios verify`: repeats calculations of the chain, and compares the results."""
 
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
 from p2p_aios.cli.shell.arguments import checked, parse_id
-from p2p_aios.cli.shell.display import emit_json
+from p2p_aios.cli.shell.display import emit_json, warn
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import ask, current
 
@@ -59,9 +60,14 @@ def verify_round(
 
 @verify_app.command("model")
 def verify_model(
+    folder: Annotated[
+        Path | None,
+        typer.Argument(metavar="[FOLDER]", help="A model folder. Its check needs no node."),
+    ] = None,
     task: Annotated[
-        bytes, typer.Option(parser=checked(parse_id), metavar="ID", help="Id of the learning task.")
-    ],
+        bytes | None,
+        typer.Option(parser=checked(parse_id), metavar="ID", help="Id of the learning task."),
+    ] = None,
 ) -> None:
     """Follow a model back to its data: calculate all rounds again, and check each record.
 
@@ -69,9 +75,18 @@ def verify_model(
     checkpoint from before the task, the node must prove what it says. Status 1 means that something
     differs.
 
+    A folder is checked with its own proofs. If it was exported with its rounds, they are calculated
+    again, too.
+
     \b
     aios verify model --task 5f0c…
+    aios verify model model
     """
+    if folder is not None and task is None:
+        _verify_folder(folder)
+        return
+    if folder is not None or task is None:
+        raise typer.BadParameter("give either a model folder or --task")
     from rich.console import Console
 
     from compute.verify.lineage import draw_trace, trace_model
@@ -86,6 +101,33 @@ def verify_model(
         Console().print(draw_trace(found, {}), soft_wrap=True)
     result = {"verified": not found.differences, **schema.to_json(found)}
     _tell(result, "every step follows from the one below it", found.differences)
+
+
+def _verify_folder(folder: Path) -> None:
+    from compute.verify.folder import verify_folder
+    from p2p_aios.codec import schema
+
+    with open_progress("calculating the rounds") as report:
+        outcome = verify_folder(folder, current().read_trusted(), report)
+    good = f"weights and scores are those of task {outcome.task.hex()}"
+    if outcome.rounds:
+        good += f"; its {outcome.rounds} settled rounds give the same results again"
+    _tell(
+        {"verified": not outcome.differences, **schema.to_json(outcome)}, good, outcome.differences
+    )
+    if current().is_json:
+        return
+    chain = f"chain {outcome.chain.hex()}"
+    warn(
+        {
+            "checkpoint": f"this trusts your checkpoint of {chain}",
+            "genesis": f"this trusts the genesis of {chain}: see that it is the chain you mean",
+            "folder": f"nothing proves that the committee in this folder is that of {chain}; "
+            "compare it with --checkpoint",
+        }[outcome.trusts]
+    )
+    if not outcome.has_proven_features:
+        warn("the features are not proven: the base model of the task does not follow from them")
 
 
 @verify_app.command("supply")

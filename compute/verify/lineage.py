@@ -18,7 +18,7 @@ from collections.abc import Callable, Iterator, Mapping
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Final
 
-from compute.verify.rounds import verify_settled_round
+from compute.verify.rounds import RoundSource, verify_settled_round
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.codec.limits import Size
 from p2p_aios.ledger.datasets.queries import GetLineage, get_lineage
@@ -77,7 +77,7 @@ async def trace_model(
     differences = []
     if transaction_id(sent) != task or sent.action != view.specification:
         differences.append("the task is not the one that its submitter has signed")
-    rounds, found = await _repeat_rounds(client, view, report)
+    rounds, found = await repeat_rounds(client, view, report)
     data = view.specification.data
     named = () if data is None else data.datasets
     datasets = await _read_datasets(client, named)
@@ -88,10 +88,10 @@ async def trace_model(
     return ModelTrace(task, view.model, rounds, named, datasets, tuple(differences))
 
 
-async def _repeat_rounds(
-    client: Client, view: TaskView, report: Callable[[float], None]
+async def repeat_rounds(
+    client: RoundSource, view: TaskView, report: Callable[[float], None]
 ) -> tuple[int, list[str]]:
-    """Number of settled rounds, and what differs in them."""
+    """Calculate all settled rounds again. Returns their number, and what differs in them."""
     model, settled, differences = view.specification.base, 0, []
     for number in range(view.round + 1):
         round = await client.round(view.id, number)

@@ -11,14 +11,14 @@ and the values of the updates exactly.
 
 from collections.abc import Iterable
 from dataclasses import dataclass
+from typing import Protocol
 
 from compute.verify.judge import inspect, judge, next_blob
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.learning.queries import RoundView
+from p2p_aios.ledger.learning.queries import RoundView, TaskView
 from p2p_aios.ledger.learning.reasons import accepted_code
 from p2p_aios.ledger.learning.records import RoundPhase
-from p2p_aios.sdk import Client
 from p2p_aios.types.learning import RoundResult, SubmitTask, TaskId, Verdict
 from p2p_aios.types.learning_work import (
     EarlierWork,
@@ -31,6 +31,16 @@ from p2p_aios.types.learning_work import (
 from p2p_aios.types.model import ModelKind
 from p2p_aios.types.workload import compared_rounds
 from p2p_aios.units import Address, Cid
+
+
+class RoundSource(Protocol):
+    """Where rounds and their inputs come from: a `Client`, or a model folder."""
+
+    async def task(self, id: TaskId, /) -> TaskView: ...
+
+    async def round(self, task: TaskId, number: int, /) -> RoundView: ...
+
+    async def get_blob(self, cid: Cid, /) -> bytes: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -55,24 +65,16 @@ class Verification:
         )
 
 
-async def verify_settled_round(client: Client, task: TaskId, number: int) -> Verification:
+async def verify_settled_round(client: RoundSource, task: TaskId, number: int) -> Verification:
     """Calculate a round again, with data from any node.
 
     Raises Invalid: `round_unsettled`, and the errors of the node; Unavailable(`blob_unavailable`).
     """
-    spec = (await client.task(task)).specification
-    view = await client.round(task, number)
-    if view.phase is not RoundPhase.SETTLED or view.seed is None:
-        raise Invalid(
-            "round_unsettled",
-            f"the phase of round {number} is {view.phase.name}; only settled rounds can be checked",
-        )
-    inspection, judging = panel_requests(spec, view, await _read_earlier(client, task, view))
-    named = dict.fromkeys((*inspected_blobs(inspection), *judged_blobs(judging)))
-    blobs: dict[Cid, bytes] = {cid: await client.get_blob(cid) for cid in named}
+    view, inspection, judging = await _read_requests(client, task, number)
+    blobs = {cid: await client.get_blob(cid) for cid in _inputs(inspection, judging)}
     verdicts = inspect(inspection, blobs)
     contributors = tuple(s.worker for s in view.seats if s.verdict is Verdict.ACCEPTED)
-    if spec.model.kind is ModelKind.TORCH:
+    if inspection.model.kind is ModelKind.TORCH:
         differences = _compare_model(view, verdicts, cid_of(next_blob(judging, blobs)))
         return Verification(differences, None, contributors)
     result = judge(judging, blobs).result
@@ -80,7 +82,30 @@ async def verify_settled_round(client: Client, task: TaskId, number: int) -> Ver
     return Verification(differences, result, contributors)
 
 
-async def _read_earlier(client: Client, task: TaskId, view: RoundView) -> EarlierWork | None:
+async def round_blobs(client: RoundSource, task: TaskId, number: int) -> tuple[Cid, ...]:
+    """The blobs that `verify_settled_round` needs. Raises Invalid(`round_unsettled`)."""
+    _, inspection, judging = await _read_requests(client, task, number)
+    return _inputs(inspection, judging)
+
+
+def _inputs(inspection: InspectRound, judging: JudgeRound) -> tuple[Cid, ...]:
+    return tuple(dict.fromkeys((*inspected_blobs(inspection), *judged_blobs(judging))))
+
+
+async def _read_requests(
+    client: RoundSource, task: TaskId, number: int
+) -> tuple[RoundView, InspectRound, JudgeRound]:
+    spec = (await client.task(task)).specification
+    view = await client.round(task, number)
+    if view.phase is not RoundPhase.SETTLED or view.seed is None:
+        raise Invalid(
+            "round_unsettled",
+            f"the phase of round {number} is {view.phase.name}; only settled rounds can be checked",
+        )
+    return view, *panel_requests(spec, view, await _read_earlier(client, task, view))
+
+
+async def _read_earlier(client: RoundSource, task: TaskId, view: RoundView) -> EarlierWork | None:
     if view.previous is None:
         return None
     previous = await client.round(task, view.previous)

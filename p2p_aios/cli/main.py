@@ -44,6 +44,7 @@ GROUPS: Final = {
     "events": ("p2p_aios.cli.chain.events:app", "Follow the events of new blocks."),
     "explorer": ("p2p_aios.cli.explorer:app", "Show the network in a browser."),
     "learn": ("compute.cli.learn.commands:app", "Train a model together with others."),
+    "model": ("compute.cli.model.commands:app", "Save trained models, and predict with them."),
     "job": ("p2p_aios.cli.job.commands:app", "Pay for a single calculation."),
     "blob": ("p2p_aios.cli.blob.commands:app", "Store and fetch files by their CID."),
     "storage": (

@@ -6,13 +6,15 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from compute.cli.learn.blobs import base, shard
+from compute.cli.learn.features import features, rows
 from compute.cli.learn.following import follow_task
 from compute.cli.learn.plot import plot
-from compute.cli.learn.taskfile import example_task, read_task
+from compute.cli.learn.task_features import remember_features
+from compute.cli.learn.taskfile import TaskDraft, example_task, read_task
 from compute.cli.learn.why import why
 from p2p_aios.cli.blob.files import write_file
 from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_id
-from p2p_aios.cli.shell.display import emit, emit_fields, emit_table, print_table, score_text
+from p2p_aios.cli.shell.display import emit, emit_fields, emit_table, print_table, score_text, warn
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import PluginGroup
 from p2p_aios.cli.shell.scales import PARAMETER_ONE, format_scaled
@@ -20,6 +22,7 @@ from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.shell.streams import ends_with_reader
 from p2p_aios.codec.cid import format_cid
+from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.ledger.learning.queries import GetRowOffer, Rounds, RoundView, Tasks, get_row_offer
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import ModelKind
@@ -44,6 +47,8 @@ def group() -> None:
     """Train a model together with others."""
 
 
+app.command()(features)
+app.command()(rows)
 app.command()(base)
 app.command()(shard)
 
@@ -75,8 +80,16 @@ def submit_task(
     file: Annotated[Path, typer.Argument(metavar="FILE", help="Task file, in TOML or JSON.")],
     signing: Signing,
     is_followed: Annotated[
-        bool, typer.Option("--follow", "-f", help="Print each round when it is settled.")
+        bool,
+        typer.Option("--follow", "-f", help="Print each round, and save the model at the end."),
     ] = False,
+    save: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FOLDER",
+            help="Follow the task, and save its model here. Default: beside the task file.",
+        ),
+    ] = None,
 ) -> None:
     """Submit a learning task from a file. Its id is the id of the transaction.
 
@@ -89,12 +102,37 @@ def submit_task(
     aios learn submit digits.toml --key alice --follow
     """
     draft = read_task(file)
+    if save is not None:
+        from compute.export.folder import check_place
+
+        check_place(save)
     if not current().is_json:
         ask(lambda client: _tell_escrow(client, draft.task))
         _tell_trust(draft.task)
     id = submit(signing, draft.task, draft.uploads)
-    if is_followed:
-        ask(lambda client: follow_task(client, id))
+    if draft.features is not None:
+        remember_features(id, draft.features)
+    if is_followed or save is not None:
+        finished = ask(lambda client: follow_task(client, id))
+        if finished.score is not None:
+            _save(id, draft, save or file.with_name(f"model-{id.hex()[:8]}"), save is not None)
+        elif save is not None:
+            raise Invalid("model_untrained", "no round of this task is settled, so it has no model")
+
+
+def _save(id: Hash, draft: TaskDraft, folder: Path, is_required: bool) -> None:
+    """Save the model of a finished task. A failure is an error only if the user asked for it."""
+    from compute.cli.model.saving import ModelRequest, save_model
+
+    try:
+        ask(lambda client: save_model(client, ModelRequest(id, draft.features), folder))
+    except AiosError as fault:
+        warn(f"the model is not saved: {fault.message}. Try `aios model export {id.hex()}` soon")
+        if is_required:
+            raise
+    else:
+        # With --json, each line of the output after the first is a round.
+        typer.echo(f"the model is saved in {folder}", err=current().is_json)
 
 
 async def _tell_escrow(client: "Client", task: SubmitTask) -> None:
@@ -103,9 +141,9 @@ async def _tell_escrow(client: "Client", task: SubmitTask) -> None:
 
     params = await client.params()
     offers = [await client.read(get_row_offer, GetRowOffer(id)) for id in task.examiners]
-    rows, price = sum(each.terms.price for each in offers), round_price(params, task)
-    locked = task_escrow(params, task) + task.rounds * rows
-    examiners = f", {format_amount(Amount(rows))} for examiners" if offers else ""
+    for_rows, price = sum(each.terms.price for each in offers), round_price(params, task)
+    locked = task_escrow(params, task) + task.rounds * for_rows
+    examiners = f", {format_amount(Amount(for_rows))} for examiners" if offers else ""
     typer.echo(
         f"this locks {format_amount(Amount(locked))} AIOS: {format_amount(task.budget)} for "
         f"contributors{examiners} and {format_amount(price)} for validators in each of "
@@ -120,7 +158,7 @@ def _tell_trust(task: SubmitTask) -> None:
     typer.echo(
         f"examined by {count}: the test rows of a round are secret until the updates are fixed"
         if count
-        else "public test rows: contributors can train on them",
+        else "public test rows: everybody can read them, and contributors can train on them",
         err=True,
     )
     if task.test_rows < ROWS_FEW:

@@ -5,7 +5,6 @@ from typing import TYPE_CHECKING, Final
 
 from p2p_aios.cli.shell.display import emit, score_text, short_address
 from p2p_aios.cli.shell.session import current
-from p2p_aios.codec.cid import format_cid
 from p2p_aios.ledger.learning.queries import RoundView, TaskView
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.types.learning_events import RoundSettled, RoundVoided, TaskFinished
@@ -22,8 +21,8 @@ NAMED_MAX: Final = 5
 """Contributors that are named on a line."""
 
 
-async def follow_task(client: "Client", id: Hash) -> None:
-    """Print all rounds of a task when they are closed, until the task ends."""
+async def follow_task(client: "Client", id: Hash) -> TaskView:
+    """Print all rounds of a task when they are closed. Returns the task when it has ended."""
     # Imported here, because help and completion do not need trio.
     import trio
 
@@ -36,7 +35,7 @@ async def follow_task(client: "Client", id: Hash) -> None:
             told = await _tell_closed(client, id, told)
             if task.is_finished:
                 _tell_end(task, told)
-                return
+                return task
             with trio.move_on_after(LOOK_S):
                 await anext(events)
 
@@ -93,4 +92,4 @@ def _tell_end(task: TaskView, told: int) -> None:
         # Its model is still the base model.
         print(f"finished{early}: no round was settled, so there is no trained model")
         return
-    print(f"finished{early}; `aios blob get {format_cid(task.model)} -o FILE` fetches the model")
+    print(f"finished{early}; `aios model export {task.id.hex()} -o FOLDER` saves the model")

@@ -1,11 +1,11 @@
 """Reads learning tasks from TOML or JSON files, with amounts in AIOS and decimal rates."""
 
 import textwrap
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from decimal import Decimal
 from enum import IntEnum
 from pathlib import Path
-from typing import Any, Final
+from typing import TYPE_CHECKING, Any, Final
 
 from p2p_aios.cli.blob.files import read_blob_file
 from p2p_aios.cli.shell.scales import PARAMETER_ONE, RATE_ONE, to_scaled
@@ -24,8 +24,12 @@ from p2p_aios.errors import Invalid
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION, AggregationRule, Preparation
 from p2p_aios.types.fitting import check_parameters, check_shard
 from p2p_aios.types.learning import SubmitTask
+from p2p_aios.types.model import ModelSpec
 from p2p_aios.types.request import BLOB_BYTES_MAX
 from p2p_aios.units import parse_amount
+
+if TYPE_CHECKING:
+    from compute.features.document import FeaturesDocument
 
 FILE_BYTES_MAX: Final = 1 << 20
 LINE_CHARACTERS: Final = 96
@@ -50,6 +54,10 @@ budget = "1000"               # payment for all accepted updates; locked until t
 base_file = "base.bin"        # base model, from `aios learn base`; or a CID: base = "bafk..."
 test_shard_file = "test.bin"  # test shard, from `aios learn shard`; or a CID and the number of
                               # rows: test_shard = "bafk..." and test_rows = 360
+
+# For tables with named columns, write these two lines instead of base_file and test_shard_file:
+# features = "features.json"  # from `aios learn features`; the base model follows from it
+# test_file = "test.csv"      # test rows as a table; they become public
 
 # Instead of a public test shard: offers of secret test rows, from at least three examiners. Then
 # test_rows is the sum of their rows in a round. `aios learn offer ID` shows an offer.
@@ -93,7 +101,8 @@ learning_rate = 0.05
 # purpose = "research"        # or "health_research", or "commercial"
 # promises = []               # conditions of the owners that you will keep
 """
-_BLOBS: Final = ("base", "test_shard")
+_FILES: Final = {"base_file": "base", "test_shard_file": "test_shard", "test_file": "test_shard"}
+"""Keys that name a file, and the field of the task that gets its CID."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,13 +110,16 @@ class TaskDraft:
     task: SubmitTask
     uploads: tuple[bytes, ...]
     """Content of the files that the task names. They are uploaded before the task."""
+    features: "FeaturesDocument | None" = None
+    """How tables become the inputs of its model. The chain does not know them."""
 
 
 def read_task(file: Path) -> TaskDraft:
     """Read a task file.
 
     Raises Invalid: `task_file_unreadable`, `task_malformed`, `amount_malformed`,
-    `number_malformed`, `model_misshapen`, and as `read_blob_file`.
+    `number_malformed`, `model_misshapen`, `features_misfit`, and as `read_blob_file`,
+    `read_features` and `read_rows`.
     """
     try:
         text = decode_text(read_file(file, FILE_BYTES_MAX))
@@ -135,16 +147,15 @@ def example_task() -> str:
 def build_task(document: dict[str, Any], folder: Path) -> TaskDraft:
     """Create a task from the values of a file. Paths are relative to `folder`."""
     values = {**DEFAULTS, **document}
-    uploads = []
-    for name in _BLOBS:
-        if f"{name}_file" in document:
-            if name in document:
-                raise Invalid("task_malformed", f"use either {name} or {name}_file")
-            blob = read_blob_file(folder / str(values.pop(f"{name}_file")))
-            uploads.append(blob)
-            values[name] = format_cid(cid_of(blob))
-            if name == "test_shard":
-                values.setdefault("test_rows", _count_rows(blob))
+    features = None
+    if "features" in values:
+        from compute.features.document import read_features
+
+        features = read_features(folder / str(values.pop("features")))
+    uploads = _take_blobs(values, folder, features)
+    is_base_derived = features is not None and "base" not in values
+    if is_base_derived:
+        values["base"] = format_cid(cid_of(b""))  # until the model is known
     if values["examiners"]:
         values.setdefault("test_shard", None)
     names = [field.name for field in fields(SubmitTask)]
@@ -158,12 +169,57 @@ def build_task(document: dict[str, Any], folder: Path) -> TaskDraft:
         task = schema.from_json(SubmitTask, in_units)
     except Invalid as fault:
         raise Invalid("task_malformed", fault.message) from None
+    if features is not None:
+        from compute.export.manifest import check_features_fit
+
+        check_features_fit(features, task.model)
+        if is_base_derived:
+            uploads.append(_derive_base(task.model, features))
+            task = replace(task, base=cid_of(uploads[-1]))
     for blob in uploads:
         if cid_of(blob) == task.base:
             check_parameters(blob, task.model, "the base")
         elif check_shard(blob, task.model) != task.test_rows:
             raise Invalid("task_malformed", "test_rows is not the number of rows in the test shard")
-    return TaskDraft(task, tuple(uploads))
+    return TaskDraft(task, tuple(uploads), features)
+
+
+def _take_blobs(
+    values: dict[str, Any], folder: Path, features: "FeaturesDocument | None"
+) -> list[bytes]:
+    """The content of the files that a task names. In `values`, their CIDs take their place."""
+    blobs = []
+    for key, name in _FILES.items():
+        if key not in values:
+            continue
+        keys = [name, *(other for other in _FILES if _FILES[other] == name)]
+        if sum(other in values for other in keys) > 1:
+            raise Invalid("task_malformed", f"use either {' or '.join(keys)}")
+        path = folder / str(values.pop(key))
+        blobs.append(_shard_of(path, features) if key == "test_file" else read_blob_file(path))
+        values[name] = format_cid(cid_of(blobs[-1]))
+        if name == "test_shard":
+            values.setdefault("test_rows", _count_rows(blobs[-1]))
+    return blobs
+
+
+def _shard_of(table: Path, features: "FeaturesDocument | None") -> bytes:
+    from compute.cli.learn.features import read_rows
+    from compute.exact.shard import make_shard, write_shard
+    from p2p_aios.tables.options import TableOptions
+
+    if features is None:
+        raise Invalid("task_malformed", 'test_file needs features = "features.json"')
+    rows = read_rows(features, table, TableOptions())
+    return write_shard(make_shard(rows.x, rows.y))
+
+
+def _derive_base(model: ModelSpec, features: "FeaturesDocument") -> bytes:
+    from compute.export.manifest import base_of_features
+
+    if model.module:
+        raise Invalid("task_malformed", "a PyTorch module needs base_file, from `aios learn base`")
+    return base_of_features(model, features.cid)
 
 
 def _names(kinds: type[IntEnum]) -> str:

@@ -1,0 +1,1 @@
+"""`aios model`: saves trained models, shows them, and predicts with them."""

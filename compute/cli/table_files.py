@@ -1,0 +1,50 @@
+"""For commands that read a table from a file, and write what they have made of it."""
+
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import TYPE_CHECKING
+
+from p2p_aios.cli.shell.display import warn
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.options import TableOptions
+
+if TYPE_CHECKING:
+    from p2p_aios.tables.reader import LoadedTable
+
+
+@contextmanager
+def open_table(file: Path, options: TableOptions) -> Iterator["LoadedTable"]:
+    """The table in a file. Inside, errors about its cells and columns get the file and the line.
+
+    Raises Invalid with the codes of `load_table`.
+    """
+    from p2p_aios.tables.reader import load_table
+
+    loaded = load_table(file, options)
+    for note in loaded.notes:
+        warn(note)
+    try:
+        yield loaded
+    except Invalid as fault:
+        details = fault.details
+        if "row" in details:
+            place = loaded.where(details["row"] - 1, details["column"])
+            raise Invalid(fault.code, f"{place}: {details['why']}", **details) from None
+        if "columns" in details:
+            raise Invalid(fault.code, f"{file}: {fault.message}", **details) from None
+        raise
+
+
+def refuse_overwriting(out: Path, *inputs: Path | None) -> None:
+    """Raises Invalid(`output_is_input`) if `out` is one of these files, under whatever name, or
+    would replace a file in one of these folders."""
+    for source in inputs:
+        with suppress(OSError):  # what does not exist cannot be lost
+            if source is not None and (
+                os.path.samefile(out, source) or os.path.samefile(out.resolve().parent, source)
+            ):
+                raise Invalid(
+                    "output_is_input", f"this command reads {out}; choose another name for --out"
+                )

@@ -1,0 +1,206 @@
+"""`model.onnx`: the features and the model as one graph, from raw columns to the prediction.
+
+It follows `compute.features.transform`, but its model calculates in float32. So a row at the border
+between two classes can get the other one.
+"""
+
+from collections.abc import Iterator
+from itertools import count
+from typing import Any, Final
+
+import numpy as np
+from onnx import TensorProto, helper, numpy_helper
+
+from compute.export.model import TrainedModel
+from compute.features.cells import is_number, value_key
+from compute.features.document import (
+    CYCLE_STEPS,
+    CategoryFeature,
+    ClassLabel,
+    DateFeature,
+    Feature,
+    FeaturesDocument,
+    NumberFeature,
+    TextFeature,
+    VectorFeature,
+    width_of,
+)
+
+OPSET: Final = 17
+ML_OPSET: Final = 2
+IR_VERSION: Final = 8
+"""Old versions on purpose, so that old runtimes open the file."""
+OUTPUTS: Final = ("prediction", "probabilities")
+_ML: Final = "ai.onnx.ml"
+
+
+class GraphBuilder:
+    """Collects nodes and constants, and gives their values names that no column has."""
+
+    def __init__(self, reserved: set[str]) -> None:
+        self.nodes: list[Any] = []
+        self.constants: list[Any] = []
+        self._names = (name for n in count() if (name := f"v{n}") not in reserved)
+
+    def add(self, operator: str, *inputs: Any, output: str = "", **attributes: Any) -> str:
+        """Add a node. inputs: names of values, or numpy constants. Returns its output's name."""
+        names = [value if isinstance(value, str) else self._constant(value) for value in inputs]
+        output = output or next(self._names)
+        self.nodes.append(helper.make_node(operator, names, [output], **attributes))
+        return output
+
+    def _constant(self, value: Any) -> str:
+        name = next(self._names)
+        self.constants.append(numpy_helper.from_array(np.asarray(value), name))
+        return name
+
+
+def encode_onnx(model: TrainedModel) -> bytes | None:
+    """The content of `model.onnx`. None if the model's family has no graph."""
+    features = model.features
+    names = input_names(features)
+    graph = GraphBuilder({*names})
+    parts = [
+        part
+        for feature, name in zip(features.features, names, strict=True)
+        for part in _add_feature(graph, feature, name, features)
+    ]
+    outputs = model.family.add_outputs(graph, model.parameters, graph.add("Concat", *parts, axis=1))
+    if outputs is None:
+        return None
+    answers = _add_answers(graph, model, outputs)
+    inputs = [
+        helper.make_tensor_value_info(name, *_input_form(feature))
+        for feature, name in zip(features.features, names, strict=True)
+    ]
+    whole = helper.make_model(
+        helper.make_graph(graph.nodes, "model", inputs, answers, graph.constants),
+        opset_imports=[helper.make_opsetid("", OPSET), helper.make_opsetid(_ML, ML_OPSET)],
+        ir_version=IR_VERSION,
+        producer_name="aios",
+    )
+    return bytes(whole.SerializeToString(deterministic=True))
+
+
+def input_names(features: FeaturesDocument) -> list[str]:
+    """The name of each feature's input: that of its column, unless an output has this name."""
+    names = [feature.name for feature in features.features]
+    for place, name in enumerate(names):
+        while name in OUTPUTS or name in (*names[:place], *names[place + 1 :]):
+            name = names[place] = f"{name}_"
+    return names
+
+
+def describe_input(feature: Feature) -> str:
+    """What the graph takes for a column."""
+    match feature:
+        case NumberFeature():
+            return "float64, NaN if missing"
+        case CategoryFeature():
+            return "string, empty if missing"
+        case DateFeature():
+            return "**prepare:** seconds since 1970 (UTC) as float64, NaN if missing"
+        case TextFeature():
+            return (
+                f"**prepare:** float32, rows × {feature.buckets}, with 1 at "
+                f"`crc32(word) % {feature.buckets}` for each word in lower case, else 0"
+            )
+        case VectorFeature():
+            return f"float32, rows × {feature.size}"
+
+
+def _input_form(feature: Feature) -> tuple[int, list[str | int]]:
+    match feature:
+        case NumberFeature() | DateFeature():
+            return TensorProto.DOUBLE, ["rows"]
+        case CategoryFeature():
+            return TensorProto.STRING, ["rows"]
+        case TextFeature() | VectorFeature():
+            return TensorProto.FLOAT, ["rows", width_of(feature)]
+
+
+def _add_feature(
+    graph: GraphBuilder, feature: Feature, name: str, document: FeaturesDocument
+) -> Iterator[str]:
+    """Matrices of float32 that are the inputs of this column, side by side."""
+    match feature:
+        case NumberFeature() | DateFeature():
+            yield from _add_number(graph, feature, name, document)
+        case CategoryFeature():
+            places = _spellings(feature, document)
+            numbers = graph.add(
+                "LabelEncoder",
+                name,
+                domain=_ML,
+                keys_strings=list(places),
+                values_int64s=list(places.values()),
+                default_int64=len(feature.categories),
+            )
+            yield _add_one_hot(graph, _add_axis(graph, numbers), width_of(feature))
+        case TextFeature() | VectorFeature():
+            yield name
+
+
+def _add_number(
+    graph: GraphBuilder, feature: NumberFeature | DateFeature, name: str, document: FeaturesDocument
+) -> Iterator[str]:
+    numbers = _add_axis(graph, name)
+    is_missing = graph.add("IsNaN", numbers)
+    for mark in filter(is_number, document.missing if isinstance(feature, NumberFeature) else ()):
+        is_mark = graph.add("Equal", numbers, np.float64(value_key(mark)))
+        is_missing = graph.add("Or", is_missing, is_mark)
+    center, clip = np.float64(feature.center), np.float32(document.clip)
+    numbers = graph.add("Where", is_missing, center, numbers)
+    scaled = graph.add("Div", graph.add("Sub", numbers, center), np.float64(feature.scale))
+    yield graph.add("Clip", graph.add("Cast", scaled, to=TensorProto.FLOAT), -clip, clip)
+    if feature.marks_missing:
+        yield graph.add("Cast", is_missing, to=TensorProto.FLOAT)
+    for cycle in feature.cycles if isinstance(feature, DateFeature) else ():
+        step_s, steps = CYCLE_STEPS[cycle]
+        passed = graph.add("Floor", graph.add("Div", numbers, np.float64(step_s)))
+        step = graph.add("Mod", graph.add("Cast", passed, to=TensorProto.INT64), np.int64(steps))
+        yield _add_one_hot(graph, graph.add("Where", is_missing, np.int64(-1), step), steps)
+
+
+def _spellings(feature: CategoryFeature, document: FeaturesDocument) -> dict[str, int]:
+    """ONNX compares bytes. So each value is listed in the spellings that are likely."""
+    missing = len(feature.categories) + feature.marks_missing
+    places = [(text, missing) for text in ("", *document.missing)]
+    places += [(text, place) for place, text in enumerate(feature.categories)]
+    return {
+        spelling: place
+        for text, place in places
+        for key in [value_key(text)]
+        for spelling in (text, key, key.upper(), key.title(), key.capitalize(), f"{key}.0")
+        if value_key(spelling) == key
+    }
+
+
+def _add_axis(graph: GraphBuilder, column: str) -> str:
+    return graph.add("Unsqueeze", column, np.array([1], np.int64))
+
+
+def _add_one_hot(graph: GraphBuilder, numbers: str, width: int) -> str:
+    is_hot = graph.add("Equal", numbers, np.arange(width, dtype=np.int64))
+    return graph.add("Cast", is_hot, to=TensorProto.FLOAT)
+
+
+def _add_answers(graph: GraphBuilder, model: TrainedModel, outputs: str) -> list[Any]:
+    """Adds the outputs of the graph, and returns their descriptions."""
+    label, (prediction, probabilities) = model.features.label, OUTPUTS
+    if not isinstance(label, ClassLabel):
+        wide = graph.add("Cast", outputs, to=TensorProto.DOUBLE)
+        scaled = graph.add("Squeeze", wide, np.array([1], np.int64))
+        spread = graph.add("Mul", scaled, np.float64(label.scale))
+        graph.add("Add", spread, np.float64(label.center), output=prediction)
+        return [helper.make_tensor_value_info(prediction, TensorProto.DOUBLE, ["rows"])]
+    classes = model.classes
+    graph.add(
+        "Gather", classes, graph.add("ArgMax", outputs, axis=1, keepdims=0), output=prediction
+    )
+    graph.add("Softmax", outputs, axis=1, output=probabilities)
+    kind = TensorProto.STRING if classes.dtype == object else TensorProto.INT64
+    return [
+        helper.make_tensor_value_info(prediction, kind, ["rows"]),
+        helper.make_tensor_value_info(probabilities, TensorProto.FLOAT, ["rows", len(classes)]),
+    ]

@@ -1,0 +1,176 @@
+"""A trained model, and its predictions. It needs no node and no event loop.
+
+    model = load_model("model")
+    model.predict(frame)          # a class or a number for each row
+    model.predict_proba(frame)    # a probability for each row and class
+
+For the built-in families, all results are the same on every machine, to the bit.
+"""
+
+import os
+import re
+from collections.abc import Iterable, Iterator
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Any, Final
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+
+from compute.exact.arithmetic import exp_negative
+from compute.exact.quantize import ONE, Float64s, Int32s, quantize
+from compute.export.families import ModelFamily, family_of
+from compute.export.manifest import (
+    FEATURES_FILE,
+    MANIFEST_FILE,
+    ModelManifest,
+    check_features_fit,
+    damaged,
+    read_manifest,
+)
+from compute.export.weights import read_weights
+from compute.features.document import ClassLabel, FeaturesDocument, read_features
+from compute.features.transform import transform
+from p2p_aios.errors import Invalid
+from p2p_aios.types.model import check_model, count_parameters
+
+BATCH_CELLS_MAX: Final = 1 << 21
+"""Largest number of inputs, or of outputs, in memory at once. It does not change the result."""
+_INTEGER: Final = re.compile(r"0|-?[1-9][0-9]{0,17}")
+
+
+@dataclass(frozen=True, slots=True)
+class PredictedRows:
+    """The answers for some rows."""
+
+    values: npt.NDArray[Any]
+    """(rows,): classes as in `TrainedModel.classes`, or numbers in the unit of the label."""
+    probabilities: Float64s
+    """(rows, classes). A regression has no classes."""
+
+
+@dataclass(frozen=True, slots=True)
+class TrainedModel:
+    """`rows` may be a pandas or Polars data frame, a pyarrow table, a dict of columns, a list of
+    dicts, or a matrix for numbered columns. Columns that the model does not need are ignored.
+
+    The methods raise Invalid: `rows_unfit`, `column_missing`, `column_ambiguous`, `cell_unfit`.
+    """
+
+    features: FeaturesDocument = field(repr=False)
+    family: ModelFamily
+    parameters: Int32s = field(repr=False)
+
+    @property
+    def classes(self) -> npt.NDArray[Any]:
+        """In the order of the probabilities: integers if all are, else texts."""
+        label = self.features.label
+        names = label.classes if isinstance(label, ClassLabel) else ()
+        if all(map(_INTEGER.fullmatch, names)):
+            return np.array([int(name) for name in names], np.int64)
+        return np.array(names, object)
+
+    def predict(self, rows: Any) -> npt.NDArray[Any]:
+        """The most probable class of each row, or its number: (rows,)."""
+        return np.concatenate([batch.values for batch in self.predict_batches(rows)])
+
+    def predict_proba(self, rows: Any) -> Float64s:
+        """The probability of each of `classes`: (rows, classes)."""
+        return np.concatenate([batch.probabilities for batch in self.predict_batches(rows)])
+
+    def predict_batches(self, rows: Any) -> Iterator[PredictedRows]:
+        """Both, for a bounded number of rows at a time. There is at least one batch."""
+        table, classes = as_table(rows), self.classes
+        step = max(1, BATCH_CELLS_MAX // max(self.features.width, len(classes)))
+        for start in range(0, max(1, table.num_rows), step):
+            x = quantize(transform(self.features, table.slice(start, step), start))
+            if len(x):
+                outputs = self.family.outputs(self.parameters, x)
+            else:
+                outputs = np.zeros((0, max(1, len(classes))), np.int32)
+            label = self.features.label
+            if isinstance(label, ClassLabel):
+                yield PredictedRows(classes[outputs.argmax(axis=1)], softmax(outputs))
+            else:
+                numbers = outputs[:, 0] / ONE * float(label.scale) + float(label.center)
+                yield PredictedRows(numbers, np.zeros((len(x), 0)))
+
+
+def load_model(
+    folder: str | os.PathLike[str], *, last: bool = False, allow_modules: Iterable[str] = ()
+) -> TrainedModel:
+    """Open a model folder. Its weights and features must have the CIDs in its manifest.
+
+    last: use the weights of the last round instead of the best ones.
+    allow_modules: import paths of PyTorch modules whose code may run. No other code runs.
+
+    Raises Invalid: `unknown_model`, `model_folder_damaged`, `model_folder_too_new`.
+    """
+    folder = Path(folder)
+    manifest = read_manifest(folder)
+    features = read_folder_features(folder, manifest)
+    cid = manifest.last.cid if last else manifest.best.cid
+    parameters = read_weights(folder / manifest.weights_file(last), manifest.tensors, cid)
+    if len(parameters) != count_parameters(manifest.model):
+        raise damaged(folder / MANIFEST_FILE, "its tensors are not those of its model")
+    return TrainedModel(features, family_of(manifest.model, frozenset(allow_modules)), parameters)
+
+
+def read_folder_features(folder: Path, manifest: ModelManifest) -> FeaturesDocument:
+    """The features, if they are those of the manifest. Raises Invalid(`model_folder_damaged`)."""
+    try:
+        features = read_features(folder / FEATURES_FILE)
+        check_features_fit(features, manifest.model)
+        if isinstance(features.label, ClassLabel):
+            check_model(manifest.model)
+    except Invalid as fault:
+        raise damaged(folder, fault.message) from None
+    if features.cid != manifest.features:
+        raise damaged(folder / FEATURES_FILE, "it was changed after the export")
+    return features
+
+
+def softmax(logits: Int32s) -> Float64s:
+    """Probabilities from logits with 24 fractional bits; both (rows, classes).
+
+    The powers are integers, so only the last division rounds, and IEEE 754 says how.
+    """
+    wide = logits.astype(np.int64)
+    powers = exp_negative(wide.max(axis=1, keepdims=True) - wide)
+    probabilities: Float64s = powers / powers.sum(axis=1, keepdims=True)
+    return probabilities
+
+
+def as_table(rows: Any) -> pa.Table:
+    """What `TrainedModel` takes as rows. Raises Invalid(`rows_unfit`)."""
+    if isinstance(rows, pa.Table):
+        return rows
+    try:
+        if isinstance(rows, np.ndarray) and rows.ndim == 2:
+            rows = {str(number): column for number, column in enumerate(rows.T)}
+        elif isinstance(rows, list) and all(isinstance(row, dict) for row in rows):
+            names = dict.fromkeys(name for row in rows for name in row)
+            rows = {name: [row.get(name) for row in rows] for name in names}
+        if not hasattr(rows, "items"):
+            return pa.table(rows)
+        columns = list(rows.items())
+        return pa.table([_as_array(cells) for _, cells in columns], [str(n) for n, _ in columns])
+    except (TypeError, ValueError) as fault:
+        raise Invalid(
+            "rows_unfit",
+            f"this {type(rows).__name__} is no table; give a data frame, a pyarrow table, a dict "
+            "of columns of equal length, a list of dicts, or a matrix",
+        ) from fault
+
+
+def _as_array(cells: Any) -> pa.Array:
+    if isinstance(cells, str | bytes):
+        raise TypeError("a text is one cell, not a column")
+    try:
+        return pa.array(cells, from_pandas=True)
+    except (pa.ArrowInvalid, pa.ArrowTypeError, pa.ArrowNotImplementedError, OverflowError):
+        # A column of Python objects may mix types, such as 3 and "?". As text they mean the same.
+        nulls = ("None", "nan", "NaT", "<NA>")
+        texts = [None if not isinstance(c, str) and str(c) in nulls else str(c) for c in cells]
+        return pa.array(texts, pa.string())

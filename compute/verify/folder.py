@@ -1,0 +1,162 @@
+"""Checks a model folder without a node, for `aios verify model FOLDER`.
+
+1. The proofs lead from a committee to the records of the task (`compute.export.proofs`).
+2. The manifest, the weights and the ONNX file are what follows from these records.
+3. If the folder has the inputs of the rounds, each round is calculated again.
+
+The chain does not know the features. They are proven if the task's base model was made from their
+CID. The model card, its picture, and the names of a PyTorch module's tensors are not checked.
+"""
+
+from collections.abc import Callable
+from contextlib import suppress
+from dataclasses import dataclass, fields
+from pathlib import Path
+from typing import Annotated
+
+import trio
+
+from compute.export import manifest as files
+from compute.export.families import family_of
+from compute.export.graph import encode_onnx
+from compute.export.manifest import ModelManifest, damaged, names_features, read_manifest
+from compute.export.model import load_model
+from compute.export.proofs import ProvenTask, check_proofs, manifest_of, read_proofs
+from compute.verify.lineage import Texts, repeat_rounds
+from p2p_aios.codec.cid import format_cid, matches
+from p2p_aios.codec.limits import Size
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
+from p2p_aios.errors import Invalid
+from p2p_aios.ledger.learning.queries import RoundView, TaskView
+from p2p_aios.ledger.learning.records import TaskStatus
+from p2p_aios.sdk import Trusted
+from p2p_aios.types.learning import TaskId
+from p2p_aios.types.request import BLOB_BYTES_MAX
+from p2p_aios.units import Cid, Hash
+
+
+@dataclass(frozen=True, slots=True)
+class FolderVerification:
+    chain: Hash
+    task: TaskId
+    model: Cid
+    """The best weights."""
+    trusts: Annotated[str, Size(0, 16)]
+    """Where the first committee comes from: `checkpoint`, `genesis`, or only from the `folder`."""
+    has_proven_features: bool
+    rounds: int
+    """Number of rounds that were calculated again."""
+    differences: Texts
+    """Empty if all is right."""
+
+
+def verify_folder(
+    folder: Path, trusted: Trusted | None, report: Callable[[float], None] = lambda _: None
+) -> FolderVerification:
+    """trusted: a committee that the user trusts. report: gets the finished share of the rounds.
+
+    Raises Invalid: `unknown_model`, `model_folder_too_new`, and `model_folder_damaged` if the
+    manifest cannot be read. All else that is wrong is a difference.
+    """
+    manifest = read_manifest(folder)
+    differences: list[str] = []
+    trusts, has_proven_features, rounds = "folder", False, 0
+    try:
+        proven = check_proofs(read_proofs(folder), manifest.task)
+        trusts = _find_anchor(proven, trusted)
+        differences += _compare_manifest(manifest, proven)
+        differences += _compare_files(folder, manifest)
+        has_proven_features = names_features(proven.task.spec, manifest.features)
+        if (folder / files.ROUNDS_FOLDER).is_dir():
+            source = _SavedRounds(folder / files.ROUNDS_FOLDER, proven)
+            rounds, in_rounds = trio.run(repeat_rounds, source, source.view, report)
+            differences += in_rounds
+    except Invalid as fault:
+        differences.append(fault.message)
+    return FolderVerification(
+        manifest.chain,
+        manifest.task,
+        manifest.best.cid,
+        trusts,
+        has_proven_features,
+        rounds,
+        tuple(differences),
+    )
+
+
+def _find_anchor(proven: ProvenTask, trusted: Trusted | None) -> str:
+    """Raises Invalid(`committee_unproven`) if the proofs do not go together with `trusted`."""
+    is_from_genesis = proven.committees[0].epoch == 0
+    if trusted is None:
+        return "genesis" if is_from_genesis else "folder"
+    if trusted.chain_id != proven.header.chain_id:
+        raise Invalid("committee_unproven", "the checkpoint is of another chain than the model")
+    members = {committee.epoch: committee.members for committee in proven.committees}
+    epoch = trusted.committee.epoch
+    if members.get(epoch) == trusted.committee.members:
+        return "checkpoint"
+    if epoch not in members and is_from_genesis:
+        return "genesis"
+    raise Invalid(
+        "committee_unproven", f"the proofs do not have the checkpoint's committee of epoch {epoch}"
+    )
+
+
+def _compare_manifest(manifest: ModelManifest, proven: ProvenTask) -> list[str]:
+    family = family_of(proven.task.spec.model)
+    tensors = family.tensors() if family.is_exact else manifest.tensors
+    expected = manifest_of(proven, manifest.features, tensors)
+    return [
+        f"{files.MANIFEST_FILE}: {field.name!r} is not as on the chain"
+        for field in fields(ModelManifest)
+        if getattr(manifest, field.name) != getattr(expected, field.name)
+    ]
+
+
+def _compare_files(folder: Path, manifest: ModelManifest) -> list[str]:
+    """Raises Invalid(`model_folder_damaged`) if weights or features are not those of the CIDs."""
+    load_model(folder, last=True)
+    expected, path = encode_onnx(load_model(folder)), folder / files.ONNX_FILE
+    if manifest.last.cid == manifest.best.cid and (folder / files.LAST_FILE).exists():
+        return [f"{folder / files.LAST_FILE} is no part of this model"]
+    with suppress(FileUnreadable, FileMalformed):
+        if not path.exists() or read_file(path, len(expected or b"")) == expected:
+            return []
+    return [f"{path} does not follow from the weights and the features"]
+
+
+class _SavedRounds:
+    """Answers in place of a node."""
+
+    def __init__(self, folder: Path, proven: ProvenTask) -> None:
+        self._folder = folder
+        self._rounds = proven.rounds
+        task, last = proven.task, proven.rounds[-1]
+        self.view = TaskView(
+            id=task.id,
+            submitter=task.submitter,
+            specification=task.spec,
+            round=last.round,
+            phase=last.phase,
+            is_finished=task.status is TaskStatus.FINISHED,
+            model=task.model,
+            score=task.score,
+            remaining=task.escrow,
+        )
+        """The task up to its last closed round."""
+
+    async def task(self, _: TaskId, /) -> TaskView:
+        return self.view
+
+    async def round(self, _: TaskId, number: int, /) -> RoundView:
+        return self._rounds[number]
+
+    async def get_blob(self, cid: Cid, /) -> bytes:
+        path = self._folder / format_cid(cid)
+        try:
+            blob = read_file(path, BLOB_BYTES_MAX)
+        except (FileMissing, FileUnreadable, FileMalformed):
+            raise damaged(path, "it is missing or cannot be read") from None
+        if not matches(cid, blob):
+            raise damaged(path, "its content does not have this CID")
+        return blob

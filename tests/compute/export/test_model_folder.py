@@ -1,0 +1,267 @@
+"""A model folder, after its chain is gone: it opens, and its proofs show each change."""
+
+import json
+import shutil
+import subprocess
+import sys
+from dataclasses import replace
+
+import numpy as np
+import pytest
+from safetensors.numpy import load_file, save_file
+
+from compute.exact.parameters import write_parameters
+from compute.export.card import write_card
+from compute.export.folder import open_folder
+from compute.export.manifest import format_manifest, read_manifest
+from compute.export.model import load_model
+from compute.export.proofs import check_proofs, read_proofs
+from compute.export.weights import encode_weights
+from compute.features.document import format_features
+from compute.features.transform import transform
+from compute.models.torch_module import allowing
+from compute.verify.folder import verify_folder
+from p2p_aios.codec import schema
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.types.model import ModelKind, ModelSpec, count_parameters
+from tests.compute.export.training import FEATURES, SPEC, TEST, export
+from tests.rpc.world import BOB
+from tests.sources import ROOT
+
+pytestmark = pytest.mark.xdist_group("model_folder")
+
+
+@pytest.fixture(scope="module")
+def exported(tmp_path_factory):
+    """The folder, and a checkpoint of its chain."""
+    folder = tmp_path_factory.mktemp("exported") / "model"
+    return folder, export(folder)
+
+
+@pytest.fixture
+def folder(exported, tmp_path):
+    return shutil.copytree(exported[0], tmp_path / "model")
+
+
+def change_manifest(folder, **changes):
+    (folder / "model.json").write_bytes(format_manifest(replace(read_manifest(folder), **changes)))
+
+
+def change_proofs(folder, **changes):
+    (folder / "proofs.cbor").write_bytes(schema.encode(replace(read_proofs(folder), **changes)))
+
+
+def test_best_and_last_weights_have_the_scores_of_the_chain(folder):
+    manifest, labels = read_manifest(folder), TEST["plan"].to_numpy()
+    assert (manifest.best.round, manifest.last.round, manifest.is_finished) == (1, 2, True)
+    for last, weights in ((False, manifest.best), (True, manifest.last)):
+        assert (
+            load_model(folder, last=last).predict(TEST) == labels
+        ).sum() == weights.score.correct
+    card = (folder / "README.md").read_text()
+    assert f"| 1 | {100 * manifest.best.score.correct / len(labels):.1f} % |" in card
+    assert (folder / "curve.png").read_bytes().startswith(b"\x89PNG")
+
+
+def test_other_tools_can_use_the_tensors(folder):
+    tensors, x = load_file(folder / "model.safetensors"), transform(FEATURES, TEST)
+    hidden = np.maximum(0, x @ tensors["layers.0.weight"].T + tensors["layers.0.bias"])
+    logits = hidden @ tensors["layers.1.weight"].T + tensors["layers.1.bias"]
+    assert (logits.argmax(axis=1) == load_model(folder).predict_proba(TEST).argmax(axis=1)).all()
+
+
+def test_python_needs_no_event_loop(folder):
+    program = (
+        "import sys; from compute.export.model import load_model\n"
+        "rows = [{'age': 20, 'town': 'Lima', 'joined': None}]\n"
+        "print(*load_model(sys.argv[1]).predict(rows), {'trio', 'ray', 'onnx'} & set(sys.modules))"
+    )
+    said = subprocess.check_output([sys.executable, "-c", program, folder], cwd=ROOT, text=True)
+    assert said == "=free set()\n"
+
+
+def test_names_stay_text_in_the_card(folder):
+    manifest, model = read_manifest(folder), load_model(folder)
+    label = replace(FEATURES.label, name="<b>|[a](b)")
+    model = replace(model, features=replace(FEATURES, label=label))
+    card = write_card(manifest, model, check_proofs(read_proofs(folder), manifest.task), True)
+    assert card.startswith("# A model that predicts \\<b\\>\\|\\[a\\](b)\n")
+
+
+def test_the_whole_training_is_repeated_offline(exported):
+    folder, checkpoint = exported
+    assert len(read_proofs(folder).handovers) == 2
+    outcome = verify_folder(folder, None)
+    assert (outcome.differences, outcome.rounds, outcome.trusts) == ((), 3, "genesis")
+    assert outcome.has_proven_features
+    assert verify_folder(folder, checkpoint).trusts == "checkpoint"
+    (difference,) = verify_folder(folder, replace(checkpoint, chain_id=bytes(32))).differences
+    assert "another chain" in difference
+
+
+def test_proofs_without_a_way_from_the_genesis_say_so(folder, exported):
+    change_proofs(folder, first=read_proofs(folder).handovers[-1].following, handovers=())
+    assert (verify_folder(folder, None).differences, verify_folder(folder, None).trusts) == (
+        (),
+        "folder",
+    )
+    checkpoint = exported[1]
+    assert verify_folder(folder, checkpoint).trusts == "checkpoint"
+    later = replace(checkpoint, committee=replace(checkpoint.committee, epoch=9))
+    assert "epoch 9" in verify_folder(folder, later).differences[0]
+
+
+def other_weights(folder):
+    """With a manifest that fits them."""
+    manifest, parameters = read_manifest(folder), load_model(folder).parameters + 1
+    (folder / "model.safetensors").write_bytes(encode_weights(manifest.tensors, parameters))
+    change_manifest(folder, best=replace(manifest.best, cid=cid_of(write_parameters(parameters))))
+
+
+def other_score(folder):
+    last = read_manifest(folder).last
+    change_manifest(folder, last=replace(last, score=replace(last.score, correct=120)))
+
+
+def other_committee(folder):
+    first = read_proofs(folder).first
+    members = (replace(first.members[0], weight=first.members[0].weight + 1),)
+    change_proofs(folder, first=replace(first, members=members))
+
+
+def other_state(folder):
+    finality = read_proofs(folder).finality
+    header = replace(finality.headers[0], proposer=BOB.address)
+    change_proofs(folder, finality=replace(finality, headers=(header,)))
+
+
+def append(path):
+    path.write_bytes(path.read_bytes() + b"\0")
+
+
+@pytest.mark.parametrize(
+    ("change", "difference"),
+    [
+        (other_weights, "'best' is not as on the chain"),
+        (other_score, "'last' is not as on the chain"),
+        (other_committee, "not that of the genesis"),
+        (other_state, "certificate does not finalize"),
+        (lambda f: change_manifest(f, task=bytes(32)), "proof of the task"),
+        (lambda f: change_proofs(f, records=read_proofs(f).records[:-1]), "is missing"),
+        (lambda f: append(f / "model.onnx"), "model.onnx does not follow"),
+        (lambda f: append(f / "proofs.cbor"), "proofs.cbor"),
+        (lambda f: append(min((f / "rounds").iterdir())), "does not have this CID"),
+        (lambda f: (f / "last.safetensors").unlink(), "last.safetensors"),
+    ],
+)
+def test_a_change_is_a_difference(folder, change, difference):
+    change(folder)
+    assert difference in verify_folder(folder, None).differences[0]
+
+
+def test_other_features_are_not_proven(folder):
+    features = replace(FEATURES, label=replace(FEATURES.label, classes=("c", "b", "a")))
+    (folder / "features.json").write_bytes(format_features(features))
+    with pytest.raises(Invalid, match=r"features.json: it was changed"):
+        load_model(folder)
+    change_manifest(folder, features=features.cid)
+    assert not verify_folder(folder, None).has_proven_features
+
+
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda tensors: {name: t + 2.0**-30 for name, t in tensors.items()},
+        lambda tensors: {name: t * np.nan for name, t in tensors.items()},
+        lambda tensors: {name: t.astype(np.float32) for name, t in tensors.items()},
+        lambda tensors: dict(list(tensors.items())[1:]),
+    ],
+)
+def test_changed_weights_do_not_load(folder, change):
+    save_file(change(load_file(folder / "model.safetensors")), folder / "model.safetensors")
+    with pytest.raises(Invalid, match=r"model_folder_damaged.*model.safetensors"):
+        load_model(folder)
+
+
+@pytest.mark.parametrize("name", ["model.json", "features.json", "model.safetensors"])
+def test_half_a_file_does_not_load(folder, name):
+    (folder / name).write_bytes((folder / name).read_bytes()[:200])
+    with pytest.raises(Invalid, match=f"model_folder_damaged.*{name}"):
+        load_model(folder)
+
+
+def test_a_newer_folder_says_so(folder):
+    (folder / "model.json").write_text(json.dumps({"version": 2}))
+    with pytest.raises(Invalid, match="model_folder_too_new"):
+        load_model(folder)
+
+
+def test_a_failed_export_leaves_all_as_it_was(folder):
+    def fail(target):
+        with open_folder(target, may_replace=True) as draft:
+            (draft / "model.json").write_text("half")
+            raise OSError(28, "full")
+
+    for target in (folder, folder.with_name("new")):
+        with pytest.raises(Unavailable, match="file_unwritable"):
+            fail(target)
+    assert list(folder.parent.iterdir()) == [folder]
+    assert verify_folder(folder, None).differences == ()
+
+
+def test_only_a_model_folder_is_replaced_and_only_on_request(folder):
+    def write(target, may_replace):
+        with open_folder(target, may_replace=may_replace) as draft:
+            (draft / "README.md").write_text("mine")
+
+    with pytest.raises(Invalid, match="has a model already"):
+        write(folder, False)
+    (folder / "notes.txt").write_text("mine")
+    with pytest.raises(Invalid, match=r"also 'notes.txt'"):
+        write(folder, True)
+    with pytest.raises(Invalid, match="is a file"):
+        write(folder / "notes.txt", True)
+    (folder / "notes.txt").unlink()
+    write(folder, True)
+    assert [path.name for path in folder.parent.rglob("*")] == ["model", "README.md"]
+    with pytest.raises(Invalid, match="no model folder"):
+        write(folder, True)
+
+
+def network():
+    """A PyTorch module with the parameters of SPEC."""
+    import torch
+
+    inputs, hidden, outputs = SPEC.layers
+    layers = torch.nn.Linear(inputs, hidden), torch.nn.ReLU(), torch.nn.Linear(hidden, outputs)
+    return torch.nn.Sequential(*layers)
+
+
+MODULE = "tests.compute.export.test_model_folder:network"
+MODULE_SPEC = ModelSpec(
+    ModelKind.TORCH, SPEC.layers[::2], SPEC.activation, MODULE, count_parameters(SPEC)
+)
+
+
+def test_a_module_never_runs_unless_it_is_allowed(folder):
+    change_manifest(folder, model=MODULE_SPEC)
+    with pytest.raises(Invalid, match="module_not_allowed"):
+        load_model(folder, allow_modules=["other:Net"]).predict(TEST)
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("is_allowed", [False, True])
+def test_a_pytorch_module(tmp_path, is_allowed):
+    pytest.importorskip("torch")
+    folder = tmp_path / "model"
+    with allowing([MODULE]):
+        export(folder, MODULE_SPEC, frozenset([MODULE] if is_allowed else []))
+    names = network().state_dict() if is_allowed else ["parameters"]
+    assert set(load_file(folder / "model.safetensors")) == set(names)
+    assert not (folder / "model.onnx").exists()
+    predictions = load_model(folder, allow_modules=[MODULE]).predict(TEST)
+    assert (predictions == TEST["plan"].to_numpy()).sum() == read_manifest(
+        folder
+    ).best.score.correct
+    assert verify_folder(folder, None).differences == ()
