@@ -28,6 +28,7 @@ from compute.contributor.budget import PrivacyBudget
 from compute.contributor.consent import Consent
 from compute.contributor.local_data import LocalData
 from compute.contributor.orders import Orders
+from compute.contributor.overtime import stopping_when
 from compute.contributor.trainer import Trainer
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.crypto.keys import KeyPair, format_address
@@ -35,6 +36,8 @@ from p2p_aios.errors import Invalid
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import JobKind, JobKinds, RegisterWorker, Submitters
 from p2p_aios.types.gateway import Answered, Signed, Terms, WorkRequest
+from p2p_aios.types.job_work import RunJob
+from p2p_aios.types.learning_work import TrainRound
 from p2p_aios.types.transaction import TransactionBody, sign_transaction
 from p2p_aios.units import Address, Amount, Cid, Hash, Height
 
@@ -124,13 +127,22 @@ class Agent:
         """Whether the data may serve this account. Raises Invalid(`submitter_not_allowed`)."""
         self._policy.consent.check_submitter(self.address, submitter, is_task=is_task)
 
-    async def in_turn(self, work: Callable[[], T]) -> T:
-        """Do it in a thread, once no other work runs."""
-        return await trio.to_thread.run_sync(
-            work,
-            limiter=self._turn,
-            abandon_on_cancel=True,  # type: ignore[call-arg]  # trio-typing's stubs lag behind trio
-        )
+    async def in_turn(self, asked: TrainRound | RunJob, work: Callable[[], T]) -> T:
+        """Do it in a thread, once no other work runs.
+
+        The work goes on if this call is cancelled, so that the next request finds its result. A
+        training stops when its round or job is over.
+        """
+
+        async def is_over() -> bool:
+            return self.orders is not None and await self.orders.is_over(asked)
+
+        with stopping_when(is_over):
+            return await trio.to_thread.run_sync(
+                work,
+                limiter=self._turn,
+                abandon_on_cancel=True,  # type: ignore[call-arg]  # trio-typing's stubs lag behind
+            )
 
     def once(self, asked: WorkRequest, work: Callable[[], T]) -> T:
         """Do it, or refuse it as before."""

@@ -30,7 +30,7 @@ from p2p_aios.types.gateway import (
 CALLS_MAX: Final = 16
 """Number of connections at the same time. Others wait in the queue of the kernel."""
 CALL_SECONDS_MAX: Final = 300.0
-"""A connection is closed after this time."""
+"""A connection is closed after this time. Longer work goes on, and the node asks for it again."""
 CALL_BYTES_MAX: Final = 512 << 20
 """Largest total size of the blobs in one call."""
 _RECEIVE_BYTES: Final = 1 << 18
@@ -97,7 +97,8 @@ async def _answer(
     except Corrupt:
         raise
     except AiosError as error:
-        log.info("refused: %s", error)
+        # The cause may tell something about the rows, so only this log gets it.
+        log.info("refused: %s", error, exc_info=error.__cause__)
         return failure_of(0, error), ()
     except Exception as error:  # boundary: one job's failure must not end the agent
         log.exception("a job failed")

@@ -42,7 +42,7 @@ class AssignedJobs:
                 # It takes milliseconds, and must not be late because of a long training.
                 output = await trio.to_thread.run_sync(run)
             else:
-                output = await self._agent.in_turn(run)
+                output = await self._agent.in_turn(asked, run)
         receipt = make_receipt(asked, cid_of(output.blob), output.units)
         return self._agent.sign(asked.terms, SubmitReceipt(receipt), output.blob)
 

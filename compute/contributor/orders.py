@@ -70,6 +70,9 @@ class Orders(Protocol):
 
     async def due_slice(self, asked: RevealSlice) -> DueSlice: ...
 
+    async def is_over(self, asked: TrainRound | RunJob) -> bool:
+        """Whether it is proven that the result would come too late."""
+
 
 @dataclass(frozen=True, slots=True)
 class ChainSource:
@@ -131,6 +134,15 @@ class ProvenOrders:
         if offer is None:
             raise _differs()
         return DueSlice(offer.terms.root, seat.slice)
+
+    async def is_over(self, asked: TrainRound | RunJob) -> bool:
+        if isinstance(asked, TrainRound):
+            round_ = await self._record(ROUNDS, round_key(asked.task, asked.round))
+            return round_ is not None and round_.phase > RoundPhase.COMMIT
+        job = await self._record(JOBS, asked.job)
+        if job is None or job.nonce < asked.assignment:
+            return False
+        return job.nonce > asked.assignment or job.status is not JobStatus.ASSIGNED
 
     async def wait_proven(self) -> None:
         """Wait until the node proves that it has the right chain. It may still be starting.

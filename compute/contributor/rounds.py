@@ -42,7 +42,7 @@ class RoundWork:
                 self._agent.check_submitter(submitter, is_task=True)
             # The same work with another proof gets no second try after a refusal.
             asked = replace(asked, proof=None)
-            committed = await self._agent.in_turn(partial(self._commit, asked, blobs))
+            committed = await self._agent.in_turn(asked, partial(self._commit, asked, blobs))
         return self._agent.sign(asked.terms, self._commitment(committed))
 
     async def reveal(self, asked: RevealRound, _: Sequence[bytes]) -> Answered[Signed]:

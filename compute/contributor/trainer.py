@@ -6,6 +6,7 @@ from compute.contributor.budget import PrivacyBudget
 from compute.contributor.consent import Consent
 from compute.contributor.exposure import check_base
 from compute.contributor.local_data import LocalData
+from compute.contributor.overtime import check_overtime
 from compute.contributor.training import check_data, train_update
 from compute.exact.quantize import Int32s
 from compute.models.torch_module import allowing, check_allowed
@@ -57,6 +58,8 @@ class Trainer:
         self._consent.check_plan(plan, self.rows)
         check_base(spec, base, self.data)
         blur = self._consent.blur
+        # The work may have waited for its turn. Then it must not use up the budget in vain.
+        check_overtime()
         self._budget.spend(plan.epochs, blur.noise)
         # The order of the rows is secret, because it shows which rows a step has used.
         return train_update(spec, plan, base, self.data, secrets.token_bytes(32), blur)

@@ -5,7 +5,6 @@ the same update, because the data and the noise are secret. This is not necessar
 """
 
 import math
-import time
 from collections.abc import Sequence
 from typing import Final
 
@@ -14,12 +13,13 @@ import numpy.typing as npt
 
 from compute.contributor.blur import Blur, add_noise, bound_rows
 from compute.contributor.local_data import LocalData
+from compute.contributor.overtime import check_overtime
 from compute.exact.quantize import INT32_MAX, Float32s, Int32s, dequantize, quantize
 from compute.models import linear, mlp
 from compute.models.layout import Layer, split_layers
 from compute.models.logistic import class_logits
 from compute.models.torch_module import mean_gradient
-from p2p_aios.errors import Invalid, Unavailable, invariant
+from p2p_aios.errors import Invalid, invariant
 from p2p_aios.types.model import (
     ModelKind,
     ModelSpec,
@@ -31,13 +31,12 @@ from p2p_aios.types.model import (
 
 RATE_ONE: Final = 10**9
 """1.0 in the unit of `TrainingPlan.learning_rate`."""
-TRAINING_SECONDS_MAX: Final = 120.0
 STEP_CELLS_MAX: Final = 1 << 26
 """Largest number of activations of one layer in one step: 256 MiB. A task chooses the model and the
 batch size, and must not use up the memory of a contributor."""
 STEP_WORK_MAX: Final = 1 << 35
 """Largest number of rows times parameters in one step. A step then takes only seconds. This is
-necessary because the time limit is checked only between steps."""
+necessary because a training can be stopped only between steps."""
 
 STACK_CELLS_MAX: Final = 1 << 18
 """Largest number of parameters of the models that learn together, except for a single one. They
@@ -123,7 +122,6 @@ def _train(
     rate = np.float32(plan.learning_rate / RATE_ONE)
     # Steps of nearly equal size. A last step with few rows would get most of the noise.
     steps = np.array_split(np.arange(rows), -(-rows // plan.batch))
-    gives_up_at = time.monotonic() + TRAINING_SECONDS_MAX
     with np.errstate(over="ignore", invalid="ignore"):
         for _ in range(plan.epochs):
             orders = [random.permutation(rows) for random in randoms]
@@ -131,10 +129,7 @@ def _train(
             y = np.stack([own.y[order] for own, order in zip(data, orders, strict=True)])
             for step in steps:
                 _descend(spec, layers, x[:, step], y[:, step], rate, blur)
-                if time.monotonic() > gives_up_at:
-                    raise Unavailable(
-                        "training_too_slow", f"training took over {TRAINING_SECONDS_MAX:.0f} s"
-                    )
+                check_overtime()
     try:
         return quantize(models)
     except Invalid:

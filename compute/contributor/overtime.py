@@ -1,0 +1,56 @@
+"""Stops a training when the chain no longer takes its result. There is no other limit of time."""
+
+import time
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import contextmanager, suppress
+from contextvars import ContextVar
+from typing import Final
+
+import trio
+
+from p2p_aios.errors import AiosError, Unavailable
+
+LOOK_EVERY_S: Final = 3.0
+LOOK_S_MAX: Final = 1.0
+"""The training pauses while the chain is asked. Without an answer in this time, it goes on."""
+
+
+class _Watch:
+    def __init__(self, is_over: Callable[[], Awaitable[bool]]) -> None:
+        self._is_over = is_over
+        # With the token, the thread can still ask after the call that started it has ended.
+        self._token = trio.lowlevel.current_trio_token()
+        self._looked_s = time.monotonic()
+
+    def check(self) -> None:
+        if time.monotonic() < self._looked_s + LOOK_EVERY_S:
+            return
+        if trio.from_thread.run(self._look, trio_token=self._token):
+            raise Unavailable(
+                "training_too_slow", "the round or job ended before the training; it was stopped"
+            )
+        self._looked_s = time.monotonic()
+
+    async def _look(self) -> bool:
+        with trio.move_on_after(LOOK_S_MAX), suppress(AiosError):
+            return await self._is_over()
+        return False
+
+
+_WATCH: Final[ContextVar[_Watch | None]] = ContextVar("overtime", default=None)
+
+
+@contextmanager
+def stopping_when(is_over: Callable[[], Awaitable[bool]]) -> Iterator[None]:
+    """Threads that Trio starts in this block stop their training as soon as `is_over` says so."""
+    reset = _WATCH.set(_Watch(is_over))
+    try:
+        yield
+    finally:
+        _WATCH.reset(reset)
+
+
+def check_overtime() -> None:
+    """Call it between the steps of a training. Raises Unavailable(`training_too_slow`)."""
+    if (watch := _WATCH.get()) is not None:
+        watch.check()
