@@ -86,7 +86,7 @@ class Screen:
 
     def _learning(self) -> RenderableType:
         rounds = self._progress.rounds
-        line = Text(f"round {len(rounds)}/{self._rounds}   ")
+        line = Text(f"{len(rounds)} of {self._rounds} rounds   ")
         line.append(sparkline([settled.accuracy for settled in rounds]), style="green")
         return Group(line, rounds_table(rounds[-ROUNDS_SHOWN:]))
 
@@ -124,7 +124,8 @@ class Lines:
     def _tell(self, settled: SettledRound) -> None:
         progress = self._progress
         self.note(
-            f"round {settled.number + 1}/{self._rounds}: accuracy {settled.accuracy:.2%}, "
+            f"round {settled.number} ({settled.number + 1} of {self._rounds} done): "
+            f"accuracy {settled.accuracy:.2%}, "
             f"{settled.contributors} updates, {settled.took_ms / 1000:.1f} s; "
             f"height {progress.height}, a block every {_ms(median(progress.intervals_ms))}, "
             f"transfers final after {_ms(median(progress.finality_ms))}"
@@ -171,7 +172,7 @@ def rounds_table(rounds: Sequence[SettledRound]) -> Table:
         table.add_column(heading, justify="right", header_style="dim")
     for settled in rounds:
         table.add_row(
-            f"{settled.number + 1}",
+            f"{settled.number}",
             f"{settled.accuracy:.2%}",
             f"{mean_loss(settled):.3f}",
             f"{settled.contributors}",

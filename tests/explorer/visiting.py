@@ -58,7 +58,7 @@ async def make_life(solo: Solo) -> dict[str, str]:
         f"transaction/{transfer.hex()}": "Transfer",
         "learning": "Learning",
         f"task/{task.hex()}": "MLP 64–64–10",
-        f"round/{task.hex()}/0": "Round 1",
+        f"round/{task.hex()}/0": "Round 0",
         "work": "Jobs and workers",
         f"job/{job.hex()}": "Evaluate",
         f"account/{format_address(ALICE.address)}": f"{format_amount(account.balance)} AIOS",

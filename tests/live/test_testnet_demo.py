@@ -42,7 +42,7 @@ def test_the_demo_trains_and_checks_and_leaves_nothing(tmp_path: Path) -> None:
     assert min(honest) > hostile >= 0
     assert figures["honest_paid"] > 0.8
     assert figures["hostile_income"] < 0.05
-    assert "round 4/4" in done.stderr
+    assert "round 3 (4 of 4 done)" in done.stderr
     assert find_processes(read_plan(layout_at(root)).id) == ()
 
 

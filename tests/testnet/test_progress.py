@@ -141,7 +141,7 @@ def test_the_screen_shows_chain_rounds_and_rewards() -> None:
     screen.note("training")
     console.print(screen.render())
     shown = console.file.getvalue()  # type: ignore[attr-defined]
-    for expected in ("training", "500 ms", "round 3/20", "95.00%", "worker-1", "0.00"):
+    for expected in ("training", "500 ms", "3 of 20 rounds", "95.00%", "worker-1", "0.00"):
         assert expected in shown
 
 
@@ -189,5 +189,7 @@ def test_without_a_terminal_there_are_plain_lines() -> None:
         view.refresh()
     lines = console.file.getvalue().splitlines()  # type: ignore[attr-defined]
     assert lines[0] == "begun"
-    assert lines[3].startswith("round 3/20: accuracy 95.00%, 2 updates, 2.0 s; height 8")
+    assert lines[3].startswith(
+        "round 2 (3 of 20 done): accuracy 95.00%, 2 updates, 2.0 s; height 8"
+    )
     assert len(lines) == 4

@@ -5,7 +5,7 @@ import { amount, words } from "./format.js";
 const coins = (units) => `${amount(units)} AIOS`;
 const kept = ({ escrow, end }) => `Until epoch ${end}, for ${coins(escrow)}`;
 const returned = ({ bond }) => `${coins(bond)} came back`;
-const round = (event) => `Round ${event.round + 1}`;
+const round = (event) => `Round ${event.round}`;
 const until = ({ deadline }) => `Until block ${deadline}`;
 
 /** By the type of the event: what happened, and the detail that a person asks for first. */

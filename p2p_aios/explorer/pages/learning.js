@@ -13,10 +13,13 @@ const SPARK_ROUNDS = 100;
 
 export const nameOf = ({ model }) => `${model.kind.toUpperCase()} ${model.layers?.join("–") ?? ""}`;
 
+/** Rounds have the numbers of the chain and the commands, from 0. This counts them. */
+export const roundsDone = ({ round, phase }) => round + (phase === "settled" || phase === "voided" ? 1 : 0);
+
 export const taskColumns = [
   ["Task", ({ id }) => html`<${Id} page="task" id=${id} />`],
   ["Model", ({ specification }) => nameOf(specification)],
-  ["Round", ({ round, specification }) => `${round + 1} of ${specification.rounds}`, "number"],
+  ["Rounds done", (task) => `${roundsDone(task)} of ${task.specification.rounds}`, "number"],
   ["Accuracy", ({ score }) => accuracy(score), "number"],
   ["Budget left", ({ remaining }) => html`<${Amount} units=${remaining} decimals=${2} />`, "number"],
   ["State", (task) => html`<${State} name=${task.is_finished ? "finished" : task.phase} />`],
@@ -61,7 +64,7 @@ export function TaskCard({ task }) {
       <span class="task-score">${accuracy(task.score)}<small>accuracy</small></span>
       <${Spark} values=${scores} room=${Math.min(all, SPARK_ROUNDS)} label="Accuracy by round" />
       <${Phases} phase=${task.phase} />
-      <span class="note">Round ${task.round + 1} of ${all}, ${committed} of ${plural(seats.length, "worker")} committed</span>
+      <span class="note">${roundsDone(task)} of ${plural(all, "round")} done, ${committed} of ${plural(seats.length, "worker")} committed</span>
     </a>
   `;
 }

@@ -15,7 +15,7 @@ export function RoundPage({ path: [task = "", number = "0"] }) {
 }
 
 const Round = ({ round }) => html`
-  <${Page} kind=${html`<a href=${to("task", round.task)}>Learning task</a>`} title=${`Round ${round.round + 1}`}>
+  <${Page} kind=${html`<a href=${to("task", round.task)}>Learning task</a>`} title=${`Round ${round.round}`}>
     <${Figures}>
       <${Figure} name="State" value=${html`<${State} name=${round.phase} />`}
         note=${round.code ? html`<code>${round.code}</code>` : html`<${Phases} phase=${round.phase} />`} />

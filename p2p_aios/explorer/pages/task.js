@@ -7,7 +7,7 @@ import { onRound, useRead } from "../frame/reading.js";
 import { to } from "../frame/router.js";
 import { html, useEffect, useState } from "../frame/view.js";
 import { DatasetName } from "./documents.js";
-import { nameOf, Phases } from "./learning.js";
+import { nameOf, Phases, roundsDone } from "./learning.js";
 import { outcomeOf } from "./reasons.js";
 import { total } from "./round.js";
 
@@ -31,7 +31,7 @@ function Task({ task }) {
       <${Figures}>
         <${Figure} name="Accuracy" value=${accuracy(score)} note=${score && `${count(score.correct)} of ${plural(score.rows, "test row")}`} />
         <${Figure} name="Loss" value=${score ? loss(score).toFixed(3) : "–"} note="Mean of a test row" />
-        <${Figure} name="Round" value=${task.round + 1} unit=${`of ${asked.rounds}`}
+        <${Figure} name="Rounds done" value=${roundsDone(task)} unit=${`of ${asked.rounds}`}
           note=${task.is_finished ? "Finished" : html`<${Phases} phase=${task.phase} />`} />
         <${Figure} name="Budget left" value=${html`<${Amount} units=${task.remaining} decimals=${2} />`}
           note=${html`Of <${Amount} units=${asked.budget} decimals=${2} />`} />
@@ -60,7 +60,7 @@ function Progress({ rounds }) {
   const scored = rounds.filter((each) => each.score?.rows);
   if (scored.length === 0) return html`<p class="empty">No round is settled yet.</p>`;
   return Curves && html`<${Curves}
-    rounds=${scored.map((each) => each.round + 1)}
+    rounds=${scored.map((each) => each.round)}
     accuracy=${scored.map(({ score }) => (100 * score.correct) / score.rows)}
     loss=${scored.map(({ score }) => loss(score))}
   />`;
@@ -119,7 +119,7 @@ const ends = (incomes) => (
 const markOf = (seat, most) => ({
   outcome: outcomeOf(seat),
   size: Number(seat.paid) / most,
-  title: `Round ${seat.round + 1}: ${amount(seat.paid, 4)} AIOS, ${words(seat.reason ?? "open")}`,
+  title: `Round ${seat.round}: ${amount(seat.paid, 4)} AIOS, ${words(seat.reason ?? "open")}`,
 });
 
 const bad = ({ marks }) => marks.filter((mark) => mark?.outcome === "bad").length;
@@ -137,7 +137,7 @@ const WORKERS = [
 const accepted = ({ seats }) => seats.filter((each) => each.verdict === "accepted").length;
 
 const COLUMNS = [
-  ["Round", ({ task, round }) => html`<a class="number" href=${to("round", task, round)}>${round + 1}</a>`],
+  ["Round", ({ task, round }) => html`<a class="number" href=${to("round", task, round)}>${round}</a>`],
   ["State", ({ phase, code }) => html`<${State} name=${phase} /> ${code && html`<code>${code}</code>`}`],
   ["Accuracy", ({ score }) => accuracy(score), "number"],
   ["Accepted", (round) => `${accepted(round)} of ${round.seats.length}`, "number"],
