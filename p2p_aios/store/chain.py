@@ -16,7 +16,7 @@ from typing import Final, Self
 
 from p2p_aios.codec import schema
 from p2p_aios.errors import Corrupt, invariant
-from p2p_aios.store.lmdb import MAP_BYTES_FIRST, LmdbEnvironment, open_environment
+from p2p_aios.store.lmdb import MAP_BYTES_FIRST, LmdbEnvironment, Upgrades, open_environment
 from p2p_aios.store.pruning import prune
 from p2p_aios.store.records import (
     BlockRecord,
@@ -49,6 +49,8 @@ from p2p_aios.units import Hash, Height
 
 KIND: Final = "aios chain"
 VERSION: Final = 2
+UPGRADES: Final[Upgrades] = {}
+"""Whoever raises VERSION adds the step from the former one. A new, empty table needs neither."""
 
 
 class ChainStore:
@@ -70,6 +72,7 @@ class ChainStore:
         chain_id: Hash,
         *,
         keep_blocks: int | None = None,
+        may_upgrade: bool = True,
         sync: bool = True,
         map_bytes: int = MAP_BYTES_FIRST,
     ) -> "ChainStore":
@@ -79,7 +82,14 @@ class ChainStore:
         all. Raises as `open_environment`, and Corrupt(`store_other_chain`).
         """
         environment = open_environment(
-            folder, KIND, VERSION, TABLES, sync=sync, map_bytes=map_bytes
+            folder,
+            KIND,
+            VERSION,
+            TABLES,
+            upgrades=UPGRADES,
+            may_upgrade=may_upgrade,
+            sync=sync,
+            map_bytes=map_bytes,
         )
         try:
             with environment.read() as reader:

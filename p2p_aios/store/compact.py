@@ -12,7 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from p2p_aios.errors import Invalid, Unavailable, invariant
-from p2p_aios.store.chain import KIND, VERSION
+from p2p_aios.store.chain import KIND, UPGRADES, VERSION
 from p2p_aios.store.lmdb import DATA_FILE, LmdbEnvironment, open_environment
 from p2p_aios.store.snapshot import META, TABLES
 from p2p_aios.store.transaction import Reader
@@ -33,11 +33,12 @@ def compact_chain(folder: Path) -> Compaction:
     """Compact the chain store in `folder`. No process may use it.
 
     Raises Invalid(`chain_missing`); Unavailable: `store_locked`, `disk_too_full`, `store_failed`;
-    Corrupt as `open_environment`.
+    and as `open_environment`.
     """
     require_chain(folder)
     copy = folder / COPY_FOLDER
-    with open_environment(folder, KIND, VERSION, TABLES) as environment:
+    opening = open_environment(folder, KIND, VERSION, TABLES, upgrades=UPGRADES, may_upgrade=False)
+    with opening as environment:
         before = (folder / DATA_FILE).stat().st_size
         try:
             shutil.rmtree(copy, ignore_errors=True)

@@ -138,7 +138,8 @@ def open_journal(folder: Path, segment_bytes_max: int = SEGMENT_BYTES_MAX) -> Jo
 
     An incomplete last append is removed. Raises Corrupt: `journal_damaged` for other damage,
     `journal_unwritable` if the disk fails; Unavailable: `journal_in_use` if another process uses
-    it, because two processes must not vote with one key, and `locks_missing`.
+    it, because two processes must not vote with one key, and `locks_missing`; and as
+    `check_format`.
     """
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)

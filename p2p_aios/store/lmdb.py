@@ -10,12 +10,17 @@ the writer. This module takes care of its rules:
   (`reading`).
 - A damaged or foreign file is refused before LMDB uses it. A truncated file would end the process
   with SIGBUS.
+- The environment names its format. Its owner converts an older one step by step. Each step is one
+  transaction, which also writes the new number. So a crash leaves one whole format or the next.
 """
 
 import os
 import threading
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
+from contextlib import ExitStack
+from functools import partial
 from pathlib import Path
+from types import MappingProxyType
 from typing import Any, Final, Self, TypeVar
 
 import lmdb
@@ -24,6 +29,7 @@ from lmdb.verify import verify as verify_pages
 
 from p2p_aios.codec import cbor
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
+from p2p_aios.store.formats import check_format
 from p2p_aios.store.gate import ReaderGate
 from p2p_aios.store.transaction import Reader, Writer, fault
 from p2p_aios.system.locks import try_lock
@@ -33,6 +39,8 @@ MAP_BYTES_FIRST: Final = 1 << 30
 """Size of the map of a new environment. This is address space, not disk space."""
 MAP_BYTES_MAX: Final = 1 << 42
 READERS_MAX: Final = 126
+TABLES_MAX: Final = 64
+"""With those that only older formats have."""
 GROW_WAIT_S_MAX: Final = 30.0
 """Longest time that a writer waits for readers, when the map must grow."""
 DATA_FILE: Final = "data.mdb"
@@ -41,6 +49,10 @@ _ABOUT: Final = b"about"
 _FORMAT: Final = b"format"
 
 T = TypeVar("T")
+Upgrades = Mapping[int, Callable[[Writer], None]]
+"""By format: the step that converts it to the next one. A step gets the stored tables and those of
+the newest format. It may run twice, as in `LmdbEnvironment.write`."""
+NO_UPGRADES: Final[Upgrades] = MappingProxyType({})
 
 
 class LmdbEnvironment:
@@ -74,11 +86,14 @@ class LmdbEnvironment:
         open another transaction, and the caller must have no open reader.
         Raises Unavailable(`store_full`, `store_busy`, `store_failed`), Corrupt(`store_damaged`).
         """
+        return self._transact(lambda txn: change(Writer(self._tables, txn, _nothing)))
+
+    def _transact(self, change: Callable[[Any], T]) -> T:
         with self._write_lock:
             while True:
                 try:
                     with self._env.begin(write=True) as txn:
-                        return change(Writer(self._tables, txn, _nothing))
+                        return change(txn)
                 except lmdb.MapFullError:
                     self._grow()
                 except lmdb.Error as error:
@@ -152,22 +167,30 @@ class LmdbEnvironment:
     def __exit__(self, *_: object) -> None:
         self.close()
 
-    def prepare(self, kind: str, version: int, tables: Sequence[str]) -> None:
-        """Check or write the format record, then open the tables. For `open_environment` only."""
-        record = cbor.encode((kind, version))
-        is_new = self._env.stat()["entries"] == 0
-        with self._env.begin(write=True) as txn:
-            about = self._env.open_db(_ABOUT, txn=txn, create=is_new)
-            if is_new:
-                txn.put(_FORMAT, record, db=about)
-            found = txn.get(_FORMAT, db=about)
-            if found != record:
-                raise Corrupt(
-                    "store_foreign",
-                    f"{self.folder} contains {_describe(found)}, not {kind} version {version}",
-                )
-            for table in tables:
-                self._tables[table] = self._env.open_db(table.encode(), txn=txn)
+    def prepare(
+        self, kind: str, version: int, tables: Sequence[str], upgrades: Upgrades, may_upgrade: bool
+    ) -> None:
+        """Bring the data into this format, then open the tables. For `open_environment` only."""
+        if self._env.stat()["entries"] == 0:
+            self._transact(partial(self._stamp, kind, version))
+        stored = check_stored_format(self._env, self.folder, kind, version, upgrades, may_upgrade)
+        for old in range(stored, version):
+            self._transact(partial(self._upgrade, upgrades[old], kind, old + 1, tables))
+        self._tables = self._transact(partial(self._open_tables, tables))
+
+    def _upgrade(
+        self, step: Callable[[Writer], None], kind: str, to: int, tables: Sequence[str], txn: Any
+    ) -> None:
+        # The keys of LMDB's unnamed table are the names of the others.
+        stored = [name.decode() for name in txn.cursor().iternext(values=False) if name != _ABOUT]
+        step(Writer(self._open_tables([*stored, *tables], txn), txn, _nothing))
+        self._stamp(kind, to, txn)
+
+    def _stamp(self, kind: str, version: int, txn: Any) -> None:
+        txn.put(_FORMAT, cbor.encode((kind, version)), db=self._env.open_db(_ABOUT, txn=txn))
+
+    def _open_tables(self, tables: Sequence[str], txn: Any) -> dict[str, Any]:
+        return {name: self._env.open_db(name.encode(), txn=txn) for name in dict.fromkeys(tables)}
 
 
 def open_environment(
@@ -176,62 +199,73 @@ def open_environment(
     version: int,
     tables: Sequence[str],
     *,
+    upgrades: Upgrades = NO_UPGRADES,
+    may_upgrade: bool = True,
     sync: bool = True,
     map_bytes: int = MAP_BYTES_FIRST,
 ) -> LmdbEnvironment:
     """Open or create the environment in `folder`. Its format is named by `kind` and `version`.
 
+    An older format is converted with `upgrades`, or refused if not `may_upgrade`.
     With sync=False, a commit survives a crash of the process, but not of the machine.
-    Raises Unavailable: `store_locked`, `store_failed`, `locks_missing`; Corrupt: `store_foreign`,
-    `store_damaged`.
+    Raises Unavailable: `store_locked`, `store_failed`, `locks_missing`; Corrupt(`store_damaged`);
+    and as `check_stored_format`.
     """
     try:
         folder.mkdir(mode=0o700, parents=True, exist_ok=True)
-        lock = _own(folder)
-        try:
-            return _open_owned(folder, lock, kind, version, tables, sync, map_bytes)
-        except BaseException:
-            os.close(lock)
-            raise
-    except lmdb.NotFoundError as error:
-        raise Corrupt(
-            "store_foreign", f"{folder} contains the database of another program"
-        ) from error
+        with ExitStack() as undo:
+            lock = _own(folder)
+            undo.callback(os.close, lock)
+            env = undo.enter_context(_open_lmdb(folder, sync, map_bytes))
+            refuse_truncated(folder, env)
+            environment = LmdbEnvironment(folder, env, lock)
+            environment.prepare(kind, version, tables, upgrades, may_upgrade)
+            flush_path(folder)
+            undo.pop_all()
+            return environment
     except lmdb.Error as error:
         raise fault(error, folder) from error
     except OSError as error:
         raise Unavailable("store_failed", f"{folder} cannot be used: {reason(error)}") from None
 
 
-def _open_owned(
-    folder: Path,
-    lock: int,
-    kind: str,
-    version: int,
-    tables: Sequence[str],
-    sync: bool,
-    map_bytes: int,
-) -> LmdbEnvironment:
+def _open_lmdb(folder: Path, sync: bool, map_bytes: int) -> Any:
     data = folder / DATA_FILE
     found_bytes = data.stat().st_size if data.exists() else 0
-    env = lmdb.open(
+    return lmdb.open(
         os.fspath(folder),
         map_size=max(map_bytes, min(2 * found_bytes, MAP_BYTES_MAX)),
-        max_dbs=len(tables) + 1,
+        max_dbs=TABLES_MAX,
         max_readers=READERS_MAX,
         max_spare_txns=1,
         sync=sync,
         mode=0o700,
     )
+
+
+def check_stored_format(
+    env: Any, folder: Path, kind: str, version: int, upgrades: Upgrades, may_upgrade: bool
+) -> int:
+    """The format of an open environment, if this program can use it.
+
+    Raises Corrupt(`store_foreign`), Unavailable(`store_upgrade_due`), and as `check_format`.
+    """
     try:
-        _refuse_truncated(folder, env)
-        environment = LmdbEnvironment(folder, env, lock)
-        environment.prepare(kind, version, tables)
-        flush_path(folder)
-    except BaseException:
-        env.close()
-        raise
-    return environment
+        about = env.open_db(_ABOUT, create=False)
+        with env.begin() as txn:
+            stored_kind, stored = cbor.decode(txn.get(_FORMAT, b"", db=about))
+    except (lmdb.NotFoundError, lmdb.IncompatibleError, Invalid, TypeError, ValueError):
+        stored_kind = stored = None
+    if stored_kind != kind or not isinstance(stored, int):
+        raise Corrupt("store_foreign", f"{folder} contains another database, and no {kind}")
+    check_format(folder, stored, version, upgrades)
+    if stored < version and not may_upgrade:
+        raise Unavailable(
+            "store_upgrade_due",
+            f"{folder} still has format {stored}; start the node once with this version of AIOS, "
+            f"and it converts the folder to format {version}",
+        )
+    return stored
 
 
 def flush_path(path: Path) -> None:
@@ -255,26 +289,20 @@ def _own(folder: Path) -> int:
     return lock
 
 
-def _refuse_truncated(folder: Path, env: Any) -> None:
+def refuse_truncated(folder: Path, env: Any) -> None:
+    """Raises Corrupt(`store_damaged`) if the file lacks pages that are in use."""
     # Missing pages at the end of the file may be unused. Only a slow check of all pages can tell,
     # so it is done only if pages are missing.
     expected = (env.info()["last_pgno"] + 1) * env.stat()["psize"]
     if (folder / DATA_FILE).stat().st_size >= expected:
         return
     try:
-        findings = verify_pages(os.fspath(folder))
+        with env.begin():  # so that a writer in another process leaves the pages as they are
+            findings = verify_pages(os.fspath(folder))
     except VerifyError as error:
         findings = [str(error)]
     if findings:
         raise Corrupt("store_damaged", f"{folder} is damaged: {findings[0]}")
-
-
-def _describe(record: bytes | None) -> str:
-    try:
-        kind, version = cbor.decode(record or b"")
-        return f"{kind} version {version}"
-    except (Invalid, TypeError, ValueError):
-        return "something else"
 
 
 def _nothing() -> None:

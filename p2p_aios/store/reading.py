@@ -6,12 +6,20 @@ that their pages are not changed. The writing process removes readers whose proc
 """
 
 import os
+from contextlib import ExitStack
 from pathlib import Path
 from typing import Any
 
 import lmdb
 
-from p2p_aios.store.lmdb import MAP_BYTES_MAX, READERS_MAX
+from p2p_aios.store.chain import KIND, UPGRADES, VERSION
+from p2p_aios.store.lmdb import (
+    MAP_BYTES_MAX,
+    READERS_MAX,
+    TABLES_MAX,
+    check_stored_format,
+    refuse_truncated,
+)
 from p2p_aios.store.snapshot import TABLES, Snapshot
 from p2p_aios.store.transaction import Reader, fault
 
@@ -40,19 +48,27 @@ class ChainReading:
 
 
 def open_reading(folder: Path) -> ChainReading:
-    """Open the store in `folder`, which must already exist. Raises as `snapshot`."""
+    """Open the store in `folder`, which must already exist. A reader never converts its format.
+
+    Raises as `snapshot` and `check_stored_format`.
+    """
     try:
-        env = lmdb.open(
-            os.fspath(folder),
-            # Use the largest possible size of the writer's map. This is address space, not memory.
-            # So our map never has to grow.
-            map_size=MAP_BYTES_MAX,
-            max_dbs=len(TABLES),
-            max_readers=READERS_MAX,
-            readonly=True,
-            create=False,
-        )
-        tables = {table: env.open_db(table.encode(), create=False) for table in TABLES}
+        with ExitStack() as undo:
+            env = lmdb.open(
+                os.fspath(folder),
+                # Use the largest possible size of the writer's map. This is address space, not
+                # memory. So our map never has to grow.
+                map_size=MAP_BYTES_MAX,
+                max_dbs=TABLES_MAX,
+                max_readers=READERS_MAX,
+                readonly=True,
+                create=False,
+            )
+            undo.callback(env.close)
+            refuse_truncated(folder, env)
+            check_stored_format(env, folder, KIND, VERSION, UPGRADES, may_upgrade=False)
+            tables = {table: env.open_db(table.encode(), create=False) for table in TABLES}
+            undo.pop_all()
     except lmdb.Error as error:
         raise fault(error) from error
     return ChainReading(env, tables)

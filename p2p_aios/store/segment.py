@@ -1,11 +1,14 @@
 """The format of a journal segment: a header, then one frame for each append.
 
-    header   magic 8 | salt 8 | sequence 8 | crc32 4
+    header   magic 7 | format 1 | salt 8 | sequence 8 | crc32 4
     frame    bytes 4 | crc32 4 | payload: for each record, bytes 4 | canonical encoding, tag first
 
 All integers are big-endian. The checksum of a frame also covers the random salt of the segment and
 the offset of the frame. Others can choose some bytes of a record, but they cannot make them look
 like a frame.
+
+The format is a digit. Later formats must begin with the same header, so that this program can tell
+them from damage.
 """
 
 import struct
@@ -23,13 +26,15 @@ from p2p_aios.consensus.records import (
     position_of,
 )
 from p2p_aios.errors import Corrupt, Invalid, invariant
+from p2p_aios.store.formats import check_format
 from p2p_aios.units import Epoch, View
 
 FRAME_BYTES_MAX: Final = 64 << 20
 """Largest size of the records in one frame, so of one step of consensus."""
+VERSION: Final = 2
 
-_MAGIC: Final = b"AIOSJRN2"
-_HEADER: Final = struct.Struct(">8s8sQ")
+_MAGIC: Final = b"AIOSJRN"
+_HEADER: Final = struct.Struct(">7sB8sQ")
 _CHECKSUM: Final = struct.Struct(">I")
 _HEADER_BYTES: Final = _HEADER.size + _CHECKSUM.size
 _FRAME: Final = struct.Struct(">II")
@@ -54,7 +59,7 @@ class Segment:
 
 
 def encode_header(salt: bytes, sequence: int) -> bytes:
-    fields = _HEADER.pack(_MAGIC, salt, sequence)
+    fields = _HEADER.pack(_MAGIC, ord("0") + VERSION, salt, sequence)
     return fields + _CHECKSUM.pack(zlib.crc32(fields))
 
 
@@ -69,7 +74,7 @@ def encode_frame(segment: Segment, records: Sequence[JournalRecord]) -> bytes:
 def read_segment(path: Path, *, is_last: bool) -> Segment:
     """Read a segment. Only the last segment may end with an incomplete frame, which is ignored.
 
-    Raises Corrupt(`journal_damaged`).
+    Raises Corrupt(`journal_damaged`), and as `check_format`.
     """
     data = path.read_bytes()
     salt, sequence = _read_header(path, data)
@@ -104,11 +109,14 @@ def _has_valid_header(data: bytes) -> bool:
 
 def _read_header(path: Path, data: bytes) -> tuple[bytes, int]:
     """Salt and number of the segment."""
+    if data.startswith(_MAGIC + b"1"):  # this format had a longer header
+        check_format(path, 1, VERSION)
     if len(data) < _HEADER_BYTES or not _has_valid_header(data):
         raise Corrupt(
             "journal_damaged", f"{path} is not a journal segment, or its header is damaged"
         )
-    _, salt, sequence = _HEADER.unpack_from(data)
+    _, digit, salt, sequence = _HEADER.unpack_from(data)
+    check_format(path, digit - ord("0"), VERSION)
     return salt, sequence
 
 

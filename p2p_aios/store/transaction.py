@@ -116,6 +116,10 @@ class Writer(Reader):
         handle, delete = self._tables[table], self._txn.delete
         return sum([delete(key, b"", handle) for key in keys])
 
+    def drop(self, table: str) -> None:
+        """Delete a table that the next format does not have. Only for the steps of an upgrade."""
+        self._txn.drop(self._tables.pop(table), delete=True)
+
     def put_ascending(self, table: str, pairs: Iterable[Pair]) -> None:
         """Put pairs with ascending keys. Pages are filled if these are higher than all others."""
         pairs = list(pairs)

@@ -266,12 +266,11 @@ def test_the_lock_dies_with_its_process(tmp_path: Path) -> None:
         pass
 
 
-def test_another_format_is_refused(tmp_path: Path) -> None:
+def test_another_kind_is_refused(tmp_path: Path) -> None:
     with open_test(tmp_path):
         pass
-    for kind, version in (("other", 1), ("test", 2)):
-        with pytest.raises(Corrupt, match="store_foreign"):
-            open_environment(tmp_path, kind, version, ["left"])
+    with pytest.raises(Corrupt, match="store_foreign"):
+        open_environment(tmp_path, "other", 1, ["left"])
     with open_test(tmp_path):
         pass
 

@@ -43,7 +43,7 @@ def check(config: ConfigOption = Path("node.toml")) -> None:
     node = load_config(config).node
     folder = node.data / "chain"
     require_chain(folder)
-    with ChainStore.open(folder, chain_id(load_genesis(node.genesis))) as store:
+    with ChainStore.open(folder, chain_id(load_genesis(node.genesis)), may_upgrade=False) as store:
         report = check_chain(store, _tell_progress())
     told: dict[str, Any] = asdict(report)
     problems = told.pop("problems")
