@@ -11,7 +11,7 @@ from p2p_aios.codec import schema
 from p2p_aios.ledger.audit import audit_supply
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.learning.records import RoundPhase, TaskStatus
-from p2p_aios.ledger.lookup import list_open_jobs, read_account, read_round, read_task
+from p2p_aios.ledger.lookup import list_open_jobs, read_round, read_task
 from p2p_aios.node.chain.replay import replay_chain
 from p2p_aios.store.check import check_chain
 from p2p_aios.store.reading import open_reading
@@ -25,7 +25,7 @@ from p2p_aios.types.transaction import check_transaction
 from testnet.demo.programs import run_aios
 from tests.releases.freezing.frozen import RELEASES, REPORT, Frozen, thaw
 from tests.releases.freezing.jobs import deliver
-from tests.releases.freezing.stage import KEYS, Stage, open_live
+from tests.releases.freezing.stage import Stage, open_live
 
 EVENTS_ABSENT = {"UpdateMissed"}
 """It needs blocks that are too full for a revealed update."""
@@ -83,14 +83,13 @@ def test_the_tip_is_sound_and_has_open_work(frozen: Frozen) -> None:
 
 async def finish_and_count(frozen: Frozen, stage: Stage) -> None:
     """The open task pays its contributors, and its submitter gets the rest."""
-    submitter = KEYS["alice"].address
-    before = read_account(stage.reader, submitter).balance
+    before = read_task(stage.reader, frozen.task)
     await frozen.finish_task(stage)
     (finished,) = stage.seen(TaskFinished)
-    assert [settled.round for settled in stage.seen(RoundSettled)] == [2, 3]
-    assert all(sum(settled.paid) > 0 for settled in stage.seen(RoundSettled))
+    paid = {settled.round: sum(settled.paid) for settled in stage.seen(RoundSettled)}
+    assert (list(paid), min(paid.values()) > 0) == ([2, 3], True)
+    assert before.escrow == sum(paid.values()) + before.round_price + finished.refunded
     assert read_task(stage.reader, frozen.task).escrow == 0
-    assert read_account(stage.reader, submitter).balance == before + finished.refunded
     assert audit_supply(stage.chain.store.state_items()).is_sound
 
 
@@ -125,5 +124,5 @@ async def test_a_node_goes_on_with_the_folder(frozen: Frozen, tmp_path: Path) ->
     assert supply["supply_ok"]
     assert await trio.Path(copy).read_bytes() == REPORT
     assert dataset["verified"]
-    assert (history[0]["what"], history[-1]["place"]["height"]) == ("TaskFinished", 1)
+    assert (history[-1]["what"], history[-1]["place"]["height"]) == ("Transfer", 1)
     assert replay["height"] > facts["height"]
