@@ -68,17 +68,17 @@ class BlobStore:
         blob_bytes_max: int = BLOB_BYTES_MAX,
         periods: RetentionPeriods = FOR_EVER,
     ) -> None:
-        """Open or create the store. Raises Corrupt(`pins_corrupt`)."""
+        """Open or create the store. Raises as `Pins`."""
         self.root = root
         self._blobs, self._incoming = root / "blobs", root / "incoming"
         self._quarantine = root / "quarantine"
         self.uploads = uploads_of(root)
         for folder in (self._blobs, self._incoming, self._quarantine, self.uploads):
             folder.mkdir(parents=True, exist_ok=True)
+        self._pins = Pins(root / "pins.sqlite")  # first: it knows the format of the folder
         for unfinished in self._incoming.iterdir():
             unfinished.unlink()
         self.clear_uploads()
-        self._pins = Pins(root / "pins.sqlite")
         self._archive = BlobArchive(root / "retention.sqlite", periods)
         self.periods = periods
         self.quota_bytes, self._blob_bytes_max = quota_bytes, blob_bytes_max

@@ -26,11 +26,14 @@ from typing import Any, Final
 from p2p_aios.codec.cid import digest_of, is_fragment, matches
 from p2p_aios.crypto.leaves import Bytes, leaf_root
 from p2p_aios.errors import Corrupt, Unavailable
+from p2p_aios.store.formats import check_format
 from p2p_aios.system.files import replace_file
 from p2p_aios.system.refusal import reason
 from p2p_aios.types.possession import FRAGMENT_BYTES
 from p2p_aios.units import Cid, Hash, Height
 
+VERSION: Final = 0
+"""Format of the whole folder. It is the `user_version` of the table, which begins at 0."""
 _TABLES: Final = """
     PRAGMA journal_mode = WAL;
     PRAGMA synchronous = FULL;
@@ -53,18 +56,20 @@ class ColumnStore:
     """All columns in one folder. Only one process may use it."""
 
     def __init__(self, root: Path) -> None:
-        """Open or create the store. Raises Corrupt(`columns_corrupt`)."""
+        """Open or create the store. Raises Corrupt(`columns_corrupt`), and as `check_format`."""
         root.mkdir(parents=True, exist_ok=True)
         self._root = root
-        for draft in root.glob(".*.map.*"):  # of a process that was killed
-            draft.unlink()
         self._lock = threading.Lock()
         path = root / "columns.sqlite"
         try:
             self._database = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
+            (stored,) = self._database.execute("PRAGMA user_version").fetchone()
+            check_format(root, stored, VERSION)
             self._database.executescript(_TABLES)
         except sqlite3.DatabaseError as error:
             raise Corrupt("columns_corrupt", f"{path} cannot be read: {error}") from None
+        for draft in root.glob(".*.map.*"):  # of a process that was killed
+            draft.unlink()
 
     def close(self) -> None:
         self._database.close()

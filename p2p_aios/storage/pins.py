@@ -7,10 +7,13 @@ from typing import Any, Final
 
 from p2p_aios.codec.cid import fragment_cid
 from p2p_aios.errors import Corrupt, Unavailable
+from p2p_aios.store.formats import check_format
 from p2p_aios.units import Cid, Hash, Height
 
 KEEP: Final = Height(2**63 - 1)
 """A pin that never expires."""
+VERSION: Final = 0
+"""Format of the whole blob folder. It is the `user_version` of the table, which begins at 0."""
 
 
 class Pins:
@@ -20,9 +23,11 @@ class Pins:
     """
 
     def __init__(self, path: Path) -> None:
-        """Raises Corrupt(`pins_corrupt`)."""
+        """Raises Corrupt(`pins_corrupt`), and as `check_format`."""
         try:
             self._database = sqlite3.connect(path, isolation_level=None, check_same_thread=False)
+            (stored,) = self._database.execute("PRAGMA user_version").fetchone()
+            check_format(path.parent, stored, VERSION)
             self._database.execute("PRAGMA journal_mode = WAL")
             self._database.execute("PRAGMA synchronous = FULL")
             self._database.execute(
