@@ -47,7 +47,7 @@ def _spends_nothing(_: Situation, __: Address, ___: Any) -> int:
     return 0
 
 
-def _stores_nothing(_: Params, __: Any) -> int:
+def stores_nothing(_: Params, __: Any) -> int:
     return 0
 
 
@@ -68,7 +68,7 @@ class Rule(Generic[A]):
     certainly fail, and Unavailable if it is only too early."""
     spends: Callable[[Situation, Address, A], int] = _spends_nothing
     """Most units that the action takes from the sender's account, without the fee."""
-    stores: Callable[[Params, A], int] = _stores_nothing
+    stores: Callable[[Params, A], int] = stores_nothing
     """Bytes that the action adds to the state. The minimum fee includes a price for them."""
     weight: Callable[[A], int] = _weighs_nothing
     """The most work that the action can cause, also if it fails: as many bytes as plain transfers

@@ -6,7 +6,7 @@ versions of a chapter, so that old blocks can be executed again (`succession`).
 """
 
 from collections import Counter
-from collections.abc import Iterable, Mapping
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import fields, replace
 from functools import lru_cache
 from typing import Any, Final, TypeVar
@@ -17,7 +17,7 @@ from p2p_aios.codec.versions import FIRST_SCHEMA, version_of
 from p2p_aios.errors import Invalid, Outdated, invariant
 from p2p_aios.ledger.activation.records import ACTIVE
 from p2p_aios.ledger.bounds import check_params
-from p2p_aios.ledger.chapter import Chapter, Rule
+from p2p_aios.ledger.chapter import Chapter, Rule, stores_nothing
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.inclusion import fee_of, weight_of
 from p2p_aios.ledger.query import Query
@@ -186,13 +186,14 @@ class Rulebook:
         params: Params,
         size_bytes: int,
         action: Action | None = None,
-        editions: Iterable[Edition] = (),
+        editions: Sequence[Edition] = (),
     ) -> int:
         """Minimum fee of a transaction with this size and action.
 
-        editions: those that the chain follows, or will follow while the transaction waits. If none
-        of them has the action, the fee is enough for every version that this program contains.
+        editions: those that the chain follows. Their versions and parameters count. Without them,
+        the fee is enough for every version that this program contains.
         """
+        params = self.current_params(params, editions) if editions else params
         versions = self._versions.get(type(action), {})
         named = [(edition.chapter, edition.version) for edition in editions]
         rules = [versions[name] for name in named if name in versions] or versions.values()
@@ -200,15 +201,17 @@ class Rulebook:
         return fee_of(params, size_bytes + more)
 
     def least_fee(
-        self, params: Params, transaction: CheckedTransaction, editions: Iterable[Edition] = ()
+        self, params: Params, transaction: CheckedTransaction, editions: Sequence[Edition] = ()
     ) -> int:
         """Minimum fee of this transaction, as `fee_min`."""
         return self.fee_min(params, len(transaction.raw), transaction.body.action, editions)
 
     def has_one_fee(self, action: Action) -> bool:
-        """Whether the fee of the action is the same in all versions of its chapter."""
+        """Whether the fee of the action is the same in all editions of its chapter."""
         rules = self._versions.get(type(action), {}).values()
-        return len({(rule.weight, rule.stores) for rule in rules}) <= 1
+        # What an action stores may depend on parameters.
+        stores = any(rule.stores is not stores_nothing for rule in rules)
+        return not stores and len({rule.weight for rule in rules}) <= 1
 
     def priority(self, action: Action) -> int:
         """How many times the fee counts when transactions compete for space in a block.

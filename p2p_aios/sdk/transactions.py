@@ -2,7 +2,6 @@
 
 from collections import OrderedDict
 from collections.abc import Awaitable, Sequence
-from functools import partial
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -171,9 +170,13 @@ class Transactions:
         if self._rulebook.has_one_fee(action):
             return self._rulebook.fee_min
         chapters = await self._reader.read(list_chapters, NoParameters(), None)
-        soon = [dated for dated in chapters.coming if dated.epoch < chapters.epoch_min]
-        editions = [dated.edition for dated in (*chapters.active, *soon)]
-        return partial(self._rulebook.fee_min, editions=editions)
+        now = {dated.edition.chapter: dated.edition for dated in chapters.active}
+        due = (dated.edition for dated in chapters.coming if dated.epoch < chapters.epoch_min)
+        soon = now | {edition.chapter: edition for edition in due}
+        return lambda params, size_bytes, action: max(
+            self._rulebook.fee_min(params, size_bytes, action, tuple(editions.values()))
+            for editions in (now, soon)
+        )
 
 
 def require_success(status: TransactionStatus) -> None:

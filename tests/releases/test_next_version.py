@@ -1,17 +1,28 @@
-"""The chain of a release adopts a later version of `learning` while its task is in a round."""
+"""The chain of a release follows later editions: a version of `learning`, and voted parameters."""
 
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
+from p2p_aios.codec.cid import cid_of
 from p2p_aios.ledger.activation.records import ACTIVE, active_version
 from p2p_aios.ledger.audit import audit_supply
+from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.inclusion import least_fee
 from p2p_aios.ledger.learning.records import TaskStatus
 from p2p_aios.ledger.lookup import read_task
 from p2p_aios.node.chain.replay import replay_chain
+from p2p_aios.sdk import Client
+from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.learning_events import RoundSettled
+from p2p_aios.types.transaction import check_transaction
+from p2p_aios.units import AIOS
+from tests.node.chain_backend import ChainBackend
 from tests.releases.freezing.frozen import RELEASES, thaw
+from tests.releases.freezing.stage import KEYS
 from tests.releases.freezing.validators import vote
+from tests.rpc.serving import serving
 from tests.toy.tallies import NEXT, TALLY, TALLY_BOOK
 
 
@@ -44,3 +55,27 @@ async def test_the_open_task_and_the_voted_parameters_stay(release: str, tmp_pat
         assert audit_supply(store.state_items(), TALLY_BOOK.tables).is_sound
         replay = replay_chain(frozen.genesis, store.snapshot, TALLY_BOOK, tmp_path / "scratch")
         assert replay.block == stage.chain.tip.hash
+
+
+async def test_the_fee_of_a_client_follows_the_voted_parameters(tmp_path: Path) -> None:
+    """A job pays for its window, up to the longest one. This chain has voted for longer ones."""
+    frozen = thaw(tmp_path)
+    job = SubmitJob(JobKind.TRAIN, (cid_of(b"model"),), b"\x80", AIOS, 0)
+    async with frozen.scripted() as stage:
+        backend = ChainBackend(stage.chain)
+        signed: list[bytes] = []
+
+        async def keep(raw: bytes, _: object = None) -> bytes:
+            signed.append(raw)
+            return bytes(32)
+
+        backend.submit = keep
+        async with serving(backend=backend) as served, Client(served.url) as client:
+            longest = (await client.params()).window_blocks_max
+            assert longest > frozen.genesis.params.window_blocks_max
+            await client.sender(KEYS["alice"]).send(replace(job, window_blocks=longest))
+        chain = stage.chain
+        transaction = check_transaction(signed[0], chain.chain_id, RULEBOOK.vocabulary)
+        rules = RULEBOOK.rules(stage.state)
+        due = least_fee(rules.params(chain.params), rules.find(job), transaction)
+        assert transaction.body.fee == due > RULEBOOK.least_fee(chain.params, transaction)

@@ -35,6 +35,7 @@ from p2p_aios.node.chain.candidate import Candidate
 from p2p_aios.node.chain.local_chain import Chain, Footing
 from p2p_aios.node.pool.checks import SharedChecks
 from p2p_aios.node.pool.early import EARLY_BLOCKS, EarlyTransactions
+from p2p_aios.params import Params
 from p2p_aios.types.action import Action
 from p2p_aios.types.transaction import (
     CheckedTransaction,
@@ -121,7 +122,7 @@ class TransactionPool:
                     nonce=self.next_nonce(key.address),
                     expires=expiry(self._chain.params, self._chain.tip.height),
                     fee=fee,
-                    tariff=self._chain.rulebook.fee_min,
+                    tariff=self._fee_min,
                 )
                 try:
                     return await self.submit(signed.raw)
@@ -265,6 +266,11 @@ class TransactionPool:
             return
         if self._can_pay(state, transaction):
             self.early.hold(transaction, until)
+
+    def _fee_min(self, params: Params, size_bytes: int, action: Action) -> int:
+        with self._chain.state() as state:
+            editions = State(state).require(ACTIVE).editions
+        return self._chain.rulebook.fee_min(params, size_bytes, action, editions)
 
     def _can_pay(self, state: StateReader, transaction: CheckedTransaction) -> bool:
         if read_validator(state, transaction.sender) is not None:
