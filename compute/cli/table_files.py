@@ -4,14 +4,19 @@ import os
 from collections.abc import Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final
 
 from p2p_aios.cli.shell.display import warn
 from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import quoted
 from p2p_aios.tables.options import TableOptions
 
 if TYPE_CHECKING:
+    from compute.features.document import FeaturesDocument
     from p2p_aios.tables.reader import LoadedTable
+
+UNKNOWN_SHARE_MAX: Final = 0.25
+"""With more unknown values in a column of categories, the user is told."""
 
 
 @contextmanager
@@ -35,6 +40,19 @@ def open_table(file: Path, options: TableOptions) -> Iterator["LoadedTable"]:
         if "columns" in details:
             raise Invalid(fault.code, f"{file}: {fault.message}", **details) from None
         raise
+
+
+def warn_of_unknown(features: "FeaturesDocument", loaded: "LoadedTable") -> None:
+    """A file that writes `F` for `Female` gives worse results, and no error."""
+    from compute.features.transform import count_unknown
+
+    rows = loaded.table.num_rows
+    for name, count in count_unknown(features, loaded.table).items():
+        if count > UNKNOWN_SHARE_MAX * rows:
+            warn(
+                f"{loaded.path}: {count:,} of {rows:,} values of {quoted(name)} are none of the "
+                "categories in the features; are they spelled in another way?"
+            )
 
 
 def refuse_overwriting(out: Path, *inputs: Path | None) -> None:

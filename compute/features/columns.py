@@ -1,5 +1,6 @@
 """Finds the columns of a features document in a table, by their names."""
 
+from collections import Counter
 from collections.abc import Sequence
 from difflib import get_close_matches
 
@@ -15,12 +16,26 @@ NamedColumn = tuple[str, pa.ChunkedArray]
 class TableColumns:
     """The columns of a table. Their order, and case and blanks in their names, do not matter."""
 
-    def __init__(self, table: pa.Table) -> None:
+    def __init__(self, table: pa.Table, document: FeaturesDocument | None = None) -> None:
+        """With a document, its `first name` is also found as `FirstName` or `first_name`."""
         self._table = table
         self._names: list[str] = table.column_names
         self._places: dict[str, list[int]] = {}
         for place, name in enumerate(self._names):
             self._places.setdefault(column_key(name), []).append(place)
+        if document is not None:
+            self._add_spellings({column_key(c.name) for c in (document.label, *document.features)})
+
+    def _add_spellings(self, wanted: set[str]) -> None:
+        """Only where it is clear: no other column of the table or the document is as similar."""
+        spare: dict[str, list[int]] = {}
+        for key, places in self._places.items():
+            if key not in wanted:
+                spare.setdefault(_joined(key), []).extend(places)
+        alike = Counter(map(_joined, wanted))
+        for key in wanted - self._places.keys():
+            if alike[_joined(key)] == 1 and len(spare.get(_joined(key), ())) == 1:
+                self._places[key] = spare[_joined(key)]
 
     def require(self, names: Sequence[str]) -> list[pa.ChunkedArray]:
         """Raises Invalid: `column_missing`, `column_ambiguous`."""
@@ -79,3 +94,7 @@ class TableColumns:
                 columns=[],
             )
         return [(self._names[place], self._table.column(place)) for place in rest]
+
+
+def _joined(key: str) -> str:
+    return key.replace(" ", "").replace("_", "").replace("-", "")

@@ -6,7 +6,7 @@ IEEE 754 fixes the result of each step. `compute.exact.quantize` makes fixed poi
 
 from collections.abc import Collection, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from typing import Any, Final
 from zlib import crc32
 
@@ -72,7 +72,7 @@ def transform(document: FeaturesDocument, table: pa.Table, first_row: int = 0) -
             f"{table.num_rows:,} rows with {document.width:,} inputs each are too many; "
             f"at most {CELLS_MAX // document.width:,} rows are allowed",
         )
-    columns = TableColumns(table).of_features(document)
+    columns = TableColumns(table, document).of_features(document)
     missing = {value_key(text) for text in document.missing}
     x = np.zeros((table.num_rows, document.width), np.float32)
     start = 0
@@ -91,7 +91,7 @@ def transform_labelled(document: FeaturesDocument, table: pa.Table) -> LabelledR
     Raises Invalid: `unknown_class`, `label_unfit` if no row has one, and the codes of `transform`.
     """
     label, missing = document.label, {value_key(text) for text in document.missing}
-    column = TableColumns(table).require([label.name])[0]
+    column = TableColumns(table, document).require([label.name])[0]
     y: npt.NDArray[Any]
     with naming_cell(label.name):
         if isinstance(label, ClassLabel):
@@ -106,6 +106,21 @@ def transform_labelled(document: FeaturesDocument, table: pa.Table) -> LabelledR
     if is_labelled.all():
         return LabelledRows(x, y, 0)
     return LabelledRows(x[is_labelled], y[is_labelled], int((~is_labelled).sum()))
+
+
+def count_unknown(document: FeaturesDocument, table: pa.Table) -> dict[str, int]:
+    """For each column of categories: its values that are neither listed nor missing.
+
+    Call it for a table that `transform` has taken.
+    """
+    columns, missing = TableColumns(table, document), {*map(value_key, document.missing)}
+    counts = {}
+    for feature in document.features:
+        if isinstance(feature, CategoryFeature):
+            (column,) = columns.require([feature.name])
+            numbers = _category_numbers(replace(feature, marks_missing=True), column, missing)
+            counts[feature.name] = int((numbers == len(feature.categories)).sum())
+    return counts
 
 
 @contextmanager

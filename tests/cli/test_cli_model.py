@@ -183,6 +183,15 @@ def test_wrong_commands(run, line, message):
 
 
 @pytest.mark.usefixtures("tables")
+def test_categories_in_another_spelling_are_pointed_out(run):
+    assert run("learn", "rows", "mine.csv").err == ""
+    Path("other.csv").write_text("age,town,joined,plan\n1,OSL,,basic\n2,,,basic\n3,Oslo,,\n")
+    said = run("learn", "rows", "other.csv").err
+    assert "1 of 3 values of 'town' are none of the categories" in said
+    assert "rows without 'plan' are left out: 1" in said
+
+
+@pytest.mark.usefixtures("tables")
 def test_a_regression_is_not_for_a_task_yet(run):
     assert "--goal classification" in run("learn", "features", "mine.csv", "--label", "age").err
     assert "features_misfit" in error_of(run("learn", "rows", "mine.csv"))

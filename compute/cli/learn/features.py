@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from compute.cli.table_files import open_table, refuse_overwriting
+from compute.cli.table_files import open_table, refuse_overwriting, warn_of_unknown
 from p2p_aios.cli.blob.files import open_output
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, warn
 from p2p_aios.cli.shell.optiongroup import spread
@@ -125,6 +125,7 @@ def read_rows(document: "FeaturesDocument", file: Path, options: "TableOptions")
         raise Invalid("features_misfit", _NO_REGRESSION)
     with open_table(file, options) as loaded:
         labelled = transform_labelled(document, loaded.table)
+    warn_of_unknown(document, loaded)
     if labelled.unlabelled:
         warn(f"{file}: rows without {document.label.name!r} are left out: {labelled.unlabelled}")
     return LocalData(labelled.x, labelled.y)

@@ -145,7 +145,8 @@ def _draw_curve(axes: Any, rounds: Sequence[RoundView]) -> None:
     loss = axes.twinx()
     losses = [mean_loss(score) for _, score in scored]
     loss.plot(numbers, losses, color=STYLES[3][0], lw=1.8, ls=(0, (4, 2)))
-    loss.set(ylim=(0, 1.08 * max(losses, default=1)), ylabel="loss of a test row, dashed")
+    # With less room above, a flat loss would run through the accuracy of a good model.
+    loss.set(ylim=(0, 1.5 * max(losses, default=1)), ylabel="loss of a test row, dashed")
     if scored:
         axes.annotate(
             f"{accuracy[-1]:.1f} %", (numbers[-1], accuracy[-1]), (0, 7),

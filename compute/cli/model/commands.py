@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from compute.cli.table_files import open_table, refuse_overwriting
+from compute.cli.table_files import open_table, refuse_overwriting, warn_of_unknown
 from p2p_aios.cli.blob.files import open_output
 from p2p_aios.cli.shell.arguments import checked, parse_id
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, score_text, warn
@@ -206,6 +206,7 @@ def predict(
     trained = _load(flags.locate(model), frozenset(flags.modules or ()), last)
     with open_table(file, reading.options()) as loaded, open_output(out) as output:
         write_predictions(trained, loaded.table, output, kept or ())
+    warn_of_unknown(trained.features, loaded)
     if out is not None:
         emit_fields({"file": str(out), "rows": loaded.table.num_rows})
 

@@ -108,9 +108,18 @@ def test_errors_name_row_and_column(column, cells, message):
 
 
 def test_a_missing_column_is_refused_by_name():
-    table = pa.table(ROWS).rename_columns({"Home town": "Hometown"})
-    with pytest.raises(Invalid, match="no column 'Home town'; is 'Hometown' meant"):
+    table = pa.table(ROWS).rename_columns({"Home town": "Home towns"})
+    with pytest.raises(Invalid, match="no column 'Home town'; is 'Home towns' meant"):
         transform(DOCUMENT, table)
+
+
+def test_the_words_of_a_name_may_be_joined_if_that_is_clear():
+    table = pa.table(ROWS).rename_columns({"Home town": "HomeTown"})
+    assert (transform(DOCUMENT, table) == transform(DOCUMENT, pa.table(ROWS))).all()
+    with pytest.raises(Invalid, match="no column 'Home town'"):
+        transform(DOCUMENT, table.append_column("home_town", [[1, 2, 3]]))
+    with pytest.raises(Invalid, match="no column 'Home town'"):
+        transform(replace(DOCUMENT, label=NumberLabel("hometown", "0", "1")), table)
 
 
 def test_labels_with_a_full_stop_match_and_rows_without_one_are_counted():
