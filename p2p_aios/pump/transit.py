@@ -8,6 +8,7 @@ from contextlib import AbstractContextManager
 from pathlib import Path
 
 from p2p_aios.codec import schema
+from p2p_aios.codec.versions import version_of
 from p2p_aios.pump.dataset import MANIFEST, Dataset
 from p2p_aios.pump.intake import RowReport, resume_intake, start_intake
 from p2p_aios.pump.journal import JOURNAL
@@ -35,7 +36,8 @@ def copy_data(
 
     Raises as `start_intake` and `write_out`.
     """
-    facts = [schema.to_json(order), target.text]
+    # In the oldest form that holds it: then a copy that an earlier release began goes on.
+    facts = [schema.to_json(order, version=version_of(order)), target.text]
     folder = work / hashlib.sha256(json.dumps(facts).encode()).hexdigest()[:16]
     if not (folder / MANIFEST).exists():
         take = resume_intake if (folder / JOURNAL).exists() else start_intake

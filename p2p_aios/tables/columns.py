@@ -27,6 +27,8 @@ MISSING_WORDS: Final = (
 STRAY_SAMPLE: Final = 200
 """So many first values tell whether a column of text was meant to hold numbers."""
 _BLANKS: Final = " \t\r\n\0\u00a0\u2009\u202f\u3000\ufeff\u200b"
+_LIKE_NUMBER: Final = r"^[-+(\p{Sc} ]*[\pN.,]*\pN( ?[-)%\p{Sc}]| \pL{1,3})?$"
+"""Also with a currency or a unit, and as accountants write it."""
 _VERSION: Final = re.compile(r"(?<![a-z])(version|release)", re.IGNORECASE)
 _CHOICES: Final = {
     "decimal": "this mark may stand before decimals or between thousands: say --decimal . or "
@@ -82,9 +84,10 @@ def read_column(
     texts = clean_texts(column, options)
     if notation == TEXT:
         return texts
+    if (values := notation.read(texts)) is not None:
+        return values
     texts = bare_values(texts, options)
-    values = notation.read(texts)
-    if values is None:
+    if (values := notation.read(texts)) is None:
         raise unfit_value(locate(notation.first_misfit(texts), name), name)
     return values
 
@@ -180,7 +183,10 @@ def _is_code(name: str, values: pa.ChunkedArray) -> bool:
     if _VERSION.search(name) and pc.any(matches(values, r"\.\d+0$")).as_py():
         return True
     code = r"^\+?\d+([eE]\d+)?$"
-    return all(pc.all(matches(part, code)).as_py() is not False for part in (values[:9], values))
+    if any(pc.all(matches(part, code)).as_py() is False for part in (values[:9], values)):
+        return False
+    # Whoever means a power writes 1e5, not 10e4.
+    return bool(pc.any(matches(values, r"^\+|^\d\d+[eE]|^\d{16}")).as_py())
 
 
 def _settle(
@@ -210,13 +216,16 @@ def _why_text(
 ) -> list[str]:
     """A note if a column is text although most of its values look like numbers."""
     values = bare_values(texts, options)
-    number = r"^[-+]?[\d.,]*\d$"
-    if (pc.mean(matches(values[:STRAY_SAMPLE], number)).as_py() or 0) <= 0.5:
+    if (pc.mean(matches(values[:STRAY_SAMPLE], _LIKE_NUMBER)).as_py() or 0) <= 0.5:
         return []
     ways = [way for group in _numbers(options).values() for way in group]
     if any(way.read(values) is not None for way in ways):
         return []
     row = max(way.first_misfit(values) for way in ways)
-    is_unclear = options.exact and not options.decimal and re.search("[.,]", values[row].as_py())
+    is_unclear = (
+        options.exact
+        and not options.decimal
+        and re.search(r"\d[.,]\d{3}$|\d,\d", values[row].as_py())
+    )
     advice = "; if it is one, name its decimal mark with --decimal" if is_unclear else ""
     return [f"{locate(row, name)}: this is no plain number, so the column is text{advice}"]

@@ -1,6 +1,7 @@
 """CSV as programs and spreadsheets write it: its separator, its quotes, and where records end."""
 
 import io
+import re
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
@@ -37,7 +38,8 @@ class CsvFormat:
 
     def end_of(self, block: bytes) -> int:
         """Where the last whole record ends; 0 if there is none."""
-        ends = _outside(line_ends(block), self._quotes_of(block))
+        ends = line_ends(block)
+        ends = _outside(ends, self._quotes_of(block)) if len(ends) else ends
         return int(ends[-1]) + 1 if len(ends) else 0
 
     def parse(self, data: bytes) -> pa.Table:
@@ -76,7 +78,8 @@ class CsvFormat:
     def lines_of(self, data: bytes) -> Positions:
         """For each row that `parse` gives, the lines before it."""
         starts, widths = self.survey(data)
-        return np.searchsorted(line_ends(data), starts[:-1][widths == len(self.names)])
+        rows: Positions = starts[:-1][widths == len(self.names)]
+        return np.searchsorted(line_ends(data), rows)
 
     def survey(self, data: bytes) -> tuple[Positions, Positions]:
         """Where the records begin, with the end of the last one; and the cells that each has."""
@@ -213,17 +216,21 @@ def csv_format(separator: str, options: TableOptions) -> CsvFormat:
 
 
 def find_separator(data: bytes, options: TableOptions, *, is_tsv: bool) -> str:
-    """The separator that divides the first records evenly. Raises TableFault if two do."""
+    """The separator that divides the first records evenly, from the earliest one on.
+
+    If none does, the likeliest one: the parser then names the uneven row. Raises TableFault if two
+    fit equally well.
+    """
     head = data[: max(HEAD_BYTES, data.find(b"\n", 0, 16 * HEAD_BYTES) + 1)]
     if is_tsv and b"\t" in head:
         return "\t"
     tops: dict[str, int] = {}
     weights: dict[str, tuple[bool, int]] = {}
     for separator in filter(lambda mark: mark.encode() in head, SEPARATORS):
-        # Stray quotes must not hide tabs.
         form = csv_format(separator, options)
         widths = _widths(form, head, is_cut=len(head) < len(data))
-        if separator == "\t" and len(widths) < HEAD_ROWS_MIN and len(set(widths)) > 1:
+        if separator == "\t" and len(set(widths)) > 1 and 1 not in widths:
+            # Stray quotes must not hide tabs.
             widths = _widths(replace(form, quotes=False), head, is_cut=len(head) < len(data))
         width = usual_width(widths or [1])
         top, count = widths.index(width) if widths else 0, widths.count(width)
@@ -231,16 +238,18 @@ def find_separator(data: bytes, options: TableOptions, *, is_tsv: bool) -> str:
         is_table = width > 2 or (count > max(top, 1) and separator != "|")
         if width > 1 and top + count == len(widths) and (not top or (is_table and not is_tsv)):
             tops[separator] = top if count > 1 or not top else len(widths)
-        if not is_tsv and widths and (widths[0] > 1 or 2 * count > len(widths) > 2 < width + 1):
+        is_usual = width > 1 and 2 * count > len(widths) > 2
+        if widths and (widths[0] > 1 or is_usual) and separator != "|" and not is_tsv:
             weights[separator] = (widths[0] > 1, count * (width - 1))
     best = [mark for mark, top in tops.items() if top == min(tops.values())]
+    unquoted = re.sub(rb'"[^"]*"', b"", head)
+    best = [mark for mark in best if mark.encode() in unquoted] or best
     if len(set(best) - {"|"}) > 1:
         raise TableFault(
             f"it can be divided at {best[0]!r} and at {best[1]!r}: name the separator with "
             "--separator"
         )
-    weights.pop("|", None)
-    if best and (not tops[best[0]] or tops[best[0]] < HEAD_ROWS):
+    if best:
         return best[0]
     return max(weights, key=weights.__getitem__, default="\t" if is_tsv else ",")
 

@@ -10,7 +10,7 @@ from collections.abc import Iterable, Iterator
 from pathlib import Path
 from typing import Final
 
-from p2p_aios.tables.faults import ambiguous, malformed, place
+from p2p_aios.tables.faults import RECORD_BYTES_MAX, ambiguous, malformed, place
 from p2p_aios.tables.unpacking import BLOCK_BYTES, PlainFile
 
 NOT_UTF8: Final = "it is not UTF-8: name its encoding with --encoding, such as cp1250 or cp1251"
@@ -62,8 +62,12 @@ def _find_encoding(file: PlainFile, checked_bytes: int, notes: list[str]) -> str
 
 def _first_non_utf8(file: PlainFile, end: int) -> int | None:
     decoder = codecs.getincrementaldecoder("utf-8")()
-    done = 0
+    done = line_start = 0
     for block in file.blocks(end):
+        if b"\n" in block or b"\r" in block:
+            line_start = done
+        elif done - line_start > RECORD_BYTES_MAX + BLOCK_BYTES:
+            break  # This line will be refused anyway.
         try:
             decoder.decode(block, final=done + len(block) == file.size)
         except UnicodeDecodeError as error:

@@ -112,10 +112,10 @@ def _parse(data: bytes, schema: pa.Schema | None, text: Collection[str]) -> pa.T
     if (misfit := _MISFIT.search(told)) and row:
         raise JsonMisfit(misfit[1], int(row[1]))
     for number, (line, record) in enumerate(_numbered_rows(data)):
-        for name, value in record.items() if schema is not None else ():
-            if schema.get_field_index(name) < 0:
+        for name, value in record.items():
+            if schema is not None and schema.get_field_index(name) < 0:
                 raise TableFault(f"the key {quoted(name)} is not among the first records", line)
-            if not _fits(value, schema.field(name).type):
+            if schema is not None and not _fits(value, schema.field(name).type):
                 raise JsonMisfit(name, number)
     raise TableFault("a record from here on does not fit to the first ones")
 

@@ -21,7 +21,8 @@ from p2p_aios.tables.options import TableOptions
 HEAD_ROWS: Final = 60
 """Rows that decide the separator and the header."""
 _NUMBER: Final = re.compile(r"[-+\u2212]?[.,]?\d[\d.,' \u00a0]*([eE][-+]?\d+)?")
-_DATE: Final = re.compile(r"\d{1,4}[-/.:]\d\d?[-/.:]\d{1,4}([T ].*)?")
+_DATE: Final = re.compile(r"\d{1,4}[-/.:]\d\d?[-/.:]\d{1,4}([T ].*)?|\d\d?:\d\d")
+_YEAR: Final = re.compile(r"(19|20)\d\d")
 _NO_VALUE: Final = frozenset(("", *MISSING_WORDS))
 
 
@@ -73,8 +74,13 @@ def find_layout(
     if given and len(cells) - _unused(rows[titles:]) <= len(given):
         given = (*given, *[""] * (len(cells) - len(given)))
     names = name_columns(where, cells, given)
-    # Without a header, empty rows at the top are rows like others.
-    return TableLayout(names, head.index(top) + 1 if has_header else head.index(top) * bool(titles))
+    if not has_header:
+        # Empty rows at the top are then rows like others.
+        return TableLayout(names, head.index(top) if titles else 0)
+    if not options.exact and len(body) > 1 and _has_units(body[0], body[1:]):
+        top = body[0]
+        notes.append(f"{place(path, top.line, unit=unit)}: this row of units is left out")
+    return TableLayout(names, head.index(top) + 1)
 
 
 def usual_width(widths: Sequence[int]) -> int:
@@ -121,11 +127,13 @@ def _unused(rows: Sequence[HeadRow]) -> int:
 def _kind(cell: str) -> str:
     if cell in _NO_VALUE:
         return ""
+    if cell.lower() in ("true", "false"):
+        return "flag"
     return "date" if _DATE.fullmatch(cell) else "number" if _NUMBER.fullmatch(cell) else "text"
 
 
 def _column_kinds(body: Sequence[HeadRow], width: int) -> list[str]:
-    """`number` or `date` for columns in which most cells are such; for the others empty."""
+    """`number`, `date` or `flag` for columns in which most cells are such; for the others empty."""
     kinds = []
     for cells in zip(*(row.cells for row in body if len(row.cells) == width), strict=True):
         counts = Counter(filter(None, map(_kind, cells)))
@@ -147,9 +155,9 @@ def _count_titles(rows: Sequence[HeadRow], width: int) -> int:
         return 0
     is_single = all(row.filled == 1 for row in above)
     is_narrow = all(len(row.cells) < width for row in above)
-    if any(_kind(cell) in ("number", "date") for cell in top.cells):
-        return full if is_single and is_narrow and width > 2 else 0
     is_apart = top.line > above[-1].line + 1
+    if any(_kind(cell) in ("number", "date") for cell in top.cells):
+        return full if is_single and (is_narrow or is_apart) and width > 2 else 0
     has_values = any(_column_kinds(body, width))
     if has_values and any(_kind(cell) == "text" for cell in _typed_cells(top, body)):
         return full
@@ -161,6 +169,15 @@ def _typed_cells(row: HeadRow, body: Sequence[HeadRow]) -> list[str]:
     """The cells of a row that stand above numbers or dates."""
     kinds = _column_kinds(body, len(row.cells))
     return [cell for cell, kind in zip(row.cells, kinds, strict=True) if kind]
+
+
+def _has_units(row: HeadRow, body: Sequence[HeadRow]) -> bool:
+    """Whether a row has no value, but words above numbers: only there, or in several columns."""
+    kinds = list(filter(None, map(_kind, row.cells)))
+    above = _typed_cells(row, body)
+    words = sum(bool(_kind(cell)) for cell in above)
+    is_bare = words == len(kinds) and (words or all(cell == "-" for cell in above))
+    return bool(above and set(kinds) <= {"text"} and (is_bare or words > 1))
 
 
 def _has_header(
@@ -184,6 +201,7 @@ def _has_header(
             raise ambiguous(where, "this may be a header or a row: say --header or --no-header")
         return True
     is_unclear = _is_scale(top.cells, own) and not is_repeated if pairs else options.exact
+    is_unclear = is_unclear or _has_only_years(top, body)
     if options.names or not is_unclear:
         if not options.names:
             notes.append(
@@ -195,6 +213,16 @@ def _has_header(
         raise ambiguous(where, "this may be a header or a row: say --header or --no-header")
     notes.append(f"{where}: this is taken for the header; if it is a row, say --no-header")
     return True
+
+
+def _has_only_years(top: HeadRow, body: Sequence[HeadRow]) -> bool:
+    """Whether all values of a row are years, above columns that hold something else."""
+    places = [number for number, cell in enumerate(top.cells) if _kind(cell) not in ("", "text")]
+    return bool(places) and all(
+        _YEAR.fullmatch(top.cells[number])
+        and 2 * sum(bool(_YEAR.fullmatch(row.cells[number])) for row in body) <= len(body)
+        for number in places
+    )
 
 
 def _is_scale(cells: Sequence[str], kinds: Sequence[str]) -> bool:

@@ -7,7 +7,14 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from typing import Final, Generic, TypeVar
 
-from p2p_aios.tables.csv_format import CsvFormat, csv_format, find_separator, line_ends
+from p2p_aios.tables.csv_format import (
+    HEAD_BYTES,
+    HEAD_ROWS_MIN,
+    CsvFormat,
+    csv_format,
+    find_separator,
+    line_ends,
+)
 from p2p_aios.tables.encodings import NOT_UTF8
 from p2p_aios.tables.faults import RECORD_BYTES_MAX, TableFault, malformed, place, too_large
 from p2p_aios.tables.json_format import JsonLines
@@ -16,7 +23,7 @@ from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.unpacking import PlainFile, count_lines
 
 FIRST_BYTES: Final = 4 << 20
-"""Part of the file that decides its form, and for the pump the types."""
+"""Part of the file that decides the types for the pump. Later parts have this size, too."""
 TAIL_BYTES: Final = 4 << 20
 _PREFACE: Final = re.compile(rb'(?:"?sep=([,;\t|])"?(?:\r\n|\r|\n))?[\r\n]*')
 """What may stand before the header: the line `sep=;` of Excel, and empty lines."""
@@ -59,8 +66,8 @@ class LineFile(Generic[Form]):
             start = end
         yield start, end
 
-    def first_part(self) -> bytes:
-        return self.read(*next(self.ranges()))
+    def first_part(self, length: int = 0) -> bytes:
+        return self.read(self.start, self.next_end(self.start, length or FIRST_BYTES))
 
     def read(self, start: int, end: int) -> bytes:
         """Raises Invalid(`data_file_malformed`) for what is not UTF-8."""
@@ -95,10 +102,12 @@ def open_json(file: PlainFile, options: TableOptions) -> LineFile[JsonLines]:
 def open_csv(file: PlainFile, options: TableOptions, notes: list[str]) -> LineFile[CsvFormat]:
     """Finds separator, quoting and header. Raises as `find_layout`."""
     start, end = _bounds(file, options)
-    preface = _PREFACE.match(file.read(start, min(end, start + FIRST_BYTES)))
+    preface = _PREFACE.match(file.read(start, min(end, start + HEAD_BYTES)))
     assert preface is not None, "an empty preface always matches"
     lines = LineFile(file, _LINES, start + preface.end(), end)
-    data = lines.first_part()
+    data = lines.first_part(2 * HEAD_BYTES)
+    # Long rows need more bytes, until there are some of them.
+    length = 2 * HEAD_BYTES if count_lines(data) > HEAD_ROWS_MIN else FIRST_BYTES
     with lines.placing(lines.start):
         separator = options.separator or (preface[1] or b"").decode()
         is_tsv = file.name.suffix.lower() in (".tsv", ".tab")
@@ -106,7 +115,7 @@ def open_csv(file: PlainFile, options: TableOptions, notes: list[str]) -> LineFi
         if form.separator == "\t" and form.quotes is None and _has_bare_quotes(lines, form):
             notes.append(f"{file.path}: quotes are read as characters; if not, say --quotes")
             form = replace(form, quotes=False)
-        data = replace(lines, form=form).first_part()
+        data = replace(lines, form=form).first_part(length)
         head, starts = form.head(data, file.line_at(lines.start))
         form.checked(data[: starts[-1]])
     layout = find_layout(file.path, head, options, notes)

@@ -85,11 +85,25 @@ def _load_json(records: LineFile[JsonLines], options: TableOptions) -> TableCell
             for field in parts[-1].schema:
                 kinds.setdefault(field.name, set()).add(field.type)
             check_loaded(records.file.path, rows, len(kinds))
-        mixed = {name for name, types in kinds.items() if len(types - {pa.null()}) > 1}
+        joinable = set() if options.exact else {pa.null(), pa.int64(), pa.float64()}
+        mixed = {
+            name
+            for name, types in kinds.items()
+            if len(types - {pa.null()}) > 1 and not types <= joinable
+        }
         if not mixed:
-            table = pa.concat_tables(parts, promote_options="permissive")
+            floats = {name for name, types in kinds.items() if pa.float64() in types}
+            widened = [_as_floats(part, floats) for part in parts]
+            table = pa.concat_tables(widened, promote_options="default")
             return TableCells(table, np.concatenate(lines), "line")
         records = replace(records, form=JsonLines(frozenset(mixed)))
+
+
+def _as_floats(table: pa.Table, names: set[str]) -> pa.Table:
+    fields = (
+        field.with_type(pa.float64()) if field.name in names else field for field in table.schema
+    )
+    return table.cast(pa.schema(fields), safe=False)
 
 
 def _parse_json(

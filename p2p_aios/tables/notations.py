@@ -18,7 +18,9 @@ import pyarrow.compute as pc
 SAFE_DIGITS: Final = 15
 """A float holds every decimal number with so many digits."""
 PRINTED_FLOATS_ENOUGH: Final = 1000
-"""If so many long numbers in a row are floats with surplus digits, a program printed floats."""
+"""If so many long numbers of a column are floats, digit for digit, a program printed floats."""
+PRINTED_DIGITS: Final = 17
+CENTS_SAFE_MAX: Final = 1e11
 _WHOLE: Final = r"(0|[1-9]\d*)"
 _POWER: Final = r"([eE][-+]?0*(\d{1,2}|[12]\d\d|30[0-7]))?"
 _NOT_FINITE: Final = "NaN|nan|NAN|inf|Inf|INF|infinity|Infinity|INFINITY"
@@ -83,12 +85,16 @@ def _whole_floats(texts: pa.ChunkedArray) -> pa.ChunkedArray:
     """Floats, if no digit is lost."""
     numbers = texts.cast(pa.float64())
     is_long = pc.greater(pc.binary_length(texts), SAFE_DIGITS)
-    if pc.any(is_long).as_py():
-        long = texts.filter(is_long)
-        doubtful = long.filter(pc.not_equal(numbers.filter(is_long).cast(pa.string()), long))
-        if pc.any(matches(doubtful, _TOO_LONG)).as_py() or any(
-            map(loses_digits, doubtful[:PRINTED_FLOATS_ENOUGH].to_pylist())
-        ):
+    if not pc.any(is_long).as_py():
+        return numbers
+    # More digits than a printed float has, or so large that cents can be lost.
+    has_many = pc.greater(pc.binary_length(pc.ascii_ltrim(texts, "-0.")), PRINTED_DIGITS)
+    is_large = pc.and_(is_long, pc.greater(pc.abs(numbers), CENTS_SAFE_MAX))
+    if pc.any(matches(texts.filter(pc.or_(has_many, is_large)), _TOO_LONG)).as_py():
+        raise ValueError("a float has fewer digits")
+    for long in (texts.filter(is_long)[:PRINTED_FLOATS_ENOUGH], texts.filter(is_large)):
+        doubtful = long.filter(pc.not_equal(long.cast(pa.float64()).cast(pa.string()), long))
+        if any(map(loses_digits, doubtful[:PRINTED_FLOATS_ENOUGH].to_pylist())):
             raise ValueError("a float would lose digits")
     return numbers
 

@@ -146,7 +146,13 @@ class LineParts:
         return pa.table(columns, schema=self.schema)
 
     def sample(self) -> pa.Table:
-        return self.read(None, self.next_bound(None, SAMPLE_ROWS))
+        table = self.read(None, self.next_bound(None, SAMPLE_ROWS))
+        # Its size decides where parts end. A cast leaves a bitmap also where no value is missing.
+        columns = (
+            column if column.type == pa.string() else pa.concat_arrays(column.chunks)
+            for column in table.columns
+        )
+        return pa.table(list(columns), schema=self.schema)
 
 
 def _check_order(cells: pa.Table, locate: Locate) -> None:

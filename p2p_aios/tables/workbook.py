@@ -2,6 +2,7 @@
 
 import re
 import zipfile
+import zlib
 from datetime import datetime, time
 from itertools import islice
 from typing import Any, Final
@@ -13,7 +14,7 @@ from python_calamine import CalamineError, CalamineWorkbook, SheetTypeEnum, Shee
 from p2p_aios.tables.csv_format import Positions
 from p2p_aios.tables.faults import ambiguous, malformed, too_large
 from p2p_aios.tables.layout import HEAD_ROWS, HeadRow, find_layout
-from p2p_aios.tables.names import column_key, listed
+from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.unpacking import PlainFile
 
@@ -35,17 +36,16 @@ def read_sheet(
     try:
         _check_size(file)
         with file.location.open("rb") as opened, CalamineWorkbook.from_filelike(opened) as book:
-            sheet = _choose_sheet(file, book, options.sheet)
-    except (CalamineError, zipfile.BadZipFile, RuntimeError, EOFError):
+            sheet = _choose_sheet(file, book, options.sheet, notes)
+    except (CalamineError, zipfile.BadZipFile, zlib.error, RuntimeError, EOFError, UnicodeError):
         raise malformed(file.path, "the workbook is damaged, or has a password") from None
-    if sheet.start is None:
-        raise malformed(file.path, "the sheet is empty")
     mark = options.decimal or "."
     # The library gives the empty rows above the first cell, but not the empty columns before it.
-    rows = ([_written(cell, mark) for cell in row] for row in sheet.iter_rows())
-    skipped, count = options.skip_rows or 0, sheet.start[0] + sheet.height
-    skipped = max(skipped, sheet.start[0])
-    rows = islice(rows, skipped, max(skipped, count - (options.skip_footer or 0)))
+    skipped = max(options.skip_rows or 0, sheet.start[0])
+    end = max(skipped, sheet.start[0] + sheet.height - (options.skip_footer or 0))
+    rows = (
+        [_written(cell, mark) for cell in row] for row in islice(sheet.iter_rows(), skipped, end)
+    )
     batch = list(islice(rows, HEAD_ROWS))
     head = [
         HeadRow(number, [(cell or "").strip() for cell in row])
@@ -73,19 +73,23 @@ def _written(cell: Any, mark: str) -> str | None:
     return str(cell) or None
 
 
-def _choose_sheet(file: PlainFile, book: CalamineWorkbook, wanted: str) -> Any:
-    """The sheet with this name, or the only visible one that holds something."""
+def _choose_sheet(file: PlainFile, book: CalamineWorkbook, wanted: str, notes: list[str]) -> Any:
+    """The sheet with this name, or the only visible one with a table. Remarks have one column."""
     sheets = [sheet for sheet in book.sheets_metadata if sheet.typ == SheetTypeEnum.WorkSheet]
     if wanted and wanted != str(file.name):
         names = [sheet.name for sheet in sheets if column_key(sheet.name) == column_key(wanted)]
     else:
         names = [sheet.name for sheet in sheets if sheet.visible == SheetVisibleEnum.Visible]
-    opened = map(book.get_sheet_by_name, names)
-    filled = list(islice((sheet for sheet in opened if sheet.start is not None), 2))
-    if len(filled) > 1 or not names:
+    filled = [sheet for sheet in map(book.get_sheet_by_name, names) if sheet.start is not None]
+    tables = [sheet for sheet in filled if sheet.width > 1] or filled
+    if len(tables) > 1 or not names:
         known = listed([sheet.name for sheet in sheets])
         raise ambiguous(file.path, f"choose one of its sheets with --sheet: {known}")
-    return filled[0] if filled else book.get_sheet_by_name(names[0])
+    if not tables:
+        raise malformed(file.path, "it is empty")
+    if len(filled) > 1:
+        notes.append(f"{file.path}: the sheet {quoted(tables[0].name)} is read; see --sheet")
+    return tables[0]
 
 
 def _check_size(file: PlainFile) -> None:

@@ -63,3 +63,16 @@ def test_rows_are_offered_used_and_withdrawn(run: Run, node: Node, rows: Path) -
     unused = run("worker", "offer-rows", str(rows), *OPTIONS, "--slices", "1", "-k", "bob").json
     assert run("worker", "withdraw-rows", unused["id"], "-k", "bob").code == 0
     assert run("learn", "offer", unused["id"], "--json").json["error"]["code"] == "unknown_offer"
+
+
+@pytest.mark.usefixtures("plugins", "keys", "node")
+def test_rows_of_a_table_are_offered(run: Run, tmp_path: Path) -> None:
+    lines = (f"0,{number:02};x;{('no', 'yes')[number % 2]}\n" for number in range(32))
+    (tmp_path / "secret.csv").write_text("Dose;Name;Cured\n" + "".join(lines))
+    offer = ("worker", "offer-rows", str(tmp_path / "secret.csv"), "--label", "cured", *OPTIONS)
+    assert "line 2, column 'Name'" in run(*offer, "-k", "alice").json["error"]["message"]
+    offered = run(*offer, "--leave-out", "name", "-k", "alice").json
+    root = run("learn", "offer", offered["id"], "--json").json["terms"]["root"]
+    store = SliceStore(default_folder(current().home, ALICE.address) / OFFERED)
+    blob, _ = store.find(Hash(bytes.fromhex(root)), 0)
+    assert sorted(read_shard(blob, 1, 2).labels) == [0] * 16 + [1] * 16

@@ -94,3 +94,16 @@ def test_a_pump_into_a_folder_starts_without_the_network(tmp_path: Path) -> None
         [sys.executable, "-c", PROGRAM, *words], capture_output=True, text=True, check=False
     )
     assert done.returncode == 0, done.stderr
+
+
+def test_a_file_is_read_as_the_options_say(run: Run, tmp_path: Path) -> None:
+    (tmp_path / "t.data").write_text("1;2,5;3.4.2024\n")
+    options = ("--names", "id, pri\x1bce,day", "--decimal", ",", "--day-first", "--text", "ID")
+    made = run(
+        "pump", "in", str(tmp_path / "t.data"), str(tmp_path / "set"), *options, "--separator", ";"
+    )
+    assert [line.split() for line in made.out.splitlines()[-3:]] == [
+        ["'id'", "string"],
+        [r"'pri\x1bce'", "double"],
+        ["'day'", "date32[day]"],
+    ]
