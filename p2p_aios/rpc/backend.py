@@ -19,6 +19,7 @@ from p2p_aios.types.genesis import Genesis
 from p2p_aios.types.history import AccountHistory, HistoryPlace
 from p2p_aios.types.proof import FinalityProof, StateProof, StateRange
 from p2p_aios.types.receipt import BlockOutcome
+from p2p_aios.types.retention import Retention
 from p2p_aios.types.views import NodeStatus, PeerView, TransactionStatus
 from p2p_aios.units import Address, Cid, Hash, Height
 
@@ -150,6 +151,10 @@ class Backend(Protocol):
 
     async def has_blob(self, cid: Cid) -> bool:
         """Whether this node's own store has the blob."""
+        ...
+
+    async def retention(self, cids: Sequence[Cid]) -> Retention:
+        """Until when this node keeps these blobs."""
         ...
 
     async def keep_blobs(self, owner: Cid, cids: Sequence[Cid]) -> Sequence[Cid]:

@@ -10,6 +10,7 @@ from pathlib import Path
 from typing import Final, Protocol
 
 from p2p_aios.errors import AiosError
+from p2p_aios.types.retention import Retention
 from p2p_aios.types.transaction import RawTransaction
 from p2p_aios.types.views import NodeStatus, PeerView
 from p2p_aios.units import Address, Cid, Hash
@@ -81,6 +82,10 @@ class RunningNode(Protocol):
 
         Raises Invalid(`blob_too_large`), Unavailable(`storage_full`, `storage_failed`).
         """
+        ...
+
+    async def retention(self, cids: Sequence[Cid]) -> Retention:
+        """Until when this node keeps these blobs."""
         ...
 
     async def keep_blobs(self, owner: Cid, cids: Sequence[Cid]) -> Sequence[Cid]:

@@ -29,6 +29,7 @@ from p2p_aios.types.genesis import Genesis, chain_id
 from p2p_aios.types.history import AccountHistory, HistoryPlace
 from p2p_aios.types.proof import FinalityProof, StateProof, StateRange
 from p2p_aios.types.receipt import BlockOutcome
+from p2p_aios.types.retention import Retention
 from p2p_aios.types.views import NodeStatus, PeerView, TransactionState, TransactionStatus
 from p2p_aios.types.vote import Certificate
 from p2p_aios.units import Address, Cid, Hash, Height
@@ -193,6 +194,9 @@ class StoredBackend:
 
     async def has_blob(self, cid: Cid) -> bool:
         return await self._node.has_blob(cid)
+
+    async def retention(self, cids: Sequence[Cid]) -> Retention:
+        return await self._node.retention(cids)
 
     async def keep_blobs(self, owner: Cid, cids: Sequence[Cid]) -> Sequence[Cid]:
         return await self._node.keep_blobs(owner, cids)

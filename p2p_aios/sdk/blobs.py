@@ -1,7 +1,7 @@
 """Calls for blobs. Their CIDs prove their content."""
 
 import hashlib
-from collections.abc import Awaitable
+from collections.abc import Awaitable, Sequence
 from typing import BinaryIO, Final, TypeVar
 
 import trio
@@ -18,6 +18,7 @@ from p2p_aios.codec.cid import (
 from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.sdk.calls import Calls
+from p2p_aios.types.retention import Retention
 from p2p_aios.types.views import BlobView
 from p2p_aios.units import Cid
 
@@ -27,7 +28,7 @@ B = TypeVar("B", bound=Bytes)
 
 
 class Blobs:
-    """`PUT /blob`, `GET /blob/<cid>` and `blob.has`."""
+    """`PUT /blob`, `GET /blob/<cid>`, `blob.has` and `blob.retention`."""
 
     def __init__(self, calls: Calls) -> None:
         self._calls = calls
@@ -90,6 +91,14 @@ class Blobs:
     async def has(self, cid: Cid) -> bool:
         """Whether the node itself has the blob."""
         return await self._calls.ask(bool, "blob.has", cid=format_cid(cid))
+
+    async def retention(self, cids: Sequence[Cid] = ()) -> Retention:
+        """Until when the node keeps these blobs (at most 100), and how full its store is.
+
+        Raises Invalid(`unknown_method`) if the node is of version 0.1, which keeps all blobs only
+        for a challenge window.
+        """
+        return await self._calls.ask(Retention, "blob.retention", cids=[*map(format_cid, cids)])
 
 
 async def _if_found(cid: Cid, fetching: Awaitable[B]) -> B | None:

@@ -55,6 +55,16 @@ def set_clock(monkeypatch: pytest.MonkeyPatch, node: Node) -> None:
     monkeypatch.setattr(doctor, "time", SimpleNamespace(time=now_s, sleep=time.sleep))
 
 
+def test_a_store_that_fills_up_is_reported_before_models_give_way(run: Run, node: Node) -> None:
+    node.backend.blobs.quota_bytes = 100
+    node.backend.blobs.put(bytes(79))
+    (found,) = of(run("doctor", "--json").json, "models")
+    assert (found["state"], "for ever; 79 %" in found["detail"]) == ("ok", True)
+    node.backend.blobs.put(b"1")
+    (found,) = of(run("doctor", "--json").json, "models")
+    assert (found["state"], "blob_quota_bytes" in found["remedy"]) == ("warning", True)
+
+
 def test_a_healthy_node_is_found_healthy(
     run: Run, node: Node, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -231,6 +231,7 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
             "blob.put": {"data": "AA=="},
             "blob.get": {"cid": cid},
             "blob.has": {"cid": cid},
+            "blob.retention": {"cids": [cid]},
         }
         await await_histories(backend)
         for name, asked in questions.items():

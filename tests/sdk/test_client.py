@@ -23,6 +23,7 @@ from p2p_aios.sdk import Client, sign_action, socket, transport
 from p2p_aios.sdk.transport import Transport, fault_of
 from p2p_aios.types.compute import JobKind, RetireWorker, SubmitJob
 from p2p_aios.types.money import Transfer, Transferred
+from p2p_aios.types.retention import BlobRole
 from p2p_aios.types.views import TransactionState
 from p2p_aios.units import AIOS, Amount, Cid, Height
 from testnet.solo.chain import Solo
@@ -93,6 +94,7 @@ async def test_every_rpc_method_is_used_by_the_client(monkeypatch: pytest.Monkey
         (rows,) = await backend.act((ALICE, offer(ALICE)))
         assert (await client.read(get_row_offer, GetRowOffer(rows))).owner == ALICE.address
         assert not await client.has_blob(cid_of(b"none"))
+        assert (await client.blobs.retention([TASK.base])).blobs[0].role is BlobRole.ROUND
         assert (await client.discover())["openrpc"].startswith("1.3")
     # Blobs go as plain HTTP bodies instead, subscriptions over WebSocket.
     # Proofs and histories need a chain on disk: test_light, test_state_range, test_account_history.

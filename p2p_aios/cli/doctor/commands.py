@@ -6,10 +6,10 @@ import shutil
 import sys
 import textwrap
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator, Sequence
 from dataclasses import asdict
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
 import typer
 
@@ -18,7 +18,9 @@ from p2p_aios.cli.doctor.diagnosis import Finding
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec.url import format_url
-from p2p_aios.errors import AiosError, Trait, Unavailable
+from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.storage.retention import describe_period
+from p2p_aios.types.retention import Retention
 from p2p_aios.types.views import GatewayState, NodeStatus, SeatState
 
 if TYPE_CHECKING:
@@ -33,6 +35,8 @@ CLOCK_BEHIND_S_MAX: Final = 5.0
 SECOND_LOOK_S: Final = 1.5
 """Time in which a working chain gets another block."""
 ANSWER_S_MAX: Final = 5.0
+FULL_PERCENT: Final = 80
+"""From this share of the blob quota on, the operator is warned that models may soon give way."""
 PEERS_DIALLED_MAX: Final = 8
 RPC_PORT: Final = 8645
 NETWORK_PORT: Final = 9645
@@ -59,6 +63,8 @@ _SILENT: Final = {
 }
 """Reasons why a validator does not vote, and what to do."""
 
+T = TypeVar("T")
+
 app = typer.Typer(add_completion=False)
 
 
@@ -72,8 +78,9 @@ def doctor(
     """Find problems, and say how to solve them.
 
     This command checks packages, disk space, open files, clock, compiler, sandbox, keys, left-over
-    Ray processes, the head of the Ray cluster, and the node with its peers. If no node runs, it
-    checks the ports that a node needs. It returns status 1 if something does not work.
+    Ray processes, the head of the Ray cluster, and the node with its peers and its space for
+    models. If no node runs, it checks the ports that a node needs. It returns status 1 if something
+    does not work.
 
     \b
     aios doctor
@@ -171,15 +178,38 @@ def _check_node(place: str) -> Iterator[Finding]:
         again = _status(place)
         is_growing = again.height > status.height and not again.is_syncing
     yield from judge(status, place, now_s, is_growing=is_growing)
+    try:
+        yield judge_store(_ask_briefly(place, lambda client: client.blobs.retention()))
+    except Invalid:  # it has just told its status, but does not know this method
+        detail = "the node deletes a model within an hour after its task"
+        yield Finding("models", "warning", detail, "upgrade the node, and start it again")
+
+
+def judge_store(retention: Retention) -> Finding:
+    """Judge whether a node has the space to keep models and rounds for as long as it says."""
+    percent = 100 * retention.held_bytes // retention.quota_bytes
+    detail = (
+        f"the node keeps models {describe_period(retention.models_ms)}, and rounds "
+        f"{describe_period(retention.rounds_ms)}; {percent} % of its space for blobs is used"
+    )
+    if percent < FULL_PERCENT:
+        return Finding("models", "ok", detail)
+    detail += "; at 100 %, the oldest rounds are deleted early, and then the oldest models"
+    remedy = "raise store.blob_quota_bytes in its configuration, or lower store.keep_rounds_days"
+    return Finding("models", "warning", detail, remedy)
 
 
 def _status(place: str) -> NodeStatus:
-    """Ask for the status, with a short time-out: the program at this address may be no node."""
+    return _ask_briefly(place, lambda client: client.status())
+
+
+def _ask_briefly(place: str, question: Callable[["Client"], Awaitable[T]]) -> T:
+    """Ask with a short time-out: the program at this address may be no node."""
     import trio
 
-    async def look(client: "Client") -> NodeStatus:
+    async def look(client: "Client") -> T:
         with trio.move_on_after(ANSWER_S_MAX):
-            return await client.status()
+            return await question(client)
         why = f"{place} accepts connections, but does not answer"
         raise Unavailable("node_unreachable", why, Trait.AGAIN, is_mute=True)
 

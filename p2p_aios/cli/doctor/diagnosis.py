@@ -51,7 +51,7 @@ def check_packages(distribution: str = DISTRIBUTION) -> Iterator[Finding]:
     try:
         pins = dict(filter(None, map(_pin, metadata.requires(distribution) or ())))
     except metadata.PackageNotFoundError:
-        yield Finding("packages", "fault", "AIOS is not installed", "uv pip install -e .")
+        yield Finding("packages", "fault", "AIOS is not installed", "in its source: pip install .")
         return
     found = {name: _version(name) for name in pins}
     wrong = [
@@ -66,7 +66,7 @@ def check_packages(distribution: str = DISTRIBUTION) -> Iterator[Finding]:
         yield Finding("packages", "ok", detail)
         return
     is_fault = any(found[name] is None for name in pins)
-    remedy = "install them again: uv sync, or uv pip install -e ."
+    remedy = "install AIOS again, in its source: uv sync, or pip install ."
     yield Finding("packages", "fault" if is_fault else "warning", "; ".join(wrong), remedy)
 
 

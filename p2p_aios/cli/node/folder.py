@@ -63,6 +63,8 @@ listen = {rpc_listen}
 # [store]
 # keep_blocks = 7200                # past blocks whose state is kept; 0 keeps all
 # blob_quota_bytes = 8589934592
+# keep_models_days = 365            # after the end of their task; or "forever"
+# keep_rounds_days = 30             # the same for all that is needed to verify the rounds
 
 # [log]
 # level = "INFO"

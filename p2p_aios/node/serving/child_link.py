@@ -25,6 +25,7 @@ from p2p_aios.node.serving.frames import (
     AdoptBlob,
     AskMetrics,
     AskPeers,
+    AskRetention,
     AskStatus,
     CidList,
     Found,
@@ -157,7 +158,14 @@ class ChildLink:
             match said.question:
                 case Submit():
                     await submissions.send(asked)
-                case AdoptBlob() | LendBlob() | KeepBlobs() | ReleaseObject() | ListObjects():
+                case (
+                    AdoptBlob()
+                    | LendBlob()
+                    | KeepBlobs()
+                    | ReleaseObject()
+                    | ListObjects()
+                    | AskRetention()
+                ):
                     await blobs.send(asked)
                 case AskPeers():
                     await peers.send(asked)
@@ -205,6 +213,8 @@ class ChildLink:
                     return CidList((owner,) if await self._node.release_object(owner) else ())
                 case ListObjects(after, limit):
                     return CidList(tuple(await self._node.list_objects(after, limit)))
+                case AskRetention(cids):
+                    return await self._node.retention(cids)
             assert_never(question)
         except (Invalid, Unavailable) as error:
             return refusal_of(error)

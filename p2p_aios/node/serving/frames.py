@@ -13,6 +13,7 @@ from p2p_aios.codec.limits import Range, Size, Variants
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.running import Submission, Undecided
+from p2p_aios.types.retention import AskedCids, Retention
 from p2p_aios.types.views import CID_PAGE_MAX, CidPage, NodeStatus, Peers
 from p2p_aios.units import Address, Cid, Hash, Height
 
@@ -115,6 +116,11 @@ class ListObjects:
     limit: Annotated[int, Range(1, CID_PAGE_MAX)]
 
 
+@dataclass(frozen=True, slots=True)
+class AskRetention:
+    cids: AskedCids
+
+
 Question = Annotated[
     AskStatus
     | AskPeers
@@ -125,7 +131,8 @@ Question = Annotated[
     | LendBlob
     | KeepBlobs
     | ReleaseObject
-    | ListObjects,
+    | ListObjects
+    | AskRetention,
     Variants(
         {
             1: AskStatus,
@@ -138,6 +145,7 @@ Question = Annotated[
             8: KeepBlobs,
             9: ReleaseObject,
             10: ListObjects,
+            11: AskRetention,
         }
     ),
 ]
@@ -213,7 +221,16 @@ class Kept:
 
 
 NodeAnswer = Annotated[
-    NodeStatus | PeerList | MetricsText | Found | Submitted | Lent | Kept | Refusal | CidList,
+    NodeStatus
+    | PeerList
+    | MetricsText
+    | Found
+    | Submitted
+    | Lent
+    | Kept
+    | Refusal
+    | CidList
+    | Retention,
     Variants(
         {
             1: NodeStatus,
@@ -225,6 +242,7 @@ NodeAnswer = Annotated[
             7: Kept,
             8: Refusal,
             9: CidList,
+            10: Retention,
         }
     ),
 ]

@@ -20,6 +20,7 @@ from p2p_aios.node.serving.frames import (
     AdoptBlob,
     AskMetrics,
     AskPeers,
+    AskRetention,
     AskStatus,
     CidList,
     Found,
@@ -47,6 +48,7 @@ from p2p_aios.node.serving.sharing import SharedQuestion
 from p2p_aios.node.streams import FrameReader
 from p2p_aios.rpc.running import PULLS_MAX, Submission, Undecided
 from p2p_aios.storage.layout import path_of, uploads_of
+from p2p_aios.types.retention import Retention
 from p2p_aios.types.views import NodeStatus, PeerView
 from p2p_aios.units import Address, Cid, Hash, Height
 
@@ -108,6 +110,10 @@ class NodeLink:
         async with self._kept:
             with trio.CancelScope(shield=True):
                 await self._ask(AdoptBlob(draft.name, cid), Kept)
+
+    async def retention(self, cids: Sequence[Cid]) -> Retention:
+        async with self._kept:
+            return await self._ask(AskRetention(tuple(cids)), Retention)
 
     async def keep_blobs(self, owner: Cid, cids: Sequence[Cid]) -> Sequence[Cid]:
         return await self._ask_for_cids(KeepBlobs(owner, tuple(cids)))

@@ -13,6 +13,7 @@ from p2p_aios.node.metrics import Metrics
 from p2p_aios.node.parts import Parts
 from p2p_aios.node.voting.watch import seat_state
 from p2p_aios.rpc.running import Submission, Undecided
+from p2p_aios.types.retention import Retention
 from p2p_aios.types.views import GatewayState, NodeStatus, PeerView, SeatState
 from p2p_aios.units import Address, Cid, Hash, Millis, View
 
@@ -101,6 +102,9 @@ class LocalNode:
 
     async def adopt_blob(self, draft: Path, cid: Cid) -> None:
         await self._parts.blobs.adopt(draft, cid)
+
+    async def retention(self, cids: Sequence[Cid]) -> Retention:
+        return await trio.to_thread.run_sync(self._parts.blobs.archivist.retention, cids)
 
     async def keep_blobs(self, owner: Cid, cids: Sequence[Cid]) -> Sequence[Cid]:
         return await self._parts.blobs.keep_for(owner, cids)

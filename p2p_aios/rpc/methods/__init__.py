@@ -15,6 +15,7 @@ from p2p_aios.rpc.methods import (
     objects,
     proof,
     ranges,
+    retention,
     transaction,
 )
 from p2p_aios.rpc.methods.discovery import make_discovery
@@ -29,6 +30,7 @@ _FAMILIES: Final = (
     compute,
     learning,
     blob,
+    retention,
     objects,
     proof,
     ranges,

@@ -12,6 +12,7 @@ from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.rpc.drafts import open_draft
 from p2p_aios.rpc.reading import note_reading
 from p2p_aios.rpc.registry import Service, method
+from p2p_aios.storage.retention import describe_retention
 from p2p_aios.units import Cid
 
 SMALL_BLOB_BYTES_MAX: Final = 512 * 1024
@@ -80,7 +81,7 @@ async def find_blob(service: Service, cid: Cid, fetched_bytes_max: int) -> Binar
         if place.cancelled_caught:
             raise outdone()
     if file is None:
-        raise Unavailable("blob_unavailable", _why_absent(service), Trait.UNSERVED)
+        raise Unavailable("blob_unavailable", await _why_absent(service, cid), Trait.UNSERVED)
     return file
 
 
@@ -107,7 +108,10 @@ def _size_of(file: BinaryIO) -> int:
     return size
 
 
-def _why_absent(service: Service) -> str:
+async def _why_absent(service: Service, cid: Cid) -> str:
+    (blob,) = (await service.backend.retention([cid])).blobs
+    if blob.deleted_ms is not None:
+        return f"the blob was {describe_retention(blob)}; another node may keep it longer"
     if service.is_exempt or service.fetches.is_allowed:
         return "neither this node nor its peers have it, or it is too large for this; try later"
     return "this node does not have it, and asks its peers only for clients with its token"
