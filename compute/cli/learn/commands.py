@@ -115,7 +115,9 @@ def submit_task(
     if is_followed or save is not None:
         finished = ask(lambda client: follow_task(client, id))
         if finished.score is not None:
-            _save(id, draft, save or file.with_name(f"model-{id.hex()[:8]}"), save is not None)
+            # There is no place beside a pipe, or beside a link such as /dev/stdin.
+            beside = file.parent if file.is_file() and not file.is_symlink() else Path()
+            _save(id, draft, save or beside / f"model-{id.hex()[:8]}", save is not None)
         elif save is not None:
             raise Invalid("model_untrained", "no round of this task is settled, so it has no model")
 

@@ -96,13 +96,13 @@ async def save_model(
     Raises Invalid: `model_folder_taken`, and the codes of `find_model`; Unavailable:
     `blob_unavailable`, `file_unwritable`.
     """
+    model = await find_model(client, request, from_genesis=True)
     # Imported here: matplotlib and onnx take more than a second, and predictions need neither.
     from compute.cli.learn.figure import draw_task
     from compute.export.folder import FILE_MODE, open_folder, write_model
     from compute.verify.rounds import round_blobs
 
     with open_folder(folder, may_replace=may_replace) as draft:
-        model = await find_model(client, request, from_genesis=True)
         best, last = await model.fetch(client), await model.fetch(client, last=True)
         rounds = model.proven.rounds
         write_model(draft, model.manifest, best, last, model.proven)
