@@ -80,7 +80,7 @@ def test_from_tables_to_predictions(run, node, monkeypatch):
     assert folder == f"model-{task[:8]}"
     # The features of an own task are remembered.
     on_chain = run("model", "show", task, "--json").json
-    assert on_chain.pop("kept")
+    assert on_chain.pop("kept") == "for ever"
     assert on_chain | {"folder": folder} == shown
     by_task = run("model", "predict", task, "new.csv").out
     Path("other.json").write_text(Path("features.json").read_text().replace("Oslo", "Rome"))

@@ -20,7 +20,6 @@ from p2p_aios.sdk import Client
 from p2p_aios.system.files import write_new
 from p2p_aios.types.learning import TaskId
 from p2p_aios.types.model import count_classes
-from p2p_aios.types.retention import Retention
 from p2p_aios.units import Cid
 
 
@@ -74,9 +73,7 @@ async def describe_keeping(client: Client, weights: Cid) -> str:
     from p2p_aios.storage.retention import describe_retention
 
     try:
-        answer: Retention = await client.request(
-            "blob.retention", Retention, cids=[format_cid(weights)]
-        )
+        answer = await client.blobs.retention([weights])
     except Invalid:
         return "the node does not say; those of AIOS 0.1 delete a model 20 minutes after its task"
     return ", ".join(map(describe_retention, answer.blobs))
