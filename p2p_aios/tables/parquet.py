@@ -56,7 +56,10 @@ class ParquetParts:
         groups = map(self._metadata.row_group, range(self._metadata.num_row_groups))
         size = sum(group.total_byte_size for group in groups)
         check_loaded(self._file.path, self.rows, self._metadata.num_columns, size)
-        return self.read(None, None)
+        with self._open() as parquet:
+            table = parquet.read().replace_schema_metadata()
+            table.validate(full=True)
+            return table
 
     def _rows_of(self, group: int) -> int:
         return int(self._metadata.row_group(group).num_rows)

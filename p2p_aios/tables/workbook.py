@@ -23,6 +23,14 @@ SHEET_CELLS_MAX: Final = 20_000_000
 WORKBOOK_BYTES_MAX: Final = 1 << 30
 """Unpacked."""
 BATCH_ROWS: Final = 4096
+_DAMAGE: Final = (
+    CalamineError,
+    zipfile.BadZipFile,
+    zlib.error,
+    RuntimeError,
+    EOFError,
+    UnicodeError,
+)
 _DIMENSION: Final = re.compile(rb'<(?:\w+:)?dimension ref="[A-Z]+\d+:([A-Z]{1,3})(\d{1,9})"')
 
 
@@ -37,7 +45,10 @@ def read_sheet(
         _check_size(file)
         with file.location.open("rb") as opened, CalamineWorkbook.from_filelike(opened) as book:
             sheet = _choose_sheet(file, book, options.sheet, notes)
-    except (CalamineError, zipfile.BadZipFile, zlib.error, RuntimeError, EOFError, UnicodeError):
+    except BaseException as error:
+        # Some damage makes the library panic, with a type that cannot be imported.
+        if not isinstance(error, _DAMAGE) and type(error).__name__ != "PanicException":
+            raise
         raise malformed(file.path, "the workbook is damaged, or has a password") from None
     mark = options.decimal or "."
     # The library gives the empty rows above the first cell, but not the empty columns before it.
