@@ -12,6 +12,7 @@ import typer
 
 from compute.cli.learn.taskfile import example_task
 from compute.contributor.local_data import save_local_data
+from compute.features.document import format_features, numbered_features
 from p2p_aios.cli.main import app
 from p2p_aios.cli.node.folder import NodeFolder, write_node_folder
 from p2p_aios.codec import schema
@@ -51,6 +52,12 @@ SAMPLES: Final[dict[str, str]] = {
     "OBJECT": format_cid(cid_of(BASE)),
     "READER": "bob",
     "DATA.npz": "data.npz",
+    "TABLE": "table.csv",
+    "--label": "y",
+    "TASK": ID,
+    "model show MODEL": ID,
+    "model predict MODEL": ID,
+    "[FOLDER]": "model",
     "MODEL": "base.bin",
     "SHARD": "test.bin",
     "BASE": "base.bin",
@@ -143,6 +150,8 @@ def fill(folder: Path) -> None:
     (folder / "base.bin").write_bytes(BASE)
     (folder / "test.bin").write_bytes(SHARD)
     save_local_data(folder / "data.npz", rows(1))
+    (folder / "table.csv").write_text("x,y\n0.5,0\n1.5,1\n")
+    (folder / "features.json").write_bytes(format_features(numbered_features(1, 2)))
     (folder / "ray.token").write_text("ab" * 32)
     (folder / "ray.token").chmod(0o600)
     (folder / "genesis.json").write_text(json.dumps(schema.to_json(GENESIS)))
