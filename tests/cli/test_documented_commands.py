@@ -29,6 +29,8 @@ PACKAGES = ("p2p_aios", "compute", "testnet")
 VARIABLE = re.compile(r"(?<![A-Z_])AIOS_[A-Z_]*[A-Z]\b")
 INTERNAL = {"AIOS_TESTNET", "AIOS_TESTNET_SERVICE", "AIOS_AGENT_SOCKET", "AIOS_RAY_FOLDER"}
 """Variables by which our processes know their own children."""
+OF_TESTS = {"AIOS_RELEASES"}
+"""Variables that only the tests read."""
 END = {"&&", "||", "|", ";", ">", "2>", "&"}
 """Words that end a command in a shell."""
 
@@ -219,7 +221,7 @@ def test_variables_are_those_that_are_read() -> None:
     told = {
         name for document in DOCUMENTS for name in VARIABLE.findall((ROOT / document).read_text())
     }
-    assert told <= read, "nobody reads these"
+    assert told <= read | OF_TESTS, "nobody reads these"
     assert read - told == INTERNAL, "the guide tells of every one that people may set"
 
 

@@ -90,13 +90,31 @@ def open_output(out: Path | None) -> Iterator[BinaryIO]:
             spool.seek(0)
             shutil.copyfileobj(spool, sys.stdout.buffer)
         return
+    try:
+        # A rename would put a file in place of a pipe or a device, such as /dev/null.
+        is_stream = out.exists() and not out.is_file() and not out.is_dir()
+        with _spool_into(out) if is_stream else _replace_whole(out) as file:
+            yield file
+    except OSError as error:
+        raise Unavailable("file_unwritable", f"cannot write {out}: {reason(error)}") from None
+
+
+@contextmanager
+def _spool_into(stream: Path) -> Iterator[BinaryIO]:
+    with TemporaryFile() as spool:
+        yield spool
+        spool.seek(0)
+        with stream.open("wb") as target:
+            shutil.copyfileobj(spool, target)
+
+
+@contextmanager
+def _replace_whole(out: Path) -> Iterator[BinaryIO]:
     draft = out.with_name(f".{out.name}.{secrets.token_hex(8)}")
     try:
         with draft.open("x+b") as file:
             yield file
         draft.replace(out)
-    except OSError as error:
-        raise Unavailable("file_unwritable", f"cannot write {out}: {reason(error)}") from None
     finally:
         with suppress(OSError):
             draft.unlink(missing_ok=True)
