@@ -52,6 +52,7 @@ SAMPLES: Final[dict[str, str]] = {
     "OBJECT": format_cid(cid_of(BASE)),
     "READER": "bob",
     "DATA.npz": "data.npz",
+    "DATA": "data.npz",
     "TABLE": "table.csv",
     "--label": "y",
     "TASK": ID,
