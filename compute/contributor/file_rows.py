@@ -42,7 +42,8 @@ def fill_rows(loaded: LoadedTable, features: list[str], use: TableUse, data: Loc
         try:
             numbers = loaded.numbers(name)
         except Invalid as fault:
-            raise _unfit(fault.message, f"a model needs numbers; {advice}") from None
+            convert = "`aios learn rows` makes them from categories, dates and texts"
+            raise _unfit(fault.message, f"a model needs numbers. {convert}. Or {advice}") from None
         if len(unfit := np.flatnonzero(~(np.abs(numbers) <= FEATURE_MAX))):
             why = "is missing" if np.isnan(numbers[unfit[0]]) else "is too large"
             raise _unfit(loaded.where(int(unfit[0]), name), f"the value {why}: {advice}")

@@ -84,8 +84,10 @@ def test_from_tables_to_predictions(run, node, monkeypatch):
     assert on_chain | {"folder": folder} == shown
     by_task = run("model", "predict", task, "new.csv").out
     Path("other.json").write_text(Path("features.json").read_text().replace("Oslo", "Rome"))
-    for file, is_doubted in (("other.json", True), ("features.json", False)):
-        assert ("right ones" in run("model", "show", task, "--features", file).err) == is_doubted
+    for command in (("show", task), ("export", task), ("predict", task, "new.csv")):
+        assert "features_unproven" in error_of(run("model", *command, "--features", "other.json"))
+    assert run("model", "show", task, "--features", "other.json", "--trust-features").code == 0
+    assert run("model", "show", task, "--features", "features.json").code == 0
     assert "model_folder_taken" in error_of(run("model", "export", task, "-o", folder))
     assert run("model", "export", task, "-o", folder, "--force", "--with-rounds").code == 0
 
@@ -174,12 +176,20 @@ def test_a_task_that_does_not_fit_its_features_is_not_sent(run, old, new, messag
         ("learn features mine.csv --label plan --goal regression", "line 2, column 'plan'"),
         ("learn rows mine.csv -o features.json", "output_is_input"),
         ("model predict nowhere new.csv", "unknown_model"),
+        ("model predict nowhere new.csv -o out.xlsx", "name the file out.csv"),
+        ("learn features mine.csv --label plan --kind town=ignore", "file_exists"),
         ("model show .", "unknown_model"),
         ("verify model", "either a model folder or --task"),
     ],
 )
 def test_wrong_commands(run, line, message):
     assert message in error_of(run(*line.split()))
+
+
+@pytest.mark.usefixtures("tables")
+def test_rows_name_their_features(run):
+    again = run("learn", "features", "mine.csv", "--label", "plan", "--json").json
+    assert run("learn", "rows", "mine.csv", "--json").json["features"] == again["cid"]
 
 
 @pytest.mark.usefixtures("tables")
@@ -193,5 +203,6 @@ def test_categories_in_another_spelling_are_pointed_out(run):
 
 @pytest.mark.usefixtures("tables")
 def test_a_regression_is_not_for_a_task_yet(run):
-    assert "--goal classification" in run("learn", "features", "mine.csv", "--label", "age").err
+    made = run("learn", "features", "mine.csv", "--label", "age", "--force")
+    assert "--goal classification" in made.err
     assert "features_misfit" in error_of(run("learn", "rows", "mine.csv"))

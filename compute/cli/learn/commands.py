@@ -126,8 +126,9 @@ def _save(id: Hash, draft: TaskDraft, folder: Path, is_required: bool) -> None:
     """Save the model of a finished task. A failure is an error only if the user asked for it."""
     from compute.cli.model.saving import ModelRequest, save_model
 
+    request = ModelRequest(id, draft.features, trusts_features=True)
     try:
-        ask(lambda client: save_model(client, ModelRequest(id, draft.features), folder))
+        ask(lambda client: save_model(client, request, folder))
     except AiosError as fault:
         warn(f"the model is not saved: {fault.message}. Try `aios model export {id.hex()}` soon")
         if is_required:

@@ -3,6 +3,7 @@
 Numpy and Arrow are imported where they are used, because `aios learn --help` loads this file.
 """
 
+from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
@@ -64,6 +65,9 @@ def features(
             "--category-rows", min=1, metavar="N", help="List no category with fewer rows."
         ),
     ] = 5,
+    may_replace: Annotated[
+        bool, typer.Option("--force", help="Replace a file with other features.")
+    ] = False,
 ) -> None:
     """Choose from a sample how the columns of a table become the inputs of a model.
 
@@ -81,8 +85,15 @@ def features(
     refuse_overwriting(out, sample)
     with open_table(sample, reading.options()) as loaded:
         fitted = fit_features(loaded.table, label, replace(choices, identifiers=loaded.key))
+    text = format_features(fitted.document)
+    if not may_replace and _differs(out, text):
+        raise Invalid(
+            "file_exists",
+            f"{out} has other content, and rows that were made with it fit no other features; "
+            "choose another name with --out, or replace it with --force",
+        )
     with open_output(out) as file:
-        file.write(format_features(fitted.document))
+        file.write(text)
     _tell_choices(fitted, out, rows_min)
 
 
@@ -105,10 +116,12 @@ def rows(
     from compute.features.document import read_features
 
     refuse_overwriting(out, table, document)
-    data = read_rows(read_features(document), table, reading.options())
+    chosen = read_features(document)
+    data = read_rows(chosen, table, reading.options())
     with open_output(out) as file:
         np.savez(file, x=data.x, y=data.y)
-    emit_fields({"file": str(out), "rows": len(data.y), "columns": data.x.shape[1]})
+    size = {"rows": len(data.y), "columns": data.x.shape[1]}
+    emit_fields({"file": str(out), **size, "features": format_cid(chosen.cid)})
 
 
 def read_rows(document: "FeaturesDocument", file: Path, options: "TableOptions") -> "LocalData":
@@ -129,6 +142,14 @@ def read_rows(document: "FeaturesDocument", file: Path, options: "TableOptions")
     if labelled.unlabelled:
         warn(f"{file}: rows without {document.label.name!r} are left out: {labelled.unlabelled}")
     return LocalData(labelled.x, labelled.y)
+
+
+def _differs(file: Path, content: bytes) -> bool:
+    """Whether the file exists with other content."""
+    with suppress(OSError):  # Writing it tells what is wrong.
+        if file.is_file():
+            return file.stat().st_size != len(content) or file.read_bytes() != content
+    return False
 
 
 def _parse_choices(

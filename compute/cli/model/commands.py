@@ -6,7 +6,7 @@ Numpy and Arrow are imported where they are used, because `aios model --help` lo
 import os
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -24,7 +24,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.units import Hash
 
 if TYPE_CHECKING:
-    from compute.cli.model.saving import ChainModel, ModelRequest
+    from compute.cli.model.saving import ModelRequest
     from compute.export.manifest import ModelManifest
     from compute.export.model import TrainedModel
     from compute.features.document import FeaturesDocument
@@ -33,6 +33,11 @@ if TYPE_CHECKING:
 ModelArgument = Annotated[
     str, typer.Argument(metavar="MODEL", help="A model folder, or the id of a learning task.")
 ]
+
+NOT_CSV: Final = frozenset(
+    {".xlsx", ".xls", ".ods", ".parquet", ".json", ".jsonl", ".tsv", ".npz", ".gz", ".zip", ".zst"}
+)
+"""Endings that promise another format."""
 
 app = typer.Typer(
     help="Save trained models, and predict with them.", no_args_is_help=True, add_completion=False
@@ -59,13 +64,19 @@ class ModelFlags:
             help="Let the code of this PyTorch module run on your machine, e.g. nets.small:Net.",
         ),
     ] = None
+    trusts_features: Annotated[
+        bool,
+        typer.Option(
+            "--trust-features", help="Take --features although the chain does not confirm them."
+        ),
+    ] = False
 
     def request(self, task: Hash) -> "ModelRequest":
         from compute.cli.model.saving import ModelRequest
         from compute.features.document import read_features
 
         features = None if self.features is None else read_features(self.features)
-        return ModelRequest(task, features, frozenset(self.modules or ()))
+        return ModelRequest(task, features, frozenset(self.modules or ()), self.trusts_features)
 
     def locate(self, model: str) -> "Path | ModelRequest":
         """The folder or the task with this name. A folder goes first.
@@ -130,7 +141,6 @@ def export(
             )
         )
     _tell_model(saved.manifest, saved.features, {"folder": str(out)})
-    _doubt_features(request, saved)
 
 
 @app.command()
@@ -158,7 +168,6 @@ def show(model: ModelArgument, flags: ModelFlags) -> None:
         on_chain = ask(lambda client: find_model(client, source))
         manifest, features = on_chain.manifest, on_chain.features
         place = {"kept": ask(lambda client: describe_keeping(client, manifest.best.cid))}
-        _doubt_features(source, on_chain)
     _tell_model(manifest, features, place)
     if not current().is_json:
         print()
@@ -203,6 +212,8 @@ def predict(
         raise typer.BadParameter("with --json, name a file for the predictions with --out")
     if out is not None:
         refuse_overwriting(out, file, flags.features, *_files_of(model))
+        if out.suffix.lower() in NOT_CSV:
+            raise typer.BadParameter(f"the predictions are CSV: name the file {out.stem}.csv")
     trained = _load(flags.locate(model), frozenset(flags.modules or ()), last)
     with open_table(file, reading.options()) as loaded, open_output(out) as output:
         write_predictions(trained, loaded.table, output, kept or ())
@@ -226,18 +237,9 @@ def _load(source: "Path | ModelRequest", modules: frozenset[str], last: bool) ->
 
     async def fetch(client: "Client") -> "TrainedModel":
         on_chain = await find_model(client, source)
-        _doubt_features(source, on_chain)
         return await on_chain.fetch(client, last=last)
 
     return ask(fetch)
-
-
-def _doubt_features(request: "ModelRequest", model: "ChainModel") -> None:
-    """Other features of the same width would give wrong predictions without any error."""
-    from compute.export.manifest import names_features
-
-    if request.features and not names_features(model.proven.task.spec, model.manifest.features):
-        warn("the task's base model does not follow from these features: are they the right ones?")
 
 
 def _tell_model(

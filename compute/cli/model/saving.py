@@ -8,7 +8,7 @@ from compute.cli.learn.task_features import recall_features
 from compute.exact.parameters import read_model
 from compute.export import manifest as files
 from compute.export.families import family_of
-from compute.export.manifest import ModelManifest, check_features_fit
+from compute.export.manifest import ModelManifest, check_features_fit, names_features
 from compute.export.model import TrainedModel
 from compute.export.proofs import ProvenTask, TaskProofs, check_proofs, fetch_proofs, manifest_of
 from compute.features.document import FeaturesDocument, numbered_features
@@ -32,6 +32,8 @@ class ModelRequest:
     """Default: those with which this user has submitted the task, or else numbered columns."""
     modules: frozenset[str] = frozenset()
     """PyTorch modules whose code may run."""
+    trusts_features: bool = False
+    """Whether to take `features` that the chain does not tie to the task."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,7 +56,7 @@ class ChainModel:
 async def find_model(
     client: Client, request: ModelRequest, *, from_genesis: bool = False
 ) -> ChainModel:
-    """Raises Invalid: `unknown_task`, `model_untrained`, `features_misfit`."""
+    """Raises Invalid: `unknown_task`, `model_untrained`, `features_misfit`, `features_unproven`."""
     proofs = await fetch_proofs(client, request.task, from_genesis=from_genesis)
     proven = check_proofs(proofs, request.task)
     spec = proven.task.spec.model
@@ -64,6 +66,17 @@ async def find_model(
         or numbered_features(spec.layers[0], count_classes(spec))
     )
     check_features_fit(features, spec)
+    # Other features of the same width would give wrong predictions without any error.
+    if request.features and not (
+        request.trusts_features
+        or names_features(proven.task.spec, features.cid)
+        or features == recall_features(request.task)
+    ):
+        raise Invalid(
+            "features_unproven",
+            "the task's base model was not made from these features, so they are probably those of "
+            "another task. If the task named a base model of its own, add --trust-features",
+        )
     manifest = manifest_of(proven, features.cid, family_of(spec, request.modules).tensors())
     return ChainModel(manifest, features, proofs, proven, request.modules)
 

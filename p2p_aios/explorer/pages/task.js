@@ -2,7 +2,7 @@
 
 import { Outcomes } from "../frame/charts.js";
 import { accuracy, amount, count, loss, plural, words } from "../frame/format.js";
-import { Amount, Answer, Card, Fields, Figure, Figures, Height, Id, Page, Plain, State, Table } from "../frame/parts.js";
+import { Amount, Answer, Card, Command, Fields, Figure, Figures, Height, Id, Page, Plain, State, Table } from "../frame/parts.js";
 import { onRound, useRead } from "../frame/reading.js";
 import { to } from "../frame/router.js";
 import { html, useEffect, useState } from "../frame/view.js";
@@ -46,6 +46,12 @@ function Task({ task }) {
           <${Table} isNarrow label="Rounds" rows=${[...rounds].reverse()} columns=${COLUMNS} keyOf=${(each) => each.round} />
         <//>
       `}<//>
+      ${score && html`
+        <${Card} title="Use the model" mark=${null}>
+          <p>This saves the best and the last weights in a folder that works without a node.</p>
+          <${Command} text=${`aios model export ${task.id} -o model`} />
+        <//>
+      `}
       <${Card} title="Terms"><${Terms} task=${task} /><//>
     <//>
   `;
