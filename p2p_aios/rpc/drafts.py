@@ -12,7 +12,7 @@ import trio
 
 from p2p_aios.codec.cid import Hasher, cid_of_digest, digest_of, format_cid, hasher_of
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.storage.blobs import flush
+from p2p_aios.storage.blob_files import flush
 from p2p_aios.system.refusal import reason
 from p2p_aios.units import Cid
 

@@ -23,13 +23,21 @@ import os
 import shutil
 import threading
 from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import suppress
 from itertools import count
 from pathlib import Path
-from typing import BinaryIO, Final
+from typing import Final
 
-from p2p_aios.codec.cid import RAW, cid_of, digest_of, format_cid, hasher_of, is_cid, matches
+from p2p_aios.codec.cid import RAW, cid_of, format_cid, matches
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.storage.blob_files import (
+    disk_errors,
+    file_matches,
+    flush,
+    move_into_place,
+    quarantine,
+    scan_blobs,
+)
 from p2p_aios.storage.layout import path_of, uploads_of
 from p2p_aios.storage.pins import KEEP, Pins
 from p2p_aios.storage.retention import (
@@ -45,15 +53,12 @@ from p2p_aios.units import Cid, Height, Millis
 
 QUOTA_BYTES: Final = 16 << 30
 """Default limit for the total size of all blobs."""
-QUARANTINE_MAX: Final = 16
-"""Largest number of damaged files that are kept."""
 CHECKED_MAX: Final = 4096
 """Largest number of files that are remembered as undamaged."""
 FREE_BYTES_MIN: Final = 512 << 20
 """With less free space on the disk, archived blobs give way: the chain needs it more."""
 HEADROOM_PARTS: Final = 100
 """A full store frees 1/100 of its quota more than it must, so that this is seldom needed."""
-_READ_BYTES: Final = 1 << 20
 
 _log = logging.getLogger(__name__)
 
@@ -83,7 +88,7 @@ class BlobStore:
         self.periods = periods
         self.quota_bytes, self._blob_bytes_max = quota_bytes, blob_bytes_max
         self._lock = threading.Lock()
-        self._sizes = dict(self._scan())
+        self._sizes = dict(scan_blobs(self._blobs))
         self._bytes = sum(self._sizes.values())
         self._enter_archive([cid for cid in self._sizes if self._pins.until(cid) is None])
         self._checked: dict[Cid, tuple[int, int]] = {}
@@ -152,7 +157,7 @@ class BlobStore:
         any case. Raises as `put`.
         """
         try:
-            with _disk("take over a blob"):
+            with disk_errors("take over a blob"):
                 size = draft.stat().st_size
             self._require_size(size)
             if self._reserve(cid, size, until):
@@ -208,7 +213,7 @@ class BlobStore:
         Raises Unavailable(`storage_failed`).
         """
         try:
-            with _disk("read a blob"):
+            with disk_errors("read a blob"):
                 data = self._path(cid).read_bytes()
         except FileNotFoundError:
             self._note_absence(cid)
@@ -225,7 +230,7 @@ class BlobStore:
         Raises Unavailable(`storage_failed`).
         """
         try:
-            with _disk("read a blob"), self._path(cid).open("rb") as file:
+            with disk_errors("read a blob"), self._path(cid).open("rb") as file:
                 if self._is_whole(cid, file.fileno()):
                     file.seek(offset)
                     return file.read(bytes_max)
@@ -307,7 +312,7 @@ class BlobStore:
         """
         # Hold the lock all the time: a blob that is stored again in between must stay.
         with self._lock:
-            with _disk("see the free space"):
+            with disk_errors("see the free space"):
                 lacking = FREE_BYTES_MIN - shutil.disk_usage(self.root).free
             deleted = self._give_way(lacking, "the disk is nearly full")
             unpinned = self._pins.run_out(height)
@@ -359,7 +364,7 @@ class BlobStore:
     def _delete(self, cids: Sequence[Cid]) -> list[Cid]:
         """Delete files, but not their pins. Returns those that existed."""
         here = [cid for cid in cids if cid in self._sizes]
-        with _disk("remove a blob"):
+        with disk_errors("remove a blob"):
             for cid in cids:
                 self._path(cid).unlink(missing_ok=True)
                 self._forget(cid)
@@ -367,13 +372,6 @@ class BlobStore:
 
     def _path(self, cid: Cid) -> Path:
         return path_of(self.root, cid)
-
-    def _scan(self) -> Iterator[tuple[Cid, int]]:
-        for shard in sorted(filter(Path.is_dir, self._blobs.iterdir())):
-            for file in sorted(shard.iterdir()):
-                cid = _cid_of_name(file.name)
-                if cid is not None:
-                    yield cid, file.stat().st_size
 
     def _write(self, cid: Cid, data: bytes, *, is_synced: bool) -> None:
         draft = self._incoming / f"{next(self._writes)}-{cid.hex()}"
@@ -388,14 +386,8 @@ class BlobStore:
 
     def _place(self, cid: Cid, draft: Path, size: int, *, is_synced: bool = True) -> None:
         """Move a complete file to its final path."""
-        path = self._path(cid)
         try:
-            if not path.parent.is_dir():
-                path.parent.mkdir(exist_ok=True)
-                _sync_folder(self._blobs)
-            draft.rename(path)
-            if is_synced:
-                _sync_folder(path.parent)
+            move_into_place(draft, self._path(cid), is_synced=is_synced)
         except OSError as error:
             raise self._give_up(draft, size, error) from error
         with self._lock:
@@ -416,10 +408,7 @@ class BlobStore:
         state = (status.st_mtime_ns, status.st_size)
         if self._checked.get(cid) == state:
             return True
-        hasher = hasher_of(cid)
-        while piece := os.read(descriptor, _READ_BYTES):
-            hasher.update(piece)
-        if hasher.digest() != digest_of(cid):
+        if not file_matches(cid, descriptor):
             return False
         with self._lock:
             while len(self._checked) >= CHECKED_MAX:
@@ -442,46 +431,7 @@ class BlobStore:
     def _set_aside(self, cid: Cid) -> None:
         """Move a damaged file to quarantine. The blob is then absent and can be fetched again."""
         _log.warning("blob is damaged, moved to quarantine cid=%s", format_cid(cid))
-        path = self._path(cid)
-        with self._lock, _disk("set a damaged blob aside"):
+        with self._lock, disk_errors("set a damaged blob aside"):
             self._forget(cid)
             self.damaged_count += 1
-            kept = sorted(self._quarantine.iterdir(), key=lambda file: file.stat().st_mtime_ns)
-            for old in kept[: max(0, len(kept) + 1 - QUARANTINE_MAX)]:
-                old.unlink(missing_ok=True)
-            if path.exists():
-                path.rename(self._quarantine / path.name)
-
-
-def flush(file: BinaryIO) -> None:
-    """Sync a file to disk. Call this before `BlobStore.adopt`."""
-    file.flush()
-    os.fsync(file.fileno())
-
-
-@contextmanager
-def _disk(deed: str) -> Iterator[None]:
-    """Convert errors of the disk into Unavailable(`storage_failed`), except FileNotFoundError."""
-    try:
-        yield
-    except FileNotFoundError:
-        raise
-    except OSError as error:
-        raise Unavailable("storage_failed", f"cannot {deed}: {reason(error)}") from error
-
-
-def _cid_of_name(name: str) -> Cid | None:
-    try:
-        value = bytes.fromhex(name)
-    except ValueError:
-        return None
-    return Cid(value) if is_cid(value) else None
-
-
-def _sync_folder(folder: Path) -> None:
-    """Sync renamed and new files in `folder` to disk."""
-    descriptor = os.open(folder, os.O_RDONLY)
-    try:
-        os.fsync(descriptor)
-    finally:
-        os.close(descriptor)
+            quarantine(self._path(cid), self._quarantine)

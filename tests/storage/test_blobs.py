@@ -10,7 +10,8 @@ import pytest
 
 from p2p_aios.codec.cid import DAG_CBOR, cid_of
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
-from p2p_aios.storage.blobs import QUARANTINE_MAX, BlobStore
+from p2p_aios.storage.blob_files import QUARANTINE_MAX
+from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.storage.pins import KEEP, Pins
 from p2p_aios.units import Cid, Height
 

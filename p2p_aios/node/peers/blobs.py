@@ -21,7 +21,8 @@ from p2p_aios.node.peers.neighbours import fetch_block
 from p2p_aios.node.peers.pulling import Puller
 from p2p_aios.node.turns import KeyedLocks
 from p2p_aios.rpc.running import PULLS_MAX
-from p2p_aios.storage.blobs import BlobStore, flush
+from p2p_aios.storage.blob_files import flush
+from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.storage.columns import ColumnStore
 from p2p_aios.types.request import BLOB_BYTES_MAX
 from p2p_aios.units import Address, Cid, Height
