@@ -33,6 +33,11 @@ GROUPS = {
 """Groups of tests, by their folder and whether they are slow. Where tests run side by side, one
 worker runs all tests of a group, one after the other. Small ones start a few nodes, a browser or a
 database, and large ones start testnets or Ray clusters."""
+PATIENT = {
+    *("test_mixed_releases", "test_node_retention", "test_testnet_upgrade", "test_toy_chapter"),
+    "test_wheel",
+}
+"""Slow live tests that judge no speed, and pass on a busy machine. They run with the small ones."""
 
 NAMED_LENGTH = 60
 """Longest text or bytes that name a parametrized test by their content."""
@@ -58,6 +63,8 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def group_of(item: pytest.Item) -> str | None:
+    if item.path.stem in PATIENT:
+        return "small"
     folder = item.path.relative_to(ROOT / "tests").parts[0]
     return GROUPS.get((folder, item.get_closest_marker("slow") is not None))
 

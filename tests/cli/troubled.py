@@ -175,11 +175,20 @@ def _wait(pid: int) -> int | None:
     return None
 
 
+PRELOADED: Final = (
+    *("compute.cli.model.saving", "compute.export.predictions", "compute.features.fit"),
+    *("compute.verify.folder", "p2p_aios.tables.reader"),
+)
+"""Modules that take a second to load, and that commands import only when they run."""
+
+
 def preload() -> None:
     """Load what commands load, once and not in each fork."""
     for package in (p2p_aios.cli, p2p_aios.sdk):
         for module in iter_modules(package.__path__):
             import_module(f"{package.__name__}.{module.name}")
+    for name in PRELOADED:
+        import_module(name)
     with redirect_stdout(io.StringIO()), redirect_stderr(io.StringIO()):
         for words in (["learn", "example"], ["node", "peers"], ["testnet", "status"]):
             main(words)

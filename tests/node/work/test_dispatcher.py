@@ -258,7 +258,7 @@ async def test_a_fault_of_ours_is_no_update_withheld(tmp_path: Path) -> None:
         assert unreachable.value.code == "committee_unreachable"
         network.committee.set_committee([network.peer])
         held = await workshop.blobs.put(b"update")
-        broken = mock.patch.object(workshop.blobs.store, "pin", side_effect=DISK_FAULT)
+        broken = mock.patch.object(workshop.blobs.store, "pin_all", side_effect=DISK_FAULT)
         with broken, pytest.raises(Unavailable) as failed:
             await find(held, 100)
         assert failed.value.code == "storage_failed"
