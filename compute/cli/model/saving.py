@@ -75,7 +75,8 @@ async def find_model(
         raise Invalid(
             "features_unproven",
             "the task's base model was not made from these features, so they are probably those of "
-            "another task. If the task named a base model of its own, add --trust-features",
+            "another task. If the task has a PyTorch module or a base model of its own, add "
+            "--trust-features",
         )
     manifest = manifest_of(proven, features.cid, family_of(spec, request.modules).tensors())
     return ChainModel(manifest, features, proofs, proven, request.modules)

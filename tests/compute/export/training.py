@@ -74,7 +74,9 @@ def export(folder, spec=SPEC, modules=frozenset()):
             for number, rows in enumerate((data, data, replace(data, y=np.roll(data.y, 1)))):
                 await play_round(solo, id, number, rows)
             await make_blocks(solo, 70)
-            await save_model(client, ModelRequest(id, FEATURES, modules), folder, with_rounds=True)
+            # The base model of a module does not follow from the features.
+            request = ModelRequest(id, FEATURES, modules, trusts_features=bool(spec.module))
+            await save_model(client, request, folder, with_rounds=True)
             return await client.checkpoint()
 
     return trio.run(run)
