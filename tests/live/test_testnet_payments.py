@@ -19,6 +19,7 @@ from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, Amount
 from testnet import faults
 from testnet.folder.creation import Wish
+from testnet.health.inspection import wait_height
 from tests.live.standing_testnet import Standing, standing_testnet
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
@@ -40,12 +41,17 @@ def alice(testnet: Standing) -> KeyPair:
 
 
 async def settled_balance(testnet: Standing, payee: KeyPair) -> int:
-    """Once nothing of alice's waits anywhere."""
+    """Once nothing of alice's waits anywhere, and the node that is asked has caught up."""
+    highest = 0
     for number in range(len(testnet.plan.nodes)):
         async with testnet.client(number) as client:
             with trio.fail_after(60):
                 while await is_waiting_there(client, alice(testnet)):
                     await trio.sleep(0.1)
+            highest = max(highest, (await client.status()).height)
+    # Nothing waits at a node that has just started again, although it lacks the last blocks.
+    async with testnet.client(0) as client:
+        await wait_height(client, highest, 60)
     (paid,) = await testnet.accounts(payee.address)
     return int(paid.balance)
 
