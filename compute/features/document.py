@@ -24,6 +24,7 @@ from p2p_aios.codec.limits import Range, Size, Variants
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX
 from p2p_aios.units import Cid
 
 VERSION: Final = 1
@@ -34,7 +35,6 @@ CATEGORIES_MAX: Final = 4096
 CLASSES_MAX: Final = 1 << 16
 TEXT_BYTES_MAX: Final = 256
 """Longest name of a column, a category or a class."""
-DOCUMENT_BYTES_MAX: Final = 1 << 20
 JSON_BYTES_MAX: Final = 8 << 20
 UNPRINTABLE: Final = re.compile(r"[\x00-\x1f\x7f-\x9f\u2028-\u202e\u2066-\u2069]")
 """What would move the cursor of a terminal, or turn its text around."""

@@ -4,6 +4,7 @@ import sys
 from typing import TYPE_CHECKING
 
 from p2p_aios.ledger.compute.queries import WorkerView
+from p2p_aios.ledger.learning.seating import obstacle_of
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.learning import SubmitTask
@@ -34,9 +35,9 @@ async def warn_if_nobody(client: "Client", submitter: Address, action: Action) -
 
 def is_willing(worker: WorkerView, submitter: Address, action: SubmitTask | SubmitJob) -> bool:
     """Whether the chain may assign it to this worker."""
-    kind = JobKind.TRAIN if isinstance(action, SubmitTask) else action.kind
-    if kind not in worker.kinds:
+    if isinstance(action, SubmitTask):
+        return obstacle_of(worker, submitter, action) is None
+    if action.kind not in worker.kinds:
         return False
-    if kind is not JobKind.TRAIN or (isinstance(action, SubmitTask) and worker.submitters is None):
-        return True
-    return submitter in (worker.address, *(worker.submitters or ()))
+    is_private = action.kind is JobKind.TRAIN
+    return not is_private or submitter in (worker.address, *(worker.submitters or ()))

@@ -8,6 +8,7 @@ from typing import Any, Final, NamedTuple
 
 from p2p_aios.codec import scalars
 from p2p_aios.codec.limits import WIDE_BYTES, Range, Size
+from p2p_aios.codec.versions import member_for
 from p2p_aios.errors import Invalid
 
 Convert = Callable[[Any], Any]
@@ -108,7 +109,7 @@ def _utf8_length(text: str) -> int:
         return -1
 
 
-def enumeration(kind: type) -> Converter:
+def enumeration(kind: type, version: int | None = None) -> Converter:
     members = {int(member): member for member in kind}  # type: ignore[attr-defined]
     names = {member.name.lower(): int(member) for member in members.values()}
 
@@ -122,4 +123,5 @@ def enumeration(kind: type) -> Converter:
             raise mismatch(f"one of {sorted(names)}", value)
         return names[value]
 
-    return Converter(int, from_plain, lambda member: member.name.lower(), from_json)
+    words = {member: member_for(member, version).name.lower() for member in members.values()}
+    return Converter(int, from_plain, words.__getitem__, from_json)

@@ -147,7 +147,7 @@ def _compile(annotation: Any, dialect: Dialect) -> Converter:
             raise TypeError(f"{alias or annotation} needs a Size")
         return octets(size, alias) if annotation is bytes else text(size)
     if isinstance(annotation, type) and issubclass(annotation, int):
-        return enumeration(annotation)
+        return enumeration(annotation, dialect.version)
     if is_family(annotation):
         return _family(annotation, dialect)
     if is_dataclass(annotation):

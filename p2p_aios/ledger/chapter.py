@@ -86,6 +86,10 @@ class Rule(Generic[A]):
     for `stores`, `weight` and `priority`."""
 
 
+def keep_state(_: Environment) -> None:
+    """The `upgrade` of a version whose additions all have defaults."""
+
+
 def _do_nothing(_: Any) -> None:
     pass
 

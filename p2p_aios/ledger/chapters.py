@@ -3,9 +3,9 @@
 from typing import Final
 
 from p2p_aios.ledger.activation.chapter import ACTIVATION
-from p2p_aios.ledger.compute.chapter import COMPUTE
+from p2p_aios.ledger.compute.chapter import COMPUTE, COMPUTE_2
 from p2p_aios.ledger.datasets.chapter import PROVENANCE
-from p2p_aios.ledger.learning.chapter import LEARNING
+from p2p_aios.ledger.learning.chapter import LEARNING, LEARNING_2
 from p2p_aios.ledger.money.chapter import MONEY
 from p2p_aios.ledger.oracle.chapter import ORACLE_CHAPTER
 from p2p_aios.ledger.registry.chapter import REGISTRY
@@ -13,7 +13,18 @@ from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.ledger.scores.chapter import SCORES
 from p2p_aios.ledger.storage.chapter import STORAGE
 
-CHAPTERS: Final = (REGISTRY, ORACLE_CHAPTER, MONEY, COMPUTE, PROVENANCE, LEARNING, STORAGE, SCORES)
+CHAPTERS: Final = (
+    REGISTRY,
+    ORACLE_CHAPTER,
+    MONEY,
+    COMPUTE,
+    COMPUTE_2,
+    PROVENANCE,
+    LEARNING,
+    LEARNING_2,
+    STORAGE,
+    SCORES,
+)
 RULEBOOK: Final = Rulebook(ACTIVATION, CHAPTERS)
 FIRST_EDITIONS: Final = tuple(
     edition

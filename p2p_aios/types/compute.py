@@ -6,11 +6,13 @@ from enum import IntEnum
 from typing import Annotated, Any, Final
 
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.types.action import Action
 from p2p_aios.types.aggregation import Aggregation
 from p2p_aios.types.event import Code, Event, Payment
 from p2p_aios.types.model import ModelSpec, TrainingPlan
+from p2p_aios.types.protection import Protection
 from p2p_aios.units import Address, Amount, Cid, Hash, Height
 
 _NOTHING: Final = Amount(0)
@@ -62,6 +64,9 @@ class RegisterWorker(Action, tag=16):
     speed: Speed = 0
     """Millions of multiplications per second that the worker has measured on its machine. 0 if it
     has not measured. Nobody checks it."""
+    protection: Annotated[Protection | None, Since(2)] = None
+    """The least protection of its rows with which it trains. None: it gets seats only in tasks that
+    use nothing of version 2 of `learning` for training."""
 
 
 @dataclass(frozen=True, slots=True)

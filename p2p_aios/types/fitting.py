@@ -13,9 +13,17 @@ from p2p_aios.codec import cbor, schema
 from p2p_aios.errors import Invalid
 from p2p_aios.types.compute import JOB_FORMS, SubmitJob
 from p2p_aios.types.learning import SubmitTask
-from p2p_aios.types.model import PARAMETER_BYTES, ModelSpec, count_classes, count_parameters
+from p2p_aios.types.model import (
+    PARAMETER_BYTES,
+    ModelSpec,
+    Objective,
+    count_classes,
+    count_parameters,
+)
 
 BYTES_MAX: Final = 64 << 20
+NUMBER_SHARD: Final = 2
+"""Version of a shard whose labels are numbers: int32 with 24 fractional bits."""
 
 
 def check_task(task: SubmitTask, base: bytes, shard: bytes | None) -> None:
@@ -71,12 +79,20 @@ def check_shard(blob: bytes, model: ModelSpec) -> int:
     """
     # [version, rows, columns, features, labels]
     fault = "this is not a test shard; `aios learn shard` makes one"
-    rows, columns, _, labels = _fields(blob, 5, "shard_malformed", fault)[1:]
+    version, rows, columns, _, labels = _fields(blob, 5, "shard_malformed", fault)
     if columns != model.layers[0]:
         raise Invalid(
             "shard_misshapen",
             f"the test shard has {columns} columns, but the model needs {model.layers[0]}",
         )
+    is_regression = model.objective is Objective.REGRESSION
+    if (version == NUMBER_SHARD) != is_regression:
+        found, wanted = ("classes", "numbers") if is_regression else ("numbers", "classes")
+        raise Invalid(
+            "shard_misshapen", f"the labels of the test shard are {found}; the model needs {wanted}"
+        )
+    if is_regression:
+        return int(rows)
     highest, classes = _highest(labels), count_classes(model)
     if highest >= classes:
         raise Invalid(

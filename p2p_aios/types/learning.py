@@ -11,11 +11,14 @@ from typing import Annotated, Final
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import FIRST_SCHEMA, Since, version_of
 from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.types.action import Action
 from p2p_aios.types.aggregation import Aggregation
 from p2p_aios.types.datasets import DataUse
-from p2p_aios.types.model import ModelSpec, TrainingPlan
+from p2p_aios.types.event import Code
+from p2p_aios.types.model import ModelSpec, TrainingPlan, model_documents
+from p2p_aios.types.protection import Protection
 from p2p_aios.units import FIXED_ONE, Address, Amount, Cid, Hash
 
 TaskId = Hash
@@ -29,6 +32,19 @@ Momentum = Annotated[int, Range(0, MOMENTUM_ONE - 1)]
 only in consecutive rounds."""
 Seats = Annotated[tuple[Address, ...], Size(0, 256)]
 Amounts = Annotated[tuple[Amount, ...], Size(0, 256)]
+ModelName = Annotated[str, Size(0, 64)]
+"""Lower-case letters, digits, and `.`, `_` or `-` between them. Each account has its own names."""
+ModelNumber = Annotated[int, Range(1, 2**64 - 1)]
+"""Place of a model record among all of the chain, from 1."""
+METRIC_ONE: Final = 10**6
+
+
+@dataclass(frozen=True, slots=True)
+class NamedContributor:
+    address: Address
+    rows: Annotated[int, Range(0, 2**32)] = 0
+    """Its rows, as the submitter states them. Its updates count in proportion. 0 for all
+    contributors of a task: they count by their bonds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +84,49 @@ class SubmitTask(Action, tag=32):
     data: DataUse | None = None
     """Datasets on which the contributors train. Their terms must allow it, and their owners earn
     Pash for it."""
+    name: Annotated[ModelName, Since(2)] = ""
+    """Name of the task, and of the model that it leaves."""
+    features: Annotated[Cid | None, Since(2)] = None
+    """Document that says how tables become the inputs of the model (`compute.features`)."""
+    protection: Annotated[Protection | None, Since(2)] = None
+    """What all contributors apply. Only those who accept it get seats. None: each applies the least
+    that it accepts."""
+    contributors: Annotated[tuple[NamedContributor, ...], Size(0, 256), Since(2)] = ()
+    """Only these get seats. Empty: every worker that takes part."""
+    patience: Annotated[int, Range(0, 2**32), Since(2)] = 0
+    """The task ends when so many rounds after the best one were not better. 0: never."""
+    parent: Annotated[ModelNumber | None, Since(2)] = None
+    """The model whose best or last weights are the base."""
+
+
+@dataclass(frozen=True, slots=True)
+class CancelTask(Action, tag=41, since=2):
+    """End the sender's task, and get the rest of its escrow back.
+
+    Once updates can be public, the current round goes on to its end and pays for them.
+    """
+
+    task: TaskId
+
+
+@dataclass(frozen=True, slots=True)
+class SeatRefusal:
+    """Why a contributor does not train. It is public, so it must tell nothing about the rows."""
+
+    code: Code
+    detail: Annotated[str, Size(0, 240)]
+    """The contributor's own words. Nobody checks them."""
+    is_final: bool
+    """Whether it wants no further seat in this task."""
+
+
+@dataclass(frozen=True, slots=True)
+class DeclineSeat(Action, tag=42, since=2):
+    """Say that the sender will not commit in this round. So the round need not wait for it."""
+
+    task: TaskId
+    round: Round
+    refusal: SeatRefusal
 
 
 @dataclass(frozen=True, slots=True)
@@ -117,9 +176,20 @@ class Score:
     loss: Annotated[int, Range(0, 2**63 - 1)]
     """Sum over the rows, with 24 fractional bits."""
     correct: Annotated[int, Range(0, 2**32)]
+    """0 for a regression."""
     rows: Annotated[int, Range(0, 2**32)]
 
 
+@dataclass(frozen=True, slots=True)
+class Metric:
+    """A figure of a model on the test rows, such as `accuracy`, `auc`, `f1`, `rmse` or `r2`."""
+
+    name: Annotated[str, Size(1, 16)]
+    value: Annotated[int, Range(-(2**62), 2**62)]
+    """In units of 1 / METRIC_ONE."""
+
+
+ModelMetrics = Annotated[tuple[Metric, ...], Size(0, 8)]
 UNFIT: Final = Score(0, 0, 0)
 """Means that no model can be scored: the base model or the test shard does not fit the task's
 model, or cannot be fetched. Then the task ends. A real score has at least one row, so it is never
@@ -168,6 +238,8 @@ class RoundResult:
     """Sum of positive impacts that earns the whole budget of a round."""
     reasons: Annotated[tuple[Reason, ...], Size(0, 256)] = ()
     """One for each impact."""
+    metrics: Annotated[ModelMetrics, Since(2)] = ()
+    """Of the model after the round."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,6 +278,18 @@ class AttestRound(Action, tag=35):
     result: RoundResult
     salt: Hash
     """That of the seal. Any value if the sender has not sealed a result."""
+
+
+def task_documents(task: SubmitTask) -> tuple[Cid, ...]:
+    """Blobs that contributors and the panel need, besides models, updates and test rows."""
+    features = () if task.features is None else (task.features,)
+    return (*model_documents(task.model), *features)
+
+
+def is_plain_training(task: SubmitTask) -> bool:
+    """Whether a contributor that knows only version 1 of `learning` can train for the task."""
+    is_old = max(version_of(task.model), version_of(task.plan)) == FIRST_SCHEMA
+    return is_old and task.features is None and task.protection is None
 
 
 def refusal_code(verdict: Verdict) -> str:

@@ -6,7 +6,7 @@ from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Size
 from p2p_aios.types.event import Code, Event, Payment
-from p2p_aios.types.learning import Amounts, Round, RoundResult, Seats, TaskId
+from p2p_aios.types.learning import Amounts, Round, RoundResult, SeatRefusal, Seats, TaskId
 from p2p_aios.units import Address, Amount, Cid, Hash, Height
 
 _NOTHING: Final = Amount(0)
@@ -47,6 +47,14 @@ class UpdateCommitted(Event, tag=42):
 
     def payments(self) -> Iterable[Payment]:
         return ((self.worker, -self.bond),)
+
+
+@dataclass(frozen=True, slots=True)
+class SeatDeclined(Event, tag=50, since=2):
+    task: TaskId
+    round: Round
+    worker: Address
+    refusal: SeatRefusal
 
 
 @dataclass(frozen=True, slots=True)
@@ -167,8 +175,8 @@ class RoundVoided(Event, tag=39):
     task: TaskId
     round: Round
     code: Code
-    """`too_few_updates`, `no_quorum`, `task_displaced`, `task_unfit`, or `too_few_workers` (no
-    round was opened, and the task ends)."""
+    """`too_few_updates`, `no_quorum`, `task_displaced`, `task_cancelled`, `task_unfit`, or
+    `too_few_workers` (no round was opened, and the task ends)."""
     paid: Amount = _NOTHING
     """Paid from the budget to each contributor that had done its part."""
     contributors: Seats = ()

@@ -4,8 +4,18 @@ from dataclasses import dataclass
 from typing import Annotated
 
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
+from p2p_aios.types.activation import Version
 from p2p_aios.types.gateway import Terms, WorkAnswer, WorkRequest
-from p2p_aios.types.learning import Momentum, Round, RoundResult, SubmitTask, TaskId, Verdict
+from p2p_aios.types.learning import (
+    Momentum,
+    Round,
+    RoundResult,
+    SubmitTask,
+    TaskId,
+    Verdict,
+    task_documents,
+)
 from p2p_aios.types.model import ModelSpec, ModulePath, TrainingPlan
 from p2p_aios.types.proof import StateProof
 from p2p_aios.types.rows import EXAMINERS_MAX
@@ -19,8 +29,8 @@ UpdateCids = Annotated[tuple[Cid, ...], Size(0, 256)]
 
 @dataclass(frozen=True, slots=True)
 class TrainRound(WorkRequest, tag=32):
-    """Train from `base` on the contributor's data. Input: the base. Answer: its signed
-    CommitUpdate."""
+    """Train from `base` on the contributor's data. Inputs: those of `trained_blobs`. Answer:
+    its signed CommitUpdate, or its DeclineSeat."""
 
     worker: Address
     terms: Terms
@@ -33,6 +43,14 @@ class TrainRound(WorkRequest, tag=32):
     momentum: Momentum = 0
     proof: StateProof | None = None
     """Proof of the round's record. Without it, the contributor has to ask a node for one."""
+    specification: Annotated[SubmitTask | None, Since(2)] = None
+    """The whole task. None if it `is_plain_training`, which contributors of every release do."""
+
+
+def trained_blobs(request: TrainRound) -> tuple[Cid, ...]:
+    """The base, and then the documents of the task."""
+    task = request.specification
+    return (request.base, *(() if task is None else task_documents(task)))
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,6 +139,8 @@ class JudgeRound(WorkRequest, tag=34):
     """None before the first settled round."""
     modules: ModulePaths = ()
     """PyTorch modules that the operator of the node allows."""
+    version: Annotated[Version, Since(2)] = 1
+    """The version of the chapter `learning` whose rules the task follows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,4 +155,4 @@ def judged_blobs(request: JudgeRound) -> tuple[Cid, ...]:
     earlier = request.earlier
     known = () if earlier is None else (*earlier.models, *earlier.updates)
     named = (request.base, *request.shards, request.best, *request.updates, *known)
-    return tuple(dict.fromkeys(named))
+    return tuple(dict.fromkeys((*named, *task_documents(request.task))))

@@ -10,8 +10,10 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.types.action import Action
 from p2p_aios.types.event import Code, Event, Payment
+from p2p_aios.types.model import Objective
 from p2p_aios.units import Address, Amount, Cid, Hash
 
 OfferId = Hash
@@ -32,7 +34,10 @@ class RowShape:
     """Rows of each slice."""
     columns: Annotated[int, Range(1, 1 << 20)]
     classes: Annotated[int, Range(2, 1 << 20)]
-    """Labels are below this number."""
+    """Labels are below this number. It means nothing for a regression."""
+    objective: Annotated[Objective, Since(2)] = Objective.CLASSIFICATION
+    features: Annotated[Cid | None, Since(2)] = None
+    """The features document with which the rows were made. A task must name the same one."""
 
 
 @dataclass(frozen=True, slots=True)

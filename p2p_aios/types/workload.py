@@ -9,7 +9,7 @@ from typing import Final
 from p2p_aios.errors import Invalid
 from p2p_aios.types.aggregation import Aggregation, Preparation
 from p2p_aios.types.learning import SubmitTask
-from p2p_aios.types.model import PARAMETER_BYTES, ModelKind, ModelSpec, count_parameters
+from p2p_aios.types.model import PARAMETER_BYTES, ModelSpec, count_parameters, is_exact, is_opaque
 
 EVALUATION_WORK_MAX: Final = 1 << 34
 """Largest number of steps in one evaluation. They take about half a minute."""
@@ -40,7 +40,9 @@ evaluation."""
 
 def evaluation_work(model: ModelSpec, rows: int) -> int:
     """Work to evaluate a model on this number of rows, in multiplications."""
-    if model.kind is ModelKind.TORCH:
+    if model.recipe is not None:
+        return rows * model.recipe.row_work
+    if is_opaque(model):
         return rows * _MODULE_WORK * model.size
     return rows * (count_parameters(model) + _ACTIVATION_WORK * sum(model.layers[1:]))
 
@@ -76,10 +78,10 @@ def valuation_work(model: ModelSpec, rows: int, updates: int) -> int:
 def is_screened(aggregation: Aggregation, model: ModelSpec) -> bool:
     """Whether harmful updates are left out.
 
-    The scores of PyTorch modules differ between machines. If they decided which updates count, the
+    If scores that differ between machines decided which updates count, the
     members of a panel could get different models.
     """
-    return Preparation.SCREENING in aggregation.preparations and model.kind is not ModelKind.TORCH
+    return Preparation.SCREENING in aggregation.preparations and is_exact(model)
 
 
 def screening_choices(model: ModelSpec, updates: int) -> int:

@@ -8,7 +8,7 @@ from p2p_aios.cli.willing import is_willing
 from p2p_aios.codec import cbor
 from p2p_aios.ledger.compute.queries import view_worker
 from p2p_aios.ledger.compute.records import Worker
-from p2p_aios.ledger.compute.workers import takes_part, trains_for
+from p2p_aios.ledger.compute.workers import trains_for
 from p2p_aios.types.compute import JobKind, SubmitJob, Submitters
 from p2p_aios.units import Amount
 from tests.ledger.world import ALICE, BOB, VALIDATORS, WORKER_BOND, WORKERS, cid, make_task
@@ -24,6 +24,8 @@ def test_the_warning_goes_by_the_ledgers_rule(served: Submitters) -> None:
     )
     view = view_worker(worker)
     for submitter in OTHERS:
-        assert is_willing(view, submitter, make_task()) == takes_part(worker, submitter)
+        assert is_willing(view, submitter, make_task()) == (
+            served is None or submitter in trains_for(worker)
+        )
         assert is_willing(view, submitter, TRAIN) == (submitter in trains_for(worker))
         assert not is_willing(view, submitter, replace(TRAIN, kind=JobKind.EVALUATE))

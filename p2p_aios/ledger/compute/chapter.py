@@ -1,10 +1,11 @@
 """Workers that offer computing power, and single jobs for them (DESIGN §9, "Jobs")."""
 
+from dataclasses import replace
 from typing import Final
 
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger import weights
-from p2p_aios.ledger.chapter import Chapter, Rule, Situation
+from p2p_aios.ledger.chapter import Chapter, Rule, Situation, keep_state
 from p2p_aios.ledger.compute.assignment import advance_jobs
 from p2p_aios.ledger.compute.audits import (
     AUDIT_INDEX,
@@ -200,3 +201,5 @@ COMPUTE: Final = Chapter(
     adjusts_genesis=True,
     queries=QUERIES,
 )
+COMPUTE_2: Final = replace(COMPUTE, version=2, schema=2, upgrade=keep_state)
+"""A worker can state the least protection that it accepts."""

@@ -4,6 +4,7 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.records import (
     JOB_INDEX,
@@ -19,6 +20,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
 from p2p_aios.types.compute import JobId, JobKind, JobReceipt, SubmitJob, Submitters
 from p2p_aios.types.event import Code
+from p2p_aios.types.protection import Protection
 from p2p_aios.types.views import LISTING_MAX, PAGE_MAX, Natural
 from p2p_aios.units import Address, Amount, Height
 
@@ -43,6 +45,8 @@ class WorkerView:
     missed: Natural = 0
     """How many jobs of the chain in a row it has not delivered. Each halves its chance to be drawn
     for other jobs."""
+    protection: Annotated[Protection | None, Since(2)] = None
+    """The least protection of its rows with which it trains. Null if it has not said."""
 
 
 Workers = Annotated[tuple[WorkerView, ...], Size(0, LISTING_MAX)]
@@ -123,6 +127,7 @@ def view_worker(worker: Worker) -> WorkerView:
         submitters=worker.submitters,
         speed=worker.speed,
         missed=worker.missed,
+        protection=worker.protection,
     )
 
 

@@ -5,12 +5,14 @@ from enum import IntEnum
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.ledger.marks import Marks
 from p2p_aios.ledger.schedule import Due, without_due
 from p2p_aios.ledger.table import Count, table
 from p2p_aios.ledger.turns import LastTurn
 from p2p_aios.types.compute import JobId, JobKind, JobReceipt, Speed, SubmitJob, Submitters
 from p2p_aios.types.event import Code
+from p2p_aios.types.protection import Protection
 from p2p_aios.units import Address, Amount, Height
 
 WORKERS_MAX: Final = 1024
@@ -47,6 +49,8 @@ class Worker:
     """Its own statement of its speed, from `RegisterWorker`."""
     missed: Count = 0
     """How many standing jobs in a row it has not delivered."""
+    protection: Annotated[Protection | None, Since(2)] = None
+    """The least that it accepts, from `RegisterWorker`."""
 
     @property
     def chance(self) -> int:

@@ -33,6 +33,7 @@ from p2p_aios.types.compute import (
     WorkerRegistered,
     WorkerRetired,
 )
+from p2p_aios.types.protection import check_protection
 from p2p_aios.units import Address, Amount, format_amount
 
 
@@ -42,13 +43,6 @@ def registered_workers(state: State) -> tuple[Worker, ...]:
     return tuple(state.require(WORKERS, place.address) for place in places)
 
 
-def takes_part(worker: Worker, submitter: Address) -> bool:
-    """Whether the worker takes part in learning tasks of `submitter` with its data."""
-    served = worker.submitters
-    is_served = served is None or submitter == worker.address or submitter in served
-    return is_served and JobKind.TRAIN in worker.kinds
-
-
 def trains_for(worker: Worker) -> tuple[Address, ...]:
     """Accounts whose TRAIN jobs the worker accepts."""
     return (worker.address, *(worker.submitters or ()))
@@ -56,7 +50,8 @@ def trains_for(worker: Worker) -> tuple[Address, ...]:
 
 def check_offer(state: State, params: Params, sender: Address, action: RegisterWorker) -> None:
     """Raises Invalid: `kinds_malformed`, `submitters_malformed`, `bond_too_low`,
-    `bond_in_use`, `unknown_validator`, `too_many_workers`."""
+    `bond_in_use`, `unknown_validator`, `too_many_workers`, `protection_malformed`."""
+    check_protection(action.protection)
     if list(action.kinds) != sorted(set(action.kinds)):
         raise Invalid("kinds_malformed", "list each job kind once, in ascending order")
     submitters = action.submitters or ()
@@ -109,6 +104,7 @@ def register_worker(env: Environment, sender: Address, action: RegisterWorker) -
         audits=0 if known is None else known.audits,
         speed=action.speed,
         missed=take_marks(state, MISSED_BEFORE, sender) if known is None else known.missed,
+        protection=action.protection,
     )
     state.put(WORKERS, sender, worker)
     hire(state)

@@ -10,13 +10,13 @@ not run it say that the model is UNFIT. If they have more than 2/3 of the weight
 """
 
 from collections.abc import Mapping, Sequence
-from itertools import accumulate
+from itertools import accumulate, repeat
 from typing import Final
 
 from p2p_aios.codec import schema
 from p2p_aios.ledger.learning.records import PanelMember
-from p2p_aios.types.learning import UNFIT, RoundResult
-from p2p_aios.types.model import ModelKind, ModelSpec
+from p2p_aios.types.learning import METRIC_ONE, UNFIT, Metric, RoundResult
+from p2p_aios.types.model import ModelSpec, is_exact, is_opaque
 from p2p_aios.units import Address
 
 LOSS_TOLERANCE: Final = 1 << (24 - 16)
@@ -29,7 +29,7 @@ CORRECT_TOLERANCE: Final = 100
 
 def agree(model: ModelSpec, result: RoundResult, other: RoundResult) -> bool:
     """Whether these results can both be right."""
-    if result == other or model.kind is not ModelKind.TORCH:
+    if result == other or is_exact(model):
         return result == other
     a, b = result.score, other.score
     if (result.aggregate, a.rows) != (other.aggregate, b.rows) or UNFIT in (a, b):
@@ -41,12 +41,21 @@ def agree(model: ModelSpec, result: RoundResult, other: RoundResult) -> bool:
         abs(a.loss - b.loss) <= LOSS_TOLERANCE * a.rows
         and abs(a.correct - b.correct) <= -(-a.rows // CORRECT_TOLERANCE)
         and all(abs(x - y) <= IMPACT_TOLERANCE for x, y in impacts)
+        and len(result.metrics) == len(other.metrics)
+        and all(map(_is_near, result.metrics, other.metrics, repeat(a.rows)))
     )
+
+
+def _is_near(metric: Metric, other: Metric, rows: int) -> bool:
+    """A metric may differ as much as the accuracy may, or by this share of a value above 1."""
+    scale = max(METRIC_ONE, abs(metric.value), abs(other.value))
+    allowed = scale * -(-rows // CORRECT_TOLERANCE) // max(1, rows)
+    return metric.name == other.name and abs(metric.value - other.value) <= allowed
 
 
 def is_wrong(model: ModelSpec, result: RoundResult, settled: RoundResult) -> bool:
     """Whether a member deserves a remark for its result. Nobody has to run a PyTorch module."""
-    if model.kind is ModelKind.TORCH and UNFIT in (result.score, settled.score):
+    if is_opaque(model) and UNFIT in (result.score, settled.score):
         return False
     return not agree(model, result, settled)
 

@@ -117,6 +117,8 @@ def _settle(
     advanced = replace(paid_task, score=result.score, settled=task.round)
     if task.best_score is None or _is_better(result.score, task.best_score):
         advanced = replace(advanced, best=result.aggregate, best_score=result.score)
+        if task.version > 1:
+            advanced = replace(advanced, best_round=task.round, best_metrics=result.metrics)
     end_round(env, advanced, result.aggregate)
 
 

@@ -1,17 +1,33 @@
 """Learning tasks: many contributors train one model in rounds (paper §4; DESIGN §9)."""
 
+from dataclasses import replace
 from typing import Final
 
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger import weights
-from p2p_aios.ledger.chapter import Chapter, Rule, Situation
+from p2p_aios.ledger.chapter import Chapter, Rule, Situation, keep_state
 from p2p_aios.ledger.compute.records import WORKERS
 from p2p_aios.ledger.datasets.registration import check_use
 from p2p_aios.ledger.environment import epoch_of
 from p2p_aios.ledger.learning.attestation import attest_round, check_attestation
+from p2p_aios.ledger.learning.cancelling import (
+    cancel_task,
+    check_cancel,
+    check_decline,
+    decline_seat,
+)
 from p2p_aios.ledger.learning.deadlines import advance_tasks
 from p2p_aios.ledger.learning.debts import DEBTS
 from p2p_aios.ledger.learning.inspection import check_inspection, inspect_updates
+from p2p_aios.ledger.learning.models import (
+    MODEL_BYTES,
+    MODEL_NAMES,
+    MODEL_QUERIES,
+    MODELS,
+    check_import,
+    check_parent,
+    import_model,
+)
 from p2p_aios.ledger.learning.pricing import task_escrow
 from p2p_aios.ledger.learning.queries import QUERIES
 from p2p_aios.ledger.learning.records import (
@@ -49,7 +65,9 @@ from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
 from p2p_aios.types.learning import (
     AttestRound,
+    CancelTask,
     CommitUpdate,
+    DeclineSeat,
     InspectUpdates,
     RevealUpdate,
     SealResult,
@@ -65,12 +83,14 @@ from p2p_aios.types.learning_events import (
     RoundSettled,
     RoundVoided,
     SealOpened,
+    SeatDeclined,
     TaskFinished,
     TaskOpened,
     UpdateCommitted,
     UpdateMissed,
     UpdateRefused,
 )
+from p2p_aios.types.model_records import ImportModel, ModelRecorded
 from p2p_aios.types.rows import (
     OfferRows,
     RevealRows,
@@ -90,10 +110,18 @@ ROW_OFFER_BYTES: Final = 256
 """Most bytes that an offer of test rows adds to the state."""
 SEAT_BYTES: Final = 128
 """Bytes that each seat adds. The senders of commits, reveals and attestations pay for those."""
-RoundStep = CommitUpdate | RevealUpdate | RevealRows | InspectUpdates | SealResult | AttestRound
+RoundStep = (
+    CommitUpdate
+    | DeclineSeat
+    | RevealUpdate
+    | RevealRows
+    | InspectUpdates
+    | SealResult
+    | AttestRound
+)
 
 
-def task_version(state: State, action: RoundStep) -> int | None:
+def task_version(state: State, action: RoundStep | CancelTask) -> int | None:
     """The version of this chapter under which the action's task began."""
     task = state.get(TASKS, action.task)
     return None if task is None else task.version
@@ -111,6 +139,7 @@ def _stored_bytes(_: Params, task: SubmitTask) -> int:
 
 def _check_task(here: Situation, sender: Address, task: SubmitTask) -> None:
     check_task(here.params, task)
+    check_parent(here.state, task)
     check_examiners(here.state, task)
     if task.data is not None:
         epoch = epoch_of(here.state.require(CHAIN).height + 1, here.params)
@@ -133,6 +162,17 @@ def _check_rows(here: Situation, sender: Address, action: RevealRows) -> None:
 def _check_commit(here: Situation, sender: Address, action: CommitUpdate) -> None:
     _require_reached(here.state, sender, action, RoundPhase.COMMIT)
     check_commit(here.state, sender, action)
+
+
+def _check_decline(here: Situation, sender: Address, action: DeclineSeat) -> None:
+    _require_reached(here.state, sender, action, RoundPhase.COMMIT)
+    check_decline(here.state, sender, action)
+
+
+def _check_cancel(here: Situation, sender: Address, action: CancelTask) -> None:
+    if here.state.get(TASKS, action.task) is None:
+        raise Unavailable("unknown_task", "the task does not exist at this height", Trait.EARLY)
+    check_cancel(here.state, sender, action)
 
 
 def _check_reveal(here: Situation, sender: Address, action: RevealUpdate) -> None:
@@ -300,3 +340,42 @@ LEARNING: Final = Chapter(
     adjusts_genesis=True,
     queries=QUERIES,
 )
+LEARNING_2: Final = replace(
+    LEARNING,
+    version=2,
+    schema=2,
+    rules=(
+        *LEARNING.rules,
+        Rule(
+            CancelTask,
+            cancel_task,
+            began=task_version,
+            check=_check_cancel,
+            weight=weights.always(TASK_WEIGHT),
+        ),
+        Rule(
+            DeclineSeat,
+            decline_seat,
+            began=task_version,
+            check=_check_decline,
+            priority=32,
+            weight=weights.always(weights.LARGE_RECORD),
+        ),
+        Rule(
+            ImportModel,
+            import_model,
+            check=lambda _, __, action: check_import(action),
+            stores=lambda _, __: MODEL_BYTES,
+            weight=weights.always(weights.LARGE_RECORD),
+        ),
+    ),
+    events=(*LEARNING.events, SeatDeclined, ModelRecorded),
+    tables=(*LEARNING.tables, MODELS, MODEL_NAMES),
+    queries=(*QUERIES, *MODEL_QUERIES),
+    upgrade=keep_state,
+)
+"""Features, recipes, regression, protection, named contributors, early ends and model records.
+
+Where a rule differs between the versions, it looks at `LearningTask.version`. A task pays for its
+model record with `TASK_WEIGHT`, which is far more than the record's bytes.
+"""

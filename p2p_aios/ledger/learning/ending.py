@@ -80,7 +80,7 @@ def end_unfit(env: Environment, task: LearningTask, learning_round: LearningRoun
     The rest of the escrow is returned.
     """
     workers = tuple(seat.worker for seat in learning_round.accepted)
-    finish_task(env, close_paid(env, task, learning_round, workers, Cause.UNFIT))
+    finish_task(env, close_paid(env, task, learning_round, workers, Cause.UNFIT), Cause.UNFIT.value)
 
 
 def close_paid(

@@ -42,12 +42,15 @@ class Cause(StrEnum):
     """The panel agreed that no model of this task can be scored."""
     DISPLACED = "task_displaced"
     """Another task has taken the place of this one."""
+    CANCELLED = "task_cancelled"
+    """The submitter has cancelled the task, before any update could be public."""
 
 
 TRANSITIONS: Final = {
     (RoundPhase.COMMIT, Cause.COMMITTED): RoundPhase.REVEAL,
     (RoundPhase.COMMIT, Cause.TOO_FEW): RoundPhase.VOIDED,
     (RoundPhase.COMMIT, Cause.DISPLACED): RoundPhase.VOIDED,
+    (RoundPhase.COMMIT, Cause.CANCELLED): RoundPhase.VOIDED,
     (RoundPhase.REVEAL, Cause.REVEALED): RoundPhase.INSPECT,
     (RoundPhase.REVEAL, Cause.TOO_FEW): RoundPhase.VOIDED,
     (RoundPhase.REVEAL, Cause.DISPLACED): RoundPhase.VOIDED,

@@ -27,7 +27,17 @@ from p2p_aios.ledger.table import Count
 from p2p_aios.params import Params
 from p2p_aios.types.activation import Version
 from p2p_aios.types.event import Code
-from p2p_aios.types.learning import Impact, Round, Score, SubmitTask, TaskId, Verdict
+from p2p_aios.types.learning import (
+    Impact,
+    ModelMetrics,
+    ModelNumber,
+    Round,
+    Score,
+    SeatRefusal,
+    SubmitTask,
+    TaskId,
+    Verdict,
+)
 from p2p_aios.types.rows import EXAMINERS_MAX, OfferId
 from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.types.vote import SEATS_MAX
@@ -53,6 +63,13 @@ class TaskView:
     """Coins in escrow: the rest of the budget, and the price of the remaining rounds."""
     version: Annotated[Version, Since(2)] = 1
     """The version of the chapter `learning` whose rules the task follows."""
+    best_round: Annotated[Round | None, Since(2)] = None
+    """The round with the lowest loss so far. This and the next fields are empty under version 1."""
+    best_metrics: Annotated[ModelMetrics, Since(2)] = ()
+    ending: Annotated[Code | None, Since(2)] = None
+    """Why it ends before its last round, such as `stopped_early` or `task_cancelled`."""
+    record: Annotated[ModelNumber | None, Since(2)] = None
+    """The model that it has left."""
 
 
 Tasks = Annotated[tuple[TaskView, ...], Size(0, PAGE_MAX)]
@@ -62,7 +79,8 @@ Tasks = Annotated[tuple[TaskView, ...], Size(0, PAGE_MAX)]
 class SeatView:
     worker: Address
     weight: Amount
-    """The bond of the worker when it was drawn. Its update counts in proportion."""
+    """The bond of the worker when it was drawn. Its update counts in proportion. If the task
+    states rows: one coin for each row."""
     has_committed: bool
     update: Cid | None
     """None until the update is revealed."""
@@ -78,6 +96,8 @@ class SeatView:
     reason: Code | None
     """Why it was paid, or not: a code (`ledger.learning.reasons`). None until it is decided."""
     bond: BondState
+    refusal: Annotated[SeatRefusal | None, Since(2)] = None
+    """Why the contributor has declined the seat."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -121,6 +141,8 @@ class RoundView:
     opened: Height
     closed: Height | None
     """Height of the block that settled or voided it."""
+    metrics: Annotated[ModelMetrics, Since(2)] = ()
+    """Of the aggregate."""
 
 
 Rounds = Annotated[tuple[RoundView, ...], Size(0, PAGE_MAX)]
@@ -228,6 +250,7 @@ def view_round(round_: LearningRound) -> RoundView:
         code=round_.code,
         opened=round_.opened,
         closed=round_.deadline if is_closed else None,
+        metrics=() if settled is None else settled.metrics,
     )
 
 
@@ -246,6 +269,7 @@ def _view_seat(round_: LearningRound, seat: RoundSeat) -> SeatView:
         debt=seat.debt,
         reason=reason_of_seat(round_, seat),
         bond=bond_state(round_, seat),
+        refusal=seat.refusal,
     )
 
 
@@ -262,6 +286,10 @@ def _view_task(state: State, task: LearningTask) -> TaskView:
         score=task.score,
         remaining=task.escrow,
         version=task.version,
+        best_round=task.best_round,
+        best_metrics=task.best_metrics,
+        ending=task.ending,
+        record=task.record,
     )
 
 

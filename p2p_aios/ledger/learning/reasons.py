@@ -21,6 +21,8 @@ def reason_of_seat(round_: LearningRound, seat: RoundSeat) -> str | None:
 
     If a round was voided, its code is the reason for all who did their part.
     """
+    if seat.refusal is not None:
+        return "seat_declined"
     if seat.commitment is None:
         return None if round_.phase is RoundPhase.COMMIT else "update_uncommitted"
     if seat.update is None and round_.had_room is not None:

@@ -1,7 +1,7 @@
 """The records of learning tasks and rounds."""
 
 from dataclasses import dataclass, replace
-from enum import IntEnum
+from enum import IntEnum, StrEnum
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
@@ -10,7 +10,18 @@ from p2p_aios.ledger.schedule import Due
 from p2p_aios.ledger.table import Count, table
 from p2p_aios.types.activation import Version
 from p2p_aios.types.event import Code
-from p2p_aios.types.learning import Round, RoundResult, Score, SubmitTask, TaskId, Verdict
+from p2p_aios.types.learning import (
+    ModelMetrics,
+    ModelNumber,
+    Round,
+    RoundResult,
+    Score,
+    SeatRefusal,
+    Seats,
+    SubmitTask,
+    TaskId,
+    Verdict,
+)
 from p2p_aios.types.rows import EXAMINERS_MAX, OfferId, OfferRows
 from p2p_aios.types.vote import SEATS_MAX
 from p2p_aios.units import Address, Amount, Cid, Epoch, Hash, Height
@@ -22,6 +33,14 @@ RETURNED_MAX: Final = 64
 """Largest number of ranges of free slices in an offer. The smallest ones are forgotten first."""
 TASKS_RECENT_MAX: Final = 64
 """Largest number of finished tasks in the result of `list_tasks`."""
+
+
+class Ending(StrEnum):
+    """Why a task ends before its last round."""
+
+    CANCELLED = "task_cancelled"
+    STOPPED_EARLY = "stopped_early"
+    NO_WORKERS = "too_few_workers"
 
 
 class TaskStatus(IntEnum):
@@ -116,6 +135,15 @@ class LearningTask:
     """Secret test rows that are reserved for the task. Empty if its test rows are public."""
     version: Annotated[Version, Since(2)] = 1
     """The version of this chapter under which it was submitted. It keeps these rules to its end."""
+    best_round: Annotated[Round | None, Since(2)] = None
+    """The round that gave `best`. This and the next fields stay empty under version 1."""
+    best_metrics: Annotated[ModelMetrics, Since(2)] = ()
+    declined: Annotated[Seats, Since(2)] = ()
+    """Workers that want no further seat. The earliest are forgotten first."""
+    ending: Annotated[Code | None, Since(2)] = None
+    """Why it ends before its last round: an `Ending`, or the code of the round that ended it."""
+    record: Annotated[ModelNumber | None, Since(2)] = None
+    """The model that it has left."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -146,7 +174,7 @@ class RoundSeat:
     worker: Address
     weight: Amount
     """The bond of the worker when it was drawn. Its update counts in proportion. So nobody gains by
-    dividing a bond among several identities."""
+    dividing a bond among several identities. If the task states rows: one coin for each row."""
     commitment: Hash | None
     update: Cid | None
     """None until the update is revealed."""
@@ -157,6 +185,13 @@ class RoundSeat:
     debt: Count = 0
     """Harm that its contributor had to make good when the round was settled (`debts`), in units of
     1 / 2^32 of the budget of a round."""
+    refusal: Annotated[SeatRefusal | None, Since(2)] = None
+    """Set if the contributor has declined the seat."""
+
+    @property
+    def is_awaited(self) -> bool:
+        """Whether its contributor has neither committed nor declined."""
+        return self.commitment is None and self.refusal is None
 
 
 @dataclass(frozen=True, slots=True)

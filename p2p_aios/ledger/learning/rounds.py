@@ -29,7 +29,7 @@ from p2p_aios.ledger.learning.rows import check_reveal_rows, refuse_rows
 from p2p_aios.ledger.money.accounts import debit
 from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.ledger.state import State
-from p2p_aios.types.learning import CommitUpdate, RevealUpdate, update_commitment
+from p2p_aios.types.learning import CommitUpdate, DeclineSeat, RevealUpdate, update_commitment
 from p2p_aios.types.learning_events import (
     InspectOpened,
     RevealedUpdate,
@@ -41,11 +41,11 @@ from p2p_aios.types.rows import RevealRows
 from p2p_aios.units import Address, Amount, Hash, Height
 
 
-def check_commit(state: State, sender: Address, action: CommitUpdate) -> int:
-    """Check a commit. Returns the index of the sender's seat.
+def check_commit(state: State, sender: Address, action: CommitUpdate | DeclineSeat) -> int:
+    """Check that the seat has not answered yet. Returns the index of the sender's seat.
 
     Raises Invalid: `unknown_task`, `unknown_round`, `round_not_committing`, `not_seated`,
-    `already_committed`.
+    `already_committed`, `already_declined`.
     """
     _, learning_round = find_round(state, action.task, action.round)
     if learning_round.phase is not RoundPhase.COMMIT:
@@ -53,6 +53,8 @@ def check_commit(state: State, sender: Address, action: CommitUpdate) -> int:
     place = _place(learning_round, sender)
     if learning_round.seats[place].commitment is not None:
         raise Invalid("already_committed", "the sender has already committed an update")
+    if learning_round.seats[place].refusal is not None:
+        raise Invalid("already_declined", "the sender has declined its seat in this round")
     return place
 
 
@@ -68,14 +70,19 @@ def commit_update(env: Environment, sender: Address, action: CommitUpdate) -> No
     seat = replace(learning_round.seats[place], commitment=action.commitment)
     committed = replace(
         learning_round,
-        seats=_with_seat(learning_round, place, seat),
+        seats=with_seat(learning_round, place, seat),
         bonds=Amount(learning_round.bonds + task.spec.bond),
     )
     env.events.append(UpdateCommitted(task.id, task.round, sender, task.spec.bond))
-    if all(seat.commitment is not None for seat in committed.seats):
-        close_commit(env, task, committed)
+    advance_commit(env, task, committed)
+
+
+def advance_commit(env: Environment, task: LearningTask, learning_round: LearningRound) -> None:
+    """End COMMIT if every seat has answered."""
+    if any(seat.is_awaited for seat in learning_round.seats):
+        put_round(env.state, learning_round)
     else:
-        put_round(state, committed)
+        close_commit(env, task, learning_round)
 
 
 def check_reveal(state: State, chain_id: Hash, sender: Address, action: RevealUpdate) -> int:
@@ -118,7 +125,7 @@ def reveal_update(env: Environment, sender: Address, action: RevealUpdate) -> No
     place = check_reveal(state, env.context.chain_id, sender, action)
     task, learning_round = find_round(state, action.task, action.round)
     seat = replace(learning_round.seats[place], update=action.update)
-    revealed = replace(learning_round, seats=_with_seat(learning_round, place, seat))
+    revealed = replace(learning_round, seats=with_seat(learning_round, place, seat))
     _advance_reveal(env, task, revealed)
 
 
@@ -233,6 +240,6 @@ def _place(learning_round: LearningRound, worker: Address) -> int:
     raise Invalid("not_seated", "the sender was not drawn for this round")
 
 
-def _with_seat(learning_round: LearningRound, place: int, seat: RoundSeat) -> tuple[RoundSeat, ...]:
+def with_seat(learning_round: LearningRound, place: int, seat: RoundSeat) -> tuple[RoundSeat, ...]:
     seats = learning_round.seats
     return (*seats[:place], seat, *seats[place + 1 :])

@@ -95,8 +95,14 @@ def check_examiners(state: State, spec: SubmitTask) -> tuple[RowOffer, ...]:
     inputs, classes = spec.model.layers[0], count_classes(spec.model)
     for offer in found:
         shape = offer.terms.shape
-        if shape.columns != inputs or shape.classes > classes:
+        if (
+            shape.columns != inputs
+            or shape.objective != spec.model.objective
+            or 0 < classes < shape.classes
+        ):
             raise Invalid("rows_misfit", "the test rows do not fit the model of the task")
+        if shape.features != spec.features:
+            raise Invalid("rows_misfit", "the test rows were not made with the task's features")
         if find_slices(offer, spec.rounds) is None:
             raise Invalid("rows_too_few", "an offer has fewer unused slices than the task rounds")
         if offer.bond < spec.bond:

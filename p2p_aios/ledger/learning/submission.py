@@ -7,6 +7,7 @@ from p2p_aios.ledger.activation.records import active_version
 from p2p_aios.ledger.datasets.registration import check_use, count_use
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.learning.ending import find_round, void_round
+from p2p_aios.ledger.learning.models import check_parent
 from p2p_aios.ledger.learning.phases import Cause
 from p2p_aios.ledger.learning.pricing import round_price, task_escrow
 from p2p_aios.ledger.learning.records import (
@@ -28,11 +29,12 @@ from p2p_aios.units import Address, Amount, Height, format_amount
 def submit_task(env: Environment, sender: Address, spec: SubmitTask) -> None:
     """Lock the budget and the price of all rounds. The first round can open in the next block.
 
-    Raises Invalid: as `check_task`, `check_examiners` and `check_use`, `too_many_tasks`,
-    `funds_insufficient`.
+    Raises Invalid: as `check_task`, `check_parent`, `check_examiners` and `check_use`,
+    `too_many_tasks`, `funds_insufficient`.
     """
     state, height, id = env.state, env.context.height, env.transaction
     check_task(env.context.params, spec)
+    check_parent(state, spec)
     if spec.data is not None:
         check_use(state, sender, env.context.epoch, spec.data)
         count_use(state, spec.data)
@@ -85,4 +87,4 @@ def _make_room(env: Environment, escrow: Amount) -> None:
         void_round(env, *find_round(env.state, task.id, task.round), Cause.DISPLACED)
         task = env.state.require(TASKS, least.id)
     if task.status is not TaskStatus.FINISHED:
-        finish_task(env, task)
+        finish_task(env, task, Cause.DISPLACED.value)

@@ -12,16 +12,18 @@ from typing import Final
 from p2p_aios.codec.cid import is_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.records import Worker
-from p2p_aios.ledger.compute.workers import change_duties, takes_part
+from p2p_aios.ledger.compute.workers import change_duties
 from p2p_aios.ledger.draw import draw_seed, draw_weighted
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.learning.debts import DEBTS
+from p2p_aios.ledger.learning.models import record_task
 from p2p_aios.ledger.learning.pricing import task_bond_min
 from p2p_aios.ledger.learning.records import (
     ROUNDS,
     TASK_INDEX,
     TASKS,
     TASKS_RECENT_MAX,
+    Ending,
     LearningRound,
     LearningTask,
     RoundPhase,
@@ -31,6 +33,7 @@ from p2p_aios.ledger.learning.records import (
     round_key,
 )
 from p2p_aios.ledger.learning.rows import examined_by, release_rows, row_seats
+from p2p_aios.ledger.learning.seating import check_contributors, obstacle_of, seat_weight
 from p2p_aios.ledger.money.accounts import credit
 from p2p_aios.ledger.money.supply import add
 from p2p_aios.ledger.registry.records import CHAIN
@@ -40,7 +43,9 @@ from p2p_aios.params import Params
 from p2p_aios.types.aggregation import check_aggregation
 from p2p_aios.types.learning import SubmitTask, TaskId
 from p2p_aios.types.learning_events import RoundOpened, RoundVoided, TaskFinished
-from p2p_aios.types.model import PARAMETER_BYTES, check_model, count_parameters
+from p2p_aios.types.model import PARAMETER_BYTES, check_model, check_plan, count_parameters
+from p2p_aios.types.model_records import check_name
+from p2p_aios.types.protection import check_protection
 from p2p_aios.types.workload import check_workload
 from p2p_aios.units import Amount, Cid, Height, format_amount
 
@@ -53,7 +58,9 @@ WAIT_BLOCKS_MAX: Final = 240
 def check_task(params: Params, task: SubmitTask) -> None:
     """Raises Invalid: `cid_malformed`, `task_malformed`, `window_too_long`, `window_too_short`,
     `model_malformed`, `model_too_large`, `evaluation_too_large`, `round_too_large`,
-    `bond_too_low`, and as `check_aggregation`."""
+    `bond_too_low`, `name_malformed`, `protection_malformed`, `contributors_malformed`, and as
+    `check_aggregation`."""
+    _check_additions(task)
     if not (is_cid(task.base) and (task.test_shard is None or is_cid(task.test_shard))):
         raise Invalid("cid_malformed", "base and test_shard must be raw or dag-cbor CIDv1s")
     if (task.test_shard is None) != bool(task.examiners):
@@ -87,6 +94,17 @@ def check_task(params: Params, task: SubmitTask) -> None:
         )
 
 
+def _check_additions(task: SubmitTask) -> None:
+    """What version 2 has added. The defaults pass."""
+    if task.name:
+        check_name(task.name)
+    if task.features is not None and not is_cid(task.features):
+        raise Invalid("cid_malformed", "features must be a raw or dag-cbor CIDv1")
+    check_plan(task.plan)
+    check_protection(task.protection)
+    check_contributors(task)
+
+
 def try_round(env: Environment, task: LearningTask, offers: Sequence[Worker]) -> bool:
     """Try to open the next round of a WAITING task. Returns whether it has opened.
 
@@ -94,9 +112,11 @@ def try_round(env: Environment, task: LearningTask, offers: Sequence[Worker]) ->
     """
     if _open_round(env, task, offers):
         return True
-    if env.context.height > task.waiting_until:
-        env.events.append(RoundVoided(task.id, task.round, "too_few_workers"))
-        finish_task(env, task)
+    named = task.spec.contributors
+    is_hopeless = named and len(named) - len(task.declined) < task.spec.updates_min
+    if is_hopeless or env.context.height > task.waiting_until:
+        env.events.append(RoundVoided(task.id, task.round, Ending.NO_WORKERS.value))
+        finish_task(env, task, Ending.NO_WORKERS.value)
     else:
         set_due(env.state, task.id, Height(env.context.height + RETRY_BLOCKS - 1))
     return False
@@ -108,8 +128,11 @@ def end_round(env: Environment, task: LearningTask, model: Cid) -> None:
     task: the record, with the escrow after the round. model: the base of the next round.
     """
     closed = replace(task, model=model)
-    if task.round + 1 == task.spec.rounds:
+    if task.round + 1 == task.spec.rounds or task.ending is not None:
         finish_task(env, closed)
+        return
+    if task.best_round is not None and 0 < task.spec.patience <= task.round - task.best_round:
+        finish_task(env, closed, Ending.STOPPED_EARLY.value)
         return
     until = Height(env.context.height + WAIT_BLOCKS_MAX)
     waiting = replace(closed, round=task.round + 1, status=TaskStatus.WAITING, waiting_until=until)
@@ -135,11 +158,11 @@ def leave_seats(env: Environment, learning_round: LearningRound) -> None:
 
 def _open_round(env: Environment, task: LearningTask, offers: Sequence[Worker]) -> bool:
     state, spec, height = env.state, task.spec, env.context.height
-    examiners = examined_by(task)
+    excluded = {*examined_by(task), *task.declined}
     candidates = [
         worker
         for worker in offers
-        if takes_part(worker, task.submitter) and worker.address not in examiners
+        if obstacle_of(worker, task.submitter, spec) is None and worker.address not in excluded
     ]
     if len(candidates) < spec.updates_min:
         return False
@@ -157,7 +180,8 @@ def _open_round(env: Environment, task: LearningTask, offers: Sequence[Worker]) 
         previous=task.settled,
         best=task.best,
         seats=tuple(
-            RoundSeat(worker.address, worker.bond, None, None, None, Amount(0)) for worker in drawn
+            RoundSeat(worker.address, seat_weight(worker, spec), None, None, None, Amount(0))
+            for worker in drawn
         ),
         rows=row_seats(task),
         bonds=Amount(0),
@@ -182,9 +206,15 @@ def _open_round(env: Environment, task: LearningTask, offers: Sequence[Worker]) 
     return True
 
 
-def finish_task(env: Environment, task: LearningTask) -> None:
-    """End a task, and return the rest of its escrow to the submitter."""
+def finish_task(env: Environment, task: LearningTask, ending: str | None = None) -> None:
+    """End a task, record its model, and return the rest of its escrow to the submitter.
+
+    ending: the code that says why it ends before its last round.
+    """
     state = env.state
+    if task.version > 1:
+        record = None if task.settled is None else record_task(env, task)
+        task = replace(task, ending=task.ending or ending, record=record)
     release_rows(state, task)
     credit(state, task.submitter, task.escrow)
     state.put(TASKS, task.id, replace(task, status=TaskStatus.FINISHED, escrow=Amount(0)))

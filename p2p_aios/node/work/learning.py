@@ -20,12 +20,13 @@ from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.kinds import DutyKind, Seen, Source, Tools
 from p2p_aios.rpc.history import prove_state
 from p2p_aios.types.gateway import Terms
-from p2p_aios.types.learning import Round, TaskId
+from p2p_aios.types.learning import Round, TaskId, is_plain_training, task_documents
 from p2p_aios.types.learning_work import (
     RevealRound,
     RevealSlice,
     TrainRound,
 )
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX
 from p2p_aios.types.proof import StateProof
 from p2p_aios.types.workload import update_bytes_max
 from p2p_aios.units import Address, Hash
@@ -62,7 +63,7 @@ def _find_training(seen: Seen[LearningRound]) -> list[TrainDuty]:
     found = seen.record
     if found.phase is not RoundPhase.COMMIT:
         return []
-    idle = (seat.worker for seat in found.seats if seat.commitment is None)
+    idle = (seat.worker for seat in found.seats if seat.is_awaited)
     return [TrainDuty(found.task, found.number, worker) for worker in idle]
 
 
@@ -86,6 +87,9 @@ async def _train(tools: Tools, duty: TrainDuty) -> Hash:
     task, round_ = await read_both(tools, duty)
     spec, base = task.spec, round_.base
     await tools.blobs.hold(base, update_bytes_max(spec.model))
+    documents = task_documents(spec)
+    for cid in documents:
+        await tools.blobs.hold(cid, DOCUMENT_BYTES_MAX)
     proof = await trio.to_thread.run_sync(_prove_round, tools, duty)
 
     def order(terms: Terms) -> TrainRound:
@@ -100,9 +104,11 @@ async def _train(tools: Tools, duty: TrainDuty) -> Hash:
             base=base,
             momentum=spec.momentum,
             proof=proof,
+            specification=None if is_plain_training(spec) else spec,
         )
 
-    return await tools.contributors.work(duty.worker, order, Inputs((base,), tools.blobs.fetch))
+    inputs = Inputs((base, *documents), tools.blobs.fetch)
+    return await tools.contributors.work(duty.worker, order, inputs)
 
 
 def _prove_round(tools: Tools, duty: TrainDuty) -> StateProof:

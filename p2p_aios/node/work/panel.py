@@ -29,6 +29,7 @@ from p2p_aios.types.learning import (
     SealResult,
     TaskId,
     result_seal,
+    task_documents,
 )
 from p2p_aios.types.learning_work import (
     EarlierWork,
@@ -40,6 +41,7 @@ from p2p_aios.types.learning_work import (
     inspected_blobs,
     judged_blobs,
 )
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX
 from p2p_aios.types.workload import (
     compared_rounds,
     inspection_work,
@@ -166,13 +168,14 @@ async def _judge(tools: Tools, duty: SealDuty | AttestDuty) -> RoundResult:
     """Calculate the result of a round.
 
     A wrong result harms the validator's reputation. So this raises Unavailable if a blob is missing
-    that the panel must have. Only the base and the test shard can be missing by the submitter's
-    fault.
+    that the panel must have. Only the base, the documents and the test shard can be missing by the
+    submitter's fault.
     """
     task, round_ = await read_both(tools, duty)
     spec, limit = task.spec, update_bytes_max(task.spec.model)
     unfit = RoundResult(round_.base, UNFIT, (), 0)
-    named = {round_.base: limit}
+    documents = task_documents(spec)
+    named = {round_.base: limit} | dict.fromkeys(documents, DOCUMENT_BYTES_MAX)
     if spec.test_shard is not None:
         named[spec.test_shard] = shard_bytes_max(spec.model, spec.test_rows)
     found = [await find_blob(tools, cid, bytes_max) for cid, bytes_max in named.items()]
@@ -183,7 +186,7 @@ async def _judge(tools: Tools, duty: SealDuty | AttestDuty) -> RoundResult:
             )
         return unfit
     request = replace(await _make_request(tools, task, round_), modules=tools.modules)
-    models = [cid for cid in judged_blobs(request) if cid not in request.shards]
+    models = [cid for cid in judged_blobs(request) if cid not in (*request.shards, *documents)]
     await tools.blobs.keep(models, limit)
     try:
         async with tools.turns.take(task.submitter, round_work(spec)):
@@ -234,6 +237,7 @@ def judge_request(state: StateReader, task: LearningTask, round_: LearningRound)
         round_.seed,
         round_.best,
         earlier,
+        version=task.version,
     )
 
 

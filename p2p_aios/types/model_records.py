@@ -1,0 +1,72 @@
+"""Models that stay on the chain: what a finished task leaves, and what an account imports."""
+
+import re
+from dataclasses import dataclass
+from typing import Annotated, Final
+
+from p2p_aios.codec.limits import Range
+from p2p_aios.errors import Invalid
+from p2p_aios.types.action import Action
+from p2p_aios.types.event import Event
+from p2p_aios.types.learning import ModelMetrics, ModelName, ModelNumber, Round, Score, TaskId
+from p2p_aios.types.model import ModelSpec
+from p2p_aios.units import Address, Cid, Height
+
+ModelVersion = Annotated[int, Range(1, 2**32)]
+"""Counts the models of one owner with one name, from 1."""
+_NAME: Final = re.compile(r"[a-z0-9]+([._-][a-z0-9]+)*")
+_LIKE_AN_ID: Final = re.compile(r"[0-9]+|[0-9a-f]{64}")
+
+
+@dataclass(frozen=True, slots=True)
+class ModelRecord:
+    number: ModelNumber
+    owner: Address
+    name: ModelName
+    version: ModelVersion
+    height: Height
+    """Of the block that recorded it."""
+    model: ModelSpec
+    best: Cid
+    """The weights with the lowest loss on the test rows."""
+    last: Cid
+    """The weights after the last settled round."""
+    features: Cid | None
+    parent: ModelNumber | None
+    """The model from which its training started."""
+    task: TaskId | None
+    """None if it was imported. Then nobody has checked or scored it."""
+    round: Round | None
+    """The round that gave `best`."""
+    score: Score | None
+    """Of `best`, as the panel has settled it."""
+    metrics: ModelMetrics
+
+
+@dataclass(frozen=True, slots=True)
+class ImportModel(Action, tag=43, since=2):
+    """Record a model that was trained elsewhere, so that tasks can start from it."""
+
+    name: ModelName
+    model: ModelSpec
+    weights: Cid
+    features: Cid | None
+
+
+@dataclass(frozen=True, slots=True)
+class ModelRecorded(Event, tag=51, since=2):
+    number: ModelNumber
+    owner: Address
+    name: ModelName
+    version: ModelVersion
+    task: TaskId | None
+
+
+def check_name(name: str) -> None:
+    """Raises Invalid(`name_malformed`)."""
+    if len(name) > 64 or not _NAME.fullmatch(name) or _LIKE_AN_ID.fullmatch(name):
+        raise Invalid(
+            "name_malformed",
+            "a name has at most 64 lower-case letters and digits, with `.`, `_` or `-` between "
+            "them, such as income-2; it cannot be a number or an id",
+        )
