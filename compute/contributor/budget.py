@@ -27,6 +27,22 @@ def epsilon_of(rho: float) -> float:
     return rho + 2 * math.sqrt(rho * math.log(1 / DELTA))
 
 
+def epsilon_for(noise: float, passes: int) -> float:
+    """ε of so many passes over the rows, in all rounds together. Infinite without noise."""
+    return epsilon_of(_rho_of(noise, passes))
+
+
+def noise_for(epsilon: float, passes: int) -> float:
+    """The least noise, in thousandths, with which so many passes stay below `epsilon`, above 0."""
+    tail = math.log(1 / DELTA)
+    root_of_rho = epsilon / (math.sqrt(tail + epsilon) + math.sqrt(tail))
+    return math.floor(1000 * math.sqrt(2 * passes) / root_of_rho + 1) / 1000
+
+
+def _rho_of(noise: float, passes: int) -> float:
+    return 2 * passes / noise**2 if noise else math.inf
+
+
 class PrivacyBudget:
     """The used part of the budget `epsilon_max`. Only one thread at a time may use it."""
 
@@ -46,7 +62,7 @@ class PrivacyBudget:
 
         Raises Invalid(`privacy_budget_spent`).
         """
-        rho = self._rho + (2 * passes / noise**2 if noise else math.inf)
+        rho = self._rho + _rho_of(noise, passes)
         if self._epsilon_max is not None and epsilon_of(rho) > self._epsilon_max:
             raise Invalid(
                 "privacy_budget_spent", "the privacy budget of this contributor is used up"

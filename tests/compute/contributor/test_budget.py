@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from compute.contributor.budget import PrivacyBudget, epsilon_of
+from compute.contributor.budget import PrivacyBudget, epsilon_for, epsilon_of, noise_for
 from p2p_aios.errors import Corrupt, Invalid
 
 
@@ -33,3 +33,13 @@ def test_a_damaged_count_is_not_begun_anew(tmp_path: Path, text: str) -> None:
     with pytest.raises(Corrupt) as caught:
         PrivacyBudget(path, 1.0)
     assert caught.value.code == "privacy_budget_corrupt"
+
+
+@pytest.mark.parametrize(("epsilon", "rounds"), [(0.1, 1), (8, 10), (500, 30)])
+def test_the_noise_for_a_budget_just_pays_for_all_rounds(tmp_path, epsilon, rounds):
+    noise = noise_for(epsilon, 2 * rounds)
+    budget = PrivacyBudget(tmp_path / "privacy.json", epsilon)
+    for _ in range(rounds):
+        budget.spend(2, noise)
+    assert budget.epsilon == pytest.approx(epsilon_for(noise, 2 * rounds))
+    assert epsilon_for(noise - 0.001, 2 * rounds) >= epsilon
