@@ -12,7 +12,8 @@ import numpy as np
 
 from compute.contributor.trainer import Trainer
 from compute.exact.aggregation.aggregate import aggregate, next_model
-from compute.exact.evaluate import TrailWatch, evaluate
+from compute.exact.evaluate import evaluate
+from compute.exact.forward import TrailWatch
 from compute.exact.parameters import read_model, read_update, write_parameters
 from compute.exact.quantize import Int32s
 from compute.exact.shard import read_shard

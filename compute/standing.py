@@ -9,7 +9,8 @@ from typing import Final
 
 import numpy as np
 
-from compute.exact.evaluate import TrailWatch, evaluate
+from compute.exact.evaluate import evaluate
+from compute.exact.forward import TrailWatch
 from compute.exact.quantize import FRACTION_BITS
 from compute.exact.shard import Shard
 from compute.models.initial import initial_parameters

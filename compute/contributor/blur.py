@@ -15,7 +15,8 @@ from dataclasses import dataclass
 import numpy as np
 
 from compute.exact.quantize import Float32s, Float64s
-from compute.models.layout import Layer
+from p2p_aios.types.protection import Protection
+from p2p_aios.units import FIXED_ONE
 
 
 def secret_normals(count: int) -> Float32s:
@@ -42,6 +43,13 @@ class Blur:
     """Standard deviation of the noise, in units of `clip`. 0 means no noise."""
     normals: Callable[[int], Float32s] = secret_normals
     """Source of the noise: this many standard normal numbers. Only a simulation may use another."""
+
+    @staticmethod
+    def of(protection: Protection) -> "Blur | None":
+        """None if rows are not clipped."""
+        if not protection.clip:
+            return None
+        return Blur(protection.clip / FIXED_ONE, protection.noise / FIXED_ONE)
 
 
 def bound_rows(blur: Blur, inputs: Sequence[Float32s], signals: Sequence[Float32s]) -> None:
@@ -70,7 +78,7 @@ def bound_rows(blur: Blur, inputs: Sequence[Float32s], signals: Sequence[Float32
         signal *= scale.astype(np.float32)[..., np.newaxis]
 
 
-def add_noise(blur: Blur, gradients: Sequence[Layer[np.float32]], rows: int) -> None:
+def add_noise(blur: Blur, gradient: Float32s, rows: int) -> None:
     """Add noise to the mean gradient of this number of rows, in place.
 
     The sum is rounded, because the last bits of a floating-point number can reveal the value
@@ -80,10 +88,9 @@ def add_noise(blur: Blur, gradients: Sequence[Layer[np.float32]], rows: int) -> 
         return
     deviation = np.float32(blur.noise * blur.clip / rows)
     grid = deviation * np.float32(2.0**-12)
-    for part in (part for layer in gradients for part in layer):
-        part += deviation * blur.normals(part.size).reshape(part.shape)
-        np.rint(part / grid, out=part)
-        part *= grid
+    gradient += deviation * blur.normals(gradient.size).reshape(gradient.shape)
+    np.rint(gradient / grid, out=gradient)
+    gradient *= grid
 
 
 def _squares(rows: Float32s) -> Float64s:

@@ -21,11 +21,10 @@ from typing import Final
 import numpy as np
 
 from compute.contributor.local_data import LocalData
-from compute.contributor.training import backpropagate
-from compute.exact.quantize import Float32s, Float64s, Int32s, dequantize
-from compute.models.layout import split_layers
+from compute.exact.quantize import Float32s, Float64s, Int32s
+from compute.models.family import family_of
 from p2p_aios.errors import Invalid
-from p2p_aios.types.model import ModelKind, ModelSpec
+from p2p_aios.types.model import ModelSpec
 
 ROWS_MAX: Final = 1024
 UNITS_MAX: Final = 1024
@@ -49,14 +48,9 @@ def check_base(spec: ModelSpec, base: Int32s, data: LocalData) -> None:
 
     Raises Invalid(`base_singles_out_rows`). The error contains nothing about the rows.
     """
-    if spec.kind is ModelKind.TORCH:
-        return
     rows = _draw(len(data.y), min(ROWS_MAX, max(1, CELLS_MAX // max(spec.layers))))
     with np.errstate(all="ignore"):
-        _, signals = backpropagate(
-            spec, split_layers(spec, dequantize(base)), data.x[rows], data.y[rows]
-        )
-        if is_trap(signals):
+        if is_trap(family_of(spec).signals(base, data.x[rows], data.y[rows])):
             raise Invalid(
                 "base_singles_out_rows",
                 "an update of this base model would reveal single rows of the contributor's data",

@@ -15,16 +15,18 @@ from p2p_aios.tables.archive import read_arrays
 LABEL_MAX: Final = (1 << 20) - 1
 """Largest class number: one less than the largest number of outputs of a model."""
 FEATURE_MAX: Final = float(np.finfo(np.float32).max)
+Labels = npt.NDArray[np.int64 | np.float32]
+"""Class numbers from 0 as int64. For a regression, the scaled numbers as float32."""
 
 
 @dataclass(frozen=True, slots=True)
 class LocalData:
-    """Rows with class numbers. They never leave the owner's process."""
+    """Rows with labels. They never leave the owner's process."""
 
     x: Float32s = field(repr=False)
     """(rows, columns)."""
-    y: npt.NDArray[np.int64] = field(repr=False)
-    """(rows,), class numbers from 0."""
+    y: Labels = field(repr=False)
+    """(rows,)."""
 
 
 NO_DATA: Final = LocalData(np.zeros((0, 0), np.float32), np.zeros(0, np.int64))

@@ -9,7 +9,8 @@ from compute.contributor.local_data import LocalData
 from compute.contributor.overtime import check_overtime
 from compute.contributor.training import check_data, train_update
 from compute.exact.quantize import Int32s
-from compute.models.torch_module import allowing, check_allowed
+from compute.models.family import family_of
+from compute.models.permission import allowing
 from p2p_aios.errors import Unavailable
 from p2p_aios.types.model import ModelSpec, TrainingPlan, check_model
 
@@ -52,7 +53,7 @@ class Trainer:
 
     def _train(self, spec: ModelSpec, plan: TrainingPlan, base: Int32s) -> Int32s:
         check_model(spec)
-        check_allowed(spec)
+        family_of(spec).check_allowed()
         check_data(spec, self.data)
         self._consent.check_rows(self.rows)
         self._consent.check_plan(plan, self.rows)

@@ -1,4 +1,4 @@
-"""Local training: SGD on softmax cross-entropy in float32, with protection of single rows (`blur`).
+"""Local training of a model of any family, with protection of single rows (`blur`).
 
 The result is an update in fixed point: quantize(local parameters) - base. Nobody else can calculate
 the same update, because the data and the noise are secret. This is not necessary either.
@@ -6,31 +6,26 @@ the same update, because the data and the noise are secret. This is not necessar
 
 import math
 from collections.abc import Sequence
-from typing import Final
+from dataclasses import replace
+from typing import Final, assert_never
 
 import numpy as np
-import numpy.typing as npt
 
-from compute.contributor.blur import Blur, add_noise, bound_rows
+from compute.contributor.blur import Blur
 from compute.contributor.local_data import LocalData
-from compute.contributor.overtime import check_overtime
-from compute.exact.quantize import INT32_MAX, Float32s, Int32s, dequantize, quantize
-from compute.models import linear, mlp
-from compute.models.layout import Layer, split_layers
-from compute.models.logistic import class_logits
-from compute.models.torch_module import mean_gradient
-from p2p_aios.errors import Invalid, invariant
+from compute.exact.quantize import INT32_MAX, Int32s, quantize
+from compute.models.family import family_of
+from p2p_aios.errors import Invalid
 from p2p_aios.types.model import (
-    ModelKind,
     ModelSpec,
+    Objective,
+    RateSchedule,
     TrainingPlan,
     check_model,
     count_classes,
     count_parameters,
 )
 
-RATE_ONE: Final = 10**9
-"""1.0 in the unit of `TrainingPlan.learning_rate`."""
 STEP_CELLS_MAX: Final = 1 << 26
 """Largest number of activations of one layer in one step: 256 MiB. A task chooses the model and the
 batch size, and must not use up the memory of a contributor."""
@@ -54,7 +49,7 @@ def train_update(
     """Update ΔM = M_local - M; base: int32 with 24 fractional bits, (count_parameters(spec),).
 
     Raises Invalid: `training_diverged`, `training_too_large`, `data_misshapen`, codes of
-    `check_model` and, for a PyTorch module, of `mean_gradient`; Unavailable: `training_too_slow`.
+    `check_model` and of a `ModelFamily`; Unavailable: `training_too_slow`.
     """
     (update,) = train_updates(spec, plan, base, [data], [seed], blur)
     return update
@@ -102,6 +97,21 @@ def train_model(
     return model
 
 
+def plan_of_round(plan: TrainingPlan, round: int, rounds: int) -> TrainingPlan:
+    """The plan with the learning rate that its schedule gives a round. Rounds count from 0."""
+    match plan.schedule:
+        case RateSchedule.CONSTANT:
+            return plan
+        case RateSchedule.LINEAR:
+            share = 1 - round / rounds
+        case RateSchedule.COSINE:
+            share = (1 + math.cos(math.pi * round / rounds)) / 2
+        case _:
+            assert_never(plan.schedule)
+    rate = max(1, math.floor(plan.learning_rate * share + 0.5))
+    return replace(plan, learning_rate=rate, schedule=RateSchedule.CONSTANT)
+
+
 def _train(
     spec: ModelSpec,
     plan: TrainingPlan,
@@ -114,102 +124,26 @@ def _train(
     check_model(spec)
     for own in data:
         check_data(spec, own)
-    rows = len(data[0].y)
-    _check_step(spec, len(data) * min(plan.batch, rows))
-    models = np.tile(dequantize(base), (len(data), 1))
-    layers = split_layers(spec, models)
-    randoms = [np.random.Generator(np.random.PCG64(int.from_bytes(seed, "big"))) for seed in seeds]
-    rate = np.float32(plan.learning_rate / RATE_ONE)
-    # Steps of nearly equal size. A last step with few rows would get most of the noise.
-    steps = np.array_split(np.arange(rows), -(-rows // plan.batch))
-    with np.errstate(over="ignore", invalid="ignore"):
-        for _ in range(plan.epochs):
-            orders = [random.permutation(rows) for random in randoms]
-            x = np.stack([own.x[order] for own, order in zip(data, orders, strict=True)])
-            y = np.stack([own.y[order] for own, order in zip(data, orders, strict=True)])
-            for step in steps:
-                _descend(spec, layers, x[:, step], y[:, step], rate, blur)
-                check_overtime()
+    _check_step(spec, len(data) * min(plan.batch, len(data[0].y)))
+    models = family_of(spec).train(plan, base, data, seeds, blur)
     try:
         return quantize(models)
     except Invalid:
         raise _diverged() from None
 
 
-def d_cross_entropy(logits: Float32s, y: npt.NDArray[np.int64]) -> Float32s:
-    """∂(mean cross-entropy)/∂logits = (softmax - onehot(y)) / rows.
-
-    logits: (…, rows, classes); y: (…, rows).
-    """
-    shifted = np.exp(logits - logits.max(axis=-1, keepdims=True))
-    gradient: Float32s = shifted / shifted.sum(axis=-1, keepdims=True)
-    by_row = gradient.reshape(-1, gradient.shape[-1])
-    by_row[np.arange(len(by_row)), y.ravel()] -= 1
-    gradient /= np.float32(y.shape[-1])
-    return gradient
-
-
-def _descend(
-    spec: ModelSpec,
-    layers: list[Layer[np.float32]],
-    x: Float32s,
-    y: npt.NDArray[np.int64],
-    rate: np.float32,
-    blur: Blur | None,
-) -> None:
-    """One step of SGD, in place. x: (contributors, rows, columns); y: (contributors, rows)."""
-    gradients = _mean_gradients(spec, layers, x, y, blur)
-    if blur is not None:
-        add_noise(blur, gradients, y.shape[-1])
-    for (weights, bias), (d_weights, d_bias) in zip(layers, gradients, strict=True):
-        weights -= rate * d_weights
-        bias -= rate * d_bias
-
-
-def _mean_gradients(
-    spec: ModelSpec,
-    layers: list[Layer[np.float32]],
-    x: Float32s,
-    y: npt.NDArray[np.int64],
-    blur: Blur | None,
-) -> list[Layer[np.float32]]:
-    """Gradients of the mean loss, by layer. With `blur`, no row has more influence than allowed."""
-    if spec.kind is ModelKind.TORCH:
-        ((models, nothing),) = layers
-        clip = math.inf if blur is None else blur.clip
-        found = [mean_gradient(spec, *own, clip) for own in zip(models, x, y, strict=True)]
-        return [(np.stack(found), nothing.copy())]
-    inputs, signals = backpropagate(spec, layers, x, y)
-    if blur is not None:
-        bound_rows(blur, inputs, signals)
-    return [linear.gradient(*pair) for pair in zip(inputs, signals, strict=True)]
-
-
-def backpropagate(
-    spec: ModelSpec, layers: list[Layer[np.float32]], x: Float32s, y: npt.NDArray[np.int64]
-) -> tuple[list[Float32s], list[Float32s]]:
-    """For each layer: its inputs, (…, rows, inputs), and ∂(mean loss)/∂z, (…, rows, outputs).
-
-    A PyTorch module has no such layers.
-    """
-    match spec.kind:
-        case ModelKind.LINEAR:
-            return [x], [d_cross_entropy(linear.logits(layers[0], x), y)]
-        case ModelKind.LOGISTIC:
-            f = linear.logits(layers[0], x)
-            return [x], [d_cross_entropy(class_logits(f), y)[..., 1:]]
-    invariant(spec.kind is ModelKind.MLP, "a PyTorch module has no layers here")
-    inputs, logits = mlp.forward(layers, spec.activation, x)
-    return inputs, mlp.signals(layers, spec.activation, inputs, d_cross_entropy(logits, y))
-
-
 def check_data(spec: ModelSpec, data: LocalData) -> None:
+    """Raises Invalid(`data_misshapen`)."""
     if data.x.shape != (len(data.y), spec.layers[0]) or not len(data.y):
         raise Invalid(
             "data_misshapen",
             f"the data has shape {data.x.shape}, but the model needs {spec.layers[0]} columns",
         )
-    if int(data.y.min()) < 0 or int(data.y.max()) >= count_classes(spec):
+    is_regression = spec.objective is Objective.REGRESSION
+    if (data.y.dtype.kind == "f") != is_regression:
+        given, needed = ("classes", "numbers") if is_regression else ("numbers", "classes")
+        raise Invalid("data_misshapen", f"the labels are {given}, but the model needs {needed}")
+    if not is_regression and (data.y.min() < 0 or data.y.max() >= count_classes(spec)):
         raise Invalid(
             "data_misshapen",
             f"the model knows only {count_classes(spec)} classes",

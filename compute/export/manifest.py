@@ -8,13 +8,14 @@ from typing import Annotated, Final
 from compute.exact.parameters import write_parameters
 from compute.features.document import ClassLabel, FeaturesDocument
 from compute.models.initial import initial_parameters
+from compute.models.layout import NamedShape as NamedShape
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
 from p2p_aios.errors import Invalid
 from p2p_aios.types.learning import Round, Score, SubmitTask, TaskId
-from p2p_aios.types.model import PARAMETERS_MAX, ModelSpec, count_classes
+from p2p_aios.types.model import ModelSpec, count_classes
 from p2p_aios.units import Cid, Hash
 
 VERSION: Final = 1
@@ -35,14 +36,6 @@ OWN_NAMES: Final = frozenset(
     {MANIFEST_FILE, FEATURES_FILE, BEST_FILE, LAST_FILE, ONNX_FILE}
     | {CARD_FILE, CURVE_FILE, PROOFS_FILE, ROUNDS_FOLDER}
 )
-
-
-@dataclass(frozen=True, slots=True)
-class NamedShape:
-    """One tensor of a model."""
-
-    name: Annotated[str, Size(1, 256)]
-    shape: Annotated[tuple[Annotated[int, Range(0, PARAMETERS_MAX)], ...], Size(0, 8)]
 
 
 @dataclass(frozen=True, slots=True)

@@ -20,7 +20,7 @@ import pyarrow as pa
 
 from compute.exact.arithmetic import exp_negative
 from compute.exact.quantize import ONE, Float64s, Int32s, quantize
-from compute.export.families import ModelFamily, family_of
+from compute.export.families import AllowedFamily, family_of
 from compute.export.manifest import (
     FEATURES_FILE,
     MANIFEST_FILE,
@@ -59,7 +59,7 @@ class TrainedModel:
     """
 
     features: FeaturesDocument = field(repr=False)
-    family: ModelFamily
+    family: AllowedFamily
     parameters: Int32s = field(repr=False)
 
     @property

@@ -1,18 +1,20 @@
 """The order of a model's parameters in a flat vector.
 
-The layers come in order, starting at the inputs. Each has first its weights W, row-major with shape
-(outputs, inputs), and then its biases b, shape (outputs,). Linear and logistic models have one
-layer.
+In the built-in families, the layers come in order, starting at the inputs. Each has first its
+weights W, row-major with shape (outputs, inputs), and then its biases b, shape (outputs,). Linear
+and logistic models have one layer.
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from itertools import pairwise
-from typing import Any, TypeVar
+from typing import Annotated, Any, Protocol, TypeVar
 
 import numpy as np
 import numpy.typing as npt
 
-from p2p_aios.types.model import ModelKind, ModelSpec
+from p2p_aios.codec.limits import Range, Size
+from p2p_aios.types.model import PARAMETERS_MAX, ModelSpec
 
 Scalar = TypeVar("Scalar", bound=np.generic)
 Layer = tuple[npt.NDArray[Scalar], npt.NDArray[Scalar]]
@@ -20,13 +22,23 @@ Layer = tuple[npt.NDArray[Scalar], npt.NDArray[Scalar]]
 dimensions before these."""
 
 
-def split_layers(spec: ModelSpec, flat: npt.NDArray[Scalar]) -> list[Layer[Scalar]]:
-    """Split `flat`, of shape (…, count_parameters(spec)), into (W, b) pairs. They are views.
+@dataclass(frozen=True, slots=True)
+class NamedShape:
+    """One tensor of a model."""
 
-    A PyTorch module divides its parameters itself. Here, it has one layer with all of them as W.
-    """
-    if spec.kind is ModelKind.TORCH:
-        return [(flat, flat[..., :0])]
+    name: Annotated[str, Size(1, 256)]
+    shape: Annotated[tuple[Annotated[int, Range(0, PARAMETERS_MAX)], ...], Size(0, 8)]
+
+
+class GraphNodes(Protocol):
+    """The part of `compute.export.graph` that a family needs to export its tensors."""
+
+    def add(self, operator: str, *inputs: Any, **attributes: Any) -> str:
+        """Add an ONNX node, and return the name of its output. Inputs are names or constants."""
+
+
+def split_layers(spec: ModelSpec, flat: npt.NDArray[Scalar]) -> list[Layer[Scalar]]:
+    """Split `flat`, of shape (…, count_parameters(spec)), into (W, b) pairs. They are views."""
     layers: list[Layer[Scalar]] = []
     start = 0
     for inputs, outputs in pairwise(spec.layers):

@@ -18,6 +18,9 @@ def logits(theta: Layer[np.float32], x: Float32s) -> Float32s:
     return found
 
 
-def gradient(x: Float32s, d_logits: Float32s) -> Layer[np.float32]:
-    """∂L/∂θ from ∂L/∂f; x: (…, rows, n), d_logits: (…, rows, classes)."""
-    return d_logits.swapaxes(-1, -2) @ x, d_logits.sum(axis=-2)
+def gradient(
+    x: Float32s, d_logits: Float32s, out: Layer[np.float32] | None = None
+) -> Layer[np.float32]:
+    """∂L/∂θ from ∂L/∂f; x: (…, rows, n), d_logits: (…, rows, classes). out: where to write it."""
+    d_weights, d_bias = out or (None, None)
+    return np.matmul(d_logits.swapaxes(-1, -2), x, out=d_weights), d_logits.sum(-2, out=d_bias)

@@ -10,9 +10,9 @@ Floating-point results differ a little between machines. So nobody can replay a 
 """
 
 import math
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
 from contextlib import contextmanager
-from contextvars import ContextVar
+from dataclasses import dataclass
 from functools import cache
 from hashlib import sha256
 from importlib import import_module
@@ -21,34 +21,96 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
-from compute.exact.quantize import ONE, Float32s, Int32s, quantize
+from compute.contributor.blur import Blur
+from compute.contributor.local_data import Labels, LocalData
+from compute.exact.forward import TrailWatch
+from compute.exact.quantize import ONE, Float32s, Int32s, dequantize, quantize
 from compute.exact.shard import Shard
+from compute.models.descent import descend
+from compute.models.layout import GraphNodes, NamedShape
+from compute.models.permission import check_allowed, is_allowed
 from p2p_aios.errors import Invalid
 from p2p_aios.types.learning import Score
-from p2p_aios.types.model import ModelKind, ModelSpec
+from p2p_aios.types.model import ModelSpec, TrainingPlan
+from p2p_aios.types.workload import evaluation_work
 
 ROWS_AT_ONCE: Final = 256
 GRADIENT_CELLS_MAX: Final = 1 << 24
 """Largest number of components of all gradients in memory: 128 MiB."""
 ROW_LOSS_MAX: Final = 256.0
 """Largest loss of a row. It also stands for NaN and infinity."""
-_ALLOWED: ContextVar[frozenset[str]] = ContextVar("allowed", default=frozenset())
+LOGIT_MIN: Final = -100.0
 
 
-@contextmanager
-def allowing(paths: Iterable[str]) -> Iterator[None]:
-    """Inside, modules with these import paths may run. Outside, none may."""
-    token = _ALLOWED.set(frozenset(paths))
-    try:
-        yield
-    finally:
-        _ALLOWED.reset(token)
+@dataclass(frozen=True, slots=True)
+class ModuleFamily:
+    """A `ModelFamily`. Unless its code may run, a module is one tensor, and cannot predict."""
 
+    spec: ModelSpec
 
-def check_allowed(spec: ModelSpec) -> None:
-    """Raises Invalid(`module_not_allowed`)."""
-    if spec.kind is ModelKind.TORCH:
-        _check_path(spec.module)
+    @property
+    def title(self) -> str:
+        return f"PyTorch module {self.spec.module}"
+
+    def check_allowed(self) -> None:
+        check_allowed(self.spec.module)
+
+    def row_work(self) -> int:
+        return evaluation_work(self.spec, rows=1)
+
+    def initial(self, seed: bytes) -> Int32s:
+        return first_parameters(self.spec, seed)
+
+    def train(
+        self,
+        plan: TrainingPlan,
+        base: Int32s,
+        data: Sequence[LocalData],
+        seeds: Sequence[bytes],
+        blur: Blur | None,
+    ) -> Float32s:
+        models = np.tile(dequantize(base), (len(data), 1))
+        clip = math.inf if blur is None else blur.clip
+
+        def gradients(x: Float32s, y: Labels) -> Float32s:
+            steps = zip(models, x, y, strict=True)
+            return np.stack([mean_gradient(self.spec, *step, clip=clip) for step in steps])
+
+        descend(plan, models, data, seeds, blur, gradients)
+        return models
+
+    def signals(self, parameters: Int32s, x: Float32s, y: Labels) -> list[Float32s]:  # noqa: ARG002
+        return []
+
+    def score(
+        self,
+        models: Iterable[Int32s],
+        shards: Sequence[Shard],
+        watch: TrailWatch | None,  # noqa: ARG002
+    ) -> list[tuple[Score, ...]]:
+        return [tuple(score_module(self.spec, model, rows) for rows in shards) for model in models]
+
+    def outputs(self, parameters: Int32s, x: Int32s) -> Int32s:
+        """In float64, as for its score."""
+        values, torch = _parameters_of(self.spec, parameters / ONE), _torch()
+        path, classes = self.spec.module, self.spec.layers[-1]
+        module, batches = _module(path), torch.from_numpy(x / ONE).split(ROWS_AT_ONCE)
+        with _running(path):
+            parts = [torch.func.functional_call(module, values, batch) for batch in batches]
+            logits = torch.cat(parts).numpy()
+        if logits.shape != (len(x), classes):
+            raise Invalid("module_misfit", f"{path} does not return {classes} logits")
+        # Only differences between logits matter, and large logits would not fit in fixed point.
+        return quantize(np.maximum(logits - logits.max(axis=1, keepdims=True), LOGIT_MIN))
+
+    def tensors(self) -> tuple[NamedShape, ...]:
+        if not is_allowed(self.spec.module):
+            return (NamedShape("parameters", (self.spec.size,)),)
+        named = _parameters_of(self.spec, np.zeros(self.spec.size))
+        return tuple(NamedShape(name, tuple(tensor.shape)) for name, tensor in named.items())
+
+    def add_outputs(self, graph: GraphNodes, parameters: Int32s, x: str) -> None:  # noqa: ARG002
+        return None
 
 
 def first_parameters(spec: ModelSpec, seed: bytes) -> Int32s:
@@ -56,7 +118,7 @@ def first_parameters(spec: ModelSpec, seed: bytes) -> Int32s:
 
     Raises Invalid: as `score_module`.
     """
-    _check_path(spec.module)
+    check_allowed(spec.module)
     torch = _torch()
     with torch.random.fork_rng(devices=[]):
         torch.manual_seed(int.from_bytes(sha256(seed).digest()[:8], "big"))
@@ -99,7 +161,7 @@ def mean_gradient(
     spec: ModelSpec,
     parameters: Float32s,
     x: Float32s,
-    y: npt.NDArray[np.int64],
+    y: Labels,
     clip: float = math.inf,
 ) -> Float32s:
     """The mean of the gradients of all rows, each scaled down to a norm of at most `clip`.
@@ -144,13 +206,8 @@ def _parameters_of(spec: ModelSpec, flat: npt.NDArray[np.float64]) -> dict[str, 
 
 def _module(path: str) -> Any:
     """Nothing else gives access to a module, so none runs without permission."""
-    _check_path(path)
+    check_allowed(path)
     return _load(path)
-
-
-def _check_path(path: str) -> None:
-    if path not in _ALLOWED.get():
-        raise Invalid("module_not_allowed", f"nobody has allowed {path} on this machine")
 
 
 @cache

@@ -31,6 +31,7 @@ from p2p_aios.ledger.learning.queries import RoundView, TaskView
 from p2p_aios.ledger.learning.records import TaskStatus
 from p2p_aios.sdk import Trusted
 from p2p_aios.types.learning import TaskId
+from p2p_aios.types.model import is_exact
 from p2p_aios.types.request import BLOB_BYTES_MAX
 from p2p_aios.units import Cid, Hash
 
@@ -104,7 +105,7 @@ def _find_anchor(proven: ProvenTask, trusted: Trusted | None) -> str:
 
 def _compare_manifest(manifest: ModelManifest, proven: ProvenTask) -> list[str]:
     family = family_of(proven.task.spec.model)
-    tensors = family.tensors() if family.is_exact else manifest.tensors
+    tensors = family.tensors() if is_exact(family.spec) else manifest.tensors
     expected = manifest_of(proven, manifest.features, tensors)
     return [
         f"{files.MANIFEST_FILE}: {field.name!r} is not as on the chain"

@@ -7,7 +7,7 @@ import numpy as np
 from compute.exact.evaluate import evaluate
 from compute.exact.shard import Shard
 from compute.models.initial import initial_parameters
-from compute.models.torch_module import allowing
+from compute.models.permission import allowing
 from compute.verify.judge import inspect, judge
 from p2p_aios.types.gateway import Answered
 from p2p_aios.types.learning_work import (

@@ -4,8 +4,8 @@ from typing import Final
 
 import numpy as np
 
-from compute.contributor.training import backpropagate
 from compute.exact.quantize import Float32s, Int64s
+from compute.models.dense import backpropagate
 from compute.models.layout import Layer, split_layers
 from p2p_aios.types.model import count_parameters
 from testnet.bucketing.setting import BATCH, MODEL

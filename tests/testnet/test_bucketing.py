@@ -7,10 +7,10 @@ import numpy as np
 import pytest
 
 from compute.contributor.local_data import LocalData
-from compute.contributor.training import backpropagate
 from compute.data.mnist import FILES, halve, load_mnist
 from compute.exact.quantize import dequantize
 from compute.models import linear
+from compute.models.dense import backpropagate
 from compute.models.initial import initial_parameters
 from compute.models.layout import join_layers, split_layers
 from p2p_aios.errors import Invalid, Unavailable

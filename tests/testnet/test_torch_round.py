@@ -12,7 +12,7 @@ from compute.data.digits import load_digits_split
 from compute.exact.parameters import write_parameters
 from compute.exact.shard import make_shard, write_shard
 from compute.models.initial import initial_parameters
-from compute.models.torch_module import allowing
+from compute.models.permission import allowing
 from compute.verify.judge import Judgement, judge
 from compute.verify.rounds import verify_settled_round
 from p2p_aios.codec.cid import cid_of

@@ -46,7 +46,8 @@ def base(
     """
     from compute.exact.parameters import write_parameters
     from compute.models.initial import initial_parameters
-    from compute.models.torch_module import allowing, count_module_parameters
+    from compute.models.permission import allowing
+    from compute.models.torch_module import count_module_parameters
 
     spec = checked(parse_model)(kind, layers, activation)
     # Whoever runs this command wants the module to run.

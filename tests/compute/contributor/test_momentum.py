@@ -8,7 +8,6 @@ import pytest
 
 from compute.contributor.local_data import LocalData
 from compute.contributor.momentum import add_momentum
-from compute.contributor.training import backpropagate
 from compute.data.digits import load_digits_split
 from compute.data.partition import dirichlet_split
 from compute.exact.aggregation.aggregate import aggregate, next_model
@@ -17,6 +16,7 @@ from compute.exact.parameters import read_model
 from compute.exact.quantize import Int32s, dequantize, quantize
 from compute.exact.shard import make_shard
 from compute.models import linear
+from compute.models.dense import backpropagate
 from compute.models.initial import initial_parameters
 from compute.models.layout import join_layers, split_layers
 from p2p_aios.types.aggregation import Aggregation, AggregationRule

@@ -8,8 +8,9 @@ import numpy as np
 import pytest
 
 from compute.data.digits import load_digits_split
-from compute.exact import evaluate as module
-from compute.exact.evaluate import cross_entropy, evaluate, evaluate_all
+from compute.exact import forward as module
+from compute.exact.evaluate import evaluate, evaluate_all
+from compute.exact.forward import cross_entropy
 from compute.exact.quantize import FRACTION_BITS, INT32_MAX, INT32_MIN, ONE
 from compute.exact.shard import Shard, make_shard
 from compute.models.initial import initial_parameters

@@ -19,7 +19,7 @@ from compute.export.proofs import check_proofs, read_proofs
 from compute.export.weights import encode_weights
 from compute.features.document import format_features
 from compute.features.transform import transform
-from compute.models.torch_module import allowing
+from compute.models.permission import allowing
 from compute.verify.folder import verify_folder
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of

@@ -6,11 +6,12 @@ from sklearn.datasets import load_breast_cancer
 from sklearn.linear_model import LogisticRegression
 
 from compute.contributor.local_data import LocalData
-from compute.contributor.training import backpropagate, train_model
+from compute.contributor.training import train_model
 from compute.exact.arithmetic import exp_negative, ln
 from compute.exact.evaluate import evaluate
 from compute.exact.quantize import ONE, dequantize
 from compute.exact.shard import Shard, make_shard
+from compute.models.dense import backpropagate
 from compute.models.initial import initial_parameters
 from compute.models.layout import split_layers
 from p2p_aios.errors import Invalid

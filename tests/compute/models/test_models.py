@@ -5,9 +5,9 @@ import hashlib
 import numpy as np
 import pytest
 
-from compute.contributor.training import d_cross_entropy
 from compute.exact.quantize import ONE
 from compute.models import linear, mlp
+from compute.models.dense import d_cross_entropy
 from compute.models.initial import initial_parameters
 from compute.models.layout import join_layers, split_layers
 from p2p_aios.errors import Invalid

@@ -13,16 +13,18 @@ from compute.contributor.blur import Blur, bound_rows
 from compute.contributor.budget import PrivacyBudget
 from compute.contributor.consent import Consent
 from compute.contributor.trainer import Trainer
-from compute.contributor.training import backpropagate, train_model
+from compute.contributor.training import train_model
 from compute.data.digits import load_digits_split
 from compute.exact.evaluate import evaluate
 from compute.exact.parameters import write_parameters
 from compute.exact.quantize import ONE, dequantize
 from compute.exact.shard import make_shard, write_shard
 from compute.models import linear
+from compute.models.dense import backpropagate
 from compute.models.initial import initial_parameters
 from compute.models.layout import join_layers, split_layers
-from compute.models.torch_module import allowing, count_module_parameters, mean_gradient
+from compute.models.permission import allowing
+from compute.models.torch_module import count_module_parameters, mean_gradient
 from compute.verify.panel import judge_round
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Trait

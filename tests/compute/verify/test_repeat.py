@@ -28,7 +28,7 @@ def test_the_trail_does_not_depend_on_the_machine(monkeypatch: pytest.MonkeyPatc
     job = RepeatJob(JobKind.STANDING, (), arguments)
     found = repeat(job)
     assert found.trail.hex() == "9ce0cc0a01452811a1102bbe4a6e314e27a652354d30d920798b6779634e2fe3"
-    monkeypatch.setattr("compute.exact.evaluate.BATCH_CELLS_MAX", 1000)
+    monkeypatch.setattr("compute.exact.forward.BATCH_CELLS_MAX", 1000)
     assert repeat(job) == found
 
 

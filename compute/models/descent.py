@@ -1,0 +1,112 @@
+"""Gradient descent in float32: the batches of an update, and the optimizers.
+
+The optimizers take the steps of `torch.optim.SGD` and `torch.optim.AdamW`. They get a gradient only
+after it was clipped and has its noise, so their state reveals nothing more about a row.
+"""
+
+import math
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import numpy as np
+
+from compute.contributor.blur import Blur, add_noise
+from compute.contributor.local_data import Labels, LocalData
+from compute.contributor.overtime import check_overtime
+from compute.exact.quantize import Float32s
+from p2p_aios.types.model import Optimizer, TrainingPlan
+from p2p_aios.units import FIXED_ONE
+
+ADAM_BETAS: Final = (0.9, 0.999)
+ADAM_EPSILON: Final = 1e-8
+
+MeanGradient = Callable[[Float32s, Labels], Float32s]
+"""The gradient of the mean loss for the models as they are now, with each row clipped if that is
+asked for. x: (models, rows, columns); y: (models, rows); result: (models, parameters). The caller
+may overwrite the result."""
+
+
+def descend(
+    plan: TrainingPlan,
+    models: Float32s,
+    data: Sequence[LocalData],
+    seeds: Sequence[bytes],
+    blur: Blur | None,
+    mean_gradient: MeanGradient,
+) -> None:
+    """Train each model on its own rows, in place. models: (len(data), parameters).
+
+    seeds: for the order of the rows. Raises Unavailable(`training_too_slow`).
+    """
+    rows = len(data[0].y)
+    randoms = [np.random.Generator(np.random.PCG64(int.from_bytes(seed, "big"))) for seed in seeds]
+    optimizer = _OPTIMIZERS[plan.optimizer](plan, models)
+    with np.errstate(over="ignore", invalid="ignore"):
+        for _ in range(plan.epochs):
+            orders = np.stack([random.permutation(rows) for random in randoms])
+            # Steps of nearly equal size. A last step with few rows would get most of the noise.
+            for batch in np.array_split(orders, -(-rows // plan.batch), axis=1):
+                x = np.stack([own.x[chosen] for own, chosen in zip(data, batch, strict=True)])
+                y = np.stack([own.y[chosen] for own, chosen in zip(data, batch, strict=True)])
+                gradient = mean_gradient(x, y)
+                if blur is not None:
+                    add_noise(blur, gradient, batch.shape[1])
+                optimizer.step(gradient)
+                check_overtime()
+
+
+class _Sgd:
+    """With momentum μ and weight decay λ: v ← μ v + g + λ θ, then θ ← θ - rate v."""
+
+    def __init__(self, plan: TrainingPlan, models: Float32s) -> None:
+        self._models = models
+        self._rate = plan.learning_rate / FIXED_ONE
+        self._momentum = plan.momentum / FIXED_ONE
+        self._decay = plan.weight_decay / FIXED_ONE
+        self._velocity = np.zeros_like(models) if plan.momentum else None
+
+    def step(self, gradient: Float32s) -> None:
+        if self._decay:
+            gradient += self._decay * self._models
+        if self._velocity is None:
+            gradient *= self._rate
+        else:
+            self._velocity *= self._momentum
+            self._velocity += gradient
+            np.multiply(self._velocity, self._rate, out=gradient)
+        self._models -= gradient
+
+
+class _Adam:
+    """Kingma and Ba, arXiv:1412.6980, with the decoupled weight decay of arXiv:1711.05101."""
+
+    def __init__(self, plan: TrainingPlan, models: Float32s) -> None:
+        self._models = models
+        self._rate = plan.learning_rate / FIXED_ONE
+        self._decay = plan.weight_decay / FIXED_ONE
+        self._mean, self._square = np.zeros_like(models), np.zeros_like(models)
+        self._steps = 0
+
+    def step(self, gradient: Float32s) -> None:
+        self._steps += 1
+        beta_1, beta_2 = ADAM_BETAS
+        if self._decay:
+            self._models *= 1 - self._rate * self._decay
+        # Both averages lack their factor 1 - β. It is put in below, where it costs nothing.
+        self._mean *= beta_1
+        self._mean += gradient
+        self._square *= beta_2
+        self._square += np.square(gradient, out=gradient)
+        mean_scale = (1 - beta_1) / (1 - beta_1**self._steps)
+        root_scale = math.sqrt((1 - beta_2) / (1 - beta_2**self._steps))
+        step = np.sqrt(self._square, out=gradient)
+        step += ADAM_EPSILON / root_scale
+        np.divide(self._mean, step, out=step)
+        step *= self._rate * mean_scale / root_scale
+        self._models -= step
+
+
+_OPTIMIZERS: Final[dict[Optimizer, type[_Sgd | _Adam]]] = {
+    Optimizer.SGD: _Sgd,
+    Optimizer.ADAM: _Adam,
+}

@@ -1,0 +1,97 @@
+"""All that differs between kinds of model: `ModelFamily`.
+
+To add a family, write one class with these members, and one line that opens it: in `_FAMILIES` for
+a kind that the ledger knows, else in `compute.models.recipe`. The second needs no new rules.
+"""
+
+from collections.abc import Callable, Iterable, Sequence
+from typing import Final, Protocol
+
+from compute.contributor.blur import Blur
+from compute.contributor.local_data import Labels, LocalData
+from compute.exact.forward import TrailWatch
+from compute.exact.quantize import Float32s, Int32s
+from compute.exact.shard import Shard
+from compute.models.dense import DenseFamily
+from compute.models.layout import GraphNodes, NamedShape
+from compute.models.torch_module import ModuleFamily
+from p2p_aios.types.learning import Score
+from p2p_aios.types.model import ModelKind, ModelSpec, TrainingPlan
+
+
+class ModelFamily(Protocol):
+    """The code for one `ModelSpec`. Open it and use it inside `permission.allowing`.
+
+    Parameters are the flat vector that the chain knows: int32 with 24 fractional bits,
+    (count_parameters(spec),). A family that runs code of others raises Invalid:
+    `module_not_allowed`, `torch_missing`, `module_broken`, `module_misfit`.
+    """
+
+    @property
+    def title(self) -> str:
+        """The model in a few words."""
+
+    def check_allowed(self) -> None:
+        """Refuse a model whose code may not run here, without running any."""
+
+    def row_work(self) -> int:
+        """Multiplications for scoring one row. The price of a round rests on it."""
+
+    def initial(self, seed: bytes) -> Int32s:
+        """Parameters with which a training can begin."""
+
+    def train(
+        self,
+        plan: TrainingPlan,
+        base: Int32s,
+        data: Sequence[LocalData],
+        seeds: Sequence[bytes],
+        blur: Blur | None,
+    ) -> Float32s:
+        """One trained model for each of `data`, as real numbers: (len(data), parameters).
+
+        The data fit the model, and have equally many rows. Only simulations bring more than one.
+        The rate of `plan` is that of this round. Calls `check_overtime` between its steps.
+        """
+
+    def signals(self, parameters: Int32s, x: Float32s, y: Labels) -> list[Float32s]:
+        """∂L/∂z of each layer whose units it knows, (rows, units), for `exposure.check_base`."""
+
+    def score(
+        self, models: Iterable[Int32s], shards: Sequence[Shard], watch: TrailWatch | None
+    ) -> list[tuple[Score, ...]]:
+        """For each model, its scores on all shards. Only an exact family calls `watch`."""
+
+    def outputs(self, parameters: Int32s, x: Int32s) -> Int32s:
+        """A logit for each class, or the one scaled number of a regression.
+
+        x: (rows, inputs), at least one row; result: (rows, outputs); 24 fractional bits.
+        """
+
+    def tensors(self) -> tuple[NamedShape, ...]:
+        """How the parameters are divided, in their order."""
+
+    def add_outputs(self, graph: GraphNodes, parameters: Int32s, x: str) -> str | None:
+        """`outputs` in float32, as nodes of an ONNX graph. None if the family has no graph."""
+
+
+def family_of(spec: ModelSpec) -> ModelFamily:
+    """For a recipe, raises Unavailable(`blob_unavailable`), and Invalid if it does not fit."""
+    return _FAMILIES[spec.kind](spec)
+
+
+def _open_recipe(spec: ModelSpec) -> ModelFamily:
+    # Imported here, because the families of recipes build on this module.
+    from compute.models.recipe import open_recipe
+
+    family: ModelFamily = open_recipe(spec)
+    return family
+
+
+_FAMILIES: Final[dict[ModelKind, Callable[[ModelSpec], ModelFamily]]] = {
+    ModelKind.LINEAR: DenseFamily,
+    ModelKind.MLP: DenseFamily,
+    ModelKind.LOGISTIC: DenseFamily,
+    ModelKind.TORCH: ModuleFamily,
+    ModelKind.RECIPE: _open_recipe,
+}
