@@ -39,7 +39,7 @@ GRADIENT_CELLS_MAX: Final = 1 << 24
 """Largest number of components of all gradients in memory: 128 MiB."""
 ROW_LOSS_MAX: Final = 256.0
 """Largest loss of a row. It also stands for NaN and infinity."""
-LOGIT_MIN: Final = -100.0
+LOGIT_MIN: Final = 2.0**-17 - 128
 
 
 @dataclass(frozen=True, slots=True)

@@ -28,7 +28,7 @@ from p2p_aios.types.learning_work import (
     inspected_blobs,
     judged_blobs,
 )
-from p2p_aios.types.model import ModelKind
+from p2p_aios.types.model import is_exact
 from p2p_aios.types.workload import compared_rounds
 from p2p_aios.units import Address, Cid
 
@@ -74,7 +74,7 @@ async def verify_settled_round(client: RoundSource, task: TaskId, number: int) -
     blobs = {cid: await client.get_blob(cid) for cid in _inputs(inspection, judging)}
     verdicts = inspect(inspection, blobs)
     contributors = tuple(s.worker for s in view.seats if s.verdict is Verdict.ACCEPTED)
-    if inspection.model.kind is ModelKind.TORCH:
+    if not is_exact(inspection.model):
         differences = _compare_model(view, verdicts, cid_of(next_blob(judging, blobs)))
         return Verification(differences, None, contributors)
     result = judge(judging, blobs).result

@@ -25,7 +25,7 @@ from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.ledger.learning.queries import GetRowOffer, Rounds, RoundView, Tasks, get_row_offer
 from p2p_aios.types.learning import SubmitTask
-from p2p_aios.types.model import ModelKind
+from p2p_aios.types.model import is_exact
 from p2p_aios.units import Amount, Hash, format_amount
 
 if TYPE_CHECKING:
@@ -169,7 +169,7 @@ def _tell_trust(task: SubmitTask) -> None:
             f"only {task.test_rows} test rows in a round: chance decides which updates are paid",
             err=True,
         )
-    if task.model.kind is ModelKind.TORCH:
+    if not is_exact(task.model):
         typer.echo("not replayable: a PyTorch module has no exact scores", err=True)
 
 
