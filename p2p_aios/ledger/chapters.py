@@ -5,7 +5,8 @@ from typing import Final
 from p2p_aios.ledger.activation.chapter import ACTIVATION
 from p2p_aios.ledger.compute.chapter import COMPUTE, COMPUTE_2
 from p2p_aios.ledger.datasets.chapter import PROVENANCE
-from p2p_aios.ledger.learning.chapter import LEARNING, LEARNING_2
+from p2p_aios.ledger.learning.chapter import LEARNING
+from p2p_aios.ledger.learning.chapter_2 import LEARNING_2
 from p2p_aios.ledger.money.chapter import MONEY
 from p2p_aios.ledger.oracle.chapter import ORACLE_CHAPTER
 from p2p_aios.ledger.registry.chapter import REGISTRY

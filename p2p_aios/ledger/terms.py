@@ -23,7 +23,7 @@ from p2p_aios.units import Amount, Hash, Height, PublicKey, Signature
 
 LIFETIME_BLOCKS: Final = 240
 """For how many blocks a transaction can be included: two minutes. A chain may allow less."""
-UNWRITTEN_BYTES: Final = 3072
+UNWRITTEN_BYTES: Final = 4096
 """More than the weight of a contributor's commitment, reveal or receipt. The fee of such a
 transaction is calculated from this, before the transaction exists."""
 Tariff = Callable[[Params, int, Action], int]

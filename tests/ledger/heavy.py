@@ -5,7 +5,7 @@ from dataclasses import replace
 from p2p_aios.codec import cbor
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.chapters import FIRST_EDITIONS, RULEBOOK
 from p2p_aios.ledger.compute import audits
 from p2p_aios.ledger.compute.records import (
     JOBS,
@@ -16,7 +16,7 @@ from p2p_aios.ledger.compute.records import (
     WorkerIndex,
 )
 from p2p_aios.ledger.datasets import checks
-from p2p_aios.ledger.learning.records import ROUNDS, round_key
+from p2p_aios.ledger.learning.records import ROUNDS, TASKS, round_key
 from p2p_aios.ledger.registry import records as registered
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.ledger.schedule import Due
@@ -38,6 +38,7 @@ from tests.ledger.world import PARAMS, VALIDATORS, World, attest, cid, inspect, 
 
 MUCH = Amount(30 * AIOS)
 SALT = bytes(cardchecks.SEALED_SALT_BYTES)
+REFUSAL = learning.SeatRefusal("x" * 64, "x" * 240, is_final=True)
 USERS = tuple(sorted(map(crowd, range(64))))
 
 
@@ -51,7 +52,9 @@ class HeavyChain:
     def __init__(self, count: int) -> None:
         self.senders = [key(f"heavy {number}") for number in range(count)]
         rich = tuple(GenesisAccount(each.address, Amount(200 * AIOS)) for each in self.senders)
-        self.world = world = World(replace(PARAMS, epoch_blocks=1200), accounts=rich)
+        self.world = world = World(
+            replace(PARAMS, epoch_blocks=1200), accounts=rich, chapters=FIRST_EDITIONS
+        )
         world.audit_each_block = False
         self._cloud = Cloud(world, ())
         self._sources = [self._register(each) for each in self.senders]
@@ -97,6 +100,8 @@ class HeavyChain:
             cardchecks.ReportCard(check, cardchecks.CardFinding.RIGHT, ZERO_HASH, ZERO_HASH),
             make_task(),
             learning.CommitUpdate(task, 0, ZERO_HASH),
+            learning.DeclineSeat(task, 0, REFUSAL),
+            learning.CancelTask(task),
             learning.RevealUpdate(task, 0, cid("update"), ZERO_HASH),
             rows.RevealRows(task, 0, cid("rows"), ()),
             inspect(task),
@@ -146,9 +151,15 @@ class HeavyChain:
         state.put(audits.AUDITS, job, audits.JobAudit(job, sender, cid("o"), Epoch(0), findings))
         for seated in sorted(map(crowd, range(WORKERS_MAX)))[:256]:
             state.put(WORKERS, seated, replace(state.require(WORKERS, seated), seats=256))
-        place = round_key(sha256(b"task %d" % number), 0)
+        task = state.require(TASKS, sha256(b"task %d" % number))
+        others = tuple(map(crowd, range(256)))
+        spec = replace(task.spec, contributors=tuple(map(learning.NamedContributor, others)))
+        largest = replace(task, submitter=sender, spec=spec, declined=others, version=2, settled=0)
+        state.put(TASKS, task.id, largest)
+        place = round_key(task.id, 0)
         found = state.require(ROUNDS, place)
-        seats = (*found.seats[1:], replace(found.seats[0], worker=sender))
+        declined = (replace(seat, refusal=REFUSAL) for seat in found.seats[2:])
+        seats = (*declined, found.seats[1], replace(found.seats[0], worker=sender))
         state.put(ROUNDS, place, replace(found, seats=seats))
 
     def _fill_file(self, state: State, number: int) -> None:

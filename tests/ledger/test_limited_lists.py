@@ -20,6 +20,7 @@ CONTESTED: Final = {
     "JobIndex.assigned": "a higher payment gets the place",
     "JobIndex.standing": "one for each worker",
     "JobIndex.waiting": "a higher payment gets the place",
+    "LearningTask.declined": "the earliest are forgotten, and can decline again",
     "ProviderIndex.active": "a higher bond gets the place",
     "ProviderIndex.handing": "as `leaving`",
     "ProviderIndex.leaving": "each has a bond, and must go after a day",

@@ -7,7 +7,7 @@ import pytest
 from p2p_aios.codec import cbor
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.chapters import FIRST_EDITIONS, RULEBOOK
 from p2p_aios.ledger.compute.queries import (
     GetJob,
     ListJobs,
@@ -19,6 +19,7 @@ from p2p_aios.ledger.compute.queries import (
 from p2p_aios.ledger.compute.records import JobStatus
 from p2p_aios.ledger.datasets.checks import get_check
 from p2p_aios.ledger.datasets.queries import GetDataset, GetLineage, get_dataset, get_lineage
+from p2p_aios.ledger.learning.models import FindModel, GetModel, find_model, get_model
 from p2p_aios.ledger.learning.queries import (
     GetRound,
     GetRowOffer,
@@ -223,7 +224,7 @@ def test_listings_come_in_pages() -> None:
 
 def test_what_does_not_exist_is_refused_with_a_reason() -> None:
     """A checking client says "it is proven that there is", and goes on with the reason."""
-    world, none = World(), Hash(bytes(32))
+    world, none = World(chapters=FIRST_EDITIONS), Hash(bytes(32))
     strange: dict[Query[Any, Any], tuple[Any, str]] = {
         get_committee: (GetCommittee(Epoch(99)), "unknown_committee"),
         get_job: (GetJob(none), "unknown_job"),
@@ -231,6 +232,8 @@ def test_what_does_not_exist_is_refused_with_a_reason() -> None:
         get_round: (GetRound(none, 0), "unknown_round"),
         get_row_offer: (GetRowOffer(none), "unknown_offer"),
         list_rounds: (ListRounds(none), "unknown_task"),
+        get_model: (GetModel(1), "unknown_model"),
+        find_model: (FindModel(ALICE.address, "none"), "unknown_model"),
         get_oracle: (NoParameters(), "oracle_absent"),
         get_rewards: (GetRewards(Epoch(99)), "unknown_rewards"),
         get_dataset: (GetDataset(none), "unknown_dataset"),
@@ -240,7 +243,9 @@ def test_what_does_not_exist_is_refused_with_a_reason() -> None:
         get_deal: (GetDeal(none), "unknown_deal"),
         find_deal: (FindDeal(ALICE.address, cid_of(b"none")), "unknown_deal"),
     }
-    assert set(strange) == {query for query in RULEBOOK.queries if query.absent is not None}
+    assert {query.name for query in strange} == {
+        query.name for query in RULEBOOK.queries if query.absent is not None
+    }
     for query, (asked, code) in strange.items():
         with pytest.raises(Invalid) as caught:
             read(world, query, asked)

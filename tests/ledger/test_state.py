@@ -5,7 +5,7 @@ import pytest
 from p2p_aios.codec import schema
 from p2p_aios.errors import Corrupt
 from p2p_aios.ledger.activation.chapter import ACTIVATION
-from p2p_aios.ledger.chapters import CHAPTERS, RULEBOOK
+from p2p_aios.ledger.chapters import CHAPTERS, FIRST_EDITIONS, RULEBOOK
 from p2p_aios.ledger.compute.records import MISSED_BEFORE
 from p2p_aios.ledger.marks import keep_marks
 from p2p_aios.ledger.money.records import ACCOUNTS, Account, account_key
@@ -17,6 +17,7 @@ from p2p_aios.ledger.storage.records import FAILED_BEFORE
 from p2p_aios.types.activation import AdoptChapter, Edition
 from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.grants import WRAPPED_BYTES, Grant, GrantFile
+from p2p_aios.types.model_records import ImportModel
 from p2p_aios.types.registry import RetireValidator
 from p2p_aios.units import Amount, Epoch, Hash, Height
 from tests.ledger.compute.test_audits import finish_job
@@ -126,7 +127,8 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     world.settle(task, 1, result(impacts=(10, 10, -10)))
     # The record of the units of influence is first written after years.
     found = without_debts | check_records(world) | check_records(open_oracle())
-    cloud = Cloud(World(), PROVIDERS_HERE[:2])
+    cloud = Cloud(World(chapters=FIRST_EDITIONS), PROVIDERS_HERE[:2])
+    cloud.world.last_id(BOB, ImportModel("model", make_task().model, cid("weights"), None))
     cloud.offer()
     deal = cloud.order(ALICE, epochs=90)
     cloud.live(2 * PARAMS.epoch_blocks)
@@ -141,7 +143,7 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
 
 
 def test_prefixes_are_single_and_distinct() -> None:
-    declared = [table for chapter in (ACTIVATION, *CHAPTERS) for table in chapter.tables]
+    declared = {table for chapter in (ACTIVATION, *CHAPTERS) for table in chapter.tables}
     assert len(RULEBOOK.tables) == len(declared)
     assert all(len(prefix) == 1 for prefix in RULEBOOK.tables)
 

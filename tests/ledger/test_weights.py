@@ -13,11 +13,12 @@ from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.terms import choose_terms
 from p2p_aios.types.compute import RetireWorker
+from p2p_aios.types.learning import DeclineSeat
 from p2p_aios.types.rows import RevealRows
 from p2p_aios.types.storage import ExtendStorage
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import AIOS, ZERO_HASH, Height
-from tests.ledger.heavy import HeavyChain
+from tests.ledger.heavy import REFUSAL, HeavyChain
 from tests.ledger.world import ALICE, PARAMS, World, cid
 
 STEPS_PER_BYTE_MAX: Final = 5
@@ -25,7 +26,7 @@ STEPS_PER_BYTE_MAX: Final = 5
 UNMEASURED: Final = {
     *("AdoptChapter", "RetireValidator", "ReturnValidator", "SetBeaconAnchor"),
     *("SealDormant", "ReportDormant", "ProveStorage", "ReportReads"),
-    *("OfferRows", "WithdrawRows"),
+    *("OfferRows", "WithdrawRows", "ImportModel"),
 }
 """With these, a stranger reaches only small records, or the same one in the whole block."""
 EXTEND = ExtendStorage(ZERO_HASH, 1)
@@ -98,6 +99,7 @@ def test_the_fee_follows_the_weight() -> None:
 
 def test_the_fee_that_is_chosen_in_advance_covers_the_heaviest_work_of_a_contributor() -> None:
     world = World()
-    heaviest = world.transaction(ALICE, RevealRows(ZERO_HASH, 0, cid("rows"), (ZERO_HASH,) * 16))
+    rows = RevealRows(ZERO_HASH, 0, cid("rows"), (ZERO_HASH,) * 16)
     terms = choose_terms(world.chain_id, PARAMS, Height(0), 0)
-    assert terms.fee >= RULEBOOK.least_fee(PARAMS, heaviest)
+    for heavy in (rows, DeclineSeat(ZERO_HASH, 0, REFUSAL)):
+        assert terms.fee >= RULEBOOK.least_fee(PARAMS, world.transaction(ALICE, heavy))

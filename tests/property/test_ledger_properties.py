@@ -14,7 +14,8 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.beacon import beacon_chain
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.activation.records import active_version
+from p2p_aios.ledger.chapters import FIRST_EDITIONS, RULEBOOK
 from p2p_aios.ledger.compute.records import JOBS
 from p2p_aios.ledger.compute.records import WORKERS as OFFERS
 from p2p_aios.ledger.environment import epoch_of
@@ -22,8 +23,10 @@ from p2p_aios.ledger.execute import build_block, execute_block
 from p2p_aios.ledger.learning.records import ROUNDS, TASKS, LearningRound, RoundPhase
 from p2p_aios.ledger.lookup import list_open_jobs, list_tasks
 from p2p_aios.ledger.money.records import ACCOUNTS
+from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
 from p2p_aios.types.action import Action
+from p2p_aios.types.activation import FOUNDING
 from p2p_aios.types.compute import (
     JobKind,
     JobReceipt,
@@ -34,7 +37,16 @@ from p2p_aios.types.compute import (
     input_digest,
 )
 from p2p_aios.types.genesis import GenesisValidator
-from p2p_aios.types.learning import AttestRound, InspectUpdates, SealResult, Verdict, result_seal
+from p2p_aios.types.learning import (
+    AttestRound,
+    CancelTask,
+    DeclineSeat,
+    InspectUpdates,
+    SealResult,
+    SeatRefusal,
+    Verdict,
+    result_seal,
+)
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.receipt import Receipt
 from p2p_aios.types.registry import ReportEvidence, SetBeaconAnchor
@@ -68,7 +80,7 @@ SPARE_CHAINS = [beacon_chain(bytes([i]) * 32, 512) for i in range(2)]
 
 Move = tuple[int, int, int]
 """Who, what, and a number that the action makes of what it likes."""
-moves = st.tuples(st.integers(0, len(PEOPLE) - 1), st.integers(0, 12), st.integers(0, 99))
+moves = st.tuples(st.integers(0, len(PEOPLE) - 1), st.integers(0, 14), st.integers(0, 99))
 blocks = st.lists(st.tuples(st.booleans(), st.lists(moves, max_size=6)), min_size=6, max_size=36)
 """Whether everybody also does its part in the first task, and what else is tried."""
 SHORT = replace(PARAMS, epoch_blocks=4, era_epochs=2, evidence_epochs=1)
@@ -78,6 +90,7 @@ SHORT = replace(PARAMS, epoch_blocks=4, era_epochs=2, evidence_epochs=1)
 def action_of(world: World, who: KeyPair, what: int, number: int) -> Action:
     """An action that may or may not succeed."""
     tasks, jobs = list_tasks(world.state), list_open_jobs(world.state)
+    is_new = active_version(State(world.state), "learning") > 1
     match what:
         case 0:
             return Transfer(PEOPLE[number % len(PEOPLE)].address, Amount(number * FUNDS // 80))
@@ -104,12 +117,18 @@ def action_of(world: World, who: KeyPair, what: int, number: int) -> Action:
                 bond=bond,
                 updates_min=1 + number % 2,
                 rounds=1 + number % 3,
+                patience=is_new * number % 2,
                 **windows,
             )
         case 6:
             return SetBeaconAnchor(SPARE_CHAINS[number % 2].anchor)
         case 12:
             return evidence(world, number)
+        case 13 if tasks and is_new:
+            return CancelTask(tasks[number % len(tasks)].id)
+        case 14 if tasks and is_new:
+            task = tasks[number % len(tasks)]
+            return DeclineSeat(task.id, task.round, SeatRefusal("no", "", number % 2 == 0))
         case _ if tasks:
             return learning_action(world, who, tasks[number // 50 % len(tasks)].id, what, number)
         case _:
@@ -211,9 +230,9 @@ def check_records(world: World) -> None:
     assert min(balances) >= 0
 
 
-def funded_world(params: Params = PARAMS) -> World:
+def funded_world(params: Params = PARAMS, editions: tuple = FIRST_EDITIONS) -> World:
     """Validators with money; one of them owns itself, so it is paid as everything at once."""
-    world = World(params, validators=self_owned())
+    world = World(params, validators=self_owned(), chapters=editions)
     world.chains.update({chain.anchor: chain for chain in SPARE_CHAINS})
     for validator in VALIDATORS:
         world.do((ALICE, Transfer(validator.address, Amount(10 * AIOS))))
@@ -226,12 +245,12 @@ def self_owned() -> tuple[GenesisValidator, ...]:
     return (replace(first, owner=VALIDATORS[0].address), *others)
 
 
-@given(blocks)
+@given(blocks, st.sampled_from((FIRST_EDITIONS, FOUNDING)))
 @examples(60)
 def test_supply_is_conserved_and_blocks_replay_exactly(
-    wanted: list[tuple[bool, list[Move]]],
+    wanted: list[tuple[bool, list[Move]]], editions: tuple
 ) -> None:
-    world = funded_world(SHORT)
+    world = funded_world(SHORT, editions)
     for is_diligent, some_moves in wanted:
         built = world.build(list(candidates(world, some_moves, is_diligent)))
         assert world.execute(built.transactions) == built.execution

@@ -24,6 +24,7 @@ from p2p_aios.types.action import Action
 from p2p_aios.types.cardchecks import SEALED_SALT_BYTES, OrderCheck
 from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.grants import WRAPPED_BYTES, Grant, GrantFile
+from p2p_aios.types.model_records import ImportModel
 from p2p_aios.types.storage import OfferStorage, OrderStorage
 from p2p_aios.types.views import BlockSummary, EventNotice, NodeStatus, PeerView, ReceiptNotice
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Hash, Height, Millis
@@ -204,6 +205,7 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
         task = task_raw.id.hex()
         await settle_round(backend, task_raw.id, 0)
         (rows,) = await backend.act((ALICE, offer(ALICE)))
+        await backend.act((ALICE, ImportModel("digits", TASK.model, TASK.base, None)))
         peer = PeerView("16Uiu2", "/ip4/127.0.0.1/tcp/4001", None, True, Height(7), Millis(3))
 
         async def peers() -> tuple[PeerView, ...]:
@@ -228,6 +230,9 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
             "learn.round": {"task": task, "round": 0},
             "learn.rounds": {"task": task},
             "learn.offer": {"id": rows.hex()},
+            "model.get": {"number": 1},
+            "model.find": {"owner": format_address(ALICE.address), "name": "digits"},
+            "model.list": {},
             "blob.put": {"data": "AA=="},
             "blob.get": {"cid": cid},
             "blob.has": {"cid": cid},

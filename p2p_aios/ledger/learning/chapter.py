@@ -1,32 +1,19 @@
 """Learning tasks: many contributors train one model in rounds (paper §4; DESIGN §9)."""
 
-from dataclasses import replace
 from typing import Final
 
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger import weights
-from p2p_aios.ledger.chapter import Chapter, Rule, Situation, keep_state
+from p2p_aios.ledger.chapter import Chapter, Rule, Situation
 from p2p_aios.ledger.compute.records import WORKERS
 from p2p_aios.ledger.datasets.registration import check_use
 from p2p_aios.ledger.environment import epoch_of
 from p2p_aios.ledger.learning.attestation import attest_round, check_attestation
-from p2p_aios.ledger.learning.cancelling import (
-    cancel_task,
-    check_cancel,
-    check_decline,
-    decline_seat,
-)
 from p2p_aios.ledger.learning.deadlines import advance_tasks
 from p2p_aios.ledger.learning.debts import DEBTS
 from p2p_aios.ledger.learning.inspection import check_inspection, inspect_updates
 from p2p_aios.ledger.learning.models import (
-    MODEL_BYTES,
-    MODEL_NAMES,
-    MODEL_QUERIES,
-    MODELS,
-    check_import,
     check_parent,
-    import_model,
 )
 from p2p_aios.ledger.learning.pricing import task_escrow
 from p2p_aios.ledger.learning.queries import QUERIES
@@ -83,14 +70,12 @@ from p2p_aios.types.learning_events import (
     RoundSettled,
     RoundVoided,
     SealOpened,
-    SeatDeclined,
     TaskFinished,
     TaskOpened,
     UpdateCommitted,
     UpdateMissed,
     UpdateRefused,
 )
-from p2p_aios.types.model_records import ImportModel, ModelRecorded
 from p2p_aios.types.rows import (
     OfferRows,
     RevealRows,
@@ -155,43 +140,32 @@ def _check_withdrawal(here: Situation, sender: Address, action: WithdrawRows) ->
 
 
 def _check_rows(here: Situation, sender: Address, action: RevealRows) -> None:
-    _require_reached(here.state, sender, action, RoundPhase.REVEAL)
+    require_reached(here.state, sender, action, RoundPhase.REVEAL)
     check_rows(here.state, sender, action)
 
 
 def _check_commit(here: Situation, sender: Address, action: CommitUpdate) -> None:
-    _require_reached(here.state, sender, action, RoundPhase.COMMIT)
+    require_reached(here.state, sender, action, RoundPhase.COMMIT)
     check_commit(here.state, sender, action)
 
 
-def _check_decline(here: Situation, sender: Address, action: DeclineSeat) -> None:
-    _require_reached(here.state, sender, action, RoundPhase.COMMIT)
-    check_decline(here.state, sender, action)
-
-
-def _check_cancel(here: Situation, sender: Address, action: CancelTask) -> None:
-    if here.state.get(TASKS, action.task) is None:
-        raise Unavailable("unknown_task", "the task does not exist at this height", Trait.EARLY)
-    check_cancel(here.state, sender, action)
-
-
 def _check_reveal(here: Situation, sender: Address, action: RevealUpdate) -> None:
-    _require_reached(here.state, sender, action, RoundPhase.REVEAL)
+    require_reached(here.state, sender, action, RoundPhase.REVEAL)
     check_reveal(here.state, here.chain_id, sender, action)
 
 
 def _check_inspection(here: Situation, sender: Address, action: InspectUpdates) -> None:
-    _require_reached(here.state, sender, action, RoundPhase.INSPECT)
+    require_reached(here.state, sender, action, RoundPhase.INSPECT)
     check_inspection(here.state, sender, action)
 
 
 def _check_seal(here: Situation, sender: Address, action: SealResult) -> None:
-    _require_reached(here.state, sender, action, RoundPhase.SEAL)
+    require_reached(here.state, sender, action, RoundPhase.SEAL)
     check_seal(here.state, sender, action)
 
 
 def _check_attestation(here: Situation, sender: Address, action: AttestRound) -> None:
-    _require_reached(here.state, sender, action, RoundPhase.ATTEST)
+    require_reached(here.state, sender, action, RoundPhase.ATTEST)
     check_attestation(here.state, here.chain_id, sender, action)
 
 
@@ -213,7 +187,7 @@ def _is_free_attestation(here: Situation, sender: Address, action: AttestRound) 
     return True
 
 
-def _require_reached(state: State, sender: Address, action: RoundStep, phase: RoundPhase) -> None:
+def require_reached(state: State, sender: Address, action: RoundStep, phase: RoundPhase) -> None:
     """Check that the round has reached `phase`, and that the sender may take part in it.
 
     Raises Unavailable: `unknown_task`, `round_not_yet`; Invalid: `unknown_round`, `not_seated`,
@@ -340,42 +314,3 @@ LEARNING: Final = Chapter(
     adjusts_genesis=True,
     queries=QUERIES,
 )
-LEARNING_2: Final = replace(
-    LEARNING,
-    version=2,
-    schema=2,
-    rules=(
-        *LEARNING.rules,
-        Rule(
-            CancelTask,
-            cancel_task,
-            began=task_version,
-            check=_check_cancel,
-            weight=weights.always(TASK_WEIGHT),
-        ),
-        Rule(
-            DeclineSeat,
-            decline_seat,
-            began=task_version,
-            check=_check_decline,
-            priority=32,
-            weight=weights.always(weights.LARGE_RECORD),
-        ),
-        Rule(
-            ImportModel,
-            import_model,
-            check=lambda _, __, action: check_import(action),
-            stores=lambda _, __: MODEL_BYTES,
-            weight=weights.always(weights.LARGE_RECORD),
-        ),
-    ),
-    events=(*LEARNING.events, SeatDeclined, ModelRecorded),
-    tables=(*LEARNING.tables, MODELS, MODEL_NAMES),
-    queries=(*QUERIES, *MODEL_QUERIES),
-    upgrade=keep_state,
-)
-"""Features, recipes, regression, protection, named contributors, early ends and model records.
-
-Where a rule differs between the versions, it looks at `LearningTask.version`. A task pays for its
-model record with `TASK_WEIGHT`, which is far more than the record's bytes.
-"""

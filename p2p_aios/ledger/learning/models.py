@@ -163,7 +163,7 @@ def no_model(asked: GetModel) -> Invalid:
 
 
 def no_name(_: FindModel) -> Invalid:
-    return Invalid("unknown_model", "this account has no model with this name and version")
+    return Invalid("unknown_model", "no model of this account with this name and version")
 
 
 @query("model.get", GetModel, ModelRecord, absent=no_model)

@@ -10,7 +10,7 @@ from p2p_aios.types.protection import Protection
 from p2p_aios.units import AIOS, Address, Amount
 
 
-class WorkerOffer(Protocol):
+class SeatCandidate(Protocol):
     """What a worker's record and its view have in common."""
 
     @property
@@ -26,25 +26,38 @@ class WorkerOffer(Protocol):
     def protection(self) -> Protection | None: ...
 
 
-def obstacle_of(worker: WorkerOffer, submitter: Address, task: SubmitTask) -> str | None:
-    """Why the worker gets no seat, as a code. None if it can get one."""
-    if task.contributors and all(named.address != worker.address for named in task.contributors):
-        return "not_named"
-    if JobKind.TRAIN not in worker.kinds:
-        return "kind_not_allowed"
-    if worker.submitters is not None and submitter not in (worker.address, *worker.submitters):
-        return "submitter_not_allowed"
-    if worker.protection is None:
-        return None if is_plain_training(task) else "worker_outdated"
-    if task.protection is not None and not task.protection.covers(worker.protection):
-        return "protection_too_weak"
-    return None
+class Seating:
+    """The terms of one task. A block may compare those of many tasks with all workers."""
+
+    def __init__(self, submitter: Address, task: SubmitTask) -> None:
+        self._submitter = submitter
+        self._protection = task.protection
+        self._rows = {named.address: named.rows for named in task.contributors}
+        self._is_plain = is_plain_training(task)
+
+    def obstacle(self, worker: SeatCandidate) -> str | None:
+        """Why the worker gets no seat, as a code. None if it can get one."""
+        if self._rows and worker.address not in self._rows:
+            return "not_named"
+        if JobKind.TRAIN not in worker.kinds:
+            return "kind_not_allowed"
+        served = worker.submitters
+        if served is not None and self._submitter not in (worker.address, *served):
+            return "submitter_not_allowed"
+        if worker.protection is None:
+            return None if self._is_plain else "worker_outdated"
+        if self._protection is not None and not self._protection.covers(worker.protection):
+            return "protection_too_weak"
+        return None
+
+    def weight(self, worker: Worker) -> Amount:
+        """How much the worker's update counts: see `RoundSeat.weight`."""
+        return Amount(self._rows.get(worker.address, 0) * AIOS or worker.bond)
 
 
-def seat_weight(worker: Worker, task: SubmitTask) -> Amount:
-    """How much the worker's update counts: see `RoundSeat.weight`."""
-    rows = next((named.rows for named in task.contributors if named.address == worker.address), 0)
-    return Amount(rows * AIOS) if rows else worker.bond
+def obstacle_of(worker: SeatCandidate, submitter: Address, task: SubmitTask) -> str | None:
+    """`Seating.obstacle`, for a single worker."""
+    return Seating(submitter, task).obstacle(worker)
 
 
 def check_contributors(task: SubmitTask) -> None:

@@ -33,7 +33,7 @@ from p2p_aios.ledger.learning.records import (
     round_key,
 )
 from p2p_aios.ledger.learning.rows import examined_by, release_rows, row_seats
-from p2p_aios.ledger.learning.seating import check_contributors, obstacle_of, seat_weight
+from p2p_aios.ledger.learning.seating import Seating, check_contributors
 from p2p_aios.ledger.money.accounts import credit
 from p2p_aios.ledger.money.supply import add
 from p2p_aios.ledger.registry.records import CHAIN
@@ -158,11 +158,12 @@ def leave_seats(env: Environment, learning_round: LearningRound) -> None:
 
 def _open_round(env: Environment, task: LearningTask, offers: Sequence[Worker]) -> bool:
     state, spec, height = env.state, task.spec, env.context.height
+    seating = Seating(task.submitter, spec)
     excluded = {*examined_by(task), *task.declined}
     candidates = [
         worker
         for worker in offers
-        if obstacle_of(worker, task.submitter, spec) is None and worker.address not in excluded
+        if seating.obstacle(worker) is None and worker.address not in excluded
     ]
     if len(candidates) < spec.updates_min:
         return False
@@ -180,7 +181,7 @@ def _open_round(env: Environment, task: LearningTask, offers: Sequence[Worker]) 
         previous=task.settled,
         best=task.best,
         seats=tuple(
-            RoundSeat(worker.address, seat_weight(worker, spec), None, None, None, Amount(0))
+            RoundSeat(worker.address, seating.weight(worker), None, None, None, Amount(0))
             for worker in drawn
         ),
         rows=row_seats(task),

@@ -15,7 +15,6 @@ from p2p_aios.ledger.admission import check_admission
 from p2p_aios.ledger.chapter import Chapter, Rule
 from p2p_aios.ledger.chapters import CHAPTERS, RULEBOOK
 from p2p_aios.ledger.inclusion import least_fee
-from p2p_aios.ledger.learning.chapter import LEARNING
 from p2p_aios.ledger.learning.queries import GetTask, get_task
 from p2p_aios.ledger.learning.records import TASKS, LearningParameters, TaskStatus
 from p2p_aios.ledger.query import NoParameters
@@ -27,7 +26,16 @@ from p2p_aios.types.activation import FOUNDING, ChapterActivated, ChapterDropped
 from p2p_aios.units import Amount, Height
 from tests.ledger.activation.test_changed_rules import EPOCH, adopt
 from tests.ledger.world import ALICE, PARAMS, WORKERS, Update, World, cid, make_task
-from tests.toy.tallies import NEXT, TALLY, TALLY_BOOK, TALLYING, ResetTally, Tally, get_tally
+from tests.toy.tallies import (
+    BEFORE,
+    NEXT,
+    TALLY,
+    TALLY_BOOK,
+    TALLYING,
+    ResetTally,
+    Tally,
+    get_tally,
+)
 
 UPDATES = [Update(worker, cid(worker.address.hex())) for worker in WORKERS]
 
@@ -62,7 +70,7 @@ def with_open_task(rulebook: Rulebook) -> tuple[World, bytes]:
 
 @pytest.mark.parametrize(
     "rulebook",
-    [TALLY_BOOK, book(replace(LEARNING, version=NEXT.version))],
+    [TALLY_BOOK, book(replace(BEFORE, version=NEXT.version))],
     ids=["changed", "equal"],
 )
 def test_an_open_task_ends_as_it_would_have_without_the_new_version(rulebook: Rulebook) -> None:

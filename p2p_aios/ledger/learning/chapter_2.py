@@ -1,0 +1,89 @@
+"""Version 2 of `learning`: features, recipes, regression, protection, named contributors, early
+ends and model records.
+
+Where a rule differs between the versions, it looks at `LearningTask.version`. A task pays for its
+model record with `TASK_WEIGHT`, which is far more than the record's bytes.
+"""
+
+from dataclasses import replace
+from typing import Any, Final
+
+from p2p_aios.errors import Trait, Unavailable
+from p2p_aios.ledger import weights
+from p2p_aios.ledger.chapter import Rule, Situation, keep_state
+from p2p_aios.ledger.learning.cancelling import (
+    cancel_task,
+    check_cancel,
+    check_decline,
+    decline_seat,
+)
+from p2p_aios.ledger.learning.chapter import LEARNING, TASK_WEIGHT, require_reached, task_version
+from p2p_aios.ledger.learning.models import (
+    MODEL_BYTES,
+    MODEL_NAMES,
+    MODEL_QUERIES,
+    MODELS,
+    check_import,
+    import_model,
+)
+from p2p_aios.ledger.learning.records import TASKS, RoundPhase
+from p2p_aios.types.learning import CancelTask, DeclineSeat
+from p2p_aios.types.learning_events import SeatDeclined
+from p2p_aios.types.model_records import ImportModel, ModelRecorded
+from p2p_aios.units import Address
+
+ADDED_WEIGHT: Final = weights.RECORD
+"""Each step of a round reads more than in version 1: named contributors, and refusals."""
+
+
+def _weigh_more(rule: Rule[Any]) -> Rule[Any]:
+    if rule.began is None:
+        return rule
+    return replace(rule, weight=lambda action: rule.weight(action) + ADDED_WEIGHT)
+
+
+def _check_decline(here: Situation, sender: Address, action: DeclineSeat) -> None:
+    require_reached(here.state, sender, action, RoundPhase.COMMIT)
+    check_decline(here.state, sender, action)
+
+
+def _check_cancel(here: Situation, sender: Address, action: CancelTask) -> None:
+    if here.state.get(TASKS, action.task) is None:
+        raise Unavailable("unknown_task", "the task does not exist at this height", Trait.EARLY)
+    check_cancel(here.state, sender, action)
+
+
+LEARNING_2: Final = replace(
+    LEARNING,
+    version=2,
+    schema=2,
+    rules=(
+        *map(_weigh_more, LEARNING.rules),
+        Rule(
+            CancelTask,
+            cancel_task,
+            began=task_version,
+            check=_check_cancel,
+            weight=weights.always(TASK_WEIGHT),
+        ),
+        Rule(
+            DeclineSeat,
+            decline_seat,
+            began=task_version,
+            check=_check_decline,
+            priority=32,
+            weight=weights.always(weights.LARGE_RECORD + ADDED_WEIGHT),
+        ),
+        Rule(
+            ImportModel,
+            import_model,
+            check=lambda _, __, action: check_import(action),
+            stores=lambda _, __: MODEL_BYTES,
+            weight=weights.always(weights.LARGE_RECORD),
+        ),
+    ),
+    events=(*LEARNING.events, SeatDeclined, ModelRecorded),
+    tables=(*LEARNING.tables, MODELS, MODEL_NAMES),
+    queries=(*LEARNING.queries, *MODEL_QUERIES),
+    upgrade=keep_state,
+)
