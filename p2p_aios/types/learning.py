@@ -287,7 +287,7 @@ def task_documents(task: SubmitTask) -> tuple[Cid, ...]:
 
 
 def is_plain_training(task: SubmitTask) -> bool:
-    """Whether a contributor that knows only version 1 of `learning` can train for the task."""
+    """Whether contributors train for the task as under version 1 of `learning`."""
     is_old = max(version_of(task.model), version_of(task.plan)) == FIRST_SCHEMA
     return is_old and task.features is None and task.protection is None
 

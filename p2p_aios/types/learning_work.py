@@ -44,7 +44,7 @@ class TrainRound(WorkRequest, tag=32):
     proof: StateProof | None = None
     """Proof of the round's record. Without it, the contributor has to ask a node for one."""
     specification: Annotated[SubmitTask | None, Since(2)] = None
-    """The whole task. None if it `is_plain_training`, which contributors of every release do."""
+    """The whole task. None if it `is_plain_training`: then the request is that of version 1."""
 
 
 def trained_blobs(request: TrainRound) -> tuple[Cid, ...]:

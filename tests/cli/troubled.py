@@ -23,12 +23,14 @@ from collections.abc import Callable
 from contextlib import redirect_stderr, redirect_stdout
 from importlib import import_module
 from pathlib import Path
-from pkgutil import iter_modules
+from pkgutil import walk_packages
 from typing import Any, Final
 
+import compute.cli
 import p2p_aios.cli
 import p2p_aios.network.identity
 import p2p_aios.sdk
+import p2p_aios.storage
 import testnet.folder.creation
 import testnet.health.status  # noqa: F401
 from p2p_aios.cli.main import main
@@ -169,7 +171,7 @@ def _wait(pid: int) -> int | None:
         found, status = os.waitpid(pid, os.WNOHANG)
         if found:
             return status
-        time.sleep(0.01)
+        time.sleep(0.002)
     os.killpg(pid, signal.SIGKILL)
     os.waitpid(pid, 0)
     return None
@@ -177,16 +179,16 @@ def _wait(pid: int) -> int | None:
 
 PRELOADED: Final = (
     *("compute.cli.model.saving", "compute.export.predictions", "compute.features.fit"),
-    *("compute.verify.folder", "p2p_aios.tables.reader"),
+    *("compute.verify.folder", "p2p_aios.tables.reader", "p2p_aios.pump.intake", "pandas"),
 )
 """Modules that take a second to load, and that commands import only when they run."""
 
 
 def preload() -> None:
     """Load what commands load, once and not in each fork."""
-    for package in (p2p_aios.cli, p2p_aios.sdk):
-        for module in iter_modules(package.__path__):
-            import_module(f"{package.__name__}.{module.name}")
+    for package in (p2p_aios.cli, p2p_aios.sdk, p2p_aios.storage, compute.cli):
+        for module in walk_packages(package.__path__, f"{package.__name__}."):
+            import_module(module.name)
     for name in PRELOADED:
         import_module(name)
     with redirect_stdout(io.StringIO()), redirect_stderr(io.StringIO()):
