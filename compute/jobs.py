@@ -6,7 +6,7 @@ import only modules that are needed for the calculation. Each change of them cha
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import Final, Protocol
+from typing import Final, Protocol, TypeVar
 
 import numpy as np
 
@@ -18,7 +18,8 @@ from compute.exact.parameters import read_model, read_update, write_parameters
 from compute.exact.quantize import Int32s
 from compute.exact.shard import read_shard
 from compute.standing import score_standing
-from p2p_aios.codec import schema
+from p2p_aios.codec import cbor, schema
+from p2p_aios.codec.versions import FIRST_SCHEMA, version_of
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, invariant
 from p2p_aios.types.compute import (
@@ -30,6 +31,8 @@ from p2p_aios.types.compute import (
 )
 from p2p_aios.types.learning import Verdict, refusal_code
 from p2p_aios.types.model import check_model, count_classes
+
+_Arguments = TypeVar("_Arguments")
 
 
 class Job(Protocol):
@@ -68,7 +71,7 @@ def run_job(
 def _train(job: Job, inputs: Sequence[bytes], trainer: Trainer | None) -> JobOutput:
     invariant(trainer is not None, "only a contributor can train")
     assert trainer is not None
-    arguments = schema.decode(TrainArguments, job.arguments)
+    arguments = _decode(TrainArguments, job.arguments)
     check_model(arguments.model)
     (base,) = _take(inputs, 1)
     update = trainer.train(arguments.model, arguments.plan, read_model(base, arguments.model))
@@ -76,7 +79,7 @@ def _train(job: Job, inputs: Sequence[bytes], trainer: Trainer | None) -> JobOut
 
 
 def _evaluate(job: Job, inputs: Sequence[bytes], watch: TrailWatch | None) -> JobOutput:
-    spec = schema.decode(EvaluateArguments, job.arguments).model
+    spec = _decode(EvaluateArguments, job.arguments).model
     check_model(spec)
     model, shard = _take(inputs, 2)
     rows = read_shard(shard, spec.layers[0], count_classes(spec))
@@ -85,7 +88,7 @@ def _evaluate(job: Job, inputs: Sequence[bytes], watch: TrailWatch | None) -> Jo
 
 
 def _aggregate(job: Job, inputs: Sequence[bytes], watch: TrailWatch | None) -> JobOutput:
-    arguments = schema.decode(AggregateArguments, job.arguments)
+    arguments = _decode(AggregateArguments, job.arguments)
     check_model(arguments.model)
     if len(inputs) < 2:
         raise Invalid("job_inputs", "an aggregation needs a base and at least one update")
@@ -107,9 +110,28 @@ def _aggregate(job: Job, inputs: Sequence[bytes], watch: TrailWatch | None) -> J
 
 def _standing(job: Job, inputs: Sequence[bytes], watch: TrailWatch | None) -> JobOutput:
     _take(inputs, 0)
-    seed = schema.decode(StandingArguments, job.arguments).seed
+    seed = _decode(StandingArguments, job.arguments).seed
     score = score_standing(seed, watch)
     return JobOutput(schema.encode(score), score.rows)
+
+
+def _decode(kind: type[_Arguments], encoded: bytes) -> _Arguments:
+    """Decode as a program does that knows only the first schema. Raises as `schema.decode`.
+
+    The chain does not look into arguments, so nothing activates newer ones. A validator with an
+    older program would audit such a job, find no output, and vote against an honest worker.
+    """
+    convert = schema.converter(kind)
+    plain = cbor.decode_lenient(encoded, cbor.MESSAGE_BYTES_MAX)
+    arguments = convert.from_plain(plain)
+    # The two differ if a newer field is spelled out with its default.
+    if version_of(arguments) > FIRST_SCHEMA or convert.to_plain(arguments) != plain:
+        raise Invalid(
+            "schema_mismatch",
+            "a job cannot have a regression, a recipe, or other training than plain SGD; "
+            "only a learning task can",
+        )
+    return schema.decode(kind, encoded)
 
 
 def _take(inputs: Sequence[bytes], count: int) -> Sequence[bytes]:
