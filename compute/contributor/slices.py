@@ -14,7 +14,7 @@ from typing import Annotated, Final
 import numpy as np
 
 from compute.contributor.local_data import LocalData
-from compute.exact.shard import Shard, make_shard, write_shard
+from compute.exact.shard import make_shard, write_shard
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, matches
 from p2p_aios.codec.limits import Size
@@ -54,7 +54,7 @@ def divide_rows(data: LocalData, rows: int, slices: int | None = None) -> list[b
             f"{count} × {rows} different rows are needed, but there are only {len(order)}",
         )
     parts = order[: count * rows].reshape(count, rows)
-    return [write_shard(Shard(all_rows.features[part], all_rows.labels[part])) for part in parts]
+    return [write_shard(all_rows.select(part)) for part in parts]
 
 
 @dataclass(frozen=True, slots=True)

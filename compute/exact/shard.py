@@ -45,6 +45,9 @@ class Shard:
     has_numbers: bool = False
     """Whether the labels are the numbers of a regression."""
 
+    def select(self, rows: slice | npt.NDArray[np.integer]) -> "Shard":
+        return Shard(self.features[rows], self.labels[rows], self.has_numbers)
+
 
 def make_shard(x: npt.NDArray[np.floating], y: npt.NDArray[np.integer | np.floating]) -> Shard:
     """Make a shard from float features (rows, columns) and labels (rows,).

@@ -54,7 +54,7 @@ def test_any_bytes_are_read_or_invalid(blob: bytes) -> None:
         (np.zeros((2, 3)), np.array([0, -1])),
         (np.zeros((2, 3)), np.array([0, 1 << 32])),
         (np.zeros((2, 3)), np.array([0, 2**64 - 1], np.uint64)),
-        (np.zeros((2, 3)), np.array([0.0, 1.5])),
+        (np.zeros((2, 3)), np.array([True, False])),
         (np.zeros((0, 3)), np.zeros(0, int)),
     ],
 )
