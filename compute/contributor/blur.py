@@ -10,27 +10,46 @@ Deviation from the paper: batches are a shuffled partition of the rows, not inde
 
 import os
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
+from typing import Final
 
 import numpy as np
+from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
 
 from compute.exact.quantize import Float32s, Float64s
 from p2p_aios.types.protection import Protection
 from p2p_aios.units import FIXED_ONE
 
+NOISE_CELLS_MAX: Final = 1 << 15
+"""Largest number of components that get their noise at once, so that all stays in the cache."""
+GRID_STEPS: Final = 1 << 12
+"""A gradient with noise is rounded to this fraction of the deviation of the noise."""
+
 
 def secret_normals(count: int) -> Float32s:
-    """Standard normal numbers from the random source of the system (Box and Muller, 1958).
+    """Standard normal numbers that nobody can predict (Box and Muller, 1958).
+
+    The random bits are the key stream of AES-256 in counter mode, with a new key from the system
+    for each call. The system itself would need many times as long for all of them.
 
     A generator of numpy would not be safe. If a model ignores its rows, its update consists only of
     noise. From this, somebody could calculate the next numbers of such a generator.
     """
     half = -(-count // 2)
-    words = np.frombuffer(os.urandom(8 * half), np.uint32).astype(np.float32)
-    uniform = (words + np.float32(0.5)) * np.float32(2.0**-32)
-    radius = np.sqrt(np.float32(-2) * np.log(uniform[:half]))
-    angle = np.float32(2 * np.pi) * uniform[half:]
-    return np.concatenate([radius * np.cos(angle), radius * np.sin(angle)])[:count]
+    stream = Cipher(algorithms.AES(os.urandom(32)), modes.CTR(bytes(16))).encryptor()
+    words = np.frombuffer(stream.update(bytes(8 * half)), np.uint32)
+    radius, angle = words.reshape(2, half).astype(np.float32)
+    radius += 0.5
+    radius *= 2.0**-32
+    np.log(radius, out=radius)
+    radius *= -2
+    np.sqrt(radius, out=radius)
+    angle *= 2 * np.pi * 2.0**-32
+    normals = np.empty((2, half), np.float32)
+    np.cos(angle, out=normals[0])
+    np.sin(angle, out=normals[1])
+    normals *= radius
+    return normals.ravel()[:count]
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,6 +71,23 @@ class Blur:
         return Blur(protection.clip / FIXED_ONE, protection.noise / FIXED_ONE)
 
 
+def with_stock(blur: Blur) -> Blur:
+    """For one training: the same, but it draws secret noise for several steps at once.
+
+    A small model would need longer for a new key than for its noise. No number is given out twice.
+    """
+    stock: Float32s = np.empty(0, np.float32)
+
+    def normals(count: int) -> Float32s:
+        nonlocal stock
+        if len(stock) < count:
+            stock = secret_normals(count * max(1, NOISE_CELLS_MAX // count))
+        taken, stock = stock[:count], stock[count:]
+        return taken
+
+    return replace(blur, normals=normals) if blur.normals is secret_normals else blur
+
+
 def bound_rows(blur: Blur, inputs: Sequence[Float32s], signals: Sequence[Float32s]) -> None:
     """Scale the signals of each row, in place, so that the norm of its gradient is at most `clip`.
 
@@ -62,7 +98,8 @@ def bound_rows(blur: Blur, inputs: Sequence[Float32s], signals: Sequence[Float32
     rows = signals[0].shape[-2]
     squares = np.zeros(signals[0].shape[:-1], np.float64)
     for taken, signal in zip(inputs, signals, strict=True):
-        squares += _squares(signal) * (_squares(taken) + 1)
+        # Float32 is enough for inputs: beside the 1 of the bias, no underflow can hide a norm.
+        squares += _squares(signal) * (np.vecdot(taken, taken) + 1)
     norms = np.sqrt(squares)
     limit = blur.clip / rows
     if norms.max() <= limit:
@@ -86,11 +123,14 @@ def add_noise(blur: Blur, gradient: Float32s, rows: int) -> None:
     """
     if not blur.noise:
         return
-    deviation = np.float32(blur.noise * blur.clip / rows)
-    grid = deviation * np.float32(2.0**-12)
-    gradient += deviation * blur.normals(gradient.size).reshape(gradient.shape)
-    np.rint(gradient / grid, out=gradient)
-    gradient *= grid
+    grid = blur.noise * blur.clip / rows / GRID_STEPS
+    flat = gradient.reshape(-1, copy=False)
+    for start in range(0, len(flat), NOISE_CELLS_MAX):
+        part = flat[start : start + NOISE_CELLS_MAX]
+        part *= 1 / grid
+        part += blur.normals(len(part)) * GRID_STEPS
+        np.rint(part, out=part)
+        part *= grid
 
 
 def _squares(rows: Float32s) -> Float64s:

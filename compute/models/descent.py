@@ -10,7 +10,7 @@ from typing import Final
 
 import numpy as np
 
-from compute.contributor.blur import Blur, add_noise
+from compute.contributor.blur import Blur, add_noise, with_stock
 from compute.contributor.local_data import Labels, LocalData
 from compute.contributor.overtime import check_overtime
 from compute.exact.quantize import Float32s
@@ -38,21 +38,30 @@ def descend(
 
     seeds: for the order of the rows. Raises Unavailable(`training_too_slow`).
     """
-    rows = len(data[0].y)
+    rows, joined = len(data[0].y), _join(data)
+    first_rows = rows * np.arange(len(data))[:, np.newaxis]
     randoms = [np.random.Generator(np.random.PCG64(int.from_bytes(seed, "big"))) for seed in seeds]
+    blur = blur and with_stock(blur)
     optimizer = _OPTIMIZERS[plan.optimizer](plan, models)
     with np.errstate(over="ignore", invalid="ignore"):
         for _ in range(plan.epochs):
-            orders = np.stack([random.permutation(rows) for random in randoms])
+            orders = np.stack([random.permutation(rows) for random in randoms]) + first_rows
             # Steps of nearly equal size. A last step with few rows would get most of the noise.
             for batch in np.array_split(orders, -(-rows // plan.batch), axis=1):
-                x = np.stack([own.x[chosen] for own, chosen in zip(data, batch, strict=True)])
-                y = np.stack([own.y[chosen] for own, chosen in zip(data, batch, strict=True)])
-                gradient = mean_gradient(x, y)
+                gradient = mean_gradient(joined.x[batch], joined.y[batch])
                 if blur is not None:
                     add_noise(blur, gradient, batch.shape[1])
                 optimizer.step(gradient)
                 check_overtime()
+
+
+def _join(data: Sequence[LocalData]) -> LocalData:
+    """The rows of a single contributor are not copied."""
+    if len(data) == 1:
+        return data[0]
+    return LocalData(
+        np.concatenate([own.x for own in data]), np.concatenate([own.y for own in data])
+    )
 
 
 class _Sgd:
