@@ -29,7 +29,7 @@ from compute.contributor.consent import Consent
 from compute.contributor.local_data import LocalData
 from compute.contributor.orders import Orders
 from compute.contributor.overtime import stopping_when
-from compute.contributor.trainer import Trainer
+from compute.contributor.trainer import RowSource, Trainer
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid
@@ -38,6 +38,7 @@ from p2p_aios.types.compute import JobKind, JobKinds, RegisterWorker, Submitters
 from p2p_aios.types.gateway import Answered, Signed, Terms, WorkRequest
 from p2p_aios.types.job_work import RunJob
 from p2p_aios.types.learning_work import TrainRound
+from p2p_aios.types.protection import Protection
 from p2p_aios.types.transaction import TransactionBody, sign_transaction
 from p2p_aios.units import Address, Amount, Cid, Hash, Height
 
@@ -70,7 +71,7 @@ class Agent:
         self,
         key: KeyPair,
         policy: Policy,
-        data: LocalData | None,
+        data: LocalData | RowSource | None,
         folder: Path,
         orders: Orders | None,
     ) -> None:
@@ -107,6 +108,11 @@ class Agent:
         """Whom its owner lets the data serve, as the chain is told."""
         consent = self._policy.consent
         return None if consent.is_any_task else tuple(sorted(consent.submitters))
+
+    @property
+    def protection(self) -> Protection:
+        """The least with which its owner lets it train."""
+        return self._policy.consent.protection
 
     def admit(self, worker: Address, terms: Terms, kind: JobKind | None) -> None:
         """Whether its owner lets it do this, before any work. kind: None for revealing test rows,

@@ -57,16 +57,21 @@ class PrivacyBudget:
         """ε of all updates so far."""
         return epsilon_of(self._rho)
 
-    def spend(self, passes: int, noise: float) -> None:
-        """Count an update before it is calculated. The new value is on disk when this returns.
-
-        Raises Invalid(`privacy_budget_spent`).
-        """
-        rho = self._rho + _rho_of(noise, passes)
-        if self._epsilon_max is not None and epsilon_of(rho) > self._epsilon_max:
+    def check(self, passes: int, noise: float) -> None:
+        """Raises Invalid(`privacy_budget_spent`) unless such an update is within the budget."""
+        epsilon = epsilon_of(self._rho + _rho_of(noise, passes))
+        if self._epsilon_max is not None and epsilon > self._epsilon_max:
             raise Invalid(
                 "privacy_budget_spent", "the privacy budget of this contributor is used up"
             )
+
+    def spend(self, passes: int, noise: float) -> None:
+        """Count an update before it is calculated. The new value is on disk when this returns.
+
+        Raises as `check`.
+        """
+        self.check(passes, noise)
+        rho = self._rho + _rho_of(noise, passes)
         if math.isfinite(rho):
             replace_file(self._path, json.dumps({"rho": rho}).encode())
             self._rho = rho

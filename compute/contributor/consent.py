@@ -1,12 +1,18 @@
 """What the owner of the data allows: for whom to train, and how."""
 
 from dataclasses import dataclass, field
+from typing import Final
 
 from compute.contributor.blur import Blur
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import TrainingPlan
-from p2p_aios.units import Address
+from p2p_aios.types.protection import NO_PROTECTION, Protection
+from p2p_aios.units import FIXED_ONE, Address
+
+STEPS_MIN: Final = 4
+PASSES_MAX: Final = 16
+"""These two limits hold for protected updates, unless the owner sets others."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -19,16 +25,39 @@ class Consent:
     """Whether the learning tasks of all accounts may use it. This does not include TRAIN jobs."""
     rows_min: int = 32
     """Minimum number of rows. An update from fewer rows would reveal too much about each."""
-    steps_min: int = 4
+    steps_min: int | None = None
     """Minimum number of steps for an update. An update from a single step is a plain gradient."""
-    passes_max: int = 16
+    passes_max: int | None = None
     """Largest number of passes for an update. Each pass uses all rows again, with other noise, and
     so reveals more about them."""
-    blur: Blur = field(default_factory=Blur)
+    blur: Blur | None = field(default_factory=Blur)
+    """The least protection. None: the owner accepts updates without any."""
     modules: frozenset[str] = frozenset()
-    """Import paths of the PyTorch modules that may run on this machine."""
+    """Import paths of the PyTorch modules and training functions that may run on this machine."""
     epsilon_max: float | None = None
     """Privacy budget for all updates together. See `compute.contributor.budget`."""
+    device: str = "cpu"
+    """Where PyTorch trains."""
+
+    @property
+    def protection(self) -> Protection:
+        """The least protection, as the chain is told."""
+        if self.blur is None:
+            return NO_PROTECTION
+        clip, noise = (round(value * FIXED_ONE) for value in (self.blur.clip, self.blur.noise))
+        return Protection(max(1, clip), noise)
+
+    def blur_for(self, asked: Protection | None) -> Blur | None:
+        """What a task asks for, or else the least. Raises Invalid(`protection_too_weak`)."""
+        if asked is None:
+            return self.blur
+        if not asked.covers(self.protection):
+            raise Invalid(
+                "protection_too_weak",
+                "the task protects single rows less than this contributor demands; see "
+                "--protection, --clip and --noise",
+            )
+        return Blur.of(asked)
 
     def check_submitter(self, owner: Address, submitter: Address, *, is_task: bool) -> None:
         """Raises Invalid(`submitter_not_allowed`)."""
@@ -48,16 +77,20 @@ class Consent:
                 f"at least {self.rows_min}, lower --rows-min, or leave `train` out of --kinds",
             )
 
-    def check_plan(self, plan: TrainingPlan, rows: int) -> None:
-        """Raises Invalid: `too_few_steps`, `too_many_passes`."""
-        if plan.epochs * -(-rows // plan.batch) < self.steps_min:
+    def check_steps(self, plan: TrainingPlan, rows: int, *, is_protected: bool) -> None:
+        """Raises Invalid(`too_few_steps`)."""
+        least = self.steps_min or (STEPS_MIN if is_protected else 1)
+        if plan.epochs * -(-rows // plan.batch) < least:
             raise Invalid(
                 "too_few_steps",
-                f"this contributor needs at least {self.steps_min} steps for an update; "
+                f"this contributor needs at least {least} steps for an update; "
                 "use a smaller batch, or more epochs",
             )
-        if plan.epochs > self.passes_max:
+
+    def check_passes(self, plan: TrainingPlan, *, is_protected: bool) -> None:
+        """Raises Invalid(`too_many_passes`)."""
+        most = self.passes_max or (PASSES_MAX if is_protected else plan.epochs)
+        if plan.epochs > most:
             raise Invalid(
-                "too_many_passes",
-                f"this contributor allows at most {self.passes_max} passes for an update",
+                "too_many_passes", f"this contributor allows at most {most} passes for an update"
             )

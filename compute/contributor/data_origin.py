@@ -1,4 +1,4 @@
-"""Loads what `aios worker join --data` names: a file, or a dataset in a folder or object."""
+"""Where the data of a contributor is, and how another process reads a dataset for it."""
 
 import json
 import logging
@@ -9,13 +9,14 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from textwrap import shorten
-from typing import Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
+import numpy as np
 import trio
 
-from compute.contributor.local_data import LocalData, checked_data, load_local_data
+from compute.contributor.local_data import LocalData, checked_data
 from compute.contributor.row_memory import default_limit, map_rows
-from compute.contributor.tables import TableUse, find_unscaled
+from compute.contributor.tables import AppliedCounts, FeaturesUse, TableUse, find_unscaled
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.codec.limits import Size
@@ -36,6 +37,9 @@ from p2p_aios.system.threads import ONE_THREAD
 from p2p_aios.tables.formats import zip_format
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.units import Cid, Hash
+
+if TYPE_CHECKING:
+    from compute.features.document import FeaturesDocument
 
 READER: Final = "compute.contributor.dataset_reader"
 SHOWN_CHARS_MAX: Final = 300
@@ -90,9 +94,10 @@ class ReadingOrder:
     token: WordText | None = field(default=None, repr=False)
     """Bearer token of this node."""
     bytes_max: int = field(default_factory=default_limit)
-    file: Annotated[bytes, Size(0, 1 << 16)] = b""
-    """Name of a file with a table, instead of a dataset."""
-    reading: TableOptions = DEFAULT_OPTIONS
+    features: FeaturesUse | None = None
+    """None: the numbers are taken as they are."""
+    is_parsed: bool = True
+    """False: only the manifest is read."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,68 +105,90 @@ class RowsForm:
     """What the reader has written."""
 
     rows: int
-    features: Annotated[tuple[DataText, ...], Size(1, 1 << 16)]
-    """Name of each column of `LocalData.x`."""
-    notes: DataTexts = ()
-    """What the reader of a file has assumed."""
+    features: DataTexts
+    """Columns that are features, or may become some."""
+    label: DataText
+    """The owner's, as the table spells it."""
+    counts: AppliedCounts | None = None
 
 
-async def load_data(origin: DataOrigin, reader: KeyPair) -> LocalData:
-    """The rows. Those of a dataset are never written to a disk.
-
-    reader: key of the contributor. It opens its own datasets, and those that were granted to it.
-
-    Raises as `load_local_data`, `find_key`, and `dataset_reader.read_dataset`.
-    """
+async def order_reading(origin: DataOrigin, reader: KeyPair) -> ReadingOrder:
+    """For a dataset, with the keys that open it. Raises as `find_key` and `open_chunks`."""
     place = origin.place
-    if isinstance(place, Path) and not place.is_dir() and not _is_table(place):
-        return await trio.to_thread.run_sync(load_local_data, place)
     order = ReadingOrder(
         origin.use, node=origin.node, token=origin.token, bytes_max=origin.bytes_max
     )
     if not isinstance(place, Path):
-        order = replace(order, stored=await _open_stored(place, origin, reader))
-    elif not place.is_dir():
-        order = replace(order, file=os.fsencode(place), reading=origin.reading)
-    else:
-        chunks = await open_chunks(place, origin, reader) if (place / OBJECTS).exists() else ()
-        order = replace(order, folder=str(place.absolute()), chunks=chunks)
+        return replace(order, stored=await _open_stored(place, origin, reader))
+    chunks = await open_chunks(place, origin, reader) if (place / OBJECTS).exists() else ()
+    return replace(order, folder=str(place.absolute()), chunks=chunks)
+
+
+async def describe_dataset(order: ReadingOrder) -> RowsForm:
+    """Raises as `dataset_reader.read_dataset`."""
+    with _file_in_memory() as file:
+        return await _read(replace(order, is_parsed=False), file)
+
+
+async def read_plain(order: ReadingOrder) -> LocalData:
+    """Raises as `dataset_reader.read_dataset`."""
     with _file_in_memory() as file:
         form = await _read(order, file)
-        return await trio.to_thread.run_sync(_take, file, form)
-
-
-def _is_table(path: Path) -> bool:
-    """Whether it is a file for the reader of tables. An .npz file needs no other process."""
-    if path.suffix.lower() in (".npz", ".npy") or not path.is_file():
-        return False
-    try:
-        with zipfile.ZipFile(path) as archive:
-            return zip_format(archive.namelist()) != "npz"
-    except (zipfile.BadZipFile, OSError, RuntimeError, ValueError):
-        return True
-
-
-def _take(file: int, form: RowsForm) -> LocalData:
-    """Somebody else's data was parsed into this file. Raises Invalid(`data_malformed`)."""
-    try:
         written = map_rows(file, form.rows, len(form.features))
-        data = checked_data(written.x, written.y)
-    except FileMalformed as fault:
-        raise Invalid("data_malformed", f"this dataset cannot be used: {fault}") from None
-    for note in form.notes:
-        log.warning("%s", note)
-    log.info("the features are %s", _shorten(form.features))
-    if unscaled := find_unscaled(data, form.features):
-        log.warning(
-            "large values make training fail: scale these columns to about -1…1, or leave them "
-            "out with --leave-out: %s",
-            _shorten(unscaled),
-        )
+    data = await trio.to_thread.run_sync(_checked, written)
+    tell_features(data, form.features)
     return data
 
 
-def _shorten(names: Sequence[str]) -> str:
+async def read_with_features(
+    order: ReadingOrder, document: "FeaturesDocument", columns: Sequence[str], is_protected: bool
+) -> tuple[LocalData, AppliedCounts]:
+    """Raises as `dataset_reader.read_dataset`."""
+    from compute.features.document import ClassLabel, encode_features
+
+    use = FeaturesUse(encode_features(document), document.width, tuple(columns), is_protected)
+    with _file_in_memory() as file:
+        form = await _read(replace(order, features=use), file)
+        written = map_rows(file, form.rows, use.width)
+    assert form.counts is not None
+    x, y = written.x[: form.counts.kept], written.y[: form.counts.kept]
+    counts = replace(form.counts, notes=tuple(shorten_names([note]) for note in form.counts.notes))
+    if not isinstance(document.label, ClassLabel):
+        return LocalData(x, y.view(np.float64).astype(np.float32)), counts
+    return LocalData(x, y), counts
+
+
+def is_arrays(path: Path) -> bool:
+    """Whether it is an .npz file, and none for the reader of tables."""
+    if path.suffix.lower() in (".npz", ".npy") or not path.is_file():
+        return True
+    try:
+        with zipfile.ZipFile(path) as archive:
+            return zip_format(archive.namelist()) == "npz"
+    except (zipfile.BadZipFile, OSError, RuntimeError, ValueError):
+        return False
+
+
+def _checked(written: LocalData) -> LocalData:
+    """Somebody else's data was parsed into these arrays. Raises Invalid(`data_malformed`)."""
+    try:
+        return checked_data(written.x, written.y)
+    except FileMalformed as fault:
+        raise Invalid("data_malformed", f"this dataset cannot be used: {fault}") from None
+
+
+def tell_features(data: LocalData, features: Sequence[str]) -> None:
+    """Log what a task without features gets."""
+    log.info("tasks without features get the columns %s", shorten_names(features))
+    if unscaled := find_unscaled(data, features):
+        log.warning(
+            "large values make the training of tasks without features fail: scale these columns "
+            "to about -1…1, or leave them out with --leave-out: %s",
+            shorten_names(unscaled),
+        )
+
+
+def shorten_names(names: Sequence[str]) -> str:
     shown = (name if name.isprintable() else repr(name) for name in names)
     return shorten(", ".join(shown), SHOWN_CHARS_MAX)
 

@@ -2,14 +2,13 @@
 
 A granted dataset comes from somebody else. So this process has no key of the contributor, but only
 that of the dataset. It fetches and decrypts the files, and `compute.contributor.row_parser` parses
-them in a sandbox. A table in the contributor's own file is parsed here, without one.
+them in a sandbox.
 
 FILE is the descriptor of a file in memory, which gets the rows (`compute.contributor.row_memory`).
 As JSON, this program prints their form, or an error.
 """
 
 import json
-import os
 import sys
 from collections.abc import Sequence
 from pathlib import Path
@@ -18,9 +17,15 @@ from typing import Final
 import trio
 
 from compute.contributor.data_origin import OpenedChunk, OpenedObject, ReadingOrder, RowsForm
-from compute.contributor.row_memory import map_rows, reserve
+from compute.contributor.row_memory import reserve
 from compute.contributor.row_parser import ParsingOrder
-from compute.contributor.tables import choose_features, choose_table, spell_as
+from compute.contributor.tables import (
+    AppliedCounts,
+    choose_features,
+    choose_table,
+    list_usable,
+    spell_as,
+)
 from p2p_aios.codec import schema
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.pump.dataset import Dataset, read_manifest
@@ -40,11 +45,9 @@ PARSER: Final = "compute.contributor.row_parser"
 async def read_dataset(order: ReadingOrder, file: int) -> RowsForm:
     """Write the rows into this file in memory.
 
-    Raises Invalid: `data_malformed`, `data_too_large`; and as `file_rows.load_file`,
-    `read_manifest`, `open_object` and `ask_sandboxed`.
+    Raises Invalid: `data_malformed`, `data_too_large`; and as `read_manifest`, `open_object` and
+    `ask_sandboxed`.
     """
-    if order.file:
-        return _read_file(order, file)
     if order.stored is None and not order.chunks:
         folder = Path(order.folder)
         shelf = ShelfFolder(folder / CHUNKS)
@@ -62,31 +65,25 @@ async def read_dataset(order: ReadingOrder, file: int) -> RowsForm:
         return await _parse(order, dataset, fetch, file)
 
 
-def _read_file(order: ReadingOrder, file: int) -> RowsForm:
-    # Imported here: for a dataset, only the sandbox needs pyarrow.
-    from compute.contributor.file_rows import fill_rows, load_file
-
-    loaded, features = load_file(Path(os.fsdecode(order.file)), order.use, order.reading)
-    rows = loaded.table.num_rows
-    reserve(file, rows, len(features), order.bytes_max)
-    fill_rows(loaded, features, order.use, map_rows(file, rows, len(features)))
-    notes = (note.encode(errors="replace").decode() for note in loaded.notes)
-    return RowsForm(rows, tuple(features), tuple(notes))
-
-
 async def _parse(order: ReadingOrder, dataset: Dataset, read: ReadChunk, file: int) -> RowsForm:
     table = choose_table(dataset, order.use.table)
     use = spell_as(table, order.use)
-    features = choose_features(table, use)
-    reserve(file, table.rows, len(features), order.bytes_max)
+    if not order.is_parsed:
+        return RowsForm(table.rows, tuple(list_usable(table, use)), use.label)
+    applied = order.features
+    features = choose_features(table, use) if applied is None else ()
+    width = len(features) if applied is None else applied.width
+    reserve(file, table.rows, width, order.bytes_max)
 
     async def feed(send: SendPiece) -> None:
-        await send(json.dumps(schema.to_json(ParsingOrder(table, use))).encode())
+        await send(json.dumps(schema.to_json(ParsingOrder(table, use, applied))).encode())
         for chunk in table.chunks:
             await send(await read(chunk.cid))
 
-    await ask_sandboxed(PARSER, file, table.rows, len(features), feed=feed, files=(file,))
-    return RowsForm(table.rows, tuple(features))
+    arguments = (file, table.rows, width, int(applied is not None))
+    answer = await ask_sandboxed(PARSER, *arguments, feed=feed, files=(file,))
+    counts = None if applied is None else schema.from_json(AppliedCounts, answer)
+    return RowsForm(table.rows, tuple(features), use.label, counts)
 
 
 def _reader_of(store: NodeStore, chunks: Sequence[OpenedChunk]) -> ReadChunk:

@@ -5,7 +5,9 @@ from pathlib import Path
 
 import numpy as np
 
+from compute.contributor.data_origin import tell_features
 from compute.contributor.local_data import FEATURE_MAX, LocalData
+from compute.contributor.row_memory import check_size
 from compute.contributor.tables import TableUse, number_classes
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.faults import as_argument
@@ -15,7 +17,7 @@ from p2p_aios.tables.reader import LoadedTable, load_table
 
 
 def load_file(path: Path, use: TableUse, options: TableOptions) -> tuple[LoadedTable, list[str]]:
-    """The table, and the names of its features.
+    """The table, and the columns that may be features.
 
     Raises Invalid(`data_malformed`), and as `load_table`.
     """
@@ -23,11 +25,8 @@ def load_file(path: Path, use: TableUse, options: TableOptions) -> tuple[LoadedT
     is_worded = use.label and not all(name.lstrip("-").isdigit() for name in use.classes)
     text = (*options.text, *use.left_out, *([use.label] if is_worded else []))
     loaded = load_table(path, replace(options, text=text, sheet=use.table or options.sheet))
-    names = loaded.table.column_names
-    if not use.label:
-        raise _unfit(path, f"name the column with the classes with --label: one of {listed(names)}")
-    others = {*loaded.find(use.label, *use.left_out), *loaded.key}
-    features = [name for name in names if name not in others]
+    others = {*loaded.find(*filter(None, (use.label, *use.left_out))), *loaded.key}
+    features = [name for name in loaded.table.column_names if name not in others]
     if not features:
         raise _unfit(path, "it has no columns besides the label")
     if not loaded.table.num_rows:
@@ -35,21 +34,31 @@ def load_file(path: Path, use: TableUse, options: TableOptions) -> tuple[LoadedT
     return loaded, features
 
 
-def fill_rows(loaded: LoadedTable, features: list[str], use: TableUse, data: LocalData) -> None:
-    """Fill `data`, which has room for all rows. Raises Invalid(`data_malformed`)."""
+def plain_rows(
+    loaded: LoadedTable, features: list[str], use: TableUse, bytes_max: int
+) -> LocalData:
+    """The numbers as they are. Raises Invalid: `data_malformed`, `data_too_large`."""
+    if not use.label:
+        why = f"name the column with the classes with --label: one of {listed(features)}"
+        raise _unfit(loaded.path, why)
+    check_size(loaded.table.num_rows, len(features), bytes_max)
+    x = np.zeros((loaded.table.num_rows, len(features)), np.float32)
     for place, name in enumerate(features):
         advice = f"correct it, or leave the column out with --leave-out {as_argument(name)}"
         try:
             numbers = loaded.numbers(name)
         except Invalid as fault:
-            convert = "`aios learn rows` makes them from categories, dates and texts"
+            convert = "Features make them from categories, dates and texts"
             raise _unfit(fault.message, f"a model needs numbers. {convert}. Or {advice}") from None
         if len(unfit := np.flatnonzero(~(np.abs(numbers) <= FEATURE_MAX))):
             why = "is missing" if np.isnan(numbers[unfit[0]]) else "is too large"
             raise _unfit(loaded.where(int(unfit[0]), name), f"the value {why}: {advice}")
-        data.x[:, place] = numbers
+        x[:, place] = numbers
     (label,) = loaded.find(use.label)
-    data.y[:] = number_classes(loaded.table[label], use, lambda row: loaded.where(row, label))
+    y = number_classes(loaded.table[label], use, lambda row: loaded.where(row, label))
+    data = LocalData(x, y)
+    tell_features(data, features)
+    return data
 
 
 def _unfit(where: object, why: str) -> Invalid:

@@ -30,8 +30,10 @@ from p2p_aios.sdk.checkpoint import encode_checkpoint, read_checkpoint
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.system.files import replace_file
+from p2p_aios.types.activation import Version
 from p2p_aios.types.genesis import Genesis, chain_id
 from p2p_aios.types.job_work import RunJob
+from p2p_aios.types.learning import is_plain_training
 from p2p_aios.types.learning_work import RevealSlice, TrainRound
 from p2p_aios.types.proof import StateProof
 from p2p_aios.units import Address, Hash
@@ -57,6 +59,15 @@ class DueSlice:
     """Of the slice in the offer."""
 
 
+@dataclass(frozen=True, slots=True)
+class OrderedRound:
+    """What the chain says about a round, and its request does not."""
+
+    submitter: Address
+    version: Version
+    """Of the chapter `learning`, whose rules the task follows."""
+
+
 class Orders(Protocol):
     """Finds the account that has ordered a training, and the test rows that are due.
 
@@ -64,7 +75,7 @@ class Orders(Protocol):
     Unavailable(`unknown_order`) if the order is not on the chain yet.
     """
 
-    async def submitter_of_round(self, asked: TrainRound) -> Address: ...
+    async def order_of_round(self, asked: TrainRound) -> OrderedRound: ...
 
     async def submitter_of_job(self, asked: RunJob) -> Address: ...
 
@@ -97,7 +108,7 @@ class ProvenOrders:
         self._read: OrderedDict[tuple[bytes, bytes], Any] = OrderedDict()
         """Records that were read once, by table and key."""
 
-    async def submitter_of_round(self, asked: TrainRound) -> Address:
+    async def order_of_round(self, asked: TrainRound) -> OrderedRound:
         task = await self._read_once(TASKS, asked.task)
         round_ = await self._record(ROUNDS, round_key(asked.task, asked.round), asked.proof)
         if task is None or round_ is None or round_.phase is not RoundPhase.COMMIT:
@@ -105,11 +116,14 @@ class ProvenOrders:
         spec = task.spec
         ordered = (spec.model, spec.plan, spec.update_limit, round_.base, spec.momentum)
         told = (asked.model, asked.plan, asked.update_limit, asked.base, asked.momentum)
-        if ordered != told:
+        is_specified = asked.specification == spec or (
+            asked.specification is None and is_plain_training(spec)
+        )
+        if ordered != told or not is_specified:
             raise _differs()
         if asked.worker not in [seat.worker for seat in round_.seats]:
             raise _differs()
-        return task.submitter
+        return OrderedRound(task.submitter, task.version)
 
     async def submitter_of_job(self, asked: RunJob) -> Address:
         job = await self._record(JOBS, asked.job)

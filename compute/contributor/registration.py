@@ -1,21 +1,24 @@
 """Registers a contributor as a worker on the chain. Its agent signs the transaction."""
 
 import logging
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
 import trio
 
 from compute.contributor.agent import Agent
 from p2p_aios.errors import AiosError, Invalid, Trait
+from p2p_aios.ledger.activation.queries import list_chapters
+from p2p_aios.ledger.compute.chapter import COMPUTE_2
 from p2p_aios.ledger.compute.queries import WorkerView
+from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.terms import choose_terms
 from p2p_aios.sdk.client import Client, require_success
 from p2p_aios.types.compute import RegisterWorker
 from p2p_aios.units import Address, Amount
 
 RETRY_S: Final = 3.0
-PLACE_S: Final = 60.0
+PLACE_S: Final = 20.0
 """Time between two checks whether the worker is still registered."""
 PASSING: Final = (Trait.LATER, Trait.OUTRUN, Trait.PAST)
 """Traits of errors after which another attempt can succeed, for example when the account gets its
@@ -56,6 +59,8 @@ async def register(agent: Agent, client: Client, offer: WorkerOffer) -> Amount:
             else:
                 bond = (await client.params()).worker_bond_min
             action = agent.offer(home, offer.capacity, bond, offer.speed)
+            if await _takes_protection(client):
+                action = replace(action, protection=agent.protection)
             if listed is not None and _is_same(listed, action):
                 return bond
             await _submit(agent, client, action)
@@ -70,18 +75,34 @@ async def register(agent: Agent, client: Client, offer: WorkerOffer) -> Amount:
 
 
 async def watch_place(agent: Agent, client: Client) -> None:
-    """Write a warning to the log when the agent is no longer registered."""
+    """Write a warning to the log when the agent is no longer registered.
+
+    Until then, state its least protection as soon as the chain has adopted the rules for this.
+    """
     while True:
         await trio.sleep(PLACE_S)
         try:
-            if await _find_place(agent, client) is None:
+            listed = await _find_place(agent, client)
+            if listed is None:
                 log.warning(
                     "this worker is no longer registered: it was retired, or a higher bond took its"
                     " place; to get a new place, start it again, perhaps with a higher --bond"
                 )
                 return
+            if listed.protection is None and await _takes_protection(client):
+                await _submit(
+                    agent, client, replace(_offer_of(listed), protection=agent.protection)
+                )
+                log.info("registered again, to state the least protection")
         except AiosError as error:
-            log.debug("cannot check the registration: %s", error)
+            log.info("cannot check or renew the registration: %s", error)
+
+
+async def _takes_protection(client: Client) -> bool:
+    """Whether the chain follows rules with which a worker can state its least protection."""
+    active = (await client.read(list_chapters, NoParameters())).active
+    versions = {dated.edition.chapter: dated.edition.version for dated in active}
+    return versions.get(COMPUTE_2.name, 0) >= COMPUTE_2.version
 
 
 async def _home_of(client: Client) -> Address:
@@ -97,10 +118,19 @@ async def _find_place(agent: Agent, client: Client) -> WorkerView | None:
 
 def _is_same(worker: WorkerView, offer: RegisterWorker) -> bool:
     """Whether the worker is already registered with this offer. Its speed changes with the load."""
-    registered = RegisterWorker(
-        worker.home, worker.capacity, worker.kinds, worker.bond, worker.submitters, offer.speed
+    return replace(_offer_of(worker), speed=offer.speed) == offer
+
+
+def _offer_of(worker: WorkerView) -> RegisterWorker:
+    return RegisterWorker(
+        worker.home,
+        worker.capacity,
+        worker.kinds,
+        worker.bond,
+        worker.submitters,
+        worker.speed,
+        worker.protection,
     )
-    return registered == offer
 
 
 async def _submit(agent: Agent, client: Client, offer: RegisterWorker) -> None:

@@ -1,5 +1,6 @@
 """A contributor's part in learning rounds: it trains and commits, then reveals."""
 
+import logging
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
@@ -10,17 +11,28 @@ import trio
 from compute.contributor.agent import Agent, check_blobs
 from compute.contributor.commitments import CommitmentStore, CommittedUpdate, make_committed
 from compute.contributor.momentum import add_momentum
+from compute.contributor.refusals import refusal_for
+from compute.contributor.trainer import TaskDemands
+from compute.contributor.training import plan_of_round
 from compute.exact.parameters import read_model, read_update, write_parameters
 from compute.exact.quantize import Int32s
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.gateway import Answered, Signed
-from p2p_aios.types.learning import CommitUpdate, RevealUpdate, Verdict, update_commitment
-from p2p_aios.types.learning_work import RevealRound, TrainRound
+from p2p_aios.types.learning import (
+    CommitUpdate,
+    DeclineSeat,
+    RevealUpdate,
+    Verdict,
+    update_commitment,
+)
+from p2p_aios.types.learning_work import RevealRound, TrainRound, trained_blobs
 from p2p_aios.types.model import check_model
 
 COMMITMENTS: Final = "commitments"
 """Folder in a worker's folder."""
+
+log = logging.getLogger(__name__)
 
 
 class RoundWork:
@@ -32,18 +44,34 @@ class RoundWork:
         self._store = CommitmentStore(agent.folder / COMMITMENTS)
 
     async def train(self, asked: TrainRound, blobs: Sequence[bytes]) -> Answered[Signed]:
-        """Raises Invalid: as `Agent.admit` and `Agent.check_submitter`, `blob_mismatch`,
-        `update_out_of_range`, and the codes of the training itself."""
-        self._agent.admit(asked.worker, asked.terms, JobKind.TRAIN)
+        """Its commitment. If it cannot train for a proven task of version 2, it declines its seat.
+
+        Raises Invalid: as `Agent.admit` and `Orders`, `blob_mismatch`. For other tasks also as
+        `Agent.check_submitter`, `update_out_of_range`, and the codes of the training itself.
+        """
+        agent = self._agent
+        agent.admit(asked.worker, asked.terms, JobKind.TRAIN)
         committed = await self._find(asked)
-        if committed is None:
-            if self._agent.orders is not None:
-                submitter = await self._agent.orders.submitter_of_round(asked)
-                self._agent.check_submitter(submitter, is_task=True)
-            # The same work with another proof gets no second try after a refusal.
-            asked = replace(asked, proof=None)
-            committed = await self._agent.in_turn(asked, partial(self._commit, asked, blobs))
-        return self._agent.sign(asked.terms, self._commitment(committed))
+        if committed is not None:
+            return agent.sign(asked.terms, self._commitment(committed))
+        order = None if agent.orders is None else await agent.orders.order_of_round(asked)
+        may_decline = order is not None and order.version > 1
+        # Anybody in the cluster can send wrong blobs. That must not cost the seat.
+        await trio.to_thread.run_sync(check_blobs, trained_blobs(asked), blobs)
+        demands = _demands_of(asked, blobs) if may_decline or asked.specification else None
+        # The same work with another proof gets no second try after a refusal.
+        asked = replace(asked, proof=None)
+        try:
+            if order is not None:
+                agent.check_submitter(order.submitter, is_task=True)
+            committed = await agent.in_turn(asked, partial(self._commit, asked, blobs[0], demands))
+        except (Unavailable, Corrupt, OSError):
+            raise
+        except Exception as fault:  # boundary: the code of a model may raise anything
+            if not may_decline:
+                raise
+            return agent.sign(asked.terms, _decline(asked, fault))
+        return agent.sign(asked.terms, self._commitment(committed))
 
     async def reveal(self, asked: RevealRound, _: Sequence[bytes]) -> Answered[Signed]:
         """Raises Invalid: as `Agent.admit`, `not_committed`."""
@@ -58,21 +86,26 @@ class RoundWork:
         find = partial(self._store.find, asked.task, asked.round, asked.base)
         return await trio.to_thread.run_sync(find)
 
-    def _commit(self, asked: TrainRound, blobs: Sequence[bytes]) -> CommittedUpdate:
+    def _commit(
+        self, asked: TrainRound, base_blob: bytes, demands: TaskDemands | None
+    ) -> CommittedUpdate:
         """The update of a round: trained once, durable, the same ever after."""
         found = self._store.find(asked.task, asked.round, asked.base)
         if found is not None:
             return found
         check_model(asked.model)
-        check_blobs((asked.base,), blobs)
-        base = read_model(blobs[0], asked.model)
-        blob = self._agent.once(asked, lambda: self._train(asked, base))
+        base = read_model(base_blob, asked.model)
+        # A plain task is the same work with and without its specification.
+        work = replace(asked, specification=None)
+        blob = self._agent.once(work, lambda: self._train(asked, base, demands))
         committed = make_committed(asked.task, asked.round, asked.base, blob)
         self._store.save(committed)
         return committed
 
-    def _train(self, asked: TrainRound, base: Int32s) -> bytes:
-        update = self._agent.trainer.train(asked.model, asked.plan, base)
+    def _train(self, asked: TrainRound, base: Int32s, demands: TaskDemands | None) -> bytes:
+        task = asked.specification
+        plan = asked.plan if task is None else plan_of_round(asked.plan, asked.round, task.rounds)
+        update = self._agent.trainer.train(asked.model, plan, base, demands)
         blob = write_parameters(add_momentum(update, self._earlier(asked), asked.momentum))
         # Our own refusal costs nothing; the chain's would cost the bond.
         if isinstance(read_update(blob, asked.model, asked.update_limit), Verdict):
@@ -95,3 +128,25 @@ class RoundWork:
             chain_id, task, round, worker, committed.base, committed.update, committed.salt
         )
         return CommitUpdate(task, round, commitment)
+
+
+def _demands_of(asked: TrainRound, blobs: Sequence[bytes]) -> TaskDemands:
+    task = asked.specification
+    if task is None:
+        return TaskDemands()
+    named = dict(zip(trained_blobs(asked), blobs, strict=True))
+    features = None if task.features is None else named[task.features]
+    return TaskDemands(task.protection, features, tuple(blobs[1:]))
+
+
+def _decline(asked: TrainRound, fault: Exception) -> DeclineSeat:
+    """The whole cause may tell something about the rows, so only this log gets it."""
+    refusal = refusal_for(fault)
+    log.warning(
+        "declined a seat in task %s as `%s`: %s",
+        asked.task.hex()[:16],
+        refusal.code,
+        fault,
+        exc_info=fault.__cause__ if isinstance(fault, Invalid) else fault,
+    )
+    return DeclineSeat(asked.task, asked.round, refusal)

@@ -28,6 +28,12 @@ def default_limit() -> int:
 
 def reserve(descriptor: int, rows: int, features: int, bytes_max: int) -> None:
     """Give a file in memory the size for these rows. Raises Invalid(`data_too_large`)."""
+    check_size(rows, features, bytes_max)
+    os.ftruncate(descriptor, bytes_of(rows, features))
+
+
+def check_size(rows: int, features: int, bytes_max: int) -> None:
+    """Raises Invalid(`data_too_large`)."""
     size = bytes_of(rows, features)
     if size > bytes_max:
         raise Invalid(
@@ -35,7 +41,6 @@ def reserve(descriptor: int, rows: int, features: int, bytes_max: int) -> None:
             f"{rows} rows with {features} features need {size / (1 << 30):.2f} GiB of memory, and "
             f"this contributor allows {bytes_max / (1 << 30):.2f}: see --memory and --leave-out",
         )
-    os.ftruncate(descriptor, size)
 
 
 def map_rows(descriptor: int, rows: int, features: int) -> LocalData:

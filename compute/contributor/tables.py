@@ -5,8 +5,8 @@ says nothing about it.
 """
 
 import re
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass, field, replace
 from io import BytesIO
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
@@ -16,15 +16,17 @@ import numpy.typing as npt
 
 from compute.contributor.local_data import LABEL_MAX, LocalData
 from compute.exact.quantize import Float32s
-from p2p_aios.codec.limits import Size
+from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Corrupt, Invalid
-from p2p_aios.pump.dataset import DataChunk, Dataset, DataTable, DataText
+from p2p_aios.pump.dataset import DataChunk, Dataset, DataTable, DataText, DataTexts
 from p2p_aios.tables.names import column_key
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
 BATCH_ROWS: Final = 8192
+NOTES_MAX: Final = 16
 FEATURE_USUAL: Final = 10.0
 """Features should be between -1 and 1. With much larger ones, the training diverges."""
 _NUMBERS: Final = re.compile(r"u?int\d+|halffloat|float|double|decimal\d+\(.*|bool")
@@ -48,29 +50,63 @@ class TableUse:
     """All values of the label, in the order of their class numbers. Empty: see `number_classes`."""
 
 
+@dataclass(frozen=True, slots=True)
+class FeaturesUse:
+    """How a task makes its rows from a table."""
+
+    document: Annotated[bytes, Size(1, DOCUMENT_BYTES_MAX)] = field(repr=False)
+    width: int
+    columns: DataTexts
+    """From `task_rows.choose_columns`."""
+    is_protected: bool
+
+
+@dataclass(frozen=True, slots=True)
+class AppliedCounts:
+    """What the sandbox says about the rows that it has made with features: see `AppliedRows`."""
+
+    kept: Annotated[int, Range(0, 2**63 - 1)]
+    labelled: int
+    unknown: int
+    notes: Annotated[tuple[DataText, ...], Size(0, NOTES_MAX)]
+
+
 def read_rows(table: DataTable, use: TableUse, fetch: FetchChunk, data: LocalData) -> None:
     """Fill `data`, chunk by chunk. It has room for as many rows as the manifest says.
 
     Raises Invalid(`data_malformed`), Corrupt(`dataset_damaged`).
     """
     import pyarrow as pa
-    import pyarrow.parquet as pq
 
     names = choose_features(table, use)
     labels: list[pa.Array] = []
     done = 0
+    for batch in read_batches(table, [*names, use.label], fetch):
+        _fill(data.x[done : done + len(batch)], batch, names)
+        labels.append(batch.column(use.label))
+        done += len(batch)
+    data.y[:] = number_classes(pa.chunked_array(labels), use)
+
+
+def read_batches(
+    table: DataTable, names: Sequence[str], fetch: FetchChunk, rows_max: int = BATCH_ROWS
+) -> Iterator["pa.RecordBatch"]:
+    """These columns, in as many rows as the manifest says. Raises Corrupt(`dataset_damaged`)."""
+    import pyarrow as pa
+    import pyarrow.parquet as pq
+
+    done = 0
     try:
         for chunk in table.chunks:
             with pq.ParquetFile(fetch(chunk)) as file:
-                for batch in file.iter_batches(BATCH_ROWS, columns=[*names, use.label]):
-                    _fill(data.x[done : done + len(batch)], batch, names)
-                    labels.append(batch.column(use.label))
+                for batch in file.iter_batches(rows_max, columns=names):
                     done += len(batch)
+                    if done <= table.rows:
+                        yield batch.select(names)
     except (pa.ArrowException, KeyError, ValueError):
         done = -1
     if done != table.rows:
         raise Corrupt("dataset_damaged", f"{table.title} has not the rows that the manifest says")
-    data.y[:] = number_classes(pa.chunked_array(labels), use)
 
 
 def find_unscaled(data: LocalData, features: Sequence[str]) -> list[str]:
@@ -101,19 +137,25 @@ def spell_as(table: DataTable, use: TableUse) -> TableUse:
     return replace(use, label=label, left_out=tuple(left_out))
 
 
-def choose_features(table: DataTable, use: TableUse) -> list[str]:
-    """Names of the columns that are features. Raises Invalid(`data_malformed`)."""
+def list_usable(table: DataTable, use: TableUse) -> dict[str, str]:
+    """Name and type of the columns that may be features. Raises Invalid(`data_malformed`)."""
     names = [column.name for column in table.columns]
-    shown = ", ".join(names[:8]) + (", …" if len(names) > 8 else "")
-    if use.label not in names:
-        raise _unfit(f"name the column with the classes with --label: one of {shown}")
+    if use.label and use.label not in names:
+        raise _unlabelled(table)
     if unknown := set(use.left_out) - set(names):
-        raise _unfit(f"there is no column {min(unknown)!r} to leave out; it has {shown}")
-    features = {
+        raise _unfit(f"there is no column {min(unknown)!r} to leave out; it has {_shown(table)}")
+    return {
         column.name: column.kind
         for column in table.columns
         if column.name not in (use.label, *table.key, *use.left_out)
     }
+
+
+def choose_features(table: DataTable, use: TableUse) -> list[str]:
+    """The columns that are inputs as they are. Raises Invalid(`data_malformed`)."""
+    if not use.label:
+        raise _unlabelled(table)
+    features = list_usable(table, use)
     for name, kind in features.items():
         if not _NUMBERS.fullmatch(kind):
             raise _unfit(
@@ -165,17 +207,28 @@ def number_classes(
 
 
 def _fill(x: Float32s, batch: "pa.RecordBatch", names: Sequence[str]) -> None:
-    """x: (rows, features). Raises Invalid(`data_malformed`)."""
+    """x: (rows, features). Raises Invalid(`data_malformed`), Corrupt(`dataset_damaged`)."""
     import pyarrow as pa
 
     for place, name in enumerate(names):
         column = batch.column(name)
         if column.null_count:
             raise _missing(name)
+        if not _NUMBERS.fullmatch(str(column.type)):
+            raise Corrupt("dataset_damaged", f"{name!r} has not the type that the manifest says")
         with np.errstate(over="ignore"):
             x[:, place] = column.cast(pa.float64(), safe=False).to_numpy(zero_copy_only=False)
         if not np.isfinite(x[:, place]).all():
             raise _unfit(f"the column {name!r} has values that are infinite, or no numbers")
+
+
+def _unlabelled(table: DataTable) -> Invalid:
+    return _unfit(f"name the column with the classes with --label: one of {_shown(table)}")
+
+
+def _shown(table: DataTable) -> str:
+    names = [column.name for column in table.columns]
+    return ", ".join(names[:8]) + (", …" if len(names) > 8 else "")
 
 
 def _missing(name: str) -> Invalid:

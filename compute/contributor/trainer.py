@@ -1,6 +1,8 @@
 """Makes updates for others from a contributor's data. No other module does this."""
 
 import secrets
+from dataclasses import dataclass
+from typing import Final, Protocol
 
 from compute.contributor.budget import PrivacyBudget
 from compute.contributor.consent import Consent
@@ -11,56 +13,107 @@ from compute.contributor.training import check_data, train_update
 from compute.exact.quantize import Int32s
 from compute.models.family import family_of
 from compute.models.permission import allowing
-from p2p_aios.errors import Unavailable
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.model import ModelSpec, TrainingPlan, check_model
+from p2p_aios.types.protection import Protection
+
+
+class RowSource(Protocol):
+    """Data from which tasks take their rows. Both methods raise Invalid if it has none for them."""
+
+    def plain(self) -> LocalData:
+        """The rows for work without features."""
+
+    def for_model(self, features: bytes, model: ModelSpec, *, is_protected: bool) -> LocalData:
+        """The rows that this features document gives."""
+
+
+@dataclass(frozen=True, slots=True)
+class TaskDemands:
+    """What a task of version 2 says about the training, besides its model and its plan."""
+
+    protection: Protection | None = None
+    features: bytes | None = None
+    """The features document."""
+    documents: tuple[bytes, ...] = ()
+    """All blobs that the task names, such as its recipe."""
+
+
+_NO_DEMANDS: Final = TaskDemands()
 
 
 class Trainer:
     """Trains with the owner's data, as the owner allows. Only one thread at a time may use it."""
 
-    def __init__(self, data: LocalData | None, consent: Consent, budget: PrivacyBudget) -> None:
+    def __init__(
+        self, data: LocalData | RowSource | None, consent: Consent, budget: PrivacyBudget
+    ) -> None:
         """data: None if the contributor cannot read it yet. Then it comes with `receive`."""
         self._data = data
         self._consent = consent
         self._budget = budget
 
-    def receive(self, data: LocalData) -> None:
+    def receive(self, data: LocalData | RowSource) -> None:
         self._data = data
 
     @property
-    def data(self) -> LocalData:
-        """Raises Unavailable(`data_awaited`)."""
+    def rows(self) -> int:
+        """Number of the rows for work without features. Raises as `rows_for`."""
+        source = self._source()
+        return len((source if isinstance(source, LocalData) else source.plain()).y)
+
+    def rows_for(self, spec: ModelSpec, demands: TaskDemands | None) -> LocalData:
+        """Raises Invalid: `features_differ`, `inputs_differ`, and as `Consent.blur_for` and the
+        `RowSource`. Raises Unavailable(`data_awaited`)."""
+        source = self._source()
+        if demands is not None and demands.features is not None:
+            if isinstance(source, LocalData):
+                raise Invalid("features_differ", "the rows were not made with these features")
+            is_protected = self._consent.blur_for(demands.protection) is not None
+            return source.for_model(demands.features, spec, is_protected=is_protected)
+        data = source if isinstance(source, LocalData) else source.plain()
+        if demands is not None and (columns := data.x.shape[1]) != spec.layers[0]:
+            raise Invalid(
+                "inputs_differ",
+                f"the rows have {columns} columns; the model needs {spec.layers[0]}",
+            )
+        return data
+
+    def train(
+        self, spec: ModelSpec, plan: TrainingPlan, base: Int32s, demands: TaskDemands | None = None
+    ) -> Int32s:
+        """Make an update that may be published. Each call gives a different one.
+
+        demands: None for a job, and for a task of version 1.
+
+        Raises Invalid: `too_few_rows`, `too_few_steps`, `too_many_passes`, `base_singles_out_rows`,
+        `privacy_budget_spent`, `module_not_allowed`, and as `rows_for` and `train_update` do.
+        """
+        consent, asked = self._consent, demands or _NO_DEMANDS
+        with allowing(consent.modules, asked.documents, consent.device):
+            # Public causes come first. Otherwise they would show that the rows have passed a check.
+            check_model(spec)
+            family_of(spec).check_allowed()
+            blur = consent.blur_for(asked.protection)
+            noise = 0.0 if blur is None else blur.noise
+            consent.check_passes(plan, is_protected=blur is not None)
+            self._budget.check(plan.epochs, noise)
+            data = self.rows_for(spec, demands)
+            check_data(spec, data)
+            consent.check_rows(len(data.y))
+            consent.check_steps(plan, len(data.y), is_protected=blur is not None)
+            if blur is not None:
+                check_base(spec, base, data)
+            # The work may have waited for its turn. Then it must not use up the budget in vain.
+            check_overtime()
+            self._budget.spend(plan.epochs, noise)
+            # The order of the rows is secret, because it shows which rows a step has used.
+            return train_update(spec, plan, base, data, secrets.token_bytes(32), blur)
+
+    def _source(self) -> LocalData | RowSource:
         if self._data is None:
             raise Unavailable(
                 "data_awaited",
                 "the contributor has no key for its data yet: it comes from the owner",
             )
         return self._data
-
-    @property
-    def rows(self) -> int:
-        return len(self.data.y)
-
-    def train(self, spec: ModelSpec, plan: TrainingPlan, base: Int32s) -> Int32s:
-        """Make an update that may be published. Each call gives a different one.
-
-        Raises Invalid: `too_few_rows`, `too_few_steps`, `too_many_passes`, `base_singles_out_rows`,
-        `privacy_budget_spent`, `module_not_allowed`, and as `train_update` does. Raises
-        Unavailable(`data_awaited`).
-        """
-        with allowing(self._consent.modules):
-            return self._train(spec, plan, base)
-
-    def _train(self, spec: ModelSpec, plan: TrainingPlan, base: Int32s) -> Int32s:
-        check_model(spec)
-        family_of(spec).check_allowed()
-        check_data(spec, self.data)
-        self._consent.check_rows(self.rows)
-        self._consent.check_plan(plan, self.rows)
-        check_base(spec, base, self.data)
-        blur = self._consent.blur
-        # The work may have waited for its turn. Then it must not use up the budget in vain.
-        check_overtime()
-        self._budget.spend(plan.epochs, blur.noise)
-        # The order of the rows is secret, because it shows which rows a step has used.
-        return train_update(spec, plan, base, self.data, secrets.token_bytes(32), blur)

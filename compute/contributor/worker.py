@@ -31,9 +31,9 @@ from compute.cluster.raylet import (
 )
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.agent_socket import open_agent_socket
-from compute.contributor.data_origin import DataOrigin, load_data
-from compute.contributor.local_data import LocalData
+from compute.contributor.data_origin import DataOrigin
 from compute.contributor.orders import ChainSource, ProvenOrders
+from compute.contributor.own_rows import OwnRows, open_rows
 from compute.contributor.registration import WorkerOffer, register, watch_place
 from compute.contributor.requests import usual_answers
 from compute.contributor.speed import measure_speed
@@ -86,7 +86,7 @@ async def run_worker(config: WorkerConfig, key: KeyPair, notices: WorkerCallback
     """Run the contributor until SIGTERM or SIGINT.
 
     Raises Invalid or Unavailable if the configuration cannot work, with the codes of
-    `load_data`, `Consent.check_rows`, `check_token`, `claim_folder`,
+    `open_rows`, `Consent.check_rows`, `check_token`, `claim_folder`,
     `ProvenOrders.wait_proven`, `register`.
     """
     check_token(config.token_file)
@@ -136,17 +136,19 @@ async def run_worker(config: WorkerConfig, key: KeyPair, notices: WorkerCallback
         shutil.rmtree(config.ray_folder, ignore_errors=True)
 
 
-async def _load_granted(config: WorkerConfig, key: KeyPair) -> LocalData | None:
-    """The data. None if the owner has not granted it yet. Raises as `load_data`."""
+async def _load_granted(config: WorkerConfig, key: KeyPair) -> OwnRows | None:
+    """The data. None if the owner has not granted it yet. Raises as `open_rows`."""
     try:
-        data = await load_data(config.data, key)
+        data = await open_rows(config.data, key)
     except Invalid as fault:
         if not fault.has(Trait.EARLY):
             raise
         return None
     if JobKind.TRAIN in config.policy.kinds:
         # Otherwise it would get seats in rounds for which it cannot train.
-        config.policy.consent.check_rows(len(data.y))
+        config.policy.consent.check_rows(data.count)
+        if isinstance(fault_of_plain := data.without_features, Invalid):
+            log.info("it trains only for tasks with features: %s", fault_of_plain.message)
     return data
 
 
@@ -163,7 +165,7 @@ async def _await_data(config: WorkerConfig, agent: Agent, key: KeyPair) -> None:
                 log.warning("the data cannot be used yet: %s", fault)
             told = str(fault)
     agent.trainer.receive(data)
-    log.info("the data is here: %d rows", len(data.y))
+    log.info("the data is here: %d rows", data.count)
 
 
 async def _join(config: WorkerConfig, raylet_config: RayletConfig, name: str) -> None:

@@ -7,6 +7,7 @@ program of honest contributors. So it commits, reveals and is judged like everyb
 """
 
 import sys
+from dataclasses import replace
 from typing import Final
 
 import numpy as np
@@ -17,7 +18,7 @@ from compute.contributor import agent
 from compute.contributor.budget import PrivacyBudget
 from compute.contributor.consent import Consent
 from compute.contributor.local_data import LocalData
-from compute.contributor.trainer import Trainer
+from compute.contributor.trainer import RowSource, TaskDemands, Trainer
 from compute.exact.quantize import Int32s
 from p2p_aios.cli.main import main
 from p2p_aios.types.model import ModelSpec, TrainingPlan
@@ -29,17 +30,24 @@ LIVE: Final = ("sign-flip", "label-flip", "lazy", "noise", "half-time", "heal", 
 class HostileTrainer(Trainer):
     """Makes updates by the attack that the command line names."""
 
-    def __init__(self, data: LocalData | None, consent: Consent, budget: PrivacyBudget) -> None:
+    def __init__(
+        self, data: LocalData | RowSource | None, consent: Consent, budget: PrivacyBudget
+    ) -> None:
         super().__init__(data, consent, budget)
         self._attack = ATTACKS[sys.argv[1]].alone
         self._history: tuple[PublishedRound, ...] = ()
 
-    def train(self, spec: ModelSpec, plan: TrainingPlan, base: Int32s) -> Int32s:
+    def train(
+        self, spec: ModelSpec, plan: TrainingPlan, base: Int32s, demands: TaskDemands | None = None
+    ) -> Int32s:
+        # The attack may change the rows, so their features are not applied again.
+        rest = demands and replace(demands, features=None)
+
         def learn(data: LocalData) -> Int32s:
-            return Trainer(data, self._consent, self._budget).train(spec, plan, base)
+            return Trainer(data, self._consent, self._budget).train(spec, plan, base, rest)
 
         assert self._attack is not None
-        mine, random = self.data, np.random.default_rng()
+        mine, random = self.rows_for(spec, demands), np.random.default_rng()
         # It sees only itself. So its seat is always the first one.
         view = AttackerView(
             base, self._history, mine, mine, learn, seat=0, is_last=True, random=random

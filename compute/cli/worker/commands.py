@@ -10,7 +10,7 @@ import typer
 
 from compute.cli.worker.consent_options import ConsentOptions
 from compute.cli.worker.data_options import DataOption, DataOptions, parse_data
-from compute.cli.worker.listing import list_all, retire
+from compute.cli.worker.listing import list_all, protection_text, retire
 from compute.cli.worker.logs import log_to_stderr
 from compute.cli.worker.rows import examine, offer_rows, withdraw_rows
 from compute.cluster.environment import parse_host_port, short_folder
@@ -184,7 +184,7 @@ def join(
 
     \b
     aios worker join --address 192.168.1.5:6379 --token-file ray.token \\
-        --data mine.csv --label income --key alice --allow-submitter aios1...
+        --data mine.csv --leave-out name --key alice --allow-submitter aios1...
     """
     # This must happen before the next line imports numpy.
     os.environ.update(ONE_THREAD)
@@ -230,6 +230,7 @@ def _work(config: "WorkerConfig", keys: "KeyPair") -> None:
     limit = format_amount(config.policy.fee_max)
     text = f"contributor {name}\nchain {chain}\nfolder {config.folder}\nfees up to {limit} AIOS"
     text += f"\ntrains for {_served(config)}"
+    text += f"\nleast protection {protection_text(config.policy.consent.protection)}"
     _say(text, event="agent", address=name, chain_id=chain, folder=str(config.folder))
 
     def joined(seconds: float) -> None:

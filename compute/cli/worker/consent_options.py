@@ -1,8 +1,10 @@
 """Options of `aios worker join` for what the owner's data may be used for."""
 
+import re
 from dataclasses import dataclass
+from enum import StrEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
@@ -13,10 +15,17 @@ from p2p_aios.types.compute import SUBMITTERS_MAX
 from p2p_aios.units import Hash
 
 if TYPE_CHECKING:
+    from compute.contributor.blur import Blur
     from compute.contributor.consent import Consent
     from compute.contributor.orders import ChainSource
 
 _PANEL = "What your data may be used for"
+_DEVICE: Final = re.compile(r"[a-z]+(:[0-9]{1,3})?")
+
+
+class LeastProtection(StrEnum):
+    NOISE = "noise"
+    NONE = "none"
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,27 +54,44 @@ class ConsentOptions:
         typer.Option(min=1, help="Do not train with fewer rows.", rich_help_panel=_PANEL),
     ] = 32
     steps_min: Annotated[
-        int,
-        typer.Option(min=1, help="Do not train an update in fewer steps.", rich_help_panel=_PANEL),
-    ] = 4
-    passes_max: Annotated[
-        int,
+        int | None,
         typer.Option(
-            min=1, help="Do not use your rows more often for an update.", rich_help_panel=_PANEL
-        ),
-    ] = 16
-    clip: Annotated[
-        float,
-        typer.Option(help="Largest influence of one row on a step.", rich_help_panel=_PANEL),
-    ] = 4.0
-    noise: Annotated[
-        float,
-        typer.Option(
-            min=0,
-            help="Noise that hides this influence, in units of --clip.",
+            min=1,
+            help="Do not train an update in fewer steps. Default: 4, or any without protection.",
             rich_help_panel=_PANEL,
         ),
-    ] = 0.25
+    ] = None
+    passes_max: Annotated[
+        int | None,
+        typer.Option(
+            min=1,
+            help="Do not use your rows more often for an update. Default: 16, or any without "
+            "protection.",
+            rich_help_panel=_PANEL,
+        ),
+    ] = None
+    protection: Annotated[
+        LeastProtection,
+        typer.Option(
+            help="The least protection of single rows that you accept: noise, as --clip and "
+            "--noise say, or none. With none, public updates may show your rows.",
+            rich_help_panel=_PANEL,
+        ),
+    ] = LeastProtection.NOISE
+    clip: Annotated[
+        float | None,
+        typer.Option(
+            help="Largest influence of one row on a step. Default: 4.", rich_help_panel=_PANEL
+        ),
+    ] = None
+    noise: Annotated[
+        float | None,
+        typer.Option(
+            min=0,
+            help="Least noise that hides this influence, in units of --clip. Default: 0.25.",
+            rich_help_panel=_PANEL,
+        ),
+    ] = None
     modules: Annotated[
         list[str] | None,
         typer.Option(
@@ -76,6 +102,20 @@ class ConsentOptions:
             rich_help_panel=_PANEL,
         ),
     ] = None
+    functions: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--allow-function",
+            metavar="PATH",
+            help="Also train with this function, e.g. nets.small:fit. Its code runs on your "
+            "machine, and it needs --protection none. Repeat it for more.",
+            rich_help_panel=_PANEL,
+        ),
+    ] = None
+    device: Annotated[
+        str,
+        typer.Option(help="Where PyTorch modules train, e.g. cuda:0.", rich_help_panel=_PANEL),
+    ] = "cpu"
     epsilon_max: Annotated[
         float | None,
         typer.Option(
@@ -96,16 +136,12 @@ class ConsentOptions:
     ] = False
 
     def consent(self) -> "Consent":
-        """Check the options. Raises Invalid: `clip_malformed`, `submitters_malformed`."""
-        from compute.contributor.blur import Blur
+        """Raises Invalid: `clip_malformed`, `submitters_malformed`, `device_malformed`."""
         from compute.contributor.consent import Consent
 
-        if not 0 < self.clip < 1e6 or not self.noise < 1e6:
-            raise Invalid(
-                "clip_malformed", "--clip must be above 0, and --clip and --noise below one million"
-            )
-        if self.epsilon_max is not None and not self.noise:
-            raise Invalid("clip_malformed", "--epsilon needs a --noise above 0")
+        blur = self._blur()
+        if not _DEVICE.fullmatch(self.device):
+            raise Invalid("device_malformed", "--device must be a name such as cpu, cuda or cuda:0")
         submitters = frozenset(checked(parse_owner)(each) for each in self.submitters or ())
         if len(submitters) > SUBMITTERS_MAX:
             raise Invalid("submitters_malformed", f"name at most {SUBMITTERS_MAX} submitters")
@@ -115,10 +151,37 @@ class ConsentOptions:
             rows_min=self.rows_min,
             steps_min=self.steps_min,
             passes_max=self.passes_max,
-            blur=Blur(self.clip, self.noise),
-            modules=frozenset(self.modules or ()),
+            blur=blur,
+            modules=frozenset((*(self.modules or ()), *(self.functions or ()))),
             epsilon_max=self.epsilon_max,
+            device=self.device,
         )
+
+    def _blur(self) -> "Blur | None":
+        from compute.contributor.blur import Blur
+
+        if self.protection is LeastProtection.NONE:
+            if (self.clip, self.noise, self.epsilon_max) != (None, None, None):
+                raise Invalid(
+                    "clip_malformed", "--protection none contradicts --clip, --noise and --epsilon"
+                )
+            return None
+        if self.functions:
+            raise Invalid(
+                "clip_malformed",
+                "a training function cannot clip single rows: --allow-function needs "
+                "--protection none",
+            )
+        usual = Blur()
+        clip = usual.clip if self.clip is None else self.clip
+        noise = usual.noise if self.noise is None else self.noise
+        if not 0 < clip < 1e6 or not noise < 1e6:
+            raise Invalid(
+                "clip_malformed", "--clip must be above 0, and --clip and --noise below one million"
+            )
+        if self.epsilon_max is not None and not noise:
+            raise Invalid("clip_malformed", "--epsilon needs a --noise above 0")
+        return Blur(clip, noise)
 
     def source(self, chain_id: Hash, folder: Path) -> "ChainSource | None":
         """The node with which orders are checked. Raises Invalid(`checkpoint_malformed`)."""

@@ -38,7 +38,11 @@ class DataOptions:
 
     label: Annotated[
         str,
-        typer.Option(metavar="COLUMN", help="Column with the classes.", rich_help_panel=_PANEL),
+        typer.Option(
+            metavar="COLUMN",
+            help="The only column that tasks may predict. Tasks without features need it.",
+            rich_help_panel=_PANEL,
+        ),
     ] = ""
     table: Annotated[
         str,
@@ -49,7 +53,7 @@ class DataOptions:
         typer.Option(
             "--leave-out",
             metavar="COLUMN",
-            help="Do not train with this column. Repeat it for more.",
+            help="No task may read this column. Repeat it for more.",
             rich_help_panel=_PANEL,
         ),
     ] = None
@@ -58,8 +62,8 @@ class DataOptions:
         typer.Option(
             "--class",
             metavar="VALUE",
-            help="A value of the label. Name all of them, in the order of the task's classes. "
-            "Default: numbers stay as they are, and words are sorted.",
+            help="For tasks without features: a value of the label. Name all of them, in the "
+            "order of the task's classes. Default: numbers stay as they are, and words are sorted.",
             rich_help_panel=_PANEL,
         ),
     ] = None

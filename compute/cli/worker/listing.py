@@ -1,31 +1,50 @@
 """`aios worker list` and `aios worker retire`."""
 
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, get_type_hints
 
 import typer
 
-from p2p_aios.cli.shell.display import emit_fields, emit_table, text_of
+from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, text_of
 from p2p_aios.cli.shell.optiongroup import spread
-from p2p_aios.cli.shell.session import ask
+from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, submit
+from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.ledger.compute.queries import Workers
+from p2p_aios.ledger.compute.queries import Workers, WorkerView
 from p2p_aios.types.compute import RetireWorker, WorkerLeft
-from p2p_aios.units import Amount
+from p2p_aios.types.protection import Protection
+from p2p_aios.units import FIXED_ONE, Amount
 
 if TYPE_CHECKING:
     from p2p_aios.sdk.client import Client
 
 
 def list_all() -> None:
-    """List all workers, with their homes, the kinds of job they accept, and their bonds.
+    """List all workers: their homes, kinds of job, bonds, and the least protection they accept.
 
     \b
     aios worker list
     """
     workers = ask(lambda client: client.workers())
     columns = ("address", "home", "kinds", "submitters", "held", "capacity", "speed", "bond")
-    emit_table(workers, Workers, columns)
+    if current().is_json:
+        emit_json(schema.to_json(workers, Workers))
+        return
+    hints = get_type_hints(WorkerView, include_extras=True)
+    rows = [
+        [
+            *(text_of(getattr(worker, column), hints[column]) for column in columns),
+            protection_text(worker.protection),
+        ]
+        for worker in workers
+    ]
+    print_table((*columns, "protection"), rows)
+
+
+def protection_text(least: Protection | None) -> str:
+    if least is None or not least.clip:
+        return "-" if least is None else "none"
+    return f"clip {least.clip / FIXED_ONE:g}, noise {least.noise / FIXED_ONE:g}"
 
 
 @spread

@@ -6,7 +6,7 @@ Numpy is imported where it is used, because `aios worker --help` loads this file
 import os
 from functools import partial
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import trio
 import typer
@@ -25,10 +25,15 @@ from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.shell.table_options import TableReading
-from p2p_aios.crypto.keys import format_address
+from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.system.threads import ONE_THREAD
+from p2p_aios.types.model import Objective
 from p2p_aios.types.rows import SLICES_MAX, OfferRows, RowShape, WithdrawRows
 from p2p_aios.units import Hash, parse_amount
+
+if TYPE_CHECKING:
+    from compute.contributor.data_origin import DataOrigin
+    from compute.contributor.local_data import LocalData
 
 RowsFolder = Annotated[
     Path | None,
@@ -68,6 +73,14 @@ def offer_rows(
         ),
     ] = "10",
     folder: RowsFolder = None,
+    features: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="Make the rows with this features document. Only tasks with the same one can use "
+            "them.",
+        ),
+    ] = None,
 ) -> None:
     """Offer secret test rows, with which validators score the models of learning tasks.
 
@@ -78,21 +91,38 @@ def offer_rows(
 
     \b
     aios worker offer-rows secret.npz --rows 60 --price 1 --key carol
-    aios worker offer-rows secret.csv --label income --key carol
+    aios worker offer-rows secret.csv --features features.json --key carol
     """
-    from compute.contributor.data_origin import load_data
     from compute.contributor.enrolment import default_folder
     from compute.contributor.slices import OFFERED, SliceStore, divide_rows
 
     paid, locked = checked(parse_amount)(price), checked(parse_amount)(bond)
     key = signing.unlock()
-    known = trio.run(load_data, use.origin(data, reading), key)
+    known, shape = _read_rows(use.origin(data, reading), key, features, rows)
     blobs = divide_rows(known, rows, slices)
     # The rows must be safe before the chain expects them.
     store = SliceStore((folder or default_folder(current().home, key.address)) / OFFERED)
-    shape = RowShape(rows, known.x.shape[1], max(2, int(known.y.max()) + 1))
     action = OfferRows(store.save(blobs), len(blobs), shape, paid, locked)
     submit(signing, action, key=key)
+
+
+def _read_rows(
+    origin: "DataOrigin", key: KeyPair, features: Path | None, rows: int
+) -> tuple["LocalData", RowShape]:
+    """All rows, and the shape of a slice with `rows` of them."""
+    from compute.contributor.own_rows import load_data, open_rows
+
+    if features is None:
+        known = trio.run(load_data, origin, key)
+        return known, RowShape(rows, known.x.shape[1], max(2, int(known.y.max()) + 1))
+    from compute.features.document import ClassLabel, read_features
+
+    document = read_features(features)
+    known = trio.run(open_rows, origin, key).for_document(document, is_protected=False)
+    label, width = document.label, document.width
+    if isinstance(label, ClassLabel):
+        return known, RowShape(rows, width, len(label.classes), features=document.cid)
+    return known, RowShape(rows, width, 2, Objective.REGRESSION, document.cid)
 
 
 def examine(

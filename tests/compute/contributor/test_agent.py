@@ -23,7 +23,7 @@ from compute.contributor.agent_socket import open_agent_socket
 from compute.contributor.assigned_jobs import FINISHED_MAX
 from compute.contributor.consent import Consent
 from compute.contributor.local_data import LocalData
-from compute.contributor.orders import DueSlice, Orders
+from compute.contributor.orders import DueSlice, OrderedRound, Orders
 from compute.contributor.requests import usual_answers
 from compute.exact.evaluate import evaluate
 from compute.exact.parameters import read_update, write_parameters
@@ -287,8 +287,8 @@ class Ordered:
     def __init__(self, submitter: Address) -> None:
         self._submitter = submitter
 
-    async def submitter_of_round(self, _: TrainRound) -> Address:
-        return self._submitter
+    async def order_of_round(self, _: TrainRound) -> OrderedRound:
+        return OrderedRound(self._submitter, 1)
 
     async def submitter_of_job(self, _: RunJob) -> Address:
         return self._submitter

@@ -17,23 +17,24 @@ from tests.compute.contributor.test_agent import BASE, CHAIN, FEE_MAX, KEY, KIND
 
 
 async def test_a_useless_grant_does_not_end_the_contributor(
-    monkeypatch: pytest.MonkeyPatch, tiny_data: LocalData
+    monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """The owner of the data may be hostile, and the contributor has other work, and a bond."""
+    rows = SimpleNamespace(count=40)
     answers: list[Any] = [Invalid("object_locked", "no"), Corrupt("dataset_damaged", "no")]
 
-    async def load(*_: object) -> LocalData:
+    async def load(*_: object) -> SimpleNamespace:
         await trio.lowlevel.checkpoint()
         if answers:
             raise answers.pop()
-        return tiny_data
+        return rows
 
     received: list[LocalData] = []
     agent: Any = SimpleNamespace(trainer=SimpleNamespace(receive=received.append))
     monkeypatch.setattr(worker, "GRANT_POLL_S", 0.0)
     monkeypatch.setattr(worker, "_load_granted", load)
     await worker._await_data(SimpleNamespace(), agent, KEY)  # type: ignore[arg-type]
-    assert received == [tiny_data]
+    assert received == [rows]
 
 
 async def test_it_trains_as_soon_as_it_can_read_the_data(

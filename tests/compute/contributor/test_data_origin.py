@@ -11,8 +11,9 @@ import numpy as np
 import pytest
 
 from compute.cli.worker.data_options import parse_data
-from compute.contributor.data_origin import DataOrigin, load_data, open_chunks
+from compute.contributor.data_origin import DataOrigin, open_chunks
 from compute.contributor.local_data import LocalData
+from compute.contributor.own_rows import load_data
 from compute.contributor.tables import TableUse, choose_features, choose_table, read_rows
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import KeyPair

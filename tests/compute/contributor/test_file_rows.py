@@ -1,11 +1,11 @@
 """A table in the contributor's own file gives rows for training, or says where it cannot."""
 
-import numpy as np
 import pytest
 
-from compute.contributor.data_origin import DataOrigin, load_data
-from compute.contributor.file_rows import fill_rows, load_file
-from compute.contributor.local_data import LocalData, save_local_data
+from compute.contributor.data_origin import DataOrigin
+from compute.contributor.file_rows import load_file, plain_rows
+from compute.contributor.local_data import save_local_data
+from compute.contributor.own_rows import load_data
 from compute.contributor.tables import TableUse
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import TableOptions
@@ -20,10 +20,7 @@ USE = TableUse(label="state", left_out=("day",))
 
 def read_here(path, use):
     loaded, features = load_file(path, use, TableOptions())
-    rows = loaded.table.num_rows
-    data = LocalData(np.zeros((rows, len(features)), np.float32), np.zeros(rows, np.int64))
-    fill_rows(loaded, features, use, data)
-    return data
+    return plain_rows(loaded, features, use, 1 << 20)
 
 
 async def test_a_file_gives_the_rows_of_its_dataset(tmp_path, caplog):

@@ -93,7 +93,7 @@ async def do(chain: Chain, sender: Any, action: Action) -> Hash:
 async def test_the_submitter_is_who_the_chain_says(world: World) -> None:
     orders = ProvenOrders(world.source)
     await orders.wait_proven()
-    assert await orders.submitter_of_round(world.train) == ALICE.address
+    assert (await orders.order_of_round(world.train)).submitter == ALICE.address
     assert await orders.submitter_of_job(world.job) == ALICE.address
     await orders.aclose()
     # A later start begins from the committee that was proven last.
@@ -130,7 +130,7 @@ async def test_an_order_is_read_once_but_its_round_each_time(
     monkeypatch.setattr(ProvenOrders, "_record", count)
     orders = ProvenOrders(world.source)
     for _ in range(2):
-        assert await orders.submitter_of_round(world.train) == ALICE.address
+        assert (await orders.order_of_round(world.train)).submitter == ALICE.address
     assert len(read) == 3
     assert read.count(read[0]) == 1
     await orders.aclose()
@@ -139,7 +139,7 @@ async def test_an_order_is_read_once_but_its_round_each_time(
 async def test_a_proof_in_the_request_spares_a_question(world: World) -> None:
     """Whoever sends it cannot invent an order, or change one."""
     orders = ProvenOrders(world.source)
-    assert await orders.submitter_of_round(world.train) == ALICE.address
+    assert (await orders.order_of_round(world.train)).submitter == ALICE.address
     key = ROUNDS.prefix + round_key(world.train.task, 0)
     with world.chain.snapshot() as snapshot:
         proof = prove_state(snapshot, key, world.chain.tip.height)
@@ -147,23 +147,23 @@ async def test_a_proof_in_the_request_spares_a_question(world: World) -> None:
     assert proof.value is not None
     with mock.patch.object(LightClient, "read", side_effect=AssertionError("no node is asked")):
         proven = replace(world.train, proof=proof)
-        assert await orders.submitter_of_round(proven) == ALICE.address
+        assert (await orders.order_of_round(proven)).submitter == ALICE.address
         with pytest.raises(Invalid, match="order_differs"):
-            await orders.submitter_of_round(replace(proven, base=OTHER))
+            await orders.order_of_round(replace(proven, base=OTHER))
         for false in (
             other,
             replace(proof, value=proof.value[:-1] + b"\x07"),
             replace(proof, nodes=()),
         ):
             with pytest.raises(Invalid) as caught:
-                await orders.submitter_of_round(replace(world.train, proof=false))
+                await orders.order_of_round(replace(world.train, proof=false))
             assert caught.value.has(Trait.UNPROVEN)
     # An old proof could repeat an order. So it counts only until a newer one.
     await FOUNDERS.extend(world.chain)
-    assert await orders.submitter_of_round(world.train) == ALICE.address
+    assert (await orders.order_of_round(world.train)).submitter == ALICE.address
     asked = mock.patch.object(LightClient, "read", side_effect=Unavailable("asked", "the node"))
     with asked, pytest.raises(Unavailable, match="asked"):
-        await orders.submitter_of_round(proven)
+        await orders.order_of_round(proven)
     await orders.aclose()
 
 
@@ -187,15 +187,15 @@ async def test_whatever_differs_from_the_chain_is_refused(world: World) -> None:
     orders = ProvenOrders(world.source)
     for name, value in FALSE_ROUNDS.items():
         with pytest.raises(Invalid) as caught:
-            await orders.submitter_of_round(replace(world.train, **{name: value}))
+            await orders.order_of_round(replace(world.train, **{name: value}))
         assert caught.value.code == "order_differs", name
     for name, value in FALSE_JOBS.items():
         with pytest.raises(Invalid) as caught:
             await orders.submitter_of_job(replace(world.job, **{name: value}))
         assert caught.value.code == "order_differs", name
     for asked in (
-        orders.submitter_of_round(replace(world.train, task=ZERO_HASH)),
-        orders.submitter_of_round(replace(world.train, round=1)),
+        orders.order_of_round(replace(world.train, task=ZERO_HASH)),
+        orders.order_of_round(replace(world.train, round=1)),
         orders.submitter_of_job(replace(world.job, job=ZERO_HASH)),
         orders.submitter_of_job(replace(world.job, assignment=1)),
     ):
@@ -209,7 +209,7 @@ async def test_a_round_that_is_over_is_trained_for_no_more(world: World) -> None
     await do(world.chain, BOB, CommitUpdate(world.train.task, 0, ZERO_HASH))
     orders = ProvenOrders(world.source)
     with pytest.raises(Unavailable, match="unknown_order"):
-        await orders.submitter_of_round(world.train)
+        await orders.order_of_round(world.train)
     await orders.aclose()
 
 

@@ -10,7 +10,7 @@ from hypothesis import strategies as st
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.examiner import Examiner
 from compute.contributor.local_data import LocalData
-from compute.contributor.orders import DueSlice
+from compute.contributor.orders import DueSlice, OrderedRound
 from compute.contributor.slices import OFFERED, SLICE_ROWS_MIN, SliceStore, divide_rows
 from compute.exact.quantize import quantize
 from compute.exact.shard import read_shard
@@ -96,7 +96,7 @@ class Due:
             raise Unavailable("unknown_order", "not yet")
         return self._slice
 
-    async def submitter_of_round(self, _: TrainRound) -> Address:
+    async def order_of_round(self, _: TrainRound) -> OrderedRound:
         raise NotImplementedError
 
     async def submitter_of_job(self, _: RunJob) -> Address:

@@ -23,7 +23,7 @@ from tests.releases.surface.lock import Entry, Section
 CODERS = ("schema.decode", "schema.decode_as", "schema.encode_as", "schema.from_json")
 PIPED = {
     *("NodeFrame", "QuestionFrame", "CardReading", "CheckingOrder", "CountingOrder"),
-    *("ParsingOrder", "ReadingOrder", "RowsForm", "ModelTrace"),
+    *("ParsingOrder", "ReadingOrder", "RowsForm", "ModelTrace", "AppliedCounts"),
 }
 """What only a program and its own child process exchange. Both are always of one release."""
 INDIRECT = {"Roots", "Sealed", "StoredTip"}
