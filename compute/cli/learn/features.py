@@ -111,15 +111,14 @@ def rows(
     \b
     aios learn rows mine.csv --features features.json -o mine.npz
     """
-    import numpy as np
-
+    from compute.contributor.prepared_rows import write_prepared
     from compute.features.document import read_features
 
     refuse_overwriting(out, table, document)
     chosen = read_features(document)
     data = read_rows(chosen, table, reading.options())
     with open_output(out) as file:
-        np.savez(file, x=data.x, y=data.y)
+        write_prepared(file, data, chosen.cid)
     size = {"rows": len(data.y), "columns": data.x.shape[1]}
     emit_fields({"file": str(out), **size, "features": format_cid(chosen.cid)})
 
