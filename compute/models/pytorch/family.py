@@ -1,0 +1,148 @@
+"""The family of a `ModuleRecipe`. It imports torch only when the module has to run."""
+
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from typing import Any, Final
+
+import numpy as np
+
+from compute.contributor.blur import Blur
+from compute.contributor.local_data import Labels, LocalData
+from compute.exact.forward import TrailWatch, score_rows
+from compute.exact.quantize import ONE, Float32s, Float64s, Int32s, dequantize, quantize
+from compute.exact.shard import Shard
+from compute.models import permission
+from compute.models.layout import GraphNodes, NamedShape
+from compute.models.pytorch.running import import_extra, running, seeded
+from compute.models.pytorch.state import ModuleRecipe
+from p2p_aios.errors import Invalid
+from p2p_aios.types.learning import Score
+from p2p_aios.types.model import Objective, TrainingPlan
+
+ROWS_AT_ONCE: Final = 256
+OUTPUT_MAX: Final = 100.0
+"""Largest number of a regression, and largest difference between two logits of a row."""
+MODULES_KEPT_MAX: Final = 4
+
+
+@dataclass(frozen=True, slots=True)
+class RecipeModuleFamily:
+    """A `ModelFamily`. It also raises Invalid(`frozen_weights_differ`)."""
+
+    recipe: ModuleRecipe
+
+    @property
+    def title(self) -> str:
+        return f"PyTorch module {self.recipe.module}"
+
+    def check_allowed(self) -> None:
+        """Only training needs the recipe's function."""
+        permission.check_allowed(self.recipe.module)
+
+    def row_work(self) -> int:
+        return self.recipe.row_work
+
+    def initial(self, seed: bytes) -> Int32s:
+        """As the module creates them. The same seed and version of torch give the same ones."""
+        self._check_runnable()
+        from compute.models.pytorch.instance import build_module, check_tensors, read_parameters
+
+        recipe = self.recipe
+        module = build_module(recipe.module, recipe.inputs, recipe.outputs, seed)
+        check_tensors(recipe, module)
+        try:
+            return quantize(read_parameters(recipe, module))
+        except Invalid:
+            raise Invalid(
+                "module_misfit", f"{recipe.module} begins with a parameter outside -128..128"
+            ) from None
+
+    def train(
+        self,
+        plan: TrainingPlan,
+        base: Int32s,
+        data: Sequence[LocalData],
+        seeds: Sequence[bytes],
+        blur: Blur | None,
+    ) -> Float32s:
+        if blur is not None:
+            self.recipe.check_protectable()
+        self._check_runnable()
+        from compute.models.pytorch.loop import train_module
+
+        models = [
+            train_module(self.recipe, plan, base, own, seed, blur)
+            for own, seed in zip(data, seeds, strict=True)
+        ]
+        return np.stack(models, dtype=np.float32)
+
+    def signals(self, parameters: Int32s, x: Float32s, y: Labels) -> list[Float32s]:  # noqa: ARG002
+        return []
+
+    def score(
+        self, models: Iterable[Int32s], shards: Sequence[Shard], watch: TrailWatch | None
+    ) -> list[tuple[Score, ...]]:
+        return [tuple(self._score(model, shard, watch) for shard in shards) for model in models]
+
+    def outputs(self, parameters: Int32s, x: Int32s) -> Int32s:
+        outputs = self._run(parameters, x)
+        if np.isnan(outputs).any():
+            raise Invalid("module_broken", f"{self.recipe.module} returns NaN for a row")
+        return fixed_outputs(self.recipe.objective, outputs)
+
+    def tensors(self) -> tuple[NamedShape, ...]:
+        return tuple(NamedShape(tensor.names[0], tensor.shape) for tensor in self.recipe.tensors)
+
+    def add_outputs(self, graph: GraphNodes, parameters: Int32s, x: str) -> None:  # noqa: ARG002
+        return None
+
+    def _score(self, parameters: Int32s, shard: Shard, watch: TrailWatch | None) -> Score:
+        objective = self.recipe.objective
+        outputs = fixed_outputs(objective, self._run(parameters, shard.features))
+        if watch is not None:
+            watch(outputs[np.newaxis])
+        losses, hits = score_rows(objective, outputs, shard.labels)
+        return Score(int(losses.sum()), int(hits.sum()), len(shard.labels))
+
+    def _run(self, parameters: Int32s, x: Int32s) -> Float64s:
+        """In evaluation mode and float32."""
+        self._check_runnable()
+        from compute.models.pytorch.instance import checked_outputs, load_parameters
+
+        recipe, torch = self.recipe, import_extra()
+        outputs = np.empty((len(x), recipe.outputs))
+        module = _scoring_module(recipe)
+        # The seed is for modules that draw numbers in this mode too. It also makes threads wait.
+        with seeded(), running(recipe.module), torch.no_grad():
+            load_parameters(recipe, module, parameters)
+            for start in range(0, len(x), ROWS_AT_ONCE):
+                rows = torch.from_numpy(dequantize(x[start : start + ROWS_AT_ONCE]))
+                result = checked_outputs(recipe.module, module(rows), len(rows), recipe.outputs)
+                outputs[start : start + len(rows)] = result.numpy()
+        return outputs
+
+    def _check_runnable(self) -> None:
+        self.check_allowed()
+        import_extra()
+
+
+def fixed_outputs(objective: Objective, outputs: Float64s) -> Int32s:
+    """Outputs in fixed point, (rows, outputs). NaN counts as a wild guess, so its loss is high."""
+    if objective is Objective.REGRESSION:
+        return quantize(np.nan_to_num(outputs, nan=OUTPUT_MAX).clip(-OUTPUT_MAX, OUTPUT_MAX))
+    # Only differences between logits matter, and large logits would not fit in fixed point.
+    logits = np.nan_to_num(outputs, posinf=ONE, neginf=-ONE)
+    logits[np.isnan(outputs).any(axis=1)] = -OUTPUT_MAX * np.arange(outputs.shape[1])
+    return quantize(np.maximum(logits - logits.max(axis=1, keepdims=True), -OUTPUT_MAX))
+
+
+@lru_cache(MODULES_KEPT_MAX)
+def _scoring_module(recipe: ModuleRecipe) -> Any:
+    """A panel scores many models in a round. Each call loads its own parameters."""
+    from compute.models.pytorch.instance import open_module
+    from compute.models.pytorch.probing import check_work
+
+    module = open_module(recipe)
+    check_work(recipe, module)
+    return module

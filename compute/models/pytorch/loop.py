@@ -1,0 +1,131 @@
+"""Trains a module as a plain script does: in training mode, in float32, with torch.optim."""
+
+from dataclasses import dataclass
+from functools import partial
+from typing import Any
+
+import torch
+
+from compute.contributor.blur import Blur
+from compute.contributor.local_data import LocalData
+from compute.contributor.overtime import check_overtime
+from compute.exact.quantize import Float64s, Int32s
+from compute.models import permission
+from compute.models.pytorch.instance import (
+    checked_outputs,
+    frozen_tensors,
+    load_parameters,
+    open_module,
+    read_parameters,
+)
+from compute.models.pytorch.probing import mixes_rows
+from compute.models.pytorch.running import (
+    import_allowed,
+    import_extra,
+    open_device,
+    running,
+    seeded,
+)
+from compute.models.pytorch.state import ModuleRecipe, hash_frozen, unprotectable
+from p2p_aios.errors import Invalid
+from p2p_aios.types.model import Objective, Optimizer, TrainingPlan
+from p2p_aios.units import FIXED_ONE
+
+
+@dataclass(frozen=True, slots=True)
+class LocalPlan:
+    """The task's plan for this round, as a training function gets it."""
+
+    epochs: int
+    batch: int
+    learning_rate: float
+    optimizer: Any
+    """A new `torch.optim.Optimizer` for the trained parameters, with the settings of the task."""
+
+
+def train_module(
+    recipe: ModuleRecipe,
+    plan: TrainingPlan,
+    base: Int32s,
+    data: LocalData,
+    seed: bytes,
+    blur: Blur | None,
+) -> Float64s:
+    """The flat parameters after the training. seed: for the order of the rows, and for dropout.
+
+    Raises Invalid: `device_missing`, `protection_impossible`, `frozen_weights_differ`, and as
+    `open_module`; Unavailable(`training_too_slow`).
+    """
+    function = import_allowed(recipe.function) if recipe.function else None
+    device, module = open_device(permission.device()), open_module(recipe)
+    # Anybody can write a recipe, so its word is not enough.
+    if blur is not None and mixes_rows(recipe):
+        raise unprotectable(f"{recipe.module} keeps statistics of its rows, as BatchNorm does")
+    with seeded(seed), running(recipe.function or recipe.module), torch.enable_grad():
+        load_parameters(recipe, module, base)
+        module.to(device).train()
+        rate = plan.learning_rate / FIXED_ONE
+        local = LocalPlan(plan.epochs, plan.batch, rate, _optimizer(plan, module))
+        if function is None:
+            _run_epochs(recipe, module, data, local, blur, device)
+        else:
+            # So a loop that we do not know also stops with its round.
+            module.register_forward_pre_hook(lambda *_: check_overtime())
+            local.optimizer.register_step_pre_hook(lambda *_: check_overtime())
+            x, y = torch.tensor(data.x, device=device), torch.tensor(data.y, device=device)
+            function(module, x, y, local)
+            _check_still_frozen(recipe, module)
+        return read_parameters(recipe, module)
+
+
+def _run_epochs(
+    recipe: ModuleRecipe,
+    module: Any,
+    data: LocalData,
+    plan: LocalPlan,
+    blur: Blur | None,
+    device: Any,
+) -> None:
+    loss_of = partial(_mean_loss, recipe)
+
+    def plain_step(x: Any, y: Any) -> None:
+        plan.optimizer.zero_grad()
+        loss_of(module(x), y).backward()
+        plan.optimizer.step()
+
+    step = plain_step
+    if blur is not None:
+        import_extra("opacus")
+        from compute.models.pytorch.dp_sgd import protected_step
+
+        step = protected_step(module, loss_of, plan.optimizer, blur)
+    rows = len(data.y)
+    for _ in range(plan.epochs):
+        # Steps of nearly equal size. BatchNorm cannot take a last step with one row, and a last
+        # step with few rows would get most of the noise.
+        for batch in torch.randperm(rows).tensor_split(-(-rows // plan.batch)):
+            chosen = batch.numpy()
+            x, y = torch.from_numpy(data.x[chosen]), torch.from_numpy(data.y[chosen])
+            step(x.to(device), y.to(device))
+            check_overtime()
+
+
+def _optimizer(plan: TrainingPlan, module: Any) -> Any:
+    trained = [parameter for parameter in module.parameters() if parameter.requires_grad]
+    rate, decay = plan.learning_rate / FIXED_ONE, plan.weight_decay / FIXED_ONE
+    if plan.optimizer is Optimizer.ADAM:
+        return torch.optim.AdamW(trained, rate, weight_decay=decay)
+    return torch.optim.SGD(trained, rate, momentum=plan.momentum / FIXED_ONE, weight_decay=decay)
+
+
+def _mean_loss(recipe: ModuleRecipe, result: Any, y: Any) -> Any:
+    outputs = checked_outputs(recipe.module, result, len(y), recipe.outputs)
+    if recipe.objective is Objective.REGRESSION:
+        return torch.nn.functional.mse_loss(outputs[:, 0], y)
+    return torch.nn.functional.cross_entropy(outputs, y)
+
+
+def _check_still_frozen(recipe: ModuleRecipe, module: Any) -> None:
+    """The update would not contain such a change, so it would not be what was trained."""
+    if hash_frozen(frozen_tensors(module, recipe.tensors)) != recipe.frozen:
+        raise Invalid("frozen_weights_differ", f"{recipe.function} has changed frozen weights")
