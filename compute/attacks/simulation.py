@@ -21,6 +21,7 @@ from compute.data.partition import dirichlet_split
 from compute.exact.quantize import Float32s, Int32s
 from compute.exact.shard import Shard, make_shard
 from compute.exact.valuation.measure import Valuation, measure
+from compute.exact.valuation.noise import noise_margin
 from compute.exact.valuation.screening import RoundUpdates, combine_updates
 from compute.models.initial import initial_parameters
 from p2p_aios.ledger.learning.debts import debts_after
@@ -62,6 +63,8 @@ class Setting:
     blur: Blur | None = BLUR
     model: ModelSpec = MODEL
     plan: TrainingPlan = PLAN
+    version: int = 2
+    """The version of `learning` whose rules the task follows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -153,6 +156,7 @@ def _settle(
         earlier=[models[number] for number in compared_rounds(len(history))],
         shards=shards,
         seed=seed,
+        margin=noise_margin(setting.version, weights),
     )
     return PublishedRound(base, screened.model, tuple(updates), valuation.impacts), valuation
 

@@ -143,6 +143,7 @@ class _SavedRounds:
             model=task.model,
             score=task.score,
             remaining=task.escrow,
+            version=task.version,
         )
         """The task up to its last closed round."""
 

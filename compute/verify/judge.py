@@ -7,21 +7,33 @@ results are the same on every machine. This is necessary because validators must
 
 from collections.abc import Mapping
 from dataclasses import dataclass
+from fractions import Fraction
 from hashlib import sha256
 
 import numpy as np
 
 from compute.exact.aggregation.aggregate import aggregate, next_model
 from compute.exact.evaluate import evaluate
+from compute.exact.metrics import add_scores, score_model
 from compute.exact.parameters import read_model, read_update, write_parameters
 from compute.exact.quantize import Int32s
-from compute.exact.shard import read_shard
+from compute.exact.shard import Shard, read_shard
 from compute.exact.valuation.measure import measure
+from compute.exact.valuation.noise import noise_margin
 from compute.exact.valuation.reasons import reason_of
 from compute.exact.valuation.screening import RoundUpdates, combine_updates
+from compute.features.document import ClassLabel, decode_features
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.errors import Invalid, Trait, marking
-from p2p_aios.types.learning import Reason, RoundResult, Score, SubmitTask, Verdict, refusal_code
+from p2p_aios.types.learning import (
+    ModelMetrics,
+    Reason,
+    RoundResult,
+    Score,
+    SubmitTask,
+    Verdict,
+    refusal_code,
+)
 from p2p_aios.types.learning_work import InspectRound, JudgeRound, RowSlice
 from p2p_aios.types.model import ModelSpec, check_model, count_classes
 from p2p_aios.units import Cid
@@ -62,11 +74,12 @@ def inspect(asked: InspectRound, blobs: BlobsByCid) -> tuple[Verdict, ...]:
 def judge(asked: JudgeRound, blobs: BlobsByCid) -> Judgement:
     """Calculate the next model, its score, and the value of each update.
 
-    blobs: those of `judged_blobs`. Raises Invalid if the task itself is wrong, with the codes of
-    `check_model`, `read_model`, `read_shard` and `evaluate`.
+    blobs: those of `judged_blobs`. Raises Invalid if the task itself is wrong: `features_misfit`,
+    and the codes of `check_model`, `decode_features`, `read_model`, `read_shard` and `evaluate`.
     """
     task = asked.task
     check_model(task.model)
+    scale = _label_scale(task, blobs)
     base = read_model(blobs[asked.base], task.model)
     shards = [read_shard(blobs[cid], *_ends(task.model)) for cid in asked.shards]
     if sum(len(shard.labels) for shard in shards) > task.test_rows:
@@ -85,19 +98,15 @@ def judge(asked: JudgeRound, blobs: BlobsByCid) -> Judgement:
         earlier=[read_model(blobs[cid], task.model) for cid in models],
         shards=shards,
         seed=asked.seed,
+        margin=noise_margin(asked.version, asked.weights),
     )
     blob = write_parameters(screened.model)
-    scores = [evaluate(task.model, screened.model, shard) for shard in shards]
-    score = Score(
-        sum(each.loss for each in scores),
-        sum(each.correct for each in scores),
-        sum(each.rows for each in scores),
-    )
+    score, metrics = _score(asked, screened.model, shards, scale)
     reasons = tuple(
         reason_of(value, seat) if seat in screened.kept else Reason.LEFT_OUT
         for seat in range(len(updates))
     )
-    result = RoundResult(cid_of(blob), score, value.impacts, value.reference, reasons)
+    result = RoundResult(cid_of(blob), score, value.impacts, value.reference, reasons, metrics)
     return Judgement(result, blob)
 
 
@@ -106,6 +115,36 @@ def next_blob(asked: JudgeRound, blobs: BlobsByCid) -> bytes:
     base, updates = read_model(blobs[asked.base], asked.task.model), _updates(asked, blobs)
     combined = aggregate(asked.task.aggregation, updates, asked.weights, asked.seed)
     return write_parameters(next_model(base, combined.delta))
+
+
+def _label_scale(task: SubmitTask, blobs: BlobsByCid) -> Fraction:
+    """The units of the label that 1 in a shard stands for. Raises if the features do not fit."""
+    if task.features is None:
+        return Fraction(1)
+    features = decode_features(blobs[task.features])
+    label, (inputs, classes) = features.label, _ends(task.model)
+    wanted = len(label.classes) if isinstance(label, ClassLabel) else 0
+    if (features.width, wanted) != (inputs, classes):
+        raise Invalid(
+            "features_misfit",
+            f"the features are for {_shape_text(features.width, wanted)}, but the model is for "
+            f"{_shape_text(inputs, classes)}",
+        )
+    return Fraction(1 if isinstance(label, ClassLabel) else label.scale)
+
+
+def _shape_text(inputs: int, classes: int) -> str:
+    return f"{inputs} inputs and {f'{classes} classes' if classes else 'a regression'}"
+
+
+def _score(
+    asked: JudgeRound, model: Int32s, shards: list[Shard], scale: Fraction
+) -> tuple[Score, ModelMetrics]:
+    """Results of version 1 have no metrics."""
+    spec = asked.task.model
+    if asked.version == 1:
+        return add_scores([evaluate(spec, model, shard) for shard in shards]), ()
+    return score_model(spec, model, shards, scale)
 
 
 def _updates(asked: JudgeRound, blobs: BlobsByCid) -> Int32s:

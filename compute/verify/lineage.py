@@ -6,6 +6,7 @@ Each step is calculated again:
 
 - Each round gives the next model (`compute.verify.rounds`). The first one begins with the base of
   the task, and the last one ends with the model.
+- The record of the model names the best and the last of these models, with the figures of the best.
 - The id of the task is the hash of the transaction that names the datasets.
 - The id of a dataset is the hash of its record, eq. (6). It covers a commitment to the content, and
   the records of its sources.
@@ -14,21 +15,24 @@ Only the owner, or somebody with the salt, can compare the content: `aios data v
 prove which rows a contributor really used.
 """
 
-from collections.abc import Callable, Iterator, Mapping
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from fractions import Fraction
 from typing import TYPE_CHECKING, Annotated, Final
 
-from compute.verify.rounds import RoundSource, verify_settled_round
+from compute.verify.rounds import RoundSource, differing, verify_settled_round
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.codec.limits import Size
 from p2p_aios.ledger.datasets.queries import GetLineage, get_lineage
 from p2p_aios.ledger.datasets.records import DatasetRecord
-from p2p_aios.ledger.learning.queries import TaskView
+from p2p_aios.ledger.learning.models import GetModel, get_model
+from p2p_aios.ledger.learning.queries import RoundView, TaskView
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.provenance.documents import name_in, read_document
 from p2p_aios.sdk import Client
 from p2p_aios.types.datasets import DatasetId, dataset_id
 from p2p_aios.types.learning import TaskId
+from p2p_aios.types.model_records import ModelRecord
 from p2p_aios.types.transaction import transaction_id
 from p2p_aios.units import Cid
 
@@ -82,6 +86,10 @@ async def trace_model(
     named = () if data is None else data.datasets
     datasets = await _read_datasets(client, named)
     differences += found
+    if view.record is not None:
+        record = await client.read(get_model, GetModel(view.record))
+        views = [await client.round(task, number) for number in range(view.round + 1)]
+        differences += compare_record(record, view, views)
     differences += [
         f"{each.name}: the record is not the one of its id" for each in _forged(datasets)
     ]
@@ -105,6 +113,39 @@ async def repeat_rounds(
     if model != view.model:
         differences.append(f"the rounds lead to {format_cid(model)}, not to the model")
     return settled, differences
+
+
+def compare_record(
+    record: ModelRecord, task: TaskView, rounds: Sequence[RoundView]
+) -> tuple[str, ...]:
+    """Differences between the record of a model, and its task with all its rounds."""
+    losses = {
+        round.round: Fraction(round.score.loss, round.score.rows)
+        for round in rounds
+        if round.phase is RoundPhase.SETTLED and round.score is not None
+    }
+    if not losses:
+        return ("model record: its task has no settled round",)
+    # Of equal ones, `min` takes the first, as the ledger does.
+    best, last, spec = (
+        rounds[min(losses, key=losses.__getitem__)],
+        rounds[max(losses)],
+        task.specification,
+    )
+    differences = differing(
+        ("task", record.task, task.id),
+        ("owner", record.owner, task.submitter),
+        ("name", record.name, spec.name or record.name),
+        ("model", record.model, spec.model),
+        ("features", record.features, spec.features),
+        ("parent", record.parent, spec.parent),
+        ("best round", record.round, best.round),
+        ("best weights", record.best, best.aggregate),
+        ("last weights", record.last, last.aggregate),
+        ("score", record.score, best.score),
+        ("metrics", record.metrics, best.metrics),
+    )
+    return tuple(f"model record: {difference}" for difference in differences)
 
 
 async def _read_datasets(client: Client, named: tuple[DatasetId, ...]) -> tuple[TracedDataset, ...]:

@@ -10,6 +10,7 @@ from compute.models.initial import initial_parameters
 from compute.models.permission import allowing
 from compute.verify.judge import inspect, judge
 from p2p_aios.types.gateway import Answered
+from p2p_aios.types.learning import task_documents
 from p2p_aios.types.learning_work import (
     Inspected,
     InspectRound,
@@ -29,8 +30,9 @@ def inspect_round(asked: InspectRound, inputs: Sequence[bytes]) -> Answered[Insp
 
 def judge_round(asked: JudgeRound, inputs: Sequence[bytes]) -> Answered[Judged]:
     """inputs: the blobs of `judged_blobs`. Raises Invalid as `judge` does."""
-    with allowing(asked.modules):
-        found = judge(asked, dict(zip(judged_blobs(asked), inputs, strict=True)))
+    blobs = dict(zip(judged_blobs(asked), inputs, strict=True))
+    with allowing(asked.modules, (blobs[cid] for cid in task_documents(asked.task))):
+        found = judge(asked, blobs)
     return Answered(Judged(found.result), (found.model,))
 
 

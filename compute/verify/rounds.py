@@ -5,21 +5,22 @@
 2. Fetch the models, the updates and the test rows, and check them against their CIDs.
 3. Repeat the work of the panel (`compute.verify.judge`), and compare the results.
 
-If the model is a PyTorch module, only the new model can be compared. Nobody can replay its score
-and the values of the updates exactly.
+If the model is not exact, such as a PyTorch module, only the new model can be compared. Nobody can
+replay its score and the values of the updates exactly.
 """
 
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Protocol
 
+from compute.models.permission import allowing
 from compute.verify.judge import inspect, judge, next_blob
-from p2p_aios.codec.cid import cid_of, format_cid
+from p2p_aios.codec.cid import cid_of, format_cid, is_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.learning.queries import RoundView, TaskView
 from p2p_aios.ledger.learning.reasons import accepted_code
 from p2p_aios.ledger.learning.records import RoundPhase
-from p2p_aios.types.learning import RoundResult, SubmitTask, TaskId, Verdict
+from p2p_aios.types.learning import RoundResult, SubmitTask, TaskId, Verdict, task_documents
 from p2p_aios.types.learning_work import (
     EarlierWork,
     InspectRound,
@@ -77,7 +78,8 @@ async def verify_settled_round(client: RoundSource, task: TaskId, number: int) -
     if not is_exact(inspection.model):
         differences = _compare_model(view, verdicts, cid_of(next_blob(judging, blobs)))
         return Verification(differences, None, contributors)
-    result = judge(judging, blobs).result
+    with allowing((), (blobs[cid] for cid in task_documents(judging.task))):
+        result = judge(judging, blobs).result
     differences = _compare_model(view, verdicts, result.aggregate) + compare_values(view, result)
     return Verification(differences, result, contributors)
 
@@ -95,14 +97,15 @@ def _inputs(inspection: InspectRound, judging: JudgeRound) -> tuple[Cid, ...]:
 async def _read_requests(
     client: RoundSource, task: TaskId, number: int
 ) -> tuple[RoundView, InspectRound, JudgeRound]:
-    spec = (await client.task(task)).specification
+    submitted = await client.task(task)
     view = await client.round(task, number)
     if view.phase is not RoundPhase.SETTLED or view.seed is None:
         raise Invalid(
             "round_unsettled",
             f"the phase of round {number} is {view.phase.name}; only settled rounds can be checked",
         )
-    return view, *panel_requests(spec, view, await _read_earlier(client, task, view))
+    earlier = await _read_earlier(client, task, view)
+    return view, *panel_requests(submitted.specification, view, earlier, submitted.version)
 
 
 async def _read_earlier(client: RoundSource, task: TaskId, view: RoundView) -> EarlierWork | None:
@@ -115,9 +118,12 @@ async def _read_earlier(client: RoundSource, task: TaskId, view: RoundView) -> E
 
 
 def panel_requests(
-    spec: SubmitTask, view: RoundView, earlier: EarlierWork | None
+    spec: SubmitTask, view: RoundView, earlier: EarlierWork | None, version: int = 1
 ) -> tuple[InspectRound, JudgeRound]:
-    """What the panel was asked. Updates that it could not get are not fetched here either."""
+    """What the panel was asked. Updates that it could not get are not fetched here either.
+
+    version: that of `learning` whose rules the task follows.
+    """
     served = tuple(
         None if seat.verdict is Verdict.UNAVAILABLE else seat.update
         for seat in view.seats
@@ -138,7 +144,15 @@ def panel_requests(
     weights = tuple(s.weight for s in view.seats if s.verdict is Verdict.ACCEPTED)
     assert view.seed is not None
     judging = JudgeRound(
-        spec, view.base, _used(view), weights, shards, view.seed, view.best, earlier
+        spec,
+        view.base,
+        _used(view),
+        weights,
+        shards,
+        view.seed,
+        view.best,
+        earlier,
+        version=version,
     )
     return InspectRound(spec.model, spec.update_limit, served, rows), judging
 
@@ -156,33 +170,41 @@ def _compare_model(view: RoundView, verdicts: tuple[Verdict, ...], model: Cid) -
     shown = [seat for seat in view.rows if seat.rows is not None]
     decided = [*(seat.verdict for seat in revealed), *(each.verdict for each in shown)]
     aggregate = "none" if view.aggregate is None else format_cid(view.aggregate)
-    return _differing(
+    return differing(
         ("verdicts", _names(decided), _names(verdicts)),
         ("aggregate", aggregate, format_cid(model)),
     )
 
 
 def compare_values(view: RoundView, result: RoundResult) -> tuple[str, ...]:
-    """Differences between score, impacts and reasons on the chain and in a new calculation."""
+    """Differences between the values of a round on the chain and in a new calculation."""
     used = [seat for seat in view.seats if seat.verdict is Verdict.ACCEPTED]
     reasons = [
         accepted_code(reason, seat.debt, seat.paid)
         for seat, reason in zip(used, result.reasons, strict=True)
     ]
-    return _differing(
+    return differing(
         ("score", view.score, result.score),
+        ("metrics", view.metrics, result.metrics),
         ("impacts", [seat.impact for seat in used], list(result.impacts)),
         ("reasons", [seat.reason for seat in used], reasons),
         ("reference", view.reference, result.reference),
     )
 
 
-def _differing(*compared: tuple[str, object, object]) -> tuple[str, ...]:
+def differing(*compared: tuple[str, object, object]) -> tuple[str, ...]:
+    """compared: a name, what the chain has, and what it should be."""
     return tuple(
-        f"{name}: the chain has {recorded}, but the result is {found}"
+        f"{name}: the chain has {_shown(recorded)}, but the result is {_shown(found)}"
         for name, recorded, found in compared
         if recorded != found
     )
+
+
+def _shown(value: object) -> object:
+    if isinstance(value, bytes):
+        return format_cid(Cid(value)) if is_cid(value) else value.hex()
+    return value
 
 
 def _names(verdicts: Iterable[Verdict | None]) -> list[str]:

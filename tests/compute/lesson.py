@@ -147,11 +147,12 @@ async def examine(solo: Solo, task: Hash, number: int) -> None:
         seats = find_round(solo, task, view.previous).seats
         used = [seat.update for seat in seats if seat.update and seat.verdict is Verdict.ACCEPTED]
         earlier = EarlierWork(tuple(dict.fromkeys(bases)), tuple(used))
-    asked, _ = panel_requests(record.spec, replace(view, seed=ZERO_HASH), earlier)
+    asked, _ = panel_requests(record.spec, replace(view, seed=ZERO_HASH), earlier, record.version)
     verdicts = inspect(asked, {cid: blob_of(solo, cid) for cid in inspected_blobs(asked)})
     await solo.act((solo.key, InspectUpdates(task, number, verdicts)))
     await solo.finalize()  # this opens SEAL
-    _, judging = panel_requests(record.spec, find_round(solo, task, number), earlier)
+    view = find_round(solo, task, number)
+    _, judging = panel_requests(record.spec, view, earlier, record.version)
     found = judge(judging, {cid: blob_of(solo, cid) for cid in judged_blobs(judging)})
     solo.blobs.put(found.model)
     where = (solo.chain.chain_id, task, number, solo.key.address)

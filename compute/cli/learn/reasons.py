@@ -16,6 +16,7 @@ REASONS: Final = {
     "repays_earlier_harm": "The update was good, but the contributor has harmed the model before. "
     "Its payment is used for this first.",
     "not_seated": "The account was not drawn for this round.",
+    "seat_declined": "The contributor has said that it does not train in this round.",
     "update_uncommitted": "The contributor did not commit to an update in time.",
     "update_unrevealed": "The contributor committed to an update, but did not reveal it.",
     "blocks_full": "The contributor could not reveal its update, because the blocks were full.",
@@ -33,6 +34,7 @@ REASONS: Final = {
     "no_quorum": "The validators did not agree in time, so the round has no result.",
     "task_unfit": "The model or the test data of the task cannot be used. Accepted updates are "
     "paid equally.",
+    "task_cancelled": "The submitter ended the task before any update was public.",
     "task_displaced": "Another task took the place of this one. Updates that were already public "
     "are paid equally.",
 }

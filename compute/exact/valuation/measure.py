@@ -12,11 +12,13 @@ the rest to the submitter. Two rules follow from this:
 - *The reference is 1/64 of the remaining loss.* So an early round with large gains and a late one
   with small gains both earn the whole budget, and a round without a real gain earns almost nothing.
 
+A negative impact becomes a debt. So it is only the harm beyond the noise margin (`noise`).
+
 All panel members must get the same bytes. So the random orders come from a seed of the chain, and
 the amount of work from a formula, never from a clock.
 """
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from hashlib import sha256
 from typing import Final
@@ -26,14 +28,22 @@ import numpy as np
 from compute.exact.products import inner_products
 from compute.exact.quantize import Int32s, saturate
 from compute.exact.shard import Shard
+from compute.exact.valuation.noise import GROUPS, NoiseMargin
 from compute.exact.valuation.novelty import published_directions, remove_known
 from compute.exact.valuation.shapley import (
+    Coalition,
     draw_orders,
     equalize,
     prefixes_of,
     shapley_values,
 )
-from compute.exact.valuation.values import choose_rows, median, values_of
+from compute.exact.valuation.values import (
+    GroupedValue,
+    choose_rows,
+    grouped_values_of,
+    median,
+    values_of,
+)
 from p2p_aios.types.model import ModelSpec
 from p2p_aios.types.workload import ORDER_PAIRS
 
@@ -66,6 +76,7 @@ def measure(
     earlier: Sequence[Int32s],
     shards: Sequence[Shard],
     seed: bytes,
+    margin: NoiseMargin | None = None,
 ) -> Valuation:
     """Measure what each accepted update of a round was worth.
 
@@ -75,7 +86,7 @@ def measure(
     known: the accepted updates of the previous round. earlier: models of the task before this
     round, newest first: its base, those of the rounds in `compared_rounds`, and the best one.
     shards: test rows, one shard for each owner; the median of the owners counts. seed: a random
-    value that nobody knew before the updates were fixed.
+    value that nobody knew before the updates were fixed. margin: None if all harm counts.
     """
     residuals = remove_known(parts, published_directions(known, earlier))
     contents = [sha256(residual.data).digest() for residual in residuals]
@@ -87,9 +98,14 @@ def measure(
     rows = choose_rows(spec, shards, len(parts))
     joined = (_without_others(model, residuals, coalition) for coalition in coalitions)
     of_models = values_of(spec, [model, *earlier], rows)
-    for found, (settled, *others) in zip(values_of(spec, joined, rows), of_models, strict=True):
+    of_coalitions = grouped_values_of(spec, joined, rows, 1 if margin is None else GROUPS)
+    for found, (settled, *others) in zip(of_coalitions, of_models, strict=True):
         values = dict(zip(coalitions, found, strict=True))
-        by_owner.append(equalize(shapley_values(orders, values), contents))
+        shares = _shares(orders, values, contents)
+        if margin is None:
+            by_owner.append([share.whole for share in shares])
+        else:
+            by_owner.append(_forgive(shares, margin, loss=-max(settled, *others)))
         gains.append(settled - max(others))
         references.append(-max(others) >> REFERENCE_SHIFT)
     impacts = [median(found) for found in zip(*by_owner, strict=True)]
@@ -100,6 +116,28 @@ def measure(
         gain=gain,
         news=tuple(map(_share_of_news, parts, residuals)),
     )
+
+
+def _shares(
+    orders: Sequence[Sequence[int]],
+    values: Mapping[Coalition, GroupedValue],
+    contents: Sequence[bytes],
+) -> list[GroupedValue]:
+    """The Shapley value of each seat: on all rows of an owner, and on each group of them."""
+    columns = zip(*((value.whole, *value.by_group) for value in values.values()), strict=True)
+    by_column = [
+        equalize(shapley_values(orders, dict(zip(values, column, strict=True))), contents)
+        for column in columns
+    ]
+    return [GroupedValue(seat[0], seat[1:]) for seat in zip(*by_column, strict=True)]
+
+
+def _forgive(shares: Sequence[GroupedValue], margin: NoiseMargin, loss: int) -> list[int]:
+    """Move negative values towards 0 by their margins."""
+    return [
+        max(share.whole, min(0, share.whole + margin.of_seats([seat], share.by_group, loss)))
+        for seat, share in enumerate(shares)
+    ]
 
 
 def _without_others(
