@@ -6,8 +6,6 @@ from contextlib import contextmanager, suppress
 from contextvars import ContextVar
 from typing import Final
 
-import trio
-
 from p2p_aios.errors import AiosError, Unavailable
 
 LOOK_EVERY_S: Final = 3.0
@@ -16,7 +14,11 @@ LOOK_S_MAX: Final = 1.0
 
 
 class _Watch:
+    """It imports Trio late: every model family imports this module, also for mere predictions."""
+
     def __init__(self, is_over: Callable[[], Awaitable[bool]]) -> None:
+        import trio
+
         self._is_over = is_over
         # With the token, the thread can still ask after the call that started it has ended.
         self._token = trio.lowlevel.current_trio_token()
@@ -25,6 +27,8 @@ class _Watch:
     def check(self) -> None:
         if time.monotonic() < self._looked_s + LOOK_EVERY_S:
             return
+        import trio
+
         if trio.from_thread.run(self._look, trio_token=self._token):
             raise Unavailable(
                 "training_too_slow", "the round or job ended before the training; it was stopped"
@@ -32,6 +36,8 @@ class _Watch:
         self._looked_s = time.monotonic()
 
     async def _look(self) -> bool:
+        import trio
+
         with trio.move_on_after(LOOK_S_MAX), suppress(AiosError):
             return await self._is_over()
         return False
