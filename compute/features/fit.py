@@ -18,6 +18,7 @@ import pyarrow as pa
 
 from compute.exact.quantize import Float64s
 from compute.features import cells
+from compute.features.arrays import fit_array
 from compute.features.cells import CellUnfit, class_key, tidy, value_key, words_of
 from compute.features.columns import TableColumns
 from compute.features.document import (
@@ -88,6 +89,8 @@ class FitChoices:
     """Further values that mean the same as an empty cell, such as -999."""
     category_rows_min: int = CATEGORY_ROWS_MIN
     """A category with fewer rows is not listed, and counts as unknown."""
+    keeps_array: bool = False
+    """Whether columns without names are the inputs as they are, as a PyTorch module expects."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -114,7 +117,12 @@ def fit_features(sample: pa.Table, label: str, choices: FitChoices | None = None
     columns.require([label, *choices.kinds])
     kinds = {column_key(name): kind for name, kind in choices.kinds.items()}
     missing = {value_key(text): tidy(text) for text in (*MISSING, *choices.missing) if tidy(text)}
-    features: list[Feature] = []
+    inputs = [name for name in sample.column_names if column_key(name) != column_key(label)]
+    is_open = not (kinds or choices.missing or choices.identifiers) and len({*inputs}) == len(
+        inputs
+    )
+    array = fit_array(sample.select(inputs), choices.keeps_array) if is_open else ()
+    features = list(array)
     left_out: dict[str, str] = {}
     for place, name in enumerate(sample.column_names, start=1):
         if not column_key(name):
@@ -124,6 +132,8 @@ def fit_features(sample: pa.Table, label: str, choices: FitChoices | None = None
         with naming_cell(name):
             if column_key(name) == column_key(label):
                 target = _fit_label(column, choices.goal)
+                continue
+            if array:
                 continue
             kind = kinds.get(column_key(name))
             if kind is None and name in choices.identifiers:

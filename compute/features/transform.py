@@ -18,6 +18,7 @@ from compute.exact.quantize import Float32s, Float64s, Int64s
 from compute.features.cells import (
     CellUnfit,
     class_key,
+    is_number,
     read_numbers,
     read_seconds,
     read_texts,
@@ -178,7 +179,9 @@ def _scaled(
 
 
 def _unscaled(column: pa.ChunkedArray, missing: Collection[str]) -> Float64s:
-    numbers = read_numbers(column, missing)
+    # The way of a float32 through its text would end at the same float32.
+    is_ready = pa.types.is_float32(column.type) and not any(map(is_number, missing))
+    numbers = read_numbers(column.cast(pa.float64()) if is_ready else column, missing)
     is_unfit = ~(np.abs(numbers) <= VALUE_MAX)
     if is_unfit.any():
         raise CellUnfit(int(is_unfit.argmax()), "this model needs a number between -128 and 128")

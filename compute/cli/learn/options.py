@@ -1,0 +1,89 @@
+"""Options for each wish about a task, for every command that plans one.
+
+@app.command()
+@spread
+def new(task: TaskOptions, reading: TableReading) -> None:
+    wishes = task.wishes(missing=reading.missing or ())
+"""
+
+import re
+from collections.abc import Sequence
+from dataclasses import asdict, dataclass
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+if TYPE_CHECKING:
+    from compute.planning.wishes import TaskWishes
+
+_WIDTHS: Final = re.compile(r"[0-9]{1,8}(, ?[0-9]{1,8})*")
+_WORDS: Final = ("goal", "model", "optimizer", "schedule", "aggregation")
+
+
+def _option(flag: str, metavar: str, text: str) -> Any:
+    panel = "The task (chosen for you, unless you say it)"
+    return typer.Option(flag, metavar=metavar, help=text, show_default=False, rich_help_panel=panel)
+
+
+GoalOption = Annotated[str | None, _option("--goal", "GOAL", "classification or regression.")]
+KindsOption = Annotated[
+    list[str] | None,
+    _option("--kind", "COLUMN=KIND", "number, category, date, text or ignore. Repeat it for more."),
+]
+CategoryRowsOption = Annotated[
+    int | None, _option("--category-rows", "N", "List no category with fewer rows. Default: 5.")
+]
+
+
+@dataclass(frozen=True, slots=True)
+class TaskOptions:
+    """The values of these options."""
+
+    name: Annotated[str | None, _option("--name", "NAME", "Of the task and its model.")] = None
+    goal: GoalOption = None
+    kinds: KindsOption = None
+    category_rows: CategoryRowsOption = None
+    model: Annotated[str | None, _option("--model", "KIND", "mlp, linear or logistic.")] = None
+    hidden: Annotated[str | None, _option("--hidden", "N,N,…", "Hidden layers of an mlp.")] = None
+    module: Annotated[
+        str | None, _option("--module", "PATH", "A PyTorch module, such as nets.small:Net.")
+    ] = None
+    function: Annotated[
+        str | None, _option("--function", "PATH", "Your own function that trains the module.")
+    ] = None
+    optimizer: Annotated[str | None, _option("--optimizer", "NAME", "adam or sgd.")] = None
+    rate: Annotated[float | None, _option("--rate", "X", "Learning rate.")] = None
+    momentum: Annotated[float | None, _option("--momentum", "X", "Of sgd, such as 0.9.")] = None
+    weight_decay: Annotated[float | None, _option("--weight-decay", "X", "Such as 0.01.")] = None
+    schedule: Annotated[
+        str | None, _option("--schedule", "NAME", "Of the rate: constant, linear or cosine.")
+    ] = None
+    batch: Annotated[int | None, _option("--batch", "N", "Rows in a step.")] = None
+    epochs: Annotated[int | None, _option("--epochs", "N", "Passes in a round.")] = None
+    rounds: Annotated[int | None, _option("--rounds", "N", "Largest number of rounds.")] = None
+    patience: Annotated[
+        int | None, _option("--patience", "N", "Stop after N rounds that are not better. 0: never.")
+    ] = None
+    protection: Annotated[
+        str | None,
+        _option("--protection", "HOW", "Of rows: none, default, clip=4,noise=0.5 or epsilon=8."),
+    ] = None
+    aggregation: Annotated[
+        str | None,
+        _option("--aggregation", "RULE", "centered_clipping, weighted_mean, median and others."),
+    ] = None
+    budget: Annotated[str | None, _option("--budget", "AIOS", "For all contributors.")] = None
+
+    def wishes(self, missing: Sequence[str] = ()) -> "TaskWishes":
+        """missing: the values of `--missing`. Raises Invalid as `TaskWishes`."""
+        from compute.planning.wishes import TaskWishes, wrong_wish
+
+        values = asdict(self)
+        values |= {name: values[name].strip().lower() for name in _WORDS if values[name]}
+        if self.hidden is not None:
+            if not _WIDTHS.fullmatch(self.hidden):
+                raise wrong_wish("hidden", "takes widths such as 128,64")
+            values["hidden"] = tuple(map(int, self.hidden.split(",")))
+        pairs = [text.rpartition("=") for text in self.kinds or ()]
+        values["kinds"] = {name: kind.strip().lower() if name else "" for name, _, kind in pairs}
+        return TaskWishes(**values, missing=tuple(missing))

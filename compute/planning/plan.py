@@ -1,0 +1,182 @@
+"""Makes a complete learning task from a sample, test rows and wishes."""
+
+import re
+import unicodedata
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from typing import Final
+
+import pyarrow as pa
+
+from compute.exact.parameters import write_parameters
+from compute.exact.quantize import FRACTION_BITS
+from compute.exact.shard import make_shard, write_shard
+from compute.features.document import FeaturesDocument, encode_features
+from compute.features.fit import (
+    CATEGORY_ROWS_MIN,
+    FeatureKind,
+    FitChoices,
+    FittedFeatures,
+    LearningGoal,
+    fit_features,
+)
+from compute.features.transform import transform_labelled
+from compute.models.initial import initial_parameters
+from compute.models.permission import allowing
+from compute.planning import defaults, limits
+from compute.planning.choices import describe_features, describe_task
+from compute.planning.protection import ProtectionWish, parse_protection
+from compute.planning.split import locating, spread_over
+from compute.planning.wishes import TaskWishes
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.errors import Invalid
+from p2p_aios.ledger.learning.tasks import check_task
+from p2p_aios.params import MAINNET
+from p2p_aios.tables.reader import LoadedTable
+from p2p_aios.types.aggregation import DEFAULT_AGGREGATION, AggregationRule
+from p2p_aios.types.learning import SubmitTask
+from p2p_aios.types.model import ModelSpec, Objective, check_model
+from p2p_aios.types.model_records import check_name
+from p2p_aios.units import AIOS, Amount, parse_amount
+
+SEED: Final = b"aios"
+"""Of the base model, as for `aios learn base`."""
+OPEN_SEATS: Final = 16
+"""For a task whose contributors are not known."""
+ROUND_BUDGET: Final = 10 * AIOS
+UPDATE_LIMIT: Final = 127 << FRACTION_BITS
+"""It refuses no training that converges. The aggregation is what limits hostile updates."""
+
+
+@dataclass(frozen=True, slots=True)
+class PlannedTask:
+    task: SubmitTask
+    uploads: tuple[bytes, ...]
+    """Base model, test shard, features, and the recipe of a PyTorch module."""
+    features: FeaturesDocument
+    choices: tuple[str, ...]
+    """Lines for people: what was chosen, and which option changes it."""
+
+
+def plan_task(
+    sample: pa.Table | LoadedTable,
+    test: pa.Table | LoadedTable,
+    label: str,
+    rows: Sequence[int],
+    wishes: TaskWishes,
+) -> PlannedTask:
+    """A task that learns the column `label`. Errors about a LoadedTable name its file and line.
+
+    sample: rows like those of the contributors. The features follow from it. test: the rows that
+    become public. rows: the number of each contributor, or one estimate for all.
+
+    Raises Invalid with the codes of `fit_features`, `transform_labelled`, `check_rows`,
+    `module_recipe` and `check_task`, and `wish_malformed`.
+    """
+    fitted = fit_sample(sample, label, wishes)
+    features = fitted.document
+    limits.check_rows(rows, features.width)
+    protection = parse_protection(wishes.protection or "default")
+    model, base, recipes = _make_model(features, rows, protection, wishes)
+    shard, test_rows, test_notes = make_test_shard(features, test, model)
+    plan = defaults.choose_plan(model, rows, protection, wishes)
+    rounds = wishes.rounds or defaults.ROUNDS
+    rule = AggregationRule[(wishes.aggregation or DEFAULT_AGGREGATION.rule.name).upper()]
+    budget = ROUND_BUDGET * rounds if wishes.budget is None else parse_amount(str(wishes.budget))
+    task = SubmitTask(
+        model=model,
+        base=cid_of(base),
+        plan=plan,
+        aggregation=replace(DEFAULT_AGGREGATION, rule=rule),
+        test_shard=cid_of(shard),
+        test_rows=test_rows,
+        update_limit=UPDATE_LIMIT,
+        rounds=rounds,
+        seats=len(rows) if len(rows) > 1 else OPEN_SEATS,
+        updates_min=1,
+        commit_blocks=limits.commit_blocks(model, plan, max(rows)),
+        reveal_blocks=40,
+        attest_blocks=40,
+        budget=Amount(budget),
+        bond=Amount(AIOS),
+        name=wishes.name or _name_of(features.label.name),
+        features=features.cid,
+        protection=protection.over(rounds * plan.epochs),
+        patience=defaults.PATIENCE if wishes.patience is None else wishes.patience,
+    )
+    task = replace(task, attest_blocks=limits.attest_blocks(task))
+    check_task(MAINNET, task)
+    choices = (*describe_features(fitted), *test_notes, *describe_task(task, wishes, min(rows)))
+    return PlannedTask(task, (base, shard, encode_features(features), *recipes), features, choices)
+
+
+def fit_sample(sample: pa.Table | LoadedTable, label: str, wishes: TaskWishes) -> FittedFeatures:
+    """The features of a task. Raises Invalid as `fit_features`."""
+    choices = FitChoices(
+        goal=LearningGoal(wishes.goal) if wishes.goal else None,
+        kinds={name: FeatureKind(kind) for name, kind in wishes.kinds.items()},
+        identifiers=(*wishes.identifiers, *(sample.key if isinstance(sample, LoadedTable) else ())),
+        missing=wishes.missing,
+        category_rows_min=wishes.category_rows or CATEGORY_ROWS_MIN,
+        keeps_array=bool(wishes.module),
+    )
+    with locating(sample) as cells:
+        return fit_features(cells, label, choices)
+
+
+def make_test_shard(
+    features: FeaturesDocument, test: pa.Table | LoadedTable, model: ModelSpec
+) -> tuple[bytes, int, list[str]]:
+    """The blob, its number of rows, and lines about rows that are not in it.
+
+    Raises Invalid as `transform_labelled` and `write_shard`.
+    """
+    with locating(test, "the test rows") as cells:
+        labelled = transform_labelled(features, cells)
+    x, y, most, notes = labelled.x, labelled.y, limits.shard_rows_max(model), []
+    if labelled.unlabelled:
+        notes.append(f"test rows without a label are left out: {labelled.unlabelled:,}")
+    if len(y) > most:
+        notes.append(f"only {most:,} of {len(y):,} test rows are used: the chain allows no more")
+        kept = spread_over(y, most)
+        x, y = x[kept], y[kept]
+    return write_shard(make_shard(x, y)), len(y), notes
+
+
+def make_base(model: ModelSpec, paths: Sequence[str] = (), recipes: Sequence[bytes] = ()) -> bytes:
+    """The blob of a new base model. paths: what may be imported. Raises as `initial_parameters`."""
+    with allowing(paths, recipes):
+        return write_parameters(initial_parameters(model, SEED))
+
+
+def make_module(
+    module: str, function: str, inputs: int, outputs: int, objective: Objective
+) -> tuple[ModelSpec, bytes]:
+    """The model of a PyTorch module, and its recipe. Raises Invalid as `module_recipe`."""
+    from compute.models.recipe import module_recipe
+
+    with allowing([module, function] if function else [module]):
+        return module_recipe(module, inputs, outputs, objective, function)
+
+
+def _make_model(
+    features: FeaturesDocument, rows: Sequence[int], protection: ProtectionWish, wishes: TaskWishes
+) -> tuple[ModelSpec, bytes, tuple[bytes, ...]]:
+    """The model, its base, and its recipe if it has one."""
+    if not wishes.module:
+        model = defaults.choose_model(features, rows, protection, wishes)
+        check_model(model)
+        return model, make_base(model), ()
+    paths = (wishes.module, wishes.function or "")
+    model, recipe = make_module(*paths, features.width, *defaults.outputs_of(features))
+    return model, make_base(model, paths, [recipe]), (recipe,)
+
+
+def _name_of(label: str) -> str:
+    letters = unicodedata.normalize("NFKD", label).encode("ascii", "ignore").decode().lower()
+    name = "-".join(re.findall("[a-z0-9]+", letters))[:48].rstrip("-")
+    try:
+        check_name(name)
+    except Invalid:
+        return "model"
+    return name

@@ -1,0 +1,83 @@
+"""The protection of a task, as people write and read it."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from typing import Final
+
+from compute.contributor.budget import DELTA, epsilon_for, noise_for
+from p2p_aios.errors import Invalid
+from p2p_aios.types.learning import SubmitTask
+from p2p_aios.types.protection import DEFAULT_PROTECTION, NO_PROTECTION, Protection
+from p2p_aios.units import FIXED_ONE
+
+VALUE_MIN: Final = 1e-3
+VALUE_MAX: Final = 1e6
+_DEFAULT_CLIP: Final = DEFAULT_PROTECTION.clip / FIXED_ONE
+_DEFAULT_NOISE: Final = DEFAULT_PROTECTION.noise / FIXED_ONE
+_FORMS: Final = "a protection is none, default, clip=4,noise=0.5 or epsilon=8"
+
+
+@dataclass(frozen=True, slots=True)
+class ProtectionWish:
+    clip: float = _DEFAULT_CLIP
+    """0: none."""
+    noise: float = _DEFAULT_NOISE
+    epsilon: float | None = None
+    """Budget of each contributor for the whole task. It takes the place of `noise`."""
+
+    def over(self, passes: int) -> Protection:
+        """For a task with this number of passes in all rounds. Raises as `parse_protection`."""
+        noise = self.noise if self.epsilon is None else noise_for(self.epsilon, passes)
+        if noise > VALUE_MAX:
+            raise _malformed("epsilon is too small for so many rounds and epochs")
+        return Protection(round(self.clip * FIXED_ONE), round(noise * FIXED_ONE))
+
+
+def parse_protection(written: object) -> ProtectionWish:
+    """From text, or from a table of a task file. Raises Invalid(`protection_malformed`)."""
+    if isinstance(written, str):
+        text = written.strip().lower()
+        if text in ("none", "default"):
+            return ProtectionWish(0, 0) if text == "none" else ProtectionWish()
+        written = {
+            name.strip(): value
+            for part in text.split(",")
+            for name, _, value in [part.partition("=")]
+        }
+    if not isinstance(written, Mapping) or not {"clip", "noise", "epsilon"} >= written.keys():
+        raise _malformed(_FORMS)
+    if not written or {"noise", "epsilon"} <= written.keys():
+        raise _malformed(f"give either noise or epsilon: {_FORMS}")
+    wish = ProtectionWish(**{name: _number(name, value) for name, value in written.items()})
+    if not wish.clip and (wish.noise or wish.epsilon):
+        raise _malformed("noise needs a clip: it is a multiple of the clip")
+    return wish
+
+
+def describe_protection(task: SubmitTask) -> str:
+    """One line, with the ε that the whole task costs each contributor."""
+    protection = task.protection
+    if protection is None:
+        return "each contributor applies the least that it accepts"
+    if protection == NO_PROTECTION:
+        return "none: an update can reveal single rows"
+    clip, noise = protection.clip / FIXED_ONE, protection.noise / FIXED_ONE
+    if not noise:
+        return f"clip {clip:g} without noise: an update can reveal single rows"
+    epsilon = epsilon_for(noise, task.rounds * task.plan.epochs)
+    worth = ", which is no useful guarantee" if epsilon > 20 else ""
+    return f"clip {clip:g}, noise {noise:g}: ε ≤ {epsilon:,.1f} at δ = {DELTA:g} in all{worth}"
+
+
+def _number(name: str, value: object) -> float:
+    try:
+        number = float(str(value))
+    except ValueError:
+        raise _malformed(f"{name} must be a number: {_FORMS}") from None
+    if not (VALUE_MIN <= number <= VALUE_MAX or (number == 0 and name != "epsilon")):
+        raise _malformed(f"{name} must be from {VALUE_MIN} to {VALUE_MAX:,.0f}")
+    return number
+
+
+def _malformed(why: str) -> Invalid:
+    return Invalid("protection_malformed", why)

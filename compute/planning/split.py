@@ -1,0 +1,95 @@
+"""Chooses test rows: the same ones on every machine, with each label in its proportion."""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import replace
+from typing import Any, Final, TypeVar
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+
+from compute.exact.quantize import Float64s, Int64s
+from compute.features.cells import CellUnfit, class_key, read_numbers, read_texts, value_key
+from compute.features.columns import TableColumns
+from compute.features.fit import MISSING
+from compute.features.transform import naming_cell
+from compute.planning.wishes import wrong_wish
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.reader import LoadedTable
+
+TEST_SHARE: Final = 0.2
+HELD_ROWS_MIN: Final = 30
+"""At least so many rows are held back, or a quarter of a small table."""
+HELD_ROWS_MAX: Final = 10_000
+"""They measure an accuracy to within a point. More would only be published, and not learned."""
+AnyTable = TypeVar("AnyTable", pa.Table, LoadedTable)
+
+
+def hold_back(table: AnyTable, label: str, share: float = TEST_SHARE) -> tuple[AnyTable, AnyTable]:
+    """The rows for training and the test rows, each in their order.
+
+    The choice depends only on the order of the rows and the meaning of their labels. Rows without a
+    label, and the only row of a class, are never test rows.
+
+    Raises Invalid: `wish_malformed`, `too_few_rows`, `column_missing`, `column_ambiguous`,
+    `cell_unfit`.
+    """
+    if not 0 < share <= 0.5:
+        raise wrong_wish("test_share", "must be above 0, and at most 0.5")
+    with locating(table) as cells:
+        strata = _strata(TableColumns(cells).require([label])[0], label)
+    candidates = np.flatnonzero(~np.isnan(strata))
+    _, places, counts = np.unique(strata[candidates], return_inverse=True, return_counts=True)
+    if 2 * len(counts) <= len(candidates):
+        candidates = candidates[counts[places] > 1]
+    least = min(HELD_ROWS_MIN, len(candidates) // 4)
+    if not least:
+        raise Invalid("too_few_rows", "fewer than 4 rows have a label, so none can be held back")
+    count = min(max(int(share * len(candidates)), least), HELD_ROWS_MAX)
+    is_held = np.zeros(len(strata), np.bool_)
+    is_held[candidates[spread_over(strata[candidates], count)]] = True
+    return _only(table, ~is_held), _only(table, is_held)
+
+
+def spread_over(labels: npt.NDArray[Any], count: int) -> Int64s:
+    """Places of `count` rows, ascending: evenly spaced among the rows, sorted by their labels."""
+    # The raw words of PCG64 are the same in all versions of numpy.
+    order = np.lexsort((np.random.PCG64(0).random_raw(len(labels)), labels))
+    return np.sort(order[(2 * np.arange(count) + 1) * len(labels) // (2 * count)])
+
+
+@contextmanager
+def locating(table: pa.Table | LoadedTable, name: str = "") -> Iterator[pa.Table]:
+    """Its cells. Inside, an error about them gets the file and the line, or else this name."""
+    is_loaded = isinstance(table, LoadedTable)
+    try:
+        yield table.table if is_loaded else table
+    except Invalid as fault:
+        details = fault.details
+        if is_loaded and "row" in details:
+            place = table.where(details["row"] - 1, details["column"])
+            raise Invalid(fault.code, f"{place}: {details['why']}") from None
+        if is_loaded or name:
+            source = table.path if is_loaded else name
+            raise Invalid(fault.code, f"{source}: {fault.message}") from None
+        raise
+
+
+def _strata(column: pa.ChunkedArray, label: str) -> Float64s:
+    """For each row a number by which equal and similar labels come together. NaN: no label."""
+    missing = {value_key(text) for text in MISSING}
+    try:
+        return read_numbers(column, missing)
+    except CellUnfit:
+        with naming_cell(label):
+            distinct = read_texts(column)
+    keys = [class_key(text) for text in distinct.texts]
+    ranks = {key: rank for rank, key in enumerate(sorted(set(keys) - missing - {""}))}
+    return np.array([ranks.get(key, np.nan) for key in keys], np.float64)[distinct.indices]
+
+
+def _only(table: AnyTable, is_kept: npt.NDArray[np.bool_]) -> AnyTable:
+    if isinstance(table, LoadedTable):
+        return replace(table, table=table.table.filter(is_kept), lines=table.lines[is_kept])
+    return table.filter(is_kept)

@@ -1,0 +1,136 @@
+"""What a user can say about a task. Whatever is left open, `plan_task` chooses."""
+
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field
+from typing import Final
+
+from compute.planning.protection import parse_protection
+from p2p_aios.errors import Invalid
+from p2p_aios.types.aggregation import AggregationRule
+from p2p_aios.types.model import Optimizer, RateSchedule
+from p2p_aios.types.model_records import check_name
+from p2p_aios.units import parse_amount
+
+RULES: Final = tuple(
+    rule.name.lower()
+    for rule in (
+        AggregationRule.CENTERED_CLIPPING,
+        AggregationRule.WEIGHTED_MEAN,
+        AggregationRule.MEAN,
+        AggregationRule.MEDIAN,
+        AggregationRule.GEOMETRIC_MEDIAN,
+    )
+)
+"""The rules that need no number of hostile seats. A task file can name all."""
+FEATURE_KINDS: Final = ("number", "category", "date", "text", "ignore")
+_WORDS: Final = {
+    "goal": ("classification", "regression"),
+    "model": ("mlp", "linear", "logistic"),
+    "optimizer": tuple(optimizer.name.lower() for optimizer in Optimizer),
+    "schedule": tuple(schedule.name.lower() for schedule in RateSchedule),
+    "aggregation": RULES,
+}
+_FRACTIONS: Final = {"rate": (1e-9, 1000), "momentum": (0, 0.999), "weight_decay": (0, 1)}
+_COUNTS: Final = {
+    "batch": (1, 1 << 16),
+    "epochs": (1, 1000),
+    "rounds": (1, 10_000),
+    "patience": (0, 10_000),
+    "category_rows": (1, 1 << 32),
+}
+HIDDEN_LAYERS_MAX: Final = 14
+
+
+@dataclass(frozen=True, slots=True)
+class TaskWishes:
+    """Each field is also an option of the commands. Raises Invalid: `wish_malformed`,
+    `name_malformed`, `amount_malformed`, `protection_malformed`."""
+
+    name: str | None = None
+    """Of the task and its model. Default: from the label."""
+    goal: str | None = None
+    """`classification` or `regression`."""
+    model: str | None = None
+    """`mlp`, `linear` or `logistic`."""
+    hidden: Sequence[int] | None = None
+    """Widths of the hidden layers of an mlp."""
+    module: str | None = None
+    """A PyTorch module in place of `model`, as `package.file:Name`. Planning imports it."""
+    function: str | None = None
+    """A function that trains the module, as `package.file:name`."""
+    optimizer: str | None = None
+    """`adam` or `sgd`."""
+    rate: float | None = None
+    momentum: float | None = None
+    """Of sgd."""
+    weight_decay: float | None = None
+    schedule: str | None = None
+    """How the rate falls from round to round: `constant`, `linear` or `cosine`."""
+    batch: int | None = None
+    epochs: int | None = None
+    """Passes of each contributor over its rows in a round."""
+    rounds: int | None = None
+    patience: int | None = None
+    """Stop after so many rounds without a better model. 0: never."""
+    protection: str | None = None
+    """`none`, `default`, `clip=4,noise=0.5` or `epsilon=8`. Default: `default`."""
+    aggregation: str | None = None
+    """One of RULES."""
+    budget: str | None = None
+    """AIOS for the contributors, in all rounds together."""
+    kinds: Mapping[str, str] = field(default_factory=dict)
+    """For some columns one of FEATURE_KINDS."""
+    identifiers: Sequence[str] = ()
+    """Columns that are known to identify rows. They are left out."""
+    missing: Sequence[str] = ()
+    """Further values that mean the same as an empty cell."""
+    category_rows: int | None = None
+    """A category with fewer rows is not listed in the public features."""
+
+    def __post_init__(self) -> None:
+        self._check_values()
+        self._check_together()
+        if self.name is not None:
+            check_name(self.name)
+        if self.budget is not None:
+            parse_amount(str(self.budget))
+        if self.protection is not None:
+            parse_protection(self.protection)
+
+    def _check_values(self) -> None:
+        for name, words in _WORDS.items():
+            if getattr(self, name) not in (None, *words):
+                raise wrong_wish(name, f"must be one of {', '.join(words)}")
+        for name, (least, most) in (_FRACTIONS | _COUNTS).items():
+            value, is_count = getattr(self, name), name in _COUNTS
+            if value is not None and not _is_within(value, least, most, is_count):
+                what = "a whole number" if is_count else "a number"
+                raise wrong_wish(name, f"must be {what} from {least:,} to {most:,}")
+        if self.hidden is not None and not (
+            isinstance(self.hidden, Sequence)
+            and 0 < len(self.hidden) <= HIDDEN_LAYERS_MAX
+            and all(_is_within(width, 1, 1 << 20, True) for width in self.hidden)
+        ):
+            raise wrong_wish("hidden", f"takes 1 to {HIDDEN_LAYERS_MAX} widths, such as 128,64")
+        if not all(kind in FEATURE_KINDS for kind in self.kinds.values()):
+            raise wrong_wish("kind", f"takes COLUMN=KIND, with {', '.join(FEATURE_KINDS)}")
+
+    def _check_together(self) -> None:
+        if self.module and (self.model or self.hidden):
+            raise wrong_wish("module", "is the model, so leave out --model and --hidden")
+        if self.function and not self.module:
+            raise wrong_wish("function", "trains a PyTorch module, so it needs --module")
+        if self.hidden and self.model not in (None, "mlp"):
+            raise wrong_wish("hidden", "is only for --model mlp")
+        if self.momentum and self.optimizer == "adam":
+            raise wrong_wish("momentum", "is only for --optimizer sgd")
+
+
+def wrong_wish(name: str, why: str) -> Invalid:
+    return Invalid("wish_malformed", f"--{name.replace('_', '-')} {why}")
+
+
+def _is_within(value: object, least: float, most: float, is_count: bool) -> bool:
+    if isinstance(value, bool) or not isinstance(value, int if is_count else int | float):
+        return False
+    return least <= value <= most
