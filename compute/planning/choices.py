@@ -4,9 +4,9 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
+from compute.contributor.consent import Consent
 from compute.features.fit import FittedFeatures
 from compute.features.summary import describe_column, describe_revealed
-from compute.planning.defaults import USUAL_CONSENT
 from compute.planning.protection import describe_protection
 from compute.planning.wishes import TaskWishes
 from p2p_aios.errors import Invalid
@@ -55,6 +55,7 @@ def describe_task(task: SubmitTask, wishes: TaskWishes, rows_min: int) -> Iterat
     yield f"name: {task.name} (--name)"
     if task.protection is None or task.protection.clip:
         try:
-            USUAL_CONSENT.check_plan(plan, rows_min)
+            Consent().check_steps(plan, rows_min, is_protected=True)
+            Consent().check_passes(plan, is_protected=True)
         except Invalid as fault:
             yield f"warning: a contributor with the usual limits will say: {fault.message}"

@@ -7,7 +7,7 @@ import math
 from collections.abc import Sequence
 from typing import Final
 
-from compute.contributor.consent import Consent
+from compute.contributor.consent import PASSES_MAX
 from compute.features.document import ClassLabel, FeaturesDocument
 from compute.planning.protection import ProtectionWish
 from compute.planning.wishes import TaskWishes, wrong_wish
@@ -23,8 +23,6 @@ from p2p_aios.units import FIXED_ONE
 
 ROUNDS: Final = 10
 PATIENCE: Final = 3
-USUAL_CONSENT: Final = Consent()
-"""A contributor with these limits accepts each plan that is chosen here."""
 
 
 def outputs_of(features: FeaturesDocument) -> tuple[int, Objective]:
@@ -53,7 +51,7 @@ def choose_plan(
     """rows: of each contributor."""
     optimizer = Optimizer[(wishes.optimizer or ("sgd" if wishes.momentum else "adam")).upper()]
     batch = wishes.batch or max(8, min(512 if protection.clip else 64, min(rows) // 4))
-    epochs = wishes.epochs or min(USUAL_CONSENT.passes_max, math.ceil(300 * batch / max(rows)))
+    epochs = wishes.epochs or min(PASSES_MAX, math.ceil(300 * batch / max(rows)))
     return TrainingPlan(
         epochs,
         batch,
