@@ -1,5 +1,6 @@
 """Trains a module as a plain script does: in training mode, in float32, with torch.optim."""
 
+from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -93,7 +94,7 @@ def _run_epochs(
         loss_of(module(x), y).backward()
         plan.optimizer.step()
 
-    step = plain_step
+    step: Callable[[Any, Any], None] = plain_step
     if blur is not None:
         import_extra("opacus")
         from compute.models.pytorch.dp_sgd import protected_step
