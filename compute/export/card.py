@@ -1,34 +1,50 @@
 """`README.md` of a model folder: the model card."""
 
+import json
 import re
 from typing import Final
 
-from compute.exact.quantize import ONE
 from compute.export.graph import describe_input, input_names
 from compute.export.manifest import CURVE_FILE, ModelManifest
 from compute.export.model import TrainedModel
-from compute.export.proofs import ProvenTask
+from compute.export.proofs import ProvenModel
+from compute.export.wording import (
+    UNCHECKED,
+    describe_protection,
+    figures_of,
+    full_name,
+    short_name,
+)
 from compute.features.document import ClassLabel
 from compute.features.summary import describe_column
 from p2p_aios.codec.cid import format_cid
+from p2p_aios.ledger.learning.records import Ending, LearningTask
 from p2p_aios.types.learning import Verdict
 
 _MARKUP: Final = re.compile(r"[\\`*_\[\]<>|&#~!$:@]")
-_CARD: Final = """\
-# A model that predicts {label}
-
-{title}, with {parameters:,} parameters. {contributors} trained it on an AIOS network, in {rounds}.\
-{unfinished}
+_ENDINGS: Final[dict[str | None, str]] = {
+    Ending.STOPPED_EARLY: " The task stopped early, because the model no longer improved.",
+    Ending.CANCELLED: " Its submitter cancelled the task.",
+    Ending.NO_WORKERS: " The task ended early, because it found too few contributors.",
+}
+_TRAINING: Final = """\
+{contributors} trained it on an AIOS network, in {rounds}.{ending}
 
 ## Results
 
-| weights | file | round | accuracy | loss of a row | test rows |
-|---|---|---|---|---|---|
 {results}
 
-{caveat} The best weights were chosen by these scores, so expect a little less on new rows.
+{caveat} The best weights were chosen by their loss, so expect a little less on new rows.{unit}
 
-![Accuracy, loss and payments by round]({curve})
+![The learning curve, and the payments by round]({curve})
+
+## Protection of the training rows
+
+{protection}. The chain cannot see whether a contributor has applied it."""
+_CARD: Final = """\
+# {heading} {label}
+
+{title}, with {parameters:,} parameters. {training}
 
 ## Use it
 
@@ -54,17 +70,10 @@ The label is {label}: {goal}, {classes}.
 
 ## Where it comes from
 
-| | |
-|---|---|
-| chain | `{chain}` |
-| task | `{task}` |
-| best weights | `{best}` |
-| last weights | `{last}` |
-| features | `{features}` |
-| datasets | {datasets} |
+{origin}
 
-`aios verify model FOLDER` checks the weights and their scores with the proofs in `proofs.cbor`. It
-needs no node.
+`aios verify model FOLDER` checks these facts, the weights and their scores with the proofs in
+`proofs.cbor`. It needs no node.
 """
 _ONNX: Final = """\
 `model.onnx` has the best weights. It takes one input for each column, as the table below says, and
@@ -77,59 +86,93 @@ The `.safetensors` files have its exact parameters as float64, in the order of `
 
 
 def write_card(
-    manifest: ModelManifest, model: TrainedModel, proven: ProvenTask, has_onnx: bool
+    manifest: ModelManifest, model: TrainedModel, proven: ProvenModel, has_onnx: bool
 ) -> str:
     """The text of the card, in Markdown."""
-    spec, label, module = proven.task.spec, model.features.label, manifest.model.module
-    settled = [view for view in proven.rounds if view.score is not None]
-    seats = [seat for view in settled for seat in view.seats if seat.verdict is Verdict.ACCEPTED]
+    label, record, task = model.features.label, manifest.record, proven.task
     goal, classes = describe_column(label)
     probabilities = " and `probabilities`" if isinstance(label, ClassLabel) else ""
-    datasets = () if spec.data is None else spec.data.datasets
-    title = _plain(model.family.title)
+    paths = [manifest.model.module] if manifest.model.module else []
     return _CARD.format(
+        heading=f"{_plain(short_name(record))} predicts" if record else "A model that predicts",
         label=_plain(label.name),
-        title=title[0].upper() + title[1:],
+        title=_sentence(_plain(model.family.title)),
         parameters=len(model.parameters),
-        contributors=_counted(len({seat.worker for seat in seats}), "contributor"),
-        rounds=_counted(len(settled), "round"),
-        unfinished="" if manifest.is_finished else " The task was not finished yet.",
-        results=_results(manifest),
-        caveat="The test rows of each round were secret until its updates were fixed."
-        if spec.examiners
-        else "The test rows were public, so contributors could have trained on them.",
-        curve=CURVE_FILE,
-        allow=f" --allow-module {module}" if module else "",
-        allow_python=f', allow_modules=["{module}"]' if module else "",
+        training=_training(manifest, task, proven) if task else f"It was {UNCHECKED}.",
+        allow="".join(f" --allow-module {path}" for path in paths),
+        allow_python=f", allow_modules={json.dumps(paths)}" if paths else "",
         formats=_ONNX.format(probabilities=probabilities) if has_onnx else _NO_ONNX,
         columns=_columns(model, has_onnx),
         goal=goal,
         classes=_plain(classes),
-        chain=manifest.chain.hex(),
-        task=manifest.task.hex(),
-        best=format_cid(manifest.best.cid),
-        last=format_cid(manifest.last.cid),
-        features=format_cid(manifest.features),
-        datasets=", ".join(f"`{id.hex()}`" for id in datasets) or "the task names none",
+        origin=_origin(manifest, task),
+    )
+
+
+def _training(manifest: ModelManifest, task: LearningTask, proven: ProvenModel) -> str:
+    settled = [view for view in proven.rounds if view.score is not None]
+    seats = [seat for view in settled for seat in view.seats if seat.verdict is Verdict.ACCEPTED]
+    ending = _ENDINGS.get(task.ending, "")
+    return _TRAINING.format(
+        contributors=_counted(len({seat.worker for seat in seats}), "contributor"),
+        rounds=_counted(len(settled), "round"),
+        ending=ending if manifest.is_finished else " The task was not finished yet.",
+        results=_results(manifest),
+        caveat="The test rows of each round were secret until its updates were fixed."
+        if task.spec.examiners
+        else "The test rows were public, so contributors could have trained on them.",
+        unit=" The RMSE has the unit of the label." * ("RMSE" in figures_of(manifest.best)),
+        curve=CURVE_FILE,
+        protection=_sentence(describe_protection(manifest)),
     )
 
 
 def _results(manifest: ModelManifest) -> str:
-    return "\n".join(
-        f"| {name} | `{manifest.weights_file(name == 'last')}` | {weights.round} "
-        f"| {100 * score.correct / rows:.1f} % | {score.loss / ONE / rows:.4f} | {score.rows:,} |"
-        for name, weights in (("best", manifest.best), ("last", manifest.last))
-        for score, rows in [(weights.score, max(1, weights.score.rows))]
-    )
+    titles = list(figures_of(manifest.best) | figures_of(manifest.last))
+    rows = [["weights", "file", "round", *map(_plain, titles), "test rows"]]
+    for name, weights in (("best", manifest.best), ("last", manifest.last)):
+        file, figures = manifest.weights_file(name == "last"), figures_of(weights)
+        cells = [figures.get(title, "") for title in titles]
+        count = weights.score.rows if weights.score else 0
+        rows.append([name, f"`{file}`", str(weights.round), *cells, f"{count:,}"])
+    return _table(rows)
+
+
+def _origin(manifest: ModelManifest, task: LearningTask | None) -> str:
+    record, parent, recipe = manifest.record, manifest.parent, manifest.model.recipe
+    datasets = task.spec.data.datasets if task and task.spec.data else ()
+    doubt = "" if manifest.has_proven_features else " (**not proven**: the chain names none)"
+    facts = {
+        "model": record and f"`{full_name(record)}`, number {record.number}",
+        "started from": parent and f"`{full_name(parent)}`, number {parent.number}",
+        "chain": f"`{manifest.chain.hex()}`",
+        "task": task and f"`{task.id.hex()}`",
+        "best weights": f"`{format_cid(manifest.best.cid)}`",
+        "last weights": task and f"`{format_cid(manifest.last.cid)}`",
+        "features": f"`{format_cid(manifest.features)}`{doubt}",
+        "recipe": recipe and f"`{format_cid(recipe.document)}`",
+        "datasets": task and (", ".join(f"`{id.hex()}`" for id in datasets) or "none are named"),
+    }
+    return _table([["", ""], *([name, str(fact)] for name, fact in facts.items() if fact)])
 
 
 def _columns(model: TrainedModel, has_onnx: bool) -> str:
-    rows = [["column", "kind", "values", "in `model.onnx`"], ["---"] * 4]
+    rows = [["column", "kind", "values", "in `model.onnx`"]]
     for feature, name in zip(model.features.features, input_names(model.features), strict=True):
         kind, values = describe_column(feature)
         renamed = "" if name == feature.name else f"; called {_plain(name)}"
         rows.append([_plain(feature.name), kind, _plain(values), describe_input(feature) + renamed])
-    return "\n".join(f"| {' | '.join(row if has_onnx else row[:-1])} |" for row in rows)
+    return _table([row if has_onnx else row[:-1] for row in rows])
+
+
+def _table(rows: list[list[str]]) -> str:
+    """The first row has the titles."""
+    lines = [rows[0], ["---"] * len(rows[0]), *rows[1:]]
+    return "\n".join(f"| {' | '.join(cells)} |" for cells in lines)
+
+
+def _sentence(text: str) -> str:
+    return text[0].upper() + text[1:]
 
 
 def _counted(count: int, noun: str) -> str:

@@ -13,7 +13,7 @@ from compute.export.card import write_card
 from compute.export.graph import encode_onnx
 from compute.export.manifest import ModelManifest, format_manifest, read_manifest
 from compute.export.model import TrainedModel
-from compute.export.proofs import ProvenTask
+from compute.export.proofs import ProvenModel
 from compute.export.weights import encode_weights
 from compute.features.document import format_features
 from p2p_aios.errors import Invalid, Unavailable
@@ -82,7 +82,11 @@ def open_folder(folder: Path, *, may_replace: bool = False) -> Iterator[Path]:
 
 
 def write_model(
-    draft: Path, manifest: ModelManifest, best: TrainedModel, last: TrainedModel, proven: ProvenTask
+    draft: Path,
+    manifest: ModelManifest,
+    best: TrainedModel,
+    last: TrainedModel,
+    proven: ProvenModel,
 ) -> None:
     """Write the files that follow from the models. Raises OSError."""
     onnx = encode_onnx(best)
@@ -91,6 +95,7 @@ def write_model(
         files.FEATURES_FILE: format_features(best.features),
         manifest.weights_file(is_last=True): encode_weights(manifest.tensors, last.parameters),
         files.BEST_FILE: encode_weights(manifest.tensors, best.parameters),
+        files.RECIPE_FILE: next(iter(best.family.documents), None),
         files.ONNX_FILE: onnx,
         files.CARD_FILE: write_card(manifest, best, proven, onnx is not None).encode(),
     }

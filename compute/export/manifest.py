@@ -1,28 +1,33 @@
 """`model.json`: what a model folder holds, and where it comes from."""
 
 import json
-from dataclasses import dataclass
+import os
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated, Final
 
-from compute.exact.parameters import write_parameters
-from compute.features.document import ClassLabel, FeaturesDocument
-from compute.models.initial import initial_parameters
+from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel, numbered_features
 from compute.models.layout import NamedShape as NamedShape
 from p2p_aios.codec import schema
-from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
 from p2p_aios.errors import Invalid
-from p2p_aios.types.learning import Round, Score, SubmitTask, TaskId
+from p2p_aios.types.learning import ModelMetrics, ModelName, ModelNumber, Round, Score, TaskId
 from p2p_aios.types.model import ModelSpec, count_classes
-from p2p_aios.units import Cid, Hash
+from p2p_aios.types.model_records import ModelVersion, check_name
+from p2p_aios.types.protection import Protection
+from p2p_aios.units import Address, Cid, Hash
+
+ModelSource = TaskId | ModelNumber
+"""Where the chain has a model: in a task, which may still run, or in a record."""
 
 VERSION: Final = 1
 MANIFEST_BYTES_MAX: Final = 4 << 20
 
 MANIFEST_FILE: Final = "model.json"
 FEATURES_FILE: Final = "features.json"
+RECIPE_FILE: Final = "recipe.cbor"
+"""Only for a model of the kind recipe."""
 BEST_FILE: Final = "model.safetensors"
 LAST_FILE: Final = "last.safetensors"
 """Only if the last weights are not the best ones."""
@@ -33,34 +38,60 @@ PROOFS_FILE: Final = "proofs.cbor"
 ROUNDS_FOLDER: Final = "rounds"
 """The inputs of all rounds, each in a file whose name is its CID. Only on request."""
 OWN_NAMES: Final = frozenset(
-    {MANIFEST_FILE, FEATURES_FILE, BEST_FILE, LAST_FILE, ONNX_FILE}
+    {MANIFEST_FILE, FEATURES_FILE, RECIPE_FILE, BEST_FILE, LAST_FILE, ONNX_FILE}
     | {CARD_FILE, CURVE_FILE, PROOFS_FILE, ROUNDS_FOLDER}
 )
 
 
 @dataclass(frozen=True, slots=True)
 class RoundWeights:
-    """The model after one round."""
+    """The model after one round. Imported weights have only their CID."""
 
     cid: Cid
-    round: Round
-    score: Score
+    round: Round | None = None
+    score: Score | None = None
+    metrics: ModelMetrics = ()
+
+
+@dataclass(frozen=True, slots=True)
+class RecordName:
+    """What a model record is called."""
+
+    number: ModelNumber
+    owner: Address
+    name: ModelName
+    version: ModelVersion
 
 
 @dataclass(frozen=True, slots=True)
 class ModelManifest:
     version: Annotated[int, Range(VERSION, VERSION)]
     chain: Hash
-    task: TaskId
+    record: RecordName | None
+    """None if the task was not finished, or follows version 1 of `learning`."""
+    parent: RecordName | None
+    """The model from which the training started."""
+    task: TaskId | None
+    """None if the model was imported."""
     is_finished: bool
     """Whether the task had ended when the folder was written."""
+    protection: Protection | None
+    """What the task asked of its contributors."""
+    passes: Annotated[int, Range(0, 2**48)]
+    """Most passes of a contributor over its rows, in all rounds. They decide its ε."""
     model: ModelSpec
     features: Cid
+    has_proven_features: bool
+    """False if the chain names no features, and the user has given some."""
     tensors: Annotated[tuple[NamedShape, ...], Size(1, 1 << 14)]
     """Row-major and in this order, they are the flat parameters that the chain knows."""
     best: RoundWeights
     """With the lowest loss on the test rows."""
     last: RoundWeights
+
+    @property
+    def source(self) -> ModelSource:
+        return self.task or (self.record.number if self.record else 0)
 
     def weights_file(self, is_last: bool) -> str:
         return LAST_FILE if is_last and self.last.cid != self.best.cid else BEST_FILE
@@ -68,6 +99,10 @@ class ModelManifest:
 
 def format_manifest(manifest: ModelManifest) -> bytes:
     return json.dumps(schema.to_json(manifest), indent=2).encode() + b"\n"
+
+
+def is_model_folder(path: str) -> bool:
+    return os.path.isfile(os.path.join(path, MANIFEST_FILE))
 
 
 def read_manifest(folder: Path) -> ModelManifest:
@@ -83,9 +118,14 @@ def read_manifest(folder: Path) -> ModelManifest:
     if type(version) is int and version > VERSION:
         raise Invalid("model_folder_too_new", f"a newer AIOS has written {folder}; update this one")
     try:
-        return schema.from_json(ModelManifest, value)
+        manifest = schema.from_json(ModelManifest, value)
+        for record in filter(None, (manifest.record, manifest.parent)):
+            check_name(record.name)
     except Invalid as fault:
         raise damaged(path, fault.message) from None
+    if not manifest.source:
+        raise damaged(path, "it names neither a task nor a record")
+    return manifest
 
 
 def damaged(path: Path, why: str) -> Invalid:
@@ -105,10 +145,10 @@ def check_features_fit(features: FeaturesDocument, model: ModelSpec) -> None:
     if isinstance(label, ClassLabel) and len(label.classes) != outputs:
         raise Invalid(
             "features_misfit",
-            f"the label {label.name!r} has {len(label.classes)} classes, but the model has "
-            f"{outputs}",
+            f"the label {label.name!r} has {len(label.classes)} classes, but the model "
+            + (f"has {outputs}" if outputs else "is a regression"),
         )
-    if not isinstance(label, ClassLabel) and outputs != 1:
+    if not isinstance(label, ClassLabel) and outputs:
         raise Invalid(
             "features_misfit",
             f"the label {label.name!r} is a number, but the model chooses among {outputs} classes; "
@@ -116,18 +156,8 @@ def check_features_fit(features: FeaturesDocument, model: ModelSpec) -> None:
         )
 
 
-def base_of_features(model: ModelSpec, features: Cid) -> bytes:
-    """The blob of the base model whose seed is the CID of the features, as text.
-
-    A task that starts from it names its features on the chain. Raises Invalid: `model_malformed`,
-    `model_too_large`, and `module_not_allowed` for a PyTorch module.
-    """
-    return write_parameters(initial_parameters(model, format_cid(features).encode()))
-
-
-def names_features(task: SubmitTask, features: Cid) -> bool:
-    """Whether the chain shows that these are the features of a task.
-
-    The base of a PyTorch module cannot be made without its code, so it shows nothing.
-    """
-    return not task.model.module and cid_of(base_of_features(task.model, features)) == task.base
+def plain_features(model: ModelSpec) -> FeaturesDocument:
+    """Those of a model for which the chain names none: numbered columns, and classes from 0."""
+    classes = count_classes(model)
+    features = numbered_features(model.layers[0], classes or 2)
+    return features if classes else replace(features, label=NumberLabel("y", "0", "1"))

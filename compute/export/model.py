@@ -20,10 +20,11 @@ import pyarrow as pa
 
 from compute.exact.arithmetic import exp_negative
 from compute.exact.quantize import ONE, Float64s, Int32s, quantize
-from compute.export.families import AllowedFamily, family_of
+from compute.export.families import AllowedFamily
 from compute.export.manifest import (
     FEATURES_FILE,
     MANIFEST_FILE,
+    RECIPE_FILE,
     ModelManifest,
     check_features_fit,
     damaged,
@@ -32,8 +33,10 @@ from compute.export.manifest import (
 from compute.export.weights import read_weights
 from compute.features.document import ClassLabel, FeaturesDocument, read_features
 from compute.features.transform import transform
+from p2p_aios.codec.cid import matches
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
 from p2p_aios.errors import Invalid
-from p2p_aios.types.model import check_model, count_parameters
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX, check_model, count_parameters
 
 BATCH_CELLS_MAX: Final = 1 << 21
 """Largest number of inputs, or of outputs, in memory at once. It does not change the result."""
@@ -52,10 +55,11 @@ class PredictedRows:
 
 @dataclass(frozen=True, slots=True)
 class TrainedModel:
-    """`rows` may be a pandas or Polars data frame, a pyarrow table, a dict of columns, a list of
-    dicts, or a matrix for numbered columns. Columns that the model does not need are ignored.
+    """`rows` may be the path of a table, a pandas or Polars data frame, a pyarrow table, a dict of
+    columns, a list of dicts, or a matrix for numbered columns. Needless columns are ignored.
 
-    The methods raise Invalid: `rows_unfit`, `column_missing`, `column_ambiguous`, `cell_unfit`.
+    The methods raise Invalid: `rows_unfit`, `column_missing`, `column_ambiguous`, `cell_unfit`,
+    and for a path as `p2p_aios.tables.reader.load_table`.
     """
 
     features: FeaturesDocument = field(repr=False)
@@ -114,16 +118,31 @@ def load_model(
     parameters = read_weights(folder / manifest.weights_file(last), manifest.tensors, cid)
     if len(parameters) != count_parameters(manifest.model):
         raise damaged(folder / MANIFEST_FILE, "its tensors are not those of its model")
-    return TrainedModel(features, family_of(manifest.model, frozenset(allow_modules)), parameters)
+    return TrainedModel(features, open_family(folder, manifest, allow_modules), parameters)
+
+
+def open_family(
+    folder: Path, manifest: ModelManifest, modules: Iterable[str] = ()
+) -> AllowedFamily:
+    """With the folder's recipe, if it has one. Raises Invalid(`model_folder_damaged`)."""
+    path, terms = folder / RECIPE_FILE, manifest.model.recipe
+    if terms is None:
+        return AllowedFamily(manifest.model, frozenset(modules))
+    try:
+        recipe = read_file(path, DOCUMENT_BYTES_MAX)
+    except (FileMissing, FileUnreadable, FileMalformed) as fault:
+        raise damaged(path, str(fault)) from None
+    if not matches(terms.document, recipe):
+        raise damaged(path, "it was changed after the export")
+    return AllowedFamily(manifest.model, frozenset(modules), (recipe,))
 
 
 def read_folder_features(folder: Path, manifest: ModelManifest) -> FeaturesDocument:
     """The features, if they are those of the manifest. Raises Invalid(`model_folder_damaged`)."""
     try:
         features = read_features(folder / FEATURES_FILE)
+        check_model(manifest.model)
         check_features_fit(features, manifest.model)
-        if isinstance(features.label, ClassLabel):
-            check_model(manifest.model)
     except Invalid as fault:
         raise damaged(folder, fault.message) from None
     if features.cid != manifest.features:
@@ -146,6 +165,10 @@ def as_table(rows: Any) -> pa.Table:
     """What `TrainedModel` takes as rows. Raises Invalid(`rows_unfit`)."""
     if isinstance(rows, pa.Table):
         return rows
+    if isinstance(rows, str | os.PathLike):
+        from p2p_aios.tables.reader import read_table
+
+        return read_table(Path(rows))
     try:
         if isinstance(rows, np.ndarray) and rows.ndim == 2:
             rows = {str(number): column for number, column in enumerate(rows.T)}
@@ -159,8 +182,8 @@ def as_table(rows: Any) -> pa.Table:
     except (TypeError, ValueError) as fault:
         raise Invalid(
             "rows_unfit",
-            f"this {type(rows).__name__} is no table; give a data frame, a pyarrow table, a dict "
-            "of columns of equal length, a list of dicts, or a matrix",
+            f"this {type(rows).__name__} is no table; give a path, a data frame, a pyarrow table, "
+            "a dict of columns of equal length, a list of dicts, or a matrix",
         ) from fault
 
 

@@ -1,30 +1,35 @@
 """`proofs.cbor`: what ties the weights of a model folder to a chain, without a node.
 
-    weights → their CID in the task's record → state root → header → certificate → committee
-    → the committees before it → genesis
+    weights → their CID in the records of model and task → state root → header → certificate
+    → committee → the committees before it → genesis
 
 A chain that is too old for this, or whose node has forgotten its first committees, gives proofs
 that begin at the current committee. The checks are those of the light client (`sdk.proofs`),
 without its clock: a folder does not expire.
 """
 
+from collections import Counter
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated, Final, TypeVar
 
 from compute.export.manifest import (
     PROOFS_FILE,
     VERSION,
     ModelManifest,
+    ModelSource,
     NamedShape,
+    RecordName,
     RoundWeights,
     damaged,
+    plain_features,
 )
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
 from p2p_aios.consensus.committee import last_height
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
 from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger.learning.models import MODELS, GetModel, get_model, model_key
 from p2p_aios.ledger.learning.queries import RoundView, view_round
 from p2p_aios.ledger.learning.records import ROUNDS, TASKS, LearningTask, TaskStatus, round_key
 from p2p_aios.ledger.state import State
@@ -34,13 +39,16 @@ from p2p_aios.trie.roots import verify_record
 from p2p_aios.types.block import Header
 from p2p_aios.types.committee import Committee
 from p2p_aios.types.genesis import Genesis
-from p2p_aios.types.learning import TaskId
+from p2p_aios.types.learning import SubmitTask
+from p2p_aios.types.model import ModelSpec
+from p2p_aios.types.model_records import ModelRecord
 from p2p_aios.types.proof import FinalityProof, StateKey, TrieNodes
-from p2p_aios.units import Cid, Epoch
+from p2p_aios.units import Cid, Epoch, Height
 
 HANDOVERS_MAX: Final = 512
 """Largest number of epochs from the genesis to the proven block."""
 PROOFS_BYTES_MAX: Final = 256 << 20
+Record = TypeVar("Record")
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,48 +69,65 @@ class RecordPath:
 
 
 @dataclass(frozen=True, slots=True)
-class TaskProofs:
+class ModelProofs:
     genesis: Genesis
     first: Committee
     """The committee with which the checks begin. That of epoch 0 follows from the genesis."""
     handovers: Annotated[tuple[CommitteeHandover, ...], Size(0, HANDOVERS_MAX)]
     finality: FinalityProof
     records: Annotated[tuple[RecordPath, ...], Size(1, 1 << 20)]
-    """The task and all its rounds, in the state after the block of `finality`."""
+    """The task, its rounds, its model and the parent, after the block of `finality`."""
 
 
 @dataclass(frozen=True, slots=True)
-class ProvenTask:
-    """What follows from the proofs, if `committees[0]` is right."""
+class ProvenModel:
+    """What follows from the proofs, if `committees[0]` is right. It has a task or a record."""
 
-    task: LearningTask
+    task: LearningTask | None
     rounds: tuple[RoundView, ...]
     """The closed ones, from 0."""
+    record: ModelRecord | None
+    parent: ModelRecord | None
     header: Header
     committees: tuple[Committee, ...]
 
+    @property
+    def spec(self) -> ModelSpec:
+        return self._terms.model
 
-async def fetch_proofs(client: Client, task: TaskId, *, from_genesis: bool = True) -> TaskProofs:
-    """Proofs of a task as it is now. If the client checks its answers, it checks these, too.
+    @property
+    def features(self) -> Cid | None:
+        return self._terms.features
 
-    Raises Invalid(`unknown_task`), and the errors of the node.
+    @property
+    def _terms(self) -> SubmitTask | ModelRecord:
+        terms = self.record if self.task is None else self.task.spec
+        assert terms is not None
+        return terms
+
+
+async def fetch_proofs(
+    client: Client, source: ModelSource, *, from_genesis: bool = True
+) -> ModelProofs:
+    """Proofs of a model as it is now. If the client checks its answers, it checks these, too.
+
+    Raises Invalid: `unknown_task`, `unknown_model`, and the errors of the node.
     """
     chain, genesis = await client.chain()
-    newest = await client.prove_state(TASKS.prefix + task)
-    header = newest.finality.headers[0]
-    view = await client.task(task, header.height)
+    newest = await client.prove_state(_key_of(source))
+    height = newest.finality.headers[0].height
     records = [RecordPath(newest.key, newest.nodes)]
-    for number in range(view.round + 1):
-        proof = await client.prove_state(ROUNDS.prefix + round_key(task, number), header.height)
-        records.append(RecordPath(proof.key, proof.nodes))
+    for key in await _fetch_keys(client, source, height):
+        if key != newest.key:
+            records.append(RecordPath(key, (await client.prove_state(key, height)).nodes))
     committee = await client.committee(newest.finality.certificate.ballot.epoch)
     check_finality(committee, chain, newest.finality)
     way = await _fetch_way(client, genesis, committee.epoch) if from_genesis else None
     first, handovers = way or (committee, ())
-    return TaskProofs(genesis, first, handovers, newest.finality, tuple(records))
+    return ModelProofs(genesis, first, handovers, newest.finality, tuple(records))
 
 
-def check_proofs(proofs: TaskProofs, task: TaskId) -> ProvenTask:
+def check_proofs(proofs: ModelProofs, source: ModelSource) -> ProvenModel:
     """Raises Invalid: `proof_off_topic`, `committee_unproven`, and the codes of wrong proofs."""
     founding = trust_genesis(proofs.genesis)
     if proofs.first.epoch == 0 and proofs.first.members != founding.committee.members:
@@ -114,44 +139,100 @@ def check_proofs(proofs: TaskProofs, task: TaskId) -> ProvenTask:
         committees.append(trusted.committee)
     header = check_finality(trusted.committee, trusted.chain_id, proofs.finality)
     state = State(_ProvenRecords(header, proofs.records))
-    record = state.get(TASKS, task)
-    if record is None:
-        raise Invalid("proof_off_topic", f"the proofs say that there is no task {task.hex()}")
-    stored = (state.get(ROUNDS, round_key(task, number)) for number in range(record.round + 1))
+
+    def model(number: int | None) -> ModelRecord | None:
+        return None if number is None else _present(state.get(MODELS, model_key(number)))
+
+    if isinstance(source, int):
+        record = _present(model(source))
+        if record.task is None:
+            return ProvenModel(None, (), record, None, header, tuple(committees))
+        source = record.task
+    task = _present(state.get(TASKS, source))
+    stored = (state.get(ROUNDS, round_key(source, number)) for number in range(task.round + 1))
     rounds = (view_round(round_) for round_ in stored if round_ is not None)
     closed = tuple(view for view in rounds if view.closed is not None)
-    return ProvenTask(record, closed, header, tuple(committees))
+    parent = model(task.spec.parent)
+    return ProvenModel(task, closed, model(task.record), parent, header, tuple(committees))
 
 
 def manifest_of(
-    proven: ProvenTask, features: Cid, tensors: tuple[NamedShape, ...]
+    proven: ProvenModel, features: Cid, tensors: tuple[NamedShape, ...]
 ) -> ModelManifest:
-    """Raises Invalid(`model_untrained`)."""
+    """features: they count only if the chain names none. Raises Invalid(`model_untrained`)."""
+    task, (best, last) = proven.task, _weights_of(proven)
+    updates = Counter(seat.worker for view in proven.rounds for seat in view.seats if seat.update)
+    return ModelManifest(
+        version=VERSION,
+        chain=proven.header.chain_id,
+        record=name_of(proven.record) if proven.record else None,
+        parent=name_of(proven.parent) if proven.parent else None,
+        task=task.id if task else None,
+        is_finished=task is None or task.status is TaskStatus.FINISHED,
+        protection=task.spec.protection if task else None,
+        passes=task.spec.plan.epochs * max(updates.values(), default=0) if task else 0,
+        model=proven.spec,
+        features=proven.features or features,
+        has_proven_features=bool(proven.features) or features == plain_features(proven.spec).cid,
+        tensors=tensors,
+        best=best,
+        last=last,
+    )
+
+
+def name_of(record: ModelRecord) -> RecordName:
+    return RecordName(record.number, record.owner, record.name, record.version)
+
+
+def read_proofs(folder: Path) -> ModelProofs:
+    """They are not checked yet. Raises Invalid(`model_folder_damaged`)."""
+    path = folder / PROOFS_FILE
+    try:
+        return schema.decode(ModelProofs, read_file(path, PROOFS_BYTES_MAX), PROOFS_BYTES_MAX)
+    except (FileMissing, FileUnreadable, FileMalformed) as fault:
+        raise damaged(path, str(fault)) from None
+    except Invalid as fault:
+        raise damaged(path, fault.message) from None
+
+
+def _weights_of(proven: ProvenModel) -> tuple[RoundWeights, RoundWeights]:
+    """The best and the last ones."""
     task = proven.task
+    if task is None:
+        imported = RoundWeights(_present(proven.record).best)
+        return imported, imported
     settled = [
-        RoundWeights(view.aggregate, view.round, view.score)
+        RoundWeights(view.aggregate, view.round, view.score, view.metrics)
         for view in proven.rounds
         if view.aggregate is not None and view.score is not None
     ]
     if not settled:
         raise Invalid("model_untrained", "no round of this task is settled, so it has no model")
-    best = next(w for w in settled if (w.cid, w.score) == (task.best, task.best_score))
-    is_finished = task.status is TaskStatus.FINISHED
-    chain, model = proven.header.chain_id, task.spec.model
-    return ModelManifest(
-        VERSION, chain, task.id, is_finished, model, features, tensors, best, settled[-1]
-    )
+    return next(w for w in settled if (w.cid, w.score) == (task.best, task.best_score)), settled[-1]
 
 
-def read_proofs(folder: Path) -> TaskProofs:
-    """They are not checked yet. Raises Invalid(`model_folder_damaged`)."""
-    path = folder / PROOFS_FILE
-    try:
-        return schema.decode(TaskProofs, read_file(path, PROOFS_BYTES_MAX), PROOFS_BYTES_MAX)
-    except (FileMissing, FileUnreadable, FileMalformed) as fault:
-        raise damaged(path, str(fault)) from None
-    except Invalid as fault:
-        raise damaged(path, fault.message) from None
+def _present(record: Record | None) -> Record:
+    if record is None:
+        raise Invalid("proof_off_topic", "the proofs say that there is no such task or model")
+    return record
+
+
+def _key_of(source: ModelSource) -> bytes:
+    return MODELS.prefix + model_key(source) if isinstance(source, int) else TASKS.prefix + source
+
+
+async def _fetch_keys(client: Client, source: ModelSource, height: Height) -> list[bytes]:
+    """Of all records that `check_proofs` reads."""
+    task = source
+    if isinstance(task, int):
+        record = await client.read(get_model, GetModel(task), height)
+        if record.task is None:
+            return [_key_of(source)]
+        task = record.task
+    view = await client.task(task, height)
+    numbers = filter(None, (view.record, view.specification.parent))
+    rounds = (ROUNDS.prefix + round_key(task, number) for number in range(view.round + 1))
+    return [_key_of(task), *map(_key_of, numbers), *rounds]
 
 
 async def _fetch_way(
@@ -184,5 +265,5 @@ class _ProvenRecords:
 
     def get(self, key: bytes, /) -> bytes | None:
         if key not in self._nodes:
-            raise Invalid("proof_off_topic", "the proof of the task or of a round is missing")
+            raise Invalid("proof_off_topic", "the proof of the task, a round or a model is missing")
         return verify_record(self._header, key, self._nodes[key])

@@ -109,12 +109,8 @@ def _verify_folder(folder: Path) -> None:
 
     with open_progress("calculating the rounds") as report:
         outcome = verify_folder(folder, current().read_trusted(), report)
-    good = f"weights and scores are those of task {outcome.task.hex()}"
-    if outcome.rounds:
-        good += f"; its {outcome.rounds} settled rounds give the same results again"
-    _tell(
-        {"verified": not outcome.differences, **schema.to_json(outcome)}, good, outcome.differences
-    )
+    result = {"verified": not outcome.differences, **schema.to_json(outcome)}
+    _tell(result, outcome.confirmed, outcome.differences)
     if current().is_json:
         return
     chain = f"chain {outcome.chain.hex()}"
@@ -127,7 +123,7 @@ def _verify_folder(folder: Path) -> None:
         }[outcome.trusts]
     )
     if not outcome.has_proven_features:
-        warn("the features are not proven: the base model of the task does not follow from them")
+        warn("the features are not proven: the chain names none for this model")
 
 
 @verify_app.command("supply")

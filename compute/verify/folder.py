@@ -1,11 +1,10 @@
 """Checks a model folder without a node, for `aios verify model FOLDER`.
 
-1. The proofs lead from a committee to the records of the task (`compute.export.proofs`).
-2. The manifest, the weights and the ONNX file are what follows from these records.
+1. The proofs lead from a committee to the records of model and task (`compute.export.proofs`).
+2. The manifest, weights, features, recipe and ONNX file are what follows from these records.
 3. If the folder has the inputs of the rounds, each round is calculated again.
 
-The chain does not know the features. They are proven if the task's base model was made from their
-CID. The model card, its picture, and the names of a PyTorch module's tensors are not checked.
+The model card, its picture, and the names of a PyTorch module's tensors are not checked.
 """
 
 from collections.abc import Callable
@@ -17,21 +16,20 @@ from typing import Annotated
 import trio
 
 from compute.export import manifest as files
-from compute.export.families import family_of
 from compute.export.graph import encode_onnx
-from compute.export.manifest import ModelManifest, damaged, names_features, read_manifest
-from compute.export.model import load_model
-from compute.export.proofs import ProvenTask, check_proofs, manifest_of, read_proofs
+from compute.export.manifest import ModelManifest, RecordName, damaged, read_manifest
+from compute.export.model import load_model, open_family
+from compute.export.proofs import ProvenModel, check_proofs, manifest_of, read_proofs
+from compute.export.wording import UNCHECKED, full_name
 from compute.verify.lineage import Texts, repeat_rounds
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.codec.limits import Size
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.learning.queries import RoundView, TaskView
-from p2p_aios.ledger.learning.records import TaskStatus
+from p2p_aios.ledger.learning.records import LearningTask, TaskStatus
 from p2p_aios.sdk import Trusted
 from p2p_aios.types.learning import TaskId
-from p2p_aios.types.model import is_exact
 from p2p_aios.types.request import BLOB_BYTES_MAX
 from p2p_aios.units import Cid, Hash
 
@@ -39,7 +37,9 @@ from p2p_aios.units import Cid, Hash
 @dataclass(frozen=True, slots=True)
 class FolderVerification:
     chain: Hash
-    task: TaskId
+    record: RecordName | None
+    task: TaskId | None
+    """None if the model was imported."""
     model: Cid
     """The best weights."""
     trusts: Annotated[str, Size(0, 16)]
@@ -49,6 +49,16 @@ class FolderVerification:
     """Number of rounds that were calculated again."""
     differences: Texts
     """Empty if all is right."""
+
+    @property
+    def confirmed(self) -> str:
+        """What is proven, if there are no differences."""
+        model = "" if self.record is None else f"model {full_name(self.record)}"
+        if self.task is None:
+            return f"the weights are those of {model}, which was {UNCHECKED}"
+        origin = f"{model} from " * bool(model) + f"task {self.task.hex()}"
+        again = f"; its {self.rounds} settled rounds give the same results again"
+        return f"weights and scores are those of {origin}{again * bool(self.rounds)}"
 
 
 def verify_folder(
@@ -63,19 +73,20 @@ def verify_folder(
     differences: list[str] = []
     trusts, has_proven_features, rounds = "folder", False, 0
     try:
-        proven = check_proofs(read_proofs(folder), manifest.task)
+        proven = check_proofs(read_proofs(folder), manifest.source)
         trusts = _find_anchor(proven, trusted)
-        differences += _compare_manifest(manifest, proven)
+        differences += _compare_manifest(folder, manifest, proven)
         differences += _compare_files(folder, manifest)
-        has_proven_features = names_features(proven.task.spec, manifest.features)
-        if (folder / files.ROUNDS_FOLDER).is_dir():
-            source = _SavedRounds(folder / files.ROUNDS_FOLDER, proven)
+        has_proven_features = manifest.has_proven_features and not differences
+        if proven.task is not None and (folder / files.ROUNDS_FOLDER).is_dir():
+            source = _SavedRounds(folder / files.ROUNDS_FOLDER, proven.task, proven.rounds)
             rounds, in_rounds = trio.run(repeat_rounds, source, source.view, report)
             differences += in_rounds
     except Invalid as fault:
         differences.append(fault.message)
     return FolderVerification(
         manifest.chain,
+        manifest.record,
         manifest.task,
         manifest.best.cid,
         trusts,
@@ -85,7 +96,7 @@ def verify_folder(
     )
 
 
-def _find_anchor(proven: ProvenTask, trusted: Trusted | None) -> str:
+def _find_anchor(proven: ProvenModel, trusted: Trusted | None) -> str:
     """Raises Invalid(`committee_unproven`) if the proofs do not go together with `trusted`."""
     is_from_genesis = proven.committees[0].epoch == 0
     if trusted is None:
@@ -103,9 +114,10 @@ def _find_anchor(proven: ProvenTask, trusted: Trusted | None) -> str:
     )
 
 
-def _compare_manifest(manifest: ModelManifest, proven: ProvenTask) -> list[str]:
-    family = family_of(proven.task.spec.model)
-    tensors = family.tensors() if is_exact(family.spec) else manifest.tensors
+def _compare_manifest(folder: Path, manifest: ModelManifest, proven: ProvenModel) -> list[str]:
+    tensors = manifest.tensors
+    if manifest.model == proven.spec and not proven.spec.module:
+        tensors = open_family(folder, manifest).tensors()
     expected = manifest_of(proven, manifest.features, tensors)
     return [
         f"{files.MANIFEST_FILE}: {field.name!r} is not as on the chain"
@@ -129,10 +141,10 @@ def _compare_files(folder: Path, manifest: ModelManifest) -> list[str]:
 class _SavedRounds:
     """Answers in place of a node."""
 
-    def __init__(self, folder: Path, proven: ProvenTask) -> None:
+    def __init__(self, folder: Path, task: LearningTask, rounds: tuple[RoundView, ...]) -> None:
         self._folder = folder
-        self._rounds = proven.rounds
-        task, last = proven.task, proven.rounds[-1]
+        self._rounds = rounds
+        last = rounds[-1]
         self.view = TaskView(
             id=task.id,
             submitter=task.submitter,

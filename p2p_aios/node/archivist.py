@@ -12,6 +12,7 @@ from dataclasses import fields, is_dataclass
 from typing import Final
 
 from p2p_aios.codec.cid import is_cid
+from p2p_aios.ledger.learning.models import MODELS, model_key
 from p2p_aios.ledger.learning.records import (
     TASK_INDEX,
     TASKS,
@@ -65,6 +66,7 @@ class Archivist:
         self._lock = threading.Lock()
         self._recorded = {task.id: task for task in store.archived_tasks()}
         self._looked: Height | None = None
+        self._models_seen = 0
         self.missing_models: deque[Cid] = deque(maxlen=FINISHED_MAX)
         """Models of finished tasks that the store lacked. The quorum was faster than this node."""
 
@@ -74,6 +76,7 @@ class Archivist:
             ids = [key[len(TASKS.prefix) :] for key, _ in snapshot.state_items(TASKS.prefix)]
         with self._lock:
             self._record(ids)
+            self._record_imports()
         self._store.collect(height, self._chain.tip.timestamp_ms)
 
     def retention(self, cids: Sequence[Cid]) -> Retention:
@@ -82,6 +85,7 @@ class Archivist:
         with self._lock:
             if cids and self._looked != tip.height:
                 self._record(self._latest_tasks())
+                self._record_imports()
                 self._looked = tip.height
 
         def time_of(height: Height) -> Millis:
@@ -109,6 +113,21 @@ class Archivist:
                 with self._chain.state() as state:
                     if (task := read_task(state, TaskId(id))) is not None:
                         self._record_task(state, task, 0 if known is None else known.rounds)
+
+    def _record_imports(self) -> None:
+        """An imported model counts as a task that ends at once. Its blobs are not fetched: its fee
+        does not pay for the space of every node."""
+        while True:
+            key = model_key(self._models_seen + 1)
+            with self._chain.state() as state:
+                record = State(state).get(MODELS, key)
+            if record is None:
+                return
+            if record.task is None and key not in self._recorded:
+                progress = ArchivedTask(key, 0, True, self._chain.tip.timestamp_ms)
+                self._store.archive(progress, {BlobRole.MODEL: set(cids_in(record))})
+                self._recorded[key] = progress
+            self._models_seen += 1
 
     def _record_task(self, state: StateReader, task: LearningTask, first: int) -> None:
         """first: number of the first round that is not recorded yet."""

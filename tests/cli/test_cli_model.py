@@ -12,9 +12,8 @@ import trio
 from compute.contributor.local_data import load_local_data
 from compute.data.digits import load_digits_split
 from p2p_aios.ledger.lookup import list_tasks
-from tests.compute.export.training import TEST, TRAIN, play_round
+from tests.compute.export.training import TEST, TRAIN, play_round, register_worker
 from tests.compute.lesson import Lesson, open_lesson, teach
-from tests.rpc.world import register_worker
 
 TASK_FILE = """\
 rounds = 2
@@ -78,15 +77,13 @@ def test_from_tables_to_predictions(run, node, monkeypatch):
     shown = run("model", "show", folder, "--json").json
     task = shown["task"]
     assert folder == f"model-{task[:8]}"
-    # The features of an own task are remembered.
     on_chain = run("model", "show", task, "--json").json
     assert on_chain.pop("kept") == "for ever"
     assert on_chain | {"folder": folder} == shown
     by_task = run("model", "predict", task, "new.csv").out
     Path("other.json").write_text(Path("features.json").read_text().replace("Oslo", "Rome"))
     for command in (("show", task), ("export", task), ("predict", task, "new.csv")):
-        assert "features_unproven" in error_of(run("model", *command, "--features", "other.json"))
-    assert run("model", "show", task, "--features", "other.json", "--trust-features").code == 0
+        assert "features_misfit" in error_of(run("model", *command, "--features", "other.json"))
     assert run("model", "show", task, "--features", "features.json").code == 0
     assert "model_folder_taken" in error_of(run("model", "export", task, "-o", folder))
     assert run("model", "export", task, "-o", folder, "--force", "--with-rounds").code == 0
@@ -139,11 +136,7 @@ def test_a_running_task_without_features(run, node, tmp_path, monkeypatch):
     rows = csv.DictReader(run("model", "predict", "model", "test.npz").out.splitlines())
     assert ([int(row["prediction"]) for row in rows] == test.y).sum() == settled.score.correct
     verified = run("verify", "model", "model", "--json").json
-    assert [verified[key] for key in ("verified", "rounds", "has_proven_features")] == [
-        True,
-        1,
-        False,
-    ]
+    assert (verified["verified"], verified["rounds"]) == (True, 1)
     assert not Path("model/last.safetensors").exists()
 
 
@@ -166,7 +159,7 @@ def test_a_task_that_does_not_fit_its_features_is_not_sent(run, old, new, messag
     assert run("learn", "list", "--json").json == []
 
 
-@pytest.mark.usefixtures("tables")
+@pytest.mark.usefixtures("tables", "node")
 @pytest.mark.parametrize(
     ("line", "message"),
     [

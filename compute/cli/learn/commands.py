@@ -126,7 +126,7 @@ def _save(id: Hash, draft: TaskDraft, folder: Path, is_required: bool) -> None:
     """Save the model of a finished task. A failure is an error only if the user asked for it."""
     from compute.cli.model.saving import ModelRequest, save_model
 
-    request = ModelRequest(id, draft.features, trusts_features=True)
+    request = ModelRequest(id, draft.features)
     try:
         ask(lambda client: save_model(client, request, folder))
     except AiosError as fault:

@@ -215,11 +215,12 @@ def _shard_of(table: Path, features: "FeaturesDocument | None") -> bytes:
 
 
 def _derive_base(model: ModelSpec, features: "FeaturesDocument") -> bytes:
-    from compute.export.manifest import base_of_features
+    from compute.exact.parameters import write_parameters
+    from compute.models.initial import initial_parameters
 
     if model.module:
         raise Invalid("task_malformed", "a PyTorch module needs base_file, from `aios learn base`")
-    return base_of_features(model, features.cid)
+    return write_parameters(initial_parameters(model, features.cid))
 
 
 def _names(kinds: type[IntEnum]) -> str:

@@ -1,37 +1,40 @@
-"""`aios model export`, `show` and `predict`.
+"""`aios model list`, `show`, `export`, `predict` and `import`.
 
 Numpy and Arrow are imported where they are used, because `aios model --help` loads this file.
 """
 
-import os
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
 import typer
 
 from compute.cli.table_files import open_table, refuse_overwriting, warn_of_unknown
 from p2p_aios.cli.blob.files import open_output
-from p2p_aios.cli.shell.arguments import checked, parse_id
-from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, score_text, warn
+from p2p_aios.cli.shell.display import emit_fields, warn
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.cli.shell.signing import Signing, deliver
 from p2p_aios.cli.shell.table_options import TableReading
-from p2p_aios.codec import schema
-from p2p_aios.codec.cid import format_cid
-from p2p_aios.errors import Invalid
-from p2p_aios.units import Hash
+from p2p_aios.cli.storage.access import Owning
+from p2p_aios.errors import AiosError, Unavailable
 
 if TYPE_CHECKING:
-    from compute.cli.model.saving import ModelRequest
-    from compute.export.manifest import ModelManifest
+    from compute.cli.model.saving import ChainModel, ModelRequest
     from compute.export.model import TrainedModel
-    from compute.features.document import FeaturesDocument
     from p2p_aios.sdk import Client
 
-ModelArgument = Annotated[
-    str, typer.Argument(metavar="MODEL", help="A model folder, or the id of a learning task.")
+T = TypeVar("T")
+_ON_CHAIN: Final = "a name (income, income@2, OWNER/income), a number, or the id of a task."
+ModelArgument = Annotated[str, typer.Argument(metavar="MODEL", help=f"A model folder, {_ON_CHAIN}")]
+DaysOption = Annotated[
+    float | None,
+    typer.Option(
+        min=0.001,
+        help="Also pay storage providers to keep the folder for so long, encrypted for your key.",
+    ),
 ]
 
 NOT_CSV: Final = frozenset(
@@ -52,8 +55,7 @@ class ModelFlags:
         Path | None,
         typer.Option(
             metavar="FILE",
-            help="For a task: its features.json. Default: the one with which you submitted it, or "
-            "else numbered columns.",
+            help="A features.json, if the chain names none for the model. Nothing proves it.",
         ),
     ] = None
     modules: Annotated[
@@ -64,44 +66,63 @@ class ModelFlags:
             help="Let the code of this PyTorch module run on your machine, e.g. nets.small:Net.",
         ),
     ] = None
-    trusts_features: Annotated[
-        bool,
-        typer.Option(
-            "--trust-features", help="Take --features although the chain does not confirm them."
-        ),
-    ] = False
 
-    def request(self, task: Hash) -> "ModelRequest":
+    @property
+    def allowed(self) -> frozenset[str]:
+        return frozenset(self.modules or ())
+
+    def folder_of(self, model: str) -> Path | None:
+        """None if MODEL is no model folder."""
+        from compute.export.manifest import is_model_folder
+
+        if not is_model_folder(model):
+            return None
+        if self.features is not None:
+            raise typer.BadParameter("a folder has its own features; leave out --features")
+        return Path(model)
+
+    def ask_about(self, model: str, act: "Callable[[Client, ModelRequest], Awaitable[T]]") -> T:
+        """Run `act` for the model of the chain that MODEL means."""
+        from compute.cli.model.naming import find_source
         from compute.cli.model.saving import ModelRequest
         from compute.features.document import read_features
 
         features = None if self.features is None else read_features(self.features)
-        return ModelRequest(task, features, frozenset(self.modules or ()), self.trusts_features)
 
-    def locate(self, model: str) -> "Path | ModelRequest":
-        """The folder or the task with this name. A folder goes first.
+        async def run(client: "Client") -> T:
+            try:
+                source = await find_source(client, model)
+            except Unavailable as fault:
+                fault.message = f"MODEL is no model folder here, and {fault.message}"
+                raise
+            return await act(client, ModelRequest(source, features, self.allowed))
 
-        Raises Invalid(`unknown_model`).
-        """
-        if os.path.isdir(model):
-            if self.features is not None:
-                raise typer.BadParameter("a folder has its own features; --features is for a task")
-            return Path(model)
-        try:
-            task = parse_id(model)
-        except Invalid:
-            raise Invalid(
-                "unknown_model", "MODEL is neither a folder nor a task id of 64 hexadecimal digits"
-            ) from None
-        return self.request(task)
+        return ask(run)
+
+
+@app.command("list")
+def list_all(
+    before: Annotated[
+        int | None,
+        typer.Option(min=1, max=2**64 - 1, help="Start below this number, for the next page."),
+    ] = None,
+) -> None:
+    """List the models of the chain, the newest first, at most 100 at a time.
+
+    \b
+    aios model list
+    """
+    from compute.cli.model.naming import list_records
+    from compute.cli.model.showing import tell_records
+    from p2p_aios.types.views import PAGE_MAX
+
+    tell_records(ask(lambda client: list_records(client, PAGE_MAX, before)))
 
 
 @app.command()
 @spread
 def export(
-    task: Annotated[
-        bytes, typer.Argument(parser=checked(parse_id), metavar="TASK", help="Id of the task.")
-    ],
+    model: Annotated[str, typer.Argument(metavar="MODEL", help=f"The model: {_ON_CHAIN}")],
     flags: ModelFlags,
     out: Annotated[
         Path, typer.Option("--out", "-o", metavar="FOLDER", help="Folder to create.")
@@ -117,21 +138,29 @@ def export(
     may_replace: Annotated[
         bool, typer.Option("--force", help="Replace a model folder with this name.")
     ] = False,
+    days: DaysOption = None,
+    *,
+    owning: Owning,
 ) -> None:
-    """Save the model of a learning task as a folder that works without a node.
+    """Save a model as a folder that works without a node.
 
     It has the weights as safetensors, an ONNX file, the features, a model card, and proofs.
 
     \b
-    aios model export 3f9c... -o model
-    aios model export 3f9c... -o model --features features.json --with-rounds
+    aios model export income -o model
+    aios model export 3f9c... -o model --with-rounds --days 30
     """
+    from compute.cli.model.keeping import check_providers, store_model
     from compute.cli.model.saving import save_model
+    from compute.cli.model.showing import tell_model
 
-    request = flags.request(Hash(task))
-    with open_progress("saving the model") as report:
-        saved = ask(
-            lambda client: save_model(
+    account = None if days is None else owning.unlock()
+
+    async def save(client: "Client", request: "ModelRequest") -> "ChainModel":
+        if account is not None:
+            await check_providers(client)
+        with open_progress("saving the model") as report:
+            return await save_model(
                 client,
                 request,
                 out,
@@ -139,8 +168,15 @@ def export(
                 may_replace=may_replace,
                 report=report,
             )
-        )
-    _tell_model(saved.manifest, saved.features, {"folder": str(out)})
+
+    saved, place = flags.ask_about(model, save), {"folder": str(out)}
+    if account is not None and days is not None:
+        try:
+            place["stored"] = ask(lambda client: store_model(client, out, account, days))
+        except AiosError:
+            warn(f"the model is saved in {out}, but not stored; `aios storage put` can go on")
+            raise
+    tell_model(saved.manifest, saved.features, saved.family, place)
 
 
 @app.command()
@@ -148,31 +184,34 @@ def export(
 def show(model: ModelArgument, flags: ModelFlags) -> None:
     """Show a model: its scores, where it comes from, and the columns that it takes.
 
-    For a task, this also says until when the node keeps the weights.
+    For a model on the chain, this also says until when the node and storage providers keep it.
 
     \b
     aios model show model
-    aios model show 3f9c... --json
+    aios model show income@2 --json
     """
+    from compute.cli.model.showing import tell_columns, tell_model
     from compute.export.manifest import read_manifest
-    from compute.export.model import read_folder_features
-    from compute.features.summary import describe_column
+    from compute.export.model import open_family, read_folder_features
 
-    source = flags.locate(model)
-    if isinstance(source, Path):
-        manifest = read_manifest(source)
-        features, place = read_folder_features(source, manifest), {"folder": model}
+    async def read(
+        client: "Client", request: "ModelRequest"
+    ) -> "tuple[ChainModel, dict[str, str]]":
+        from compute.cli.model.keeping import describe_keeping
+        from compute.cli.model.saving import find_model
+
+        on_chain = await find_model(client, request)
+        return on_chain, await describe_keeping(client, on_chain.manifest)
+
+    if (folder := flags.folder_of(model)) is not None:
+        manifest = read_manifest(folder)
+        features = read_folder_features(folder, manifest)
+        tell_model(manifest, features, open_family(folder, manifest), {"folder": model})
     else:
-        from compute.cli.model.saving import describe_keeping, find_model
-
-        on_chain = ask(lambda client: find_model(client, source))
-        manifest, features = on_chain.manifest, on_chain.features
-        place = {"kept": ask(lambda client: describe_keeping(client, manifest.best.cid))}
-    _tell_model(manifest, features, place)
-    if not current().is_json:
-        print()
-        rows = [(c.name, *describe_column(c)) for c in (*features.features, features.label)]
-        print_table(("column", "kind", "values"), rows)
+        on_chain, place = flags.ask_about(model, read)
+        features = on_chain.features
+        tell_model(on_chain.manifest, features, on_chain.family, place)
+    tell_columns(features)
 
 
 @app.command()
@@ -198,13 +237,13 @@ def predict(
         bool, typer.Option("--last", help="Use the last weights instead of the best ones.")
     ] = False,
 ) -> None:
-    """Predict the label of each row of a table, with the probability of each class.
+    """Predict the label of each row of a table, with the probability of each class, if any.
 
     The result has one row for each row of the table, in the same order.
 
     \b
     aios model predict model new.csv -o predictions.csv
-    aios model predict 3f9c... new.xlsx --keep id
+    aios model predict income new.xlsx --keep id
     """
     from compute.export.predictions import write_predictions
 
@@ -214,12 +253,48 @@ def predict(
         refuse_overwriting(out, file, flags.features, *_files_of(model))
         if out.suffix.lower() in NOT_CSV:
             raise typer.BadParameter(f"the predictions are CSV: name the file {out.stem}.csv")
-    trained = _load(flags.locate(model), frozenset(flags.modules or ()), last)
+    trained = _load(model, flags, last)
     with open_table(file, reading.options()) as loaded, open_output(out) as output:
         write_predictions(trained, loaded.table, output, kept or ())
     warn_of_unknown(trained.features, loaded)
     if out is not None:
         emit_fields({"file": str(out), "rows": loaded.table.num_rows})
+
+
+@app.command("import")
+@spread
+def import_folder(
+    folder: Annotated[Path, typer.Argument(metavar="FOLDER", help="A model folder.")],
+    signing: Signing,
+    name: Annotated[
+        str | None, typer.Option(help="Name of the model. Default: the one that it had.")
+    ] = None,
+) -> None:
+    """Record the model of a folder on the chain, so that tasks can start from it.
+
+    Other tools may have changed its model.safetensors. Weights and features become public. Nobody
+    scores or checks them, and only the node that you ask keeps them.
+
+    \b
+    aios model import model --name income
+    """
+    from compute.cli.model.showing import tell_import
+    from compute.export.importing import read_import
+    from p2p_aios.sdk.client import require_success
+
+    action, blobs = read_import(folder, name)
+    key = signing.unlock()
+
+    async def send(client: "Client") -> None:
+        id = await deliver(client, key, action, signing.fee, blobs)
+        if signing.no_wait:
+            emit_fields({"id": id.hex()})
+        else:
+            status = await client.wait(id, signing.timeout_s)
+            require_success(status)
+            tell_import(status)
+
+    ask(send)
 
 
 def _files_of(model: str) -> list[Path]:
@@ -228,35 +303,15 @@ def _files_of(model: str) -> list[Path]:
     return [Path(model, name) for name in OWN_NAMES]
 
 
-def _load(source: "Path | ModelRequest", modules: frozenset[str], last: bool) -> "TrainedModel":
-    if isinstance(source, Path):
+def _load(model: str, flags: ModelFlags, last: bool) -> "TrainedModel":
+    if (folder := flags.folder_of(model)) is not None:
         from compute.export.model import load_model
 
-        return load_model(source, last=last, allow_modules=modules)
+        return load_model(folder, last=last, allow_modules=flags.allowed)
     from compute.cli.model.saving import find_model
 
-    async def fetch(client: "Client") -> "TrainedModel":
-        on_chain = await find_model(client, source)
+    async def fetch(client: "Client", request: "ModelRequest") -> "TrainedModel":
+        on_chain = await find_model(client, request)
         return await on_chain.fetch(client, last=last)
 
-    return ask(fetch)
-
-
-def _tell_model(
-    manifest: "ModelManifest", features: "FeaturesDocument", place: dict[str, str]
-) -> None:
-    from compute.export.families import family_of
-    from compute.features.document import VectorFeature
-
-    if current().is_json:
-        emit_json({**place, **schema.to_json(manifest), "columns": schema.to_json(features)})
-        return
-    fields = {**place, "model": family_of(manifest.model).title, "predicts": features.label.name}
-    for name, weights in (("best", manifest.best), ("last", manifest.last)):
-        fields[name] = f"round {weights.round}: {score_text(weights.score)}"
-        fields[f"{name}.weights"] = format_cid(weights.cid)
-    emit_fields(fields | {"features": format_cid(manifest.features), "task": manifest.task.hex()})
-    if not manifest.is_finished:
-        warn("this model is from a task that was not finished: later rounds may be better")
-    if isinstance(features.features[0], VectorFeature):
-        warn("it takes numbered columns; if its task had a features.json, export with --features")
+    return flags.ask_about(model, fetch)

@@ -1,39 +1,34 @@
-"""From a task on the chain to a model in memory, or to a model folder."""
+"""From the chain to a model in memory, or to a model folder."""
 
 from collections.abc import Callable
 from dataclasses import dataclass
 from pathlib import Path
 
-from compute.cli.learn.task_features import recall_features
 from compute.exact.parameters import read_model
 from compute.export import manifest as files
-from compute.export.families import family_of
-from compute.export.manifest import ModelManifest, check_features_fit, names_features
+from compute.export.families import AllowedFamily
+from compute.export.manifest import ModelManifest, ModelSource, check_features_fit, plain_features
 from compute.export.model import TrainedModel
-from compute.export.proofs import ProvenTask, TaskProofs, check_proofs, fetch_proofs, manifest_of
-from compute.features.document import FeaturesDocument, numbered_features
+from compute.export.proofs import ModelProofs, ProvenModel, check_proofs, fetch_proofs, manifest_of
+from compute.features.document import FeaturesDocument, decode_features
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.sdk import Client
 from p2p_aios.system.files import write_new
-from p2p_aios.types.learning import TaskId
-from p2p_aios.types.model import count_classes
-from p2p_aios.units import Cid
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX, model_documents
 
 
 @dataclass(frozen=True, slots=True)
 class ModelRequest:
     """Which model, and what the chain does not know about it."""
 
-    task: TaskId
+    source: ModelSource
     features: FeaturesDocument | None = None
-    """Default: those with which this user has submitted the task, or else numbered columns."""
+    """For a model whose features the chain does not name. They are marked as unproven."""
     modules: frozenset[str] = frozenset()
     """PyTorch modules whose code may run."""
-    trusts_features: bool = False
-    """Whether to take `features` that the chain does not tie to the task."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,55 +37,38 @@ class ChainModel:
 
     manifest: ModelManifest
     features: FeaturesDocument
-    proofs: TaskProofs
-    proven: ProvenTask
-    modules: frozenset[str]
+    family: AllowedFamily
+    proofs: ModelProofs
+    proven: ProvenModel
 
     async def fetch(self, client: Client, *, last: bool = False) -> TrainedModel:
         """Raises Unavailable(`blob_unavailable`)."""
-        spec, weights = self.manifest.model, self.manifest.last if last else self.manifest.best
-        parameters = read_model(await client.get_blob(weights.cid), spec)
-        return TrainedModel(self.features, family_of(spec, self.modules), parameters)
+        weights = self.manifest.last if last else self.manifest.best
+        parameters = read_model(await client.get_blob(weights.cid), self.manifest.model)
+        return TrainedModel(self.features, self.family, parameters)
 
 
 async def find_model(
     client: Client, request: ModelRequest, *, from_genesis: bool = False
 ) -> ChainModel:
-    """Raises Invalid: `unknown_task`, `model_untrained`, `features_misfit`, `features_unproven`."""
-    proofs = await fetch_proofs(client, request.task, from_genesis=from_genesis)
-    proven = check_proofs(proofs, request.task)
-    spec = proven.task.spec.model
-    features = (
-        request.features
-        or recall_features(request.task)
-        or numbered_features(spec.layers[0], count_classes(spec))
-    )
-    check_features_fit(features, spec)
-    # Other features of the same width would give wrong predictions without any error.
-    if request.features and not (
-        request.trusts_features
-        or names_features(proven.task.spec, features.cid)
-        or features == recall_features(request.task)
-    ):
+    """Raises Invalid: `unknown_task`, `unknown_model`, `model_untrained`, `features_misfit`, and as
+    `decode_features`; Unavailable(`blob_unavailable`)."""
+    proofs = await fetch_proofs(client, request.source, from_genesis=from_genesis)
+    proven = check_proofs(proofs, request.source)
+    spec, features = proven.spec, request.features
+    if proven.features is None:
+        features = features or plain_features(spec)
+    elif features is None:
+        features = decode_features(await client.get_blob(proven.features, DOCUMENT_BYTES_MAX))
+    elif features.cid != proven.features:
         raise Invalid(
-            "features_unproven",
-            "the task's base model was not made from these features, so they are probably those of "
-            "another task. If the task has a PyTorch module or a base model of its own, add "
-            "--trust-features",
+            "features_misfit", "the chain names other features for this model; leave out --features"
         )
-    manifest = manifest_of(proven, features.cid, family_of(spec, request.modules).tensors())
-    return ChainModel(manifest, features, proofs, proven, request.modules)
-
-
-async def describe_keeping(client: Client, weights: Cid) -> str:
-    """Until when the node keeps these weights, for people."""
-    from p2p_aios.storage.retention import describe_retention
-
-    try:
-        answer = await client.blobs.retention([weights])
-    except Invalid:
-        return "the node does not say; those of AIOS 0.1 delete a model 20 minutes after its task"
-    return ", ".join(map(describe_retention, answer.blobs))
+    check_features_fit(features, spec)
+    documents = [await client.get_blob(cid, DOCUMENT_BYTES_MAX) for cid in model_documents(spec)]
+    family = AllowedFamily(spec, request.modules, tuple(documents))
+    manifest = manifest_of(proven, features.cid, family.tensors())
+    return ChainModel(manifest, features, family, proofs, proven)
 
 
 async def save_model(
@@ -118,11 +96,13 @@ async def save_model(
         rounds = model.proven.rounds
         write_model(draft, model.manifest, best, last, model.proven)
         write_new(draft / files.PROOFS_FILE, schema.encode(model.proofs), FILE_MODE)
-        write_new(draft / files.CURVE_FILE, draw_task(best.family.title, rounds, "png"), FILE_MODE)
-        if with_rounds:
+        if rounds:
+            curve = draw_task(best.family.title, rounds, "png")
+            write_new(draft / files.CURVE_FILE, curve, FILE_MODE)
+        if with_rounds and rounds:
             (draft / files.ROUNDS_FOLDER).mkdir()
             for view in (view for view in rounds if view.phase is RoundPhase.SETTLED):
-                for cid in await round_blobs(client, request.task, view.round):
+                for cid in await round_blobs(client, view.task, view.round):
                     path = draft / files.ROUNDS_FOLDER / format_cid(cid)
                     if not path.exists():
                         write_new(path, await client.get_blob(cid), FILE_MODE)

@@ -48,6 +48,10 @@ def change_manifest(folder, **changes):
     (folder / "model.json").write_bytes(format_manifest(replace(read_manifest(folder), **changes)))
 
 
+def change_record(folder, **changes):
+    change_manifest(folder, record=replace(read_manifest(folder).record, **changes))
+
+
 def change_proofs(folder, **changes):
     (folder / "proofs.cbor").write_bytes(schema.encode(replace(read_proofs(folder), **changes)))
 
@@ -86,7 +90,7 @@ def test_names_stay_text_in_the_card(folder):
     label = replace(FEATURES.label, name="<b>|[a](b)")
     model = replace(model, features=replace(FEATURES, label=label))
     card = write_card(manifest, model, check_proofs(read_proofs(folder), manifest.task), True)
-    assert card.startswith("# A model that predicts \\<b\\>\\|\\[a\\](b)\n")
+    assert card.startswith("# plans\\@1 predicts \\<b\\>\\|\\[a\\](b)\n")
 
 
 def test_the_whole_training_is_repeated_offline(exported):
@@ -145,6 +149,10 @@ def append(path):
     [
         (other_weights, "'best' is not as on the chain"),
         (other_score, "'last' is not as on the chain"),
+        (lambda f: change_record(f, owner=BOB.address), "'record' is not as on the chain"),
+        (lambda f: change_record(f, version=2), "'record' is not as on the chain"),
+        (lambda f: change_manifest(f, task=None), "'task' is not as on the chain"),
+        (lambda f: change_manifest(f, passes=1), "'passes' is not as on the chain"),
         (other_committee, "not that of the genesis"),
         (other_state, "certificate does not finalize"),
         (lambda f: change_manifest(f, task=bytes(32)), "proof of the task"),
@@ -160,13 +168,13 @@ def test_a_change_is_a_difference(folder, change, difference):
     assert difference in verify_folder(folder, None).differences[0]
 
 
-def test_other_features_are_not_proven(folder):
+def test_other_features_are_a_difference(folder):
     features = replace(FEATURES, label=replace(FEATURES.label, classes=("c", "b", "a")))
     (folder / "features.json").write_bytes(format_features(features))
     with pytest.raises(Invalid, match=r"features.json: it was changed"):
         load_model(folder)
     change_manifest(folder, features=features.cid)
-    assert not verify_folder(folder, None).has_proven_features
+    assert "'features' is not as on the chain" in verify_folder(folder, None).differences[0]
 
 
 @pytest.mark.parametrize(
@@ -174,7 +182,7 @@ def test_other_features_are_not_proven(folder):
     [
         lambda tensors: {name: t + 2.0**-30 for name, t in tensors.items()},
         lambda tensors: {name: t * np.nan for name, t in tensors.items()},
-        lambda tensors: {name: t.astype(np.float32) for name, t in tensors.items()},
+        lambda tensors: {name: t.astype(np.float16) for name, t in tensors.items()},
         lambda tensors: dict(list(tensors.items())[1:]),
     ],
 )

@@ -83,15 +83,16 @@ def test_batches_change_nothing_and_errors_count_all_rows(model, monkeypatch):
         model.predict(TEST.to_pydict() | {"age": [1] * 119 + ["old"]})
 
 
-def test_rows_in_any_form(model):
+def test_rows_in_any_form(model, tmp_path):
     expected = model.predict_proba(TEST)
     frame = TEST.to_pandas()
     mixed = frame.assign(age=frame["age"].astype(object).fillna("?"), extra=[object()] * len(frame))
     forms = (frame, mixed, frame.astype({"town": "category"}), TEST.to_pydict(), TEST.to_pylist())
-    for rows in (*forms, TEST.to_batches()[0]):
+    frame.to_csv(tmp_path / "new.csv", index=False)
+    for rows in (*forms, TEST.to_batches()[0], tmp_path / "new.csv", f"{tmp_path}/new.csv"):
         assert (model.predict_proba(rows) == expected).all()
     assert model.predict_proba(TEST.slice(0, 0)).shape == (0, 3)
-    for rows in ("new.csv", 7, {"town": "Oslo"}, {"a": [1], "b": [1, 2]}):
+    for rows in (7, {"town": "Oslo"}, {"a": [1], "b": [1, 2]}):
         with pytest.raises(Invalid, match="rows_unfit"):
             model.predict(rows)
 

@@ -11,20 +11,23 @@ from compute.contributor.training import train_update
 from compute.exact.parameters import read_model, write_parameters
 from compute.exact.shard import make_shard, write_shard
 from compute.export.families import family_of
-from compute.export.manifest import base_of_features
 from compute.export.model import TrainedModel
+from compute.features.document import encode_features
 from compute.features.fit import fit_features
 from compute.features.transform import transform_labelled
+from compute.models.initial import initial_parameters
 from p2p_aios.ledger.lookup import read_task
 from p2p_aios.sdk import Client
+from p2p_aios.types.compute import JobKind, RegisterWorker
 from p2p_aios.types.learning import RevealUpdate
 from p2p_aios.types.model import ModelKind, ModelSpec, TrainingPlan
+from p2p_aios.types.protection import DEFAULT_PROTECTION, NO_PROTECTION
 from p2p_aios.units import ZERO_HASH
 from testnet.solo.rounds import open_round
 from tests.compute.features.samples import customers
 from tests.compute.lesson import blob_of, commit, examine
 from tests.rpc.serving import serving
-from tests.rpc.world import TASK, WORKER, make_blocks, open_tasks
+from tests.rpc.world import ALICE, TASK, WORKER, make_blocks
 
 PLAN = TrainingPlan(8, 16, 100_000_000)
 TRAIN, TEST = customers(300), customers(120, seed=1)
@@ -39,7 +42,7 @@ def data_of(features, table):
 
 def train(features, spec, table, plan=PLAN):
     """Without a chain."""
-    base = read_model(base_of_features(spec, features.cid), spec)
+    base = initial_parameters(spec, features.cid)
     update = train_update(spec, plan, base, data_of(features, table), b"")
     return TrainedModel(features, family_of(spec), base + update)
 
@@ -56,27 +59,42 @@ async def play_round(solo, task, number, data):
     await examine(solo, task, number)
 
 
-def export(folder, spec=SPEC, modules=frozenset()):
-    """A folder with its rounds. The last one has wrong labels, and ends in the third epoch."""
+async def register_worker(solo):
+    """WORKER trains for ALICE, with any protection."""
+    bond, served = solo.chain.params.worker_bond_min, (ALICE.address,)
+    offer = RegisterWorker(solo.key.address, 2, (JobKind.TRAIN,), bond, served)
+    await solo.act((WORKER, replace(offer, protection=NO_PROTECTION)))
+
+
+async def train_on_chain(solo, spec=SPEC, features=FEATURES, **terms):
+    """A task of three rounds for WORKER, who must be registered. The last has wrong labels."""
+    data, test = data_of(features, TRAIN), data_of(features, TEST)
+    task = replace(
+        TASK,
+        model=spec,
+        plan=PLAN,
+        base=solo.blobs.put(write_parameters(initial_parameters(spec, b""))),
+        test_shard=solo.blobs.put(write_shard(make_shard(test.x, test.y))),
+        test_rows=len(test.y),
+        name="plans",
+        features=solo.blobs.put(encode_features(features)),
+        protection=DEFAULT_PROTECTION,
+    )
+    (id,) = await solo.act((ALICE, replace(task, **terms)))
+    for number, rows in enumerate((data, data, replace(data, y=np.roll(data.y, 1)))):
+        await play_round(solo, id, number, rows)
+    return id
+
+
+def export(folder, spec=SPEC, modules=frozenset(), features=FEATURES):
+    """A folder with its rounds, from the third epoch. Returns a checkpoint."""
 
     async def run():
         async with serving() as served, Client(served.url) as client:
-            solo, data, test = served.backend, data_of(FEATURES, TRAIN), data_of(FEATURES, TEST)
-            task = replace(
-                TASK,
-                model=spec,
-                plan=PLAN,
-                base=solo.blobs.put(base_of_features(spec, FEATURES.cid)),
-                test_shard=solo.blobs.put(write_shard(make_shard(test.x, test.y))),
-                test_rows=len(test.y),
-            )
-            (id,) = await open_tasks(solo, task)
-            for number, rows in enumerate((data, data, replace(data, y=np.roll(data.y, 1)))):
-                await play_round(solo, id, number, rows)
-            await make_blocks(solo, 70)
-            # The base model of a module does not follow from the features.
-            request = ModelRequest(id, FEATURES, modules, trusts_features=bool(spec.module))
-            await save_model(client, request, folder, with_rounds=True)
+            await register_worker(served.backend)
+            id = await train_on_chain(served.backend, spec, features)
+            await make_blocks(served.backend, 70)
+            await save_model(client, ModelRequest(id, modules=modules), folder, with_rounds=True)
             return await client.checkpoint()
 
     return trio.run(run)
