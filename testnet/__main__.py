@@ -15,6 +15,7 @@ from p2p_aios.errors import AiosError
 from testnet.ensemble.readiness import until_ready
 from testnet.ensemble.roster import stages_of
 from testnet.ensemble.supervise import LOG, supervise
+from testnet.ensemble.temporary import remove_if_abandoned
 from testnet.folder.layout import layout_at
 
 
@@ -26,9 +27,10 @@ def main() -> int:
     logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
     # Otherwise each request to a node's RPC would be a line of the log.
     logging.getLogger("httpx").setLevel(logging.WARNING)
+    layout = layout_at(arguments.folder)
     run = partial(
         supervise,
-        layout_at(arguments.folder),
+        layout,
         stages_of,
         until_ready,
         leash=sys.stdin.fileno() if arguments.leash else None,
@@ -38,6 +40,8 @@ def main() -> int:
     except AiosError as error:
         LOG.error("%s", error)
         return 1
+    finally:
+        remove_if_abandoned(layout)
     return 0
 
 

@@ -1,40 +1,33 @@
 """The network of a demonstration, and its folder."""
 
-import shutil
-import tempfile
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
-from functools import partial
 from pathlib import Path
 
 import trio
 from rich.console import Console
 
 from testnet.demo.view import DemoView
-from testnet.ensemble.control import open_testnet, start_supervisor, take_down, wait_ready
+from testnet.ensemble.control import StateListener, open_testnet, start_supervisor, take_down, wait_ready
 from testnet.ensemble.screen import invite
 from testnet.ensemble.state import EnsembleState
+from testnet.ensemble.temporary import temporary_layout
 from testnet.folder.layout import DEFAULT_ROOT, Layout, Plan, layout_at
 
 
 @contextmanager
 def open_folder(root: Path | None, is_kept: bool, console: Console) -> Iterator[Layout]:
-    """The folder of the testnet. A temporary one is deleted at the end, except after an error."""
+    """The folder of the testnet. A temporary one is deleted at the end."""
     if root is not None or is_kept:
         yield layout_at(root or DEFAULT_ROOT)
         return
-    folder = Path(tempfile.mkdtemp(prefix="aios-demo-"))
-    try:
-        yield layout_at(folder)
-    except BaseException:
-        console.print(f"the logs of all processes are in {folder / 'logs'}")
-        raise
-    shutil.rmtree(folder, ignore_errors=True)
+    with temporary_layout("aios-demo-", console.print) as layout:
+        yield layout
 
 
 @asynccontextmanager
 async def open_network(
-    layout: Layout, is_kept: bool, on_progress: "partial[None]"
+    layout: Layout, is_kept: bool, on_progress: StateListener
 ) -> AsyncIterator[None]:
     if not is_kept:
         async with open_testnet(layout, on_progress):

@@ -56,9 +56,10 @@ def stages_of(layout: Layout, plan: Plan) -> Stages:
     if plan.ray is None:
         return [nodes]
     workers = [worker_service(layout, plan, plan.ray, worker) for worker in plan.workers]
-    examiners = python_command("testnet.ensemble.examiners", str(layout.root))
-    others = [*workers, _service(layout, EXAMINING, examiners)]
-    return [[_head(layout, plan, plan.ray)], [*nodes, *others]]
+    if plan.has_digits:
+        examiners = python_command("testnet.ensemble.examiners", str(layout.root))
+        workers.append(_service(layout, EXAMINING, examiners))
+    return [[_head(layout, plan, plan.ray)], [*nodes, *workers]]
 
 
 def _node(layout: Layout, node: NodePlan) -> ServiceSpec:
@@ -87,11 +88,12 @@ def worker_service(
     """
     folder = layout.worker(worker.name)
     home = next(node for node in plan.nodes if node.name == worker.home)
+    own = folder / "data.npz" if plan.has_digits else layout.worker_table(worker.name)
     options = {
         "--address": f"{ray.ip}:{ray.port}",
         "--node-ip": worker.ray_ip,
         "--key": str(folder / "key.pem"),
-        **(data or {"--data": str(folder / "data.npz")}),
+        **(data or {"--data": str(own)}),
         "--folder": str(folder),
         "--chain-id": chain_id_of(layout).hex(),
         "--rpc": home.url,
@@ -101,7 +103,7 @@ def worker_service(
     served = (word for each in _wallets(layout) for word in ("--allow-submitter", each))
     modules = (word for each in plan.modules for word in ("--allow-module", each))
     ray_options = _ray_options(layout, plan, worker.name)
-    command = ("join", *named, *served, *modules, *ray_options, "--json")
+    command = ("join", *named, *served, *modules, *plan.worker_options, *ray_options, "--json")
     program = (*HOSTILE_WORKER, attack) if worker.is_hostile else WORKER
     return _service(layout, worker.name, (*program, *command))
 

@@ -18,6 +18,7 @@ from p2p_aios.crypto.keystore import generate_key, save_keystore
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.chapters import FIRST_EDITIONS
 from p2p_aios.network.identity import address_of, peer_id_of
+from p2p_aios.params import Params
 from p2p_aios.units import Address, Amount
 from testnet.bitcoin.years import blocks_of, write_years
 from testnet.folder.digits import write_digits
@@ -79,6 +80,10 @@ class Wish:
     bitcoin: str = ""
     """Absolute path of a data folder of Bitcoin Core. Its dormant bitcoin replaces `dormant_sat`,
     and the validators report it."""
+    params: Params | None = None
+    """They replace those of the preset."""
+    worker_options: tuple[str, ...] = ()
+    """See `Plan.worker_options`. The caller writes the tables."""
 
 
 def create(layout: Layout, wish: Wish) -> Plan:
@@ -87,7 +92,7 @@ def create(layout: Layout, wish: Wish) -> Plan:
     Raises Invalid: `testnet_size`, `unknown_preset`, `testnet_exists`, `testnet_folder_foreign`,
     and as `write_years`; Unavailable(`ports_exhausted`).
     """
-    params = params_of(wish.preset)
+    params = wish.params or params_of(wish.preset)
     _check_size(wish)
     _clear_half_made(layout)
     dormant_sat, chapters = wish.dormant_sat, FIRST_EDITIONS
@@ -98,7 +103,7 @@ def create(layout: Layout, wish: Wish) -> Plan:
     validators = {node.name: make_validator_keys() for node in plan.nodes}
     wallets = {name: generate_key() for name in WALLETS}
     workers = {layout.worker(worker.name): generate_key() for worker in plan.workers}
-    if plan.ray is not None:
+    if plan.has_digits:
         workers |= {layout.examiner(name): generate_key() for name in EXAMINERS}
     balances = {key.address: wallet_balance(name, dormant_sat) for name, key in wallets.items()} | {
         key.address: WORKING_BALANCE for key in workers.values()
@@ -116,6 +121,7 @@ def create(layout: Layout, wish: Wish) -> Plan:
         _write_node(layout, plan, node, validators)
     if plan.ray is not None:
         write_text(layout.ray_token, secrets.token_hex(32), mode=0o600)
+    if plan.has_digits:
         write_digits(layout, plan)
     write_plan(layout, plan)
     return plan
@@ -146,7 +152,7 @@ def _make_plan(wish: Wish) -> Plan:
         place_worker(nodes, head, f"worker-{number}", number, is_hostile=number >= honest)
         for number in range(wish.workers)
     )
-    return replace(plan, workers=workers, ray=head)
+    return replace(plan, workers=workers, ray=head, worker_options=wish.worker_options)
 
 
 def place_worker(

@@ -7,7 +7,7 @@
       supervisor.lock       locked while the supervisor runs
       keys/NAME.pem         treasury, alice, bob
       nodes/NAME/           config.toml, validator.pem, peer.pem, owner.pem, data/
-      workers/NAME/         key.pem, data.npz
+      workers/NAME/         key.pem, data.npz; with `aios testnet train`: key.pem, data.parquet
       bitcoin/              snapshots for the oracle, with `--bitcoin`
       examiners/NAME/       key.pem, data.npz, test-rows/
       digits/               test.shard and base.model of the demo's task
@@ -83,10 +83,17 @@ class Plan:
     """Data folder of Bitcoin Core that its oracle follows. Empty: it has no oracle."""
     modules: tuple[str, ...] = ()
     """Import paths of PyTorch modules that its nodes and workers may run."""
+    worker_options: tuple[str, ...] = ()
+    """If its workers have tables of the user instead of digits: options of `aios worker join`."""
+
+    @property
+    def has_digits(self) -> bool:
+        """Whether it has the data of the demo's task, and examiners."""
+        return self.ray is not None and not self.worker_options
 
     def service_names(self) -> tuple[str, ...]:
         """Names of all supervised processes, in the order in which they start."""
-        others = (RAY_HEAD, EXAMINING) if self.ray else ()
+        others = [RAY_HEAD] * (self.ray is not None) + [EXAMINING] * self.has_digits
         return (*(n.name for n in self.nodes), *others, *(w.name for w in self.workers))
 
     def ports(self) -> dict[str, int]:
@@ -117,6 +124,11 @@ class Layout:
     @property
     def lock_file(self) -> Path:
         return self.root / "supervisor.lock"
+
+    @property
+    def owner_file(self) -> Path:
+        """Only in a temporary folder: the process that has made it, and that will remove it."""
+        return self.root / ".owner"
 
     @property
     def digits(self) -> Path:
@@ -153,6 +165,9 @@ class Layout:
 
     def worker(self, name: str) -> Path:
         return self.root / "workers" / name
+
+    def worker_table(self, name: str) -> Path:
+        return self.worker(name) / "data.parquet"
 
     def examiner(self, name: str) -> Path:
         return self.root / "examiners" / name
@@ -214,6 +229,7 @@ def _plan_of(value: dict[str, Any]) -> Plan:
         ray=RayPlan(**value["ray"]) if value["ray"] else None,
         bitcoin=str(value.get("bitcoin", "")),
         modules=tuple(map(str, value.get("modules", ()))),
+        worker_options=tuple(map(str, value.get("worker_options", ()))),
     )
 
 
