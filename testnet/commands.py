@@ -18,6 +18,7 @@ from p2p_aios.params import PRESETS
 from testnet.demo.command import demo_app
 from testnet.folder.layout import DEFAULT_ROOT, layout_at
 from testnet.process_commands import Folder, process_app
+from testnet.train.command import train_app
 
 if TYPE_CHECKING:
     from testnet.ensemble.state import EnsembleState
@@ -215,6 +216,7 @@ def upgrade(
 
 testnet_app.add_typer(process_app)
 testnet_app.add_typer(demo_app)
+testnet_app.add_typer(train_app)
 
 
 def _up_attached(layout: "Layout", is_json: bool) -> None:

@@ -11,6 +11,7 @@ import pyarrow as pa
 from compute.exact.parameters import write_parameters
 from compute.exact.quantize import FRACTION_BITS
 from compute.exact.shard import make_shard, write_shard
+from compute.export.model import TrainedModel
 from compute.features.document import FeaturesDocument, encode_features
 from compute.features.fit import (
     CATEGORY_ROWS_MIN,
@@ -64,20 +65,26 @@ def plan_task(
     label: str,
     rows: Sequence[int],
     wishes: TaskWishes,
+    start: TrainedModel | None = None,
 ) -> PlannedTask:
     """A task that learns the column `label`. Errors about a LoadedTable name its file and line.
 
     sample: rows like those of the contributors. The features follow from it. test: the rows that
-    become public. rows: the number of each contributor, or one estimate for all.
+    become public. rows: the number of each contributor, or one estimate for all. start: an earlier
+    model, which gives the features, the shape and the first weights.
 
     Raises Invalid with the codes of `fit_features`, `transform_labelled`, `check_rows`,
     `module_recipe` and `check_task`, and `wish_malformed`.
     """
-    fitted = fit_sample(sample, label, wishes)
+    fitted = FittedFeatures(start.features, {}) if start else fit_sample(sample, label, wishes)
     features = fitted.document
     limits.check_rows(rows, features.width)
     protection = parse_protection(wishes.protection or "default")
-    model, base, recipes = _make_model(features, rows, protection, wishes)
+    model, base, recipes = (
+        (start.family.spec, write_parameters(start.parameters), start.family.documents)
+        if start
+        else _make_model(features, rows, protection, wishes)
+    )
     shard, test_rows, test_notes = make_test_shard(features, test, model)
     plan = defaults.choose_plan(model, rows, protection, wishes)
     rounds = wishes.rounds or defaults.ROUNDS

@@ -8,7 +8,13 @@ import trio
 from rich.console import Console
 
 from testnet.demo.view import DemoView
-from testnet.ensemble.control import StateListener, open_testnet, start_supervisor, take_down, wait_ready
+from testnet.ensemble.control import (
+    StateListener,
+    open_testnet,
+    start_supervisor,
+    take_down,
+    wait_ready,
+)
 from testnet.ensemble.screen import invite
 from testnet.ensemble.state import EnsembleState
 from testnet.ensemble.temporary import temporary_layout

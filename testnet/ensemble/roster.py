@@ -3,6 +3,7 @@
 Each runs a module of AIOS with the current Python interpreter. PATH is not used.
 """
 
+import os
 from collections.abc import Mapping
 from typing import Final
 
@@ -52,25 +53,25 @@ STOP_S: Final = 12.0
 
 def stages_of(layout: Layout, plan: Plan) -> Stages:
     """The Ray head is in the first stage, because it must stop last."""
-    nodes = [_node(layout, node) for node in plan.nodes]
+    nodes = [_node(layout, plan, node) for node in plan.nodes]
     if plan.ray is None:
         return [nodes]
     workers = [worker_service(layout, plan, plan.ray, worker) for worker in plan.workers]
     if plan.has_digits:
         examiners = python_command("testnet.ensemble.examiners", str(layout.root))
-        workers.append(_service(layout, EXAMINING, examiners))
+        workers.append(_service(layout, plan, EXAMINING, examiners))
     return [[_head(layout, plan, plan.ray)], [*nodes, *workers]]
 
 
-def _node(layout: Layout, node: NodePlan) -> ServiceSpec:
+def _node(layout: Layout, plan: Plan, node: NodePlan) -> ServiceSpec:
     folder = layout.node(node.name)
     command = ("node", "run", "--config", str(folder / "config.toml"))
-    return _service(layout, node.name, (*AIOS, *command))
+    return _service(layout, plan, node.name, (*AIOS, *command))
 
 
 def _head(layout: Layout, plan: Plan, ray: RayPlan) -> ServiceSpec:
     command = ("head", "--address", f"{ray.ip}:{ray.port}", *_ray_options(layout, plan, RAY_HEAD))
-    return _service(layout, RAY_HEAD, (*WORKER, *command))
+    return _service(layout, plan, RAY_HEAD, (*WORKER, *command))
 
 
 def worker_service(
@@ -89,6 +90,7 @@ def worker_service(
     folder = layout.worker(worker.name)
     home = next(node for node in plan.nodes if node.name == worker.home)
     own = folder / "data.npz" if plan.has_digits else layout.worker_table(worker.name)
+    own_options = dict(zip(plan.workers, plan.worker_options, strict=False)).get(worker, ())
     options = {
         "--address": f"{ray.ip}:{ray.port}",
         "--node-ip": worker.ray_ip,
@@ -103,9 +105,9 @@ def worker_service(
     served = (word for each in _wallets(layout) for word in ("--allow-submitter", each))
     modules = (word for each in plan.modules for word in ("--allow-module", each))
     ray_options = _ray_options(layout, plan, worker.name)
-    command = ("join", *named, *served, *modules, *plan.worker_options, *ray_options, "--json")
+    command = ("join", *named, *served, *modules, *own_options, *ray_options, "--json")
     program = (*HOSTILE_WORKER, attack) if worker.is_hostile else WORKER
-    return _service(layout, worker.name, (*program, *command))
+    return _service(layout, plan, worker.name, (*program, *command))
 
 
 def _wallets(layout: Layout) -> list[str]:
@@ -125,10 +127,12 @@ def _ray_options(layout: Layout, plan: Plan, name: str) -> tuple[str, ...]:
     )
 
 
-def _service(layout: Layout, name: str, argv: tuple[str, ...]) -> ServiceSpec:
+def _service(layout: Layout, plan: Plan, name: str, argv: tuple[str, ...]) -> ServiceSpec:
     kept = {key: v for key, v in child_environment().items() if key not in FORGOTTEN}
     # The profile of the user may name the checkpoint of another chain.
     kept["AIOS_HOME"] = str(layout.root / "home")
+    if plan.search_path:
+        kept["PYTHONPATH"] = os.pathsep.join(plan.search_path)
     return ServiceSpec(
         name=name,
         argv=argv,

@@ -82,8 +82,10 @@ class Wish:
     and the validators report it."""
     params: Params | None = None
     """They replace those of the preset."""
-    worker_options: tuple[str, ...] = ()
-    """See `Plan.worker_options`. The caller writes the tables."""
+    worker_options: tuple[tuple[str, ...], ...] = ()
+    """As in `Plan`. The caller writes the tables."""
+    search_path: tuple[str, ...] = ()
+    """As in `Plan`."""
 
 
 def create(layout: Layout, wish: Wish) -> Plan:
@@ -152,7 +154,8 @@ def _make_plan(wish: Wish) -> Plan:
         place_worker(nodes, head, f"worker-{number}", number, is_hostile=number >= honest)
         for number in range(wish.workers)
     )
-    return replace(plan, workers=workers, ray=head, worker_options=wish.worker_options)
+    plan = replace(plan, worker_options=wish.worker_options, search_path=wish.search_path)
+    return replace(plan, workers=workers, ray=head)
 
 
 def place_worker(

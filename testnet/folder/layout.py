@@ -83,8 +83,11 @@ class Plan:
     """Data folder of Bitcoin Core that its oracle follows. Empty: it has no oracle."""
     modules: tuple[str, ...] = ()
     """Import paths of PyTorch modules that its nodes and workers may run."""
-    worker_options: tuple[str, ...] = ()
-    """If its workers have tables of the user instead of digits: options of `aios worker join`."""
+    worker_options: tuple[tuple[str, ...], ...] = ()
+    """If its workers have tables of the user instead of digits: for each of them, options of
+    `aios worker join`."""
+    search_path: tuple[str, ...] = ()
+    """PYTHONPATH of its processes, if `modules` are not installed."""
 
     @property
     def has_digits(self) -> bool:
@@ -229,7 +232,8 @@ def _plan_of(value: dict[str, Any]) -> Plan:
         ray=RayPlan(**value["ray"]) if value["ray"] else None,
         bitcoin=str(value.get("bitcoin", "")),
         modules=tuple(map(str, value.get("modules", ()))),
-        worker_options=tuple(map(str, value.get("worker_options", ()))),
+        worker_options=tuple(map(tuple, value.get("worker_options", ()))),
+        search_path=tuple(map(str, value.get("search_path", ()))),
     )
 
 

@@ -13,7 +13,9 @@ from pathlib import Path
 
 import httpx
 import numpy as np
+import pandas as pd
 import pytest
+from sklearn.datasets import load_iris
 
 from compute.data.digits import load_digits_split
 from compute.receipts import code_digest
@@ -23,6 +25,7 @@ from tests.sources import PACKAGES, ROOT
 INSTALLED = os.environ.get("AIOS_WHEEL", "")
 COMMAND_S_MAX = 300
 LAYERS = ("--layers", "64,64,10")
+TRAIN = "testnet train site-a.csv site-b.csv site-c.csv --label income --test test.csv -o model"
 IMPORT_ALL = """
 import importlib, json, sys
 missing = {}
@@ -83,14 +86,18 @@ def user(tmp_path):
 
 @pytest.fixture(scope="module")
 def testnet(tmp_path_factory):
-    """A user whose testnet runs, and who has the files `base.bin` and `test.bin`."""
+    """A user whose testnet runs, and who has `model`, `base.bin` and `test.bin`."""
     user = make_user(tmp_path_factory.mktemp("wheel"))
     _, test = load_digits_split()
     np.savez(user.folder / "test.npz", x=test.x, y=test.y)
     user.aios("learn", "base", *LAYERS, "--out", "base.bin")
     user.aios("learn", "shard", "test.npz", "--out", "test.bin")
+    flowers = load_iris(as_frame=True).frame.rename(columns={"target": "income"})
+    for place, name in enumerate(("site-a", "site-b", "site-c", "test", "new")):
+        columns = flowers.columns[:: -1 if place % 2 else 1]
+        flowers[place::5][columns].to_csv(user.folder / f"{name}.csv", index=False)
     try:
-        user.aios("testnet", "up", "--nodes", "1", "--workers", "2", "--detach")
+        user.aios(*TRAIN.split(), "--rounds", "2", "--with-rounds", "--keep", ".testnet")
         exports = user.run("aios", "testnet", "env").splitlines()
         variables = dict(line.removeprefix("export ").split("=", 1) for line in exports)
         yield replace(user, environment=user.environment | variables)
@@ -133,14 +140,13 @@ def test_a_job_ends_with_the_receipt_that_a_checkout_would_give(testnet):
     assert job["receipt"]["code"] == code_digest().hex()
 
 
-def test_a_task_gives_a_model_that_can_be_verified(testnet):
-    example = testnet.run("aios", "learn", "example")
-    (testnet.folder / "task.toml").write_text(example.replace("rounds = 20", "rounds = 2"))
-    task = testnet.aios("learn", "submit", "task.toml", "--follow")["task"]
-    trace = testnet.aios("verify", "model", "--task", task)
-    assert (trace["rounds"], trace["differences"]) == (2, [])
-    score = testnet.aios("learn", "show", task)["score"]
-    assert score["correct"] / score["rows"] > 0.7
+def test_the_trained_model_predicts_and_can_be_verified(testnet):
+    testnet.aios("model", "predict", "model", "new.csv", "-o", "predictions.csv")
+    new, predicted = (
+        pd.read_csv(testnet.folder / f"{name}.csv") for name in ("new", "predictions")
+    )
+    assert (predicted["prediction"] == new["income"]).mean() > 0.6
+    testnet.run("aios", "verify", "model", "model")
 
 
 def test_the_node_serves_the_explorer(testnet):

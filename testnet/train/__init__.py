@@ -1,0 +1,15 @@
+"""From tables to a model, through a network that runs on this machine only for that.
+
+    from testnet.train import train
+
+    model = train([site_a, site_b], label="income", test=test)
+    model.predict(new)
+
+Read in this order: `request` (what a user can say), `rows` (reads and divides the tables),
+`preparation` (checks all, and plans the task), `network`, `following` (the rounds), `run` (from the
+start of the network to the model), `background` (for callers without Trio), `library`, `command`.
+"""
+
+from testnet.train.library import train, train_async
+
+__all__ = ["train", "train_async"]

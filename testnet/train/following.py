@@ -1,0 +1,83 @@
+"""Follows the rounds of the training's task, and says what each has brought."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass, field
+from typing import Final
+
+from compute.cli.learn.reasons import REASONS
+from compute.planning.progress import (
+    closed_rounds,
+    ending_text,
+    metrics_text,
+    printable,
+    refusal_text,
+)
+from p2p_aios.errors import Invalid
+from p2p_aios.ledger.learning.queries import RoundView, SeatView
+from p2p_aios.sdk import Client
+from p2p_aios.types.learning import METRIC_ONE, ModelMetrics, TaskId
+from p2p_aios.units import Address
+from testnet.train.request import NewsListener, TrainingNews, note
+
+VOIDED_MAX: Final = 2
+"""After so many rounds in a row without a model, the next one would fail in the same way."""
+
+
+@dataclass(slots=True)
+class TrainingFollower:
+    names: Mapping[Address, str]
+    """What the user calls each contributor."""
+    tell: NewsListener
+    rounds: list[RoundView] = field(default_factory=list)
+    """Those that are closed."""
+
+    async def follow(self, client: Client, task: TaskId) -> None:
+        """Return when the task has ended. Raises Invalid(`training_failed`) with the causes."""
+        voided = 0
+        async with closed_rounds(client, task) as closing:
+            async for view in closing:
+                self.rounds.append(view)
+                self.tell(self._news_of(view))
+                voided = 0 if view.score else voided + 1
+                if voided == VOIDED_MAX:
+                    break
+        ending = ending_text(await client.task(task))
+        if not self.rounds or self.rounds[-1].score is None:
+            causes = self._causes(self.rounds[-1]) if self.rounds else [ending]
+            raise Invalid("training_failed", f"the training cannot go on: {'; '.join(causes)}")
+        if ending:
+            self.tell(note(f"stopped: {ending}"))
+
+    def _news_of(self, view: RoundView) -> TrainingNews:
+        result = metrics_text(view.metrics) if view.score else "no new model"
+        lines = (f"round {view.round}: {result}", *(() if view.score else self._causes(view)))
+        seats = [
+            {
+                "contributor": self.names[seat.worker],
+                "reason": seat.reason,
+                "refusal": seat.refusal and refusal_text(seat.refusal),
+            }
+            for seat in view.seats
+        ]
+        figures = {"round": view.round, "metrics": metrics_of(view.metrics), "code": view.code}
+        return TrainingNews("round", "\n  ".join(lines), {**figures, "seats": seats})
+
+    def _causes(self, view: RoundView) -> list[str]:
+        """Why a round has no model."""
+        causes = [
+            f"{printable(self.names[seat.worker])}: {cause}"
+            for seat in view.seats
+            if (cause := _fault_of(seat))
+        ]
+        return causes or [REASONS.get(view.code or "", str(view.code))]
+
+
+def metrics_of(metrics: ModelMetrics) -> dict[str, float]:
+    return {metric.name: metric.value / METRIC_ONE for metric in metrics}
+
+
+def _fault_of(seat: SeatView) -> str | None:
+    if seat.refusal is not None:
+        return refusal_text(seat.refusal)
+    is_at_fault = seat.reason is not None and seat.reason.startswith("update_")
+    return REASONS.get(str(seat.reason), seat.reason) if is_at_fault else None

@@ -1,0 +1,122 @@
+"""The network of a training: its folder, its parameters, and the task as it goes there.
+
+Nobody is far away, and nothing else happens on it. So blocks come fast, and a round ends as soon as
+all have answered. Its windows are long, so that a slow machine loses no round.
+"""
+
+import sys
+from dataclasses import replace
+from pathlib import Path
+from typing import Final
+
+import pyarrow as pa
+import pyarrow.parquet as pq
+import trio
+
+from p2p_aios.crypto.keystore import load_keystore
+from p2p_aios.errors import Unavailable
+from p2p_aios.params import PRESETS, Params
+from p2p_aios.types.learning import NamedContributor, SubmitTask
+from p2p_aios.units import Address, Millis
+from testnet.ensemble.logs import tail
+from testnet.ensemble.readiness import LOG_LINES
+from testnet.ensemble.state import is_supervised, read_state
+from testnet.folder.creation import Wish, create
+from testnet.folder.layout import Layout, Plan
+from testnet.train.preparation import PreparedTraining
+
+BLOCK_MS: Final = 100
+"""For each validator, up to the usual half second: an empty block costs each about 10 ms."""
+EPOCH_BLOCKS: Final = 6000
+"""Standing work, rewards and a proof of the committee come once in an epoch. Most trainings end
+before the first."""
+TRAINING_BLOCKS: Final = 24 * 3600 * 1000 // BLOCK_MS
+"""For training one update: at least a day."""
+ANSWER_BLOCKS: Final = 10 * 60 * 1000 // BLOCK_MS
+"""For each other step of a round: at least ten minutes."""
+CONSENT: Final = ("--protection", "none")
+"""The least that the contributors accept. They apply the protection of the task."""
+RESTARTS_MAX: Final = 2
+WATCH_S: Final = 1.0
+
+
+def create_network(layout: Layout, prepared: PreparedTraining) -> Plan:
+    """Make the folder, with the table of each contributor. Raises as `create`; OSError."""
+    request, tables = prepared.request, [part.table for part in prepared.parts]
+    options = [*CONSENT, "--device", request.device]
+    if request.wishes.function:
+        options += ["--allow-function", request.wishes.function]
+    wish = Wish(
+        nodes=request.validators,
+        workers=len(tables),
+        modules=request.code[:1],
+        params=_params_for(request.validators),
+        worker_options=tuple((*options, *_reading_of(table)) for table in tables),
+        search_path=_search_path() if request.code else (),
+    )
+    layout.root.mkdir(mode=0o700, parents=True, exist_ok=True)
+    plan = create(layout, wish)
+    for worker, table in zip(plan.workers, tables, strict=True):
+        pq.write_table(table, layout.worker_table(worker.name))
+    return plan
+
+
+def addresses_of(layout: Layout, plan: Plan) -> tuple[Address, ...]:
+    """Of the contributors."""
+    files = (layout.worker(worker.name) / "key.pem" for worker in plan.workers)
+    return tuple(load_keystore(file, None).address for file in files)
+
+
+def local_task(prepared: PreparedTraining, addresses: tuple[Address, ...]) -> SubmitTask:
+    """A round needs all contributors: the user expects a model of all tables."""
+    return replace(
+        prepared.planned.task,
+        contributors=tuple(map(NamedContributor, addresses, prepared.rows)),
+        seats=len(addresses),
+        updates_min=len(addresses),
+        commit_blocks=TRAINING_BLOCKS,
+        reveal_blocks=ANSWER_BLOCKS,
+        attest_blocks=ANSWER_BLOCKS,
+    )
+
+
+async def watch_processes(layout: Layout) -> None:
+    """Until cancelled. Without it, a round would wait a day for a contributor that is gone.
+
+    Raises Unavailable(`testnet_failed`).
+    """
+    while is_supervised(layout):
+        state = read_state(layout)
+        for service in state.services if state else ():
+            if service.restarts > RESTARTS_MAX:
+                lines = "\n".join(tail(layout.log(service.name), LOG_LINES))
+                raise Unavailable(
+                    "testnet_failed",
+                    f"{service.name} has ended {service.restarts} times, perhaps for lack of "
+                    f"memory (status {service.exit_status}); its last lines:\n{lines}",
+                )
+        await trio.sleep(WATCH_S)
+    raise Unavailable("testnet_failed", "the network was stopped during the training")
+
+
+def _params_for(validators: int) -> Params:
+    usual = PRESETS["fast"]
+    return replace(
+        usual,
+        block_interval_ms=Millis(min(usual.block_interval_ms, BLOCK_MS * validators)),
+        epoch_blocks=EPOCH_BLOCKS,
+        window_blocks_max=TRAINING_BLOCKS,
+    )
+
+
+def _reading_of(table: pa.Table) -> list[str]:
+    """What is text in the whole file must stay text in a part of it."""
+    return [f"--text={field.name}" for field in table.schema if field.type == pa.string()]
+
+
+def _search_path() -> tuple[str, ...]:
+    """Where this process finds modules. The installation comes first, so nothing can hide it."""
+    folders = [Path(entry).absolute() for entry in sys.path]
+    homes = (sys.prefix, sys.base_prefix)
+    folders.sort(key=lambda folder: not any(map(folder.is_relative_to, homes)))
+    return tuple(dict.fromkeys(map(str, folders)))

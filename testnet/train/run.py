@@ -1,0 +1,156 @@
+"""A training from the start of its network to the model.
+
+Whatever ends it, the best model so far is saved, and then the network stops.
+"""
+
+import shlex
+import tempfile
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from compute.cli.model.saving import ChainModel, ModelRequest, find_model, save_model
+from compute.export.model import TrainedModel
+from compute.planning.progress import metrics_text
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.crypto.keystore import load_keystore
+from p2p_aios.errors import AiosError
+from p2p_aios.sdk import Client
+from p2p_aios.types.learning import CancelTask, TaskId
+from testnet.demo.network import open_network
+from testnet.ensemble.screen import invite, page_of
+from testnet.ensemble.temporary import temporary_layout
+from testnet.folder.layout import Layout, Plan, layout_at
+from testnet.train.following import TrainingFollower, metrics_of
+from testnet.train.network import addresses_of, create_network, local_task, watch_processes
+from testnet.train.preparation import PreparedTraining
+from testnet.train.request import NewsListener, TrainingNews, note
+
+FINAL_S_MAX: Final = 120.0
+
+
+async def run_training(
+    prepared: PreparedTraining, tell: NewsListener, interruption: trio.CancelScope
+) -> TrainedModel | None:
+    """The best model. None only if `interruption` was cancelled before there was one.
+
+    Raises Invalid(`training_failed`), and as `create_network`, `open_testnet` and `save_model`.
+    """
+    keep, begun_s = prepared.request.keep, trio.current_time()
+    async with AsyncExitStack() as stack:
+        temporary = temporary_layout("aios-train-", lambda text: tell(note(text)))
+        layout = stack.enter_context(temporary) if keep is None else layout_at(keep)
+        plan = create_network(layout, prepared)
+        tell(TrainingNews("choice", f"validators: {len(plan.nodes)} (--validators)"))
+        tell(note("starting the network"))
+        client = await stack.enter_async_context(Client(plan.nodes[0].url))
+        run = _TrainingRun.of(prepared, layout, plan, client, tell)
+        with interruption:
+            await stack.enter_async_context(open_network(layout, keep is not None, lambda _: None))
+            ready_s = round(trio.current_time() - begun_s, 1)
+            figures = {"seconds": ready_s, "explorer": page_of(plan)}
+            tell(TrainingNews("ready", f"ready after {ready_s:.0f} s; {invite(plan)}", figures))
+            try:
+                await run.train()
+            except Exception:
+                with suppress(AiosError):  # the first error says more
+                    await run.save()
+                raise
+        if run.task is None:
+            return None
+        if interruption.cancelled_caught:
+            with suppress(AiosError):  # it may have ended by itself
+                await client.send(run.key, CancelTask(run.task))
+        model = await run.save()
+        if keep is not None:
+            tell(_kept(layout, plan))
+        return model
+
+
+@dataclass(slots=True)
+class _TrainingRun:
+    prepared: PreparedTraining
+    layout: Layout
+    client: Client
+    key: KeyPair
+    """Of the submitter: the account that `aios testnet env` names."""
+    follower: TrainingFollower
+    task: TaskId | None = None
+
+    @classmethod
+    def of(
+        cls,
+        prepared: PreparedTraining,
+        layout: Layout,
+        plan: Plan,
+        client: Client,
+        tell: NewsListener,
+    ) -> "_TrainingRun":
+        names = [str(part.path) for part in prepared.parts]
+        if len(set(names)) < len(names):
+            names = [f"{name} ({number})" for number, name in enumerate(names, start=1)]
+        follower = TrainingFollower(dict(zip(addresses_of(layout, plan), names, strict=True)), tell)
+        return cls(prepared, layout, client, load_keystore(layout.wallet("alice"), None), follower)
+
+    async def train(self) -> None:
+        task = local_task(self.prepared, tuple(self.follower.names))
+        for blob in self.prepared.planned.uploads:
+            await self.client.put_blob(blob)
+        status = await self.client.send_and_wait(self.key, task, timeout_s=FINAL_S_MAX)
+        self.task = TaskId(status.id)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(watch_processes, self.layout)
+            await self.follower.follow(self.client, self.task)
+            nursery.cancel_scope.cancel()
+
+    async def save(self) -> TrainedModel | None:
+        """None if no round has a model."""
+        if self.task is None or not any(view.score for view in self.follower.rounds):
+            return None
+        request = self.prepared.request
+        wanted = ModelRequest(self.task, modules=frozenset(request.code))
+        if request.out is None:
+            found = await find_model(self.client, wanted)
+        else:
+            found = await self._write(wanted, request.out)
+        best = next(v for v in found.proven.rounds if v.round == found.manifest.best.round)
+        where = "" if request.out is None else f"; saved in {request.out}"
+        text = f"best model: round {best.round}, {metrics_text(best.metrics)}{where}"
+        figures = {
+            "folder": request.out and str(request.out),
+            "task": self.task.hex(),
+            "rounds": len(found.proven.rounds),
+            "best_round": best.round,
+            "metrics": metrics_of(best.metrics),
+        }
+        self.follower.tell(TrainingNews("model", text, figures))
+        return await found.fetch(self.client)
+
+    async def _write(self, wanted: ModelRequest, folder: Path) -> ChainModel:
+        """The chain will be gone. So if the folder has become unusable, another one is taken."""
+        request = self.prepared.request
+        save = partial(save_model, self.client, wanted, with_rounds=request.with_rounds)
+        try:
+            return await save(folder, may_replace=request.may_replace)
+        except AiosError:
+            spare = Path(tempfile.mkdtemp(prefix="aios-model-"))
+            with suppress(AiosError):
+                await save(spare)
+                self.follower.tell(note(f"the model is saved in {spare} instead of {folder}"))
+            with suppress(OSError):
+                spare.rmdir()
+            raise
+
+
+def _kept(layout: Layout, plan: Plan) -> TrainingNews:
+    where = f"--dir {shlex.quote(str(layout.root))}"
+    text = (
+        f"the network keeps running; {invite(plan)}\n"
+        f'eval "$(aios testnet env {where})" lets the other commands use it\n'
+        f"`aios testnet down {where}` stops it; its folder has copies of your rows"
+    )
+    return TrainingNews("kept", text, {"folder": str(layout.root), "rpc": plan.nodes[0].url})
