@@ -1,6 +1,5 @@
 """`README.md` of a model folder: the model card."""
 
-import json
 import re
 from typing import Final
 
@@ -36,7 +35,7 @@ _TRAINING: Final = """\
 
 {caveat} The best weights were chosen by their loss, so expect a little less on new rows.{unit}
 
-![The learning curve, and the payments by round]({curve})
+![The loss and the metrics by round]({curve})
 
 ## Protection of the training rows
 
@@ -82,7 +81,7 @@ The `.safetensors` files have the exact weights as float64. They need inputs as 
 describes them."""
 _NO_ONNX: Final = """\
 There is no `model.onnx` for this kind of model. Its results differ a little between machines.
-The `.safetensors` files have its exact parameters as float64, in the order of `model.json`."""
+The `.safetensors` files have the tensors that training changes, as float64."""
 
 
 def write_card(
@@ -92,15 +91,15 @@ def write_card(
     label, record, task = model.features.label, manifest.record, proven.task
     goal, classes = describe_column(label)
     probabilities = " and `probabilities`" if isinstance(label, ClassLabel) else ""
-    paths = [manifest.model.module] if manifest.model.module else []
+    module = (model.family.recipe or manifest.model).module
     return _CARD.format(
         heading=f"{_plain(short_name(record))} predicts" if record else "A model that predicts",
         label=_plain(label.name),
         title=_sentence(_plain(model.family.title)),
         parameters=len(model.parameters),
         training=_training(manifest, task, proven) if task else f"It was {UNCHECKED}.",
-        allow="".join(f" --allow-module {path}" for path in paths),
-        allow_python=f", allow_modules={json.dumps(paths)}" if paths else "",
+        allow=f" --allow-module {module}" if module else "",
+        allow_python=f', allow_modules=["{module}"]' if module else "",
         formats=_ONNX.format(probabilities=probabilities) if has_onnx else _NO_ONNX,
         columns=_columns(model, has_onnx),
         goal=goal,

@@ -9,6 +9,8 @@ from compute.models.family import ModelFamily
 from compute.models.family import family_of as open_family
 from compute.models.layout import GraphNodes, NamedShape
 from compute.models.permission import allowing
+from compute.models.pytorch.state import ModuleRecipe
+from compute.models.recipe import decode_recipe
 from p2p_aios.types.model import ModelSpec
 
 
@@ -21,6 +23,11 @@ class AllowedFamily:
     """Import paths of the code that the user allows to run."""
     documents: tuple[bytes, ...] = field(default=(), repr=False)
     """The recipe, if the model has one."""
+
+    @property
+    def recipe(self) -> ModuleRecipe | None:
+        """Raises Invalid as `decode_recipe`."""
+        return decode_recipe(self.documents[0]) if self.documents else None
 
     @property
     def title(self) -> str:

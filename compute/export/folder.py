@@ -10,11 +10,12 @@ from typing import Final
 
 from compute.export import manifest as files
 from compute.export.card import write_card
+from compute.export.curve import draw_curve
 from compute.export.graph import encode_onnx
 from compute.export.manifest import ModelManifest, format_manifest, read_manifest
 from compute.export.model import TrainedModel
 from compute.export.proofs import ProvenModel
-from compute.export.weights import encode_weights
+from compute.export.weights import WeightsLayout
 from compute.features.document import format_features
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.files import sync_folder, write_new
@@ -89,14 +90,15 @@ def write_model(
     proven: ProvenModel,
 ) -> None:
     """Write the files that follow from the models. Raises OSError."""
-    onnx = encode_onnx(best)
+    onnx, layout = encode_onnx(best), WeightsLayout(manifest.tensors, best.family.recipe)
     contents = {
         files.MANIFEST_FILE: format_manifest(manifest),
         files.FEATURES_FILE: format_features(best.features),
-        manifest.weights_file(is_last=True): encode_weights(manifest.tensors, last.parameters),
-        files.BEST_FILE: encode_weights(manifest.tensors, best.parameters),
+        manifest.weights_file(is_last=True): layout.encode(last.parameters),
+        files.BEST_FILE: layout.encode(best.parameters),
         files.RECIPE_FILE: next(iter(best.family.documents), None),
         files.ONNX_FILE: onnx,
+        files.CURVE_FILE: draw_curve(proven.settled, manifest.best) if proven.task else None,
         files.CARD_FILE: write_card(manifest, best, proven, onnx is not None).encode(),
     }
     for name, content in contents.items():

@@ -30,7 +30,7 @@ from compute.export.manifest import (
     damaged,
     read_manifest,
 )
-from compute.export.weights import read_weights
+from compute.export.weights import WeightsLayout
 from compute.features.document import ClassLabel, FeaturesDocument, read_features
 from compute.features.transform import transform
 from p2p_aios.codec.cid import matches
@@ -115,10 +115,12 @@ def load_model(
     manifest = read_manifest(folder)
     features = read_folder_features(folder, manifest)
     cid = manifest.last.cid if last else manifest.best.cid
-    parameters = read_weights(folder / manifest.weights_file(last), manifest.tensors, cid)
+    family = open_family(folder, manifest, allow_modules)
+    layout = WeightsLayout(manifest.tensors, family.recipe)
+    parameters = layout.read(folder / manifest.weights_file(last), cid)
     if len(parameters) != count_parameters(manifest.model):
         raise damaged(folder / MANIFEST_FILE, "its tensors are not those of its model")
-    return TrainedModel(features, open_family(folder, manifest, allow_modules), parameters)
+    return TrainedModel(features, family, parameters)
 
 
 def open_family(

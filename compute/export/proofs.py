@@ -100,6 +100,15 @@ class ProvenModel:
         return self._terms.features
 
     @property
+    def settled(self) -> list[RoundWeights]:
+        """The model after each settled round."""
+        return [
+            RoundWeights(view.aggregate, view.round, view.score, view.metrics)
+            for view in self.rounds
+            if view.aggregate is not None and view.score is not None
+        ]
+
+    @property
     def _terms(self) -> SubmitTask | ModelRecord:
         terms = self.record if self.task is None else self.task.spec
         assert terms is not None
@@ -201,11 +210,7 @@ def _weights_of(proven: ProvenModel) -> tuple[RoundWeights, RoundWeights]:
     if task is None:
         imported = RoundWeights(_present(proven.record).best)
         return imported, imported
-    settled = [
-        RoundWeights(view.aggregate, view.round, view.score, view.metrics)
-        for view in proven.rounds
-        if view.aggregate is not None and view.score is not None
-    ]
+    settled = proven.settled
     if not settled:
         raise Invalid("model_untrained", "no round of this task is settled, so it has no model")
     return next(w for w in settled if (w.cid, w.score) == (task.best, task.best_score)), settled[-1]

@@ -5,6 +5,7 @@ So the same file serves other tools, and gives the CID that the chain has record
 """
 
 from collections.abc import Sequence
+from dataclasses import dataclass
 from math import prod
 from pathlib import Path
 from typing import Any, Final
@@ -17,6 +18,7 @@ import safetensors.numpy
 from compute.exact.parameters import write_parameters
 from compute.exact.quantize import ONE, Float64s, Int32s, quantize
 from compute.export.manifest import NamedShape, damaged
+from compute.models.pytorch.state import ModuleRecipe, decode_state, encode_state
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
 from p2p_aios.errors import Invalid
@@ -27,51 +29,83 @@ FILE_BYTES_MAX: Final = 8 * PARAMETERS_MAX + (8 << 20)
 _FLOATS: Final = {"F64": "<f8", "F32": "<f4", "F16": "<f2", "BF16": "<u2"}
 
 
-def encode_weights(tensors: Sequence[NamedShape], parameters: Int32s) -> bytes:
-    """The content of a .safetensors file."""
-    ends = np.cumsum([prod(tensor.shape) for tensor in tensors])
-    parts = np.split(parameters / ONE, ends[:-1])
-    named = {t.name: part.reshape(t.shape) for t, part in zip(tensors, parts, strict=True)}
-    return bytes(safetensors.numpy.save(named))
+@dataclass(frozen=True, slots=True)
+class WeightsLayout:
+    """How the flat parameters of a model become the tensors of a file.
+
+    A recipe's running statistics travel in another scale. The file has them as the module does.
+    """
+
+    tensors: Sequence[NamedShape]
+    recipe: ModuleRecipe | None = None
+
+    def encode(self, parameters: Int32s) -> bytes:
+        """The content of a .safetensors file."""
+        return bytes(safetensors.numpy.save(self._split(parameters)))
+
+    def read(self, path: Path, cid: Cid) -> Int32s:
+        """The flat parameters, whose blob has this CID. Raises Invalid(`model_folder_damaged`)."""
+        stored, parameters = self._read(path)
+        # The scale of statistics needs sinh, whose last bit differs between machines.
+        slack, exact = 0 if self.recipe is None else 1e-12, self._split(parameters)
+        is_exact = all(np.allclose(stored[name], exact[name], slack, 0) for name in stored)
+        if not is_exact or cid_of(write_parameters(parameters)) != cid:
+            raise damaged(
+                path,
+                f"these are not the weights {format_cid(cid)}; if you have changed them on "
+                "purpose, `aios model import` records them as a new model",
+            )
+        return parameters
+
+    def read_changed(self, path: Path) -> Int32s:
+        """Any weights with these tensors, rounded to fixed point. Raises as `read`."""
+        return self._read(path)[1]
+
+    def _split(self, parameters: Int32s) -> dict[str, Float64s]:
+        if self.recipe is not None:
+            return decode_state(self.recipe, parameters)
+        ends = np.cumsum([prod(tensor.shape) for tensor in self.tensors])
+        parts = zip(self.tensors, np.split(parameters / ONE, ends[:-1]), strict=True)
+        return {tensor.name: part.reshape(tensor.shape) for tensor, part in parts}
+
+    def _read(self, path: Path) -> tuple[dict[str, Float64s], Int32s]:
+        recipe, needed = self.recipe, [tensor.name for tensor in self.tensors]
+        shapes = {tensor.name: tensor.shape for tensor in self.tensors}
+        if recipe is not None:
+            needed = [tensor.names[0] for tensor in recipe.tensors]
+            shapes = {name: tensor.shape for tensor in recipe.tensors for name in tensor.names}
+        stored = _read_tensors(path, shapes)
+        if missing := [name for name in needed if name not in stored]:
+            raise damaged(path, f"it lacks the tensor {missing[0]!r}")
+        if recipe is None:
+            values = np.concatenate([stored[name].ravel() for name in needed])
+        else:
+            values = encode_state(recipe, stored)
+        try:
+            return stored, quantize(values)
+        except Invalid as fault:
+            raise damaged(path, fault.message) from None
 
 
-def read_weights(path: Path, tensors: Sequence[NamedShape], cid: Cid) -> Int32s:
-    """The flat parameters, whose blob has this CID. Raises Invalid(`model_folder_damaged`)."""
-    values, parameters = _read_values(path, tensors)
-    if cid_of(write_parameters(parameters)) != cid or (parameters / ONE != values).any():
-        raise damaged(
-            path,
-            f"these are not the weights {format_cid(cid)}; if you have changed them on purpose, "
-            "`aios model import` records them as a new model",
-        )
-    return parameters
-
-
-def read_changed_weights(path: Path, tensors: Sequence[NamedShape]) -> Int32s:
-    """Any weights with these tensors, rounded to fixed point. Raises as `read_weights`."""
-    return _read_values(path, tensors)[1]
-
-
-def _read_values(path: Path, tensors: Sequence[NamedShape]) -> tuple[Float64s, Int32s]:
+def _read_tensors(path: Path, shapes: dict[str, tuple[int, ...]]) -> dict[str, Float64s]:
     try:
         content = read_file(path, FILE_BYTES_MAX)
         # Not `safetensors.numpy.load`: it fails with KeyError for a type that numpy lacks.
-        stored = dict(safetensors.deserialize(content))  # type: ignore[no-untyped-call]
+        views = safetensors.deserialize(content)  # type: ignore[no-untyped-call]
     except (FileMissing, FileUnreadable, FileMalformed) as fault:
         raise damaged(path, str(fault)) from None
     except safetensors.SafetensorError:
         raise damaged(path, "it is not a safetensors file") from None
-    if others := sorted(stored.keys() - {tensor.name for tensor in tensors}):
-        raise damaged(path, f"the model has no tensor {others[0][:80]!r}")
-    for tensor in tensors:
-        view = stored.get(tensor.name)
-        if view is None or tuple(view["shape"]) != tensor.shape or view["dtype"] not in _FLOATS:
-            raise damaged(path, f"it needs {tensor.name!r}, as floats of shape {tensor.shape}")
-    values = np.concatenate([_floats_of(stored[tensor.name]) for tensor in tensors], dtype=float)
-    try:
-        return values, quantize(values)
-    except Invalid as fault:
-        raise damaged(path, fault.message) from None
+    tensors = {}
+    for name, view in views:
+        if name.endswith("num_batches_tracked"):  # a counter of BatchNorm, which no task sends
+            continue
+        if name not in shapes:
+            raise damaged(path, f"the model trains no tensor {name[:80]!r}")
+        if tuple(view["shape"]) != shapes[name] or view["dtype"] not in _FLOATS:
+            raise damaged(path, f"{name!r} must be floats of the shape {shapes[name]}")
+        tensors[name] = _floats_of(view).astype(np.float64).reshape(shapes[name])
+    return tensors
 
 
 def _floats_of(view: dict[str, Any]) -> npt.NDArray[Any]:

@@ -23,8 +23,8 @@ def full_name(record: RecordName | ModelRecord | ModelRecorded) -> str:
     return f"{format_address(record.owner)}/{short_name(record)}"
 
 
-def figures_of(weights: RoundWeights) -> dict[str, str]:
-    """All metrics by their titles, and the loss. Empty for imported weights."""
+def metrics_of(weights: RoundWeights) -> dict[str, float]:
+    """All metrics by their names, and the loss of a row. Empty for imported weights."""
     score = weights.score
     if score is None:
         return {}
@@ -32,11 +32,16 @@ def figures_of(weights: RoundWeights) -> dict[str, str]:
     values = {metric.name: metric.value / METRIC_ONE for metric in weights.metrics}
     if not values and score.correct:  # version 1 of `learning` has no metrics
         values = {"accuracy": score.correct / rows}
-    values["loss"] = score.loss / ONE / rows
-    return {
-        METRIC_TITLES.get(name, ascii(name)[1:-1]): _figure(name, value)
-        for name, value in values.items()
-    }
+    return values | {"loss": score.loss / ONE / rows}
+
+
+def title_of(metric: str) -> str:
+    return METRIC_TITLES.get(metric, ascii(metric)[1:-1])
+
+
+def figures_of(weights: RoundWeights) -> dict[str, str]:
+    """`metrics_of`, for people."""
+    return {title_of(name): _figure(name, value) for name, value in metrics_of(weights).items()}
 
 
 def describe_figures(weights: RoundWeights) -> str:

@@ -14,11 +14,13 @@ from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.params import MAINNET
 from p2p_aios.storage.retention import DAY_MS, FOR_EVER, RetentionPeriods
 from p2p_aios.types.learning import Reason, RoundResult, Score
+from p2p_aios.types.model_records import ImportModel
 from p2p_aios.types.retention import BlobRole
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import layout_at
 from testnet.solo.chain import NOBODY
 from testnet.solo.rounds import play_round
+from tests.compute.export.training import register_worker as register_any_worker
 from tests.rpc.world import ALICE, GENESIS, TASK, WORKER, register_worker
 
 CONFIG = """
@@ -131,3 +133,17 @@ async def test_readers_do_not_keep_archived_blobs_from_giving_way(backend, task)
     assert (await service.lend(model)).read_bytes() == await service.fetch(model) == b"model 2"
     assert backend.blobs.bytes_needed == 0
     assert await service.hold(model) == backend.blobs.bytes_needed == len(b"model 2")
+
+
+async def test_features_and_imported_models_are_kept_as_models(backend):
+    await register_any_worker(backend)
+    features, weights, others = (backend.blobs.put(blob, until=1) for blob in (b"f", b"w", b"o"))
+    (task,) = await backend.act((ALICE, replace(TASK, features=features)))
+    await train(backend, task, range(3))
+    await backend.act((ALICE, ImportModel("here", TASK.model, weights, others)))
+    await backend.act((ALICE, ImportModel("elsewhere", TASK.model, cid_of(b"absent"), None)))
+    archivist = Archivist(backend.chain, backend.blobs)
+    archivist.collect(LATE)
+    kept = archivist.retention([features, weights, others]).blobs
+    assert {(blob.role, blob.is_held) for blob in kept} == {(BlobRole.MODEL, True)}
+    assert cid_of(b"absent") not in archivist.missing_models

@@ -87,7 +87,6 @@ async def save_model(
     """
     model = await find_model(client, request, from_genesis=True)
     # Imported here: matplotlib and onnx take more than a second, and predictions need neither.
-    from compute.cli.learn.figure import draw_task
     from compute.export.folder import FILE_MODE, open_folder, write_model
     from compute.verify.rounds import round_blobs
 
@@ -96,9 +95,6 @@ async def save_model(
         rounds = model.proven.rounds
         write_model(draft, model.manifest, best, last, model.proven)
         write_new(draft / files.PROOFS_FILE, schema.encode(model.proofs), FILE_MODE)
-        if rounds:
-            curve = draw_task(best.family.title, rounds, "png")
-            write_new(draft / files.CURVE_FILE, curve, FILE_MODE)
         if with_rounds and rounds:
             (draft / files.ROUNDS_FOLDER).mkdir()
             for view in (view for view in rounds if view.phase is RoundPhase.SETTLED):

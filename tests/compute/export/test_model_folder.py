@@ -10,22 +10,28 @@ import numpy as np
 import pytest
 from safetensors.numpy import load_file, save_file
 
+from compute.contributor.budget import epsilon_for
 from compute.exact.parameters import write_parameters
 from compute.export.card import write_card
 from compute.export.folder import open_folder
+from compute.export.importing import read_import
 from compute.export.manifest import format_manifest, read_manifest
 from compute.export.model import load_model
 from compute.export.proofs import check_proofs, read_proofs
-from compute.export.weights import encode_weights
+from compute.export.weights import WeightsLayout
+from compute.export.wording import metrics_of
 from compute.features.document import format_features
+from compute.features.fit import fit_features
 from compute.features.transform import transform
 from compute.models.permission import allowing
+from compute.models.recipe import module_recipe
 from compute.verify.folder import verify_folder
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.types.model import ModelKind, ModelSpec, count_parameters
-from tests.compute.export.training import FEATURES, SPEC, TEST, export
+from p2p_aios.types.model import ModelKind, ModelSpec, Objective, count_parameters
+from p2p_aios.types.protection import NO_PROTECTION
+from tests.compute.export.training import FEATURES, PLAN, SPEC, TEST, TRAIN, export
 from tests.rpc.world import BOB
 from tests.sources import ROOT
 
@@ -119,7 +125,7 @@ def test_proofs_without_a_way_from_the_genesis_say_so(folder, exported):
 def other_weights(folder):
     """With a manifest that fits them."""
     manifest, parameters = read_manifest(folder), load_model(folder).parameters + 1
-    (folder / "model.safetensors").write_bytes(encode_weights(manifest.tensors, parameters))
+    (folder / "model.safetensors").write_bytes(WeightsLayout(manifest.tensors).encode(parameters))
     change_manifest(folder, best=replace(manifest.best, cid=cid_of(write_parameters(parameters))))
 
 
@@ -273,3 +279,43 @@ def test_a_pytorch_module(tmp_path, is_allowed):
         folder
     ).best.score.correct
     assert verify_folder(folder, None).differences == ()
+
+
+def test_a_regression_from_the_chain_to_its_card(tmp_path):
+    features, folder = fit_features(TRAIN, "age").document, tmp_path / "model"
+    spec = ModelSpec(ModelKind.MLP, (features.width, 8, 1), objective=Objective.REGRESSION)
+    export(folder, spec, features=features, plan=replace(PLAN, learning_rate=10**7))
+    errors = load_model(folder).predict(TEST) - TEST["age"].to_numpy()
+    rmse, card = np.sqrt(np.nanmean(errors**2)), (folder / "README.md").read_text()
+    assert metrics_of(read_manifest(folder).best)["rmse"] == pytest.approx(rmse, rel=1e-4)
+    assert "| RMSE | R² | loss |" in card
+    assert f"ε = {epsilon_for(0.25, 3 * PLAN.epochs):,.1f}" in card
+    outcome = verify_folder(folder, None)
+    assert (outcome.differences, outcome.rounds) == ((), 3)
+
+
+def normalized():
+    import torch
+
+    inputs, hidden, outputs = SPEC.layers
+    layers = torch.nn.Linear(inputs, hidden), torch.nn.BatchNorm1d(hidden), torch.nn.ReLU()
+    return torch.nn.Sequential(*layers, torch.nn.Linear(hidden, outputs))
+
+
+@pytest.mark.slow
+def test_plain_pytorch_opens_the_weights_of_a_recipe(tmp_path):
+    torch, stored = pytest.importorskip("torch"), pytest.importorskip("safetensors.torch")
+    path, folder = f"{__name__}:normalized", tmp_path / "model"
+    with allowing([path]):
+        spec, recipe = module_recipe(path, FEATURES.width, 3, Objective.CLASSIFICATION)
+    with allowing([path], [recipe]):
+        export(folder, spec, documents=[recipe], protection=NO_PROTECTION)
+    assert verify_folder(folder, None).differences == ()
+    module = normalized().eval()
+    module.load_state_dict(stored.load_file(folder / "model.safetensors"))
+    plain = module(torch.from_numpy(transform(FEATURES, TEST)).float()).softmax(1).detach()
+    ours = load_model(folder, allow_modules=[path]).predict_proba(TEST)
+    np.testing.assert_allclose(plain, ours, atol=1e-4)
+    stored.save_file(module.state_dict(), folder / "model.safetensors")
+    action, blobs = read_import(folder, None)
+    assert (action.model, blobs[-1]) == (spec, recipe)

@@ -86,13 +86,15 @@ async def train_on_chain(solo, spec=SPEC, features=FEATURES, **terms):
     return id
 
 
-def export(folder, spec=SPEC, modules=frozenset(), features=FEATURES):
+def export(folder, spec=SPEC, modules=frozenset(), features=FEATURES, documents=(), **terms):
     """A folder with its rounds, from the third epoch. Returns a checkpoint."""
 
     async def run():
         async with serving() as served, Client(served.url) as client:
             await register_worker(served.backend)
-            id = await train_on_chain(served.backend, spec, features)
+            for document in documents:
+                served.backend.blobs.put(document)
+            id = await train_on_chain(served.backend, spec, features, **terms)
             await make_blocks(served.backend, 70)
             await save_model(client, ModelRequest(id, modules=modules), folder, with_rounds=True)
             return await client.checkpoint()
