@@ -20,7 +20,7 @@ from compute.exact.quantize import ONE, Int32s, Int64s, saturate
 from compute.exact.shard import Shard
 from compute.models.family import family_of
 from p2p_aios.types.learning import METRIC_ONE, Metric, Score
-from p2p_aios.types.model import ModelSpec, count_classes, is_exact
+from p2p_aios.types.model import ModelSpec, count_classes
 
 AUC_CLASSES_MAX: Final = 10
 """With more classes, there is no AUC: it keeps and sorts a number for each row and class."""
@@ -51,7 +51,7 @@ def score_model(
             ranks.append(_log_odds(z))
 
     score = add_scores([evaluate(spec, parameters, shard, watch) for shard in shards])
-    if not is_exact(spec):
+    if not predictions:  # a family that is not exact need not call `watch`
         family, step = family_of(spec), max(1, CELLS_MAX // max(1, classes))
         for shard in shards:
             for start in range(0, len(shard.labels), step):
