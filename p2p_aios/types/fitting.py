@@ -10,6 +10,7 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from p2p_aios.codec import cbor, schema
+from p2p_aios.codec.versions import FIRST_SCHEMA, version_of
 from p2p_aios.errors import Invalid
 from p2p_aios.types.compute import JOB_FORMS, SubmitJob
 from p2p_aios.types.learning import SubmitTask
@@ -47,6 +48,11 @@ def check_job(job: SubmitJob, inputs: Sequence[bytes]) -> None:
     `check_parameters` and `check_shard`."""
     form = JOB_FORMS[job.kind]
     arguments = schema.decode(form.arguments, job.arguments)
+    if version_of(arguments) > FIRST_SCHEMA:  # no worker runs it: see `compute.jobs`
+        raise Invalid(
+            "schema_mismatch",
+            "only a learning task can have a regression, a recipe, or an optimizer with options",
+        )
     least, most = form.parameters
     count = len(inputs) - form.shards
     if not least <= count <= most:

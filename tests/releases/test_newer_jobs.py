@@ -4,13 +4,22 @@ import json
 from dataclasses import replace
 
 import numpy as np
+import pytest
 
 from compute.exact.parameters import write_parameters
 from compute.exact.shard import make_shard, write_shard
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.cid import cid_of
+from p2p_aios.errors import Invalid
 from p2p_aios.types.aggregation import Aggregation, AggregationRule
-from p2p_aios.types.compute import AggregateArguments, EvaluateArguments, JobKind, TrainArguments
+from p2p_aios.types.compute import (
+    AggregateArguments,
+    EvaluateArguments,
+    JobKind,
+    SubmitJob,
+    TrainArguments,
+)
+from p2p_aios.types.fitting import check_job
 from p2p_aios.types.model import ModelKind, ModelSpec, Objective, RecipeTerms, TrainingPlan
 from tests.releases.old_program import TODAY, Program
 
@@ -72,3 +81,10 @@ def test_a_job_with_newer_arguments_fails() -> None:
 
 def test_the_release_fails_in_the_same_way(released: Program) -> None:
     assert outcomes(released) == [outcome for outcome, _, _ in jobs()]
+
+
+def test_a_client_refuses_it_before_anybody_pays() -> None:
+    inputs = (MODEL, NUMBERS)
+    job = SubmitJob(JobKind.EVALUATE, tuple(map(cid_of, inputs)), evaluation(REGRESSOR), 1, 10, 0)
+    with pytest.raises(Invalid, match="only a learning task can have a regression"):
+        check_job(job, inputs)
