@@ -22,6 +22,8 @@ BY_CODE = {
     "p2p_aios/rpc/accounts/blocks.py": "a receipt's code",
     "p2p_aios/rpc/bodies.py": "the HTTP status that a code is told with",
     "p2p_aios/rpc/faults.py": "the JSON-RPC number that a code is told with",
+    "compute/contributor/own_rows.py": "a table that only tasks with features can use",
+    "compute/contributor/refusals.py": "lists the causes that may become public",
     "p2p_aios/rpc/registry.py": "tells a misfit of the schema as one of the parameters",
     "p2p_aios/sdk/transactions.py": "a receipt's code",
     "testnet/demo/view.py": "why an update was paid, or not",

@@ -9,7 +9,7 @@ from functools import cache
 import pytest
 
 from p2p_aios.ledger.learning.phases import TRANSITIONS
-from p2p_aios.ledger.learning.records import RoundPhase
+from p2p_aios.ledger.learning.records import Ending, RoundPhase
 from p2p_aios.system.refusal import REASONS
 from p2p_aios.types.block import Header
 from p2p_aios.types.learning import Verdict
@@ -88,6 +88,7 @@ def told_by(node: ast.expr) -> Iterator[str]:
 def source_codes() -> frozenset[str]:
     found = {SUCCESS, *(code for code, _ in REASONS.values())}
     found |= {cause.value for (_, cause), end in TRANSITIONS.items() if end is RoundPhase.VOIDED}
+    found |= {ending.value for ending in Ending}
     for path in python_files(*PACKAGES):
         for code in codes_in(tree(path)):
             if "{" in code:
