@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Final
 
 from p2p_aios.cli.shell.display import warn
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import quoted
+from p2p_aios.tables.names import column_key, quoted
 from p2p_aios.tables.options import TableOptions
 
 if TYPE_CHECKING:
@@ -17,6 +17,30 @@ if TYPE_CHECKING:
 
 UNKNOWN_SHARE_MAX: Final = 0.25
 """With more unknown values in a column of categories, the user is told."""
+_NO_NUMBER: Final = "this is no plain number"
+
+
+def read_noted(file: Path, options: TableOptions) -> "LoadedTable":
+    """The table in a file. What the reader has assumed is told, but see `warn_of_text`.
+
+    Raises Invalid with the codes of `load_table`.
+    """
+    from p2p_aios.tables.reader import load_table
+
+    loaded = load_table(file, options)
+    for note in loaded.notes:
+        if _NO_NUMBER not in note:
+            warn(note)
+    return loaded
+
+
+def warn_of_text(features: "FeaturesDocument", loaded: "LoadedTable") -> None:
+    """Tell of columns that look like numbers and are read as text, if the model uses them."""
+    used = {column_key(column.name) for column in (features.label, *features.features)}
+    for name in loaded.table.column_names:
+        for note in loaded.notes if column_key(name) in used else ():
+            if f"column {quoted(name)}: {_NO_NUMBER}" in note:
+                warn(note)
 
 
 @contextmanager
@@ -25,11 +49,7 @@ def open_table(file: Path, options: TableOptions) -> Iterator["LoadedTable"]:
 
     Raises Invalid with the codes of `load_table`.
     """
-    from p2p_aios.tables.reader import load_table
-
-    loaded = load_table(file, options)
-    for note in loaded.notes:
-        warn(note)
+    loaded = read_noted(file, options)
     try:
         yield loaded
     except Invalid as fault:
@@ -46,6 +66,7 @@ def warn_of_unknown(features: "FeaturesDocument", loaded: "LoadedTable") -> None
     """A file that writes `F` for `Female` gives worse results, and no error."""
     from compute.features.transform import count_unknown
 
+    warn_of_text(features, loaded)
     rows = loaded.table.num_rows
     for name, count in count_unknown(features, loaded.table).items():
         if count > UNKNOWN_SHARE_MAX * rows:

@@ -5,9 +5,10 @@ The rules know only sizes and the protection. docs/tasks.md has what they reach.
 
 import math
 from collections.abc import Sequence
+from dataclasses import dataclass
 from typing import Final
 
-from compute.contributor.consent import PASSES_MAX
+from compute.contributor.consent import PASSES_MAX, STEPS_MIN
 from compute.features.document import ClassLabel, FeaturesDocument
 from compute.planning.protection import ProtectionWish
 from compute.planning.wishes import TaskWishes, wrong_wish
@@ -23,6 +24,31 @@ from p2p_aios.units import FIXED_ONE
 
 ROUNDS: Final = 10
 PATIENCE: Final = 3
+FEW_CLASSES: Final = 4
+LAYER_WEIGHTS: Final = 2048
+LAYER_WEIGHTS_MAX: Final = 160_000
+"""Sizes of the first layer, for few and for many classes. The panel scores about a hundred models
+in each round, so a small one makes the rounds fast and cheap."""
+ROWS_PER_WEIGHT_MIN: Final = 2
+"""With strong noise and fewer rows than this, a hidden layer would learn more noise than signal."""
+
+
+@dataclass(frozen=True, slots=True)
+class _Regime:
+    """How to train under a protection. Noise is added once for each step, so more noise asks for
+    fewer and larger steps."""
+
+    batch_min: int
+    batch_max: int
+    """Between these, a batch is a 128th of the rows."""
+    steps: int
+    """In a round, if PASSES_MAX allows them."""
+    adam_rate: float
+
+
+_PLAIN: Final = _Regime(64, 1024, 200, 0.003)
+_CLIPPED: Final = _Regime(1024, 4096, 48, 0.01)
+_NOISY: Final = _Regime(2048, 8192, 1, 0.02)
 
 
 def outputs_of(features: FeaturesDocument) -> tuple[int, Objective]:
@@ -41,23 +67,54 @@ def choose_model(
         if outputs != 2:
             raise wrong_wish("model", "logistic is for two classes; use linear or mlp")
         return ModelSpec(kind, (inputs, 1))
-    hidden = () if kind is ModelKind.LINEAR else wishes.hidden or (200 if outputs > 9 else 32,)
+    hidden = wishes.hidden or (_hidden_width(inputs, outputs),)
+    is_starved = _regime_of(protection) is _NOISY and (
+        max(rows) < ROWS_PER_WEIGHT_MIN * inputs * hidden[0]
+    )
+    if kind is ModelKind.LINEAR or (is_starved and not (wishes.model or wishes.hidden)):
+        return ModelSpec(ModelKind.LINEAR, (inputs, outputs), objective=objective)
     return ModelSpec(kind, (inputs, *hidden, outputs), objective=objective)
 
 
 def choose_plan(
     model: ModelSpec, rows: Sequence[int], protection: ProtectionWish, wishes: TaskWishes
 ) -> TrainingPlan:
-    """rows: of each contributor."""
+    """rows: of each contributor. Without wishes, it keeps to their usual limits."""
+    regime = _regime_of(protection)
+    usual = min(max(regime.batch_min, max(rows) // 128), regime.batch_max)
+    # The smallest contributor takes enough steps in a single pass.
+    batch = wishes.batch or max(1, min(1 << usual.bit_length() - 1, min(rows) // STEPS_MIN))
+    passes = max(round(regime.steps * batch / max(rows)), STEPS_MIN / math.ceil(min(rows) / batch))
     optimizer = Optimizer[(wishes.optimizer or ("sgd" if wishes.momentum else "adam")).upper()]
-    batch = wishes.batch or max(8, min(512 if protection.clip else 64, min(rows) // 4))
-    epochs = wishes.epochs or min(PASSES_MAX, math.ceil(300 * batch / max(rows)))
+    momentum = wishes.momentum or 0
+    rate = regime.adam_rate
+    if optimizer is Optimizer.SGD:
+        rate = _sgd_rate(model, batch, protection) * (1 - momentum)
     return TrainingPlan(
-        epochs,
+        wishes.epochs or min(PASSES_MAX, math.ceil(passes)),
         batch,
-        round((wishes.rate or (0.003 if optimizer is Optimizer.ADAM else 0.1)) * FIXED_ONE),
+        round((wishes.rate or rate) * FIXED_ONE),
         optimizer,
-        round((wishes.momentum or 0) * FIXED_ONE),
+        round(momentum * FIXED_ONE),
         round((wishes.weight_decay or 0) * FIXED_ONE),
         RateSchedule[(wishes.schedule or "linear").upper()],
     )
+
+
+def _regime_of(protection: ProtectionWish) -> _Regime:
+    if protection.epsilon is not None or protection.noise >= 1:
+        return _NOISY
+    return _CLIPPED if protection.noise else _PLAIN
+
+
+def _hidden_width(inputs: int, outputs: int) -> int:
+    if outputs <= FEW_CLASSES:
+        return min(max(16, LAYER_WEIGHTS // inputs // 8 * 8), 64)
+    return min(max(16, LAYER_WEIGHTS_MAX // inputs // 8 * 8), 200, max(64, inputs // 16 * 8))
+
+
+def _sgd_rate(model: ModelSpec, batch: int, protection: ProtectionWish) -> float:
+    """The squared error has no bound on its gradient, and diverges sooner."""
+    if model.objective is Objective.REGRESSION:
+        return 0.01
+    return min(max(0.1, batch / 512), 2) if _regime_of(protection) is _CLIPPED else 0.1

@@ -176,10 +176,7 @@ def _make_model(
         return model, make_base(model), ()
     paths = (wishes.module, wishes.function or "")
     model, recipe = make_module(*paths, features.width, *defaults.outputs_of(features))
-    if protection.clip:
-        from compute.models.recipe import check_protectable
-
-        check_protectable(recipe)
+    protection.check_possible([recipe])
     return model, make_base(model, paths, [recipe]), (recipe,)
 
 

@@ -1,6 +1,6 @@
 """The protection of a task, as people write and read it."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -24,6 +24,13 @@ class ProtectionWish:
     noise: float = _DEFAULT_NOISE
     epsilon: float | None = None
     """Budget of each contributor for the whole task. It takes the place of `noise`."""
+
+    def check_possible(self, recipes: Sequence[bytes]) -> None:
+        """Raises Invalid(`protection_impossible`) if these models cannot clip single rows."""
+        for recipe in recipes if self.clip else ():
+            from compute.models.recipe import check_protectable
+
+            check_protectable(recipe)
 
     def over(self, passes: int) -> Protection:
         """For a task with this number of passes in all rounds. Raises as `parse_protection`."""

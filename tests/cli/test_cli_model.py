@@ -115,7 +115,8 @@ def test_from_tables_to_predictions(run, node, monkeypatch):
 def test_saving_adds_no_line_for_programs(run, node):
     followed = submit(run, node, "--save", "here", "--json")
     assert [json.loads(line).get("round") for line in followed.out.splitlines()] == [None, 0, 1]
-    assert followed.err == "the model is saved in here\n"
+    assert followed.err.startswith("public test rows: ")
+    assert followed.err.endswith("\nthe model is saved in here\n")
     again = run("learn", "submit", "task.toml", "--key", "alice", "--save", "here")
     assert "model_folder_taken" in error_of(again)
     assert len(run("learn", "list", "--json").json) == 1
@@ -195,7 +196,8 @@ def test_categories_in_another_spelling_are_pointed_out(run):
 
 
 @pytest.mark.usefixtures("tables")
-def test_a_regression_is_not_for_a_task_yet(run):
+def test_rows_for_a_regression(run):
     made = run("learn", "features", "mine.csv", "--label", "age", "--force")
-    assert "--goal classification" in made.err
-    assert "features_misfit" in error_of(run("learn", "rows", "mine.csv"))
+    assert "regression" in made.out
+    assert run("learn", "rows", "mine.csv").code == 0
+    assert np.load("rows.npz")["y"].dtype == np.float32

@@ -270,7 +270,8 @@ def test_learning(run: Run, node: Node, blobs: Path) -> None:
             node.call(settle_round, node.backend, id, number)
     rounds = run("learn", "rounds", sent["id"], "--json").json
     assert [each["round"] for each in rounds] == [0, 1]
-    (shown,) = run("learn", "rounds", sent["id"], "--first", "1").out.splitlines()[1:]
+    shown, best = run("learn", "rounds", sent["id"], "--first", "1").out.splitlines()[1:]
+    assert best == "best is round 0"
     assert "90 of 100 correct" in shown
     assert " 5.25 AIOS" in shown
     # What is over is told too.

@@ -1,20 +1,30 @@
 """`aios learn`: submits learning tasks and shows their rounds."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
 from compute.cli.learn.blobs import base, shard
 from compute.cli.learn.features import features, rows
-from compute.cli.learn.following import follow_task
+from compute.cli.learn.following import follow_task, refusal_lines, result_text
+from compute.cli.learn.new import new
 from compute.cli.learn.plot import plot
-from compute.cli.learn.task_features import remember_features
-from compute.cli.learn.taskfile import TaskDraft, example_task, read_task
+from compute.cli.learn.preview import (
+    PUBLIC_ROWS,
+    check_version,
+    require_version_2,
+    tell_terms,
+    tell_trust,
+)
+from compute.cli.learn.taskfile import read_task
+from compute.cli.learn.tasktext import example_task
 from compute.cli.learn.why import why
+from compute.planning.progress import ending_text, metrics_text
 from p2p_aios.cli.blob.files import write_file
-from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_id
-from p2p_aios.cli.shell.display import emit, emit_fields, emit_table, print_table, score_text, warn
+from p2p_aios.cli.keys.keyring import key_address
+from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_id, signing_name
+from p2p_aios.cli.shell.display import emit, emit_fields, print_table, warn
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import PluginGroup
 from p2p_aios.cli.shell.scales import PARAMETER_ONE, format_scaled
@@ -23,16 +33,23 @@ from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.shell.streams import ends_with_reader
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import AiosError, Invalid
-from p2p_aios.ledger.learning.queries import GetRowOffer, Rounds, RoundView, Tasks, get_row_offer
-from p2p_aios.types.learning import SubmitTask
-from p2p_aios.types.model import is_exact
-from p2p_aios.units import Amount, Hash, format_amount
+from p2p_aios.ledger.learning.queries import (
+    GetRowOffer,
+    Rounds,
+    RoundView,
+    Tasks,
+    TaskView,
+    get_row_offer,
+)
+from p2p_aios.types.learning import CancelTask
+from p2p_aios.types.learning_events import TaskFinished
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX, ModelSpec, Objective
+from p2p_aios.types.model_records import ModelRecord
+from p2p_aios.units import Address, Amount, Hash, format_amount
 
 if TYPE_CHECKING:
+    from compute.features.document import FeaturesDocument
     from p2p_aios.sdk.client import Client
-
-ROWS_FEW: Final = 100
-"""With fewer test rows in a round, many honest updates of a usual task seem to do harm."""
 
 app = typer.Typer(
     cls=PluginGroup,
@@ -47,6 +64,7 @@ def group() -> None:
     """Train a model together with others."""
 
 
+app.command()(new)
 app.command()(features)
 app.command()(rows)
 app.command()(base)
@@ -93,40 +111,58 @@ def submit_task(
 ) -> None:
     """Submit a learning task from a file. Its id is the id of the transaction.
 
-    The base model and the test shard are uploaded first. The chain locks the budget and the price
-    of all rounds. The rest of both comes back at the end. `aios learn example` prints an example of
-    the file, which explains all fields.
+    The base model, the test rows and the features are uploaded first, and become public. The chain
+    locks the budget and the price of all rounds. The rest of both comes back at the end.
+    `aios learn new` writes the file for a table, and `aios learn example` explains all fields.
 
     \b
     aios learn example > digits.toml
     aios learn submit digits.toml --key alice --follow
     """
-    draft = read_task(file)
+    draft = read_task(file, lambda text: ask(lambda client: _find_parent(client, text, signing)))
     if save is not None:
         from compute.export.folder import check_place
 
         check_place(save)
+    ask(lambda client: check_version(client, draft.task))
     if not current().is_json:
-        ask(lambda client: _tell_escrow(client, draft.task))
-        _tell_trust(draft.task)
+        ask(lambda client: tell_terms(client, draft.task, _address_of(signing)))
+    elif draft.task.test_shard is not None:
+        warn(PUBLIC_ROWS)
     id = submit(signing, draft.task, draft.uploads)
-    if draft.features is not None:
-        remember_features(id, draft.features)
     if is_followed or save is not None:
         finished = ask(lambda client: follow_task(client, id))
         if finished.score is not None:
             # There is no place beside a pipe, or beside a link such as /dev/stdin.
             beside = file.parent if file.is_file() and not file.is_symlink() else Path()
-            _save(id, draft, save or beside / f"model-{id.hex()[:8]}", save is not None)
+            _save(id, save or beside / f"model-{id.hex()[:8]}", save is not None)
         elif save is not None:
             raise Invalid("model_untrained", "no round of this task is settled, so it has no model")
 
 
-def _save(id: Hash, draft: TaskDraft, folder: Path, is_required: bool) -> None:
+def _address_of(signing: Signing) -> Address:
+    """It needs no passphrase, so the terms are printed before that is asked for."""
+    return key_address(signing_name(signing.key))
+
+
+async def _find_parent(
+    client: "Client", text: str, signing: Signing
+) -> tuple[ModelRecord, "FeaturesDocument | None"]:
+    from compute.cli.model.naming import find_record
+    from compute.features.document import decode_features
+
+    await require_version_2(client, "start_from")
+    record = await find_record(client, text, _address_of(signing))
+    if record.features is None:
+        return record, None
+    return record, decode_features(await client.get_blob(record.features, DOCUMENT_BYTES_MAX))
+
+
+def _save(id: Hash, folder: Path, is_required: bool) -> None:
     """Save the model of a finished task. A failure is an error only if the user asked for it."""
     from compute.cli.model.saving import ModelRequest, save_model
 
-    request = ModelRequest(id, draft.features)
+    request = ModelRequest(id)
     try:
         ask(lambda client: save_model(client, request, folder))
     except AiosError as fault:
@@ -138,53 +174,43 @@ def _save(id: Hash, draft: TaskDraft, folder: Path, is_required: bool) -> None:
         typer.echo(f"the model is saved in {folder}", err=current().is_json)
 
 
-async def _tell_escrow(client: "Client", task: SubmitTask) -> None:
-    """Print how much a task locks, before it is submitted."""
-    from p2p_aios.ledger.learning.pricing import round_price, task_escrow
+@app.command()
+@spread
+def cancel(id: IdArgument, signing: Signing) -> None:
+    """End your task, and get the rest of its coins back. Its best model so far stays.
 
-    params = await client.params()
-    offers = [await client.read(get_row_offer, GetRowOffer(id)) for id in task.examiners]
-    for_rows, price = sum(each.terms.price for each in offers), round_price(params, task)
-    locked = task_escrow(params, task) + task.rounds * for_rows
-    examiners = f", {format_amount(Amount(for_rows))} for examiners" if offers else ""
-    typer.echo(
-        f"this locks {format_amount(Amount(locked))} AIOS: {format_amount(task.budget)} for "
-        f"contributors{examiners} and {format_amount(price)} for validators in each of "
-        f"{task.rounds} rounds; the rest comes back at the end",
-        err=True,
-    )
+    If updates of the current round can be public, that round is still judged and paid.
 
-
-def _tell_trust(task: SubmitTask) -> None:
-    """Print what the scores of a task are worth."""
-    count = len(task.examiners)
-    typer.echo(
-        f"examined by {count}: the test rows of a round are secret until the updates are fixed"
-        if count
-        else "public test rows: everybody can read them, and contributors can train on them",
-        err=True,
-    )
-    if task.test_rows < ROWS_FEW:
-        typer.echo(
-            f"only {task.test_rows} test rows in a round: chance decides which updates are paid",
-            err=True,
-        )
-    if not is_exact(task.model):
-        typer.echo("not replayable: a PyTorch module has no exact scores", err=True)
+    \b
+    aios learn cancel 3f9c... --key alice
+    """
+    ask(lambda client: require_version_2(client, "cancelling"))
+    sent = submit(signing, CancelTask(Hash(id)))
+    if signing.no_wait or current().is_json:
+        return
+    receipt = ask(lambda client: client.transaction(sent)).receipt
+    for event in receipt.events if receipt else ():
+        if isinstance(event, TaskFinished):
+            print(f"the task has ended, and {format_amount(event.refunded)} AIOS are back")
+            return
+    print("the task ends when its current round is paid; then the rest of its coins comes back")
 
 
 @app.command()
 def show(id: IdArgument) -> None:
-    """Show a task, with its latest model and score.
+    """Show a task, with its latest model and score, and its best round.
 
     \b
     aios learn show 3f9c...
     """
     task = ask(lambda client: client.task(Hash(id)))
-    emit(task)
+    is_regression = task.specification.model.objective is Objective.REGRESSION
+    emit(task, apart=("best_metrics", "ending", *(("score",) if is_regression else ())))
     if current().is_json:
         return
-    _tell_trust(task.specification)
+    more = {"best_metrics": metrics_text(task.best_metrics), "ending": ending_text(task)}
+    emit_fields({name: text for name, text in more.items() if text})
+    tell_trust(task.specification)
     if task.score is None:
         typer.echo("no round is settled yet: this is still the base model", err=True)
 
@@ -212,8 +238,25 @@ def list_all(
     """
     last = None if after is None else checked(parse_id)(after)
     tasks = ask(lambda client: client.tasks(last))
-    columns = ("id", "round", "specification.rounds", "phase", "is_finished", "remaining")
-    emit_table(tasks, Tasks, columns)
+    if current().is_json:
+        emit(tasks, Tasks)
+        return
+    columns = ("id", "name", "round", "rounds", "phase", "finished", "remaining", "best")
+    print_table(columns, [_task_row(task) for task in tasks])
+
+
+def _task_row(task: TaskView) -> tuple[str, ...]:
+    finished = "yes" + (f": {task.ending}" if task.ending else "") if task.is_finished else "no"
+    return (
+        task.id.hex(),
+        task.specification.name or "-",
+        str(task.round),
+        str(task.specification.rounds),
+        task.phase.name.lower(),
+        finished,
+        f"{format_amount(task.remaining)} AIOS",
+        metrics_text(task.best_metrics) or "-",
+    )
 
 
 @app.command()
@@ -226,20 +269,26 @@ def rounds(
     \b
     aios learn rounds 3f9c... --json
     """
-    found = ask(lambda client: client.rounds(Hash(id), first))
+    views = ask(lambda client: client.rounds(Hash(id), first))
     if current().is_json:
-        emit(found, Rounds)
+        emit(views, Rounds)
         return
+    task = ask(lambda client: client.task(Hash(id)))
     columns = ("round", "phase", "score", "loss of a row", "paid", "aggregate")
-    print_table(columns, [_row(each) for each in found])
+    print_table(columns, [_round_row(view, task.specification.model) for view in views])
+    for view in views:
+        for line in refusal_lines(view):
+            print(f"round {view.round}: {line}")
+    if task.best_round is not None:
+        print(f"best is round {task.best_round}")
 
 
-def _row(round: RoundView) -> tuple[str, ...]:
+def _round_row(round: RoundView, model: ModelSpec) -> tuple[str, ...]:
     score, paid = round.score, Amount(sum(seat.paid for seat in round.seats))
     return (
         str(round.round),
         round.phase.name.lower(),
-        "-" if score is None else score_text(score),
+        result_text(round, model),
         "-" if score is None else format_scaled(score.loss // max(1, score.rows), PARAMETER_ONE),
         f"{format_amount(paid)} AIOS",
         "-" if round.aggregate is None else format_cid(round.aggregate),

@@ -4,13 +4,13 @@ Numpy and Arrow are imported where they are used, because `aios learn --help` lo
 """
 
 from contextlib import suppress
-from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from compute.cli.table_files import open_table, refuse_overwriting, warn_of_unknown
+from compute.cli.learn.options import CategoryRowsOption, GoalOption, KindsOption, TaskOptions
+from compute.cli.table_files import read_noted, refuse_overwriting, warn_of_text, warn_of_unknown
 from p2p_aios.cli.blob.files import open_output
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, warn
 from p2p_aios.cli.shell.optiongroup import spread
@@ -23,15 +23,12 @@ from p2p_aios.errors import Invalid
 if TYPE_CHECKING:
     from compute.contributor.local_data import LocalData
     from compute.features.document import FeaturesDocument
-    from compute.features.fit import FitChoices, FittedFeatures
+    from compute.features.fit import FittedFeatures
     from p2p_aios.tables.options import TableOptions
 
 HIDDEN_WIDTH: Final = 64
 """Of the model that is proposed."""
-_NO_REGRESSION: Final = (
-    "these features are for a regression, but learning tasks only classify; make them with "
-    "`aios learn features --goal classification`"
-)
+LabelOption = Annotated[str, typer.Option(metavar="COLUMN", help="The column to predict.")]
 TableArgument = Annotated[
     Path, typer.Argument(metavar="TABLE", help="CSV, Parquet, Excel, JSON Lines and more.")
 ]
@@ -40,31 +37,14 @@ TableArgument = Annotated[
 @spread
 def features(
     sample: TableArgument,
-    label: Annotated[str, typer.Option(metavar="COLUMN", help="The column to predict.")],
+    label: LabelOption,
     reading: TableReading,
     out: Annotated[Path, typer.Option("--out", "-o", help="File to write.")] = Path(
         "features.json"
     ),
-    goal: Annotated[
-        str | None,
-        typer.Option(
-            "--goal", metavar="GOAL", help="classification or regression. Default: by the label."
-        ),
-    ] = None,
-    kinds: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--kind",
-            metavar="COLUMN=KIND",
-            help="number, category, date, text or ignore. Repeat it for more columns.",
-        ),
-    ] = None,
-    rows_min: Annotated[
-        int,
-        typer.Option(
-            "--category-rows", min=1, metavar="N", help="List no category with fewer rows."
-        ),
-    ] = 5,
+    goal: GoalOption = None,
+    kinds: KindsOption = None,
+    rows_min: CategoryRowsOption = None,
     may_replace: Annotated[
         bool, typer.Option("--force", help="Replace a file with other features.")
     ] = False,
@@ -79,22 +59,21 @@ def features(
     aios learn features wine.csv --label quality --goal classification --kind batch=ignore
     """
     from compute.features.document import format_features
-    from compute.features.fit import fit_features
+    from compute.features.fit import CATEGORY_ROWS_MIN
+    from compute.planning.plan import fit_sample
 
-    choices = _parse_choices(goal, kinds or [], reading.missing or [], rows_min)
+    options = TaskOptions(goal=goal, kinds=kinds, category_rows=rows_min)
+    wishes = options.wishes(reading.missing or ())
     refuse_overwriting(out, sample)
-    with open_table(sample, reading.options()) as loaded:
-        fitted = fit_features(loaded.table, label, replace(choices, identifiers=loaded.key))
+    loaded = read_noted(sample, reading.options())
+    fitted = fit_sample(loaded, label, wishes)
+    warn_of_text(fitted.document, loaded)
     text = format_features(fitted.document)
-    if not may_replace and _differs(out, text):
-        raise Invalid(
-            "file_exists",
-            f"{out} has other content, and rows that were made with it fit no other features; "
-            "choose another name with --out, or replace it with --force",
-        )
+    if not may_replace:
+        refuse_replacing(out, text)
     with open_output(out) as file:
         file.write(text)
-    _tell_choices(fitted, out, rows_min)
+    _tell_choices(fitted, out, rows_min or CATEGORY_ROWS_MIN)
 
 
 @spread
@@ -124,48 +103,29 @@ def rows(
 
 
 def read_rows(document: "FeaturesDocument", file: Path, options: "TableOptions") -> "LocalData":
-    """The rows of a table that have a class.
-
-    Raises Invalid: `features_misfit` for a regression, and the codes of `load_table` and
-    `transform_labelled`.
-    """
+    """The rows of a table that have a label. Raises as `load_table` and `transform_labelled`."""
     from compute.contributor.local_data import LocalData
-    from compute.features.document import ClassLabel
     from compute.features.transform import transform_labelled
+    from compute.planning.split import locating
 
-    if not isinstance(document.label, ClassLabel):
-        raise Invalid("features_misfit", _NO_REGRESSION)
-    with open_table(file, options) as loaded:
-        labelled = transform_labelled(document, loaded.table)
+    loaded = read_noted(file, options)
+    with locating(loaded) as cells:
+        labelled = transform_labelled(document, cells)
     warn_of_unknown(document, loaded)
     if labelled.unlabelled:
         warn(f"{file}: rows without {document.label.name!r} are left out: {labelled.unlabelled}")
     return LocalData(labelled.x, labelled.y)
 
 
-def _differs(file: Path, content: bytes) -> bool:
-    """Whether the file exists with other content."""
+def refuse_replacing(file: Path, content: bytes) -> None:
+    """Raises Invalid(`file_exists`) if the file exists with other content."""
     with suppress(OSError):  # Writing it tells what is wrong.
-        if file.is_file():
-            return file.stat().st_size != len(content) or file.read_bytes() != content
-    return False
-
-
-def _parse_choices(
-    goal: str | None, kinds: list[str], missing: list[str], rows_min: int
-) -> "FitChoices":
-    from compute.features.fit import FeatureKind, FitChoices, LearningGoal
-
-    if goal is not None and goal.lower() not in list(LearningGoal):
-        raise typer.BadParameter(f"--goal must be {' or '.join(LearningGoal)}")
-    named = {}
-    for text in kinds:
-        name, _, kind = text.rpartition("=")
-        if not name or kind.strip().lower() not in list(FeatureKind):
-            raise typer.BadParameter(f"--kind takes COLUMN=KIND, with {', '.join(FeatureKind)}")
-        named[name] = FeatureKind(kind.strip().lower())
-    chosen = LearningGoal(goal.lower()) if goal else None
-    return FitChoices(chosen, named, missing=missing, category_rows_min=rows_min)
+        if file.is_file() and (file.stat().st_size != len(content) or file.read_bytes() != content):
+            raise Invalid(
+                "file_exists",
+                f"{file} has other content, on which a task or its rows may depend; choose "
+                "another place with --out, or replace it with --force",
+            )
 
 
 def _tell_choices(fitted: "FittedFeatures", out: Path, rows_min: int) -> None:
@@ -187,5 +147,3 @@ def _tell_choices(fitted: "FittedFeatures", out: Path, rows_min: int) -> None:
     emit_fields({**fields, "layers": f"for example [{document.width}, {HIDDEN_WIDTH}, {outputs}]"})
     warn(f"this file is public. It reveals {revealed}.")
     warn(f"categories with fewer than {rows_min} rows are not listed, and count as unknown")
-    if not isinstance(label, ClassLabel):
-        warn(_NO_REGRESSION)

@@ -1,13 +1,18 @@
-"""Reads learning tasks from TOML or JSON files, with amounts in AIOS and decimal rates."""
+"""Reads learning tasks from TOML or JSON files, with amounts in AIOS and decimal rates.
 
-import textwrap
-from dataclasses import dataclass, fields, replace
+Numpy and Arrow are imported where they are used: a task of blobs needs neither.
+"""
+
+from collections.abc import Callable
+from dataclasses import MISSING, dataclass, fields, replace
 from decimal import Decimal
-from enum import IntEnum
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from compute.cli.learn.tasktext import DEFAULTS, example_task
+from compute.cli.table_files import read_noted, warn_of_unknown
 from p2p_aios.cli.blob.files import read_blob_file
+from p2p_aios.cli.shell.display import warn
 from p2p_aios.cli.shell.scales import PARAMETER_ONE, RATE_ONE, to_scaled
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.cid import cid_of, format_cid
@@ -21,88 +26,32 @@ from p2p_aios.documents import (
     read_file,
 )
 from p2p_aios.errors import Invalid
-from p2p_aios.types.aggregation import DEFAULT_AGGREGATION, AggregationRule, Preparation
+from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.types.fitting import check_parameters, check_shard
 from p2p_aios.types.learning import SubmitTask
-from p2p_aios.types.model import ModelSpec
+from p2p_aios.types.model import ModelKind, ModelSpec
+from p2p_aios.types.model_records import ModelRecord
 from p2p_aios.types.request import BLOB_BYTES_MAX
 from p2p_aios.units import parse_amount
 
 if TYPE_CHECKING:
     from compute.features.document import FeaturesDocument
 
+__all__ = ["DEFAULTS", "TaskDraft", "build_task", "example_task", "read_task"]
+
 FILE_BYTES_MAX: Final = 1 << 20
-LINE_CHARACTERS: Final = 96
-DEFAULTS: Final[dict[str, Any]] = {
-    "update_limit": 8,
-    "seats": 16,
-    "updates_min": 1,
-    "commit_blocks": 60,
-    "reveal_blocks": 20,
-    "attest_blocks": 40,
-    "bond": "1",
-    "examiners": [],
-    "momentum": 0,
-    "data": None,
-    "aggregation": schema.to_json(DEFAULT_AGGREGATION),
-}
-_EXAMPLE: Final = """\
-# A learning task for `aios learn submit`. Amounts are in AIOS. There are two blocks per second.
-
-rounds = 20
-budget = "1000"               # payment for all accepted updates; locked until the end
-base_file = "base.bin"        # base model, from `aios learn base`; or a CID: base = "bafk..."
-test_shard_file = "test.bin"  # test shard, from `aios learn shard`; or a CID and the number of
-                              # rows: test_shard = "bafk..." and test_rows = 360
-
-# For tables with named columns, write these two lines instead of base_file and test_shard_file:
-# features = "features.json"  # from `aios learn features`; the base model follows from it
-# test_file = "test.csv"      # test rows as a table; they become public
-
-# Instead of a public test shard: offers of secret test rows, from at least three examiners. Then
-# test_rows is the sum of their rows in a round. `aios learn offer ID` shows an offer.
-examiners = []
-
-# You can leave these out. The values are the defaults.
-seats = {seats}                    # largest number of contributors in a round
-updates_min = {updates_min}               # with fewer accepted updates, a round gives no new model
-update_limit = {update_limit}              # largest change of a parameter in one update
-momentum = {momentum}                  # share of a contributor's last update in its next one
-bond = "{bond}"                    # locked by each contributor, and lost if its update is refused
-commit_blocks = {commit_blocks}            # time limit for training, in blocks
-reveal_blocks = {reveal_blocks}            # time limit for revealing the updates
-attest_blocks = {attest_blocks}            # time limit for the validators
-
-# How updates become one. You can leave this out, too. Rules:
-# {rules}.
-# Preparations change the updates before the rule sees them, in the order that you give:
-# {preparations}.
-[aggregation]
-rule = "{aggregation[rule]}"
-preparations = {aggregation[preparations]}
-hostile = {aggregation[hostile]}                   # number of hostile contributors to withstand
-bucket_size = {aggregation[bucket_size]}               # only for bucketing: updates in a bucket
-clip_norm = {aggregation[clip_norm]}                 # only for clipping: largest norm of an update
-
-[model]
-kind = "mlp"                  # or "linear", with two layers: inputs and outputs;
-                              # or "logistic", for two classes: inputs and 1;
-                              # or "torch", for a PyTorch module: see the guide
-layers = [64, 64, 10]
-activation = "relu"           # or "sigmoid"
-
-[plan]                        # how each contributor trains in a round
-epochs = 4                    # passes over its rows
-batch = 16                    # rows per step
-learning_rate = 0.05
-
-# [data]                      # datasets of others on which the contributors train: `aios data show`
-# datasets = ["3f9c..."]
-# purpose = "research"        # or "health_research", or "commercial"
-# promises = []               # conditions of the owners that you will keep
-"""
-_FILES: Final = {"base_file": "base", "test_shard_file": "test_shard", "test_file": "test_shard"}
-"""Keys that name a file, and the field of the task that gets its CID."""
+_SOURCES: Final = (
+    ("base", "base_file", "start_from"),
+    ("test_shard", "test_shard_file", "test_file"),
+    ("model", "start_from"),
+    ("features", "start_from"),
+    ("parent", "start_from"),
+)
+"""Keys that say the same thing."""
+_RATES: Final = ("learning_rate", "momentum", "weight_decay")
+Record = TypeVar("Record")
+ParentFinder = Callable[[str], tuple[ModelRecord, "FeaturesDocument | None"]]
+"""Looks up the value of `start_from`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -110,16 +59,25 @@ class TaskDraft:
     task: SubmitTask
     uploads: tuple[bytes, ...]
     """Content of the files that the task names. They are uploaded before the task."""
-    features: "FeaturesDocument | None" = None
-    """How tables become the inputs of its model. The chain does not know them."""
 
 
-def read_task(file: Path) -> TaskDraft:
-    """Read a task file.
+@dataclass(frozen=True, slots=True)
+class _Start:
+    """The model of a task, and the blobs that come with it."""
+
+    model: ModelSpec
+    features: "FeaturesDocument | None"
+    base: bytes | None = None
+    """None if the task names it by its CID."""
+    recipes: tuple[bytes, ...] = ()
+
+
+def read_task(file: Path, find_parent: ParentFinder | None = None) -> TaskDraft:
+    """Read a task file. It imports the PyTorch module of a recipe.
 
     Raises Invalid: `task_file_unreadable`, `task_malformed`, `amount_malformed`,
     `number_malformed`, `model_misshapen`, `features_misfit`, and as `read_blob_file`,
-    `read_features` and `read_rows`.
+    `read_features`, `parse_protection`, `load_table`, `make_test_shard` and `make_module`.
     """
     try:
         text = decode_text(read_file(file, FILE_BYTES_MAX))
@@ -134,98 +92,147 @@ def read_task(file: Path) -> TaskDraft:
         raise Invalid("task_malformed", f"{file}: {fault}") from None
     if not isinstance(document, dict):
         raise Invalid("task_malformed", f"{file} contains no task")
-    return build_task(document, file.parent)
+    return build_task(document, file.parent, find_parent)
 
 
-def example_task() -> str:
-    """The text of a task file with all fields, comments and defaults."""
-    return _EXAMPLE.format(
-        **DEFAULTS, rules=_names(AggregationRule), preparations=_names(Preparation)
-    )
-
-
-def build_task(document: dict[str, Any], folder: Path) -> TaskDraft:
+def build_task(
+    document: dict[str, Any], folder: Path, find_parent: ParentFinder | None = None
+) -> TaskDraft:
     """Create a task from the values of a file. Paths are relative to `folder`."""
     values = {**DEFAULTS, **document}
+    for keys in _SOURCES:
+        if len(given := [key for key in keys if key in values]) > 1:
+            raise Invalid("task_malformed", f"use either {' or '.join(given)}")
+    is_new = "start_from" not in values
+    start = _take_model(values, folder) if is_new else _take_parent(values, folder, find_parent)
+    shard = _take_shard(values, folder, start)
+    uploads = list(start.recipes)
+    for key, blob in (("base", start.base), ("test_shard", shard), ("features", _blob_of(start))):
+        if blob is not None:
+            uploads.append(blob)
+            values[key] = format_cid(cid_of(blob))
+    if values["examiners"]:
+        values.setdefault("test_shard", None)
+    protection = values.pop("protection", None)
+    values["model"] = schema.to_json(start.model)
+    _check_keys(values)
+    task = _convert(SubmitTask, _in_units(values))
+    if start.base is not None:
+        check_parameters(start.base, task.model, "the base")
+    if shard is not None and check_shard(shard, task.model) != task.test_rows:
+        raise Invalid("task_malformed", "test_rows is not the number of rows in the test shard")
+    if protection is not None:
+        task = _with_protection(task, protection, start.recipes)
+    return TaskDraft(task, tuple(uploads))
+
+
+def _take_model(values: dict[str, Any], folder: Path) -> _Start:
+    """Read the keys `features`, `model` and `base_file`."""
+    if not isinstance(values.get("model"), dict):
+        raise _incomplete("missing 'model'")
+    table = {"activation": "relu", "module": "", "size": 0, **values["model"]}
     features = None
     if "features" in values:
         from compute.features.document import read_features
+        from compute.planning.defaults import outputs_of
 
-        features = read_features(folder / str(values.pop("features")))
-    uploads = _take_blobs(values, folder, features)
-    is_base_derived = features is not None and "base" not in values
-    if is_base_derived:
-        values["base"] = format_cid(cid_of(b""))  # until the model is known
-    if values["examiners"]:
-        values.setdefault("test_shard", None)
-    names = [field.name for field in fields(SubmitTask)]
-    missing = [name for name in names if name not in values]
-    unknown = [name for name in values if name not in names]
-    if missing or unknown:
-        fault = f"missing {missing[0]!r}" if missing else f"unknown {unknown[0]!r}"
-        raise Invalid("task_malformed", f"{fault}; `aios learn example` shows a complete task")
-    in_units = _in_units(values)
-    try:
-        task = schema.from_json(SubmitTask, in_units)
-    except Invalid as fault:
-        raise Invalid("task_malformed", fault.message) from None
+        features = read_features(folder / str(values["features"]))
+        outputs, objective = outputs_of(features)
+        table.setdefault("objective", objective.name.lower())
+        if table.get("kind") == "recipe":
+            table.setdefault("layers", [features.width, outputs])
+    is_module = table.get("kind") == "recipe" and "recipe" not in table
+    paths = (str(table["module"]), str(table.pop("function", ""))) if is_module else ()
+    start = _Start(_convert(ModelSpec, table), features)
     if features is not None:
         from compute.export.manifest import check_features_fit
 
-        check_features_fit(features, task.model)
-        if is_base_derived:
-            uploads.append(_derive_base(task.model, features))
-            task = replace(task, base=cid_of(uploads[-1]))
-    for blob in uploads:
-        if cid_of(blob) == task.base:
-            check_parameters(blob, task.model, "the base")
-        elif check_shard(blob, task.model) != task.test_rows:
-            raise Invalid("task_malformed", "test_rows is not the number of rows in the test shard")
-    return TaskDraft(task, tuple(uploads), features)
+        check_features_fit(features, start.model)
+    if paths:
+        from compute.planning.plan import make_module
+
+        inputs, *_, outputs = start.model.layers
+        model, recipe = make_module(*paths, inputs, outputs, start.model.objective)
+        start = replace(start, model=model, recipes=(recipe,))
+    if "base_file" in values:
+        return replace(start, base=read_blob_file(folder / str(values.pop("base_file"))))
+    if "base" in values or not (features or is_module):
+        return start
+    if start.model.kind is ModelKind.TORCH:
+        raise Invalid("task_malformed", 'kind = "torch" needs base_file; or write kind = "recipe"')
+    from compute.planning.plan import make_base
+
+    return replace(start, base=make_base(start.model, paths, start.recipes))
 
 
-def _take_blobs(
-    values: dict[str, Any], folder: Path, features: "FeaturesDocument | None"
-) -> list[bytes]:
-    """The content of the files that a task names. In `values`, their CIDs take their place."""
-    blobs = []
-    for key, name in _FILES.items():
-        if key not in values:
-            continue
-        keys = [name, *(other for other in _FILES if _FILES[other] == name)]
-        if sum(other in values for other in keys) > 1:
-            raise Invalid("task_malformed", f"use either {' or '.join(keys)}")
-        path = folder / str(values.pop(key))
-        blobs.append(_shard_of(path, features) if key == "test_file" else read_blob_file(path))
-        values[name] = format_cid(cid_of(blobs[-1]))
-        if name == "test_shard":
-            values.setdefault("test_rows", _count_rows(blobs[-1]))
-    return blobs
+def _take_parent(values: dict[str, Any], folder: Path, find_parent: ParentFinder | None) -> _Start:
+    if find_parent is None:
+        raise Invalid("task_malformed", "start_from needs a node, which knows the model")
+    text = str(values.pop("start_from"))
+    record, features = find_parent(str(folder / text) if (folder / text).is_dir() else text)
+    values.update(base=format_cid(record.best), parent=record.number)
+    return _Start(record.model, features)
 
 
-def _shard_of(table: Path, features: "FeaturesDocument | None") -> bytes:
-    from compute.cli.learn.features import read_rows
-    from compute.exact.shard import make_shard, write_shard
-    from p2p_aios.tables.options import TableOptions
-
-    if features is None:
+def _take_shard(values: dict[str, Any], folder: Path, start: _Start) -> bytes | None:
+    """The test shard, if the task names a file for it."""
+    if "test_shard_file" in values:
+        shard = read_blob_file(folder / str(values.pop("test_shard_file")))
+        values.setdefault("test_rows", _count_rows(shard))
+        return shard
+    if "test_file" not in values:
+        return None
+    if start.features is None:
         raise Invalid("task_malformed", 'test_file needs features = "features.json"')
-    rows = read_rows(features, table, TableOptions())
-    return write_shard(make_shard(rows.x, rows.y))
+    from compute.planning.plan import make_test_shard
+
+    reading = values.pop("test_reading", {})
+    if isinstance(reading, dict):
+        reading = {**schema.to_json(DEFAULT_OPTIONS), **reading}
+    file = folder / str(values.pop("test_file"))
+    loaded = read_noted(file, _convert(TableOptions, reading))
+    shard, rows, notes = make_test_shard(start.features, loaded, start.model)
+    for note in notes:
+        warn(note)
+    warn_of_unknown(start.features, loaded)
+    values.setdefault("test_rows", rows)
+    return shard
 
 
-def _derive_base(model: ModelSpec, features: "FeaturesDocument") -> bytes:
-    from compute.exact.parameters import write_parameters
-    from compute.models.initial import initial_parameters
+def _blob_of(start: _Start) -> bytes | None:
+    """That of its features."""
+    if start.features is None:
+        return None
+    from compute.features.document import encode_features
 
-    if model.module:
-        raise Invalid("task_malformed", "a PyTorch module needs base_file, from `aios learn base`")
-    return write_parameters(initial_parameters(model, features.cid))
+    return encode_features(start.features)
 
 
-def _names(kinds: type[IntEnum]) -> str:
-    names = ", ".join(kind.name.lower() for kind in kinds)
-    return "\n# ".join(textwrap.wrap(names, LINE_CHARACTERS))
+def _with_protection(task: SubmitTask, written: object, recipes: tuple[bytes, ...]) -> SubmitTask:
+    from compute.planning.protection import parse_protection
+
+    wish = parse_protection(written)
+    wish.check_possible(recipes)
+    return replace(task, protection=wish.over(task.rounds * task.plan.epochs))
+
+
+def _check_keys(values: dict[str, Any]) -> None:
+    known = {field.name: field.default is MISSING for field in fields(SubmitTask)}
+    for name in (name for name, is_needed in known.items() if is_needed and name not in values):
+        raise _incomplete(f"missing {name!r}")
+    for name in (name for name in values if name not in known):
+        raise _incomplete(f"unknown {name!r}")
+
+
+def _incomplete(fault: str) -> Invalid:
+    return Invalid("task_malformed", f"{fault}; `aios learn example` shows a complete task")
+
+
+def _convert(kind: type[Record], value: Any) -> Record:
+    try:
+        return schema.from_json(kind, value)
+    except Invalid as fault:
+        raise Invalid("task_malformed", fault.message) from None
 
 
 def _count_rows(shard: bytes) -> int:
@@ -249,11 +256,16 @@ def _in_units(values: dict[str, Any]) -> dict[str, Any]:
         chosen = {**DEFAULTS["aggregation"], **values["aggregation"]}
         chosen["clip_norm"] = to_scaled(chosen["clip_norm"], PARAMETER_ONE, "aggregation.clip_norm")
         units["aggregation"] = chosen
-    if isinstance(values["model"], dict):
-        units["model"] = {"activation": "relu", "module": "", "size": 0, **values["model"]}
     if isinstance(values["data"], dict):
         units["data"] = {"promises": [], **values["data"]}
-    if isinstance(values["plan"], dict) and "learning_rate" in values["plan"]:
-        rate = to_scaled(values["plan"]["learning_rate"], RATE_ONE, "plan.learning_rate")
-        units["plan"] = {**values["plan"], "learning_rate": rate}
+    if isinstance(plan := values["plan"], dict):
+        rates = {
+            key: to_scaled(plan[key], RATE_ONE, f"plan.{key}") for key in _RATES if key in plan
+        }
+        units["plan"] = plan | rates
+    if isinstance(values.get("contributors"), list):
+        units["contributors"] = [
+            {"rows": 0, **(named if isinstance(named, dict) else {"address": named})}
+            for named in values["contributors"]
+        ]
     return units

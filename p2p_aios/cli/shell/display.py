@@ -35,6 +35,9 @@ _FORMS: Final[dict[str, Callable[[Any], str]]] = {
 _SCALED: Final = {
     "learning_rate": RATE_ONE,
     "momentum": RATE_ONE,
+    "weight_decay": RATE_ONE,
+    "clip": RATE_ONE,
+    "noise": RATE_ONE,
     "update_limit": PARAMETER_ONE,
     "clip_norm": PARAMETER_ONE,
 }
