@@ -22,7 +22,6 @@ from compute.cli.learn.tasktext import example_task
 from compute.cli.learn.why import why
 from compute.planning.progress import ending_text, metrics_text
 from p2p_aios.cli.blob.files import write_file
-from p2p_aios.cli.keys.keyring import key_address
 from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_id, signing_name
 from p2p_aios.cli.shell.display import emit, emit_fields, print_table, warn
 from p2p_aios.cli.shell.optiongroup import spread
@@ -142,6 +141,8 @@ def submit_task(
 
 def _address_of(signing: Signing) -> Address:
     """It needs no passphrase, so the terms are printed before that is asked for."""
+    from p2p_aios.cli.keys.keyring import key_address
+
     return key_address(signing_name(signing.key))
 
 

@@ -28,7 +28,7 @@ if TYPE_CHECKING:
 
 HIDDEN_WIDTH: Final = 64
 """Of the model that is proposed."""
-LabelOption = Annotated[str, typer.Option(metavar="COLUMN", help="The column to predict.")]
+LabelColumnOption = Annotated[str, typer.Option(metavar="COLUMN", help="The column to predict.")]
 TableArgument = Annotated[
     Path, typer.Argument(metavar="TABLE", help="CSV, Parquet, Excel, JSON Lines and more.")
 ]
@@ -37,7 +37,7 @@ TableArgument = Annotated[
 @spread
 def features(
     sample: TableArgument,
-    label: LabelOption,
+    label: LabelColumnOption,
     reading: TableReading,
     out: Annotated[Path, typer.Option("--out", "-o", help="File to write.")] = Path(
         "features.json"

@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from compute.cli.learn.features import LabelOption, refuse_replacing
+from compute.cli.learn.features import LabelColumnOption, refuse_replacing
 from compute.cli.learn.options import TaskOptions
 from compute.cli.learn.tasktext import format_task
 from compute.cli.table_files import read_noted, refuse_overwriting, warn_of_text, warn_of_unknown
@@ -31,7 +31,7 @@ def new(
     like: Annotated[
         Path, typer.Option(metavar="TABLE", help="A sample of rows like those of the contributors.")
     ],
-    label: LabelOption,
+    label: LabelColumnOption,
     options: TaskOptions,
     reading: TableReading,
     test: Annotated[
