@@ -86,7 +86,10 @@ def judge(asked: JudgeRound, blobs: BlobsByCid) -> Judgement:
         # The price of a round depends on this number. Nobody has paid for more rows.
         raise Invalid("shard_misshapen", f"the task has paid only for {task.test_rows} test rows")
     updates = _updates(asked, blobs)
-    given = RoundUpdates(task.aggregation, task.model, base, updates, asked.weights, asked.seed)
+    margin = noise_margin(asked.version, asked.weights)
+    given = RoundUpdates(
+        task.aggregation, task.model, base, updates, asked.weights, asked.seed, margin
+    )
     screened = combine_updates(given, shards)
     older = asked.earlier.models if asked.earlier else ()
     models = dict.fromkeys((asked.base, *older, asked.best))
@@ -98,12 +101,12 @@ def judge(asked: JudgeRound, blobs: BlobsByCid) -> Judgement:
         earlier=[read_model(blobs[cid], task.model) for cid in models],
         shards=shards,
         seed=asked.seed,
-        margin=noise_margin(asked.version, asked.weights),
+        margin=margin,
     )
     blob = write_parameters(screened.model)
     score, metrics = _score(asked, screened.model, shards, scale)
     reasons = tuple(
-        reason_of(value, seat) if seat in screened.kept else Reason.LEFT_OUT
+        Reason.LEFT_OUT if seat in screened.blamed else reason_of(value, seat)
         for seat in range(len(updates))
     )
     result = RoundResult(cid_of(blob), score, value.impacts, value.reference, reasons, metrics)

@@ -7,8 +7,8 @@ REASONS: Final = {
     "harmful": "Without the update, the model would be better.",
     "left_out": "The model is better without the update, so the update is not in it.",
     "no_gain": "The update neither helped nor harmed.",
-    "no_change": "Nothing of the update is in the model: it was zero, or the aggregation left it "
-    "out.",
+    "no_change": "Nothing of the update is in the model: it was zero, the aggregation left it "
+    "out, or it did a little harm that may be chance.",
     "repeats_earlier_work": "The update can be made from published updates and models, without any "
     "data.",
     "model_not_better": "The new model is not better than the best earlier one, so nobody earned "

@@ -10,14 +10,18 @@ update can look like an honest one to it. The test rows show the difference:
 Then all of this is repeated once. So the model is never worse on these rows than with the rule
 alone. Updates with more than half of the weight always stay, so test rows cannot replace the rule.
 
+The noise margin (`noise`) decides only whether those that were left out are blamed. It must not
+keep them in the model: attackers would stay within it, and their harm adds up over the rounds.
+
 Source: Xie et al., "Zeno", ICML 2019 (arXiv:1805.10032), which also leaves out updates that raise
 the loss of a few rows. Deviation: Zeno scores each update by itself. But an update from rows of one
 class often raises the loss by itself, and lowers it together with others.
 """
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import chain
+from operator import sub
 
 import numpy as np
 
@@ -26,7 +30,8 @@ from compute.exact.aggregation.blend import Blend
 from compute.exact.aggregation.content import content_ranks
 from compute.exact.quantize import Int32s, Int64s, saturate
 from compute.exact.shard import Shard
-from compute.exact.valuation.values import choose_rows, median, values_of
+from compute.exact.valuation.noise import GROUPS, NoiseMargin
+from compute.exact.valuation.values import choose_rows, grouped_values_of, median, values_of
 from p2p_aios.types.aggregation import Aggregation, updates_needed
 from p2p_aios.types.model import ModelSpec
 from p2p_aios.types.workload import SCREENINGS, is_screened, screening_choices
@@ -45,6 +50,8 @@ class Screened:
     """It has a part for every seat. That of an update that was left out is zero."""
     model: Int32s
     """The model after the round: (d,), 24 fractional bits."""
+    blamed: frozenset[int] = frozenset()
+    """The seats that were left out, unless their harm together is within the noise margin."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +67,8 @@ class RoundUpdates:
     weights: Sequence[int]
     seed: Hash
     """As in `aggregate`."""
+    margin: NoiseMargin | None = None
+    """None: all harm counts."""
 
     def combine(self, seats: KeptSeats) -> Screened:
         """Combine the updates of these seats. Raises as `aggregate`."""
@@ -76,7 +85,7 @@ def combine_updates(given: RoundUpdates, shards: Sequence[Shard]) -> Screened:
     shards: test rows, one shard for each owner. The median of the owners counts. Raises as
     `aggregate`.
     """
-    found = given.combine(tuple(range(len(given.updates))))
+    found = unscreened = given.combine(tuple(range(len(given.updates))))
     if is_screened(given.aggregation, given.spec):
         rows = choose_rows(given.spec, shards, len(given.updates))
         for _ in range(SCREENINGS):
@@ -84,7 +93,24 @@ def combine_updates(given: RoundUpdates, shards: Sequence[Shard]) -> Screened:
             if better is found:
                 break  # the next screening would be the same
             found = better
+        left_out = frozenset(unscreened.kept) - frozenset(found.kept)
+        if left_out and _is_beyond_noise(given, left_out, (unscreened.model, found.model), rows):
+            return replace(found, blamed=left_out)
     return found
+
+
+def _is_beyond_noise(
+    given: RoundUpdates, seats: frozenset[int], models: tuple[Int32s, Int32s], rows: Sequence[Shard]
+) -> bool:
+    """Whether these seats do more harm than their margin. models: with them, and without them."""
+    if given.margin is None:
+        return True
+    excesses = []
+    for before, after in grouped_values_of(given.spec, models, rows, GROUPS):
+        by_group = list(map(sub, after.by_group, before.by_group))
+        margin = given.margin.of_seats(seats, by_group, loss=-after.whole)
+        excesses.append(after.whole - before.whole - margin)
+    return median(excesses) > 0
 
 
 def _leave_out_harm(given: RoundUpdates, found: Screened, rows: Sequence[Shard]) -> Screened:
