@@ -10,6 +10,11 @@ from compute.contributor.training import train_update
 from compute.exact.evaluate import evaluate
 from compute.exact.parameters import Format, ParameterBlob, read_model, write_parameters
 from compute.exact.shard import read_shard
+from compute.features.document import (
+    NumberLabel,
+    encode_features,
+    numbered_features,
+)
 from compute.models.initial import initial_parameters
 from compute.verify.judge import Judgement, inspect, judge
 from p2p_aios.codec import schema
@@ -155,6 +160,31 @@ def test_repeating_the_updates_of_the_last_round_earns_almost_nothing(
     repeated = [*honest, write_parameters(read_model(first[0], SPEC) * np.int32(1))]
     found = judge_blobs(task, tiny_shard, repeated, base, base, (BASE, first)).result
     assert found.impacts[2] < min(found.impacts[:2]) // 4
+
+
+@pytest.mark.parametrize(
+    ("features", "code"),
+    [
+        (numbered_features(4, 2), "features_misfit"),
+        (numbered_features(3, 5), "features_misfit"),
+        (replace(numbered_features(3, 2), label=NumberLabel("y", "0", "1")), "features_misfit"),
+        (None, "features_malformed"),
+    ],
+)
+def test_features_that_do_not_fit_make_a_task_unfit(task, tiny_shard, features, code) -> None:
+    def judge_with(document: bytes) -> Judgement:
+        named, base = replace(task, features=cid_of(document)), cid_of(BASE)
+        updates, shards = (cid_of(update(1)),), (cid_of(tiny_shard),)
+        asked = JudgeRound(named, base, updates, (1,), shards, SEED, base, None, version=2)
+        return judge(
+            asked, {cid_of(blob): blob for blob in (BASE, tiny_shard, update(1), document)}
+        )
+
+    assert judge_with(encode_features(numbered_features(3, 2))).result.metrics
+    with pytest.raises(Invalid) as caught:
+        judge_with(b"junk" if features is None else encode_features(features))
+    assert caught.value.code == code
+    assert caught.value.has(Trait.UNFIT)
 
 
 def test_a_task_that_does_not_fit_is_unfit(task: SubmitTask, tiny_shard: bytes) -> None:

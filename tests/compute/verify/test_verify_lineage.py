@@ -7,6 +7,7 @@ from rich.console import Console
 
 from compute.verify.lineage import draw_trace, trace_model
 from p2p_aios.ledger.datasets.queries import get_lineage
+from p2p_aios.ledger.learning.models import get_model
 from p2p_aios.sdk import Client
 from p2p_aios.types.datasets import (
     DatasetId,
@@ -17,9 +18,10 @@ from p2p_aios.types.datasets import (
     Use,
     UseTerms,
 )
+from p2p_aios.types.learning import CancelTask
 from p2p_aios.units import ZERO_HASH, Hash
 from testnet.solo.chain import Solo
-from tests.compute.lesson import CAST, Lesson, honest, open_lesson, teach
+from tests.compute.lesson import CAST, SPEC, Lesson, honest, open_lesson, teach
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE
 
@@ -36,6 +38,14 @@ class LyingClient(Client):
         if query is not get_lineage:
             return found
         return tuple(replace(record, content=Hash(b"\x01" * 32)) for record in found)
+
+
+class RecordForger(Client):
+    """Its node shows a model record with other weights, and without metrics."""
+
+    async def read(self, query: Any, asked: Any, height: Any = None) -> Any:
+        found = await super().read(query, asked, height)
+        return replace(found, best=SPEC.base, metrics=()) if query is get_model else found
 
 
 async def register(solo: Solo, client: Client, name: str, *sources: DatasetId) -> DatasetId:
@@ -66,3 +76,19 @@ async def test_a_model_leads_back_to_its_data(backend: Solo) -> None:
         async with LyingClient(served.url) as liar:
             found = (await trace_model(liar, task)).differences
         assert [each.split()[0] for each in found] == ["the", "part:", "table:"]
+
+
+async def test_the_record_of_a_model_is_compared_with_its_rounds(backend: Solo) -> None:
+    async with serving(backend=backend) as served, Client(served.url) as client:
+        task = await open_lesson(backend)
+        await teach(backend, task, Lesson(), (honest,) * len(CAST))
+        await backend.act((ALICE, CancelTask(task)))
+        await backend.finalize()
+        assert (await client.task(task)).record is not None
+        assert (await trace_model(client, task)).differences == ()
+        async with RecordForger(served.url) as forger:
+            differences = (await trace_model(forger, task)).differences
+        assert [text.split(": ")[:2] for text in differences] == [
+            ["model record", "best weights"],
+            ["model record", "metrics"],
+        ]
