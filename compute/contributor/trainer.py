@@ -9,7 +9,7 @@ from compute.contributor.consent import Consent
 from compute.contributor.exposure import check_base
 from compute.contributor.local_data import LocalData
 from compute.contributor.overtime import check_overtime
-from compute.contributor.training import check_data, train_update
+from compute.contributor.training import check_data, check_step, train_update
 from compute.exact.quantize import Int32s
 from compute.models.family import family_of
 from compute.models.permission import allowing
@@ -87,14 +87,18 @@ class Trainer:
         demands: None for a job, and for a task of version 1.
 
         Raises Invalid: `too_few_rows`, `too_few_steps`, `too_many_passes`, `base_singles_out_rows`,
-        `privacy_budget_spent`, `module_not_allowed`, and as `rows_for` and `train_update` do.
+        `privacy_budget_spent`, `module_not_allowed`, `protection_impossible`, and as `rows_for` and
+        `train_update` do.
         """
         consent, asked = self._consent, demands or _NO_DEMANDS
         with allowing(consent.modules, asked.documents, consent.device):
             # Public causes come first. Otherwise they would show that the rows have passed a check.
             check_model(spec)
-            family_of(spec).check_allowed()
+            family = family_of(spec)
+            family.check_allowed()
             blur = consent.blur_for(asked.protection)
+            if blur is not None:
+                family.check_protectable()
             noise = 0.0 if blur is None else blur.noise
             consent.check_passes(plan, is_protected=blur is not None)
             self._budget.check(plan.epochs, noise)
@@ -102,6 +106,7 @@ class Trainer:
             check_data(spec, data)
             consent.check_rows(len(data.y))
             consent.check_steps(plan, len(data.y), is_protected=blur is not None)
+            check_step(spec, min(plan.batch, len(data.y)))
             if blur is not None:
                 check_base(spec, base, data)
             # The work may have waited for its turn. Then it must not use up the budget in vain.

@@ -30,8 +30,8 @@ STEP_CELLS_MAX: Final = 1 << 26
 """Largest number of activations of one layer in one step: 256 MiB. A task chooses the model and the
 batch size, and must not use up the memory of a contributor."""
 STEP_WORK_MAX: Final = 1 << 35
-"""Largest number of rows times parameters in one step. A step then takes only seconds. This is
-necessary because a training can be stopped only between steps."""
+"""Largest number of rows times the work of a row in one step. A step then takes only seconds. This
+is necessary because a training can be stopped only between steps."""
 
 STACK_CELLS_MAX: Final = 1 << 18
 """Largest number of parameters of the models that learn together, except for a single one. They
@@ -124,7 +124,7 @@ def _train(
     check_model(spec)
     for own in data:
         check_data(spec, own)
-    _check_step(spec, len(data) * min(plan.batch, len(data[0].y)))
+    check_step(spec, len(data) * min(plan.batch, len(data[0].y)))
     models = family_of(spec).train(plan, base, data, seeds, blur)
     try:
         return quantize(models)
@@ -150,9 +150,12 @@ def check_data(spec: ModelSpec, data: LocalData) -> None:
         )
 
 
-def _check_step(spec: ModelSpec, rows: int) -> None:
+def check_step(spec: ModelSpec, rows: int) -> None:
+    """Raises Invalid(`training_too_large`) if one step cannot take so many rows."""
+    # A convolution uses a parameter many times, and frozen weights are no parameters.
+    row_work = max(count_parameters(spec), spec.recipe.row_work if spec.recipe else 0)
     is_wide = rows * max(spec.layers) > STEP_CELLS_MAX
-    if is_wide or rows * count_parameters(spec) > STEP_WORK_MAX:
+    if is_wide or rows * row_work > STEP_WORK_MAX:
         raise Invalid(
             "training_too_large",
             f"a step with {rows} rows is too large for this model; use a smaller batch",

@@ -19,13 +19,13 @@ from compute.exact.parameters import write_parameters
 from compute.exact.quantize import ONE, Float64s, Int32s, quantize
 from compute.export.manifest import NamedShape, damaged
 from compute.models.pytorch.state import ModuleRecipe, decode_state, encode_state
+from compute.models.recipe import NAMED_VALUES_MAX
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
 from p2p_aios.errors import Invalid
-from p2p_aios.types.model import PARAMETERS_MAX
 from p2p_aios.units import Cid
 
-FILE_BYTES_MAX: Final = 8 * PARAMETERS_MAX + (8 << 20)
+FILE_BYTES_MAX: Final = 8 * NAMED_VALUES_MAX + (8 << 20)
 _FLOATS: Final = {"F64": "<f8", "F32": "<f4", "F16": "<f2", "BF16": "<u2"}
 
 

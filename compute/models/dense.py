@@ -56,6 +56,9 @@ class DenseFamily:
     def check_allowed(self) -> None:
         """It runs no code of others."""
 
+    def check_protectable(self) -> None:
+        """It always is."""
+
     def row_work(self) -> int:
         return evaluation_work(self.spec, rows=1)
 

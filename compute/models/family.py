@@ -34,6 +34,9 @@ class ModelFamily(Protocol):
     def check_allowed(self) -> None:
         """Refuse a model whose code may not run here, without running any."""
 
+    def check_protectable(self) -> None:
+        """Refuse what would make `train` with a blur fail here, whatever the rows are."""
+
     def row_work(self) -> int:
         """Multiplications for scoring one row. The price of a round rests on it."""
 

@@ -1,4 +1,4 @@
-"""PyTorch modules as models. This is the only file that uses torch, which is an optional extra.
+"""PyTorch modules without a recipe: the kind TORCH. `compute.models.pytorch` has those with one.
 
 A task names a module by its import path, such as `nets.small:Net`. Importing runs code, so nothing
 is imported unless the owner of the machine allows this path (`allowing`). The module is created
@@ -54,6 +54,9 @@ class ModuleFamily:
 
     def check_allowed(self) -> None:
         check_allowed(self.spec.module)
+
+    def check_protectable(self) -> None:
+        _parameters_of(self.spec, np.zeros(self.spec.size))
 
     def row_work(self) -> int:
         return evaluation_work(self.spec, rows=1)

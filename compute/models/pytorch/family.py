@@ -1,7 +1,7 @@
 """The family of a `ModuleRecipe`. It imports torch only when the module has to run."""
 
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import Any, Final
 
@@ -14,7 +14,7 @@ from compute.exact.quantize import ONE, Float32s, Float64s, Int32s, dequantize, 
 from compute.exact.shard import Shard
 from compute.models import permission
 from compute.models.layout import GraphNodes, NamedShape
-from compute.models.pytorch.running import import_extra, running, seeded
+from compute.models.pytorch.running import import_extra, open_device, running, seeded
 from compute.models.pytorch.state import ModuleRecipe
 from p2p_aios.errors import Invalid
 from p2p_aios.types.learning import Score
@@ -39,6 +39,19 @@ class RecipeModuleFamily:
     def check_allowed(self) -> None:
         """Only training needs the recipe's function."""
         permission.check_allowed(self.recipe.module)
+
+    def check_protectable(self) -> None:
+        """Raises Invalid: `protection_impossible`, `device_missing`, and as `open_module`."""
+        recipe = self.recipe
+        recipe.check_protectable()
+        self._check_runnable()
+        import_extra("opacus")
+        from compute.models.pytorch.instance import open_module
+        from compute.models.pytorch.probing import mixes_rows
+
+        open_device(permission.device())
+        # Anybody can write a recipe, so its word is not enough.
+        replace(recipe, mixes_rows=mixes_rows(open_module(recipe), recipe)).check_protectable()
 
     def row_work(self) -> int:
         return self.recipe.row_work
@@ -67,7 +80,7 @@ class RecipeModuleFamily:
         blur: Blur | None,
     ) -> Float32s:
         if blur is not None:
-            self.recipe.check_protectable()
+            self.check_protectable()
         self._check_runnable()
         from compute.models.pytorch.loop import train_module
 

@@ -19,15 +19,8 @@ from compute.models.pytorch.instance import (
     open_module,
     read_parameters,
 )
-from compute.models.pytorch.probing import mixes_rows
-from compute.models.pytorch.running import (
-    import_allowed,
-    import_extra,
-    open_device,
-    running,
-    seeded,
-)
-from compute.models.pytorch.state import ModuleRecipe, hash_frozen, unprotectable
+from compute.models.pytorch.running import import_allowed, open_device, running, seeded
+from compute.models.pytorch.state import ModuleRecipe, hash_frozen
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import Objective, Optimizer, TrainingPlan
 from p2p_aios.units import FIXED_ONE
@@ -54,14 +47,11 @@ def train_module(
 ) -> Float64s:
     """The flat parameters after the training. seed: for the order of the rows, and for dropout.
 
-    Raises Invalid: `device_missing`, `protection_impossible`, `frozen_weights_differ`, and as
+    blur: only after the family's `check_protectable`. Raises Invalid: `device_missing`, and as
     `open_module`; Unavailable(`training_too_slow`).
     """
     function = import_allowed(recipe.function) if recipe.function else None
     device, module = open_device(permission.device()), open_module(recipe)
-    # Anybody can write a recipe, so its word is not enough.
-    if blur is not None and mixes_rows(recipe):
-        raise unprotectable(f"{recipe.module} keeps statistics of its rows, as BatchNorm does")
     with seeded(seed), running(recipe.function or recipe.module), torch.enable_grad():
         load_parameters(recipe, module, base)
         module.to(device).train()
@@ -96,7 +86,6 @@ def _run_epochs(
 
     step: Callable[[Any, Any], None] = plain_step
     if blur is not None:
-        import_extra("opacus")
         from compute.models.pytorch.dp_sgd import protected_step
 
         step = protected_step(module, loss_of, plan.optimizer, blur)

@@ -56,9 +56,8 @@ def check_work(recipe: ModuleRecipe, module: Any) -> None:
         )
 
 
-def mixes_rows(recipe: ModuleRecipe) -> bool:
-    """What `describe_module` finds on this machine. Raises Invalid: as `build_module`."""
-    module = build_module(recipe.module, recipe.inputs, recipe.outputs)
+def mixes_rows(module: Any, recipe: ModuleRecipe) -> bool:
+    """What `describe_module` finds here. It changes the module. Raises Invalid(`module_broken`)."""
     with seeded(), running(recipe.module):
         return bool(_changing_buffers(module, recipe.inputs)) or _has_batch_statistics(module)
 

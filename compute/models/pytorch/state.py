@@ -76,12 +76,12 @@ class ModuleRecipe:
     def check_protectable(self) -> None:
         """Raises Invalid(`protection_impossible`) if the influence of a row cannot be clipped."""
         if self.function:
-            raise unprotectable(f"the function {self.function} trains in its own way")
+            raise _unprotectable(f"the function {self.function} trains in its own way")
         if self.mixes_rows:
-            raise unprotectable(f"{self.module} keeps statistics of its rows, as BatchNorm does")
+            raise _unprotectable(f"{self.module} keeps statistics of its rows, as BatchNorm does")
 
 
-def unprotectable(cause: str) -> Invalid:
+def _unprotectable(cause: str) -> Invalid:
     return Invalid(
         "protection_impossible",
         f"{cause}, so single rows cannot be clipped; the task needs the protection none",

@@ -8,7 +8,10 @@ import numpy as np
 import pytest
 
 from compute.contributor.blur import Blur
+from compute.contributor.budget import PrivacyBudget
+from compute.contributor.consent import Consent
 from compute.contributor.local_data import LocalData
+from compute.contributor.trainer import TaskDemands, Trainer
 from compute.contributor.training import train_model, train_update
 from compute.data.digits import load_digits_split
 from compute.exact.evaluate import evaluate
@@ -224,6 +227,26 @@ def test_a_row_that_overflows_has_no_more_influence_than_others():
         base = quantize(np.abs(base / ONE))
         update = train_update(spec, ONE_STEP, base, LocalData(x, FEW.y), b"", Blur(1, 0))
     assert 0 < np.linalg.norm(update / ONE) <= 1
+
+
+@pytest.mark.parametrize(
+    ("name", "changes", "device", "code"),
+    [
+        ("cnn", {}, "cpu", "protection_impossible"),
+        ("forgetful_norm", {"mixes_rows": False}, "cpu", "protection_impossible"),
+        ("digits", {"function": "train_smoothly"}, "cpu", "protection_impossible"),
+        ("digits", {"row_work": 2**31}, "cpu", "training_too_large"),
+        ("digits", {}, "cuda:99", "device_missing"),
+        ("Tied", {"frozen": bytes(32)}, "cpu", "frozen_weights_differ"),
+    ],
+)
+def test_a_training_that_cannot_begin_spends_no_privacy(name, changes, device, code, tmp_path):
+    with opened(name, **changes) as (spec, recipe, base):
+        demands = TaskDemands(documents=(encode_recipe(recipe),))
+    budget = PrivacyBudget(tmp_path / "privacy.json", None)
+    trainer = Trainer(ROWS, Consent(modules=frozenset({recipe.module}), device=device), budget)
+    assert code_of(trainer.train, spec, PLAN, base, demands) == code
+    assert budget.epsilon == 0
 
 
 def test_batch_norm_is_not_protected_whatever_the_recipe_says():
