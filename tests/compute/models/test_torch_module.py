@@ -2,6 +2,7 @@
 
 import math
 import sys
+from dataclasses import replace
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Final
@@ -115,7 +116,7 @@ def test_a_contributor_trains_and_a_panel_member_judges(
     assert result.score.correct / result.score.rows > 0.85
     assert result.impacts[0] > 0
     with pytest.raises(Invalid) as caught:
-        judge_round(JudgeRound(*(getattr(asked, name) for name in asked.__slots__[:-1])), inputs)
+        judge_round(replace(asked, modules=()), inputs)
     assert caught.value.has(Trait.UNFIT)
 
 
