@@ -14,7 +14,7 @@ Ray 2.60 has no option to leave them out:
   again.
 
 Without the first two, a head starts in 4 s instead of 12 s, uses 190 MB less memory, and opens
-fewer ports.
+fewer ports. Ray's other commands are not imported either: they would load Ray Serve and pandas.
 
 This module replaces functions inside Ray. If a new version of Ray does not have them any more,
 `tests/compute/cluster/test_ray_start.py` fails.
@@ -26,7 +26,6 @@ from typing import Any, Final
 import ray._private.node as node
 import ray._private.services as services
 import ray._raylet
-from ray.scripts import scripts
 
 NO_PORT: Final = -1
 """Ray's sign that a server does not run."""
@@ -36,12 +35,21 @@ IDLE: Final = '/bin/sh -c "read nothing"'
 """A command that does nothing until the raylet ends. Ray ends a raylet without its agents."""
 AGENTS: Final = ("--dashboard_agent_command", "--runtime_env_agent_command")
 """Options with which a raylet learns how to start its agents."""
+OTHER_COMMANDS: Final = (
+    "ray.util.state.state_cli",
+    "ray.dashboard.modules.job.cli",
+    "ray.serve.scripts",
+)
+"""Ray's command line goes on without these modules if it cannot import them."""
 _RAYLET: Any = ray._raylet
 """Without types."""
 
 
 def leave_out() -> None:
     """Make `ray start` in this process start without these servers."""
+    sys.modules.update(dict.fromkeys(OTHER_COMMANDS))  # type: ignore[arg-type]  # None: absent
+    from ray.scripts import scripts
+
     node.Node.start_raylet = _start_at_once
     services.start_ray_process = _start_without_agents
     node.Node.start_api_server = _start_no_dashboard
@@ -78,5 +86,7 @@ def _miss_ray_client() -> ImportError:
 
 if __name__ == "__main__":
     leave_out()
+    from ray.scripts.scripts import main
+
     sys.argv = ["ray", "start", *sys.argv[1:]]
-    sys.exit(scripts.main())
+    sys.exit(main())

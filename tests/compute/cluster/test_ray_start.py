@@ -22,6 +22,13 @@ def test_what_is_replaced_is_what_the_head_calls() -> None:
     assert "get_ray_client_dependency_error() is None" in start
 
 
+def test_the_commands_that_are_left_out_are_optional_ones() -> None:
+    from compute.cluster.ray_start import OTHER_COMMANDS
+
+    source = inspect.getsource(scripts)
+    assert all(f"\ntry:\n    from {module} import" in source for module in OTHER_COMMANDS)
+
+
 def test_a_raylet_starts_idle_commands_in_place_of_its_agents(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
