@@ -21,6 +21,7 @@ from p2p_aios.types.proof import FinalityProof, StateProof
 from p2p_aios.units import Amount, Height
 from tests.codec.test_versions import KNOWN, OTHER, Box, Colour, Grown, Postcard, Stamp
 from tests.explorer.proving import CHROMIUM, PROVEN, proving, verdicts
+from tests.explorer.test_model_pages import MODEL_READS
 from tests.node.chain_backend import ChainBackend
 from tests.node.founders import ALICE, BOB, POOR, Founders
 from tests.node.full_chain import FILE, FullChain
@@ -103,7 +104,8 @@ async def test_every_read_of_the_ledger_is_proven(chain: Chain, tmp_path: Path) 
     await FOUNDERS.extend(chain, transfer)
     reads = reads_of(full, transfer.id.hex())
     absent = ("learn.offer", {"id": "00" * 32})
-    assert {method for method, _ in (*reads, absent)} >= PROVEN
+    # This chain follows version 1 of `learning`, which has no models.
+    assert {method for method, _ in (*reads, absent, *MODEL_READS)} >= PROVEN
     trusted = schema.to_json(trust_genesis(FOUNDERS.genesis))
     async with proving(tmp_path / "browser", ChainBackend(chain)) as browser:
         found = await browser.run(

@@ -53,8 +53,6 @@ export const percent = (part, of, digits = 1) => (
   of === 0 ? "–" : `${((100 * part) / of).toFixed(digits)} %`
 );
 
-export const accuracy = (score) => (score === null ? "–" : percent(score.correct, score.rows));
-
 /** Mean loss of a row. */
 export const loss = (score) => score.loss / FIXED_ONE / Math.max(1, score.rows);
 

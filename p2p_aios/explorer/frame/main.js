@@ -17,6 +17,7 @@ import { EpochPage } from "../pages/epoch.js";
 import { FilePage } from "../pages/file.js";
 import { JobPage } from "../pages/job.js";
 import { LearningPage } from "../pages/learning.js";
+import { ModelPage, ModelsPage } from "../pages/models.js";
 import { NodePage } from "../pages/node.js";
 import { OverviewPage } from "../pages/overview.js";
 import { ProviderPage } from "../pages/provider.js";
@@ -42,6 +43,8 @@ const PAGES = {
   learning: [LearningPage, "learning"],
   task: [TaskPage, "learning"],
   round: [RoundPage, "learning"],
+  models: [ModelsPage, "models"],
+  model: [ModelPage, "models"],
   work: [WorkPage, "work"],
   job: [JobPage, "work"],
   data: [DataPage, "data"],
@@ -60,7 +63,7 @@ const PAGES = {
   search: [SearchPage, ""],
 };
 const NAVIGATION = [
-  ["overview", "Overview"], ["blocks", "Blocks"], ["learning", "Learning"],
+  ["overview", "Overview"], ["blocks", "Blocks"], ["learning", "Learning"], ["models", "Models"],
   ["work", "Jobs and workers"], ["data", "Data"], ["storage", "Storage"],
   ["validators", "Validators"], ["epoch", "Epochs"],
   ["supply", "Supply"], ["rules", "Rules"], ["node", "This node"], ["reads", "All reads"],
@@ -149,7 +152,7 @@ function Top() {
     <section class="top" aria-label="Search and connection">
       <form role="search" onSubmit=${search}>
         <input name="text" type="search" autocomplete="off" spellcheck=${false} maxlength="200"
-          aria-label="Search" placeholder="Height, hash, address or id" />
+          aria-label="Search" placeholder="Height, hash, address, id or model" />
       </form>
       <${Live} />
       <${Theme} />

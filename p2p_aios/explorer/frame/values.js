@@ -66,6 +66,7 @@ function readNumber(value, name) {
 }
 
 function readText(value, name) {
+  if (name === "name" || name === "detail") return value || "–";
   if (ADDRESS.test(value)) return html`<${Id} page="account" id=${value} />`;
   if (UNITS.test(value) && !TEXTS.has(name)) return html`<${Amount} units=${value} />`;
   if (!OPAQUE.test(value)) return value === "" ? "–" : WORDS.has(name) ? words(value) : value;

@@ -1,17 +1,23 @@
 // Learning tasks: models that the network trains.
 
 import { Spark } from "../frame/charts.js";
-import { accuracy, plural, words } from "../frame/format.js";
+import { plural, words } from "../frame/format.js";
 import { Amount, Answer, Card, Command, Id, Page, State, Table } from "../frame/parts.js";
 import { onRound, useRead } from "../frame/reading.js";
 import { to } from "../frame/router.js";
 import { html } from "../frame/view.js";
+import { figureOf, headlineOf, isRegression, metricOf, resultOf } from "./metrics.js";
 
 /** Phases of a round, in order. */
 const PHASES = ["commit", "reveal", "inspect", "seal", "attest", "settled"];
 const SPARK_ROUNDS = 100;
 
-export const nameOf = ({ model }) => `${model.kind.toUpperCase()} ${model.layers?.join("–") ?? ""}`;
+export const shapeOf = (model) => `${model.kind.toUpperCase()} ${model.layers?.join("–") ?? ""}`;
+
+export const nameOf = ({ name, model }) => name || shapeOf(model);
+
+/** The best metrics of a task. One of version 1 has only its latest score. */
+export const scoredOf = ({ score, best_metrics: metrics }) => ({ score, metrics });
 
 /** Rounds have the numbers of the chain and the commands, from 0. This counts them. */
 export const roundsDone = ({ round, phase }) => round + (phase === "settled" || phase === "voided" ? 1 : 0);
@@ -20,7 +26,7 @@ export const taskColumns = [
   ["Task", ({ id }) => html`<${Id} page="task" id=${id} />`],
   ["Model", ({ specification }) => nameOf(specification)],
   ["Rounds done", (task) => `${roundsDone(task)} of ${task.specification.rounds}`, "number"],
-  ["Accuracy", ({ score }) => accuracy(score), "number"],
+  ["Result", (task) => resultOf(task.specification.model, scoredOf(task)), "number"],
   ["Budget left", ({ remaining }) => html`<${Amount} units=${remaining} decimals=${2} />`, "number"],
   ["State", (task) => html`<${State} name=${task.is_finished ? "finished" : task.phase} />`],
 ];
@@ -52,17 +58,17 @@ const Running = ({ tasks }) => (
 
 /** A running task at a glance. */
 export function TaskCard({ task }) {
-  const { rounds: all } = task.specification;
+  const { rounds: all, model } = task.specification;
   const first = Math.max(0, task.round - SPARK_ROUNDS + 1);
   const rounds = useRead("learn.rounds", { task: task.id, first }, onRound).value ?? [];
-  const scores = rounds.filter((each) => each.score?.rows).map(({ score }) => score.correct / score.rows);
+  const scores = rounds.filter((each) => each.score?.rows).map((each) => Math.max(0, metricOf(each, isRegression(model) ? "r2" : "accuracy")));
   const seats = rounds.at(-1)?.seats ?? [];
   const committed = seats.filter((each) => each.has_committed).length;
   return html`
     <a class="task" href=${to("task", task.id)}>
       <span class="task-name">${nameOf(task.specification)}</span>
-      <span class="task-score">${accuracy(task.score)}<small>accuracy</small></span>
-      <${Spark} values=${scores} room=${Math.min(all, SPARK_ROUNDS)} label="Accuracy by round" />
+      <span class="task-score">${figureOf(scoredOf(task), headlineOf(model))}<small>${isRegression(model) ? "RMSE" : "accuracy"}</small></span>
+      <${Spark} values=${scores} room=${Math.min(all, SPARK_ROUNDS)} label=${`${isRegression(model) ? "R²" : "Accuracy"} by round`} />
       <${Phases} phase=${task.phase} />
       <span class="note">${roundsDone(task)} of ${plural(all, "round")} done, ${committed} of ${plural(seats.length, "worker")} committed</span>
     </a>

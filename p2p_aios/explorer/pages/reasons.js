@@ -15,6 +15,7 @@ const REASONS = {
   model_not_better: ["New model is not better", ""],
   repays_earlier_harm: ["Made up for earlier harm", ""],
   update_uncommitted: ["Sent nothing", ""],
+  seat_declined: ["Declined", ""],
   update_unrevealed: ["Never revealed", "bad"],
   blocks_full: ["Blocks were full", ""],
   update_unavailable: ["Could not be fetched", "bad"],
@@ -28,6 +29,7 @@ const REASONS = {
   no_test_rows: ["No usable test data", ""],
   no_quorum: ["Validators did not agree", ""],
   task_unfit: ["Task cannot be used", ""],
+  task_cancelled: ["Task was cancelled", ""],
   task_displaced: ["Task was displaced", ""],
 };
 
@@ -39,7 +41,11 @@ const progressOf = ({ update, has_committed: hasCommitted }) => (
   update !== null ? "Revealed" : hasCommitted ? "Committed" : "Training"
 );
 
+/** The cause that a worker gave. Nobody has checked its words. */
+export const Refusal = ({ refusal: { code, detail } }) => html`<span class="breaks"><code>${code}</code> <bdi>${detail}</bdi></span>`;
+
 export function Reason({ seat }) {
+  if (seat.refusal) return html`<span><${State} name="Declined" /> <${Refusal} refusal=${seat.refusal} /></span>`;
   const [text, kind] = seat.reason === null ? [progressOf(seat), ""] : reasonOf(seat);
   return html`<${State} name=${text} kind=${kind} />`;
 }

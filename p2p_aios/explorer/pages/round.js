@@ -1,12 +1,13 @@
 // One round of a learning task: what each worker's update was worth, and why some were refused.
 
 import { Deviation } from "../frame/charts.js";
-import { accuracy, count, loss, words } from "../frame/format.js";
+import { count, loss, words } from "../frame/format.js";
 import { Amount, Answer, Card, Command, Figure, Figures, Height, Id, Page, State, Table } from "../frame/parts.js";
 import { onRound, useRead } from "../frame/reading.js";
 import { to } from "../frame/router.js";
 import { html } from "../frame/view.js";
 import { Phases } from "./learning.js";
+import { Metrics } from "./metrics.js";
 import { Reason } from "./reasons.js";
 
 export function RoundPage({ path: [task = "", number = "0"] }) {
@@ -19,7 +20,7 @@ const Round = ({ round }) => html`
     <${Figures}>
       <${Figure} name="State" value=${html`<${State} name=${round.phase} />`}
         note=${round.code ? html`<code>${round.code}</code>` : html`<${Phases} phase=${round.phase} />`} />
-      <${Figure} name="Accuracy" value=${accuracy(round.score)} note=${round.score && `Loss ${loss(round.score).toFixed(3)}`} />
+      ${round.score && html`<${Metrics} scored=${round} note=${`Loss ${loss(round.score).toFixed(3)}`} />`}
       <${Figure} name="Paid" value=${html`<${Amount} units=${total(round)} decimals=${4} />`} note="For the value of the updates" />
       <${Figure} name="Blocks" value=${html`<${Height} height=${round.opened} />`}
         note=${round.closed === null ? html`This phase ends at ${count(round.deadline)}` : html`Closed at <${Height} height=${round.closed} />`} />

@@ -1,4 +1,5 @@
-// Finds whatever has an id: a block, a transaction, an account, a task, a job, a dataset, a file or a peer.
+// Finds whatever has an id: a block, a transaction, an account, a task, a job, a dataset, a file or a peer,
+// and models by their names.
 
 import { connection } from "../frame/connection.js";
 import { Card, Page } from "../frame/parts.js";
@@ -15,6 +16,10 @@ const BY_HASH = [
   ["block.get", "hash", "block", "Block"],
 ];
 
+const MODEL_NAME = /^((?<owner>aios1\w+)\/)?(?<name>[a-z0-9._-]{1,64})(@(?<version>\d{1,9}))?$/;
+/** Pages of the newest models in which a name without an owner is searched. */
+const MODEL_PAGES_MAX = 5;
+
 export function SearchPage({ path: [given = ""] }) {
   const text = given.trim();
   const [found, setFound] = useState(null);
@@ -26,7 +31,7 @@ export function SearchPage({ path: [given = ""] }) {
       ${found === null
         ? html`<p class="empty" role="status">Searching</p>`
         : html`<${Card}>${found.length === 0 ? html`<${Nothing} />` : html`
-          <ul class="records">${found.map(({ name, path }) => html`<li key=${name}><a href=${to(...path)}>${name}</a></li>`)}</ul>
+          <ul class="records">${found.map(({ name, path }) => html`<li key=${name}><a class="breaks" href=${to(...path)}>${name}</a></li>`)}</ul>
         `}<//>`}
     <//>
   `;
@@ -34,14 +39,16 @@ export function SearchPage({ path: [given = ""] }) {
 
 const Nothing = () => html`
   <p>This node knows nothing with this id. You can search for the height or hash of a block, the id of
-  a transaction, a task, a job, a dataset or a stored file, the address of an account, and the id of a peer.</p>
+  a transaction, a task, a job, a dataset or a stored file, the address of an account, the id of a peer, and the name of a model.</p>
 `;
 
 async function find(text) {
   if (/^\d{1,15}$/.test(text)) return [{ name: "Block", path: ["block", text] }];
+  const named = MODEL_NAME.exec(text.toLowerCase());
+  if (named?.groups.owner) return findModels(named.groups);
   if (/^aios1/i.test(text)) return [{ name: "Account", path: ["account", text.toLowerCase()] }];
   const hash = text.toLowerCase().replace(/^0x/, "");
-  if (!/^[0-9a-f]{64}$/.test(hash)) return findPeer(text);
+  if (!/^[0-9a-f]{64}$/.test(hash)) return [...await findPeer(text), ...(named ? await findModels(named.groups) : [])];
   const hits = await Promise.all(BY_HASH.map(async ([method, parameter, page, name]) => {
     try {
       await connection.call(method, { [parameter]: hash });
@@ -51,6 +58,20 @@ async function find(text) {
     }
   }));
   return hits.flat();
+}
+
+/** Names belong to accounts, so each hit says whose model it is. */
+async function findModels({ owner, name, version }) {
+  const records = [];
+  if (owner) records.push(await connection.call("model.find", { owner, name, version: version && Number(version) }).catch(() => ({})));
+  for (let page = 0; !owner && page < MODEL_PAGES_MAX && records.at(-1)?.number !== 1; page += 1) {
+    const older = await connection.call("model.list", { before: records.at(-1)?.number }).catch(() => []);
+    if (older.length === 0) break;
+    records.push(...older);
+  }
+  return records
+    .filter((record) => record.name === name && (!version || record.version === Number(version)))
+    .map((record) => ({ name: `Model ${name}@${record.version} of ${record.owner}`, path: ["model", record.number] }));
 }
 
 async function findPeer(text) {

@@ -1,14 +1,16 @@
 // One learning task: how its model improves, and its rounds.
 
 import { Outcomes } from "../frame/charts.js";
-import { accuracy, amount, count, loss, plural, words } from "../frame/format.js";
+import { amount, count, loss, plural, words } from "../frame/format.js";
 import { Amount, Answer, Card, Command, Fields, Figure, Figures, Height, Id, Page, Plain, State, Table } from "../frame/parts.js";
 import { onRound, useRead } from "../frame/reading.js";
 import { to } from "../frame/router.js";
-import { html, useEffect, useState } from "../frame/view.js";
+import { html } from "../frame/view.js";
 import { DatasetName } from "./documents.js";
-import { nameOf, Phases, roundsDone } from "./learning.js";
-import { outcomeOf } from "./reasons.js";
+import { nameOf, Phases, roundsDone, scoredOf, shapeOf } from "./learning.js";
+import { figureOf, headlineOf, isRegression, Metrics, Progress, titleOf } from "./metrics.js";
+import { ModelLineage } from "./models.js";
+import { outcomeOf, Refusal } from "./reasons.js";
 import { total } from "./round.js";
 
 /** Rounds that are read: the last ones of a long task. */
@@ -29,25 +31,27 @@ function Task({ task }) {
   return html`
     <${Page} kind="Learning task" title=${nameOf(asked)} id=${task.id}>
       <${Figures}>
-        <${Figure} name="Accuracy" value=${accuracy(score)} note=${score && `${count(score.correct)} of ${plural(score.rows, "test row")}`} />
-        <${Figure} name="Loss" value=${score ? loss(score).toFixed(3) : "–"} note="Mean of a test row" />
+        ${score && html`<${Metrics} scored=${scoredOf(task)} note=${task.best_metrics?.length > 0 && `Best round ${task.best_round}`} />`}
+        <${Figure} name="Loss" value=${score ? loss(score).toFixed(3) : "–"} note="Mean of a test row, latest round" />
         <${Figure} name="Rounds done" value=${roundsDone(task)} unit=${`of ${asked.rounds}`}
-          note=${task.is_finished ? "Finished" : html`<${Phases} phase=${task.phase} />`} />
+          note=${stateOf(task)} />
         <${Figure} name="Budget left" value=${html`<${Amount} units=${task.remaining} decimals=${2} />`}
           note=${html`Of <${Amount} units=${asked.budget} decimals=${2} />`} />
       <//>
       <${Answer} of=${found}>${(rounds) => html`
-        <${Card} title="Progress"><${Progress} rounds=${rounds} /><//>
+        <${Card} title="Progress"><${Progress} model=${asked.model} rounds=${rounds} /><//>
+        <${Refusals} rounds=${rounds} />
         <${Card} title="Workers" note=${first > 0 ? `in the last ${ROUNDS_SHOWN} rounds` : "in all rounds"}>
           <${Table} label="Workers" rows=${ends(incomesOf(rounds))} columns=${WORKERS} keyOf=${(each) => each.worker} />
           <p class="note">A bar above the line shows a payment. One below it shows an update that was refused, harmful or copied.</p>
         <//>
         <${Card} title="Rounds" note=${first > 0 && `the last ${ROUNDS_SHOWN}`}>
-          <${Table} isNarrow label="Rounds" rows=${[...rounds].reverse()} columns=${COLUMNS} keyOf=${(each) => each.round} />
+          <${Table} isNarrow label="Rounds" rows=${[...rounds].reverse()} columns=${columnsFor(headlineOf(asked.model))} keyOf=${(each) => each.round} />
         <//>
       `}<//>
       ${score && html`
         <${Card} title="Use the model" mark=${null}>
+          ${task.record && html`<p>It has left the model <${ModelLineage} number=${task.record} depth=${1} />.</p>`}
           <p>This saves the best and the last weights in a folder that works without a node.</p>
           <${Command} text=${`aios model export ${task.id} -o model`} />
         <//>
@@ -57,31 +61,58 @@ function Task({ task }) {
   `;
 }
 
-function Progress({ rounds }) {
-  const [Curves, setCurves] = useState(null);
-  // The library for curves is large; no other page needs it.
-  useEffect(() => {
-    import("../frame/curves.js").then((module) => setCurves(() => module.Curves));
-  }, []);
-  const scored = rounds.filter((each) => each.score?.rows);
-  if (scored.length === 0) return html`<p class="empty">No round is settled yet.</p>`;
-  return Curves && html`<${Curves}
-    rounds=${scored.map((each) => each.round)}
-    accuracy=${scored.map(({ score }) => (100 * score.correct) / score.rows)}
-    loss=${scored.map(({ score }) => loss(score))}
-  />`;
+const ENDINGS = new Map([
+  ["stopped_early", "Stopped early: the model no longer improved"],
+  ["task_cancelled", "Cancelled by its submitter"],
+  ["too_few_workers", "Ended: too few workers took part"],
+]);
+
+const stateOf = ({ ending, is_finished: isFinished, phase }) => (
+  ending ? ENDINGS.get(ending) ?? `Ended: ${words(ending).toLowerCase()}` : isFinished ? "Finished" : html`<${Phases} phase=${phase} />`
+);
+
+function Refusals({ rounds }) {
+  const refused = rounds.flatMap(({ round, seats }) => seats.filter(({ refusal }) => refusal).map((seat) => ({ round, ...seat })));
+  return refused.length > 0 && html`
+    <${Card} title="Workers that did not train" note="in their own words">
+      <${Table} label="Refusals" rows=${refused.slice(-BEST_SHOWN).reverse()} keyOf=${({ round, worker }) => `${round} ${worker}`} columns=${[
+        ["Round", ({ round }) => round],
+        ["Worker", ({ worker }) => html`<${Id} page="account" id=${worker} />`],
+        ["Cause", ({ refusal }) => html`<${Refusal} refusal=${refusal} />`],
+      ]} />
+    <//>
+  `;
+}
+
+/** With the ε of a worker that trains in all rounds, as in `compute/contributor/budget.py`. */
+function protectionOf({ protection, plan, rounds }) {
+  if (!protection) return "As each worker chooses";
+  const [clip, noise] = [protection.clip / 1e9, protection.noise / 1e9];
+  if (noise === 0) return clip === 0 ? "None" : `Clip ${clip}, without noise`;
+  const rho = (2 * plan.epochs * rounds) / noise ** 2;
+  return `Clip ${clip}, noise ${noise}: ε at most ${(rho + 2 * Math.sqrt(rho * Math.log(1e6))).toFixed(1)} (δ = 0.000001)`;
 }
 
 const Terms = ({ task: { specification: asked, submitter, model } }) => html`
   <${Fields} rows=${[
     ["Submitted by", html`<${Id} page="account" id=${submitter} />`],
+    ["Model", `${shapeOf(asked.model)}, for ${isRegression(asked.model) ? "regression" : "classification"}`],
+    ["Starts from", asked.parent && html`<${ModelLineage} number=${asked.parent} />`],
+    ["Features", asked.features && html`<${Plain} id=${asked.features} />`],
+    ["Protection", protectionOf(asked)],
+    ["Named workers", asked.contributors?.length > 0 ? html`
+      <ul class="flat">${asked.contributors.map(({ address, rows }) => html`
+        <li key=${address}><${Id} page="account" id=${address} />${rows > 0 && ` with ${plural(rows, "row")}`}</li>
+      `)}</ul>
+    ` : null],
+    ["Stops early", asked.patience > 0 ? `After ${plural(asked.patience, "round")} without a better model` : null],
     ["Latest model", html`<${Plain} id=${model} />`],
     ["First model", html`<${Plain} id=${asked.base} />`],
     ["Test rows", asked.test_shard === null
       ? `Secret, from ${plural(asked.examiners.length, "examiner")}`
       : "Public, so workers can train on them"],
     ["Test data", asked.test_shard && html`<${Plain} id=${asked.test_shard} />`],
-    ["Scores", asked.model.kind === "torch" ? "Not replayable: a PyTorch module has no exact scores" : null],
+    ["Scores", asked.model.kind === "torch" || asked.model.recipe?.is_exact === false ? "Not replayable: a PyTorch module has no exact scores" : null],
     ["Workers in a round", `${asked.updates_min} to ${asked.seats}`],
     ["Data", asked.data && html`
       <ul class="flat">${asked.data.datasets.map((id) => html`<li key=${id}><${DatasetName} id=${id} /></li>`)}</ul>
@@ -142,10 +173,10 @@ const WORKERS = [
 
 const accepted = ({ seats }) => seats.filter((each) => each.verdict === "accepted").length;
 
-const COLUMNS = [
+const columnsFor = (metric) => [
   ["Round", ({ task, round }) => html`<a class="number" href=${to("round", task, round)}>${round}</a>`],
   ["State", ({ phase, code }) => html`<${State} name=${phase} /> ${code && html`<code>${code}</code>`}`],
-  ["Accuracy", ({ score }) => accuracy(score), "number"],
+  [titleOf(metric), (round) => figureOf(round, metric), "number"],
   ["Accepted", (round) => `${accepted(round)} of ${round.seats.length}`, "number"],
   ["Paid", (round) => html`<${Amount} units=${total(round)} decimals=${4} />`, "number minor"],
   ["Closed", ({ closed }) => html`<${Height} height=${closed} />`, "number minor"],

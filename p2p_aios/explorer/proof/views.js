@@ -5,7 +5,7 @@
 // the answer alone has is marked as reported: the state does not have it, or its rules change often. A wrong
 // rule here would accuse an honest node.
 
-import { bytesToHex, concatBytes, eightBytes, hexToBytes, parseAddress, parseCid } from "./codec.js";
+import { bytesToHex, concatBytes, eightBytes, hexToBytes, parseAddress, parseCid, sha256, utf8ToBytes } from "./codec.js";
 
 const LISTING_MAX = 4096;
 const PAGE_MAX = 100;
@@ -76,6 +76,16 @@ export const VIEWS = {
     const rounds = await Promise.all(numbers.map((each) => getRound(state, id, each)));
     return rounds.filter((each) => each !== null).map(viewRound);
   },
+  "model.get": (state, { number }) => getModel(state, number),
+  "model.find": async (state, { owner, name, version = null }) => {
+    const key = sha256(concatBytes(parseAddress(owner), eightBytes(version ?? 0), utf8ToBytes(name)));
+    const pointer = await state.get("ModelPointer", key);
+    return pointer && getModel(state, pointer.number);
+  },
+  "model.list": async (state, { before = null, limit = PAGE_MAX }) => {
+    const end = Math.min(((await state.get("ModelPointer"))?.number ?? 0) + 1, before ?? Infinity);
+    return Promise.all(count(Math.max(1, end - limit), end).reverse().map((number) => getModel(state, number)));
+  },
 };
 
 /** The whole numbers from `first` up to, but not including, `end`. */
@@ -93,6 +103,8 @@ function getPage(state, kind, ids, toKey, { after = null, limit }, most) {
 const getRound = (state, task, number) => (
   state.get("LearningRound", concatBytes(hexToBytes(task), eightBytes(number)))
 );
+
+const getModel = (state, number) => state.get("ModelRecord", eightBytes(number));
 
 async function viewSupply(state) {
   const supply = await state.get("Supply");
@@ -179,6 +191,7 @@ function viewRound(round) {
     score: settled?.score ?? null,
     reference: settled?.reference ?? null,
     closed: isClosed ? deadline : null,
+    metrics: settled?.metrics ?? [],
   };
 }
 

@@ -1,0 +1,113 @@
+// Models that tasks have left or accounts have imported: the list, and one model with its download.
+
+import { usePages } from "../frame/paging.js";
+import { Answer, Card, Command, Fields, Figures, Height, Id, Page, Plain, State, Table } from "../frame/parts.js";
+import { useRead } from "../frame/reading.js";
+import { to } from "../frame/router.js";
+import { html, useState } from "../frame/view.js";
+import { shapeOf } from "./learning.js";
+import { isRegression, Metrics, Progress, resultOf } from "./metrics.js";
+
+const ROWS = 25;
+const ROUNDS_SHOWN = 100;
+const ANCESTORS_MAX = 16;
+const BUILT_IN = new Set(["linear", "logistic", "mlp"]);
+
+const labelOf = ({ name, version }) => `${name}@${version}`;
+const Link = ({ record }) => html`<a class="breaks" href=${to("model", record.number)}>${labelOf(record)}</a>`;
+
+const COLUMNS = [
+  ["Name", (record) => html`<${Link} record=${record} />`],
+  ["Owner", ({ owner }) => html`<${Id} page="account" id=${owner} />`],
+  ["Model", ({ model }) => shapeOf(model)],
+  ["Result", (record) => (record.task === null ? html`<${State} name="unchecked" />` : resultOf(record.model, record)), "number"],
+  ["Block", ({ height }) => html`<${Height} height=${height} />`, "number minor"],
+];
+
+export function ModelsPage() {
+  const { found, turns } = usePages("model.list", {}, { cursor: "before", placeOf: ({ number }) => number, rows: ROWS });
+  return html`
+    <${Page} title="Models">
+      <${Card} title="Recorded models" note="the newest first">
+        <${Answer} of=${found}>${(records) => html`
+          <${Table} label="Models" rows=${records} columns=${COLUMNS} keyOf=${({ number }) => number} empty="No task has left a model yet." />
+          ${turns(records)}
+        `}<//>
+      <//>
+    <//>
+  `;
+}
+
+export function ModelPage({ path: [number = ""] }) {
+  const found = useRead("model.get", { number: Number(number) });
+  return html`<${Answer} of=${found}>${(record) => html`<${Model} record=${record} isWrong=${found.mark?.state === "wrong"} />`}<//>`;
+}
+
+const Model = ({ record, isWrong }) => html`
+  <${Page} kind=${`Model number ${record.number}`} title=${labelOf(record)}>
+    ${record.task === null
+      ? html`<${Card} title="Not scored"><p>This model was imported. Nobody has scored or checked it.</p><//>`
+      : html`
+        <${Figures}><${Metrics} scored=${record} note=${`Round ${record.round}`} /><//>
+        <${Card} title="Learning curve" note=${`the best weights are from round ${record.round}`}><${Curve} record=${record} /><//>
+      `}
+    ${!isWrong && html`<${Card} title="Download" mark=${null}><${Download} record=${record} /><//>`}
+    <${Card} title="Where it comes from">
+      <${Fields} rows=${[
+        ["Owner", html`<${Id} page="account" id=${record.owner} />`],
+        ["Model", `${shapeOf(record.model)}, for ${isRegression(record.model) ? "regression" : "classification"}`],
+        ["Task", record.task && html`<${Id} page="task" id=${record.task} />`],
+        ["Started from", record.parent && html`<${ModelLineage} number=${record.parent} />`],
+        ["Recorded in block", html`<${Height} height=${record.height} />`],
+        ["Best weights", html`<${Plain} id=${record.best} />`],
+        ["Last weights", record.task && html`<${Plain} id=${record.last} />`],
+        ["Features", record.features ? html`<${Plain} id=${record.features} />` : "Numbered columns"],
+        ["Recipe", record.model.recipe && html`<${Plain} id=${record.model.recipe.document} />`],
+      ]} />
+    <//>
+  <//>
+`;
+
+function Curve({ record: { task, round, model } }) {
+  const found = useRead("learn.rounds", { task, first: Math.max(0, round - ROUNDS_SHOWN / 2) });
+  return html`<${Answer} of=${found}>${(rounds) => html`<${Progress} model=${model} rounds=${rounds} />`}<//>`;
+}
+
+/** A model by its name, and then the models from which it started. */
+export function ModelLineage({ number, depth = ANCESTORS_MAX }) {
+  const { value: record } = useRead("model.get", { number });
+  if (!record) return `number ${number}`;
+  const parent = depth > 1 && record.parent !== null;
+  return html`<${Link} record=${record} />${parent && html`, which started from <${ModelLineage} number=${record.parent} depth=${depth - 1} />`}`;
+}
+
+function Download({ record: { number, model, best, features } }) {
+  const [state, setState] = useState({});
+  const save = async (name, make) => {
+    if (state.isBusy) return;
+    setState({ isBusy: true });
+    try {
+      const href = URL.createObjectURL(new Blob([await make(await import("../proof/model_files.js"))]));
+      Object.assign(document.createElement("a"), { href, download: name }).click();
+      setTimeout(() => URL.revokeObjectURL(href), 60_000);
+      setState({});
+    } catch (fault) {
+      setState({ fault });
+    }
+  };
+  const files = [
+    BUILT_IN.has(model.kind) && ["model.safetensors", (maker) => maker.makeWeights(best, model.layers)],
+    features !== null && ["features.json", (maker) => maker.makeFeatures(features)],
+  ].filter(Boolean);
+  return html`
+    ${files.length > 0 && html`
+      <p>Your browser fetches the blobs, checks them against their CIDs, and makes the files.</p>
+      <p class="turns">${files.map(([name, make]) => html`
+        <button key=${name} aria-disabled=${state.isBusy === true} onClick=${() => save(name, make)}>${name}</button>
+      `)}</p>
+    `}
+    ${state.fault && html`<p class="fault" role="alert">${state.fault.message} <code>${state.fault.code}</code></p>`}
+    <p>This saves the whole folder, with the model card and the proofs:</p>
+    <${Command} text=${`aios model export ${number} -o model`} />
+  `;
+}

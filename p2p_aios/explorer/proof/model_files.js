@@ -1,0 +1,81 @@
+// Files of a model folder, made from blobs that were checked against their CIDs. They have the same bytes as
+// those of `aios model export`: see `compute/export/weights.py` and `compute/features/document.py`.
+
+import { connection } from "../frame/connection.js";
+import { areEqual, concatBytes, decode, parseCid, sha256, utf8ToBytes } from "./codec.js";
+import { ProofFault } from "./fault.js";
+import { Shapes } from "./shapes.js";
+
+const FIXED_ONE = 2 ** 24;
+const record = (fields) => ({ fields: Object.entries(fields) });
+const TEXTS = { list: "text" };
+const SCALED = { name: "text", center: "text", scale: "text" };
+/** The node's shapes lack this document, because the ledger does not know it. */
+const FEATURES = new Shapes({
+  types: {
+    FeaturesDocument: record({
+      version: "int",
+      label: { variants: { 1: "ClassLabel", 2: "NumberLabel" } },
+      features: { list: { variants: { 1: "NumberFeature", 2: "CategoryFeature", 3: "DateFeature", 4: "TextFeature", 5: "VectorFeature" } } },
+      missing: TEXTS,
+      clip: "int",
+    }),
+    ClassLabel: record({ name: "text", classes: TEXTS }),
+    NumberLabel: record(SCALED),
+    NumberFeature: record({ ...SCALED, marks_missing: "bool" }),
+    CategoryFeature: record({ name: "text", categories: TEXTS, marks_missing: "bool" }),
+    DateFeature: record({ ...SCALED, marks_missing: "bool", cycles: { list: "DateCycle" } }),
+    TextFeature: record({ name: "text", buckets: "int" }),
+    VectorFeature: record({ name: "text", size: "int" }),
+    DateCycle: { words: { 1: "season", 2: "weekday", 3: "hour" } },
+  },
+});
+
+/** `features.json`. */
+export async function makeFeatures(cid) {
+  const features = FEATURES.decode("FeaturesDocument", await fetchBlob(cid));
+  if (features.version !== 1) throw new ProofFault("features_too_new", "this page does not know the version of these features");
+  return utf8ToBytes(`${JSON.stringify(features, null, 2)}\n`);
+}
+
+/** `model.safetensors` of a built-in family with these widths. */
+export async function makeWeights(cid, layers) {
+  let count = 0;
+  const tensors = layers.slice(1).flatMap((outputs, layer) => (
+    [["weight", [outputs, layers[layer]]], ["bias", [outputs]]].map(([name, shape]) => {
+      const first = count;
+      count += shape.reduce((product, width) => product * width);
+      return { name: `layers.${layer}.${name}`, shape, first, end: count };
+    })
+  ));
+  const [version, format, stated, data] = decode(await fetchBlob(cid));
+  if (version !== 1 || format !== 1 || stated !== count || data?.length !== 4 * count) {
+    throw new ProofFault("model_malformed", "these are not the fixed-point weights of this model");
+  }
+  const [fixed, real] = [new DataView(data.buffer, data.byteOffset), new DataView(new ArrayBuffer(8 * count))];
+  const header = {};
+  let at = 0;
+  for (const { name, shape, first, end } of tensors.sort((one, other) => (one.name < other.name ? -1 : 1))) {
+    header[name] = { dtype: "F64", shape, data_offsets: [at, at + 8 * (end - first)] };
+    for (let place = first; place < end; place += 1, at += 8) real.setFloat64(at, fixed.getInt32(4 * place, true) / FIXED_ONE, true);
+  }
+  const text = JSON.stringify(header);
+  const padded = utf8ToBytes(text.padEnd(8 * Math.ceil(text.length / 8)));
+  const length = new DataView(new ArrayBuffer(8));
+  length.setUint32(0, padded.length, true);
+  return concatBytes(new Uint8Array(length.buffer), padded, new Uint8Array(real.buffer));
+}
+
+/** Large blobs come only by HTTP, which `aios explorer` does not forward. */
+async function fetchBlob(cid) {
+  const blob = await connection.call("blob.get", { cid }).then(
+    (text) => Uint8Array.from(atob(text), (letter) => letter.charCodeAt(0)),
+    async (refusal) => {
+      const answer = refusal.code === "blob_too_large" && await fetch(`/blob/${cid}`);
+      if (!answer?.ok) throw refusal;
+      return new Uint8Array(await answer.arrayBuffer());
+    },
+  );
+  if (!areEqual(parseCid(cid).slice(-32), sha256(blob))) throw new ProofFault("blob_mismatch", "the node has sent other bytes than those of the CID");
+  return blob;
+}
