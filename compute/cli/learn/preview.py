@@ -29,7 +29,6 @@ _OBSTACLES: Final = {
     "submitter_not_allowed": "they do not train for your account",
     "worker_outdated": "they must update AIOS and join again",
     "protection_too_weak": "they demand at least clip={:g},noise={:g}",
-    "examiner": "they are examiners of the task",
     "unknown_worker": "they are named, but have not joined",
 }
 
@@ -91,9 +90,11 @@ async def _tell_workers(
     workers = {worker.address: worker for worker in await client.workers()}
     by_obstacle: dict[str, list[str]] = defaultdict(list)
     for address, worker in workers.items():
-        code = "examiner" if address in examiners else obstacle_of(worker, submitter, task) or ""
+        code = obstacle_of(worker, submitter, task) or ""
         why, least = _OBSTACLES.get(code, code), worker.protection
-        if least is not None:
+        if address in examiners:
+            why = "they are examiners of the task"
+        elif least is not None:
             why = why.format(least.clip / FIXED_ONE, least.noise / FIXED_ONE)
         by_obstacle[why].append(short_address(address))
     for named in task.contributors:
