@@ -54,7 +54,9 @@ SAMPLES: Final[dict[str, str]] = {
     "DATA.npz": "data.npz",
     "DATA": "data.npz",
     "TABLE": "table.csv",
+    "TABLE...": "table.csv",
     "--label": "y",
+    "--like": "table.csv",
     "TASK": ID,
     "model show MODEL": ID,
     "model predict MODEL": ID,
@@ -98,7 +100,15 @@ OPTIONAL: Final[dict[str, str]] = {
 """Given wherever a command knows them: so that it ends, and writes what it can write."""
 STARTERS: Final = {
     *("bench", "node run", "testnet up", "testnet demo", "worker head", "worker join"),
-    *("events follow", "verify supply", "verify epoch", "attack", "econ", "explorer"),
+    *(
+        "events follow",
+        "verify supply",
+        "verify epoch",
+        "attack",
+        "econ",
+        "explorer",
+        "testnet train",
+    ),
 }
 """Groups and commands that run for long, or wait for events, once nothing hinders them."""
 

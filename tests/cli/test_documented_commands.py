@@ -21,6 +21,8 @@ from tests.rpc.world import ALICE
 ROOT = Path(__file__).parent.parent.parent
 DOCUMENTS = (
     *("README.md", "ARCHITECTURE.md", "CHANGELOG.md", "docs/guide.md", "docs/errors.md"),
+    "docs/tasks.md",
+    "docs/train.md",
     *("docs/growth.md", "docs/glossary.md", "docs/upgrades.md", "docs/models.md"),
 )
 WITHOUT_COMMANDS = ("CHANGELOG.md", "docs/glossary.md")
