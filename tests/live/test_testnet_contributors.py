@@ -132,7 +132,11 @@ async def test_a_contributor_drains_leaves_and_comes_back(
             assert (await client.account(carol)).balance > 19.9 * AIOS, "both bonds are back"
         rounds = await wait_finished(client, task)
         assert verdict_of(rounds[left_in], carol) is Verdict.ACCEPTED, "it finished its work"
-        assert all(verdict_of(each, carol) is None for each in rounds[left_in + 1 :])
+        # On a busy machine, more rounds open before the command has retired the worker.
+        height = int(left["left_at"].removeprefix("height "))
+        for later in rounds[left_in + 1 :]:
+            possible = (None,) if later.opened > height else (None, Verdict.ACCEPTED)
+            assert verdict_of(later, carol) in possible
         assert all(each.phase is RoundPhase.SETTLED for each in rounds), "nobody missed it"
         with machine.joined(*allowed):
             (again,) = await wait_finished(client, await submit(testnet, client, rounds=1))
