@@ -85,6 +85,7 @@ def plan_task(
         if start
         else _make_model(features, rows, protection, wishes)
     )
+    protection.check_possible(recipes)
     shard, test_rows, test_notes = make_test_shard(features, test, model)
     plan = defaults.choose_plan(model, rows, protection, wishes)
     rounds = wishes.rounds or defaults.ROUNDS
@@ -176,7 +177,6 @@ def _make_model(
         return model, make_base(model), ()
     paths = (wishes.module, wishes.function or "")
     model, recipe = make_module(*paths, features.width, *defaults.outputs_of(features))
-    protection.check_possible([recipe])
     return model, make_base(model, paths, [recipe]), (recipe,)
 
 

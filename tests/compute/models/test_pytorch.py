@@ -15,8 +15,10 @@ from compute.contributor.trainer import TaskDemands, Trainer
 from compute.contributor.training import train_model, train_update
 from compute.data.digits import load_digits_split
 from compute.exact.evaluate import evaluate
+from compute.exact.parameters import write_parameters
 from compute.exact.quantize import INT32_MAX, ONE, quantize
 from compute.exact.shard import make_shard
+from compute.export.weights import WeightsLayout
 from compute.models.family import family_of
 from compute.models.initial import initial_parameters
 from compute.models.permission import allowing
@@ -169,6 +171,17 @@ def test_a_diverged_model_has_a_bad_score_and_predicts_nothing():
         assert code_of(family_of(spec).outputs, wild, SHARD.features) == "module_broken"
         hasty = replace(PLAN, learning_rate=10**12)
         assert code_of(train_model, spec, hasty, base, ROWS, b"") == "training_diverged"
+
+
+def test_saved_weights_have_all_names_of_tied_ones_and_no_frozen_ones(tmp_path):
+    from safetensors.torch import load_file
+
+    with opened("Tied") as (spec, recipe, base):
+        layout, path = WeightsLayout(family_of(spec).tensors(), recipe), tmp_path / "weights"
+    path.write_bytes(layout.encode(base))
+    left_out = resolve_name(recipe.module)().load_state_dict(load_file(path), strict=False)
+    assert tuple(left_out) == (["base.weight", "base.bias"], [])
+    assert np.array_equal(layout.read(path, cid_of(write_parameters(base))), base)
 
 
 def test_a_function_trains_where_it_is_allowed_and_validators_do_not_need_it():
