@@ -23,7 +23,7 @@ from compute.receipts import (
 
 LOADED = """
 import json, sys
-import compute.jobs
+import compute.jobs, compute.models.recipe
 files = [getattr(m, "__file__", None) for m in sys.modules.values()]
 print(json.dumps([file for file in files if file]))
 """
@@ -82,7 +82,9 @@ def test_the_program_is_what_python_loads() -> None:
     files = map(Path, json.loads(done.stdout))
     ours = {f.relative_to(SOURCES) for f in files if f.is_relative_to(SOURCES)}
     loaded = {file for file in ours if file.parts[0] in ("compute", "p2p_aios")}
-    assert loaded == set(job_program().modules)
+    program = set(job_program().modules)
+    assert loaded <= program
+    assert {file.parent.name for file in program - loaded} == {"pytorch"}, "they need PyTorch"
 
 
 def test_the_environment_names_versions(monkeypatch: pytest.MonkeyPatch) -> None:
