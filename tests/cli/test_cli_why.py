@@ -2,19 +2,35 @@
 
 import re
 from collections.abc import Iterator
+from dataclasses import replace
 from pathlib import Path
 
 import pytest
 
 from compute.cli.learn.reasons import REASONS
+from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.learning.phases import TRANSITIONS, Cause
 from p2p_aios.ledger.learning.records import RoundPhase
-from p2p_aios.types.learning import Reason, Verdict, refusal_code
+from p2p_aios.types.compute import JobKind, RegisterWorker
+from p2p_aios.types.learning import (
+    DeclineSeat,
+    Metric,
+    NamedContributor,
+    Reason,
+    RoundResult,
+    Score,
+    SeatRefusal,
+    Verdict,
+    refusal_code,
+)
+from p2p_aios.types.model import ModelKind, Objective
+from p2p_aios.types.protection import Protection
 from p2p_aios.units import Hash
+from testnet.solo.rounds import attest_result, inspect_updates, open_round, submit_updates
 from tests.cli.conftest import Node, Run
 from tests.compute.lesson import CAST, KEYS, Lesson, giant, honest, hostile, open_lesson, teach
-from tests.rpc.world import BOB
+from tests.rpc.world import ALICE, BOB, TASK, WORKER
 
 GUIDE = Path(__file__).parent.parent.parent / "docs" / "guide.md"
 
@@ -62,11 +78,45 @@ def test_why_one_contributor_earned_what_it_did(run: Run, task: Hash) -> None:
     assert missing.json["error"]["code"] == "unknown_round"
 
 
+async def settle_regression(solo) -> Hash:
+    """One round, in which WORKER trains and ALICE declines."""
+    kinds, bond = (JobKind.TRAIN,), solo.chain.params.worker_bond_min
+    offer = RegisterWorker(solo.key.address, 2, kinds, bond, protection=Protection(0, 0))
+    await solo.act((WORKER, offer), (ALICE, offer))
+    model = replace(TASK.model, layers=(64, 1), kind=ModelKind.LINEAR)
+    named = (NamedContributor(WORKER.address, 1200), NamedContributor(ALICE.address, 30))
+    spec = replace(TASK, model=replace(model, objective=Objective.REGRESSION), contributors=named)
+    (task,) = await solo.act((ALICE, spec))
+    opened = await open_round(solo, task, 0)
+    await solo.act((ALICE, DeclineSeat(task, 0, SeatRefusal("no_rows", "gone\x1b[2J\n", False))))
+    score, metrics = Score(5 << 24, 0, 100), (Metric("rmse", 750_000),)
+    result = RoundResult(cid_of(b"model"), score, (7,), 7, (Reason.EARNED,), metrics)
+    await submit_updates(solo, opened, {WORKER: cid_of(b"update")})
+    await inspect_updates(solo, opened, (Verdict.ACCEPTED,))
+    await attest_result(solo, opened, result)
+    return task
+
+
+@pytest.mark.usefixtures("plugins")
+def test_a_regression_with_stated_rows_and_a_declined_seat(run: Run, node: Node) -> None:
+    with node.paused():
+        task = node.call(settle_regression, node.backend)
+        text = run("learn", "why", task.hex(), "--round", "0").out
+        told = run("learn", "why", task.hex(), "--round", "0", "--json").json
+    assert text.splitlines()[0] == ("round 0: settled, RMSE 0.75, the best round so far")
+    assert "correct" not in text
+    assert "1,200 rows" in text
+    assert f"{format_address(ALICE.address)} declined: no_rows: gone\\x1b[2J\\n\n" in text
+    assert [metric["name"] for metric in told["metrics"]] == ["rmse"]
+    refusals = {seat["rows"]: seat["refusal"] for seat in told["seats"]}
+    assert (refusals[1200], refusals[30]["code"]) == (None, "no_rows")
+
+
 def test_every_reason_is_explained() -> None:
     codes = {reason.code for reason in Reason}
     codes |= {refusal_code(verdict) for verdict in Verdict if verdict is not Verdict.ACCEPTED}
     codes |= {"not_seated", "update_uncommitted", "update_unrevealed", "blocks_full"}
-    codes |= {"repays_earlier_harm"}
+    codes |= {"repays_earlier_harm", "seat_declined"}
     codes |= {
         cause.value for (_, cause), phase in TRANSITIONS.items() if phase is RoundPhase.VOIDED
     }

@@ -6,12 +6,12 @@ from xml.etree import ElementTree
 import pytest
 
 from compute.cli.learn.figure import WORKERS_SHOWN, choose_rows, draw_task, mark_of
-from p2p_aios.cli.shell.display import short_address
+from p2p_aios.cli.shell.display import score_text, short_address
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.ledger.learning.queries import RoundView, SeatView
 from p2p_aios.ledger.learning.reasons import BondState
 from p2p_aios.ledger.learning.records import RoundPhase
-from p2p_aios.types.learning import Score, Verdict
+from p2p_aios.types.learning import Metric, Score, Verdict
 from p2p_aios.units import AIOS, ZERO_HASH, Address, Amount, Height
 
 MODEL = cid_of(b"model")
@@ -74,6 +74,21 @@ def test_each_contributor_has_a_line_with_what_it_earned() -> None:
     assert {"a task & its name", "3.50 AIOS", "0.00 AIOS", "refused"} <= texts
     assert {short_address(worker(number)) for number in (1, 2, 3)} <= texts
     assert draw_task("a task & its name", rounds, "svg") == picture
+
+
+def test_a_regression_shows_its_error_and_the_best_round() -> None:
+    rounds = [
+        replace(settled(number, seat(1, "earned", 1)), metrics=(Metric("rmse", error),))
+        for number, error in enumerate((900_000, 750_000, 812_500))
+    ]
+    picture = draw_task("wine", rounds, "svg", is_regression=True, best=1)
+    texts = {(text.text or "").strip() for text in ElementTree.fromstring(picture).iter()}
+    assert {"RMSE, solid", "RMSE 0.8125", "best: round 1"} <= texts
+    assert not any(text.endswith("%") for text in texts)
+
+
+def test_a_score_without_correct_rows_shows_its_loss() -> None:
+    assert score_text(Score(25 << 24, 0, 100)) == "mean loss 0.25 on 100 rows"
 
 
 def test_marks() -> None:

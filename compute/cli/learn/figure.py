@@ -1,4 +1,4 @@
-"""Draws the course of a learning task: accuracy, loss, payments, and refused updates.
+"""Draws the course of a learning task: accuracy or RMSE, loss, payments, and refused updates.
 
 Colours differ in brightness and bars have patterns, so the figure can also be printed in black and
 white. `Figure` is used without pyplot, so no window and no global state is involved.
@@ -15,11 +15,12 @@ from matplotlib.lines import Line2D
 from matplotlib.patches import Rectangle
 from matplotlib.ticker import FuncFormatter, MaxNLocator
 
+from compute.planning.progress import metrics_text
 from p2p_aios.cli.shell.display import short_address
 from p2p_aios.ledger.learning.queries import RoundView, SeatView
 from p2p_aios.ledger.learning.reasons import BondState
 from p2p_aios.ledger.learning.records import RoundPhase
-from p2p_aios.types.learning import Reason, Score
+from p2p_aios.types.learning import METRIC_ONE, Reason, Score
 from p2p_aios.units import AIOS, Address
 
 LOSS_ONE: Final = 1 << 24
@@ -71,17 +72,28 @@ class Row:
     pattern: str
 
 
-def draw_task(title: str, rounds: Sequence[RoundView], file_format: str) -> bytes:
+def draw_task(
+    title: str,
+    rounds: Sequence[RoundView],
+    file_format: str,
+    is_regression: bool = False,
+    best: int | None = None,
+) -> bytes:
     """The figure as a file. rounds: closed ones, of which at least one has seats.
 
-    file_format: `png`, `svg` or `pdf`.
+    file_format: `png`, `svg` or `pdf`. best: number of the round with the best model.
     """
     rows = choose_rows(rounds)
     heights = (3.2, 2.2, 0.6 + 0.26 * len(rows))
     with mpl.rc_context(SETTINGS):
         figure = Figure(figsize=(9, sum(heights) + 0.9), layout="constrained")
         curve, payments, updates = figure.subplots(3, 1, sharex=True, height_ratios=heights)
-        _draw_curve(curve, rounds)
+        _draw_curve(curve, rounds, is_regression)
+        if best is not None and best <= rounds[-1].round:
+            curve.axvline(best, color=MUTED, lw=1, ls=":")
+            above = curve.get_xaxis_transform()
+            curve.text(best, 0.02, f"best: round {best} ", transform=above, color=MUTED,
+                       rotation=90, ha="right", va="bottom")  # fmt: skip
         _draw_payments(payments, rounds, rows)
         _draw_updates(updates, rounds, rows)
         figure.suptitle(title, x=0.01, ha="left", fontsize=13, fontweight="bold", color=INK)
@@ -133,23 +145,29 @@ def mean_loss(score: Score) -> float:
     return score.loss / LOSS_ONE / max(1, score.rows)
 
 
-def _draw_curve(axes: Any, rounds: Sequence[RoundView]) -> None:
-    scored = [(each.round, each.score) for each in rounds if each.score is not None]
-    numbers = [number for number, _ in scored]
-    is_marked = len(rounds) <= ROUNDS_MARKED
-    accuracy = [100 * score.correct / max(1, score.rows) for _, score in scored]
-    axes.plot(numbers, accuracy, color=STYLES[0][0], lw=2.4, marker="o" if is_marked else "", ms=4)
-    axes.set(ylim=(0, 100), ylabel="accuracy, solid")
-    axes.yaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:.0f} %"))
+def _draw_curve(axes: Any, rounds: Sequence[RoundView], is_regression: bool) -> None:
+    scores = {round_.round: round_.score for round_ in rounds if round_.score is not None}
+    if is_regression:
+        errors = {r.round: metric for r in rounds for metric in r.metrics if metric.name == "rmse"}
+        values = {number: metric.value / METRIC_ONE for number, metric in errors.items()}
+        last = metrics_text(tuple(errors.values())[-1:])
+        axes.set(ylim=(0, 1.2 * max(values.values(), default=0) or 1), ylabel="RMSE, solid")
+    else:
+        values = {n: 100 * score.correct / max(1, score.rows) for n, score in scores.items()}
+        last = f"{values[max(values)]:.1f} %" if values else ""
+        axes.set(ylim=(0, 100), ylabel="accuracy, solid")
+        axes.yaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:.0f} %"))
+    marker = "o" if len(rounds) <= ROUNDS_MARKED else ""
+    axes.plot(list(values), list(values.values()), color=STYLES[0][0], lw=2.4, marker=marker, ms=4)
     axes.grid(axis="y", color="#e5e5e5", lw=0.8)
     loss = axes.twinx()
-    losses = [mean_loss(score) for _, score in scored]
-    loss.plot(numbers, losses, color=STYLES[3][0], lw=1.8, ls=(0, (4, 2)))
+    losses = [mean_loss(score) for score in scores.values()]
+    loss.plot(list(scores), losses, color=STYLES[3][0], lw=1.8, ls=(0, (4, 2)))
     # With less room above, a flat loss would run through the accuracy of a good model.
     loss.set(ylim=(0, 1.5 * max(losses, default=1)), ylabel="loss of a test row, dashed")
-    if scored:
+    if values:
         axes.annotate(
-            f"{accuracy[-1]:.1f} %", (numbers[-1], accuracy[-1]), (0, 7),
+            last, max(values.items()), (0, 7),
             textcoords="offset points", ha="right", fontweight="bold", color=STYLES[0][0],
         )  # fmt: skip
 

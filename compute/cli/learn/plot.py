@@ -11,6 +11,7 @@ from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.pictures import picture_format
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.errors import Invalid
+from p2p_aios.types.model import Objective
 from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.units import Hash
 
@@ -25,7 +26,7 @@ def plot(
         Path, typer.Option("--out", "-o", help="File to write: .png, .svg or .pdf.")
     ] = Path("curve.png"),
 ) -> None:
-    """Draw accuracy, loss and payments by round, and mark refused updates.
+    """Draw accuracy or RMSE, loss and payments by round, and mark refused updates.
 
     \b
     aios learn plot 3f9c... -o curve.png
@@ -41,7 +42,8 @@ def plot(
     spec = task.specification
     shape = "–".join(map(str, spec.model.layers))
     title = f"{spec.model.kind.name} {shape}: {len(rounds)} of {spec.rounds} rounds"
-    write_file(out, draw_task(title, rounds, file_format))
+    is_regression = spec.model.objective is Objective.REGRESSION
+    write_file(out, draw_task(title, rounds, file_format, is_regression, task.best_round))
     emit_fields({"file": str(out), "rounds": len(rounds)})
 
 

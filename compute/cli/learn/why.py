@@ -7,15 +7,16 @@ import typer
 
 from compute.cli.learn.reasons import REASONS
 from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_owner
-from p2p_aios.cli.shell.display import emit_json, print_table, score_text
+from p2p_aios.cli.shell.display import emit_json, print_table
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.units import Address, Amount, Hash, format_amount
+from p2p_aios.units import AIOS, Address, Amount, Hash, format_amount
 
 if TYPE_CHECKING:
     from compute.verify.rounds import Verification
     from p2p_aios.ledger.learning.income import RoundIncome, SeatIncome
+    from p2p_aios.ledger.learning.queries import RoundView, TaskView
     from p2p_aios.sdk import Client
 
 EXIT_DIFFERENT: Final = 1
@@ -47,11 +48,14 @@ def why(
     aios learn why 3f9c... --round 7
     aios learn why 3f9c... --round 7 aios1q2w... --recompute
     """
+    from p2p_aios.ledger.learning.income import income_of_round
+
     owner = None if worker is None else checked(parse_owner)(worker)
     task = Hash(id)
     # Both questions start from the same committee: a newer one cannot prove earlier blocks.
     trusted = current().read_trusted()
-    income = ask(lambda client: _read_income(client, task, number), checked=trusted)
+    view, round_ = ask(lambda client: _read_round(client, task, number), checked=trusted)
+    income = income_of_round(view.specification, round_)
     found = None
     if is_recomputed:
         from compute.verify.rounds import verify_settled_round
@@ -59,20 +63,21 @@ def why(
         found = ask(
             lambda client: verify_settled_round(client, task, income.round), checked=trusted
         )
-    _tell(income if owner is None else _only(income, owner), found)
+    _tell(income if owner is None else _only(income, owner), view, round_, found)
     if found is not None and found.differences:
         raise typer.Exit(EXIT_DIFFERENT)
 
 
-async def _read_income(client: "Client", id: Hash, number: int | None) -> "RoundIncome":
-    from p2p_aios.ledger.learning.income import income_of_round
+async def _read_round(
+    client: "Client", id: Hash, number: int | None
+) -> "tuple[TaskView, RoundView]":
     from p2p_aios.ledger.learning.records import RoundPhase
 
     task = await client.task(id)
     if number is None:
         is_closed = task.phase in (RoundPhase.SETTLED, RoundPhase.VOIDED)
         number = task.round if is_closed else max(0, task.round - 1)
-    return income_of_round(task.specification, await client.round(id, number))
+    return task, await client.round(id, number)
 
 
 def _only(income: "RoundIncome", worker: Address) -> "RoundIncome":
@@ -82,9 +87,21 @@ def _only(income: "RoundIncome", worker: Address) -> "RoundIncome":
     return replace(income, seats=seats or (unseated(worker),))
 
 
-def _tell(income: "RoundIncome", found: "Verification | None") -> None:
+def _tell(
+    income: "RoundIncome", task: "TaskView", round_: "RoundView", found: "Verification | None"
+) -> None:
+    from compute.planning.progress import refusal_text
+
+    has_rows = any(named.rows for named in task.specification.contributors)
+    rows = {seat.worker: seat.weight // AIOS for seat in round_.seats if has_rows}
+    refusals = {seat.worker: seat.refusal for seat in round_.seats if seat.refusal is not None}
     if current().is_json:
         document: dict[str, Any] = schema.to_json(income)
+        document["metrics"] = [schema.to_json(metric) for metric in round_.metrics]
+        for entry, seat in zip(document["seats"], income.seats, strict=True):
+            refusal = refusals.get(seat.worker)
+            entry["rows"] = rows.get(seat.worker)
+            entry["refusal"] = None if refusal is None else schema.to_json(refusal)
         if found is not None:
             document |= {
                 "verified": not found.differences,
@@ -93,23 +110,39 @@ def _tell(income: "RoundIncome", found: "Verification | None") -> None:
             }
         emit_json(document)
         return
-    score = f", {score_text(income.score)}" if income.score else ""
-    print(f"round {income.round}: {income.phase.name.lower()}{score}")
+    print(_heading(task, round_))
     print(_formula(income))
     print()
     seats = sorted(income.seats, key=lambda seat: (seat.payment, seat.impact or 0), reverse=True)
-    print_table(
-        ("contributor", "impact", "debt", "part", "payment", "bond", "reason"),
-        [_row(seat, income.bond) for seat in seats],
-    )
+    columns = ["contributor", "impact", "debt", "part", "payment", "bond", "reason"]
+    table = [list(_row(seat, income.bond)) for seat in seats]
+    if has_rows:
+        columns.insert(1, "weight")
+        for cells, seat in zip(table, seats, strict=True):
+            cells.insert(1, f"{rows[seat.worker]:,} rows" if seat.worker in rows else "-")
+    print_table(columns, table)
     print()
     codes = dict.fromkeys(seat.reason for seat in seats if seat.reason is not None)
     for code in codes:
         print(f"{code}: {REASONS.get(code, 'See docs/errors.md.')}")
+    for seat in seats:
+        if seat.worker in refusals:
+            print(f"{format_address(seat.worker)} declined: {refusal_text(refusals[seat.worker])}")
     for difference in found.differences if found else ():
         typer.secho(f"✗ {difference}", fg="red")
     if found is not None and not found.differences:
         typer.secho(f"✓ {found.confirmed}", fg="green")
+
+
+def _heading(task: "TaskView", round_: "RoundView") -> str:
+    from compute.cli.learn.following import result_text
+
+    texts = [f"round {round_.round}: {round_.phase.name.lower()}"]
+    if round_.score is not None:
+        texts.append(result_text(round_, task.specification.model))
+    if task.best_round == round_.round:
+        texts.append("the best round" if task.is_finished else "the best round so far")
+    return ", ".join(texts)
 
 
 def _formula(income: "RoundIncome") -> str:

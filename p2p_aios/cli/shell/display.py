@@ -144,7 +144,10 @@ def short_address(address: Address) -> str:
 
 
 def score_text(score: Score) -> str:
-    """Text of a score: how many rows were classified correctly."""
+    """Text of a score: how many rows were classified correctly. A regression has none."""
+    if not score.correct:
+        mean = format_scaled(score.loss // max(1, score.rows), PARAMETER_ONE)
+        return f"mean loss {mean} on {score.rows} rows"
     share = 100 * score.correct / max(1, score.rows)
     return f"{score.correct} of {score.rows} correct ({share:.1f} %)"
 
