@@ -1,0 +1,78 @@
+"""`aios testnet train` refuses bad input before any process starts."""
+
+import pyarrow as pa
+import pyarrow.csv
+import pytest
+
+from compute.planning.wishes import TaskWishes
+from p2p_aios.errors import Invalid
+from testnet.train.preparation import prepare_training
+from testnet.train.request import TrainingRequest
+
+ROWS = pa.table(
+    {
+        "age": [20 + row * 7 % 31 for row in range(60)],
+        "town": ["Oslo", "Bergen", "Bodø"] * 20,
+        "plan": ["free", "paid"] * 30,
+    }
+)
+
+
+@pytest.fixture
+def saved(tmp_path):
+    def save(name, table=ROWS):
+        pyarrow.csv.write_csv(table, tmp_path / name)
+        return tmp_path / name
+
+    return save
+
+
+def prepare(*tables, tell=lambda _: None, **options):
+    return prepare_training(TrainingRequest(tables, "plan", TaskWishes(), **options), tell)
+
+
+def refusal(*tables, **options):
+    with pytest.raises(Invalid) as caught:
+        prepare(*tables, **options)
+    return caught.value
+
+
+@pytest.mark.parametrize("column", ["plan", "town"])
+@pytest.mark.parametrize("is_test", [False, True])
+def test_a_file_without_the_label_or_a_feature_is_named(saved, column, is_test):
+    whole, lacking = saved("a.csv"), saved("b.csv", ROWS.drop([column]))
+    fault = refusal(whole, test=lacking) if is_test else refusal(whole, lacking)
+    assert fault.code == ("unknown_column" if column == "plan" else "column_missing")
+    assert "b.csv" in fault.message
+    assert column in fault.message
+
+
+def test_a_column_that_the_first_file_lacks_is_left_out_with_a_note(saved):
+    news, wider = [], ROWS.append_column("height", ROWS["age"])
+    prepared = prepare(saved("a.csv"), saved("b.csv", wider), tell=news.append)
+    assert [feature.name for feature in prepared.planned.features.features] == ["age", "town"]
+    assert any("b.csv: left out" in step.text and "height" in step.text for step in news)
+
+
+@pytest.mark.parametrize("may_replace", [False, True])
+def test_a_folder_with_other_files_is_refused_and_stays(saved, tmp_path, may_replace):
+    table = saved("a.csv")
+    content = table.read_bytes()
+    assert refusal(table, out=tmp_path, may_replace=may_replace).code == "model_folder_taken"
+    assert (list(tmp_path.iterdir()), table.read_bytes()) == ([table], content)
+
+
+def test_contributors_divide_only_a_single_file(saved):
+    first, second = saved("a.csv"), saved("b.csv")
+    fault = refusal(first, second, contributors=3)
+    assert (fault.code, "--contributors" in fault.message) == ("wish_malformed", True)
+    assert prepare(first, contributors=3).rows == (15, 15, 15)
+
+
+def test_the_order_of_columns_does_not_change_the_task(saved):
+    plain = prepare(saved("a.csv"), saved("b.csv")).planned
+    mixed = prepare(
+        saved("c.csv", ROWS.select(["plan", "town", "age"])),
+        saved("d.csv", ROWS.select(["town", "age", "plan"])),
+    ).planned
+    assert (mixed.task, mixed.uploads) == (plain.task, plain.uploads)
