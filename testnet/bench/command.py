@@ -2,6 +2,7 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
+from enum import StrEnum
 from functools import partial
 from importlib import import_module
 from pathlib import Path
@@ -23,9 +24,21 @@ class Bench:
     measures: str
     takes: str | None = None
     """Option of its function `measure`: `seconds`, `largest`, `environments`, `megabytes`, `rows`
-    and `environments`, or `attack` and `seconds`."""
+    and `environments`, `attack` and `seconds`, or `data` and `work`."""
     has_page: bool = False
     """Whether its function `write_page` makes a page in Markdown from the figures."""
+
+
+class TrainWork(StrEnum):
+    """What `aios bench train` can measure."""
+
+    ADULT = "adult"
+    WINE = "wine"
+    PENGUINS = "penguins"
+    MNIST = "mnist"
+    MNIST_NOISE = "mnist-noise"
+    UPDATE = "update"
+    CNN = "cnn"
 
 
 BENCHES: Final = {
@@ -46,6 +59,7 @@ BENCHES: Final = {
     "learning": Bench(
         "rounds of federated learning, beside Flower and pfl", "environments", has_page=True
     ),
+    "train": Bench("models from published tables, beside a training in one place", "data"),
     "aggregate": Bench("time to combine 100 updates with a million parameters, for each rule"),
     "scan": Bench("reading the files of Bitcoin Core, to find dormant bitcoin"),
     "pump": Bench(
@@ -106,7 +120,7 @@ def run_bench(
     progress = Console(stderr=True)
     if BENCHES[name].takes == "attack":
         chosen["report"] = lambda *known: progress.print(attack_line(*known), highlight=False)
-    if BENCHES[name].takes in ("environments", "rows"):
+    if BENCHES[name].takes in ("environments", "rows", "data"):
         chosen["report"] = partial(progress.print, highlight=False, markup=False)
     with progress.status(f"{name}: {BENCHES[name].measures}"):
         figures, peers = bench.measure(**chosen)
@@ -124,6 +138,19 @@ def run_bench(
             console.print(figures_table(figures, peers))
     if is_json:
         emit_json({"bench": name, "figures": figures, "peers": peers, "machine": machine})
+
+
+def _train(
+    data: Annotated[
+        Path, typer.Option(help="Has the folders adult, wine-quality, penguins and mnist.")
+    ],
+    work: Annotated[
+        list[TrainWork] | None, typer.Option(help="Run only this work. Repeat it for several.")
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    names = [chosen.value for chosen in work or ()]
+    run_bench("train", as_json or current().is_json, data=data, work=names)
 
 
 def _command_of(name: str) -> Callable[..., None]:
@@ -185,6 +212,7 @@ def _command_of(name: str) -> Callable[..., None]:
         "attack": attacked,
         "rows": accompanied,
         "megabytes": filled,
+        "data": _train,
     }
     return described if BENCHES[name].has_page else commands[BENCHES[name].takes]
 

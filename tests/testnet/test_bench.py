@@ -37,7 +37,7 @@ KEYS = [KeyPair.from_secret(number.to_bytes(32, "big")) for number in range(1, 4
 def test_each_says_what_it_measures(name: str) -> None:
     bench = load_bench(name)
     assert name == bench.NAME
-    known = {"seconds", "largest", "attack", "environments", "megabytes", "rows"}
+    known = {"seconds", "largest", "attack", "environments", "megabytes", "rows", "data"}
     options = inspect.signature(bench.measure).parameters.keys() & known
     takes = BENCHES[name].takes
     also = {"attack": "seconds", "rows": "environments"}.get(takes)
