@@ -10,12 +10,13 @@ from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.money.queries import GetAccount, get_account
 from p2p_aios.types.compute import JobKind, SubmitJob
+from p2p_aios.types.model_records import ImportModel
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, Amount, format_amount
 from testnet.browser import Browser, find_chromium, open_browser
 from testnet.solo.chain import Solo
 from tests.explorer.memory import register_family, store_file
-from tests.rpc.world import ALICE, BOB, GENESIS, TASK, make_blocks, open_tasks, settle_round
+from tests.rpc.world import ALICE, BOB, GENESIS, TASK, WORKER, make_blocks, open_tasks, settle_round
 
 CHROMIUM = find_chromium()
 JOB = SubmitJob(JobKind.EVALUATE, (cid_of(b"model"), cid_of(b"shard")), b"", Amount(AIOS), 60)
@@ -47,6 +48,7 @@ async def make_life(solo: Solo) -> dict[str, str]:
     await make_blocks(solo, GENESIS.params.epoch_blocks)
     deal = await store_file(solo)
     datasets = await register_family(solo)
+    await solo.act((WORKER, ImportModel("digits", TASK.model, TASK.base, TASK.test_shard)))
     height = await solo.height()
     account = await solo.read(get_account, GetAccount(ALICE.address))
     assert account is not None
@@ -59,6 +61,8 @@ async def make_life(solo: Solo) -> dict[str, str]:
         "learning": "Learning",
         f"task/{task.hex()}": "MLP 64–64–10",
         f"round/{task.hex()}/0": "Round 0",
+        "models": "Models",
+        "model/1": "digits@1",
         "work": "Jobs and workers",
         f"job/{job.hex()}": "Evaluate",
         f"account/{format_address(ALICE.address)}": f"{format_amount(account.balance)} AIOS",
