@@ -15,7 +15,7 @@ from p2p_aios.tables.archive import read_arrays
 LABEL_MAX: Final = (1 << 20) - 1
 """Largest class number: one less than the largest number of outputs of a model."""
 FEATURE_MAX: Final = float(np.finfo(np.float32).max)
-Labels = npt.NDArray[np.int64 | np.float32]
+Labels = npt.NDArray[Any]
 """Class numbers from 0 as int64. For a regression, the scaled numbers as float32."""
 
 

@@ -207,7 +207,8 @@ class Reason(IntEnum):
     HARMFUL = 1
     """Without it, the model would be better."""
     NO_CHANGE = 2
-    """Nothing of it is in the model. It was zero, or the aggregation left it out."""
+    """Nothing of it is in the model. It was zero, the aggregation left it out, or screening did
+    for a harm within the noise margin."""
     REPEATS_EARLIER_WORK = 3
     """It can be made from published updates and models, without any data."""
     MODEL_NOT_BETTER = 4

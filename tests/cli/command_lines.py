@@ -58,6 +58,8 @@ SAMPLES: Final[dict[str, str]] = {
     "--label": "y",
     "--like": "table.csv",
     "TASK": ID,
+    "model export MODEL": ID,
+    "model import FOLDER": "model",
     "model show MODEL": ID,
     "model predict MODEL": ID,
     "[FOLDER]": "model",

@@ -22,7 +22,7 @@ ROOT = Path(__file__).parent.parent.parent
 DOCUMENTS = (
     *("README.md", "ARCHITECTURE.md", "CHANGELOG.md", "docs/guide.md", "docs/errors.md"),
     "docs/tasks.md",
-    "docs/train.md",
+    *("docs/train.md", "docs/pytorch.md"),
     *("docs/growth.md", "docs/glossary.md", "docs/upgrades.md", "docs/models.md"),
 )
 WITHOUT_COMMANDS = ("CHANGELOG.md", "docs/glossary.md")
