@@ -178,7 +178,7 @@ async def test_a_task_shows_who_earned_what_and_why(tmp_path: Path) -> None:
     async with open_world() as solo, browsing(tmp_path) as browser:
         task, lesson = await open_lesson(solo), Lesson()
         await teach(solo, task, lesson)
-        await teach(solo, task, lesson)
+        seats = (await teach(solo, task, lesson)).seats
         async with serving(backend=solo, routes=explorer_routes()) as served:
             await browser.send("Page.navigate", url=served.url)
             await visit(browser, f"round/{task.hex()}/1")
@@ -188,7 +188,9 @@ async def test_a_task_shows_who_earned_what_and_why(tmp_path: Path) -> None:
                 "Copied earlier work",
                 "Values beyond the limit",
             } <= {*await browser.run(words)}
-            assert await browser.run("document.querySelectorAll('.deviation .loss').length") == 1
+            bars = "[...document.querySelectorAll('.deviation rect')].map((r) => r.classList[0])"
+            impacts = sorted((s.impact for s in seats if s.impact is not None), reverse=True)
+            assert await browser.run(bars) == ["loss" if i < 0 else "gain" for i in impacts]
             await visit(browser, f"task/{task.hex()}")
             assert await browser.run("document.querySelectorAll('.outcomes').length") == len(CAST)
             assert "2" in await browser.run(words)
