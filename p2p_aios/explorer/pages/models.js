@@ -14,7 +14,7 @@ const ANCESTORS_MAX = 16;
 const BUILT_IN = new Set(["linear", "logistic", "mlp"]);
 
 const labelOf = ({ name, version }) => `${name}@${version}`;
-const Link = ({ record }) => html`<a class="breaks" href=${to("model", record.number)}>${labelOf(record)}</a>`;
+const Link = ({ record }) => html`<a class="breaks in-text" href=${to("model", record.number)}>${labelOf(record)}</a>`;
 
 const COLUMNS = [
   ["Name", (record) => html`<${Link} record=${record} />`],
