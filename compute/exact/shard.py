@@ -29,11 +29,16 @@ _LABEL_TYPES: Final = {VERSION: "<u4", NUMBER_SHARD: "<i4"}
 
 @dataclass(frozen=True, slots=True)
 class ShardBlob:
-    version: Annotated[int, Range(VERSION, NUMBER_SHARD)]
+    version: Annotated[int, Range(VERSION, VERSION)]
     rows: Annotated[int, Range(1, ROWS_MAX)]
     columns: Annotated[int, Range(1, 1 << 20)]
     features: Annotated[bytes, Size(_ITEM_BYTES, SHARD_BYTES_MAX)]
     labels: Annotated[bytes, Size(_ITEM_BYTES, ROWS_MAX * _ITEM_BYTES)]
+
+
+@dataclass(frozen=True, slots=True)
+class NumberShardBlob(ShardBlob):
+    version: Annotated[int, Range(NUMBER_SHARD, NUMBER_SHARD)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -71,7 +76,8 @@ def write_shard(shard: Shard) -> bytes:
     features = np.ascontiguousarray(shard.features, "<i4").tobytes()
     version = NUMBER_SHARD if shard.has_numbers else VERSION
     labels = np.ascontiguousarray(shard.labels, _LABEL_TYPES[version]).tobytes()
-    blob = schema.encode(ShardBlob(version, rows, columns, features, labels))
+    kind = NumberShardBlob if shard.has_numbers else ShardBlob
+    blob = schema.encode(kind(version, rows, columns, features, labels))
     if len(blob) > SHARD_BYTES_MAX:
         raise Invalid("shard_too_large", f"{len(blob)} bytes; the maximum is {SHARD_BYTES_MAX}")
     read_shard(blob, columns, 0 if shard.has_numbers else LABEL_MAX + 1)
@@ -84,16 +90,17 @@ def read_shard(blob: bytes, columns: int, classes: int = 0) -> Shard:
     classes: 0 for a regression, whose labels are numbers.
     Raises Invalid: `shard_malformed`, `shard_misshapen`, `shard_label_out_of_range`.
     """
+    has_numbers = not classes
     try:
-        record = schema.decode(ShardBlob, blob, SHARD_BYTES_MAX)
+        record: ShardBlob = (
+            schema.decode(NumberShardBlob, blob, SHARD_BYTES_MAX)
+            if has_numbers
+            else schema.decode(ShardBlob, blob, SHARD_BYTES_MAX)
+        )
     except Invalid as error:
-        raise Invalid("shard_malformed", f"not a shard: {error.message}") from None
-    has_numbers = record.version == NUMBER_SHARD
-    if has_numbers and classes:
-        # The code is part of a failed job: it must be that of programs that know only version 1.
-        raise Invalid("shard_malformed", "its labels are numbers, but the model needs classes")
-    if not has_numbers and not classes:
-        raise Invalid("shard_misshapen", "its labels are classes, but the model needs numbers")
+        labels_are = "numbers" if has_numbers else "classes"
+        why = f"not a shard whose labels are {labels_are}: {error.message}"
+        raise Invalid("shard_malformed", why) from None
     cells = record.rows * record.columns
     if len(record.features) != cells * _ITEM_BYTES or len(record.labels) != (
         record.rows * _ITEM_BYTES

@@ -167,6 +167,7 @@ def _value_of(found: re.Match[str]) -> str:
         "id": "5f" * 32,
         "task": "5f" * 32,
         "round": "7",
+        "number": "7",
         "origin": "http://192.0.2.1:8645",
     }[found[1]]
 

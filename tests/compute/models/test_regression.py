@@ -42,7 +42,7 @@ def test_the_bytes_of_both_kinds_of_shard() -> None:
     assert read_shard(numbers, 2, classes=0).labels.tolist() == [-ONE // 2]
     assert write_shard(read_shard(numbers, 2, classes=0).select(slice(1))) == numbers
     assert check_shard(numbers, LINE) == 1
-    assert refusal(read_shard, classes, 2, 0) == "shard_misshapen"
+    assert refusal(read_shard, classes, 2, 0) == "shard_malformed"
     assert refusal(read_shard, numbers, 2, 4) == "shard_malformed"
 
 
