@@ -12,6 +12,8 @@ from p2p_aios.tables.names import listed
 from p2p_aios.types.learning import SeatRefusal
 
 DETAIL_BYTES_MAX: Final = 240
+LOGGED: Final = "declined a seat, because of "
+"""In the contributor's own log, the whole cause follows these words."""
 NEUTRAL: Final = SeatRefusal("not_trained", "", is_final=False)
 PUBLIC: Final = {
     "submitter_not_allowed": "it does not train for this account",

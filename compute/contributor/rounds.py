@@ -11,7 +11,7 @@ import trio
 from compute.contributor.agent import Agent, check_blobs
 from compute.contributor.commitments import CommitmentStore, CommittedUpdate, make_committed
 from compute.contributor.momentum import add_momentum
-from compute.contributor.refusals import refusal_for
+from compute.contributor.refusals import LOGGED, refusal_for
 from compute.contributor.trainer import TaskDemands
 from compute.contributor.training import plan_of_round
 from compute.exact.parameters import read_model, read_update, write_parameters
@@ -143,9 +143,10 @@ def _decline(asked: TrainRound, fault: Exception) -> DeclineSeat:
     """The whole cause may tell something about the rows, so only this log gets it."""
     refusal = refusal_for(fault)
     log.warning(
-        "declined a seat in task %s as `%s`: %s",
+        "task %s is told `%s`; %s%s",
         asked.task.hex()[:16],
         refusal.code,
+        LOGGED,
         fault,
         exc_info=fault.__cause__ if isinstance(fault, Invalid) else fault,
     )

@@ -2,9 +2,11 @@
 
 from collections.abc import Mapping
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Final
 
 from compute.cli.learn.reasons import REASONS
+from compute.contributor.refusals import LOGGED, NEUTRAL
 from compute.planning.progress import (
     closed_rounds,
     ending_text,
@@ -17,16 +19,20 @@ from p2p_aios.ledger.learning.queries import RoundView, SeatView
 from p2p_aios.sdk import Client
 from p2p_aios.types.learning import METRIC_ONE, ModelMetrics, TaskId
 from p2p_aios.units import Address
+from testnet.ensemble.logs import tail
 from testnet.train.request import NewsListener, TrainingNews, note
 
 VOIDED_MAX: Final = 2
 """After so many rounds in a row without a model, the next one would fail in the same way."""
+CAUSE_LINES: Final = 500
+"""A traceback can follow the cause in a contributor's log."""
 
 
 @dataclass(slots=True)
 class TrainingFollower:
     names: Mapping[Address, str]
     """What the user calls each contributor."""
+    logs: Mapping[Address, Path]
     tell: NewsListener
     rounds: list[RoundView] = field(default_factory=list)
     """Those that are closed."""
@@ -67,9 +73,16 @@ class TrainingFollower:
         causes = [
             f"{printable(self.names[seat.worker])}: {cause}"
             for seat in view.seats
-            if (cause := _fault_of(seat))
+            if (cause := self._private_cause(seat) or _fault_of(seat))
         ]
         return causes or [REASONS.get(view.code or "", str(view.code))]
+
+    def _private_cause(self, seat: SeatView) -> str | None:
+        """What the chain is not told, because it depends on the rows. Here, they are the user's."""
+        if seat.refusal != NEUTRAL:
+            return None
+        lines = [line for line in tail(self.logs[seat.worker], CAUSE_LINES) if LOGGED in line]
+        return printable(lines[-1].partition(LOGGED)[2]) if lines else None
 
 
 def metrics_of(metrics: ModelMetrics) -> dict[str, float]:

@@ -93,7 +93,11 @@ class _TrainingRun:
         names = [str(part.path) for part in prepared.parts]
         if len(set(names)) < len(names):
             names = [f"{name} ({number})" for number, name in enumerate(names, start=1)]
-        follower = TrainingFollower(dict(zip(addresses_of(layout, plan), names, strict=True)), tell)
+        addresses = addresses_of(layout, plan)
+        logs = (layout.log(worker.name) for worker in plan.workers)
+        follower = TrainingFollower(
+            dict(zip(addresses, names, strict=True)), dict(zip(addresses, logs, strict=True)), tell
+        )
         return cls(prepared, layout, client, load_keystore(layout.wallet("alice"), None), follower)
 
     async def train(self) -> None:
