@@ -65,9 +65,9 @@ def pytest_configure(config: pytest.Config) -> None:
 
 
 def group_of(item: pytest.Item) -> str | None:
-    if item.path.stem in PATIENT:
-        return "small"
     folder = item.path.relative_to(ROOT / "tests").parts[0]
+    if folder == "live" and item.path.stem in PATIENT:
+        return "small"
     return GROUPS.get((folder, item.get_closest_marker("slow") is not None))
 
 
