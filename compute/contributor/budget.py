@@ -43,6 +43,11 @@ def _rho_of(noise: float, passes: int) -> float:
     return 2 * passes / noise**2 if noise else math.inf
 
 
+def qualify_epsilon(epsilon: float) -> str:
+    """Words that follow an ε, so that nobody takes a large one for a protection."""
+    return ", which is no useful guarantee" if epsilon > 20 else ""
+
+
 class PrivacyBudget:
     """The used part of the budget `epsilon_max`. Only one thread at a time may use it."""
 

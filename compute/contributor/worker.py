@@ -148,7 +148,10 @@ async def _load_granted(config: WorkerConfig, key: KeyPair) -> OwnRows | None:
         # Otherwise it would get seats in rounds for which it cannot train.
         config.policy.consent.check_rows(data.count)
         if isinstance(fault_of_plain := data.without_features, Invalid):
-            log.info("it trains only for tasks with features: %s", fault_of_plain.message)
+            log.info(
+                "its rows are ready for tasks with features. Only for tasks without them: %s",
+                fault_of_plain.message,
+            )
     return data
 
 

@@ -50,7 +50,7 @@ def check_place(folder: Path, *, may_replace: bool = False) -> None:
     if others := sorted(names - files.OWN_NAMES):
         raise _taken(folder, f"has a model, and also {others[0]!r}; choose a new name")
     if not may_replace:
-        raise _taken(folder, "has a model already; choose a new name, or export with --force")
+        raise _taken(folder, "has a model already; choose a new name, or replace it with --force")
 
 
 @contextmanager

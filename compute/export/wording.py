@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from compute.contributor.budget import DELTA, epsilon_for
+from compute.contributor.budget import DELTA, epsilon_for, qualify_epsilon
 from compute.exact.quantize import ONE
 from compute.export.manifest import ModelManifest, RecordName, RoundWeights
 from p2p_aios.crypto.keys import format_address
@@ -57,7 +57,8 @@ def describe_protection(manifest: ModelManifest) -> str:
     if not noise:
         return f"clip {clip:g} without noise, so no ε" if clip else "none"
     epsilon = epsilon_for(noise, manifest.passes)
-    return f"clip {clip:g}, noise {noise:g}: ε = {epsilon:,.1f} (δ = {DELTA:g}) in this task"
+    worth = qualify_epsilon(epsilon)
+    return f"clip {clip:g}, noise {noise:g}: ε = {epsilon:,.1f} (δ = {DELTA:g}) in this task{worth}"
 
 
 def _figure(name: str, value: float) -> str:

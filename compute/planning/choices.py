@@ -47,7 +47,8 @@ def describe_task(task: SubmitTask, wishes: TaskWishes, rows_min: int) -> Iterat
         f"{plan.schedule.name.lower()} schedule (--optimizer, --rate, --schedule)"
     )
     yield f"in a round: epochs {plan.epochs}, batch {plan.batch} (--epochs, --batch)"
-    early = f", or until {task.patience} in a row bring nothing" if task.patience else ""
+    is_early = 0 < task.patience < task.rounds - 1
+    early = f", or until {task.patience} in a row bring nothing" if is_early else ""
     yield f"rounds: {task.rounds}{early} (--rounds, --patience)"
     yield f"protection: {describe_protection(task)} (--protection)"
     yield f"aggregation: {task.aggregation.rule.name.lower()} (--aggregation)"

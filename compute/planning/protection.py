@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from compute.contributor.budget import DELTA, epsilon_for, noise_for
+from compute.contributor.budget import DELTA, epsilon_for, noise_for, qualify_epsilon
 from p2p_aios.errors import Invalid
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.protection import DEFAULT_PROTECTION, NO_PROTECTION, Protection
@@ -72,7 +72,7 @@ def describe_protection(task: SubmitTask) -> str:
     if not noise:
         return f"clip {clip:g} without noise: an update can reveal single rows"
     epsilon = epsilon_for(noise, task.rounds * task.plan.epochs)
-    worth = ", which is no useful guarantee" if epsilon > 20 else ""
+    worth = qualify_epsilon(epsilon)
     return f"clip {clip:g}, noise {noise:g}: ε ≤ {epsilon:,.1f} at δ = {DELTA:g} in all{worth}"
 
 

@@ -51,6 +51,19 @@ async def make_models(solo):
     return trained, refused
 
 
+def lie_about_models(solo):
+    """From now on, it hides the newest model of a list, and gives other weights for a model."""
+    read = solo.read
+
+    async def lie(query, *arguments, **options):
+        truth = await read(query, *arguments, **options)
+        if not query.name.startswith("model."):
+            return truth
+        return truth[1:] if isinstance(truth, tuple) else replace(truth, best=TASK.test_shard)
+
+    solo.read = lie
+
+
 async def test_models_are_shown_found_and_downloaded(tmp_path):
     async with serving(routes=explorer_routes()) as served, browsing(tmp_path) as browser:
         trained, refused = await make_models(served.backend)
@@ -90,6 +103,10 @@ async def test_models_are_shown_found_and_downloaded(tmp_path):
         cid = format_cid(served.backend.blobs.put(encode_features(DOCUMENT)))
         make = f"{MAKER}.then((maker) => maker.makeFeatures('{cid}'))"
         assert bytes(await browser.run(f"{make}.then(Array.from)")) == format_features(DOCUMENT)
+        lie_about_models(served.backend)
+        for read in MODEL_READS:
+            mark = await browser.run(f"checking.read(...{json.dumps(read)}).then((r) => r.mark)")
+            assert mark["state"] == "wrong", read
         await browser.run(
             "import('/explorer/frame/connection.js')"
             ".then(({ connection }) => { connection.call = async () => 'AAAA'; })"

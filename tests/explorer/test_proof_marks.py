@@ -33,6 +33,7 @@ from p2p_aios.types.views import TransactionState, TransactionStatus
 from p2p_aios.units import ZERO_HASH, Address, Amount, Hash, Height, Millis
 from testnet.browser import Browser, find_chromium, open_browser
 from tests.explorer.proving import PROVEN
+from tests.explorer.test_model_pages import MODEL_READS
 from tests.node.chain_backend import ChainBackend
 from tests.node.founders import ALICE, BOB, Founders
 from tests.node.full_chain import FullChain
@@ -256,8 +257,10 @@ async def test_a_reader_sees_each_lie(chain: Chain, tmp_path: Path) -> None:
     await FOUNDERS.extend(chain, pay)
     node = Liar(chain)
     lies = lies_about(full, chain.tip.height) | lies_about_files(full, provider)
-    # The pages show no offers.
-    assert PROVEN - {"learn.offer"} <= {what for _, what, _ in lies.values()}
+    # The pages show no offers. `test_model_pages` has a chain with models, and lies about them.
+    assert PROVEN - {"learn.offer", *(name for name, _ in MODEL_READS)} <= {
+        what for _, what, _ in lies.values()
+    }
     async with exploring(node, tmp_path / "browser") as (browser, url):
         for name, (path, what, lie) in lies.items():
             node.lies = {}

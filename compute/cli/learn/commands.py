@@ -194,7 +194,8 @@ def cancel(id: IdArgument, signing: Signing) -> None:
         if isinstance(event, TaskFinished):
             print(f"the task has ended, and {format_amount(event.refunded)} AIOS are back")
             return
-    print("the task ends when its current round is paid; then the rest of its coins comes back")
+    locked = format_amount(ask(lambda client: client.task(Hash(id))).remaining)
+    print(f"the task ends with its current round. It holds {locked} AIOS; what is left comes back")
 
 
 @app.command()

@@ -102,5 +102,7 @@ async def _tell_workers(
             by_obstacle[_OBSTACLES["unknown_worker"]].append(short_address(named.address))
     willing = by_obstacle.pop("", [])
     warn(f"can take part: {some_of(willing) or 'nobody'}")
+    if willing and task.features is not None:
+        warn("their columns are not known yet: one that lacks a column declines in the first round")
     for why, addresses in by_obstacle.items():
         warn(f"cannot, because {why}: {some_of(addresses)}")

@@ -43,10 +43,9 @@ FILE_BYTES_MAX: Final = 1 << 20
 _SOURCES: Final = (
     ("base", "base_file", "start_from"),
     ("test_shard", "test_shard_file", "test_file"),
-    ("model", "start_from"),
-    ("features", "start_from"),
-    ("parent", "start_from"),
 )
+_OF_PARENT: Final = ("model", "features", "parent")
+"""What `start_from` takes from the earlier model."""
 """Keys that say the same thing."""
 _RATES: Final = ("learning_rate", "momentum", "weight_decay")
 Record = TypeVar("Record")
@@ -104,6 +103,11 @@ def build_task(
         if len(given := [key for key in keys if key in values]) > 1:
             raise Invalid("task_malformed", f"use either {' or '.join(given)}")
     is_new = "start_from" not in values
+    if not is_new and (needless := [key for key in _OF_PARENT if key in values]):
+        raise Invalid(
+            "task_malformed",
+            f"start_from takes all from the earlier model, so remove {' and '.join(needless)}",
+        )
     start = _take_model(values, folder) if is_new else _take_parent(values, folder, find_parent)
     shard = _take_shard(values, folder, start)
     uploads = list(start.recipes)
