@@ -5,10 +5,16 @@ actor. By default, Ray lets the workers of a driver import modules from the driv
 first. The workers of AIOS import only installed modules. Importing this module imports ray.
 """
 
+from pathlib import Path
+from typing import Final
+
 import ray
 from ray.job_config import JobConfig
 
 from compute.cluster.environment import NAMESPACE
+
+SOURCE: Final = Path(__file__).parents[2]
+"""The folder with the packages of AIOS."""
 
 
 class InstalledOnly(JobConfig):  # type: ignore[misc]
@@ -21,13 +27,17 @@ class InstalledOnly(JobConfig):  # type: ignore[misc]
         return True
 
 
-def open_driver(address: str, node_ip: str) -> None:
-    """Connect this process to the cluster at host:port. Raises many kinds of errors of ray."""
+def open_driver(address: str, node_ip: str, *, is_own_source: bool = False) -> None:
+    """Connect this process to the cluster at host:port. Raises many kinds of errors of ray.
+
+    is_own_source: its workers, which must be on this machine, import AIOS from where this process
+    does. Otherwise they have the version of their raylet, which can be another one in an upgrade.
+    """
     ray.init(
         address=address,
         _node_ip_address=node_ip,
         namespace=NAMESPACE,
-        job_config=InstalledOnly(),
+        job_config=InstalledOnly(_py_driver_sys_path=[str(SOURCE)] if is_own_source else None),
         log_to_driver=False,
         logging_level="ERROR",
     )

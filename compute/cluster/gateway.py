@@ -105,7 +105,7 @@ def _connect(
     from compute.cluster.requests import HANDLERS, WARM_UPS
 
     try:
-        open_driver(address, node_ip)
+        open_driver(address, node_ip, is_own_source=True)
         return Cluster(Handlers({**HANDLERS, **more}), WARM_UPS)
     except Exception as error:  # noqa: BLE001 - boundary: ray raises many kinds; the supervisor tries again
         log.error("cannot join the cluster at %s: %s", address, error)

@@ -29,6 +29,9 @@ from p2p_aios.types.money import Transfer
 WAIT_S_MAX = 90
 NOTHING = "00" * 32
 """An id that no record has."""
+RELEASED = {
+    query.name for chapter in RULEBOOK.chapters if chapter.version == 1 for query in chapter.queries
+}
 READING = (
     *("node status", "node peers", "chapter list", "validator list", "worker list"),
     *("account show {bob}", "account history {bob}", "account supply", "supply"),
@@ -129,7 +132,7 @@ class User:
             await self._read_passing(client, block.header)
             answers = {name: schema.to_json(answer) for name, answer in answers.items()}
             for query in RULEBOOK.queries:
-                if (asked := self._question(query, ids)) is not None:
+                if query.name in RELEASED and (asked := self._question(query, ids)) is not None:
                     try:
                         view = await client.read(query, asked, height)
                         answers[query.name] = schema.to_json(view, query.view)

@@ -120,7 +120,10 @@ async def test_a_node_goes_on_with_the_folder(frozen: Frozen, tmp_path: Path) ->
         ]
         told = await run_aios(frozen.home, stage.url, commands)
     repeated, supply, _, _, dataset, history, replay = told
-    assert (repeated["verified"], repeated["result"]) == (True, facts["settled_result"])
+    assert (repeated["verified"], repeated["result"]) == (
+        True,
+        {**facts["settled_result"], "metrics": []},
+    )
     assert supply["supply_ok"]
     assert await trio.Path(copy).read_bytes() == REPORT
     assert dataset["verified"]
