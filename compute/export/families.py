@@ -5,8 +5,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, field
 
 from compute.exact.quantize import Int32s
-from compute.models.family import ModelFamily
-from compute.models.family import family_of as open_family
+from compute.models.family import ModelFamily, family_of
 from compute.models.layout import GraphNodes, NamedShape
 from compute.models.permission import allowing
 from compute.models.pytorch.state import ModuleRecipe
@@ -49,7 +48,4 @@ class AllowedFamily:
     @contextmanager
     def _opened(self) -> Iterator[ModelFamily]:
         with allowing(self.modules, self.documents):
-            yield open_family(self.spec)
-
-
-family_of = AllowedFamily
+            yield family_of(self.spec)

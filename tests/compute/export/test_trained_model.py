@@ -14,7 +14,7 @@ import pytest
 from compute.exact.evaluate import evaluate
 from compute.exact.shard import make_shard
 from compute.export import model as model_module
-from compute.export.families import family_of
+from compute.export.families import AllowedFamily
 from compute.export.graph import encode_onnx, input_names
 from compute.export.model import TrainedModel
 from compute.export.predictions import as_cell, write_predictions
@@ -40,7 +40,7 @@ def model():
 
 def untrained(features, kind, *widths, activation=Activation.RELU):
     spec = ModelSpec(kind, (features.width, *widths), activation)
-    return TrainedModel(features, family_of(spec), initial_parameters(spec, b""))
+    return TrainedModel(features, AllowedFamily(spec), initial_parameters(spec, b""))
 
 
 def run_onnx(model, feed):
@@ -159,7 +159,7 @@ def test_a_regression_answers_in_the_unit_of_its_label():
     columns = (NumberFeature("prediction", "10", "2", False), NumberFeature("v0", "0", "1", False))
     features = replace(DOCUMENT, label=NumberLabel("price", "100", "20"), features=columns)
     spec = ModelSpec(ModelKind.LINEAR, (2, 1))
-    model = TrainedModel(features, family_of(spec), np.array([1 << 23, 0, 1 << 24], np.int32))
+    model = TrainedModel(features, AllowedFamily(spec), np.array([1 << 23, 0, 1 << 24], np.int32))
     table, out = pa.table({"prediction": [10.0, 14.0], "v0": [0.0, 0.0]}), io.BytesIO()
     write_predictions(model, table, out)
     assert out.getvalue().split() == [b"prediction", b"120.0", b"140.0"]

@@ -10,7 +10,7 @@ from compute.contributor.local_data import LocalData
 from compute.contributor.training import train_update
 from compute.exact.parameters import read_model, write_parameters
 from compute.exact.shard import make_shard, write_shard
-from compute.export.families import family_of
+from compute.export.families import AllowedFamily
 from compute.export.model import TrainedModel
 from compute.features.document import encode_features
 from compute.features.fit import fit_features
@@ -44,7 +44,7 @@ def train(features, spec, table, plan=PLAN):
     """Without a chain."""
     base = initial_parameters(spec, features.cid)
     update = train_update(spec, plan, base, data_of(features, table), b"")
-    return TrainedModel(features, family_of(spec), base + update)
+    return TrainedModel(features, AllowedFamily(spec), base + update)
 
 
 async def play_round(solo, task, number, data):
