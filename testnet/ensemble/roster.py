@@ -89,7 +89,7 @@ def worker_service(
     """
     folder = layout.worker(worker.name)
     home = next(node for node in plan.nodes if node.name == worker.home)
-    own = folder / "data.npz" if plan.has_digits else layout.worker_table(worker.name)
+    own = layout.worker_table(worker.name)
     own_options = dict(zip(plan.workers, plan.worker_options, strict=False)).get(worker, ())
     options = {
         "--address": f"{ray.ip}:{ray.port}",

@@ -170,7 +170,9 @@ class Layout:
         return self.root / "workers" / name
 
     def worker_table(self, name: str) -> Path:
-        return self.worker(name) / "data.parquet"
+        """Its table, or else the rows that were made for it."""
+        table = self.worker(name) / "data.parquet"
+        return table if table.exists() else table.with_suffix(".npz")
 
     def examiner(self, name: str) -> Path:
         return self.root / "examiners" / name

@@ -13,6 +13,10 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import trio
 
+from compute.contributor.local_data import LocalData
+from compute.contributor.prepared_rows import write_prepared
+from compute.features.document import VectorFeature
+from compute.features.transform import transform_labelled
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Unavailable
 from p2p_aios.params import PRESETS, Params
@@ -43,6 +47,9 @@ WATCH_S: Final = 1.0
 def create_network(layout: Layout, prepared: PreparedTraining) -> Plan:
     """Make the folder, with the table of each contributor. Raises as `create`; OSError."""
     request, tables = prepared.request, [part.table for part in prepared.parts]
+    features = prepared.planned.features
+    # A contributor never takes the columns of a table by their order. So it gets finished rows.
+    is_by_order = any(isinstance(feature, VectorFeature) for feature in features.features)
     options = [*CONSENT, "--device", request.device]
     if request.wishes.function:
         options += ["--allow-function", request.wishes.function]
@@ -51,13 +58,21 @@ def create_network(layout: Layout, prepared: PreparedTraining) -> Plan:
         workers=len(tables),
         modules=request.code[:1],
         params=_params_for(request.validators),
-        worker_options=tuple((*options, *_reading_of(table)) for table in tables),
+        worker_options=tuple(
+            (*options, *(() if is_by_order else _reading_of(table))) for table in tables
+        ),
         search_path=_search_path() if request.code else (),
     )
     layout.root.mkdir(mode=0o700, parents=True, exist_ok=True)
     plan = create(layout, wish)
     for worker, table in zip(plan.workers, tables, strict=True):
-        pq.write_table(table, layout.worker_table(worker.name))
+        folder = layout.worker(worker.name)
+        if is_by_order:
+            rows = transform_labelled(features, table)
+            with (folder / "data.npz").open("wb") as file:
+                write_prepared(file, LocalData(rows.x, rows.y), features.cid)
+        else:
+            pq.write_table(table, folder / "data.parquet")
     return plan
 
 

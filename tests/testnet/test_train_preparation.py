@@ -1,11 +1,18 @@
 """`aios testnet train` refuses bad input before any process starts."""
 
+from dataclasses import replace
+
+import numpy as np
 import pyarrow as pa
 import pyarrow.csv
 import pytest
 
+from compute.contributor.prepared_rows import read_prepared
+from compute.features.document import numbered_features
 from compute.planning.wishes import TaskWishes
 from p2p_aios.errors import Invalid
+from testnet.folder.layout import layout_at
+from testnet.train.network import create_network
 from testnet.train.preparation import prepare_training
 from testnet.train.request import TrainingRequest
 
@@ -76,3 +83,15 @@ def test_the_order_of_columns_does_not_change_the_task(saved):
         saved("d.csv", ROWS.select(["town", "age", "plan"])),
     ).planned
     assert (mixed.task, mixed.uploads) == (plain.task, plain.uploads)
+
+
+def test_contributors_get_finished_rows_if_the_model_takes_columns_by_their_order(tmp_path):
+    x, y = np.linspace(0, 1, 240).reshape(60, 4), np.arange(60) % 2
+    np.savez(tmp_path / "images.npz", x=x, y=y)
+    request = TrainingRequest((tmp_path / "images.npz",), "y", TaskWishes())
+    prepared, features = prepare_training(request, lambda _: None), numbered_features(4, 2)
+    prepared = replace(prepared, planned=replace(prepared.planned, features=features))
+    layout = layout_at(tmp_path / "net")
+    (worker,) = create_network(layout, prepared).workers
+    rows, _, made_with = read_prepared(layout.worker_table(worker.name))
+    assert (rows.shape, made_with) == ((prepared.rows[0], 4), features.cid)
