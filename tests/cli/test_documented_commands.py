@@ -20,10 +20,8 @@ from tests.rpc.world import ALICE
 
 ROOT = Path(__file__).parent.parent.parent
 DOCUMENTS = (
-    *("README.md", "ARCHITECTURE.md", "CHANGELOG.md", "docs/guide.md", "docs/errors.md"),
-    "docs/tasks.md",
-    *("docs/train.md", "docs/pytorch.md"),
-    *("docs/growth.md", "docs/glossary.md", "docs/upgrades.md", "docs/models.md"),
+    *("README.md", "ARCHITECTURE.md", "CHANGELOG.md"),
+    *sorted(f"docs/{page.name}" for page in (ROOT / "docs").glob("*.md")),
 )
 WITHOUT_COMMANDS = ("CHANGELOG.md", "docs/glossary.md")
 """Documents that may name no command."""
@@ -228,7 +226,7 @@ def test_variables_are_those_that_are_read() -> None:
     assert read - told == INTERNAL, "the guide tells of every one that people may set"
 
 
-@pytest.mark.parametrize("name", ["docs/guide.md", "docs/errors.md"])
+@pytest.mark.parametrize("name", ["docs/guide.md", "docs/bitcoin.md", "docs/errors.md"])
 def test_documented_configuration_is_known(name: str) -> None:
     """Blocks of TOML, and keys such as `rpc.token` in the prose."""
     text = (ROOT / name).read_text()
