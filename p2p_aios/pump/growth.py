@@ -62,4 +62,5 @@ def join_datasets(first: Dataset, second: Dataset) -> Dataset:
         consistency=Consistency.GROWN if is_protected else Consistency.UNPROTECTED,
         read_at=(*first.read_at, *second.read_at),
         tables=tuple(tables),
+        left_out=second.left_out,
     )

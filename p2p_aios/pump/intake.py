@@ -86,7 +86,7 @@ def start_intake(
             tables = _described(source.tables, order)
             if known and list(map(_shape, known)) != list(map(_shape, tables)):
                 raise _changed()
-            plan = PumpPlan(order, source.dialect, source.is_protected, tables)
+            plan = PumpPlan(order, source.dialect, source.is_protected, tables, source.left_out)
             return _run(source, read, create_journal(folder, plan), folder, shelf, report)
         finally:
             source.close()
@@ -236,6 +236,7 @@ def describe(journal: PumpJournal) -> Dataset:
         consistency,
         tuple(Millis(now) for _, now in journal.states),
         tuple(replace(table, chunks=progress.chunks) for table, progress in pairs),
+        journal.plan.left_out,
     )
 
 

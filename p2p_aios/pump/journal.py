@@ -21,8 +21,9 @@ from typing import IO, Annotated, Any, Final
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.dataset import DataChunk, DataTable, DataText, damaged
+from p2p_aios.pump.dataset import DataChunk, DataTable, DataText, Omissions, damaged
 from p2p_aios.pump.ranges import Bound
 from p2p_aios.pump.source import PumpOrder
 from p2p_aios.system.files import sync_folder
@@ -39,6 +40,7 @@ class PumpPlan:
     is_protected: bool
     """Whether the source can read a fixed state of all tables."""
     tables: Annotated[tuple[DataTable, ...], Size(0, 1 << 20)]
+    left_out: Annotated[Omissions, Since(2)] = ()
 
 
 @dataclass(slots=True)

@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Final, Protocol
 from p2p_aios.codec.limits import Range
 from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.dataset import DataTable, DataText, DataTexts
+from p2p_aios.pump.dataset import DataTable, DataText, DataTexts, Omission
 from p2p_aios.pump.growth import limit_growth
 from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.ranges import Bound, TableKey
@@ -70,6 +70,10 @@ class DataSource(Protocol):
 
     @property
     def tables(self) -> Sequence[DataTable]: ...
+
+    @property
+    def left_out(self) -> tuple[Omission, ...]:
+        """What the source has beside these tables, and cannot give."""
 
     @property
     def dialect(self) -> str: ...

@@ -80,7 +80,7 @@ class VeiledSource:
                 raise Invalid("unknown_column", f"no table has a column {name!r}")
         self.tables: Sequence[DataTable] = tuple(map(self._hide, source.tables))
         self.dialect, self.state = source.dialect, source.state
-        self.readers = source.readers
+        self.readers, self.left_out = source.readers, source.left_out
 
     def _has(self, chosen: Sequence[str], table: DataTable, column: DataColumn) -> bool:
         return not _names(table, column).isdisjoint(chosen)

@@ -15,6 +15,7 @@ from typing import Annotated, Final
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
+from p2p_aios.codec.versions import Since, version_of
 from p2p_aios.documents import (
     FileMalformed,
     FileMissing,
@@ -111,6 +112,20 @@ DataTables = Annotated[tuple[DataTable, ...], Size(0, 1 << 20)]
 
 
 @dataclass(frozen=True, slots=True)
+class Omission:
+    """Something that the source has, and the dataset has not."""
+
+    kind: DataText
+    """Such as `view`, `foreign table` or `trigger`."""
+    name: DataText
+    """With its schema, as `DataTable.title`."""
+    reason: DataText
+
+
+Omissions = Annotated[tuple[Omission, ...], Size(0, 1 << 20)]
+
+
+@dataclass(frozen=True, slots=True)
 class Dataset:
     """What a manifest says."""
 
@@ -121,6 +136,8 @@ class Dataset:
     read_at: Annotated[tuple[Millis, ...], Size(0, 1 << 20)]
     """The moments whose state was read. There is more than one only after an interruption."""
     tables: DataTables
+    left_out: Annotated[Omissions, Since(2)] = ()
+    """What the pump could not take along. What its user has excluded is not listed."""
 
     @property
     def rows(self) -> int:
@@ -133,7 +150,9 @@ class Dataset:
 
 def write_manifest(folder: Path, dataset: Dataset) -> None:
     """Write or replace the manifest in one step. Raises OSError."""
-    text = json.dumps(schema.to_json(dataset), indent=1, ensure_ascii=False)
+    # In the oldest form that holds it: an earlier release reads it, and its bytes stay the same.
+    described = schema.to_json(dataset, version=version_of(dataset))
+    text = json.dumps(described, indent=1, ensure_ascii=False)
     replace_file(folder / MANIFEST, text.encode(), 0o644)
 
 

@@ -285,6 +285,10 @@ def _show(dataset: "Dataset", progress: str) -> None:
             for each in dataset.tables
         ],
     )
+    if dataset.left_out:
+        print()
+        omissions = [[gap.kind, quoted(gap.name), gap.reason] for gap in dataset.left_out]
+        print_table(["left out", "name", "reason"], omissions)
 
 
 def _show_types(dataset: "Dataset") -> None:

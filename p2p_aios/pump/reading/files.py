@@ -19,6 +19,8 @@ log = logging.getLogger(__name__)
 class FileSource:
     """A file as a `DataSource` with one table."""
 
+    left_out = ()
+
     def __init__(self, path: Path, options: TableOptions, readers: int) -> None:
         """Raises as `open_parts`, and Invalid(`pump_option_unfit`)."""
         self.readers = readers

@@ -8,7 +8,7 @@ from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from p2p_aios.pump.dataset import DataColumn, DataTable
+from p2p_aios.pump.dataset import DataColumn, DataTable, Omission
 from p2p_aios.pump.ranges import Bound, TableKey, condition
 from p2p_aios.pump.wording import quote_query
 
@@ -100,6 +100,7 @@ class SqlSource:
     found: tuple[SqlTable, ...]
     sample_ppm: int = 1_000_000
     """Share of the rows that is read, in millionths."""
+    left_out: tuple[Omission, ...] = ()
     bounds: dict[int, dict[Bound | None, Bound | None]] = field(default_factory=dict)
     """For each table: the bound that follows another one."""
 
