@@ -1,12 +1,12 @@
 """Reads the Croissant documents of datasets from the chain."""
 
-import json
 from collections.abc import Sequence
 from typing import TYPE_CHECKING
 
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Corrupt
 from p2p_aios.ledger.datasets.records import DatasetRecord
+from p2p_aios.provenance.croissant import parse_document
 from p2p_aios.types.datasets import DatasetId, RegisterDataset
 
 if TYPE_CHECKING:
@@ -34,7 +34,4 @@ async def read_names(client: "Client", records: Sequence[DatasetRecord]) -> dict
 
 def name_in(document: bytes) -> str:
     """The name in a document. `?` if it has none: the chain does not check the document."""
-    try:
-        return str(json.loads(document)["name"])
-    except (ValueError, LookupError, TypeError):
-        return "?"
+    return str(parse_document(document).get("name", "?"))

@@ -6,6 +6,7 @@ from io import BytesIO
 from typing import Final
 
 from p2p_aios.ledger.datasets.records import DatasetRecord
+from p2p_aios.system.terminal import escape
 from p2p_aios.types.datasets import DatasetId
 
 _COLUMN: Final = 3.0
@@ -49,14 +50,14 @@ def draw_lineage(
     places = _places(records)
     columns = 1 + max(column for column, _ in places.values())
     rows = 1 + max(row for _, row in places.values())
-    with mpl.rc_context({"svg.fonttype": "none", "svg.hashsalt": "aios"}):
+    with mpl.rc_context({"svg.fonttype": "none", "svg.hashsalt": "aios", "text.parse_math": False}):
         figure = Figure(figsize=(_COLUMN * columns, _ROW * rows + 0.4))
         axes = figure.subplots()
         axes.set(xlim=(-0.5, columns - 0.5), ylim=(rows - 0.5, -0.5))
         axes.axis("off")
         boxes = {}
         for id, place in places.items():
-            text = f"{names.get(id, '?')}\n{id.hex()[:12]}"
+            text = f"{escape(names.get(id, '?'))}\n{id.hex()[:12]}"
             boxes[id] = axes.text(*place, text, ha="center", va="center", fontsize=9, bbox=_BOX)
         for id, earlier, style in _links(records):
             if earlier in boxes:

@@ -55,3 +55,22 @@ def test_wrong_terms_are_usage_errors(run: Run, tmp_path: Path) -> None:
     terms = ("--use", "research", "--use", "no-restriction")
     both = run("data", "register", folder, "--key", "alice", *terms)
     assert "[terms_malformed]" in both.err
+
+
+def test_no_licence_is_assumed_and_an_open_one_must_fit(run: Run, tmp_path: Path) -> None:
+    make(tmp_path / "first")
+    folder, licence = tmp_path / "first" / "data", "https://creativecommons.org/licenses/by/4.0/"
+    private = register(run, folder, "--use", "health-research")
+    assert "licence: none is given" in run("data", "show", private).out
+    assert "creativecommons" not in run("data", "show", private, "--croissant").out
+
+    command = ("data", "register", str(folder), "--key", "alice", "--license", licence)
+    before = run("account", "show", "alice", "--json").json["nonce"]
+    assert "[licence_contradicts_terms]" in run(*command, "--use", "health-research").err
+    assert run("account", "show", "alice", "--json").json["nonce"] == before
+    assert run(*command, "--use", "no-restriction").err == ""
+    warned = run(*command, "--json")
+    assert "no commercial use" in warned.err
+    shown = run("data", "show", warned.json["receipt"]["events"][0]["dataset"])
+    assert f"licence: {licence}" in shown.out
+    assert "no commercial use" in shown.err

@@ -2,6 +2,8 @@
 
 import json
 import sqlite3
+from dataclasses import replace
+from datetime import date
 from pathlib import Path
 
 import mlcroissant
@@ -9,19 +11,21 @@ import pytest
 
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.hashing import sha256
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import generate_key
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.datasets.records import DatasetRecord
 from p2p_aios.provenance.card import GROUP_MIN, DataCard, make_card
 from p2p_aios.provenance.commitment import commit_dataset
-from p2p_aios.provenance.croissant import Description, read_cards, write_croissant
+from p2p_aios.provenance.croissant import Description, read_cards, read_licence, write_croissant
+from p2p_aios.provenance.licences import find_contradiction
 from p2p_aios.provenance.lineage import draw_lineage, write_lineage
 from p2p_aios.pump.dataset import Dataset
 from p2p_aios.pump.intake import CHUNKS
 from p2p_aios.pump.shelf import ShelfFolder
 from p2p_aios.storage.objects.keys import OwnerKeys
 from p2p_aios.types.datasets import Use, UseTerms
-from p2p_aios.units import ZERO_HASH, Address, Hash, Height, Millis
+from p2p_aios.units import ZERO_HASH, Address, Epoch, Hash, Height, Millis
 from tests.pump.datasets import pump
 
 ROWS = [
@@ -81,7 +85,7 @@ def test_other_tools_read_the_document(tmp_path: Path, is_stored: bool) -> None:
     kinds = {field.name: str(field.data_types[0]) for field in table.fields}
     assert kinds["age"] == "https://schema.org/Integer"
     assert kinds["sex"] == "https://schema.org/Text"
-    assert json.loads(document)["usageInfo"] == [
+    assert [term["url"] for term in json.loads(document)["usageInfo"]] == [
         "http://purl.obolibrary.org/obo/DUO_0000006",
         "http://purl.obolibrary.org/obo/DUO_0000046",
     ]
@@ -90,8 +94,66 @@ def test_other_tools_read_the_document(tmp_path: Path, is_stored: bool) -> None:
     assert b"rare" not in document
 
 
+def test_any_names_give_a_valid_document_that_says_what_the_chain_enforces(tmp_path: Path) -> None:
+    dataset, _ = make(tmp_path / "a")
+    names = ("first name", "first_name", "content", "..", "a/b", "x:y", "@id", "größe\u202e\n")
+    columns = tuple(replace(dataset.tables[0].columns[0], name=name) for name in names)
+    table = replace(dataset.tables[0], schema="", columns=columns, key=names[:1])
+    dataset = replace(dataset, tables=tuple(replace(table, name=name) for name in names))
+    owner, user = generate_key().address, generate_key().address
+    terms = UseTerms((Use.RESEARCH,), (user,), Epoch(5))
+    said = Description("people", "", "", terms, None, owner, date(2026, 1, 31))
+    document = write_croissant(dataset, said, sha256(b"content"), [])
+    metadata = mlcroissant.Dataset(jsonld=json.loads(document)).metadata
+    assert [table.name for table in metadata.record_sets] == list(names)
+    assert {tuple(field.name for field in table.fields) for table in metadata.record_sets} == {
+        names
+    }
+    assert [licence.name for licence in metadata.license] == ["No licence is given"]
+    assert read_licence(document) == ""
+    assert [creator.name for creator in metadata.creators] == [format_address(owner)]
+    assert (metadata.date_published.day, metadata.url) == (31, f"aios:{sha256(b'content').hex()}")
+    usage = {term["termCode"]: term["name"] for term in json.loads(document)["usageInfo"]}
+    assert list(usage) == ["DUO_0000042", "DUO_0000046", "DUO_0000026", "DUO_0000025"]
+    assert format_address(user) in usage["DUO_0000026"]
+    assert "epoch 5" in usage["DUO_0000025"]
+    assert document.decode().isprintable()
+
+
+FREE = UseTerms((Use.NO_RESTRICTION,))
+RESEARCH = UseTerms((Use.RESEARCH,))
+
+
+@pytest.mark.parametrize(
+    ("licence", "terms", "why"),
+    [
+        ("https://creativecommons.org/licenses/by/4.0/", TERMS, "health only, no commercial use"),
+        ("https://creativecommons.org/licenses/by/4.0/", FREE, None),
+        ("CC BY 4.0", RESEARCH, "no commercial use"),
+        ("https://spdx.org/licenses/CC0-1.0.html", replace(FREE, until=0), "a time limit"),
+        ("ODbL-1.0", replace(FREE, users=()), "some accounts only"),
+        ("MIT", UseTerms((Use.NO_RESTRICTION, Use.RETURN_TO_OWNER)), "promises of each user"),
+        ("https://creativecommons.org/licenses/by-nc-sa/4.0/", RESEARCH, None),
+        ("CC-BY-NC-4.0", TERMS, "research about health only"),
+        ("CC-BY-NC-4.0", FREE, "but the terms allow it"),
+        ("https://example.org/permit", TERMS, None),
+        ("", TERMS, None),
+    ],
+)
+def test_an_open_licence_must_agree_with_the_terms(licence, terms, why) -> None:
+    said = find_contradiction(licence, terms)
+    assert said is None if why is None else said.endswith(why)
+
+
 def test_strange_documents_have_no_cards() -> None:
-    for document in (b"", b"[]", b'{"aios:card": 1}', b'{"aios:card": [{"rows": -1}]}', b"\xff"):
+    for document in (
+        b"",
+        b"[]",
+        b'{"aios:card": 1}',
+        b'{"aios:card": [{"rows": -1}]}',
+        b"\xff",
+        b"[" * 40_000,
+    ):
         assert read_cards(document) == ()
 
 

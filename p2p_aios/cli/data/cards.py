@@ -14,6 +14,7 @@ from p2p_aios.provenance.recount import compare_cards
 from p2p_aios.pump.dataset import Dataset
 from p2p_aios.pump.packed import checked_chunk
 from p2p_aios.pump.source import require_libraries
+from p2p_aios.system.terminal import say
 from p2p_aios.types.cardchecks import CardFinding
 from p2p_aios.units import Cid
 
@@ -76,7 +77,7 @@ def check_rows(
 
 
 def print_card(card: DataCard) -> None:
-    print(f"{card.table}: {card.rows} rows")
+    say(f"{card.table}: {card.rows} rows")
     rows = [
         [column.name, f"{100 * column.present / max(1, card.rows):.1f} %"]
         for column in card.columns
@@ -86,7 +87,7 @@ def print_card(card: DataCard) -> None:
         shown = [[each.value, str(each.rows), _share(each.rows, card)] for each in balance.counts]
         if balance.hidden:
             shown.append(["(rare or missing)", str(balance.hidden), _share(balance.hidden, card)])
-        print()
+        say()
         print_table((balance.column, "rows", "share"), shown)
 
 

@@ -2,6 +2,7 @@
 
 import re
 from dataclasses import dataclass
+from datetime import UTC, datetime
 from pathlib import Path
 from typing import Annotated, Final
 
@@ -30,20 +31,29 @@ from p2p_aios.ledger.datasets.checks import CardCheckers, list_checkers
 from p2p_aios.ledger.datasets.queries import GetDataset, GetLineage, get_dataset, get_lineage
 from p2p_aios.ledger.datasets.records import DatasetRecord
 from p2p_aios.provenance.commitment import commit_dataset, content_digest
-from p2p_aios.provenance.croissant import Description, read_cards, write_croissant
+from p2p_aios.provenance.croissant import (
+    Description,
+    format_document,
+    parse_document,
+    read_cards,
+    read_licence,
+    write_croissant,
+)
 from p2p_aios.provenance.documents import read_document, read_names
+from p2p_aios.provenance.licences import find_contradiction
 from p2p_aios.provenance.lineage import draw_lineage, write_lineage
 from p2p_aios.pump.dataset import Dataset, read_manifest
 from p2p_aios.storage.objects.keys import OwnerKeys, commitment_of
+from p2p_aios.system.terminal import say, warn
 from p2p_aios.types.datasets import DatasetId, DatasetRegistered, RegisterDataset, Use, UseTerms
-from p2p_aios.units import Address, Amount, Cid, Epoch, parse_amount
+from p2p_aios.units import Address, Amount, Cid, Epoch, Hash, parse_amount
 
 app = typer.Typer(
     help="Register datasets, and see where they come from.",
     no_args_is_help=True,
     add_completion=False,
 )
-CC_BY: Final = "https://creativecommons.org/licenses/by/4.0/"
+NO_LICENCE: Final = "none is given"
 FolderArgument = Annotated[
     Path, typer.Argument(metavar="DATASET", help="Folder that `aios pump in` has made.")
 ]
@@ -76,7 +86,7 @@ class UseOptions:
             parser=checked(parse_use),
             metavar="TERM",
             help="no-restriction, research or health-research, and conditions such as "
-            "non-commercial. Default: research.",
+            "non-commercial. Both kinds of research exclude commercial use. Default: research.",
         ),
     ] = None
     user: Annotated[
@@ -94,6 +104,18 @@ class UseOptions:
         until = None if self.until is None else Epoch(self.until)
         return UseTerms(tuple(sorted(set(self.use or [Use.RESEARCH]))), users, until)
 
+    def check_licence(self, licence: str) -> None:
+        """Raises Invalid(`licence_contradicts_terms`). It only warns if no term was stated."""
+        why = find_contradiction(licence, self.terms())
+        if why is None:
+            return
+        if self != UseOptions():
+            raise Invalid(
+                "licence_contradicts_terms",
+                f"{why}. Nothing is registered: leave out --license, or make the two agree",
+            )
+        warn(f"warning: {why}. That is the default; --use no-restriction agrees with this licence")
+
 
 @app.command()
 @spread
@@ -103,7 +125,9 @@ def register(
     conditions: UseOptions,
     name: Annotated[str, typer.Option(help="Default: the name of the folder.")] = "",
     text: Annotated[str, typer.Option("--description", help="What the data is.")] = "",
-    license: Annotated[str, typer.Option(metavar="URL", help="Licence.")] = CC_BY,
+    license: Annotated[
+        str, typer.Option(metavar="URL", help="Licence, for ever. Default: none is given.")
+    ] = "",
     label: LabelOption = None,
     source: Annotated[
         list[bytes] | None,
@@ -138,12 +162,14 @@ def register(
     aios pump in patients.db patients/
     aios data register patients/ --label diagnosis --use health-research
     """
+    conditions.check_licence(license)
     dataset = read_manifest(folder)
     owner = signing.unlock()
     _, commitment = commit_dataset(dataset, OwnerKeys(owner))
     terms = conditions.terms()
     object = None if stored is None else Cid(stored)
-    said = Description(name or folder.absolute().name, text, license, terms, object)
+    name, today = name or folder.absolute().name, datetime.now(UTC).date()
+    said = Description(name, text, license.strip(), terms, object, owner.address, today)
     cards = make_cards(folder, dataset, label or (), lambda: owner)
     metadata = write_croissant(dataset, said, commitment, cards)
     sources = tuple(sorted(map(DatasetId, set(source or ()))))
@@ -151,11 +177,14 @@ def register(
     action = RegisterDataset(commitment, former, sources, metadata, terms)
     sent = submit(signing, action, key=owner)
     if not signing.no_wait and not current().is_json:
-        status = ask(lambda client: client.transaction(sent))
-        events = status.receipt.events if status.receipt else ()
-        for event in events:
-            if isinstance(event, DatasetRegistered):
-                emit_fields({"dataset": event.dataset.hex()})
+        _print_registered(sent, said.license)
+
+
+def _print_registered(sent: Hash, licence: str) -> None:
+    status = ask(lambda client: client.transaction(sent))
+    for event in status.receipt.events if status.receipt else ():
+        if isinstance(event, DatasetRegistered):
+            emit_fields({"dataset": event.dataset.hex(), "licence": licence or NO_LICENCE})
 
 
 @app.command()
@@ -175,11 +204,16 @@ def show(
     record = ask(lambda client: client.read(get_dataset, asked))
     document = ask(lambda client: read_document(client, record))
     if croissant:
-        print(document.decode())
+        if not (parsed := parse_document(document)):
+            raise Invalid("metadata_malformed", "the owner has registered no Croissant document")
+        say(format_document(parsed))
         return
     emit(record)
+    licence = read_licence(document)
+    if why := find_contradiction(licence, record.terms):
+        warn(f"warning: {why}. Ask the owner what is meant")
     if not current().is_json:
-        print()
+        say("", f"licence: {licence or NO_LICENCE}", "")
         _print_published(record, document)
 
 
@@ -187,8 +221,8 @@ def _print_published(record: DatasetRecord, document: bytes) -> None:
     """The public data cards, and who has confirmed them."""
     for card in read_cards(document):
         print_card(card)
-        print()
-    print(_tell_checks(record.id))
+        say()
+    say(_tell_checks(record.id))
 
 
 def _tell_checks(id: DatasetId) -> str:
@@ -217,7 +251,7 @@ def lineage(
     if current().is_json:
         emit_json([{"name": names[record.id], **schema.to_json(record)} for record in records])
     else:
-        print("\n".join(write_lineage(records, names)))
+        say(*write_lineage(records, names))
 
 
 @app.command()
@@ -254,7 +288,8 @@ def card(
         emit_json([schema.to_json(each) for each in cards])
         return
     for number, each in enumerate(cards):
-        print(end="\n" if number else "")
+        if number:
+            say()
         print_card(each)
 
 
@@ -294,7 +329,7 @@ def confirm(
     if current().is_json:
         emit(checkers, CardCheckers)
     else:
-        print(tell_checkers(checkers))
+        say(tell_checkers(checkers))
 
 
 @app.command()
@@ -329,8 +364,8 @@ def verify(
     if current().is_json:
         emit_json({"verified": True, "salt": used.hex()})
     else:
-        print("✓ the folder holds the registered data, and its data card is right")
-        print(_tell_checks(record.id))
+        say("✓ the folder holds the registered data, and its data card is right")
+        say(_tell_checks(record.id))
 
 
 def _own_salt(dataset: Dataset, owner: KeyPair) -> bytes:

@@ -27,6 +27,7 @@ from p2p_aios.sdk.client import require_success
 from p2p_aios.storage.objects.access import open_readable
 from p2p_aios.storage.objects.keys import OwnerKeys, commitment_of, seal_for_readers, wrap
 from p2p_aios.storage.objects.node_store import NodeStore
+from p2p_aios.system.terminal import join_lines
 from p2p_aios.types.cardchecks import CardFinding, OrderCheck
 from p2p_aios.types.datasets import DatasetId
 from p2p_aios.types.grants import Grant, GrantFile
@@ -127,4 +128,4 @@ def tell_checkers(checkers: Checkers) -> str:
         told.append(f"For {other} of them, the file did not hold the registered data.")
     if silent := found[None]:
         told.append(f"{silent} of them have not answered.")
-    return "\n".join(told)
+    return join_lines(*told)

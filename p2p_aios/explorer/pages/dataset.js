@@ -55,7 +55,7 @@ const Record = ({ dataset, licence }) => html`
     ["Made from", dataset.sources.length > 0 ? html`
       <ul class="flat">${dataset.sources.map((id) => html`<li key=${id}><${DatasetName} id=${id} /></li>`)}</ul>
     ` : null],
-    ["Licence", licence === "" ? null : html`<span class="breaks">${licence}</span>`],
+    ["Licence", licence === "" ? "None is given" : html`<span class="breaks">${licence}</span>`],
     ["Commitment", html`<${Plain} id=${dataset.content} />`],
     ["Transaction", html`<${Id} page="transaction" id=${dataset.transaction} />`],
   ]} />

@@ -6,8 +6,8 @@ import { html } from "../frame/view.js";
 
 const TERMS = {
   no_restriction: ["Any use", "Everybody may use it for any purpose."],
-  research: ["Research", "It may be used for research."],
-  health_research: ["Health research", "It may be used for research about health."],
+  research: ["Research", "It may be used for research that is not commercial."],
+  health_research: ["Health research", "It may be used for research about health that is not commercial."],
   non_commercial: ["not commercial", "Nobody may use it commercially."],
   publication_required: ["results are published", "Whoever uses it must publish the results."],
   collaboration_required: ["with the owner", "Whoever uses it must work together with the owner."],
