@@ -12,6 +12,7 @@ from pathlib import Path
 import trio
 
 from p2p_aios.errors import AiosError
+from p2p_aios.system.terminal import PlainFormatter, start_log
 from testnet.ensemble.readiness import until_ready
 from testnet.ensemble.roster import stages_of
 from testnet.ensemble.supervise import LOG, supervise
@@ -24,7 +25,7 @@ def main() -> int:
     parser.add_argument("folder", type=Path)
     parser.add_argument("--leash", action="store_true", help="go down when stdin closes")
     arguments = parser.parse_args()
-    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(message)s")
+    start_log(PlainFormatter("%(asctime)s %(message)s"))
     # Otherwise each request to a node's RPC would be a line of the log.
     logging.getLogger("httpx").setLevel(logging.WARNING)
     layout = layout_at(arguments.folder)

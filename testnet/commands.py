@@ -3,6 +3,7 @@
 Heavy modules are imported where they are used: `aios --help` loads this file.
 """
 
+import os
 import shlex
 import sys
 import time
@@ -15,6 +16,7 @@ from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.session import current
 from p2p_aios.params import PRESETS
+from p2p_aios.system.terminal import escape, say
 from testnet.demo.command import demo_app
 from testnet.folder.layout import DEFAULT_ROOT, layout_at
 from testnet.process_commands import Folder, process_app
@@ -119,9 +121,9 @@ def down(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
     if as_json or current().is_json:
         emit_json({"was_running": ended.was_running, "ended": ended.ended, "took_s": took_s})
     elif ended.ended:
-        typer.echo(f"stopped after {took_s} s; nothing is left running")
+        say(f"stopped after {took_s} s; nothing is left running")
     else:
-        typer.echo("nothing was running")
+        say("nothing was running")
 
 
 @testnet_app.command()
@@ -133,8 +135,8 @@ def status(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
     aios testnet status --json
     """
     import trio
-    from rich.console import Console
 
+    from p2p_aios.cli.shell.console import TextConsole
     from testnet.health.status import overview_json, overview_tables, survey
 
     layout = layout_at(root)
@@ -143,16 +145,16 @@ def status(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
         emit_json(overview_json(overview))
     elif overview.is_up:
         # Through a pipe nobody sees the edge: addresses must stay whole.
-        console = Console(width=None if sys.stdout.isatty() else PIPE_COLUMNS)
+        console = TextConsole(width=None if sys.stdout.isatty() else PIPE_COLUMNS)
         for table in overview_tables(overview):
             console.print(table)
     elif overview.orphans:
-        typer.echo(
+        say(
             f"the supervisor in {layout.root} is gone but {overview.orphans} of its processes run; "
             "`aios testnet down` ends them, `aios testnet up` starts anew"
         )
     else:
-        typer.echo(f"the testnet in {layout.root} is down; `aios testnet up` starts it")
+        say(f"the testnet in {layout.root} is down; `aios testnet up` starts it")
     if not overview.is_up:
         raise typer.Exit(EXIT_DOWN)
 
@@ -172,7 +174,14 @@ def env(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
         emit_json(found)
         return
     for name, value in found.items():
-        typer.echo(f"export {name}={shlex.quote(value)}")
+        say(f"export {name}={_quote(value)}")
+
+
+def _quote(value: str) -> str:
+    """For the shell. A folder whose name `say` would change is written byte by byte."""
+    if escape(value) == value:
+        return shlex.quote(value)
+    return "$'" + "".join(f"\\x{byte:02x}" for byte in os.fsencode(value)) + "'"
 
 
 @testnet_app.command()
@@ -195,11 +204,11 @@ def upgrade(
     from functools import partial
 
     import trio
-    from rich.console import Console
 
+    from p2p_aios.cli.shell.console import TextConsole
     from testnet.upgrade import upgrade_testnet
 
-    with Console(stderr=True).status("asking the nodes") as shown:
+    with TextConsole(stderr=True).status("asking the nodes") as shown:
         upgrades = trio.run(
             partial(upgrade_testnet, layout_at(root), shown.update, waits=not no_wait)
         )
@@ -209,9 +218,9 @@ def upgrade(
     for step in upgrades:
         change = "added in" if step.before is None else f"from version {step.before} to"
         when = "from" if no_wait else "active since"
-        typer.echo(f"{step.chapter}: {change} version {step.after}, {when} epoch {step.epoch}")
+        say(f"{step.chapter}: {change} version {step.after}, {when} epoch {step.epoch}")
     if not upgrades:
-        typer.echo("the chain already follows the newest rules")
+        say("the chain already follows the newest rules")
 
 
 testnet_app.add_typer(process_app)
@@ -223,14 +232,14 @@ def _up_attached(layout: "Layout", is_json: bool) -> None:
     from functools import partial
 
     import trio
-    from rich.console import Console
 
+    from p2p_aios.cli.shell.console import TextConsole
     from testnet.ensemble.readiness import until_ready
     from testnet.ensemble.roster import stages_of
     from testnet.ensemble.screen import choose_watch
     from testnet.ensemble.supervise import supervise
 
-    console = Console(stderr=is_json, highlight=False)
+    console = TextConsole(stderr=is_json)
     watch = choose_watch(console, is_json)
     trio.run(partial(supervise, layout, stages_of, until_ready, watch))
     console.print("stopped; nothing is left running")
@@ -238,8 +247,8 @@ def _up_attached(layout: "Layout", is_json: bool) -> None:
 
 def _up_detached(layout: "Layout", is_json: bool) -> None:
     import trio
-    from rich.console import Console
 
+    from p2p_aios.cli.shell.console import TextConsole
     from testnet.ensemble.control import start_supervisor, wait_ready
     from testnet.ensemble.screen import describe, invite
     from testnet.folder.layout import read_plan
@@ -247,7 +256,7 @@ def _up_detached(layout: "Layout", is_json: bool) -> None:
     supervisor = start_supervisor(layout)
 
     async def wait() -> None:
-        with Console(stderr=True).status("starting") as shown:
+        with TextConsole(stderr=True).status("starting") as shown:
 
             def tell(state: "EnsembleState") -> None:
                 shown.update(describe(state))
@@ -257,4 +266,4 @@ def _up_detached(layout: "Layout", is_json: bool) -> None:
     trio.run(wait)
     status(layout.root, is_json)
     if not is_json:
-        typer.echo(invite(read_plan(layout)))
+        say(invite(read_plan(layout)))

@@ -11,6 +11,7 @@ from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.streams import ends_with_reader
 from p2p_aios.errors import Invalid
+from p2p_aios.system.terminal import say
 from testnet.folder.layout import DEFAULT_ROOT, layout_at
 
 LOG_LINES: Final = 40
@@ -55,7 +56,7 @@ def logs(
         emit_json({"name": name, "file": str(layout.log(name)), "lines": found})
         return
     for line in found:
-        typer.echo(line)
+        say(line)
     if is_followed:
         _follow_log(layout.log(name), end)
 
@@ -83,7 +84,7 @@ def kill(
     if as_json or current().is_json:
         emit_json({"name": name, "signal": signal_name, "pid": process.pid})
     else:
-        typer.echo(f"{signal_name} sent to {name} (pid {process.pid})")
+        say(f"{signal_name} sent to {name} (pid {process.pid})")
 
 
 def _follow_log(log: Path, position: int) -> None:
@@ -92,11 +93,14 @@ def _follow_log(log: Path, position: int) -> None:
     from testnet.ensemble.logs import follow
 
     async def show() -> None:
+        begun = ""
         async for text in follow(log, position):
-            typer.echo(text, nl=False)
+            *lines, begun = (begun + text).split("\n")
+            if lines:
+                say(*lines)
 
     try:
         with ends_with_reader():
             trio.run(show)
     except KeyboardInterrupt:
-        typer.echo()
+        say()

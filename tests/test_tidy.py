@@ -352,6 +352,41 @@ def test_error_codes_are_snake_case() -> None:
     fail_with(problems)
 
 
+RAW_OUTPUT = re.compile(
+    r"p?print|(typer|click)\.(s?echo|confirm)|(rich\.)?(print|Console)|sys\.std(out|err)\.write"
+    r"|logging\.(basicConfig|StreamHandler|Formatter)|traceback\.print_\w+"
+)
+MAY_PRINT = {
+    "p2p_aios/system/terminal.py",
+    "compute/cluster/leash.py",  # it imports nothing of ours
+    *("p2p_aios/bitcoin/pool.py", "testnet/attack/player.py"),  # JSON into pipes
+}
+
+
+def prints_raw(node: ast.AST) -> bool:
+    """`print(json.dumps(…))` is how a child process answers its parent: that is ASCII."""
+    match node:
+        case ast.Call(args=[ast.Call(func=ast.Attribute(attr="dumps"), keywords=[])]):
+            return False
+        case ast.Call(func=ast.Name() | ast.Attribute() as called):
+            return RAW_OUTPUT.fullmatch(ast.unparse(called)) is not None
+    return False
+
+
+def test_all_output_is_escaped() -> None:
+    assert prints_raw(ast.parse("typer.echo(name)", mode="eval").body)
+    fail_with(
+        [
+            f"{shown(path)}:{node.lineno} use say, warn or start_log of p2p_aios.system.terminal, "
+            "or TextConsole"
+            for path in python_files(*PACKAGES)
+            if shown(path) not in MAY_PRINT
+            for node in ast.walk(tree(path))
+            if prints_raw(node)
+        ]
+    )
+
+
 def test_nothing_is_left_for_later() -> None:
     # Spelled apart, so that this file does not find itself.
     marks = re.compile(r"\b(" + "|".join(("TO" + "DO", "FIX" + "ME", "X" + "XX")) + r")\b")

@@ -21,6 +21,7 @@ from compute.cluster.environment import check_token, is_listening, set_environme
 from p2p_aios.codec import schema
 from p2p_aios.codec.frames import LENGTH_BYTES, encode_frame
 from p2p_aios.errors import AiosError, Invalid, Unavailable
+from p2p_aios.system.terminal import PlainFormatter, start_log
 from p2p_aios.types.gateway import (
     BLOB_BYTES_MAX,
     BLOBS_PER_ANSWER_MAX,
@@ -69,7 +70,7 @@ def main(
     address, node_ip, token_file = arguments
     frames_out = os.dup(1)
     os.dup2(2, 1)
-    logging.basicConfig(level=logging.INFO, format="%(asctime)s %(name)s %(message)s")
+    start_log(PlainFormatter("%(asctime)s %(name)s %(message)s"))
     incoming: ByteQueue = queue.Queue(QUEUE_FRAMES_MAX)
     outgoing: ByteQueue = queue.Queue(QUEUE_FRAMES_MAX)
     threading.Thread(target=_read_frames, args=(incoming,), daemon=True).start()

@@ -14,6 +14,7 @@ from compute.cluster.driver import open_driver
 from compute.cluster.environment import CONTRIBUTOR_LABEL, NAMESPACE, actor_name, resource_of
 from compute.contributor.actor import CALLS_AT_ONCE, ContributorActor
 from p2p_aios.codec import schema
+from p2p_aios.system.terminal import warn
 from p2p_aios.types.gateway import AgentCall, Describe
 
 CREATE_SECONDS_MAX: Final = 60.0
@@ -29,7 +30,7 @@ def main(arguments: list[str]) -> int:
         try:
             _ensure_actor(contributor)
         except ray.exceptions.RayError as error:
-            print(f"the contributor's actor does not answer: {error}", file=sys.stderr)
+            warn(f"the contributor's actor does not answer: {error}")
         else:
             return 0
     return 1

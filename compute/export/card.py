@@ -18,6 +18,7 @@ from compute.features.document import ClassLabel
 from compute.features.summary import describe_column
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.ledger.learning.records import Ending, LearningTask
+from p2p_aios.system.terminal import escape
 from p2p_aios.types.learning import Verdict
 
 _MARKUP: Final = re.compile(r"[\\`*_\[\]<>|&#~!$:@]")
@@ -73,6 +74,8 @@ The label is {label}: {goal}, {classes}.
 
 `aios verify model FOLDER` checks these facts, the weights and their scores with the proofs in
 `proofs.cbor`. It needs no node.
+
+No licence is given for this model: ask its owner. Its datasets have their own terms of use.
 """
 _ONNX: Final = """\
 `model.onnx` has the best weights. It takes one input for each column, as the table below says, and
@@ -180,4 +183,4 @@ def _counted(count: int, noun: str) -> str:
 
 def _plain(text: str) -> str:
     """Text of a user, so that Markdown shows it as it is."""
-    return _MARKUP.sub(lambda match: f"\\{match[0]}", text)
+    return _MARKUP.sub(lambda match: f"\\{match[0]}", escape(text))

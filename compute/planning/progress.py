@@ -6,6 +6,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from p2p_aios.ledger.learning.queries import RoundView, TaskView
 from p2p_aios.ledger.learning.records import Ending, RoundPhase
+from p2p_aios.system.terminal import escape
 from p2p_aios.types.learning import METRIC_ONE, ModelMetrics, SeatRefusal
 from p2p_aios.types.learning_events import RoundSettled, RoundVoided, TaskFinished
 from p2p_aios.types.views import PAGE_MAX
@@ -72,16 +73,12 @@ def metrics_text(metrics: ModelMetrics) -> str:
 
 def refusal_text(refusal: SeatRefusal) -> str:
     """The cause that a contributor gave. Its words cannot steer a terminal."""
-    return printable(refusal.code + (f": {refusal.detail}" if refusal.detail else ""))
+    return escape(refusal.code + (f": {refusal.detail}" if refusal.detail else ""))
 
 
 def ending_text(task: TaskView) -> str:
     """Why a task ends before its last round. Empty if it does not, or if the chain has no cause."""
     return "" if task.ending is None else _ENDINGS.get(task.ending, task.ending)
-
-
-def printable(text: str) -> str:
-    return "".join(letter if letter.isprintable() else repr(letter)[1:-1] for letter in text)
 
 
 def _metric_text(name: str, value: float) -> str:
@@ -92,5 +89,5 @@ def _metric_text(name: str, value: float) -> str:
     return (
         _METRIC_FORMS[name].format(value)
         if name in _METRIC_FORMS
-        else f"{printable(name)} {value:.4g}"
+        else f"{escape(name)} {value:.4g}"
     )

@@ -9,6 +9,7 @@ from p2p_aios.cli.shell.arguments import checked, parse_id
 from p2p_aios.cli.shell.display import emit_json, warn
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.system.terminal import say
 
 if TYPE_CHECKING:
     from p2p_aios.sdk import Trusted
@@ -87,9 +88,8 @@ def verify_model(
         return
     if folder is not None or task is None:
         raise typer.BadParameter("give either a model folder or --task")
-    from rich.console import Console
-
     from compute.verify.lineage import draw_trace, trace_model
+    from p2p_aios.cli.shell.console import TextConsole
     from p2p_aios.codec import schema
 
     id: Hash = parse_id(task.hex())
@@ -98,7 +98,7 @@ def verify_model(
     with open_progress("calculating the rounds") as report:
         found = ask(lambda client: trace_model(client, id, report), checked=trusted)
     if not current().is_json:
-        Console().print(draw_trace(found, {}), soft_wrap=True)
+        TextConsole().print(draw_trace(found, {}), soft_wrap=True)
     result = {"verified": not found.differences, **schema.to_json(found)}
     _tell(result, "every step follows from the one below it", found.differences)
 
@@ -197,8 +197,8 @@ def _tell(result: dict[str, Any], good: str, differences: tuple[str, ...]) -> No
         emit_json(result)
     else:
         for difference in differences:
-            typer.secho(f"✗ {difference}", fg="red")
+            say(f"✗ {difference}", colour="red")
         if not differences:
-            typer.secho(f"✓ {good}", fg="green")
+            say(f"✓ {good}", colour="green")
     if differences:
         raise typer.Exit(EXIT_DIFFERENT)

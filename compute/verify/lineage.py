@@ -30,6 +30,7 @@ from p2p_aios.ledger.learning.queries import RoundView, TaskView
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.provenance.documents import name_in, read_document
 from p2p_aios.sdk import Client
+from p2p_aios.system.terminal import escape
 from p2p_aios.types.datasets import DatasetId, dataset_id
 from p2p_aios.types.learning import TaskId
 from p2p_aios.types.model_records import ModelRecord
@@ -184,12 +185,12 @@ def draw_trace(trace: ModelTrace, notes: Mapping[DatasetId, str]) -> "Tree":
 
     def add(branch: Tree, why: str, id: DatasetId) -> None:
         name = known[id].name if id in known else "?"
-        twig = branch.add(Text(f"{why} {name}  {id.hex()[:16]}"))
+        twig = branch.add(Text(f"{why} {escape(name)}  {id.hex()[:16]}"))
         if id not in known or id in shown:
             return
         shown.add(id)
         if id in notes:
-            twig.add(Text(notes[id]))
+            twig.add(Text(escape(notes[id])))
         record = known[id].record
         if record.previous is not None:
             add(twig, "replaces", record.previous)

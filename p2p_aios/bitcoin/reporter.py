@@ -24,6 +24,7 @@ from p2p_aios.bitcoin.scan import BitcoinScan, list_all_blocks, scan_dormant
 from p2p_aios.errors import AiosError, Trait, Unavailable
 from p2p_aios.system.files import replace_file
 from p2p_aios.system.refusal import tell_refusal
+from p2p_aios.system.terminal import warn
 
 NICENESS: Final = 10
 """The node itself goes first."""
@@ -83,7 +84,7 @@ def _scan(order: ReportOrder, height: int) -> dict[str, Any]:
         cookie=order.cookie,
         processes=order.processes,
     )
-    found = scan_dormant(scan, _silently, lambda sentence: print(sentence, file=sys.stderr))
+    found = scan_dormant(scan, _silently, warn)
     return asdict(BitcoinReport(found.height, found.block_hash, found.dormant_sat))
 
 

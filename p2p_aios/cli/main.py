@@ -23,6 +23,7 @@ from p2p_aios.documents import NAME_CHARS_MAX
 from p2p_aios.errors import AiosError, Corrupt, Unavailable, invariant
 from p2p_aios.system.paths import expand_home, expand_variables
 from p2p_aios.system.refusal import fault_of, reason
+from p2p_aios.system.terminal import escape_python_reports, join_lines, say, warn
 from p2p_aios.system.threads import use_one_thread
 
 GROUPS: Final = {
@@ -91,7 +92,7 @@ app = typer.Typer(
 
 def _print_version(is_wanted: bool) -> None:
     if is_wanted:
-        print(__version__)
+        say(__version__)
         raise typer.Exit
 
 
@@ -136,6 +137,7 @@ def root(
 def main(arguments: Sequence[str] | None = None) -> int:
     """Run one command line. Returns the exit code."""
     hold_streams()
+    escape_python_reports()
     expand_variables()
     use_one_thread()
     given = hoist(expand_home(sys.argv[1:] if arguments is None else arguments))
@@ -216,7 +218,8 @@ def _report(code: str, message: str, exit_code: int, is_json: bool, details: dic
         emit_json({"error": {"code": code, "message": message, **details}})
     else:
         with suppress(OSError):  # if stderr is closed, the exit code must do
-            print(f"error [{code}]: {message}", file=sys.stderr, flush=True)
+            first, *below = join_lines(message).split("\n")
+            warn(f"error [{code}]: {first}", *below)
     return exit_code
 
 
@@ -246,10 +249,11 @@ def _report_usage(error: typer.TyperException, is_json: bool, given: Sequence[st
         # The user gave no arguments: print the help.
         if is_json:
             return _report(code, f"{context.command_path} needs a command", USAGE, is_json, {})
-        print(message, file=sys.stderr)
+        warn(*message.split("\n"))
         return USAGE
+    message = message.replace("\n\t", " ")  # the parser lists choices in this way
     if context is not None and not is_json:
-        print(context.get_usage(), file=sys.stderr)
+        warn(*context.get_usage().split("\n"))
         end = "" if message.endswith("?") else "."
         message = f"{message.rstrip('.')}{end} See `{context.command_path} --help`."
     return _report(code, message, USAGE, is_json, {})

@@ -1,10 +1,10 @@
 """Warns before a task or job is paid for, if no contributor would take it."""
 
-import sys
 from typing import TYPE_CHECKING
 
 from p2p_aios.ledger.compute.queries import WorkerView
 from p2p_aios.ledger.learning.seating import obstacle_of
+from p2p_aios.system.terminal import warn
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.learning import SubmitTask
@@ -25,11 +25,10 @@ async def warn_if_nobody(client: "Client", submitter: Address, action: Action) -
             return
     willing = sum(is_willing(worker, submitter, action) for worker in await client.workers())
     if willing < needed:
-        print(
+        warn(
             f"warning: this {what} needs {needed} contributors, and {willing} accept it now. If "
             "that does not change within two minutes, your money comes back. "
             "`aios worker list` shows whose tasks each contributor accepts",
-            file=sys.stderr,
         )
 
 

@@ -10,11 +10,11 @@ these pairs again, with numbers as numbers. So programs can search for them easi
 import json
 import logging
 import re
-import sys
 from datetime import UTC, datetime
 from typing import Any, Final
 
 from p2p_aios.node.config import LogSection
+from p2p_aios.system.terminal import PlainFormatter, start_log
 
 QUIET_LOGGERS: Final = ("libp2p", "httpx", "httpcore")
 MESSAGE_CHARS_MAX: Final = 64 * 1024
@@ -25,11 +25,9 @@ _INTEGER: Final = re.compile(r"-?[0-9]{1,18}")
 
 def configure_logging(wanted: LogSection) -> None:
     """Write the log of this process to stderr, in the given format."""
-    handler = logging.StreamHandler(sys.stderr)
     is_json = wanted.format == "json"
-    text = logging.Formatter("%(asctime)s %(levelname).1s %(name)s %(message)s")
-    handler.setFormatter(JsonFormatter() if is_json else text)
-    logging.basicConfig(level=wanted.level, handlers=[handler])
+    text = PlainFormatter("%(asctime)s %(levelname).1s %(name)s %(message)s")
+    start_log(JsonFormatter() if is_json else text, wanted.level)
     for name in QUIET_LOGGERS:
         logging.getLogger(name).setLevel(logging.CRITICAL)
 

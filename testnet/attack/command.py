@@ -15,6 +15,7 @@ from p2p_aios.cli.shell.pictures import picture_format
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import current, reopen_session
 from p2p_aios.system.paths import find_home
+from p2p_aios.system.terminal import warn
 from testnet.attack.options import RULES, TrialOptions
 from testnet.folder.layout import DEFAULT_ROOT, Layout, layout_at
 
@@ -131,13 +132,13 @@ def _rules(options: TrialOptions) -> list[str]:
 
 def _attack_testnet(layout: Layout, attacks: list[str], hostile: int, rounds: int) -> None:
     import trio
-    from rich.console import Console
 
+    from p2p_aios.cli.shell.console import TextConsole
     from testnet.attack.live import LiveResult, attack_testnet
     from testnet.attack.tables import live_table
 
     def tell(text: str) -> None:
-        typer.echo(text, err=True)
+        warn(text)
 
     async def run() -> list[LiveResult]:
         return [await attack_testnet(layout, each, hostile, rounds, tell) for each in attacks]
@@ -146,7 +147,7 @@ def _attack_testnet(layout: Layout, attacks: list[str], hostile: int, rounds: in
     if current().is_json:
         emit_json({"attacks": [asdict(each) | {"income": each.income} for each in found]})
     else:
-        Console(highlight=False).print(live_table(found))
+        TextConsole().print(live_table(found))
 
 
 def _run(trials: "list[Trial]", file: Path | None) -> "Results":
@@ -161,8 +162,7 @@ def _run(trials: "list[Trial]", file: Path | None) -> "Results":
 def _show(
     cells: list[dict[str, Any]], maps: "list[HeatMap]", output: Path | None, file_format: str
 ) -> None:
-    from rich.console import Console
-
+    from p2p_aios.cli.shell.console import TextConsole
     from testnet.attack.heat_map import draw, table_of
 
     if output is not None:
@@ -170,4 +170,4 @@ def _show(
     if current().is_json:
         emit_json({"cells": cells})
     else:
-        Console(highlight=False).print(*map(table_of, maps), sep="\n\n")
+        TextConsole().print(*map(table_of, maps), sep="\n\n")

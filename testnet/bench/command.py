@@ -110,14 +110,13 @@ def run_bench(
     page: a file for the result as Markdown.
     """
     # Imported here: `aios --help` loads this file.
-    from rich.console import Console
-
+    from p2p_aios.cli.shell.console import TextConsole
     from testnet.bench.machine import describe_machine
     from testnet.bench.table import attack_line, attacks_table, figures_table, growth_table
 
     bench = load_bench(name)
     chosen: dict[str, Any] = {name: value for name, value in options.items() if value is not None}
-    progress = Console(stderr=True)
+    progress = TextConsole(stderr=True)
     if BENCHES[name].takes == "attack":
         chosen["report"] = lambda *known: progress.print(attack_line(*known), highlight=False)
     if BENCHES[name].takes in ("environments", "rows", "data"):
@@ -127,7 +126,7 @@ def run_bench(
     machine = describe_machine()
     if page is not None:
         page.write_text(bench.write_page(figures, peers, machine))
-    console = Console(stderr=is_json, highlight=False)
+    console = TextConsole(stderr=is_json)
     console.print(f"{name} on {machine['cpu']}, {machine['cores']} cores")
     match BENCHES[name].takes:
         case "largest":

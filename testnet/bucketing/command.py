@@ -34,9 +34,9 @@ def bucketing(
     aios bench bucketing --mnist ~/mnist
     aios bench bucketing --mnist ~/mnist --seeds 3 --report bucketing.md
     """
-    from rich.console import Console
     from rich.table import Table
 
+    from p2p_aios.cli.shell.console import TextConsole
     from testnet.bench.machine import describe_machine
     from testnet.bucketing.report import (
         HEADINGS,
@@ -62,7 +62,7 @@ def bucketing(
         table.add_column(heading)
     for row in results_rows(found):
         table.add_row(*(cell.replace(" / ", "/") for cell in row))
-    console = Console(highlight=False)
+    console = TextConsole()
     console.print(table)
     console.print(describe_best(found))
 

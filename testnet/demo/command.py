@@ -63,7 +63,8 @@ def demo(
     aios testnet demo --keep && aios testnet status
     """
     import trio
-    from rich.console import Console
+
+    from p2p_aios.cli.shell.console import TextConsole
 
     if has_data:
         if (nodes, workers, hostile) != (4, 4, None):
@@ -77,7 +78,7 @@ def demo(
         hostile = 1 if workers >= 4 else 0
     wish = DemoOptions(rounds, nodes, workers, hostile, preset, root, keep or is_opened, is_opened)
     is_json = as_json or current().is_json
-    outcome = trio.run(run_demo, wish, Console(stderr=is_json))
+    outcome = trio.run(run_demo, wish, TextConsole(stderr=is_json))
     if is_json:
         emit_json(figures_json(outcome.figures))
     if outcome.problems:
@@ -88,13 +89,13 @@ def _show_data(
     rounds: int, preset: str, root: Path | None, is_kept: bool, is_opened: bool, as_json: bool
 ) -> None:
     import trio
-    from rich.console import Console
 
+    from p2p_aios.cli.shell.console import TextConsole
     from testnet.demo.data_story import DataWish, run_data_demo
 
     is_json = as_json or current().is_json
     wish = DataWish(rounds, preset, root, is_kept, is_opened)
-    found = trio.run(run_data_demo, wish, Console(stderr=is_json))
+    found = trio.run(run_data_demo, wish, TextConsole(stderr=is_json))
     if is_json:
         emit_json(asdict(found))
     if found.problems:

@@ -8,7 +8,9 @@ from typing import Any
 from rich.console import Console
 from rich.panel import Panel
 from rich.table import Table
+from rich.text import Text
 
+from p2p_aios.system.terminal import escape
 from p2p_aios.units import AIOS, Address
 from testnet.demo.checks import Findings
 from testnet.demo.progress import Progress
@@ -140,16 +142,16 @@ def tell(
         table.add_row("", f"a hostile one got {figures.hostile_income:.1%} of an honest income")
     table.add_row(
         "verified",
-        _verdict(figures.verified, f"round {findings.verified_round}, calculated again"),
+        verdict(figures.verified, f"round {findings.verified_round}, calculated again"),
     )
-    table.add_row("supply", _verdict(figures.supply_ok, "sum of all accounts"))
-    table.add_row("chains", _verdict(figures.chains_equal, "equal blocks on all nodes"))
+    table.add_row("supply", verdict(figures.supply_ok, "sum of all accounts"))
+    table.add_row("chains", verdict(figures.chains_equal, "equal blocks on all nodes"))
     table.add_row(
         "time", f"{figures.total_s:.0f} s, of which {figures.setup_s:.0f} s to start the network"
     )
     console.print(Panel(table, title="result", border_style="red" if problems else "green"))
     for problem in problems:
-        console.print(f"[red]✗[/] {problem}", highlight=False)
+        console.print(verdict(False, problem))
 
 
 def _phase_blocks(progress: Progress) -> dict[str, float]:
@@ -179,8 +181,8 @@ def _hostile_income(progress: Progress, workers: Mapping[Address, WorkerPlan]) -
     return fmean(incomes[True]) / fmean(incomes[False])
 
 
-def _verdict(is_good: bool, what: str) -> str:
-    return f"[green]✓[/] {what}" if is_good else f"[red]✗[/] {what}"
+def verdict(is_good: bool, what: str) -> Text:
+    return Text.assemble(("✓", "green") if is_good else ("✗", "red"), f" {escape(what)}")
 
 
 def _tenths(value: float | None) -> float | None:

@@ -91,8 +91,7 @@ def sim(
 
 
 def _show(results: "EconomyResults", output: Path | None, file_format: str) -> None:
-    from rich.console import Console
-
+    from p2p_aios.cli.shell.console import TextConsole
     from testnet.attack.heat_map import draw, table_of
     from testnet.economy.figures import compare, comparisons_json, harm_map, income_map
     from testnet.economy.report import describe_winners
@@ -104,6 +103,6 @@ def _show(results: "EconomyResults", output: Path | None, file_format: str) -> N
     if current().is_json:
         emit_json({"comparisons": comparisons_json(found)})
         return
-    console = Console(highlight=False)
+    console = TextConsole()
     console.print(*map(table_of, maps), sep="\n\n")
     console.print("\n" + describe_winners(found))

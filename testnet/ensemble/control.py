@@ -17,6 +17,7 @@ import trio
 
 from p2p_aios.errors import Unavailable
 from p2p_aios.system.children import PYTHON, child_environment
+from p2p_aios.system.terminal import join_lines
 from testnet.ensemble.logs import tail
 from testnet.ensemble.processes import ProcessId, find_processes, signal_process, sweep
 from testnet.ensemble.service import ORPHAN_GRACE_S
@@ -104,8 +105,10 @@ async def wait_ready(
             await trio.sleep(POLL_S)
         raise Unavailable(
             "testnet_failed",
-            f"the testnet did not start; last lines of {layout.log('supervisor')}:\n"
-            + "\n".join(tail(layout.log("supervisor"), LOG_TAIL_LINES)),
+            join_lines(
+                f"the testnet did not start; last lines of {layout.log('supervisor')}:",
+                *tail(layout.log("supervisor"), LOG_TAIL_LINES),
+            ),
         )
     raise Unavailable(
         "testnet_slow",

@@ -8,6 +8,7 @@ from typing import Final
 import trio
 
 from p2p_aios.errors import Unavailable
+from p2p_aios.system.terminal import join_lines
 from p2p_aios.types.views import GatewayState
 from testnet.ensemble.ensemble import Ensemble
 from testnet.ensemble.logs import tail
@@ -63,9 +64,11 @@ def require_hope(services: Iterable[ServiceProcess]) -> None:
     """Raises Unavailable(`testnet_failed`) if a service ends again and again."""
     for service in services:
         if service.restarts > RESTARTS_MAX:
-            lines = "\n".join(tail(service.spec.log, LOG_LINES))
             raise Unavailable(
                 "testnet_failed",
-                f"{service.spec.name} ends again and again (status {service.exit_status}); "
-                f"last lines of {service.spec.log}:\n{lines}",
+                join_lines(
+                    f"{service.spec.name} ends again and again (status {service.exit_status}); "
+                    f"last lines of {service.spec.log}:",
+                    *tail(service.spec.log, LOG_LINES),
+                ),
             )

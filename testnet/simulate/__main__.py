@@ -9,6 +9,7 @@ import argparse
 import json
 import time
 
+from p2p_aios.system.terminal import say
 from testnet.simulate.conditions import VILLAINS, Conditions, Fault, draw_conditions
 from testnet.simulate.figures import world_figures
 from testnet.simulate.world import run_world
@@ -21,8 +22,8 @@ def main() -> None:
         conditions = _conditions(arguments, seed)
         world = run_world(conditions)
         report = {"seed": seed, **world_figures(world)}
-        print(json.dumps(report) if arguments.json else _told(report))
-    print(f"{arguments.worlds} worlds without a violated rule, {time.perf_counter() - began:.1f} s")
+        say(json.dumps(report) if arguments.json else _told(report))
+    say(f"{arguments.worlds} worlds without a violated rule, {time.perf_counter() - began:.1f} s")
 
 
 def _parser() -> argparse.ArgumentParser:

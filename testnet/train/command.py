@@ -16,6 +16,7 @@ from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.system.signals import ending_signals
+from p2p_aios.system.terminal import say
 from testnet.train.request import TrainingNews, TrainingRequest
 
 train_app = typer.Typer(add_completion=False)
@@ -101,7 +102,7 @@ def train(
         elif news.event == "note":
             warn(news.text)
         else:
-            print(news.text, flush=True)
+            say(news.text)
 
     with _ending_as_interrupt():
         train_blocking(request, tell)

@@ -11,12 +11,12 @@ from compute.planning.progress import (
     closed_rounds,
     ending_text,
     metrics_text,
-    printable,
     refusal_text,
 )
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.learning.queries import RoundView, SeatView
 from p2p_aios.sdk import Client
+from p2p_aios.system.terminal import escape, join_lines
 from p2p_aios.types.learning import METRIC_ONE, ModelMetrics, TaskId
 from p2p_aios.units import Address
 from testnet.ensemble.logs import tail
@@ -56,7 +56,8 @@ class TrainingFollower:
 
     def _news_of(self, view: RoundView) -> TrainingNews:
         result = metrics_text(view.metrics) if view.score else "no new model"
-        lines = (f"round {view.round}: {result}", *(() if view.score else self._causes(view)))
+        causes = () if view.score else self._causes(view)
+        text = join_lines(f"round {view.round}: {result}", *(f"  {cause}" for cause in causes))
         seats = [
             {
                 "contributor": self.names[seat.worker],
@@ -66,12 +67,12 @@ class TrainingFollower:
             for seat in view.seats
         ]
         figures = {"round": view.round, "metrics": metrics_of(view.metrics), "code": view.code}
-        return TrainingNews("round", "\n  ".join(lines), {**figures, "seats": seats})
+        return TrainingNews("round", text, {**figures, "seats": seats})
 
     def _causes(self, view: RoundView) -> list[str]:
         """Why a round has no model."""
         causes = [
-            f"{printable(self.names[seat.worker])}: {cause}"
+            f"{escape(self.names[seat.worker])}: {cause}"
             for seat in view.seats
             if (cause := self._private_cause(seat) or _fault_of(seat))
         ]
@@ -82,7 +83,7 @@ class TrainingFollower:
         if seat.refusal != NEUTRAL:
             return None
         lines = [line for line in tail(self.logs[seat.worker], CAUSE_LINES) if LOGGED in line]
-        return printable(lines[-1].partition(LOGGED)[2]) if lines else None
+        return escape(lines[-1].partition(LOGGED)[2]) if lines else None
 
 
 def metrics_of(metrics: ModelMetrics) -> dict[str, float]:

@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from p2p_aios.errors import Invalid
+from p2p_aios.system.terminal import say
 from testnet.train.request import NewsListener, TrainingNews, TrainingRequest
 
 if TYPE_CHECKING:
@@ -81,6 +82,6 @@ def _is_cell(value: object) -> bool:
 def _listener(is_quiet: bool) -> NewsListener:
     def tell(news: TrainingNews) -> None:
         if not is_quiet:
-            print(news.text, flush=True)
+            say(news.text)
 
     return tell

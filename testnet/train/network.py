@@ -20,6 +20,7 @@ from compute.features.transform import transform_labelled
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Unavailable
 from p2p_aios.params import PRESETS, Params
+from p2p_aios.system.terminal import join_lines
 from p2p_aios.types.learning import NamedContributor, SubmitTask
 from p2p_aios.units import Address, Millis
 from testnet.ensemble.logs import tail
@@ -104,11 +105,13 @@ async def watch_processes(layout: Layout) -> None:
         state = read_state(layout)
         for service in state.services if state else ():
             if service.restarts > RESTARTS_MAX:
-                lines = "\n".join(tail(layout.log(service.name), LOG_LINES))
                 raise Unavailable(
                     "testnet_failed",
-                    f"{service.name} has ended {service.restarts} times, perhaps for lack of "
-                    f"memory (status {service.exit_status}); its last lines:\n{lines}",
+                    join_lines(
+                        f"{service.name} has ended {service.restarts} times, perhaps for lack of "
+                        f"memory (status {service.exit_status}); its last lines:",
+                        *tail(layout.log(service.name), LOG_LINES),
+                    ),
                 )
         await trio.sleep(WATCH_S)
     raise Unavailable("testnet_failed", "the network was stopped during the training")

@@ -20,6 +20,7 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import AiosError
 from p2p_aios.sdk import Client
+from p2p_aios.system.terminal import join_lines
 from p2p_aios.types.learning import CancelTask, TaskId
 from testnet.demo.network import open_network
 from testnet.ensemble.screen import invite, page_of
@@ -152,9 +153,9 @@ class _TrainingRun:
 
 def _kept(layout: Layout, plan: Plan) -> TrainingNews:
     where = f"--dir {shlex.quote(str(layout.root))}"
-    text = (
-        f"the network keeps running; {invite(plan)}\n"
-        f'eval "$(aios testnet env {where})" lets the other commands use it\n'
-        f"`aios testnet down {where}` stops it; its folder has copies of your rows"
+    text = join_lines(
+        f"the network keeps running; {invite(plan)}",
+        f'eval "$(aios testnet env {where})" lets the other commands use it',
+        f"`aios testnet down {where}` stops it; its folder has copies of your rows",
     )
     return TrainingNews("kept", text, {"folder": str(layout.root), "rpc": plan.nodes[0].url})

@@ -1,13 +1,17 @@
 """`aios data` on a real chain, with a real dataset."""
 
 import json
+import sqlite3
+from contextlib import closing
 from pathlib import Path
+from xml.etree import ElementTree
 
 import pyarrow.parquet as pq
 import pytest
 
 from tests.cli.conftest import Run
 from tests.provenance.test_provenance import ROWS, make
+from tests.pump.datasets import pump
 
 pytestmark = pytest.mark.usefixtures("keys", "node")
 
@@ -74,3 +78,27 @@ def test_no_licence_is_assumed_and_an_open_one_must_fit(run: Run, tmp_path: Path
     shown = run("data", "show", warned.json["receipt"]["events"][0]["dataset"])
     assert f"licence: {licence}" in shown.out
     assert "no commercial use" in shown.err
+
+
+def test_names_of_strangers_stay_text(run: Run, tmp_path: Path) -> None:
+    name, shown = "[red]a\x1b[2J\u202e\nforged", r"[red]a\x1b[2J\u202e\nforged"
+    with closing(sqlite3.connect(tmp_path / "source.db")) as database, database:
+        database.execute(f'CREATE TABLE "{name}" ("{name}" TEXT)')
+        database.executemany(f'INSERT INTO "{name}" VALUES (?)', [(name,)] * 10)
+    folder = tmp_path / "data"
+    pump(tmp_path / "source.db", folder)
+    id = register(run, folder, "--name", f"{name}$^$", "--label", name, "--license", name)
+    for command in (
+        ("data", "card", str(folder), "--label", name),
+        ("data", "show", id),
+        ("data", "lineage", id, "--plot", str(tmp_path / "lineage.svg")),
+        ("data", "card", str(tmp_path / name)),
+        ("data", "register", str(folder), "--use", name),
+    ):
+        ran = run(*command)
+        lines = (ran.out + ran.err).split("\n")
+        assert shown in ran.out + ran.err
+        assert all(line.isprintable() and not line.startswith("forged") for line in lines)
+        assert run(*command, "--json").out.removesuffix("\n").isprintable()
+    assert shown in "".join(ElementTree.parse(tmp_path / "lineage.svg").getroot().itertext())
+    assert run("data", "show", id, "--croissant").json["license"] == name

@@ -17,6 +17,7 @@ from p2p_aios.cli.shell.pictures import picture_format
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import current
 from p2p_aios.errors import Unavailable
+from p2p_aios.system.terminal import say, warn
 
 if TYPE_CHECKING:
     from p2p_aios.bitcoin.pool import StepPool
@@ -182,7 +183,7 @@ def _open_ray(address: str, token_file: Path | None) -> "StepPool":
 
 
 def _tell(sentence: str) -> None:
-    typer.echo(sentence, err=True)
+    warn(sentence)
 
 
 def _show(found: "DormantBitcoin") -> None:
@@ -199,7 +200,7 @@ def _show(found: "DormantBitcoin") -> None:
         }
     )
     for title, parts in (("age", found.ages), ("script", found.types)):
-        print()
+        say()
         rows = [
             [each.name, in_bitcoin(each.dormant_sat), str(each.coins), str(each.addresses)]
             for each in parts

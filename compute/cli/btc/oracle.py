@@ -10,6 +10,7 @@ from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.oracle.queries import OracleView, get_oracle
 from p2p_aios.ledger.oracle.records import OraclePhase, Reporter
 from p2p_aios.ledger.query import NoParameters
+from p2p_aios.system.terminal import say
 from p2p_aios.types.oracle import DormantReport
 
 SATOSHIS: Final = 100_000_000
@@ -39,7 +40,7 @@ def show_oracle() -> None:
         }
     )
     if found.reporters:
-        print()
+        say()
         rows = [
             [format_address(each.validator), str(each.weight), _state(each)]
             for each in found.reporters

@@ -40,6 +40,7 @@ from p2p_aios.ledger.learning.queries import (
     TaskView,
     get_row_offer,
 )
+from p2p_aios.system.terminal import say
 from p2p_aios.types.learning import CancelTask
 from p2p_aios.types.learning_events import TaskFinished
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, ModelSpec, Objective
@@ -88,7 +89,7 @@ def example(
     elif current().is_json:
         emit_fields({"toml": text})
     else:
-        print(text, end="")
+        say(*text.splitlines())
 
 
 @app.command("submit")
@@ -172,7 +173,7 @@ def _save(id: Hash, folder: Path, is_required: bool) -> None:
             raise
     else:
         # With --json, each line of the output after the first is a round.
-        typer.echo(f"the model is saved in {folder}", err=current().is_json)
+        say(f"the model is saved in {folder}", is_aside=current().is_json)
 
 
 @app.command()
@@ -192,10 +193,10 @@ def cancel(id: IdArgument, signing: Signing) -> None:
     receipt = ask(lambda client: client.transaction(sent)).receipt
     for event in receipt.events if receipt else ():
         if isinstance(event, TaskFinished):
-            print(f"the task has ended, and {format_amount(event.refunded)} AIOS are back")
+            say(f"the task has ended, and {format_amount(event.refunded)} AIOS are back")
             return
     locked = format_amount(ask(lambda client: client.task(Hash(id))).remaining)
-    print(f"the task ends with its current round. It holds {locked} AIOS; what is left comes back")
+    say(f"the task ends with its current round. It holds {locked} AIOS; what is left comes back")
 
 
 @app.command()
@@ -214,7 +215,7 @@ def show(id: IdArgument) -> None:
     emit_fields({name: text for name, text in more.items() if text})
     tell_trust(task.specification)
     if task.score is None:
-        typer.echo("no round is settled yet: this is still the base model", err=True)
+        warn("no round is settled yet: this is still the base model")
 
 
 @app.command()
@@ -280,9 +281,9 @@ def rounds(
     print_table(columns, [_round_row(view, task.specification.model) for view in views])
     for view in views:
         for line in refusal_lines(view):
-            print(f"round {view.round}: {line}")
+            say(f"round {view.round}: {line}")
     if task.best_round is not None:
-        print(f"best is round {task.best_round}")
+        say(f"best is round {task.best_round}")
 
 
 def _round_row(round: RoundView, model: ModelSpec) -> tuple[str, ...]:

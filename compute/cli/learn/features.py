@@ -19,6 +19,7 @@ from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import Invalid
+from p2p_aios.system.terminal import say
 
 if TYPE_CHECKING:
     from compute.contributor.local_data import LocalData
@@ -143,7 +144,7 @@ def _tell_choices(fitted: "FittedFeatures", out: Path, rows_min: int) -> None:
     lines = [(column.name, *describe_column(column)) for column in document.features]
     lines += [(name, "left out", why) for name, why in fitted.left_out.items()]
     print_table(("column", "kind", "values"), [*lines, (label.name, *describe_column(label))])
-    print()
+    say()
     emit_fields({**fields, "layers": f"for example [{document.width}, {HIDDEN_WIDTH}, {outputs}]"})
     warn(f"this file is public. It reveals {revealed}.")
     warn(f"categories with fewer than {rows_min} rows are not listed, and count as unknown")

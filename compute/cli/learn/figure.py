@@ -20,6 +20,7 @@ from p2p_aios.cli.shell.display import short_address
 from p2p_aios.ledger.learning.queries import RoundView, SeatView
 from p2p_aios.ledger.learning.reasons import BondState
 from p2p_aios.ledger.learning.records import RoundPhase
+from p2p_aios.system.terminal import escape
 from p2p_aios.types.learning import METRIC_ONE, Reason, Score
 from p2p_aios.units import AIOS, Address
 
@@ -96,7 +97,8 @@ def draw_task(
                        rotation=90, ha="right", va="bottom")  # fmt: skip
         _draw_payments(payments, rounds, rows)
         _draw_updates(updates, rounds, rows)
-        figure.suptitle(title, x=0.01, ha="left", fontsize=13, fontweight="bold", color=INK)
+        figure.suptitle(escape(title), x=0.01, ha="left", fontsize=13, fontweight="bold", color=INK,
+                        parse_math=False)  # fmt: skip
         output = BytesIO()
         # Without a date, equal tasks give equal files.
         metadata = {"svg": {"Date": None}, "pdf": {"CreationDate": None}}.get(file_format)

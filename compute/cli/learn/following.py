@@ -8,6 +8,7 @@ from p2p_aios.cli.shell.display import emit, score_text, short_address
 from p2p_aios.cli.shell.session import current
 from p2p_aios.ledger.learning.queries import RoundView, TaskView
 from p2p_aios.ledger.learning.records import RoundPhase
+from p2p_aios.system.terminal import say
 from p2p_aios.types.model import ModelSpec, Objective
 from p2p_aios.units import AIOS, Amount, Hash, format_amount
 
@@ -64,8 +65,8 @@ def _tell_round(round: RoundView, model: ModelSpec) -> None:
     if paid:
         total = format_amount(Amount(sum(paid)))
         result += f", {total} AIOS for {len(paid)} of {len(round.seats)} contributors"
-    lines = [f"{round.closed:>8}  round {round.round}: {result}"]
-    print(*lines, *_incomes(round), *refusal_lines(round), sep="\n" + " " * 10, flush=True)
+    below = (" " * 10 + line for line in (*_incomes(round), *refusal_lines(round)))
+    say(f"{round.closed:>8}  round {round.round}: {result}", *below)
 
 
 def _incomes(round: RoundView) -> list[str]:
@@ -84,8 +85,8 @@ def _tell_end(task: TaskView, told: int) -> None:
     early += f" ({ending_text(task)})" if task.ending else ""
     if task.score is None:
         # Its model is still the base model.
-        print(f"finished{early}: no round was settled, so there is no trained model")
+        say(f"finished{early}: no round was settled, so there is no trained model")
         return
     if task.best_metrics:
-        print(f"best is round {task.best_round}: {metrics_text(task.best_metrics)}")
-    print(f"finished{early}; `aios model export {task.id.hex()} -o FOLDER` saves the model")
+        say(f"best is round {task.best_round}: {metrics_text(task.best_metrics)}")
+    say(f"finished{early}; `aios model export {task.id.hex()} -o FOLDER` saves the model")

@@ -16,6 +16,7 @@ from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.errors import Invalid
+from p2p_aios.system.terminal import say
 from p2p_aios.tables.options import DEFAULT_OPTIONS
 
 if TYPE_CHECKING:
@@ -91,8 +92,8 @@ def new(
     if current().is_json:
         emit_fields({"file": str(out), "files": list(map(str, files)), "choices": choices})
     else:
-        print(*choices, f"\nwritten: {', '.join(map(str, files))}", sep="\n")
-        print(f"next: aios learn submit {out} --follow")
+        say(*choices, "", f"written: {', '.join(map(str, files))}")
+        say(f"next: aios learn submit {out} --follow")
 
 
 def _pack(loaded: "LoadedTable") -> bytes:

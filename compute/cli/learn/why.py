@@ -11,6 +11,7 @@ from p2p_aios.cli.shell.display import emit_json, print_table
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.system.terminal import join_lines, say
 from p2p_aios.units import AIOS, Address, Amount, Hash, format_amount
 
 if TYPE_CHECKING:
@@ -110,9 +111,9 @@ def _tell(
             }
         emit_json(document)
         return
-    print(_heading(task, round_))
-    print(_formula(income))
-    print()
+    say(_heading(task, round_))
+    say(_formula(income))
+    say()
     seats = sorted(income.seats, key=lambda seat: (seat.payment, seat.impact or 0), reverse=True)
     columns = ["contributor", "impact", "debt", "part", "payment", "bond", "reason"]
     table = [list(_row(seat, income.bond)) for seat in seats]
@@ -121,17 +122,17 @@ def _tell(
         for cells, seat in zip(table, seats, strict=True):
             cells.insert(1, f"{rows[seat.worker]:,} rows" if seat.worker in rows else "-")
     print_table(columns, table)
-    print()
+    say()
     codes = dict.fromkeys(seat.reason for seat in seats if seat.reason is not None)
     for code in codes:
-        print(f"{code}: {REASONS.get(code, 'See docs/errors.md.')}")
+        say(f"{code}: {REASONS.get(code, 'See docs/errors.md.')}")
     for seat in seats:
         if seat.worker in refusals:
-            print(f"{format_address(seat.worker)} declined: {refusal_text(refusals[seat.worker])}")
+            say(f"{format_address(seat.worker)} declined: {refusal_text(refusals[seat.worker])}")
     for difference in found.differences if found else ():
-        typer.secho(f"✗ {difference}", fg="red")
+        say(f"✗ {difference}", colour="red")
     if found is not None and not found.differences:
-        typer.secho(f"✓ {found.confirmed}", fg="green")
+        say(f"✓ {found.confirmed}", colour="green")
 
 
 def _heading(task: "TaskView", round_: "RoundView") -> str:
@@ -150,9 +151,10 @@ def _formula(income: "RoundIncome") -> str:
     if income.reference is None:
         return f"The round has {budget} AIOS. It has no impacts."
     total, reference = impact_text(income.impact_sum), impact_text(income.reference)
-    return (
+    return join_lines(
         f"part = impact / max(sum of positive impacts, reference) - debt = impact / max({total}, "
-        f"{reference}) - debt\npayment = part × {budget} AIOS, the budget of the round"
+        f"{reference}) - debt",
+        f"payment = part × {budget} AIOS, the budget of the round",
     )
 
 

@@ -18,6 +18,7 @@ from p2p_aios.cli.shell.session import current
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.system.terminal import say
 from p2p_aios.types.model_records import ModelRecord, ModelRecorded
 from p2p_aios.types.views import TransactionStatus
 
@@ -59,7 +60,7 @@ def tell_model(
 
 def tell_columns(features: FeaturesDocument) -> None:
     if not current().is_json:
-        print()
+        say()
         rows = [(c.name, *describe_column(c)) for c in (*features.features, features.label)]
         print_table(("column", "kind", "values"), rows)
 

@@ -25,6 +25,7 @@ from p2p_aios.pump.journal import open_journal
 from p2p_aios.pump.outlet import write_out
 from p2p_aios.pump.parts import PartReader, read_part
 from p2p_aios.pump.transit import copy_data
+from p2p_aios.system.terminal import say
 from p2p_aios.tables.names import quoted
 
 if TYPE_CHECKING:
@@ -277,7 +278,7 @@ def _show(dataset: "Dataset", progress: str) -> None:
         emit_json({**facts, "dataset": schema.to_json(dataset)})
         return
     emit_fields(facts)
-    print()
+    say()
     print_table(
         ["table", "columns", "rows", "bytes", "chunks"],
         [
@@ -286,7 +287,7 @@ def _show(dataset: "Dataset", progress: str) -> None:
         ],
     )
     if dataset.left_out:
-        print()
+        say()
         omissions = [[gap.kind, quoted(gap.name), gap.reason] for gap in dataset.left_out]
         print_table(["left out", "name", "reason"], omissions)
 
@@ -298,5 +299,5 @@ def _show_types(dataset: "Dataset") -> None:
     rows = [[quoted(column.name), column.kind] for column in columns[:SHOWN_COLUMNS_MAX]]
     if len(columns) > len(rows):
         rows.append([f"{len(columns) - len(rows)} more", "see --json"])
-    print()
+    say()
     print_table(["column", "read as"], rows)

@@ -22,6 +22,7 @@ from p2p_aios.cli.shell.session import current, reopen_session
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.errors import Invalid
+from p2p_aios.system.terminal import join_lines, say
 from p2p_aios.system.threads import ONE_THREAD
 from p2p_aios.types.compute import JobKind
 from p2p_aios.units import Amount, format_amount, parse_amount
@@ -228,9 +229,14 @@ def _work(config: "WorkerConfig", keys: "KeyPair") -> None:
 
     name, chain = format_address(keys.address), config.policy.chain_id.hex()
     limit = format_amount(config.policy.fee_max)
-    text = f"contributor {name}\nchain {chain}\nfolder {config.folder}\nfees up to {limit} AIOS"
-    text += f"\ntrains for {_served(config)}"
-    text += f"\nleast protection {protection_text(config.policy.consent.protection)}"
+    text = join_lines(
+        f"contributor {name}",
+        f"chain {chain}",
+        f"folder {config.folder}",
+        f"fees up to {limit} AIOS",
+        f"trains for {_served(config)}",
+        f"least protection {protection_text(config.policy.consent.protection)}",
+    )
     _say(text, event="agent", address=name, chain_id=chain, folder=str(config.folder))
 
     def joined(seconds: float) -> None:
@@ -239,9 +245,9 @@ def _work(config: "WorkerConfig", keys: "KeyPair") -> None:
 
     def registered(bond: Amount) -> None:
         locked = format_amount(bond)
-        text = (
-            f"registered on the chain: waiting for work\n"
-            f"{locked} AIOS are locked; `aios worker retire` with this key returns them"
+        text = join_lines(
+            "registered on the chain: waiting for work",
+            f"{locked} AIOS are locked; `aios worker retire` with this key returns them",
         )
         _say(text, event="registered", address=name, bond=str(bond))
 
@@ -266,7 +272,7 @@ def _say(text: str, **fields: Any) -> None:
     if current().is_json:
         emit_json(fields)
     else:
-        print(text, flush=True)
+        say(text)
 
 
 def _check_host(host: str) -> None:

@@ -11,6 +11,7 @@ from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.compute.queries import Workers, WorkerView
+from p2p_aios.system.terminal import warn
 from p2p_aios.types.compute import RetireWorker, WorkerLeft
 from p2p_aios.types.protection import Protection
 from p2p_aios.units import FIXED_ONE, Amount
@@ -78,7 +79,7 @@ def _drain(signing: Signing) -> None:
         # Subscribe first: an idle worker leaves in the same block.
         async with client.subscribe_events(["WorkerLeft"], format_address(key.address)) as found:
             await client.send_and_wait(key, RetireWorker(), fee=fee, timeout_s=signing.timeout_s)
-            typer.echo("retired; waiting until the worker has finished its work", err=True)
+            warn("retired; waiting until the worker has finished its work")
             notice = await anext(found)
         assert isinstance(notice.event, WorkerLeft)
         return notice.height, notice.event.bond

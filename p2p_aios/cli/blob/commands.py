@@ -13,6 +13,7 @@ from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec.cid import DAG_CBOR, format_cid, parse_cid
 from p2p_aios.errors import Invalid
+from p2p_aios.system.terminal import say
 from p2p_aios.units import Cid
 
 if TYPE_CHECKING:
@@ -42,7 +43,7 @@ def put(
         if current().is_json:
             emit_fields({"file": str(file), "bytes": size, "cid": cid})
         else:
-            print(f"{cid}  {file}", flush=True)
+            say(f"{cid}  {file}")
 
 
 @app.command()

@@ -21,6 +21,7 @@ from p2p_aios.documents import (
 )
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.refusal import reason
+from p2p_aios.system.terminal import say
 from p2p_aios.units import Cid
 
 if TYPE_CHECKING:
@@ -88,7 +89,11 @@ def open_output(out: Path | None) -> Iterator[BinaryIO]:
         with TemporaryFile() as spool:
             yield spool
             spool.seek(0)
-            shutil.copyfileobj(spool, sys.stdout.buffer)
+            if sys.stdout.isatty():
+                for line in spool:
+                    say(line.rstrip(b"\r\n").decode(errors="backslashreplace"))
+            else:
+                shutil.copyfileobj(spool, sys.stdout.buffer)
         return
     try:
         # A rename would put a file in place of a pipe or a device, such as /dev/null.

@@ -8,6 +8,7 @@ from p2p_aios.cli.shell.arguments import checked, parse_place
 from p2p_aios.cli.shell.display import emit, text_of
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.streams import ends_with_reader
+from p2p_aios.system.terminal import say
 from p2p_aios.types.views import BlockSummary
 from p2p_aios.units import Millis
 
@@ -77,8 +78,7 @@ def _print(block: BlockSummary) -> None:
         return
     header = block.header
     when = text_of(header.timestamp_ms, Millis)
-    print(
+    say(
         f"{header.height:>8}  {when}  view {header.view}  {block.transactions} tx"
         f"  {block.hash.hex()[:16]}",
-        flush=True,
     )

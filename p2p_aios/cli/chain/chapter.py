@@ -1,6 +1,5 @@
 """`aios chapter`: which chapters a chain follows, and the votes of its validators for others."""
 
-import sys
 from collections import Counter
 from collections.abc import Iterator
 from dataclasses import dataclass, replace
@@ -30,6 +29,7 @@ from p2p_aios.ledger.activation.queries import ChaptersView, list_chapters
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.params import Params
+from p2p_aios.system.terminal import warn
 from p2p_aios.types.activation import (
     CHAPTERS_MAX,
     PARAMETER_BYTES_MAX,
@@ -129,7 +129,7 @@ def adopt(
     chapters, params = ask(_read_chapters)
     vote = AdoptChapter(edition, choose_epoch(chapters, edition, epoch))
     if (objection := _objection(edition, chapters, params)) is not None:
-        print(f"warning: {objection}", file=sys.stderr)
+        warn(f"warning: {objection}")
     if signing.fee is None and is_free_vote(chapters, key.address):
         signing = replace(signing, fee=0)
     submit(signing, vote, key=key)

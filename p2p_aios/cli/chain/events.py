@@ -7,6 +7,7 @@ import typer
 from p2p_aios.cli.shell.display import emit, text_of
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.streams import ends_with_reader
+from p2p_aios.system.terminal import say
 from p2p_aios.types.views import EventNotice
 from p2p_aios.units import Millis
 
@@ -67,6 +68,6 @@ def _print(notice: EventNotice) -> None:
         return
     when = text_of(notice.timestamp_ms, Millis)
     origin = "the block" if notice.transaction is None else notice.transaction.hex()
-    print(f"height {notice.height}  {when}  {type(notice.event).__name__}  by {origin}")
+    say(f"height {notice.height}  {when}  {type(notice.event).__name__}  by {origin}")
     emit(notice.event)
-    print(flush=True)
+    say()

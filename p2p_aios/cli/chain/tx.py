@@ -27,6 +27,7 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.system.terminal import say
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.transaction import TRANSACTION_BYTES_MAX, Transaction, check_transaction
 from p2p_aios.units import Address, Amount, Hash
@@ -91,7 +92,7 @@ def show(
     if current().is_json:
         emit_json({"id": status.id.hex(), "raw": raw})
     else:
-        print(raw)
+        say(raw)
 
 
 @app.command()
@@ -164,7 +165,7 @@ async def _tell_final(client: "Client", line: int, id: Hash, timeout_s: float) -
     if current().is_json:
         emit_json(told)
     else:
-        print(f"line {line}  {id.hex()}  height {status.height}  {code}", flush=True)
+        say(f"line {line}  {id.hex()}  height {status.height}  {code}")
     try:
         require_success(status)
     except Invalid as failure:

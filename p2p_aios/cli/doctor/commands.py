@@ -20,6 +20,7 @@ from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec.url import format_url
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.storage.retention import describe_period
+from p2p_aios.system.terminal import escape, say
 from p2p_aios.types.retention import Retention
 from p2p_aios.types.views import GatewayState, NodeStatus, SeatState
 
@@ -263,5 +264,5 @@ def _print(findings: list[Finding]) -> None:
 def _print_below(head: str, text: str, columns: int) -> None:
     """Print text, wrapped to the terminal. Long words such as paths stay whole."""
     inside = max(20, columns - len(head))
-    lines = textwrap.wrap(text, inside, break_long_words=False, break_on_hyphens=False)
-    print(head + f"\n{' ' * len(head)}".join(lines))
+    lines = textwrap.wrap(escape(text), inside, break_long_words=False, break_on_hyphens=False)
+    say(head + "".join(lines[:1]), *(" " * len(head) + line for line in lines[1:]))

@@ -1,6 +1,5 @@
 """`aios job submit KIND`: submits a job, with arguments that people can write."""
 
-import sys
 from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, Any, Final
@@ -20,6 +19,7 @@ from p2p_aios.codec import schema
 from p2p_aios.ledger.compute.jobs import WAIT_BLOCKS_MAX
 from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.ledger.compute.records import REASSIGNMENTS_MAX
+from p2p_aios.system.terminal import warn
 from p2p_aios.types.aggregation import (
     DEFAULT_AGGREGATION,
     Aggregation,
@@ -214,7 +214,7 @@ def _see_through(job: SubmitJob, uploads: Sequence[bytes], signing: Signing) -> 
     async def run(client: "Client") -> tuple[JobView, bytes]:
         id = await deliver(client, signer, job, signing.fee, uploads)
         # Print the id early, and not as part of the result: the user may interrupt the wait.
-        print(f"job {id.hex()}", file=sys.stderr, flush=True)
+        warn(f"job {id.hex()}")
         require_success(await client.wait(id, signing.timeout_s))
         settled = await wait_for_receipt(client, id, _longest_s(job.window_blocks))
         return settled, await fetch_output(client, settled)

@@ -10,6 +10,7 @@ from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.ledger.compute.records import JobStatus
+from p2p_aios.system.terminal import say
 from p2p_aios.types.compute import JOB_FORMS, JobKind
 from p2p_aios.types.learning import Score
 from p2p_aios.units import Hash
@@ -110,5 +111,5 @@ def tell_arguments(job: JobView) -> None:
         arguments = schema.decode(form.arguments, job.specification.arguments)
     except Invalid:
         return
-    print("\narguments")
+    say("", "arguments")
     emit(arguments)

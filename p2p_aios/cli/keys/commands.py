@@ -19,6 +19,7 @@ from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import generate_key, is_encrypted, read_keystore
 from p2p_aios.crypto.publichalf import encode_public_pem, write_public_half
 from p2p_aios.errors import Invalid
+from p2p_aios.system.terminal import say
 
 app = typer.Typer(
     help="Create, import, list and show keys. They are files in $AIOS_HOME/keys (~/.aios/keys).",
@@ -132,7 +133,7 @@ def export_public(name: NameArgument = "default", passphrase_file: PassphraseOpt
     if current().is_json:
         emit_json({"name": name, "pem": pem})
     else:
-        typer.echo(pem, nl=False)
+        say(*pem.splitlines())
 
 
 def _add(name: str, key: KeyPair, passphrase: str | None) -> None:

@@ -12,6 +12,7 @@ from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, emit_table
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
 from p2p_aios.sdk.checkpoint import encode_checkpoint
+from p2p_aios.system.terminal import say
 from p2p_aios.types.views import Peers
 
 app = typer.Typer(
@@ -128,7 +129,7 @@ def address(config: ConfigOption = Path("node.toml")) -> None:
     if current().is_json:
         emit_json({"address": reached})
     else:
-        print(reached)
+        say(reached)
 
 
 @app.command()
@@ -142,7 +143,7 @@ def status() -> None:
     found = ask(lambda client: client.status())
     emit(found, apart=("work", "chapters"))
     if found.work and not current().is_json:
-        print()
+        say()
         emit_table(found.work, None, ("kind", "due", "under_way", "done", "failed"))
 
 

@@ -13,6 +13,7 @@ from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import current
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.system.refusal import reason
+from p2p_aios.system.terminal import say, say_in_passing
 
 if TYPE_CHECKING:
     from p2p_aios.ledger.rulebook import Rulebook
@@ -50,7 +51,7 @@ def check(config: ConfigOption = Path("node.toml")) -> None:
     if problems:
         if not current().is_json:
             emit_fields(told)
-            print(*(f"- {problem}" for problem in problems), sep="\n", flush=True)
+            say(*(f"- {problem}" for problem in problems))
         raise Corrupt(
             "chain_unsound",
             f"{folder} is damaged; move it away, and the node downloads the chain again; keep the "
@@ -155,6 +156,6 @@ def _tell_progress() -> Any:
         return lambda *_: None
 
     def tell(phase: str, done: int, total: int) -> None:
-        print(f"\r\x1b[K{phase}: {done:,} of {total:,}", end="\r", file=sys.stderr, flush=True)
+        say_in_passing(f"{phase}: {done:,} of {total:,}")
 
     return tell

@@ -16,6 +16,7 @@ from p2p_aios.cli.shell.arguments import (
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.system.terminal import say
 from p2p_aios.units import FIXED_ONE, Address, Amount, format_amount
 
 if TYPE_CHECKING:
@@ -58,7 +59,7 @@ def show(owner: OwnerArgument = KEY_DEFAULT) -> None:
             for each in found.kinds
         ],
     )
-    print()
+    say()
     chosen = "nobody" if found.counts_for is None else format_address(found.counts_for)
     emit_fields({"influence": f"{format_amount(found.influence)}, counts for {chosen}"})
 
@@ -75,10 +76,10 @@ def why(owner: OwnerArgument = KEY_DEFAULT) -> None:
     if current().is_json:
         emit(found)
         return
-    print(f"{format_address(found.address)}: {found.reason}")
-    print(NOTHING_PAID if found.epoch is None else REASONS[found.reason].format(epoch=found.epoch))
+    say(f"{format_address(found.address)}: {found.reason}")
+    say(NOTHING_PAID if found.epoch is None else REASONS[found.reason].format(epoch=found.epoch))
     if found.payout is not None:
-        print()
+        say()
         _tell_payout(found.payout)
 
 
@@ -157,7 +158,7 @@ def epoch(number: Annotated[int, typer.Argument(metavar="EPOCH", min=0)]) -> Non
         for kind, pool in zip(Kind, found.kinds, strict=True)
     ]
     print_table(("kind", "pool", "all Pash"), rows)
-    print(f"\nnot paid yet: {format_amount(found.left)} AIOS")
+    say("", f"not paid yet: {format_amount(found.left)} AIOS")
 
 
 def _read(owner: str) -> "ContributionView":
@@ -186,13 +187,13 @@ async def _read_all(client: "Client") -> list[tuple[Address, int, "Contribution"
 
 
 def _tell_payout(payout: "PayoutView") -> None:
-    print(f"epoch {payout.epoch}: {format_amount(payout.amount)} AIOS")
-    print("reward = pool × P / all Pash")
-    print("but at most P / 2 for ordered work, and P / 100 for standing work\n")
+    say(f"epoch {payout.epoch}: {format_amount(payout.amount)} AIOS")
+    say("reward = pool × P / all Pash")
+    say("but at most P / 2 for ordered work, and P / 100 for standing work", "")
     print_table(REWARD_COLUMNS, [_reward_row(each) for each in payout.kinds])
-    print()
+    say()
     for code in dict.fromkeys(each.reason for each in payout.kinds):
-        print(f"{code}: {REASONS[code]}")
+        say(f"{code}: {REASONS[code]}")
 
 
 def _reward_row(each: "KindRewardView") -> tuple[str, ...]:

@@ -14,6 +14,7 @@ from p2p_aios.crypto.keys import KeyPair, parse_address
 from p2p_aios.crypto.passphrase import read_passphrase_file
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable
 from p2p_aios.errors import AiosError, Invalid
+from p2p_aios.system.terminal import escape
 from p2p_aios.units import Address, Hash, parse_amount
 
 KEY_DEFAULT: Final = "default"
@@ -131,7 +132,9 @@ def ask_secret(question: str, instead: str, *, is_new: bool = False) -> str:
     instead."""
     if not sys.stdin.isatty():
         raise Invalid("passphrase_required", f"there is no terminal to ask for it: {instead}")
-    return str(typer.prompt(question, hide_input=True, confirmation_prompt=is_new, err=True))
+    return str(
+        typer.prompt(escape(question), hide_input=True, confirmation_prompt=is_new, err=True)
+    )
 
 
 def new_passphrase(name: str, file: Path | None, no_passphrase: bool) -> str | None:

@@ -1,6 +1,5 @@
 """Prints values as text for people, or with `--json` as one JSON value per line."""
 
-import json
 import shutil
 import sys
 import types
@@ -19,6 +18,8 @@ from p2p_aios.codec.cid import format_cid
 from p2p_aios.codec.tagged import is_family
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import invariant
+from p2p_aios.system.terminal import escape, json_line, say
+from p2p_aios.system.terminal import warn as warn
 from p2p_aios.types.learning import Score
 from p2p_aios.units import Address, format_amount
 
@@ -53,12 +54,7 @@ def emit(value: Any, annotation: Any = None, *, apart: Collection[str] = ()) -> 
         pairs = _flatten(value)
         _print_fields([(name, text) for name, text in pairs if name.split(".")[0] not in apart])
     else:
-        print(text_of(value, annotation or type(value)))
-
-
-def warn(text: str) -> None:
-    """Tell people something important, apart from the output."""
-    print(text, file=sys.stderr, flush=True)
+        say(text_of(value, annotation or type(value)))
 
 
 def emit_fields(values: dict[str, Any]) -> None:
@@ -84,7 +80,7 @@ def emit_table(entries: Sequence[Any], annotation: Any, columns: Sequence[str]) 
 
 def emit_json(value: Any) -> None:
     """Print one JSON value on its own line, without buffering."""
-    print(json.dumps(value, separators=(", ", ": ")), flush=True)
+    say(json_line(value))
 
 
 def print_table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
@@ -93,19 +89,20 @@ def print_table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
     Ids and addresses are never cut or wrapped, because people copy them.
     """
     if not rows:
-        print("none")
+        say("none")
         return
-    titles = [_label(column.rpartition(".")[2]) for column in columns]
+    # Escaped before they are measured.
+    titles = [escape(_label(column.rpartition(".")[2])) for column in columns]
+    rows = [list(map(escape, row)) for row in rows]
     widths = [max(map(len, cells)) for cells in zip(titles, *rows, strict=True)]
     whole = sum(widths) + len(COLUMN_GAP) * (len(widths) - 1)
     if sys.stdout.isatty() and whole > shutil.get_terminal_size().columns:
         for number, row in enumerate(rows):
-            print(end="\n" if number else "")
+            if number:
+                say()
             _print_fields(list(zip(titles, row, strict=True)))
         return
-    for cells in (titles, *rows):
-        padded = (cell.ljust(width) for cell, width in zip(cells, widths, strict=True))
-        print(COLUMN_GAP.join(padded).rstrip())
+    say(*(COLUMN_GAP.join(map(str.ljust, cells, widths)).rstrip() for cells in (titles, *rows)))
 
 
 def text_of(value: Any, annotation: Any) -> str:
@@ -218,12 +215,12 @@ def _print_fields(pairs: Sequence[tuple[str, str]]) -> None:
         path = name.split(".")
         shared = takewhile(lambda pair: pair[0] == pair[1], zip(above, path, strict=False))
         for depth in range(sum(1 for _ in shared), len(path)):
-            label = INDENT * depth + _label(path[depth])
+            label = INDENT * depth + escape(_label(path[depth]))
             rows.append((label, text if depth == len(path) - 1 else ""))
         above = path
     width = max((len(label) for label, text in rows if text), default=0)
     for label, text in rows:
-        print(f"{label:<{width}}  {text}".rstrip(), flush=True)
+        say(f"{label:<{width}}  {escape(text)}".rstrip())
 
 
 def _label(name: str) -> str:

@@ -7,6 +7,7 @@ from contextlib import contextmanager
 from typing import TYPE_CHECKING, Final
 
 from p2p_aios.cli.shell.session import current
+from p2p_aios.system.terminal import escape
 
 if TYPE_CHECKING:
     from rich.progress import Progress, ProgressColumn
@@ -22,11 +23,11 @@ def open_progress(what: str) -> Iterator[Callable[[float], None]]:
     Shows nothing to programs: with `--json`, or where stderr is no terminal. Nor does it if this is
     a part of some work that has a bar already.
     """
-    with _open_bar(list) as bar:
+    with _open_bar(_share_columns) as bar:
         if bar is None:
             yield lambda _: None
             return
-        task = bar.add_task(what, total=1.0)
+        task = bar.add_task(escape(what), total=1.0)
         yield lambda share: bar.update(task, completed=share)
 
 
@@ -40,7 +41,7 @@ def open_row_progress(what: str) -> Iterator[Callable[[int, int], None]]:
         if bar is None:
             yield lambda *_: None
             return
-        task = bar.add_task(what, total=None, pace=0.0)
+        task = bar.add_task(escape(what), total=None, pace=0.0)
 
         def report(done: int, expected: int) -> None:
             pace = bar.tasks[task].speed or 0.0
@@ -56,21 +57,29 @@ def _open_bar(columns: Callable[[], list["ProgressColumn"]]) -> Iterator["Progre
         yield None
         return
     # Imported here: programs need not wait for it.
-    from rich.console import Console
     from rich.progress import Progress
 
+    from p2p_aios.cli.shell.console import TextConsole
+
     try:
-        with Progress(*columns(), console=Console(stderr=True), transient=True) as bar:
+        with Progress(*columns(), console=TextConsole(stderr=True), transient=True) as bar:
             yield bar
     finally:
         _SHOWN.release()
+
+
+def _share_columns() -> list["ProgressColumn"]:
+    from rich.progress import BarColumn, TaskProgressColumn, TextColumn, TimeRemainingColumn
+
+    description = TextColumn("{task.description}", markup=False)
+    return [description, BarColumn(), TaskProgressColumn(), TimeRemainingColumn()]
 
 
 def _row_columns() -> list["ProgressColumn"]:
     from rich.progress import BarColumn, TextColumn, TimeRemainingColumn
 
     return [
-        TextColumn("{task.description}"),
+        TextColumn("{task.description}", markup=False),
         BarColumn(),
         TextColumn("{task.completed:,.0f} rows, {task.fields[pace]:,.0f} rows/s, left:"),
         TimeRemainingColumn(),

@@ -36,6 +36,7 @@ from p2p_aios.storage.objects.access import open_readable
 from p2p_aios.storage.objects.car import write_car
 from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.storage.objects.transfer import SIZE_MAX
+from p2p_aios.system.terminal import say
 from p2p_aios.types.storage import EndStorage
 from p2p_aios.units import Cid
 
@@ -82,7 +83,7 @@ def put(
         if current().is_json:
             emit_json(stored)
         else:
-            print(f"{stored['object']}  {file}", flush=True)
+            say(f"{stored['object']}  {file}")
 
 
 @app.command()
