@@ -64,5 +64,5 @@ def test_a_process_writes_the_form_it_was_told() -> None:
     assert second["exception"].endswith("ZeroDivisionError: division by zero")
     text = lines_of("text")
     assert text[0].endswith("I a peer=16U here")
-    assert text[-1] == "ZeroDivisionError: division by zero"
+    assert text[-1] == "  ZeroDivisionError: division by zero"
     assert not any("libp2p grumbles" in line or "too fine" in line for line in text)
