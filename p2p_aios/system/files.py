@@ -36,6 +36,13 @@ def sync_folder(folder: Path) -> None:
             raise
 
 
+def read_umask() -> int:
+    """The permissions that new files of this process do not get."""
+    umask = os.umask(0o077)
+    os.umask(umask)
+    return umask
+
+
 def _write(path: Path, data: bytes, mode: int, name: Callable[[Path], None]) -> None:
     draft = path.with_name(f".{path.name}.{secrets.token_hex(8)}")
     handle = os.open(draft, os.O_WRONLY | os.O_CREAT | os.O_EXCL | os.O_NOFOLLOW, mode)

@@ -138,7 +138,7 @@ async def test_a_revoked_reader_loses_the_file_and_others_keep_it(
             await deals.act(store.client, ALICE, GrantFile(deal, grants))
             assert await (await open_readable(store, cid, BOB)).read(0, 9) == b"content"
 
-            renewed = await renew(store, cid, ALICE, [BOB.public_key])
+            renewed = await renew(store, cid, ALICE, [BOB.address])
             (left,) = await find_deals(store.client, ALICE.address)
             assert (left.map, left.id != deal) == (renewed, True)
             assert await (await open_readable(store, renewed, WORKER)).read(0, 9) == b"content"

@@ -14,7 +14,7 @@ from p2p_aios.storage.objects.encoding import EncodedObject, ObjectEncoder
 from p2p_aios.storage.objects.erasure import ErasureCode
 from p2p_aios.storage.objects.keys import OwnerKeys
 from p2p_aios.storage.objects.node_store import NodeStore
-from p2p_aios.storage.objects.packing import PackedFolder, list_files
+from p2p_aios.storage.objects.packing import PackedFolder
 from p2p_aios.storage.objects.transfer import put_object
 from p2p_aios.types.datasets import (
     DatasetId,
@@ -53,6 +53,5 @@ async def register(solo: Solo, folder: Path, cards: Sequence[DataCard]) -> Datas
 async def store(client: Client, folder: Path) -> EncodedObject:
     """Store the whole folder as one object of ALICE."""
     encoder = ObjectEncoder(OwnerKeys(ALICE), ErasureCode(2, 4))
-    files = list_files(folder, encoder.segment_bytes)
-    packed = PackedFolder(folder, files)
-    return await put_object(NodeStore(client), encoder, packed, "clinic", files)
+    packed = PackedFolder(folder, encoder.segment_bytes)
+    return await put_object(NodeStore(client), encoder, packed, "clinic", packed.files)

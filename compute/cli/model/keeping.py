@@ -51,7 +51,8 @@ async def store_model(client: Client, folder: Path, account: KeyPair, days: floa
     from p2p_aios.storage.objects.node_store import NodeStore
 
     note = _note_of(read_manifest(folder))
-    told = await send(NodeStore(client), folder, account, days)
+    # With its times, each export of the same model would be another object, and another deal.
+    told = await send(NodeStore(client), folder, account, days, is_content_only=True)
     stored = StoredModel(account.address, parse_cid(told["object"]))
     if note is not None:
         try:

@@ -7,9 +7,10 @@ import sys
 from collections.abc import Iterable, Iterator
 from contextlib import contextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from tempfile import TemporaryFile
-from typing import TYPE_CHECKING, BinaryIO, Final, cast
+from tempfile import TemporaryFile, gettempdir
+from typing import TYPE_CHECKING, BinaryIO, Final
 
 from p2p_aios.codec.cid import cid_of, parse_cid
 from p2p_aios.documents import (
@@ -20,7 +21,9 @@ from p2p_aios.documents import (
     read_file,
 )
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.system.files import read_umask
 from p2p_aios.system.refusal import reason
+from p2p_aios.system.steady import SteadyFile, changed
 from p2p_aios.system.terminal import say
 from p2p_aios.units import Cid
 
@@ -61,9 +64,12 @@ def name_blob(text: str) -> NamedBlob:
 
 
 def read_blob_file(file: Path) -> bytes:
-    """Raises Invalid: `blob_file_unreadable`, `blob_too_large`."""
+    """Raises Invalid: `blob_file_unreadable`, `blob_too_large`, `file_changed`."""
     try:
-        return read_file(file, BLOB_BYTES_MAX)
+        data = read_file(file, BLOB_BYTES_MAX)
+        if file.is_file() and read_file(file, BLOB_BYTES_MAX) != data:
+            raise changed(file)
+        return data
     except (FileMissing, FileUnreadable) as fault:
         raise Invalid("blob_file_unreadable", str(fault)) from None
     except FileMalformed:
@@ -79,11 +85,14 @@ def write_file(file: Path, data: bytes) -> None:
 
 
 @contextmanager
-def open_output(out: Path | None) -> Iterator[BinaryIO]:
+def open_output(out: Path | None, *, is_private: bool = False) -> Iterator[BinaryIO]:
     """A file for the result of a command, open for reading and writing. It can become large.
 
     When the context ends without an error, it becomes `out` or goes to the standard output. So
-    nobody takes half a result for a whole one. Raises Unavailable(`file_unwritable`).
+    nobody takes half a result for a whole one. Until then, only the user can read it. Then it has
+    the mode of the file that it replaces, or the usual one.
+
+    is_private: it stays private. Raises Unavailable(`file_unwritable`).
     """
     if out is None:
         with TemporaryFile() as spool:
@@ -98,7 +107,7 @@ def open_output(out: Path | None) -> Iterator[BinaryIO]:
     try:
         # A rename would put a file in place of a pipe or a device, such as /dev/null.
         is_stream = out.exists() and not out.is_file() and not out.is_dir()
-        with _spool_into(out) if is_stream else _replace_whole(out) as file:
+        with _spool_into(out) if is_stream else _replace_whole(out, is_private) as file:
             yield file
     except OSError as error:
         raise Unavailable("file_unwritable", f"cannot write {out}: {reason(error)}") from None
@@ -114,11 +123,15 @@ def _spool_into(stream: Path) -> Iterator[BinaryIO]:
 
 
 @contextmanager
-def _replace_whole(out: Path) -> Iterator[BinaryIO]:
+def _replace_whole(out: Path, is_private: bool) -> Iterator[BinaryIO]:
     draft = out.with_name(f".{out.name}.{secrets.token_hex(8)}")
     try:
-        with draft.open("x+b") as file:
+        with open(draft, "x+b", opener=partial(os.open, mode=0o600)) as file:
             yield file
+        if not is_private:
+            mode = out.stat().st_mode & 0o777 if out.is_file() else 0o666 & ~read_umask()
+            with suppress(OSError):  # a disk without modes
+                draft.chmod(mode)
         draft.replace(out)
     finally:
         with suppress(OSError):
@@ -126,13 +139,30 @@ def _replace_whole(out: Path) -> Iterator[BinaryIO]:
 
 
 @contextmanager
-def open_blob_file(file: Path) -> Iterator[BinaryIO]:
-    """Open a file to upload it as one blob. Raises as `read_blob_file`."""
+def open_spool() -> Iterator[BinaryIO]:
+    """A temporary file without a name. Raises Unavailable(`file_unwritable`)."""
     try:
-        with open_regular(file) as opened:
-            if opened.seek(0, os.SEEK_END) > BLOB_BYTES_MAX:
+        with TemporaryFile() as spool:
+            yield spool
+    except OSError as error:
+        raise Unavailable(
+            "file_unwritable", f"cannot write a copy in {gettempdir()}: {reason(error)}"
+        ) from None
+
+
+@contextmanager
+def open_blob_file(file: Path) -> Iterator[BinaryIO]:
+    """A copy of a file, to upload it as one blob. The file may change after it was hashed.
+
+    Raises as `read_blob_file` and `open_spool`.
+    """
+    try:
+        with open_regular(file) as opened, open_spool() as copy:
+            source = SteadyFile(opened, file)
+            if source.status.st_size > BLOB_BYTES_MAX:
                 raise Invalid("blob_too_large", f"{file} is larger than 64 MiB")
-            yield cast(BinaryIO, opened)
+            shutil.copyfileobj(source, copy)
+            yield copy
     except (FileMissing, FileUnreadable) as fault:
         raise Invalid("blob_file_unreadable", str(fault)) from None
 

@@ -64,11 +64,19 @@ def put(
             min=0.001, help="Pay storage providers to keep it for so long. Default: only this node."
         ),
     ] = None,
+    is_content_only: Annotated[
+        bool,
+        typer.Option(
+            "--content-only",
+            help="Keep no modes, times and empty folders. Then equal files have the same CID.",
+        ),
+    ] = False,
 ) -> None:
     """Encrypt and store files. Each gets a CID, with which you can fetch it again.
 
-    A folder becomes one object, so that small files need little space. Equal files of the same key
-    are stored once. If the upload breaks off, run the same command again: it continues.
+    A folder becomes one object, so that small files need little space. Modes and times are kept,
+    links and owners are not. A file that changes meanwhile is refused. If the upload breaks off,
+    run the same command again: it continues.
 
     Only your key can read the files. Without it, they are lost: keep a copy of the key.
 
@@ -79,7 +87,9 @@ def put(
     path = key_path(signing_name(owning.key))
     warn(f"Only the key {path} can read this. If you lose it, the data is lost: keep a copy.")
     for file in files:
-        stored = use_store(partial(send, path=file, account=account, days=days))
+        stored = use_store(
+            partial(send, path=file, account=account, days=days, is_content_only=is_content_only)
+        )
         if current().is_json:
             emit_json(stored)
         else:
@@ -116,11 +126,11 @@ def get(
         stored = await open_readable(store, cid, account)
         if start or length is not None or out == Path("-"):
             target = None if out in (None, Path("-")) else choose_place(stored, out)
-            with open_output(target) as file:
+            with open_output(target, is_private=True) as file:
                 await send_part(stored.open_reader(), file, start, end)
             return target
         place = choose_place(stored, out)
-        await receive(stored, cid, place)
+        await receive(stored, cid, place, is_own=stored.map.owner in (None, account.address))
         return place
 
     place = use_store(run)
@@ -189,7 +199,7 @@ def export(
 
     async def run(store: NodeStore) -> str:
         stored = await open_readable(store, Cid(object), account)
-        with open_output(out) as file:
+        with open_output(out, is_private=True) as file:
             return format_cid(await write_car(stored.pieces(), file))
 
     emit_fields({"cid": use_store(run), "file": str(out)})

@@ -4,11 +4,11 @@ import shutil
 import tempfile
 from collections.abc import AsyncIterator
 from pathlib import Path
-from typing import IO, BinaryIO, Final
+from typing import BinaryIO, Final
 
 import trio
 
-from p2p_aios.cli.blob.files import open_output
+from p2p_aios.cli.blob.files import open_output, open_spool
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.documents import FileMissing, FileUnreadable, open_regular
 from p2p_aios.errors import Invalid, Unavailable
@@ -16,6 +16,7 @@ from p2p_aios.storage.objects.car import read_blocks, write_car
 from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.storage.objects.transfer import SIZE_MAX
 from p2p_aios.storage.objects.unixfs import find_size, read_file
+from p2p_aios.system.steady import SteadyFile
 from p2p_aios.types.views import CID_PAGE_MAX
 from p2p_aios.units import Cid
 
@@ -25,11 +26,11 @@ _PIECE_BYTES: Final = 1 << 20
 async def publish_file(store: NodeStore, file: Path) -> Cid:
     """Store the blocks of a file, as IPFS divides it, until its CID is released.
 
-    Raises Invalid(`storage_file_unreadable`), and the errors of the store.
+    Raises Invalid(`storage_file_unreadable`), and as `SteadyFile.read`, `open_spool` and the store.
     """
     try:
-        with open_regular(file) as source, tempfile.TemporaryFile() as archive:
-            cid = await write_car(_pieces(source), archive)
+        with open_regular(file) as source, open_spool() as archive:
+            cid = await write_car(_pieces(SteadyFile(source, file)), archive)
             await _store_blocks(store, cid, archive)
             return cid
     except (FileMissing, FileUnreadable) as fault:
@@ -47,8 +48,7 @@ async def fetch_file(
     if place is not None and place.exists():
         raise Invalid("file_exists", f"{place} already exists: name another one with --out")
     size = max(0, min(end, await find_size(store.get, cid)) - start)
-    if place is not None:
-        _require_space(place, size)
+    _require_space(Path(tempfile.gettempdir()) if place is None else place.absolute().parent, size)
     with open_output(place) as file, open_progress("Fetching") as show:
         done = 0
         async for piece in read_file(store.get, cid, start, end):
@@ -58,9 +58,8 @@ async def fetch_file(
     return place
 
 
-def _require_space(place: Path, size: int) -> None:
+def _require_space(folder: Path, size: int) -> None:
     """Strangers choose the size of their files. Raises Unavailable(`disk_too_full`)."""
-    folder = place.absolute().parent
     free = shutil.disk_usage(folder).free if folder.is_dir() else size
     if size > free:
         raise Unavailable(
@@ -82,6 +81,6 @@ async def _store_blocks(store: NodeStore, owner: Cid, archive: BinaryIO) -> None
             absent.remove(cid)
 
 
-async def _pieces(source: IO[bytes]) -> AsyncIterator[bytes]:
+async def _pieces(source: SteadyFile) -> AsyncIterator[bytes]:
     while piece := await trio.to_thread.run_sync(source.read, _PIECE_BYTES):
         yield piece

@@ -19,10 +19,23 @@ async def find_reader(client: Client, text: str) -> PublicKey:
 
     Raises as `key_public` and `find_public_key`.
     """
+    if _is_address(text):
+        return await find_public_key(client, parse_address(text))
+    return _read_key(text)
+
+
+def read_address(text: str) -> Address:
+    """The address of a reader, who is named as for `find_reader`. It need not be on the chain."""
+    return parse_address(text) if _is_address(text) else address_of(_read_key(text))
+
+
+def _is_address(text: str) -> bool:
+    return text.lower().startswith("aios1")
+
+
+def _read_key(text: str) -> PublicKey:
     if re.fullmatch("0[23][0-9a-fA-F]{64}", text):
         return PublicKey(bytes.fromhex(text))
-    if text.lower().startswith("aios1"):
-        return await find_public_key(client, parse_address(text))
     return key_public(text)
 
 

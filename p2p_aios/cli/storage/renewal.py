@@ -2,9 +2,10 @@
 
 from collections.abc import Collection
 
+from p2p_aios.cli.shell.display import warn
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.storage.deals import act, current_epoch, order_deal, own_deal
-from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.crypto.keys import KeyPair, address_of, format_address
 from p2p_aios.ledger.storage.grants import GetGrants, get_grants
 from p2p_aios.ledger.storage.queries import DealView
 from p2p_aios.sdk import Client
@@ -17,11 +18,11 @@ from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.storage.objects.transfer import put_pieces
 from p2p_aios.types.grants import Grant, GrantFile, RevokeGrants
 from p2p_aios.types.storage import EndStorage
-from p2p_aios.units import Cid, PublicKey
+from p2p_aios.units import Address, Cid
 
 
 async def renew(
-    store: NodeStore, cid: Cid, account: KeyPair, revoked: Collection[PublicKey] = ()
+    store: NodeStore, cid: Cid, account: KeyPair, revoked: Collection[Address] = ()
 ) -> Cid:
     """Store an object again with new keys. Its deal is replaced. Returns the new CID.
 
@@ -48,11 +49,15 @@ async def renew(
 
 
 async def _revoke(
-    client: Client, account: KeyPair, deal: DealView, revoked: Collection[PublicKey]
+    client: Client, account: KeyPair, deal: DealView, revoked: Collection[Address]
 ) -> list[Grant]:
     """Remove grants from the chain at once, before the long work. Returns the others."""
     given = (await client.read(get_grants, GetGrants(account.address, deal.map))).given
-    gone = {each.reader for each in given if not revoked or each.reader in revoked}
+    readers = {address_of(grant.reader): grant.reader for grant in given}
+    for address in revoked:
+        if address not in readers:  # no error: an interrupted run has taken it back already
+            warn(f"{format_address(address)} has no grant from you for this object.")
+    gone = {key for address, key in readers.items() if not revoked or address in revoked}
     if gone:
         await act(client, account, RevokeGrants(deal.id, tuple(sorted(gone))))
     return [each for each in given if each.reader not in gone]
@@ -71,4 +76,5 @@ async def _encrypt_again(store: NodeStore, cid: Cid, account: KeyPair) -> Encode
             manifest.name,
             manifest.files,
             lambda done: show(done / size),
+            old.appendix,
         )

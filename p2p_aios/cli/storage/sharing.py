@@ -11,7 +11,7 @@ from p2p_aios.cli.storage.access import ObjectArgument, Owning, use_store
 from p2p_aios.cli.storage.deals import act
 from p2p_aios.cli.storage.delegation import serve_workers
 from p2p_aios.cli.storage.keeping import require_deal
-from p2p_aios.cli.storage.readers import find_reader
+from p2p_aios.cli.storage.readers import find_reader, read_address
 from p2p_aios.cli.storage.renewal import renew
 from p2p_aios.codec.cid import format_cid, parse_cid
 from p2p_aios.crypto.keys import address_of, format_address
@@ -67,7 +67,7 @@ def revoke(
     object: ObjectArgument,
     owning: Owning,
     readers: Annotated[
-        list[str] | None, typer.Argument(metavar="READER", help="Default: all.")
+        list[str] | None, typer.Argument(metavar="READER", help=f"{READER_HELP} Default: all.")
     ] = None,
 ) -> None:
     """Take back grants, and encrypt the object with new keys.
@@ -79,12 +79,9 @@ def revoke(
     aios storage revoke bafy... aios1...
     """
     account, cid = owning.unlock(), Cid(object)
-
-    async def run(store: NodeStore) -> Cid:
-        named = [await find_reader(store.client, text) for text in readers or ()]
-        return await renew(store, cid, account, named)
-
-    emit_fields({"revoked": format_cid(cid), "object": format_cid(use_store(run))})
+    named = [*map(read_address, readers or ())]
+    renewed = use_store(lambda store: renew(store, cid, account, named))
+    emit_fields({"revoked": format_cid(cid), "object": format_cid(renewed)})
 
 
 @spread

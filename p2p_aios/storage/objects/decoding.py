@@ -60,6 +60,8 @@ class ObjectDecoder:
         held = len(self.manifest.keys) * self.segment_bytes + len(self.manifest.rest)
         if len(map_.rows) != len(self.manifest.keys) + 1 or held < self.manifest.size:
             raise Invalid("map_malformed", "the manifest does not fit the object")
+        in_rest = max(0, self.manifest.size - len(self.manifest.keys) * self.segment_bytes)
+        self.appendix = self.manifest.rest[in_rest:]
 
     def parts(self, start: int, end: int) -> Iterator[SegmentPart]:
         """Where the bytes from `start` to `end` of the content are."""

@@ -53,7 +53,7 @@ class EncodedObject:
 
 
 class ObjectEncoder:
-    """Encodes one object. The same content, name and owner always give the same bytes.
+    """Encodes one object. The same content, name, appendix and owner always give the same bytes.
 
     Call `add` for each piece, then `finish`, then `describe`. The encoder has room for one segment.
     It works in one half of the room, data or parities, while the caller sends the other half.
@@ -87,12 +87,14 @@ class ObjectEncoder:
         self.size += len(piece)
         return self._fill(piece)
 
-    def finish(self, name: str = "", files: tuple[PackedFile, ...] = ()) -> Iterator[FragmentBatch]:
+    def finish(
+        self, name: str = "", files: tuple[PackedFile, ...] = (), appendix: bytes = b""
+    ) -> Iterator[FragmentBatch]:
         """Encode the rest of the file, and the manifest. Raises Invalid(`object_too_large`)."""
-        if self._filled and not self._has_room_for_rest(name, files):
+        if self._filled and not self._has_room_for_rest(name, files, appendix):
             # The size in the manifest tells where the content ends.
             yield from self._fill(bytes(self.segment_bytes - self._filled))
-        manifest = self._manifest(name, files)
+        manifest = self._manifest(name, files, appendix)
         text = schema.encode(manifest)
         if len(text) > self.segment_bytes:
             raise Invalid(
@@ -120,11 +122,11 @@ class ObjectEncoder:
         encoded = schema.encode(map_)
         return EncodedObject(map_, encoded, cid_of(encoded, DAG_CBOR), manifest)
 
-    def _has_room_for_rest(self, name: str, files: tuple[PackedFile, ...]) -> bool:
+    def _has_room_for_rest(self, name: str, files: tuple[PackedFile, ...], appendix: bytes) -> bool:
         is_large = self.size >= LARGE_SEGMENTS_MIN * self.segment_bytes
         if is_large and self._filled > LARGE_REST_BYTES_MAX:
             return False
-        return len(schema.encode(self._manifest(name, files))) <= self.segment_bytes
+        return len(schema.encode(self._manifest(name, files, appendix))) <= self.segment_bytes
 
     def _fill(self, piece: bytes) -> Iterator[FragmentBatch]:
         left = memoryview(piece)
@@ -152,8 +154,8 @@ class ObjectEncoder:
         self._roots += b"".join(roots)
         return FragmentBatch(roots, fragments)
 
-    def _manifest(self, name: str, files: tuple[PackedFile, ...]) -> Manifest:
-        content, rest = self._content.digest(), bytes(self._data[: self._filled])
+    def _manifest(self, name: str, files: tuple[PackedFile, ...], appendix: bytes) -> Manifest:
+        content, rest = self._content.digest(), bytes(self._data[: self._filled]) + appendix
         salt = self._owner.salt(content)
         commitment = commitment_of(salt, content)
         return Manifest(name, self.size, salt, commitment, files, _hashes(self._keys), rest)

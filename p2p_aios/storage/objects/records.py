@@ -55,4 +55,5 @@ class Manifest:
     keys: Annotated[tuple[Hash, ...], Size(0, SEGMENTS_MAX)]
     """Keys of the full segments."""
     rest: Annotated[bytes, Size(0, SEGMENT_BYTES_MAX)]
-    """The content after the full segments. So a small object has only one segment."""
+    """The content after the full segments. So a small object has only one segment.
+    What follows the end of the content is the appendix: see `attributes`."""

@@ -82,6 +82,7 @@ async def put_object(
     name: str,
     files: tuple[PackedFile, ...] = (),
     progress: TellProgress = lambda _: None,
+    appendix: bytes = b"",
 ) -> EncodedObject:
     """Store the rest of an open file. Raises as `put_pieces`."""
 
@@ -91,7 +92,7 @@ async def put_object(
 
     async with _open_upload(store, encoder, name, progress) as send:
         await send(read())
-        await send(encoder.finish(name, files))
+        await send(encoder.finish(name, files, appendix))
     return await _complete(store, encoder, name)
 
 
@@ -102,6 +103,7 @@ async def put_pieces(
     name: str,
     files: tuple[PackedFile, ...] = (),
     progress: TellProgress = lambda _: None,
+    appendix: bytes = b"",
 ) -> EncodedObject:
     """Store content that arrives in pieces of any size.
 
@@ -113,7 +115,7 @@ async def put_pieces(
     async with _open_upload(store, encoder, name, progress) as send:
         async for piece in pieces:
             await send(encoder.add(piece))
-        await send(encoder.finish(name, files))
+        await send(encoder.finish(name, files, appendix))
     return await _complete(store, encoder, name)
 
 
@@ -151,8 +153,13 @@ async def _complete(store: FragmentStore, encoder: ObjectEncoder, name: str) -> 
     # The map comes last: whoever sees it can read the object.
     await store.put(ended.cid, ended.map_bytes)
     await keep_object(store, ended)
-    await store.release(cid_of(encoder.label(name)))
+    await release_upload(store, encoder, name)
     return ended
+
+
+async def release_upload(store: FragmentStore, encoder: ObjectEncoder, name: str) -> None:
+    """Stop keeping the fragments of an upload, unless an object has them, too."""
+    await store.release(cid_of(encoder.label(name)))
 
 
 async def keep_object(store: FragmentStore, encoded: EncodedObject) -> None:
@@ -213,6 +220,8 @@ class StoredObject:
         self._decoder = decoder
         self.map = decoder.map
         self.manifest = decoder.manifest
+        self.appendix = decoder.appendix
+        """For `attributes.read_appendix`."""
 
     async def read(self, start: int, end: int) -> bytes:
         """These bytes of the content, or fewer at its end. Raises as `copy`."""

@@ -28,7 +28,7 @@ from p2p_aios.storage.objects.encoding import ObjectEncoder
 from p2p_aios.storage.objects.erasure import ErasureCode
 from p2p_aios.storage.objects.keys import OwnerKeys, wrap
 from p2p_aios.storage.objects.node_store import NodeStore
-from p2p_aios.storage.objects.packing import PackedFolder, list_files
+from p2p_aios.storage.objects.packing import PackedFolder
 from p2p_aios.storage.objects.transfer import put_object
 from p2p_aios.types.grants import Grant, GrantFile
 from tests.pump.datasets import pump
@@ -57,9 +57,8 @@ async def test_a_grant_gives_the_rows_of_the_folder(tmp_path: Path) -> None:
     folder = make_dataset(tmp_path)
     async with serving() as served, Client(served.url) as client:
         encoder = ObjectEncoder(OwnerKeys(ALICE), ErasureCode(2, 4))
-        files = list_files(folder, encoder.segment_bytes)
-        packed = PackedFolder(folder, files)
-        stored = await put_object(NodeStore(client), encoder, packed, "clinic", files)
+        packed = PackedFolder(folder, encoder.segment_bytes)
+        stored = await put_object(NodeStore(client), encoder, packed, "clinic", packed.files)
         (deal,) = await served.backend.act((ALICE, replace(FILE, map=stored.cid)))
         key = read_label(OwnerKeys(ALICE), stored.map.label).key
         grant = Grant(READER.public_key, wrap(key, READER.public_key))

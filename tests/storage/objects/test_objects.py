@@ -255,3 +255,19 @@ def test_a_label_tells_name_and_size() -> None:
     _, ended = encode(b"abc", name="a.txt")
     label = read_label(OWNER, ended.map.label)
     assert label == Label(label.key, "a.txt", 3)
+
+
+@pytest.mark.parametrize("spare", [5000, 10, 0])
+def test_the_appendix_lies_behind_the_content(spare: int) -> None:
+    """There, older readers do not look. spare: room that the content leaves in its segment."""
+    code = ErasureCode(2, 3)
+    encoder, appendix = ObjectEncoder(OWNER, code), b"modes" * 20
+    data = bytes(encoder.segment_bytes - spare)
+    batches = chain(encoder.add(data), encoder.finish("x", (), appendix))
+    fragments = [bytes(fragment) for batch in batches for fragment in batch.fragments]
+    map_ = encoder.describe().map
+    decoder = ObjectDecoder(
+        map_, read_label(OWNER, map_.label).key, dict(enumerate(fragments[-3:]))
+    )
+    assert decoder.appendix == appendix
+    assert sum(part.end - part.start for part in decoder.parts(0, 1 << 30)) == len(data)
