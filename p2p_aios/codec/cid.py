@@ -2,11 +2,15 @@
 
 A CID is a prefix and a digest of 32 bytes. The prefix says what the content is, and how it is
 hashed. This needs no library.
+
+IPFS also has version 0, which is written `Qm…`: only the sha256 of a DAG-PB node. It names the same
+block as version 1, and is converted where it arrives. Chain and store know only version 1.
 """
 
 import base64
 import binascii
 import hashlib
+import re
 from typing import Final, Protocol
 
 from p2p_aios.crypto.leaves import Bytes, LeafHasher
@@ -29,6 +33,8 @@ _PREFIXES: Final = (
     _FRAGMENT,
 )
 _DIGEST_BYTES: Final = 32
+_BASE58: Final = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
+_VERSION_0_TEXT: Final = re.compile(f"Qm[{_BASE58}]{{44}}")
 
 
 class Hasher(Protocol):
@@ -68,6 +74,16 @@ def is_cid(value: bytes) -> bool:
     return value[:-_DIGEST_BYTES] in _PREFIXES
 
 
+def version_1_of(link: bytes) -> bytes:
+    """A binary CID of version 0 as version 1. All other bytes stay as they are."""
+    return bytes((1, DAG_PB)) + link if link[:-_DIGEST_BYTES] == _SHA2_256 else link
+
+
+def version_0_of(cid: Cid) -> bytes:
+    """The CID of a DAG-PB node as version 0."""
+    return _SHA2_256 + digest_of(cid)
+
+
 def hasher_of(cid: Cid) -> Hasher:
     """A new hasher of the kind that this CID uses."""
     return LeafHasher() if is_fragment(cid) else hashlib.sha256()
@@ -86,17 +102,23 @@ def format_cid(cid: Cid) -> str:
 
 
 def parse_cid(text: str) -> Cid:
-    """Binary CID from its text.
+    """Binary CID from its text. `Qm…` becomes version 1.
 
     Raises Invalid(`cid_malformed`).
     """
+    if _VERSION_0_TEXT.fullmatch(text):
+        number = sum(_BASE58.index(digit) * 58**place for place, digit in enumerate(text[::-1]))
+        if is_cid(value := version_1_of(number.to_bytes(len(_SHA2_256) + _DIGEST_BYTES, "big"))):
+            return Cid(value)
     try:
         if not text.startswith("b") or text != text.lower():
             raise ValueError("no lower-case base32 multibase prefix")
         body = text[1:].upper()
         value = base64.b32decode(body + "=" * (-len(body) % 8))
     except (ValueError, binascii.Error):
-        raise Invalid("cid_malformed", f"{text[:80]!r} is not a CID (version 1, base32)") from None
+        raise Invalid(
+            "cid_malformed", f"{text[:80]!r} is not a CID (b… in base32, or Qm…)"
+        ) from None
     if not is_cid(value) or format_cid(Cid(value)) != text:
         raise Invalid("cid_malformed", f"{text[:80]!r} is the CID of another kind of data or hash")
     return Cid(value)

@@ -7,6 +7,7 @@ unsigned LEB128, as libp2p requires.
 from collections.abc import Callable
 from typing import Final
 
+from p2p_aios.codec.varint import read_varint
 from p2p_aios.errors import Invalid, Trait
 
 LENGTH_BYTES: Final = 4
@@ -35,11 +36,8 @@ def read_varint_header(buffer: bytearray) -> FrameHeader | None:
 
     Raises Invalid(`frame_malformed`) if it is longer than `VARINT_BYTES_MAX`.
     """
-    length = 0
-    for index, byte in enumerate(buffer[:VARINT_BYTES_MAX]):
-        length |= (byte & 0x7F) << (7 * index)
-        if not byte & 0x80:
-            return index + 1, length
+    if (read := read_varint(buffer[:VARINT_BYTES_MAX])) is not None:
+        return read[1], read[0]
     if len(buffer) >= VARINT_BYTES_MAX:
         raise Invalid("frame_malformed", "the length prefix of a frame is too long")
     return None

@@ -23,7 +23,7 @@ from google.protobuf.message import DecodeError
 from libp2p.bitswap.pb.bitswap_pb2 import Message
 from libp2p.utils import encode_varint_prefixed
 
-from p2p_aios.codec.cid import cid_of, is_cid, is_fragment
+from p2p_aios.codec.cid import cid_of, is_cid, is_fragment, version_1_of
 from p2p_aios.codec.frames import FrameBuffer, read_varint_header
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.network.host import Host
@@ -69,6 +69,8 @@ IDLE_S_MAX: Final = 60.0
 """Time limit for the next message on a stream."""
 WRITE_S_MAX: Final = 20.0
 """Time limit for sending one message."""
+_OLD_PREFIX: Final = b"\x00\x70\x12\x20"
+"""Version, codec and hash of a block that was wanted by a CID of version 0."""
 
 log = logging.getLogger(__name__)
 
@@ -284,16 +286,16 @@ async def _answer(wants: dict[Cid, _Want], source: BlockSource) -> Any:
     """Take the next wants, and make a message for them. It may be empty."""
     message = Message()
     while wants and message.ByteSize() < UNIT_BYTES:
-        cid = next(iter(wants))
-        want = wants.pop(cid)
+        link = next(iter(wants))
+        cid, want = Cid(version_1_of(link)), wants.pop(link)
         size = source.size(cid) if is_cid(cid) and not is_fragment(cid) else None
         data = None
         if size is not None and size <= (SMALL_BYTES if want.is_question else BLOCK_BYTES_MAX):
             data = await source.read(cid)
         if data is not None:
-            message.payload.add(prefix=cid[:4], data=data)
+            message.payload.add(prefix=cid[:4] if cid == link else _OLD_PREFIX, data=data)
         elif want.is_question and size is not None and size <= BLOCK_BYTES_MAX:
-            message.blockPresences.add(cid=cid, type=Message.Have)
+            message.blockPresences.add(cid=link, type=Message.Have)
         elif want.needs_denial:
-            message.blockPresences.add(cid=cid, type=Message.DontHave)
+            message.blockPresences.add(cid=link, type=Message.DontHave)
     return message

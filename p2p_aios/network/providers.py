@@ -4,6 +4,9 @@ This node is only a client of the DHT. Servers get questions from the whole worl
 DHT through peers that are servers, for example a Kubo node in `network.peers`. Without one, nothing
 is sent.
 
+A Kubo node that the Internet cannot reach serves only the DHT of its local network. That is a
+second DHT with the same messages, and this node uses it, too.
+
 A search asks the servers whose ids are closest to the file, and these name closer ones. Their
 addresses come from strangers, so `scopes` decides to which of them the node connects.
 
@@ -33,6 +36,7 @@ from p2p_aios.network.visits import Visits
 from p2p_aios.units import Cid
 
 PROTOCOL: Final = "/ipfs/kad/1.0.0"
+LOCAL_PROTOCOL: Final = "/ipfs/lan/kad/1.0.0"
 CLOSEST: Final = 20
 """So many servers keep each record."""
 AT_ONCE: Final = 10
@@ -57,10 +61,11 @@ Addresses = tuple[str, ...]
 
 @dataclass(slots=True)
 class _Search:
-    """What is known about one key."""
+    """What is known about one key, in one DHT."""
 
     key: bytes
     servers: dict[bytes, Addresses]
+    protocol: str = PROTOCOL
     asked: set[bytes] = field(default_factory=set)
     answered: set[bytes] = field(default_factory=set)
     providers: dict[bytes, Addresses] = field(default_factory=dict)
@@ -81,19 +86,33 @@ class ProviderRecords:
 
     @property
     def is_reachable(self) -> bool:
-        """Whether a server of the DHT is connected."""
-        return bool(self._servers())
+        """Whether a server of any DHT is connected."""
+        return self.is_public or bool(self._servers(LOCAL_PROTOCOL))
+
+    @property
+    def is_public(self) -> bool:
+        """Whether a server of the public DHT is connected."""
+        return bool(self._servers(PROTOCOL))
 
     async def provide(self, cid: Cid) -> int:
-        """Tell the DHT that this node has a file. Returns how many servers got the record."""
-        search = await self._search(cid, Message.FIND_NODE)
+        """Tell both DHTs that this node has a file.
+
+        Returns how many servers got the record: of the public DHT, if it can be reached.
+        """
+        is_public = self.is_public
+        told = await self._provide(cid, PROTOCOL)
+        told_locally = await self._provide(cid, LOCAL_PROTOCOL)
+        return told if is_public else told_locally
+
+    async def _provide(self, cid: Cid, protocol: str) -> int:
+        search = await self._search(cid, Message.FIND_NODE, protocol)
         told: list[bytes] = []
 
         async def tell(server: bytes) -> None:
             record = Message(type=Message.ADD_PROVIDER, key=search.key)
             record.providerPeers.add(id=self._host.peer, addrs=self._own_addresses(server))
             try:
-                await self._send(server, search.servers[server], record)
+                await self._send(server, search, record)
                 told.append(server)
             except Unavailable as error:
                 log.debug("peer=%s provider record: %s", format_peer(server), error)
@@ -105,21 +124,31 @@ class ProviderRecords:
 
     async def connect_to_providers(self, cid: Cid) -> list[bytes]:
         """Connect to peers that have a file. Returns those that are connected."""
-        search = await self._search(cid, Message.GET_PROVIDERS)
-        found = list(search.providers.items())[:AT_ONCE]
+        providers: dict[bytes, Addresses] = {}
+        for protocol in (LOCAL_PROTOCOL, PROTOCOL):
+            search = await self._search(cid, Message.GET_PROVIDERS, protocol)
+            providers = search.providers | providers
+        found = list(providers.items())[:AT_ONCE]
         async with trio.open_nursery() as nursery:
             for peer, addresses in found:
                 if peer != self._host.peer:
                     nursery.start_soon(self._try_to_connect, peer, addresses)
         return [peer for peer, _ in found if self._host.is_connected(peer)]
 
-    def _servers(self) -> dict[bytes, Addresses]:
+    def _servers(self, protocol: str) -> dict[bytes, Addresses]:
         peers = {each.peer for each in self._host.connections()}
-        return {peer: () for peer in peers if self._host.speaks(peer, PROTOCOL)}
+        servers = [peer for peer in peers if self._host.speaks(peer, protocol)]
+        if protocol == LOCAL_PROTOCOL:
+            # Every Kubo node offers it, also to the Internet.
+            servers = [peer for peer in servers if self._scope_of(peer) < Scope.WORLD]
+        return dict.fromkeys(servers, ())
 
-    async def _search(self, cid: Cid, question: Any) -> _Search:
+    def _scope_of(self, peer: bytes) -> Scope:
+        return scope_of_peer(self._remotes_of(peer))
+
+    async def _search(self, cid: Cid, question: Any, protocol: str = PROTOCOL) -> _Search:
         """Ask closer and closer servers."""
-        search = _Search(_MULTIHASH + digest_of(cid), self._servers())
+        search = _Search(_MULTIHASH + digest_of(cid), self._servers(protocol), protocol)
         for _ in range(ROUNDS_MAX):
             few = [each for each in search.closest() if each not in search.asked][:AT_ONCE]
             if not few:
@@ -133,12 +162,12 @@ class ProviderRecords:
         search.asked.add(server)
         message = Message(type=question, key=search.key)
         try:
-            answer = await self._send(server, search.servers[server], message, is_answered=True)
+            answer = await self._send(server, search, message, is_answered=True)
         except Unavailable as error:
             log.debug("peer=%s DHT: %s", format_peer(server), error)
             return
         search.answered.add(server)
-        scope = scope_of_peer(self._remotes_of(server))
+        scope = self._scope_of(server)
         for found, named in (
             (search.servers, answer.closerPeers),
             (search.providers, answer.providerPeers),
@@ -148,12 +177,12 @@ class ProviderRecords:
                     found.setdefault(peer.id, _read_addresses(peer.addrs, scope))
 
     async def _send(
-        self, server: bytes, addresses: Addresses, message: Any, *, is_answered: bool = False
+        self, server: bytes, search: _Search, message: Any, *, is_answered: bool = False
     ) -> Any:
         """Send a message, and return the answer. Raises Unavailable."""
         with trio.move_on_after(ASK_S_MAX):
-            await self._try_to_connect(server, addresses)
-            stream = await self._host.open_stream(server, PROTOCOL)
+            await self._try_to_connect(server, search.servers[server])
+            stream = await self._host.open_stream(server, search.protocol)
             try:
                 await stream.write(encode_varint_prefixed(message.SerializeToString()))
                 if not is_answered:

@@ -2,8 +2,8 @@
 
 A web page of another site must not be able to use a node through its owner's browser. So JSON-RPC
 accepts only `application/json`, which browsers do not send to other sites without asking them.
-Requests with the `Origin` of another site are refused. A node that listens on the loopback
-interface only answers requests to a loopback name.
+Requests with the `Origin` of another site are refused, except those for public files. A node that
+listens on the loopback interface only answers requests to a loopback name.
 """
 
 from collections.abc import Sequence
@@ -25,6 +25,7 @@ from p2p_aios.rpc.bodies import JSON_TYPE, CountedResponse, Unsent, read_body, r
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.dispatch import CallDispatcher
 from p2p_aios.rpc.gate import Gate, SameSite, host_of
+from p2p_aios.rpc.gateway import IpfsGateway
 from p2p_aios.rpc.meter import CallMeter
 from p2p_aios.rpc.methods import make_methods
 from p2p_aios.rpc.registry import Service, read_schema
@@ -104,12 +105,14 @@ def make_app(
     """The application. `routes` (an explorer, metrics) come before its own routes."""
     rpc = RpcApp(service, config, gate, meter)
     blobs = BlobRoutes(service, gate, config.limits)
+    gateway = IpfsGateway(service, gate, blobs)
     own = [
         Route("/", rpc.call, methods=["POST"]),
         Route("/blob", blobs.put, methods=["PUT"]),
         Route("/blob/{cid}", blobs.put, methods=["PUT"]),
         Route("/blob/{cid}", blobs.get, methods=["GET"]),
-        Route("/ipfs/{cid}", blobs.get_block, methods=["GET"]),
+        Route("/ipfs/{cid}", gateway.get, methods=["GET", "OPTIONS"]),
+        Route("/ipfs/{cid}/{path:path}", gateway.get, methods=["GET", "OPTIONS"]),
         WebSocketRoute("/ws", rpc.open_session),
     ]
     return SameSite(Starlette(routes=[*routes, *own]), is_loopback(config.host))

@@ -15,30 +15,25 @@ from starlette.responses import Response, StreamingResponse
 from starlette.types import Receive, Scope, Send
 
 from p2p_aios.codec import schema
-from p2p_aios.codec.cid import DAG_PB, format_cid, parse_cid
-from p2p_aios.errors import Invalid, Trait, Unavailable
-from p2p_aios.rpc.archives import ARCHIVE_TYPE, SendingArchive
+from p2p_aios.codec.cid import format_cid, parse_cid
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.bodies import JSON_TYPE, refuse
 from p2p_aios.rpc.byterange import ByteRange, read_range
 from p2p_aios.rpc.config import RpcLimits
 from p2p_aios.rpc.dispatch import write_json
 from p2p_aios.rpc.drafts import open_draft
-from p2p_aios.rpc.gate import Gate, host_of
+from p2p_aios.rpc.gate import Gate, host_of, is_cross_site
 from p2p_aios.rpc.methods.blob import find_blob, outdone
 from p2p_aios.rpc.places import Places
 from p2p_aios.rpc.reading import count_reading
 from p2p_aios.rpc.registry import Service, read_schema
-from p2p_aios.storage.objects.unixfs import read_node
 from p2p_aios.types.request import BLOB_BYTES_MAX
 from p2p_aios.types.views import BlobView
 from p2p_aios.units import Cid
 
-BLOCK_TYPE: Final = "application/vnd.ipld.raw"
-ARCHIVED_BYTES_MAX: Final = 2 << 20
+BLOCK_BYTES_MAX: Final = 2 << 20
 """Largest block that IPFS programs accept."""
-BLOCK_PAUSES_S: Final = (0.1, 0.2, 0.4, 0.8, 1.6, 3.2)
-"""For how long a block waits for a place before the next attempt."""
-HEAD_BYTES_MAX: Final = ARCHIVED_BYTES_MAX
+HEAD_BYTES_MAX: Final = BLOCK_BYTES_MAX
 """To tell the size of a blob, the node fetches at most one block."""
 BLOB_S_MAX: Final = 120
 """Time limit for finding a blob, and for receiving the smallest one."""
@@ -79,7 +74,7 @@ class BlobRoutes:
             version = read_schema(request.query_params)
             self._gate.charge(request, 1)
             view: BlobView | None = None
-            with self._hold(request):
+            with self.hold(request):
                 view = await self._store(request, expected)
             if view is None:
                 raise outdone()
@@ -109,88 +104,42 @@ class BlobRoutes:
     async def get(self, request: Request) -> Response:
         """`GET /blob/<cid>`: its bytes, or those in `Range`. `HEAD`: only their number."""
         try:
-            cid = _named(request)
+            cid = parse_cid(request.path_params["cid"])
             self._gate.charge(request, 1)
-            return await self._answer(request, cid)
+            return await self.answer(request, cid)
         except (Invalid, Unavailable) as fault:
             return refuse(fault)
 
-    async def _answer(
+    async def answer(
         self, request: Request, cid: Cid, fetched_bytes_max: int = BLOB_BYTES_MAX
     ) -> Response:
+        """The blob, or the part that the request names. Raises as `find` and `read_range`."""
         with ExitStack() as stack:
-            stack.enter_context(self._hold(request))
+            stack.enter_context(self.hold(request))
             is_head = request.method == "HEAD"
             bytes_max = HEAD_BYTES_MAX if is_head else fetched_bytes_max
             with count_reading() as reading:
-                file = stack.enter_context(await self._find(request, cid, bytes_max))
+                file = stack.enter_context(await self.find(request, cid, bytes_max))
             size = file.seek(0, os.SEEK_END)
             # A few bytes, or only the size, can cost a copy of the whole blob.
             self._gate.charge_afterwards(request, reading.bytes // BLOB_BYTES_PER_CALL)
             part = read_range(request.headers.get("range"), size)
             if is_head:
-                return Response(headers=_headers(cid, size, part))
+                return Response(headers=blob_headers(cid, size, part))
             sent = (size if part is None else part.length) - reading.bytes
             self._gate.charge_afterwards(request, sent // BLOB_BYTES_PER_CALL)
             return _Sending(stack.pop_all(), cid, file, size, part)
         raise outdone()
 
-    async def get_block(self, request: Request) -> Response:
-        """`GET /ipfs/<cid>?format=raw`: a block for IPFS programs, which check it themselves.
-
-        `format=car`: a file with all its blocks.
-        Source: Trustless Gateway Specification (specs.ipfs.tech).
-        """
-        try:
-            wanted = request.query_params.get("format") or request.headers.get("accept", "")
-            wanted = wanted.partition(";")[0].strip()
-            if wanted not in ("raw", BLOCK_TYPE, "car", ARCHIVE_TYPE):
-                raise Invalid("unknown_format", "ask for ?format=raw (a block) or ?format=car")
-            cid = _named(request)
-            self._gate.charge(request, 1)
-            if wanted in ("car", ARCHIVE_TYPE):
-                return await self._get_archive(request, cid)
-            answer = await self._wait_for_place(request, cid)
-        except (Invalid, Unavailable) as fault:
-            return refuse(fault)
-        answer.headers["content-type"] = BLOCK_TYPE
-        name = f"{request.path_params['cid']}.bin"
-        answer.headers["content-disposition"] = f'attachment; filename="{name}"'
-        return answer
-
-    async def _get_archive(self, request: Request, file: Cid) -> Response:
-        async def fetch(cid: Cid) -> bytes:
-            with await self._find(request, cid, ARCHIVED_BYTES_MAX) as found:
-                block = await trio.to_thread.run_sync(found.read, ARCHIVED_BYTES_MAX + 1)
-            if len(block) > ARCHIVED_BYTES_MAX:
-                raise Invalid("not_a_file", "the file has a larger block than IPFS allows")
-            # A small archive may name the same tiny block a million times.
-            await self._gate.slow_down(request, 1 + len(block) // BLOB_BYTES_PER_CALL)
-            return bytes(block)
-
-        with ExitStack() as stack:
-            stack.enter_context(self._hold(request))
-            read_node(await fetch(file)) if file[1] == DAG_PB else await fetch(file)
-            return SendingArchive(stack.pop_all(), file, fetch)
-        raise outdone()
-
-    async def _wait_for_place(self, request: Request, cid: Cid) -> Response:
-        """IPFS programs ask for many blocks at once, and give up if one is refused."""
-        for pause_s in BLOCK_PAUSES_S:
-            try:
-                return await self._answer(request, cid, ARCHIVED_BYTES_MAX)
-            except Unavailable as fault:
-                if not fault.has(Trait.AGAIN):
-                    raise
-            await trio.sleep(pause_s)
-        return await self._answer(request, cid, ARCHIVED_BYTES_MAX)
-
-    def _hold(self, request: Request) -> AbstractContextManager[object]:
+    def hold(self, request: Request) -> AbstractContextManager[object]:
         """A place for one transfer. See `Places.hold`."""
         host = host_of(request)
-        return self._places.hold(host, self._gate.is_own(host))
+        return self._places.hold(
+            host, self._gate.is_own(host) and not is_cross_site(request.headers)
+        )
 
-    async def _find(self, request: Request, cid: Cid, fetched_bytes_max: int) -> BinaryIO:
+    async def find(self, request: Request, cid: Cid, fetched_bytes_max: int) -> BinaryIO:
+        """Raises as `find_blob`, and Unavailable(`deadline_exceeded`)."""
         host = host_of(request)
         is_exempt = self._gate.is_exempt(host, request.headers)
         with trio.move_on_after(BLOB_S_MAX):
@@ -199,12 +148,7 @@ class BlobRoutes:
         raise Unavailable("deadline_exceeded", "the blob was not found in time; try later")
 
 
-def _named(request: Request) -> Cid:
-    """The CID in the path. Raises Invalid(`cid_malformed`)."""
-    return parse_cid(request.path_params["cid"])
-
-
-def _headers(cid: Cid, size: int, part: ByteRange | None) -> dict[str, str]:
+def blob_headers(cid: Cid, size: int, part: ByteRange | None) -> dict[str, str]:
     # The content of a CID never changes, so it can be cached. No browser may show it as a page of
     # this node.
     headers = {
@@ -231,7 +175,7 @@ class _Sending(StreamingResponse):
         super().__init__(
             _pieces(file, length),
             200 if part is None else 206,
-            _headers(cid, size, part),
+            blob_headers(cid, size, part),
             "application/octet-stream",
         )
         self._stack = stack

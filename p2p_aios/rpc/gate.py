@@ -18,6 +18,7 @@ from p2p_aios.rpc.rates import Rates
 
 PAUSE_S_MAX: Final = 20.0
 """Longest pause of a transfer whose client has used too much. Transfers have time limits."""
+_READING: Final = ("GET", "HEAD", "OPTIONS")
 
 
 class Gate:
@@ -60,8 +61,8 @@ class Gate:
         return is_loopback(host) and not self.limits.limits_loopback
 
     def is_exempt(self, host: str, headers: Headers) -> bool:
-        """Whether there are no limits for this client."""
-        if self.is_own(host):
+        """Whether there are no limits for this client. A page of another site is a stranger."""
+        if self.is_own(host) and not is_cross_site(headers):
             return True
         return self._token is not None and self.is_authorized(headers)
 
@@ -71,7 +72,7 @@ class Gate:
 
 
 class SameSite:
-    """Refuses requests that a browser sends on behalf of another site."""
+    """Refuses requests that a browser sends on behalf of another site, except for `/ipfs/`."""
 
     def __init__(self, app: ASGIApp, is_loopback: bool) -> None:
         self._app = app
@@ -80,13 +81,13 @@ class SameSite:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         headers = Headers(scope=scope)
         host = headers.get("host", "").lower()
-        origin = headers.get("origin")
+        is_public = scope.get("method") in _READING and scope["path"].startswith("/ipfs/")
         fault: Invalid | None = None
         if self._is_loopback and not is_loopback(_host_name(host)):
             fault = Invalid(
                 "host_wrong", "this node answers to 127.0.0.1, [::1] and localhost only"
             )
-        elif origin is not None and origin.lower().partition("://")[2] != host:
+        elif is_cross_site(headers) and not is_public:
             fault = Invalid("origin_wrong", "requests from pages of other sites are refused")
         if fault is None:
             await self._app(scope, receive, send)
@@ -94,6 +95,12 @@ class SameSite:
             await WebSocket(scope, receive, send).close(1008)
         else:
             await refuse(fault)(scope, receive, send)
+
+
+def is_cross_site(headers: Headers) -> bool:
+    """Whether a browser sends the request on behalf of a page of another site."""
+    origin, host = headers.get("origin"), headers.get("host", "").lower()
+    return origin is not None and origin.lower().partition("://")[2] != host
 
 
 def host_of(caller: HTTPConnection) -> str:

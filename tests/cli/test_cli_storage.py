@@ -153,8 +153,8 @@ def test_a_published_file_is_served_to_everybody(run: Run, node: Node, folder: P
     assert run("storage", "get", cid, "--out", "part", *part).code == 0
     assert (folder / "part").read_bytes() == DATA[262140:262149]
     assert cid_of(DATA[: 1 << 18]) in root
-    refused = httpx.get(published["url"], trust_env=False)
-    assert (refused.status_code, refused.json()["error"]["data"]["code"]) == (400, "unknown_format")
+    assert published["download"] == f"{published['url']}?filename=large.bin"
+    assert httpx.get(published["url"], trust_env=False).content == DATA
     assert run("storage", "publish", "nothing", "--json").json["error"]["code"] == (
         "storage_file_unreadable"
     )

@@ -7,6 +7,7 @@ import pytest
 
 from p2p_aios.codec.cid import (
     DAG_CBOR,
+    DAG_PB,
     RAW,
     cid_of,
     digest_of,
@@ -16,12 +17,23 @@ from p2p_aios.codec.cid import (
     is_fragment,
     matches,
     parse_cid,
+    version_0_of,
+    version_1_of,
 )
 from p2p_aios.crypto.leaves import leaf_root
 from p2p_aios.errors import Invalid
 
 HELLO = "bafkreibm6jg3ux5qumhcn2b3flc3tyu6dmlb4xa7u5bf44yegnrjhc4yeq"
 """The raw CID of b"hello" as every IPFS tool prints it (base32 of 01 55 12 20 || sha256)."""
+OLD = "Qmf412jQZiuVUtdgnB36FXFX7xg5V6KEbSJ4dpQuhkLyfD"
+"""What `ipfs add` prints for `hello world` (IPIP-499)."""
+OLD_BLOCK = b"\x0a\x11\x08\x02\x12\x0bhello world\x18\x0b"
+
+
+def test_version_0_becomes_version_1_and_is_no_cid_of_the_chain() -> None:
+    assert parse_cid(OLD) == cid_of(OLD_BLOCK, DAG_PB)
+    assert version_1_of(version_0_of(parse_cid(OLD))) == parse_cid(OLD)
+    assert not is_cid(version_0_of(parse_cid(OLD)))
 
 
 def test_known_cid_of_hello() -> None:
@@ -70,7 +82,10 @@ def test_codec_is_part_of_the_name() -> None:
         HELLO.replace("a", "1"),
         "bé",
         "b\x00",
-        "QmYwAPJzv5CZsnA625s3Xf2nemtYgPpHdWEz79ojWnPbdG",  # CIDv0
+        OLD[:-1],
+        OLD[:-1] + "0",
+        "Qm" + "z" * 44,  # another length of the digest
+        "Qm" + "1" * 44,
         "b" * 100_000,
     ],
 )

@@ -8,7 +8,7 @@ import trio
 import trio.testing
 from libp2p.bitswap.pb.bitswap_pb2 import Message
 
-from p2p_aios.codec.cid import cid_of
+from p2p_aios.codec.cid import DAG_PB, cid_of, version_0_of
 from p2p_aios.errors import Unavailable
 from p2p_aios.network import bitswap
 from p2p_aios.network.bitswap import ANSWERS_MAX, STREAMS_MAX, TURN_MESSAGES, Bitswap, _Hope
@@ -100,3 +100,17 @@ async def test_who_always_wants_more_does_not_keep_others_waiting(
                 await trio.sleep(0)
         nursery.cancel_scope.cancel()
     assert len(sent) <= 2 * TURN_MESSAGES
+
+
+async def test_a_block_is_sent_in_the_version_of_its_cid() -> None:
+    """Kubo calculates the CID from the prefix, and drops a block that it has not asked for."""
+    cid, absent = cid_of(b"node", DAG_PB), version_0_of(WANTED)
+
+    async def read(_: bytes) -> bytes:
+        return b"node"
+
+    source: Any = SimpleNamespace(size={cid: 4}.get, read=read)
+    wants: Any = dict.fromkeys((cid, version_0_of(cid), absent), bitswap._Want(False, True))
+    answer = await bitswap._answer(wants, source)
+    assert [block.prefix.hex() for block in answer.payload] == ["01701220", "00701220"]
+    assert [presence.cid for presence in answer.blockPresences] == [absent]

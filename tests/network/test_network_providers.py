@@ -15,6 +15,7 @@ from p2p_aios.network.providers import (
     ADDRESSES_MAX,
     AT_ONCE,
     CLOSEST,
+    LOCAL_PROTOCOL,
     NAME_BYTES_MAX,
     PROTOCOL,
     ROUNDS_MAX,
@@ -120,3 +121,31 @@ async def test_a_search_ends_although_each_server_names_new_ones(
     search = await records._search(CID, Message.FIND_NODE)
     assert len(asked) == len(set(asked)) <= 1 + AT_ONCE * (ROUNDS_MAX - 1)
     assert len(search.closest()) == CLOSEST
+
+
+@pytest.mark.parametrize(
+    ("remote", "offered", "used"),
+    [
+        ("10.0.0.9:1", {LOCAL_PROTOCOL}, {LOCAL_PROTOCOL}),
+        ("127.0.0.1:1", {LOCAL_PROTOCOL, PROTOCOL}, {LOCAL_PROTOCOL, PROTOCOL}),
+        ("1.1.1.1:1", {LOCAL_PROTOCOL, PROTOCOL}, {PROTOCOL}),
+        ("1.1.1.1:1", {LOCAL_PROTOCOL}, set()),
+    ],
+)
+async def test_a_kubo_nearby_gets_records_for_the_local_dht(monkeypatch, remote, offered, used):
+    host: Any = SimpleNamespace(
+        peer=b"own",
+        connections=lambda: [SimpleNamespace(peer=b"kubo", remote=remote)],
+        speaks=lambda _, protocol: protocol in offered,
+    )
+    records, told = ProviderRecords(host, Visits(host)), set()
+
+    async def answer(_server, search, message, **_):
+        if message.type == Message.ADD_PROVIDER:
+            told.add(search.protocol)
+        return Message()
+
+    monkeypatch.setattr(records, "_send", answer)
+    monkeypatch.setattr(records, "_own_addresses", lambda _: [])
+    assert await records.provide(CID) == bool(used) == records.is_reachable
+    assert (told, records.is_public) == (used, PROTOCOL in used)

@@ -14,7 +14,7 @@ import trio
 from p2p_aios.codec.cid import DAG_CBOR, DAG_PB, cid_of, format_cid, fragment_cid
 from p2p_aios.crypto.leaves import leaf_root
 from p2p_aios.errors import Invalid
-from p2p_aios.rpc.blobs import ARCHIVED_BYTES_MAX as BLOCK
+from p2p_aios.rpc.blobs import BLOCK_BYTES_MAX as BLOCK
 from p2p_aios.rpc.byterange import read_range
 from p2p_aios.rpc.config import RpcConfig, RpcLimits
 from p2p_aios.rpc.fetches import BURST_BYTES, CLIENT_PULLS_MAX

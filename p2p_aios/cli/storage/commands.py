@@ -1,8 +1,10 @@
 """`aios storage`: stores files so that they are encrypted, and survive the loss of nodes."""
 
+import os
 from functools import partial
 from pathlib import Path
 from typing import Annotated, Final
+from urllib.parse import quote
 
 import typer
 
@@ -211,14 +213,16 @@ def publish(
 ) -> None:
     """Put a file on the node for everybody, as IPFS does it. It is not encrypted.
 
-    IPFS programs can fetch it from every node of the network: the URL is a trustless gateway.
+    A browser downloads it from the URL, or with its name from the link `download`. For IPFS
+    programs, the URL is a trustless gateway.
 
     \b
     aios storage publish paper.pdf
     """
     cid = use_store(partial(publish_file, file=file))
     url = f"{current().rpc.rstrip('/')}/ipfs/{format_cid(cid)}"
-    emit_fields({"cid": format_cid(cid), "url": url})
+    download = f"{url}?filename={quote(os.fsencode(file.name))}"
+    emit_fields({"cid": format_cid(cid), "url": url, "download": download})
 
 
 for command in (pin, extend, deals, health, repair, grant, revoke, delegate):

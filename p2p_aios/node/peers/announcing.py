@@ -30,6 +30,8 @@ class Announcements:
         self._records = records
         self._due_s: dict[Cid, float] = {}
         """For each file, when its next record is due."""
+        self._local: set[Cid] = set()
+        """Files of which only the DHT of the local network knows."""
 
     @property
     def files(self) -> int:
@@ -50,10 +52,16 @@ class Announcements:
     async def renew(self) -> None:
         """Write all records that are due, if the DHT can be reached."""
         await self._look()
+        if self._records.is_public:
+            self._due_s |= dict.fromkeys(self._local, trio.current_time())
+            self._local.clear()
         for cid, due_s in sorted(self._due_s.items(), key=lambda item: item[1]):
             if due_s > trio.current_time() or not self._records.is_reachable:
                 break
+            is_public = self._records.is_public
             if await self._records.provide(cid):
+                if not is_public:
+                    self._local.add(cid)
                 log.debug("file %s is announced", format_cid(cid))
                 self._due_s[cid] = trio.current_time() + AGAIN_S
 
@@ -65,3 +73,4 @@ class Announcements:
             return
         now_s = trio.current_time()
         self._due_s = {cid: self._due_s.get(cid, now_s) for cid in files}
+        self._local.intersection_update(files)

@@ -10,7 +10,8 @@ Sources: UnixFS 1.0 and DAG-PB specifications (ipld.io, specs.ipfs.tech).
 from collections.abc import AsyncIterator, Awaitable, Callable, Iterator
 from typing import Final, NamedTuple
 
-from p2p_aios.codec.cid import DAG_PB, RAW, cid_of_digest, format_cid, is_cid
+from p2p_aios.codec.cid import DAG_CBOR, DAG_PB, RAW, format_cid, is_cid, version_1_of
+from p2p_aios.codec.varint import VARINT_BYTES_MAX, read_varint
 from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.units import Cid
@@ -22,13 +23,15 @@ FIELDS_MAX: Final = 1 << 16
 To read a million takes seconds."""
 WAITING_MAX: Final = 1 << 18
 """Largest number of blocks that are known and not read yet."""
+FILE_BYTES_MAX: Final = 2**63 - 1
 _FILE_TYPES: Final = (0, 2)
+_FOLDER_TYPE: Final = 1
+_TYPE: Final = 1
+_CONTENT: Final = 2
 _SIZES: Final = 4
 """The field with the size of each child."""
 _UNKNOWN: Final = -1
 """Instead of the size of the first block. Nobody has told it."""
-_OLD_PREFIX: Final = b"\x12\x20"
-"""Beginning of a CID of version 0."""
 
 FetchBlock = Callable[[Cid], Awaitable[Bytes | None]]
 """Returns a block that matches its CID. None if nobody has it."""
@@ -37,15 +40,21 @@ FetchBlock = Callable[[Cid], Awaitable[Bytes | None]]
 class FilePart(NamedTuple):
     """A block, as its parent sees it."""
 
-    cid: Cid
+    link: bytes
+    """Its CID, perhaps of version 0."""
     size: int
     """Bytes of the file in it and below it."""
+
+    @property
+    def cid(self) -> Cid:
+        return Cid(version_1_of(self.link))
 
 
 class FileBlock(NamedTuple):
     """A block of a file."""
 
-    cid: Cid
+    link: bytes
+    """Its CID, as its parent writes it."""
     data: Bytes
     content: Bytes
     """The part of the file that is in this block itself."""
@@ -65,8 +74,18 @@ async def read_file(
 
 async def find_size(fetch: FetchBlock, file: Cid) -> int:
     """Size of a file in bytes. Only its first block is fetched. Raises as `walk_file`."""
-    content, children = _read_block(file, await _fetch(fetch, file))
+    return size_in(file, await _fetch(fetch, file))
+
+
+def size_in(file: Cid, block: Bytes) -> int:
+    """Size of a file, as its first block says. Raises Invalid(`not_a_file`)."""
+    content, children = _read_block(file, block)
     return len(content) + sum(child.size for child in children)
+
+
+def is_plain_folder(cid: Cid, block: bytes) -> bool:
+    """Whether this one block lists a whole folder. Raises Invalid(`not_a_file`)."""
+    return cid[1] == DAG_PB and dict(_read_message(block)[0]).get(_TYPE) == _FOLDER_TYPE
 
 
 async def walk_file(
@@ -87,7 +106,7 @@ async def walk_file(
         depth = 0 if content else depth + 1
         if depth > DEPTH_MAX:
             raise Invalid("not_a_file", "the blocks of this file have no content")
-        yield FileBlock(child.cid, block, content, at)
+        yield FileBlock(child.link, block, content, at)
         left += reversed(_choose(children, at + len(content), start, end))
         if len(left) > WAITING_MAX:
             raise Invalid("not_a_file", "the file has too many blocks side by side")
@@ -116,32 +135,37 @@ async def _fetch(fetch: FetchBlock, cid: Cid) -> Bytes:
 
 
 def _read_block(cid: Cid, block: Bytes) -> tuple[Bytes, list[FilePart]]:
+    if cid[1] == DAG_CBOR:
+        raise Invalid("not_a_file", "this is no public file: perhaps it is an encrypted object")
     return (block, []) if cid[1] == RAW else read_node(bytes(block))
 
 
 def read_node(block: bytes) -> tuple[bytes, list[FilePart]]:
     """The content in a node of a file, and its children. Raises Invalid(`not_a_file`)."""
-    content, cids, sizes, places = b"", list[Cid](), list[int](), iter(range(FIELDS_MAX))
+    data, links = _read_message(block)
+    if dict(data).get(_TYPE) not in _FILE_TYPES:
+        raise Invalid("not_a_file", "this is a folder or a link: name a file in it")
+    content = _string(dict(data).get(_CONTENT, b""))
+    sizes = [size for field, size in data if field == _SIZES and isinstance(size, int)]
+    if len(sizes) != len(links) or len(content) + sum(sizes) > FILE_BYTES_MAX:
+        raise Invalid("not_a_file", "the file does not say how large its blocks are")
+    return content, [*map(FilePart, map(_check_link, links), sizes)]
+
+
+def _read_message(block: bytes) -> tuple[list[tuple[int, int | bytes]], list[object]]:
+    """The fields of UnixFS in a node, and what stands in the place of the CID in each link."""
+    data, links, places = list[tuple[int, int | bytes]](), list[object](), iter(range(FIELDS_MAX))
     for number, value in _fields(block, places):
         if number == 1:
             data = [*_fields(_string(value), places)]
-            if dict(data).get(1) not in _FILE_TYPES:
-                raise Invalid("not_a_file", "this is a folder or a link: name a file in it")
-            content = _string(dict(data).get(2, b""))
-            sizes = [size for field, size in data if field == _SIZES and isinstance(size, int)]
         elif number == 2:
-            cids.append(_read_cid(dict(_fields(_string(value), places)).get(1)))
-    if len(sizes) != len(cids):
-        raise Invalid("not_a_file", "the file does not say how large its blocks are")
-    return content, [*map(FilePart, cids, sizes)]
+            links.append(dict(_fields(_string(value), places)).get(1))
+    return data, links
 
 
-def _read_cid(link: object) -> Cid:
-    if isinstance(link, bytes):
-        if link.startswith(_OLD_PREFIX) and len(link) == len(_OLD_PREFIX) + 32:
-            return cid_of_digest(link[len(_OLD_PREFIX) :], DAG_PB)
-        if is_cid(link) and link[1] in (RAW, DAG_PB):
-            return Cid(link)
+def _check_link(link: object) -> bytes:
+    if isinstance(link, bytes) and is_cid(cid := version_1_of(link)) and cid[1] in (RAW, DAG_PB):
+        return link
     raise Invalid("not_a_file", "the file has a block of an unknown kind")
 
 
@@ -170,12 +194,10 @@ def _fields(data: bytes, places: Iterator[int]) -> Iterator[tuple[int, int | byt
 
 def _read_varint(data: bytes, at: int) -> tuple[int, int]:
     """The number, and where it ends."""
-    number = 0
-    for shift, byte in enumerate(data[at : at + 10]):
-        number |= (byte & 0x7F) << (7 * shift)
-        if byte < 0x80:
-            return number, at + shift + 1
-    raise _malformed()
+    read = read_varint(data[at : at + VARINT_BYTES_MAX])
+    if read is None:
+        raise _malformed()
+    return read[0], at + read[1]
 
 
 def _malformed() -> Invalid:

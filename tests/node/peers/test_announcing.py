@@ -19,6 +19,7 @@ class Records:
 
     def __init__(self) -> None:
         self.is_reachable = True
+        self.is_public = False
         self.told: list[Cid] = []
 
     async def provide(self, cid: Cid) -> int:
@@ -46,6 +47,10 @@ async def test_only_public_files_are_announced_again_and_again(
     records.is_reachable = True
     await tested.renew()
     assert (tested.lag_s, records.told) == (0.0, [FILE, FILE])
+    records.is_public = True
+    for _ in range(2):
+        await tested.renew()
+        assert records.told == [FILE] * 3, "the public DHT does not wait for the next turn"
     store.release(FILE, Height(0))
     await tested.renew()
     assert tested.files == 0

@@ -9,9 +9,10 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2p_aios.codec.cid import DAG_CBOR, DAG_PB, cid_of, digest_of
+from p2p_aios.codec.varint import encode_varint
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.storage.objects import unixfs
-from p2p_aios.storage.objects.car import _varint, read_blocks, write_car
+from p2p_aios.storage.objects.car import read_blocks, write_car
 from p2p_aios.storage.objects.unixfs import FIELDS_MAX, find_size, read_file, read_node
 from p2p_aios.units import Cid
 
@@ -38,7 +39,7 @@ def string(number: int, value: bytes) -> bytes:
 def node(*links: bytes, content: bytes = b"", kind: int = 2, size: int = 0) -> bytes:
     """size: of each child, as far as this node says."""
     data = bytes((8, kind)) + (string(2, content) if content else b"")
-    sizes = (b"\x20" + _varint(size)) * len(links)
+    sizes = (b"\x20" + encode_varint(size)) * len(links)
     return b"".join(string(2, string(1, link)) for link in links) + string(1, data + sizes)
 
 
