@@ -93,10 +93,12 @@ def _service(layout: Layout, name: str) -> ServiceState:
 
 
 def _gateway(testnet: str, node: str) -> ProcessId:
-    for row in find_processes(testnet, node):
-        if any(GATEWAY_PROGRAM in word for word in command_of(row.id.pid)):
-            return row.id
-    raise _not_running(f"the gateway of {node}")
+    """If the node has two, the one with Ray: it has arguments."""
+    commands = {row.id: command_of(row.id.pid) for row in find_processes(testnet, node)}
+    gateways = [process for process, words in commands.items() if GATEWAY_PROGRAM in words]
+    if not gateways:
+        raise _not_running(f"the gateway of {node}")
+    return max(gateways, key=lambda process: len(commands[process]))
 
 
 def _not_running(name: str) -> Unavailable:

@@ -1,7 +1,6 @@
 """What a gateway does in its Ray cluster: blocking calls run in threads, waits are bounded."""
 
 import asyncio
-from collections import OrderedDict
 from collections.abc import Callable, Iterable, Sequence
 from functools import partial
 from typing import Any, Final
@@ -10,14 +9,21 @@ import ray
 from ray.util import list_named_actors
 from ray.util.scheduling_strategies import NodeAffinitySchedulingStrategy
 
-from compute.cluster.computing import Compute, ComputingActor, open_result, pack_order
+from compute.cluster.computing import (
+    COMPUTED_AT_ONCE,
+    Compute,
+    ComputingActor,
+    no_result,
+    open_result,
+    pack_order,
+)
 from compute.cluster.environment import ACTOR_PREFIX, NAMESPACE, actor_name
+from compute.cluster.held_blobs import HeldBlobs
 from compute.cluster.requests import ClusterHandler
 from p2p_aios.codec import schema
 from p2p_aios.codec.cbor import MESSAGE_BYTES_MAX
-from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.errors import AiosError, Unavailable
 from p2p_aios.types.gateway import (
     AgentCall,
     AgentReply,
@@ -26,10 +32,8 @@ from p2p_aios.types.gateway import (
     Contributor,
     ContributorList,
     Describe,
-    Done,
     Failure,
     Handlers,
-    SentBlob,
     StoreBlobs,
     WorkRequest,
     error_of,
@@ -37,13 +41,10 @@ from p2p_aios.types.gateway import (
 )
 from p2p_aios.units import Cid
 
-BLOBS_BYTES_MAX: Final = 512 << 20
-"""Most blob bytes kept for calls; the least used go first."""
 CARRIED_BYTES_MAX: Final = 64 << 10
 """Larger blobs are in the object store. Smaller ones go with each call, because a look into the
 object store takes longer than a copy."""
 DESCRIBE_SECONDS_MAX: Final = 3.0
-COMPUTED_AT_ONCE: Final = 2
 NODES_SECONDS_MAX: Final = 5.0
 
 
@@ -56,7 +57,7 @@ class Cluster:
         """`handlers`: of the requests that the gateway answers itself."""
         self._handlers = handlers
         self._node_id: str = ray.get_runtime_context().get_node_id()
-        self._blobs: OrderedDict[Cid, tuple[Any, int]] = OrderedDict()
+        self._blobs = HeldBlobs(carry)
         self._actors: dict[str, Any] = {}
         here = NodeAffinitySchedulingStrategy(self._node_id, soft=False)
         self._computing = (
@@ -80,13 +81,13 @@ class Cluster:
         `agent_gone`; Invalid(`unknown_request`); and whatever the agent or the handler answers.
         """
         if isinstance(call, StoreBlobs):
-            return await self._store(call.blobs)
+            return await self._blobs.store(call.blobs)
         timeout_s = call.timeout_ms / 1000
         if call.worker is not None:
             worker = format_address(call.worker)
             return await self._ask_agent(worker, call.request, call.inputs, timeout_s)
         request, handler = self._handlers.find(call.request)
-        return await handler(self, request, self._refs(call.inputs), timeout_s)
+        return await handler(self, request, self._blobs.find(call.inputs), timeout_s)
 
     async def is_connected(self) -> bool:
         """Whether the cluster still counts the node that this driver joined through."""
@@ -107,7 +108,7 @@ class Cluster:
             call = self._computing.compute.remote(pack_order(work, request), *inputs)
             result = await asyncio.wait_for(_result(call), timeout_s)
         except TimeoutError:
-            raise Unavailable("compute_timeout", f"no result in {timeout_s:.1f} s") from None
+            raise no_result(timeout_s) from None
         except ray.exceptions.RayError as error:
             raise Unavailable(
                 "panel_gone", f"the computing process died: {type(error).__name__}"
@@ -126,27 +127,6 @@ class Cluster:
         )
         return ContributorList(tuple(member for member in found if member is not None))
 
-    async def _store(self, blobs: Sequence[SentBlob]) -> Answered[Done]:
-        fresh = [each for each in blobs if each.cid not in self._blobs]
-        held = await asyncio.to_thread(lambda: [_hold(each) for each in fresh])
-        for blob, value in zip(fresh, held, strict=True):
-            self._blobs[blob.cid] = (value, len(blob.data))
-        kept = sum(size for _, size in self._blobs.values())
-        while kept > BLOBS_BYTES_MAX and len(self._blobs) > 1:
-            _, (_, size) = self._blobs.popitem(last=False)
-            kept -= size
-        return Answered(Done())
-
-    def _refs(self, cids: Sequence[Cid]) -> list[Any]:
-        missing = [cid for cid in cids if cid not in self._blobs]
-        if missing:
-            raise Unavailable(
-                "blob_missing", f"store {format_cid(missing[0])} again, then ask", Trait.AGAIN
-            )
-        for cid in cids:
-            self._blobs.move_to_end(cid)
-        return [self._blobs[cid][0] for cid in cids]
-
     async def _describe(self, contributor: str) -> Contributor | None:
         try:
             answered = await self._ask_agent(contributor, Describe(), (), DESCRIBE_SECONDS_MAX)
@@ -160,7 +140,7 @@ class Cluster:
     ) -> Answered[Any]:
         """Pass the request on as it is: the agent knows it, or refuses it."""
         header = schema.encode(AgentCall(len(inputs), request))
-        refs = self._refs(inputs)
+        refs = self._blobs.find(inputs)
         try:
             actor = await self._actor(contributor)
             call = actor.call.remote(timeout_s, header, *refs)
@@ -185,13 +165,6 @@ class Cluster:
             find = partial(ray.get_actor, actor_name(contributor), namespace=NAMESPACE)
             self._actors[contributor] = await asyncio.to_thread(find)
         return self._actors[contributor]
-
-
-def _hold(blob: SentBlob) -> Any:
-    """What calls are given for a blob. Raises Invalid(`blob_mismatch`)."""
-    if not matches(blob.cid, blob.data):
-        raise Invalid("blob_mismatch", f"the bytes given for {format_cid(blob.cid)} are others")
-    return carry(blob.data)
 
 
 def carry(data: bytes) -> Any:

@@ -6,10 +6,12 @@ name, and a short call would take 0.6 ms longer. Only members of the cluster can
 
 import pickle
 from collections.abc import Callable, Sequence
-from typing import Any
+from typing import Any, Final
 
-from p2p_aios.errors import AiosError
+from p2p_aios.errors import AiosError, Unavailable
 from p2p_aios.types.gateway import Answered, Failure, WorkRequest, error_of, failure_of
+
+COMPUTED_AT_ONCE: Final = 2
 
 Compute = Callable[[Any, Sequence[bytes]], Answered[Any]]
 """Answers a request with its input blobs, by computing. Raises Invalid or Unavailable."""
@@ -25,6 +27,10 @@ def open_result(data: bytes) -> Answered[Any]:
     if isinstance(found, Failure):
         raise error_of(found)
     return found
+
+
+def no_result(timeout_s: float) -> Unavailable:
+    return Unavailable("compute_timeout", f"no result in {timeout_s:.1f} s")
 
 
 class ComputingActor:

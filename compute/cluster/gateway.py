@@ -1,9 +1,11 @@
-"""The compute gateway: `python -m compute.cluster.gateway RAY_ADDRESS NODE_IP TOKEN_FILE`.
+"""The compute gateway: `python -m compute.cluster.gateway [RAY_ADDRESS NODE_IP TOKEN_FILE]`.
 
 A child process of the node that holds the Ray driver, because a driver stalls and kills the process
 it lives in. Frames come in on standard input and go out on what was standard output; everything
 else that anybody prints goes to standard error. It ends when standard input does, and when the
 cluster is lost: its supervisor starts it again and it waits until the head is there.
+
+Without arguments, it does not use Ray: it calculates in its own process, and has no contributors.
 """
 
 import asyncio
@@ -18,10 +20,12 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from compute.cluster.environment import check_token, is_listening, set_environment
+from compute.cluster.leash import NICENESS
 from p2p_aios.codec import schema
 from p2p_aios.codec.frames import LENGTH_BYTES, encode_frame
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.system.terminal import PlainFormatter, start_log
+from p2p_aios.system.threads import ONE_THREAD
 from p2p_aios.types.gateway import (
     BLOB_BYTES_MAX,
     BLOBS_PER_ANSWER_MAX,
@@ -41,8 +45,7 @@ from p2p_aios.types.gateway import (
 from p2p_aios.units import Millis
 
 if TYPE_CHECKING:
-    from compute.cluster.calls import Cluster
-    from compute.cluster.requests import ClusterHandler
+    from compute.cluster.requests import ClusterHandler, GatewayBackend
 
 CALLS_MAX: Final = 256
 """Calls in progress; further ones are refused."""
@@ -67,7 +70,6 @@ def main(
 ) -> None:
     """Serve until an end; never returns. `more`: handlers besides the usual ones."""
     begun = time.monotonic()
-    address, node_ip, token_file = arguments
     frames_out = os.dup(1)
     os.dup2(2, 1)
     start_log(PlainFormatter("%(asctime)s %(name)s %(message)s"))
@@ -75,12 +77,10 @@ def main(
     outgoing: ByteQueue = queue.Queue(QUEUE_FRAMES_MAX)
     threading.Thread(target=_read_frames, args=(incoming,), daemon=True).start()
     threading.Thread(target=_write_frames, args=(frames_out, outgoing), daemon=True).start()
-    set_environment(os.environ, Path(token_file))
-    _wait_for_head(address, Path(token_file))
-    cluster = _connect(address, node_ip, more or {})
+    backend = _connect(arguments, more or {}) if arguments else _stay_local(more or {})
     up = Up(Millis(round((time.monotonic() - begun) * 1000)))
     outgoing.put(schema.encode_as(GatewayFrame, up))
-    asyncio.run(_serve(cluster, incoming, outgoing))
+    asyncio.run(_serve(backend, incoming, outgoing))
 
 
 def _wait_for_head(address: str, token_file: Path) -> None:
@@ -90,17 +90,33 @@ def _wait_for_head(address: str, token_file: Path) -> None:
             check_token(token_file)
             if is_listening(address):
                 return
+            why = f"no Ray head answers at {address}"
         except AiosError as error:
-            if str(error) != told:
-                log.warning("%s", error)
-            told = str(error)
+            why = str(error)
+        if why != told:
+            log.warning("%s", why)
+        told = why
         time.sleep(WAIT_S)
 
 
+def _stay_local(more: "Mapping[type[WorkRequest], ClusterHandler]") -> "GatewayBackend":
+    """Calculate as the processes of Ray do: with one thread for matrices, and a low priority."""
+    os.nice(NICENESS)
+    os.environ.update(ONE_THREAD)
+    # Imported here: numpy reads the environment.
+    from compute.cluster.local import LocalBackend
+    from compute.cluster.requests import HANDLERS, WARM_UPS
+
+    return LocalBackend(Handlers({**HANDLERS, **more}), WARM_UPS)
+
+
 def _connect(
-    address: str, node_ip: str, more: "Mapping[type[WorkRequest], ClusterHandler]"
-) -> "Cluster":
-    # Imported here: they read the environment that `main` has just set, and take a second.
+    arguments: list[str], more: "Mapping[type[WorkRequest], ClusterHandler]"
+) -> "GatewayBackend":
+    address, node_ip, token_file = arguments
+    set_environment(os.environ, Path(token_file))
+    _wait_for_head(address, Path(token_file))
+    # Imported here: they read the environment, and take a second.
     from compute.cluster.calls import Cluster
     from compute.cluster.driver import open_driver
     from compute.cluster.requests import HANDLERS, WARM_UPS
@@ -113,9 +129,9 @@ def _connect(
         os._exit(NO_CLUSTER)
 
 
-async def _serve(cluster: "Cluster", incoming: ByteQueue, outgoing: ByteQueue) -> None:
+async def _serve(backend: "GatewayBackend", incoming: ByteQueue, outgoing: ByteQueue) -> None:
     calls: set[asyncio.Task[None]] = set()
-    calls.add(asyncio.create_task(_watch(cluster)))
+    calls.add(asyncio.create_task(_watch(backend)))
     while True:
         frame = await asyncio.to_thread(incoming.get)
         try:
@@ -127,7 +143,7 @@ async def _serve(cluster: "Cluster", incoming: ByteQueue, outgoing: ByteQueue) -
             busy = Unavailable("gateway_busy", f"{CALLS_MAX} calls are in progress")
             _send(outgoing, _encode_failure(call, busy))
             continue
-        task = asyncio.create_task(_answer(cluster, call, outgoing))
+        task = asyncio.create_task(_answer(backend, call, outgoing))
         calls.add(task)
         task.add_done_callback(calls.discard)
 
@@ -139,9 +155,9 @@ async def _decode(frame: bytes) -> Call | StoreBlobs:
     return call
 
 
-async def _answer(cluster: "Cluster", call: Call | StoreBlobs, outgoing: ByteQueue) -> None:
+async def _answer(backend: "GatewayBackend", call: Call | StoreBlobs, outgoing: ByteQueue) -> None:
     try:
-        frame = encode_answer(call.id, await cluster.handle(call))
+        frame = encode_answer(call.id, await backend.handle(call))
     except AiosError as error:
         frame = _encode_failure(call, error)
     except Exception as error:  # boundary: one call's failure must not end the others
@@ -171,9 +187,9 @@ def _encode_failure(call: Call | StoreBlobs, error: AiosError) -> bytes:
     return schema.encode_as(GatewayFrame, failure_of(call.id, error))
 
 
-async def _watch(cluster: "Cluster") -> None:
+async def _watch(backend: "GatewayBackend") -> None:
     try:
-        while await cluster.is_connected():
+        while await backend.is_connected():
             await asyncio.sleep(WATCH_S)
     finally:
         log.error("the cluster is lost")

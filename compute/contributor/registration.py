@@ -15,6 +15,7 @@ from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.terms import choose_terms
 from p2p_aios.sdk.client import Client, require_success
 from p2p_aios.types.compute import RegisterWorker
+from p2p_aios.types.views import GatewayState
 from p2p_aios.units import Address, Amount
 
 RETRY_S: Final = 3.0
@@ -106,10 +107,12 @@ async def _takes_protection(client: Client) -> bool:
 
 
 async def _home_of(client: Client) -> Address:
-    validator = (await client.status()).validator
-    if validator is None:
+    status = await client.status()
+    if status.validator is None:
         raise Invalid("unknown_home", "this node is not a validator; choose one with --home")
-    return validator
+    if status.gateway is GatewayState.ABSENT:
+        log.warning("this node has no Ray cluster in its section [compute]: it passes on no work")
+    return status.validator
 
 
 async def _find_place(agent: Agent, client: Client) -> WorkerView | None:

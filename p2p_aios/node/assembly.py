@@ -5,6 +5,7 @@ from collections.abc import AsyncIterator
 from contextlib import AsyncExitStack, asynccontextmanager
 from ipaddress import ip_address
 from pathlib import Path
+from typing import Final
 
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.documents import find_dangling
@@ -16,7 +17,7 @@ from p2p_aios.network.node import Network, open_network
 from p2p_aios.node.archivist import retention_periods
 from p2p_aios.node.chain.finality import Finality
 from p2p_aios.node.chain.local_chain import Chain, open_chain
-from p2p_aios.node.config import ComputeSection, NodeConfig
+from p2p_aios.node.config import NodeConfig
 from p2p_aios.node.identity import NodeKeys
 from p2p_aios.node.parts import Parts
 from p2p_aios.node.peers.announcing import Announcements
@@ -30,6 +31,7 @@ from p2p_aios.node.program import PROGRAM, NodeProgram
 from p2p_aios.node.voting.beacon import Beacon
 from p2p_aios.node.voting.committee_map import CommitteeMap
 from p2p_aios.node.voting.driver import Voting
+from p2p_aios.node.work.calculator import Calculator, open_calculator
 from p2p_aios.node.work.cards import CardWork
 from p2p_aios.node.work.columns import StorageWork
 from p2p_aios.node.work.dispatcher import Dispatcher
@@ -46,6 +48,8 @@ from p2p_aios.store.writer import SerialWriter
 from p2p_aios.system.refusal import reason
 from p2p_aios.system.sandbox.callfilter import is_available
 from p2p_aios.types.genesis import Genesis, chain_id
+
+GATEWAY_LOG: Final = "gateway.log"
 
 log = logging.getLogger(__name__)
 
@@ -93,11 +97,12 @@ async def open_parts(
             )
         gateway = await _open_gateway(stack, config)
         blobs = BlobService(chain, blob_store, network, columns)
-        dispatcher, storage, reveals = None, None, None
-        if identity.validator is not None:
+        dispatcher, storage, reveals, calculator = None, None, None, None
+        if (key := identity.validator) is not None:
             allowed = config.allowed_modules
-            tools = make_tools(identity.validator, chain, transactions, blobs, gateway, allowed)
-            reveals = None if gateway is None else WaitingReveals(tools)
+            calculator = await _open_calculator(stack, config, gateway)
+            tools = make_tools(key, chain, transactions, blobs, gateway, allowed, calculator)
+            reveals = WaitingReveals(tools)
             storage = StorageWork(columns, config.provider, _place_of(config, network))
             dispatcher = Dispatcher(tools, _choose_work(config, program) + storage.kinds())
         _log_identity(chain, network, identity)
@@ -115,6 +120,7 @@ async def open_parts(
             gateway=gateway,
             work=dispatcher,
             reveals=reveals,
+            calculator=calculator,
             storage=storage,
             introductions=introductions,
             announcements=Announcements(blob_store, network.records),
@@ -166,10 +172,22 @@ def _choose_work(config: NodeConfig, program: NodeProgram) -> Kinds:
 
 
 async def _open_gateway(stack: AsyncExitStack, config: NodeConfig) -> Gateway | None:
-    if config.compute is None:
+    """The gateway to the node's Ray cluster, if it has one."""
+    if config.compute is None or not config.compute.ray:
         return None
-    opening = open_gateway(_gateway_config(config, config.compute))
+    opening = open_gateway(GatewayConfig(config.node.data / GATEWAY_LOG, config.compute.ray))
     return await stack.enter_async_context(opening)
+
+
+async def _open_calculator(
+    stack: AsyncExitStack, config: NodeConfig, gateway: Gateway | None
+) -> Calculator:
+    if gateway is None:
+        log.info("no Ray: this validator judges in a child process, and has no contributors")
+    if missing := config.missing_packages():
+        log.error("compute.modules needs what this Python does not have: %s", ", ".join(missing))
+    local = GatewayConfig(config.node.data / GATEWAY_LOG)
+    return await stack.enter_async_context(open_calculator(gateway or Gateway(None), local))
 
 
 def _make_folder(data: Path) -> None:
@@ -191,15 +209,6 @@ def _network_config(config: NodeConfig, chain: Chain, identity: NodeKeys) -> Net
         chain_id=chain.chain_id,
         listen=(config.network.listen,),
         peers=config.network.peers,
-    )
-
-
-def _gateway_config(config: NodeConfig, compute: ComputeSection) -> GatewayConfig:
-    return GatewayConfig(
-        ray_address=compute.ray_address,
-        ray_token_file=compute.ray_token_file,
-        node_ip=compute.node_ip,
-        log_file=config.node.data / "gateway.log",
     )
 
 

@@ -20,8 +20,8 @@ are in the genesis (`params`).
     [rpc.limits]                        # all of them: p2p_aios.rpc.config
     calls_per_s = 200
 
-    [compute]                           # leave out for a node without a Ray cluster
-    ray_address = "127.0.0.2:6379"
+    [compute]
+    ray_address = "127.0.0.2:6379"      # leave these three out for a node without a Ray cluster
     ray_token_file = "ray.token"
     node_ip = "127.0.0.2"
     modules = ["nets.small:Net"]        # PyTorch modules that may run here, to score their models
@@ -47,9 +47,11 @@ Paths are relative to the file. Unknown keys are errors.
 """
 
 import math
+import re
 import types
 import typing
 from dataclasses import MISSING, dataclass, field, fields
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Annotated, Any, Final, NewType, TypeVar
 
@@ -129,14 +131,27 @@ class RpcSection:
 
 @dataclass(frozen=True, slots=True)
 class ComputeSection:
-    ray_address: str
-    """host:port of the operator's Ray head."""
-    ray_token_file: Path
+    ray_address: str | None = None
+    """host:port of the operator's Ray head. None: a validator judges in a child process."""
+    ray_token_file: Path | None = None
     """File with the token of the Ray cluster. Whoever has it can run code on the whole cluster."""
-    node_ip: str
+    node_ip: str | None = None
     """Address of this machine in the Ray cluster."""
     modules: tuple[str, ...] = ()
     """Import paths of PyTorch modules. Their code runs on this machine when tasks use them."""
+
+    @property
+    def ray(self) -> tuple[str, ...]:
+        """Head, own address and token file. Empty without Ray.
+
+        Raises Invalid(`config_missing_key`) if only some of them are given.
+        """
+        token = None if self.ray_token_file is None else str(self.ray_token_file.absolute())
+        keys = {"ray_address": self.ray_address, "node_ip": self.node_ip, "ray_token_file": token}
+        missing = [name for name, value in keys.items() if value is None]
+        if 0 < len(missing) < len(keys):
+            raise Invalid("config_missing_key", f"compute.{missing[0]} is missing")
+        return tuple(value for value in keys.values() if value is not None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -209,6 +224,12 @@ class NodeConfig:
         """`compute.modules`, if there is such a section."""
         return self.compute.modules if self.compute else ()
 
+    def missing_packages(self) -> list[str]:
+        """The packages that the allowed modules need, and this Python lacks. It imports none."""
+        needed = [re.split("[.:]", path)[0] for path in self.allowed_modules]
+        names = dict.fromkeys(["torch", *needed] if needed else [])
+        return [name for name in names if not name.isidentifier() or find_spec(name) is None]
+
 
 def load_config(path: Path) -> NodeConfig:
     """Read and check a configuration file.
@@ -239,6 +260,8 @@ def _check_values(config: NodeConfig) -> None:
         raise Invalid("token_malformed", f"{place} must not begin or end with white space")
     if config.bitcoin is not None and not (config.bitcoin.blocks or config.bitcoin.core):
         raise Invalid("config_missing_key", "bitcoin.blocks or bitcoin.core is missing")
+    if config.compute is not None:
+        _ = config.compute.ray
     if config.provider is not None:
         _ = config.provider.offer
     keep, quota = config.store.keep_blocks, config.store.blob_quota_bytes

@@ -26,6 +26,7 @@ import p2p_aios
 from p2p_aios.network.gossip import Topic
 from p2p_aios.node.chain.candidate import Candidate
 from p2p_aios.node.parts import Parts
+from p2p_aios.node.work.calculator import Calculator
 from p2p_aios.types.vote import Certificate
 
 INTERVAL_BOUNDS_S: Final = (0.25, 0.45, 0.475, 0.5, 0.525, 0.55, 0.6, 0.75, 1, 2, 4, 8, 16)
@@ -113,6 +114,8 @@ class _Read(Collector):
         yield from self._network()
         yield from self._ipfs()
         yield from self._gateway()
+        if self._parts.calculator is not None:
+            yield from measure_calculator(self._parts.calculator)
         yield from self._work()
 
     def _consensus(self) -> Iterator[Metric]:
@@ -226,6 +229,21 @@ class _Read(Collector):
             ended.add_metric([work.kind, "done"], work.done)
             ended.add_metric([work.kind, "failed"], work.failed)
         yield from (due, under_way, ended)
+
+
+def measure_calculator(calculator: Calculator) -> Iterator[Metric]:
+    """`aios doctor` reads these, too."""
+    yield CounterMetricFamily(
+        "aios_local_gateway_restarts",
+        "How many times the gateway without Ray has ended.",
+        value=calculator.local.status().restarts,
+    )
+    unscored = CounterMetricFamily(
+        "aios_unscored_rounds", "Rounds that could not be scored here.", labels=["code"]
+    )
+    for code, count in calculator.unscored.items():
+        unscored.add_metric([code], count)
+    yield unscored
 
 
 def _gauge(name: str, meaning: str, value: float) -> Metric:

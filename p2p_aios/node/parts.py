@@ -14,6 +14,7 @@ from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.voting.beacon import Beacon
 from p2p_aios.node.voting.committee_map import CommitteeMap
 from p2p_aios.node.voting.driver import Voting
+from p2p_aios.node.work.calculator import Calculator
 from p2p_aios.node.work.columns import StorageWork
 from p2p_aios.node.work.dispatcher import Dispatcher
 from p2p_aios.node.work.gateway import Gateway
@@ -37,10 +38,13 @@ class Parts:
     """None for an observer, as `voting`."""
     voting: Voting | None
     gateway: Gateway | None
+    """None without Ray."""
     work: Dispatcher | None
     """None for an observer."""
     reveals: WaitingReveals | None = None
-    """None without a compute gateway."""
+    """None for an observer."""
+    calculator: Calculator | None = None
+    """None for an observer."""
     storage: StorageWork | None = None
     """None for an observer."""
     introductions: Introductions | None = None

@@ -48,7 +48,7 @@ async def _missing(ensemble: Ensemble, clients: Clients) -> tuple[str, ...]:
     for name, status in (await ask_all(clients)).items():
         if status is None or status.height < 1:
             missing.append(name)
-        elif plan.ray is not None and status.gateway is not GatewayState.READY:
+        elif status.gateway in (GatewayState.STARTING, GatewayState.DOWN):
             missing.append(f"gateway of {name}")
     workers = {worker.name for worker in plan.workers}
     # Do not ask the chain: it lists workers of an earlier run that have not started again yet.

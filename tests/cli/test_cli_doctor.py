@@ -16,9 +16,10 @@ from p2p_aios.cli.doctor import commands as doctor
 from p2p_aios.cli.doctor import diagnosis
 from p2p_aios.cli.doctor.commands import judge
 from p2p_aios.cli.doctor.diagnosis import Finding
+from p2p_aios.cli.doctor.judging import judge_work
 from p2p_aios.codec.url import parse_url
 from p2p_aios.system.sandbox import callfilter
-from p2p_aios.types.views import GatewayState, SeatState
+from p2p_aios.types.views import GatewayState, SeatState, WorkView
 from p2p_aios.units import Millis
 from tests.cli.conftest import Node, Run
 from tests.rpc.world import STATUS
@@ -299,6 +300,23 @@ def test_orphaned_ray_processes_are_told(tmp_path: Path) -> None:
     assert str(found.remedy).endswith("kill 7")
     shutil.rmtree(tmp_path / "7")
     assert states(diagnosis.check_leftovers(tmp_path)) == ["ok"]
+
+
+def test_a_validator_that_cannot_judge_is_told(run: Run, tmp_path: Path) -> None:
+    working = replace(STATUS, work=(WorkView("seal", 0, 0, 0, 0),))
+    assert states(judge_work(working)) == ["ok"]
+    assert states(judge_work(working, "aios_local_gateway_restarts_total 2.0\n")) == ["warning"]
+    released = replace(STATUS, work=(WorkView("read", 0, 0, 0, 0),))
+    assert states(judge_work(released)) == ["fault"]
+    joining = replace(working, gateway=GatewayState.STARTING)
+    assert states(judge_work(joining)) == ["ok"]
+    assert states(judge_work(replace(joining, uptime_ms=Millis(600_000)))) == ["fault", "ok"]
+    file = tmp_path / "node.toml"
+    file.write_text(NODE.format(network=0, rpc=0) + '[compute]\nmodules = ["no_nets.small:Net"]')
+    findings = run("doctor", "--config", str(file), "--json").json
+    (about,) = of(findings, "judging")
+    assert (about["state"], about["detail"].endswith("no_nets")) == ("fault", True)
+    assert of(findings, "ray head") == []
 
 
 def test_a_node_s_own_words_are_judged() -> None:

@@ -110,7 +110,9 @@ class RunningCluster:
 
     def gateway_config(self) -> GatewayConfig:
         host = self.address.rpartition(":")[0]
-        return GatewayConfig(self.address, self.root / "token", host, self.root / "gateway.log")
+        return GatewayConfig(
+            self.root / "gateway.log", (self.address, host, str(self.root / "token"))
+        )
 
     def ray_folder(self, name: str) -> Path:
         return self.root / "r" / name

@@ -1,10 +1,18 @@
-"""Real nodes, a real Ray cluster, real contributors: rounds settle whoever is killed meanwhile."""
+"""Real nodes, a real Ray cluster, real contributors: rounds settle whoever is killed meanwhile.
+
+Two of the four validators have no Ray. No round can settle unless one of them judges it, with the
+same result as those on Ray.
+"""
+
+from dataclasses import replace
 
 import pytest
+import tomlkit
 import trio
 
 from compute.verify.rounds import verify_settled_round
 from compute.verify.supply import audit_supply
+from p2p_aios.cli.doctor.judging import judge_work, read_metrics
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Client
 from p2p_aios.types.views import GatewayState
@@ -16,11 +24,12 @@ from testnet.ensemble.control import open_testnet
 from testnet.ensemble.processes import find_processes
 from testnet.folder.creation import Wish, create
 from testnet.folder.digits import TEST_ROWS, digits_task, score_model
-from testnet.folder.layout import EXAMINING, RAY_HEAD, Layout, Plan, layout_at
+from testnet.folder.layout import EXAMINING, RAY_HEAD, Layout, Plan, layout_at, write_plan
 from testnet.health.inspection import compare_nodes
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
+WITHOUT_RAY = ("node-2", "node-3")
 ROUNDS = 12
 ROUND_S_MAX = 60.0
 """For one more round to settle, faults included."""
@@ -35,9 +44,21 @@ async def settle(progress: Progress, rounds: int) -> None:
             await trio.sleep(0.1)
 
 
+def create_half_without_ray(layout: Layout) -> Plan:
+    plan = create(layout, Wish(nodes=4, workers=3))
+    for name in WITHOUT_RAY:
+        file = layout.node(name) / "config.toml"
+        config = tomlkit.parse(file.read_text())
+        del config["compute"]
+        file.write_text(tomlkit.dumps(config))
+    plan = replace(plan, workers=(*plan.workers[:2], replace(plan.workers[2], home="node-0")))
+    write_plan(layout, plan)
+    return plan
+
+
 async def test_rounds_settle_whoever_is_killed(tmp_path_factory: pytest.TempPathFactory) -> None:
     layout = layout_at(tmp_path_factory.mktemp("learning") / "net")
-    plan = await trio.to_thread.run_sync(create, layout, Wish(nodes=4, workers=3))
+    plan = await trio.to_thread.run_sync(create_half_without_ray, layout)
     progress = Progress()
     async with open_testnet(layout), Client(plan.nodes[0].url) as client:
         async with trio.open_nursery() as nursery:
@@ -82,7 +103,12 @@ async def _check_claims(client: Client, plan: Plan, progress: Progress) -> None:
     assert (await audit_supply(client)).differences == ()
     assert await compare_nodes(plan.nodes) == ()
     for node in plan.nodes:
+        state = GatewayState.ABSENT if node.name in WITHOUT_RAY else GatewayState.READY
         async with Client(node.url) as each:
             with trio.fail_after(60):
-                while (await each.status()).gateway is not GatewayState.READY:
+                while (await each.status()).gateway is not state:
                     await trio.sleep(0.5)
+            metrics = await trio.to_thread.run_sync(read_metrics, node.url)
+            assert "aios_local_gateway_restarts_total 0" in metrics
+            (finding,) = judge_work(await each.status(), metrics)
+            assert ("child process" in finding.detail) == (node.name in WITHOUT_RAY)

@@ -15,6 +15,7 @@ import typer
 
 from p2p_aios.cli.doctor import diagnosis
 from p2p_aios.cli.doctor.diagnosis import Finding
+from p2p_aios.cli.doctor.judging import check_modules, judge_work, read_metrics
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec.url import format_url
@@ -22,7 +23,7 @@ from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.storage.retention import describe_period
 from p2p_aios.system.terminal import escape, say
 from p2p_aios.types.retention import Retention
-from p2p_aios.types.views import GatewayState, NodeStatus, SeatState
+from p2p_aios.types.views import NodeStatus, SeatState
 
 if TYPE_CHECKING:
     from p2p_aios.sdk.client import Client
@@ -79,9 +80,9 @@ def doctor(
     """Find problems, and say how to solve them.
 
     This command checks packages, disk space, open files, clock, compiler, sandbox, keys, left-over
-    Ray processes, the head of the Ray cluster, and the node with its peers and its space for
-    models. If no node runs, it checks the ports that a node needs. It returns status 1 if something
-    does not work.
+    Ray processes, the head of the Ray cluster, and the node: its peers, its space for models, and
+    whether it can judge rounds. If no node runs, it checks the ports that a node needs. It returns
+    status 1 if something does not work.
 
     \b
     aios doctor
@@ -145,8 +146,8 @@ def _check_config(file: Path) -> Iterator[Finding]:
     for key in (config.node.peer_key, config.node.validator_key):
         if key is not None and not key.is_file():
             yield Finding("keys", "fault", f"{key} is missing", "restore it, or aios node init")
-    if config.compute is not None:
-        section = config.compute
+    yield from check_modules(config)
+    if (section := config.compute) is not None and section.ray_address is not None:
         yield from diagnosis.check_ray_head(section.ray_address, section.ray_token_file)
     host, port = config.rpc.address
     try:
@@ -178,7 +179,8 @@ def _check_node(place: str) -> Iterator[Finding]:
         time.sleep(SECOND_LOOK_S)
         again = _status(place)
         is_growing = again.height > status.height and not again.is_syncing
-    yield from judge(status, place, now_s, is_growing=is_growing)
+    metrics = read_metrics(place) if status.work else ""
+    yield from judge(status, place, now_s, is_growing=is_growing, metrics=metrics)
     try:
         yield judge_store(_ask_briefly(place, lambda client: client.blobs.retention()))
     except Invalid:  # it has just told its status, but does not know this method
@@ -218,7 +220,7 @@ def _ask_briefly(place: str, question: Callable[["Client"], Awaitable[T]]) -> T:
 
 
 def judge(
-    status: NodeStatus, place: str, now_s: float, *, is_growing: bool = False
+    status: NodeStatus, place: str, now_s: float, *, is_growing: bool = False, metrics: str = ""
 ) -> Iterator[Finding]:
     """Judge the status of a node, and this machine's clock.
 
@@ -246,9 +248,7 @@ def judge(
     if status.peers == 0:
         remedy = "add nodes to network.peers in its node.toml, and open its port in the firewall"
         yield Finding("node", "warning", "the node has no peers", remedy)
-    if status.gateway is GatewayState.DOWN:
-        remedy = "read gateway.log in its data folder, and check that the Ray head runs"
-        yield Finding("node", "fault", "the node's compute gateway is down", remedy)
+    yield from judge_work(status, metrics)
 
 
 def _print(findings: list[Finding]) -> None:

@@ -42,8 +42,8 @@ listen = {rpc_listen}
 # body_bytes_max = 1048576          # size of one message
 # blob_bytes_max = 67108864         # size of one uploaded blob
 
-# [compute]                         # for a node with its own Ray cluster
-# ray_address = "127.0.0.2:6379"
+# [compute]                         # a validator also judges rounds without this section
+# ray_address = "127.0.0.2:6379"    # these three: its own Ray cluster, for contributors
 # ray_token_file = "ray.token"
 # node_ip = "127.0.0.2"
 # modules = []                      # PyTorch modules that may run here, e.g. "nets.small:Net"

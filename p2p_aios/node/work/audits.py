@@ -93,7 +93,7 @@ async def _repeat(tools: Tools, id: JobId) -> JobRepeated | None:
     try:
         async with tools.turns.take(job.submitter, BYTE_WORK * size):
             inputs = Inputs(order.inputs, tools.blobs.fetch)
-            repeated = await tools.gateway.ask(request, JobRepeated, inputs)
+            repeated = await tools.calculator.ask(request, JobRepeated, inputs)
     except Invalid:
         return None
     return repeated.answer
@@ -106,5 +106,7 @@ def _list_audits(reader: StateReader) -> Iterator[tuple[bytes, JobAudit]]:
 
 
 OPEN_AUDITS: Final = Source(AUDITS, _list_audits)
-AUDIT: Final = DutyKind(AuditDuty, "audit", OPEN_AUDITS, _find_audit, _audit)
-REPORT: Final = DutyKind(ReportDuty, "report", OPEN_AUDITS, _find_report, _report)
+AUDIT: Final = DutyKind(AuditDuty, "audit", OPEN_AUDITS, _find_audit, _audit, needs_gateway=False)
+REPORT: Final = DutyKind(
+    ReportDuty, "report", OPEN_AUDITS, _find_report, _report, needs_gateway=False
+)

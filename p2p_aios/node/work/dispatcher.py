@@ -33,7 +33,7 @@ class Dispatcher:
     """The duties under way."""
 
     def __init__(self, tools: Tools, kinds: Kinds) -> None:
-        """Leaves out the kinds that need a gateway where there is none."""
+        """Leaves out the kinds that need Ray where there is none."""
         has_gateway = tools.gateway.is_configured
         self._tools = tools
         self._kinds = {kind.duty: kind for kind in kinds if has_gateway or not kind.needs_gateway}

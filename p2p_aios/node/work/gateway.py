@@ -1,5 +1,6 @@
-"""The node's end of its compute gateway: a supervised child process that holds the Ray driver.
+"""The node's end of its compute gateway: a supervised child process that calculates.
 
+It holds the Ray driver, if there is a cluster (`calculator` chooses between both kinds of child).
 The child may die at any time. That fails the calls in progress and nothing else; the child is
 started again after a pause. It is a program (`python -m compute.cluster.gateway`), never imported:
 see `p2p_aios.types.gateway` for the frames on its pipes.
@@ -66,20 +67,18 @@ class Inputs:
 
 @dataclass(frozen=True, slots=True)
 class GatewayConfig:
-    ray_address: str
-    """host:port of the operator's Ray head."""
-    ray_token_file: Path
-    node_ip: str
-    """This machine's address within the Ray cluster."""
     log_file: Path
     """Receives the child's standard error."""
+    ray: tuple[str, ...] = ()
+    """host:port of the operator's Ray head, this machine's address within the cluster, and the path
+    of the token. Empty: the child calculates by itself, and has no contributors."""
     command: tuple[str, ...] = python_command("compute.cluster.gateway")
 
 
 @dataclass(frozen=True, slots=True)
 class GatewayStatus:
     is_up: bool
-    """Whether the child has joined the cluster."""
+    """Whether the child is ready; with Ray: whether it has joined the cluster."""
     restarts: int
     """How often the child has ended."""
     pid: int | None
@@ -112,7 +111,8 @@ class Gateway:
         self._config = config
         self._child: Child | None = None
         self._up = trio.Event()
-        self._supervisor = Supervisor("gateway", self._start, self._serve)
+        name = "gateway" if config and config.ray else "gateway without Ray"
+        self._supervisor = Supervisor(name, self._start, self._serve)
         self._calls = 0
         self._in_flight = 0
         self._call_s = 0.0
@@ -133,7 +133,7 @@ class Gateway:
         )
 
     async def wait_up(self) -> None:
-        """Return once the child has joined the cluster; perhaps never."""
+        """Return once the child is ready; perhaps never."""
         await self._up.wait()
 
     async def ask(
@@ -185,8 +185,7 @@ class Gateway:
     async def _start(self) -> trio.Process:
         config = self._config
         assert config is not None, "a gateway without configuration is never started"
-        arguments = (config.ray_address, config.node_ip, str(config.ray_token_file.absolute()))
-        return await start_child((*config.command, *arguments), config.log_file)
+        return await start_child((*config.command, *config.ray), config.log_file)
 
     async def _serve(self, process: trio.Process) -> None:
         try:
@@ -272,5 +271,6 @@ def _rest_s(deadline: float) -> float:
 
 def _down() -> Unavailable:
     return Unavailable(
-        "gateway_down", "the compute gateway is not connected; it is being restarted"
+        "gateway_down",
+        "the compute gateway is not ready; see gateway.log in the node's data folder",
     )

@@ -96,7 +96,7 @@ async def _read_frames(process: trio.Process, child: Child, on_up: Callable[[Chi
     async for frame in FrameReader(process.stdout, FRAME_BYTES_MAX):
         match await decode_frame(frame):
             case Up(init_ms):
-                log.info("gateway joined the cluster in %d ms", init_ms)
+                log.info("gateway ready after %d ms", init_ms)
                 on_up(child)
             case Answer() | Failure() as reply:
                 child.answer(reply)

@@ -28,6 +28,7 @@ from p2p_aios.ledger.table import Table
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.node.pool.transactions import TransactionPool
+from p2p_aios.node.work.calculator import Calculator
 from p2p_aios.node.work.contributors import Contributors
 from p2p_aios.node.work.fair_turns import FairTurns
 from p2p_aios.node.work.gateway import Gateway
@@ -87,6 +88,9 @@ class Tools:
     turns: FairTurns
     """For computations on the node's own machine that others ordered."""
     gateway: Gateway
+    """The one with Ray, which reaches the contributors."""
+    calculator: Calculator
+    """For what the validator calculates itself, with or without Ray."""
     results: SealedResults[tuple[TaskId, Round], RoundResult]
     reports: SealedResults[JobId, ReportOutput]
     modules: tuple[str, ...]
@@ -100,8 +104,9 @@ def make_tools(
     blobs: BlobService,
     gateway: Gateway | None,
     modules: tuple[str, ...] = (),
+    calculator: Calculator | None = None,
 ) -> Tools:
-    """`gateway`: None for a node without one."""
+    """`gateway`: None for a node without Ray. `calculator`: by default, it uses only `gateway`."""
     gateway = gateway or Gateway(None)
     contributors = Contributors(chain, transactions, blobs, gateway)
     return Tools(
@@ -112,6 +117,7 @@ def make_tools(
         contributors,
         FairTurns(),
         gateway,
+        calculator or Calculator(gateway, Gateway(None)),
         SealedResults(),
         SealedResults(),
         modules,
@@ -133,7 +139,7 @@ class DutyKind(Generic[D, R]):
     """Does one duty; the id of the transaction that will show it on the chain, if there is one.
     Raises Invalid or Unavailable: then it is tried again later, as long as it is due."""
     needs_gateway: bool = True
-    """Whether only a node with a compute gateway can do it."""
+    """Whether only a node with Ray can do it. `Tools.calculator` does not need that."""
     rest_s_max: float = 4.0
     """Longest pause after a failure."""
 

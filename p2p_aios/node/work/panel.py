@@ -108,6 +108,7 @@ def _find_attestation(seen: Seen[LearningRound]) -> list[AttestDuty]:
 
 
 async def _inspect(tools: Tools, duty: InspectDuty) -> Hash:
+    tools.calculator.prepare()
     task, round_ = await read_both(tools, duty)
     spec, limit = task.spec, update_bytes_max(task.spec.model)
     named = [(seat.update, limit) for seat in round_.revealed]
@@ -126,7 +127,7 @@ async def _inspect(tools: Tools, duty: InspectDuty) -> Hash:
     request = InspectRound(spec.model, spec.update_limit, tuple(updates), slices)
     async with tools.turns.take(task.submitter, inspection_work(spec)):
         inputs = Inputs(inspected_blobs(request), tools.blobs.fetch)
-        inspected = await tools.gateway.ask(request, Inspected, inputs)
+        inspected = await tools.calculator.ask(request, Inspected, inputs)
     action = InspectUpdates(duty.task, duty.round, inspected.answer.verdicts)
     return await tools.transactions.submit_own(tools.key, action, FREE)
 
@@ -191,7 +192,7 @@ async def _judge(tools: Tools, duty: SealDuty | AttestDuty) -> RoundResult:
     try:
         async with tools.turns.take(task.submitter, round_work(spec)):
             inputs = Inputs(judged_blobs(request), tools.blobs.fetch)
-            judged = await tools.gateway.ask(request, Judged, inputs)
+            judged = await tools.calculator.ask(request, Judged, inputs)
     except Invalid as fault:
         if not fault.has(Trait.UNFIT):
             raise
@@ -245,6 +246,10 @@ def _used_updates(round_: LearningRound) -> tuple[Cid, ...]:
     return tuple(seat.update for seat in round_.accepted if seat.update is not None)
 
 
-INSPECT: Final = DutyKind(InspectDuty, "inspect", OPEN_ROUNDS, _find_inspection, _inspect)
-SEAL: Final = DutyKind(SealDuty, "seal", OPEN_ROUNDS, _find_seal, _seal)
-ATTEST: Final = DutyKind(AttestDuty, "attest", OPEN_ROUNDS, _find_attestation, _attest)
+INSPECT: Final = DutyKind(
+    InspectDuty, "inspect", OPEN_ROUNDS, _find_inspection, _inspect, needs_gateway=False
+)
+SEAL: Final = DutyKind(SealDuty, "seal", OPEN_ROUNDS, _find_seal, _seal, needs_gateway=False)
+ATTEST: Final = DutyKind(
+    AttestDuty, "attest", OPEN_ROUNDS, _find_attestation, _attest, needs_gateway=False
+)

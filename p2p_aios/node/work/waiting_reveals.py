@@ -15,7 +15,7 @@ from p2p_aios.ledger.lookup import read_committee
 from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.kinds import Tools
 from p2p_aios.node.work.revealed import find_homes
-from p2p_aios.types.learning import RevealUpdate
+from p2p_aios.types.learning import CommitUpdate, RevealUpdate
 from p2p_aios.types.rows import RevealRows
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Address, Cid
@@ -43,6 +43,9 @@ class WaitingReveals:
             case RevealUpdate(update=cid) | RevealRows(rows=cid) if len(self._heard) < HEARD_MAX:
                 self._heard[cid] = transaction.sender
                 self._news.set()
+            case CommitUpdate():
+                # A child process needs a second to start: more than the panel has to spare.
+                self._tools.calculator.prepare()
 
     async def run(self) -> None:
         """Fetch until cancelled."""
@@ -68,4 +71,4 @@ class WaitingReveals:
         blobs = self._tools.blobs
         await blobs.expect(await trio.to_thread.run_sync(find_homes, self._tools, makers))
         here = [cid for cid in makers if blobs.store.has(cid)]
-        await self._tools.gateway.store(Inputs(here, blobs.fetch))
+        await self._tools.calculator.store(Inputs(here, blobs.fetch))

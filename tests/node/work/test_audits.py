@@ -33,7 +33,7 @@ class Node:
         self.world, self.chain_id = world, world.chain_id
         self.tools: Any = SimpleNamespace(
             chain=self,
-            gateway=self,
+            calculator=self,
             transactions=self,
             key=key,
             turns=FairTurns(),

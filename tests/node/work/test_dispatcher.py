@@ -122,7 +122,7 @@ async def open_workshop(
     folder: Path, mood: str = "honest", command: tuple[str, ...] = (), kinds: Kinds = WORK
 ) -> AsyncIterator[Workshop]:
     command = command or (sys.executable, str(CHILD), mood)
-    config = GatewayConfig("127.0.0.2:1", folder / "t", "127.0.0.2", folder / "log", command)
+    config = GatewayConfig(folder / "log", command=command)
     store = BlobStore(folder / "blobs")
     async with (
         FOUNDERS.open_chain(folder / "chain") as chain,

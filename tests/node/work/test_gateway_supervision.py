@@ -41,7 +41,7 @@ def short_pauses(monkeypatch: pytest.MonkeyPatch) -> None:
 
 def config_for(mood: str, folder: Path) -> GatewayConfig:
     command = (sys.executable, str(VILLAIN), mood)
-    return GatewayConfig("127.0.0.2:1", folder / "token", "127.0.0.2", folder / "log", command)
+    return GatewayConfig(folder / "log", command=command)
 
 
 @asynccontextmanager

@@ -78,8 +78,11 @@ async def test_a_kind_of_duty_needs_no_other_module(tmp_path: Path) -> None:
         assert [each.kind for each in workshop.dispatcher.figures()][:-1] == [k.name for k in WORK]
 
 
-def test_a_node_without_a_gateway_does_what_needs_none() -> None:
+def test_a_node_without_ray_does_what_needs_none() -> None:
     nothing: Any = None
     tools = make_tools(ALICE, nothing, nothing, nothing, None)
     work = Dispatcher(tools, (*WORK, GIVE, replace(GIVE, needs_gateway=False)))
-    assert [each.kind for each in work.figures()] == ["read", "return", "give"]
+    assert [each.kind for each in work.figures()] == [
+        *("inspect", "seal", "attest", "audit", "report"),
+        *("read", "return", "give"),
+    ]

@@ -1,0 +1,77 @@
+"""The checks of `aios doctor` whether a validator can judge learning rounds."""
+
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from typing import TYPE_CHECKING, Final
+
+from p2p_aios.cli.doctor.diagnosis import Finding
+from p2p_aios.types.views import GatewayState, NodeStatus
+
+if TYPE_CHECKING:
+    from p2p_aios.node.config import NodeConfig
+
+JOINING_MS_MAX: Final = 60_000
+"""A gateway that needs longer to join its cluster probably never will."""
+METRICS_BYTES_MAX: Final = 1 << 20
+METRICS_S_MAX: Final = 5.0
+UNSCORED: Final = {
+    "module_not_allowed": "if you trust the module that its log names, add it to compute.modules",
+    "torch_missing": "install AIOS with the extra `torch`, and restart the node",
+    "module_broken": "install the module that its log names, with the version of the task",
+}
+"""Why rounds were not scored, if this machine is the cause, and what to do."""
+_READ_LOG: Final = "read gateway.log in its data folder"
+
+
+def judge_work(status: NodeStatus, metrics: str = "") -> Iterator[Finding]:
+    """What keeps a node from its work, by its status and its metrics."""
+    remedy = f"{_READ_LOG}, and check that the Ray head runs"
+    if status.gateway is GatewayState.DOWN:
+        yield Finding("node", "fault", "the node's compute gateway is down", remedy)
+    elif status.gateway is GatewayState.STARTING and status.uptime_ms > JOINING_MS_MAX:
+        detail = "the node has not joined its Ray cluster: its contributors get no work"
+        yield Finding("node", "fault", detail, remedy)
+    if status.validator is None or not status.work:
+        return
+    if not any(work.kind == "seal" for work in status.work):
+        detail = "this validator judges no learning rounds: its version needs Ray for that"
+        yield Finding("judging", "fault", detail, "upgrade the node, and start it again")
+    elif problems := list(_find_problems(metrics)):
+        yield from problems
+    else:
+        place = "on Ray" if status.gateway is GatewayState.READY else "in a child process"
+        yield Finding("judging", "ok", f"the validator judges learning rounds {place}")
+
+
+def _find_problems(metrics: str) -> Iterator[Finding]:
+    if ends := _count(metrics, "aios_local_gateway_restarts_total"):
+        detail = f"the child process that judges has ended {ends} times"
+        yield Finding("judging", "warning", detail, _READ_LOG)
+    for code, remedy in UNSCORED.items():
+        if rounds := _count(metrics, f'aios_unscored_rounds_total{{code="{code}"}}'):
+            detail = f"the validator could not score a round {rounds} times: {code}"
+            yield Finding("judging", "warning", detail, remedy)
+
+
+def _count(metrics: str, sample: str) -> int:
+    line = re.search(rf"^{re.escape(sample)} ([0-9]{{1,9}})", metrics, re.MULTILINE)
+    return int(line[1]) if line else 0
+
+
+def check_modules(config: "NodeConfig") -> Iterator[Finding]:
+    """Check that the PyTorch modules which a node allows are installed."""
+    if missing := config.missing_packages():
+        detail = f"compute.modules needs what this Python does not have: {', '.join(missing)}"
+        remedy = "install that beside AIOS; PyTorch comes with the extra `torch`"
+        yield Finding("judging", "fault", detail, remedy)
+
+
+def read_metrics(url: str) -> str:
+    """The metrics of a node. Empty if it does not tell them."""
+    import httpx
+
+    asking = httpx.stream("GET", f"{url}/metrics", timeout=METRICS_S_MAX, trust_env=False)
+    with suppress(httpx.HTTPError), asking as response:
+        return next(response.iter_bytes(METRICS_BYTES_MAX), b"").decode(errors="replace")
+    return ""
