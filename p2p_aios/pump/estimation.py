@@ -36,10 +36,10 @@ def _estimate(source: DataSource, number: int, part_rows: int) -> PumpEstimate:
     rows = source.guess_rows(number)
     end = source.next_bound(number, None, part_rows or rows_per_part(source.sample(number)))
     start = time.perf_counter()
-    found = list(source.read(number, None, end))
-    size = sum(len(encode_rows(each)) for each in found)
+    known = size = 0
+    for piece in source.read(number, None, end):
+        known, size = known + piece.num_rows, size + len(encode_rows(piece))
     seconds = time.perf_counter() - start
-    known = sum(each.num_rows for each in found)
     if end is None:
         rows = known
     share = rows / max(1, known)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING
 
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.dataset import Consistency, Dataset, DataTable
+from p2p_aios.pump.ranges import NULL
 
 if TYPE_CHECKING:
     from p2p_aios.pump.reading.sql import SqlLink, SqlTable
@@ -43,6 +44,11 @@ def limit_growth(
 def next_window(dataset: Dataset) -> tuple[DataTable, ...]:
     """The tables of a dataset, ready to grow from where they end."""
     return tuple(replace(each, grown_from=each.grown_to, grown_to="") for each in dataset.tables)
+
+
+def same_window(tables: Sequence[DataTable]) -> tuple[DataTable, ...]:
+    """The tables of an interrupted run. One that had no rows then gets none in this run."""
+    return tuple(replace(table, grown_to=table.grown_to or NULL) for table in tables)
 
 
 def join_datasets(first: Dataset, second: Dataset) -> Dataset:

@@ -14,10 +14,11 @@ whole.
 
 import hashlib
 import os
+import shutil
 import time
 from collections.abc import Callable, Iterator, Sequence
 from concurrent.futures import Future, ThreadPoolExecutor, as_completed
-from contextlib import contextmanager
+from contextlib import ExitStack, closing, contextmanager
 from dataclasses import replace
 from functools import partial
 from pathlib import Path
@@ -36,7 +37,7 @@ from p2p_aios.pump.dataset import (
     read_manifest,
     write_manifest,
 )
-from p2p_aios.pump.growth import join_datasets, next_window
+from p2p_aios.pump.growth import join_datasets, next_window, same_window
 from p2p_aios.pump.journal import JOURNAL, PumpJournal, PumpPlan, create_journal, open_journal
 from p2p_aios.pump.parts import DatasetPart, PartReader, RowFile, read_part
 from p2p_aios.pump.places import DataPlace
@@ -46,6 +47,7 @@ from p2p_aios.pump.veil import open_veiled_source
 from p2p_aios.system.files import sync_folder
 from p2p_aios.system.locks import try_lock
 from p2p_aios.tables.dataset import CHUNKS as CHUNKS
+from p2p_aios.tables.names import listed, quoted
 from p2p_aios.units import Millis
 
 if TYPE_CHECKING:
@@ -56,6 +58,8 @@ STOP: Final = "stop"
 PART_BYTES: Final = 16 << 20
 """Size of a part in memory."""
 PART_ROWS: Final = (1_000, 1_000_000)
+NEED_OPTIONS: Final = ("value_unfit", "database_refused", "rows_miscounted")
+"""Errors whose advice is a command with other options."""
 Chunks = tuple[DataChunk, ...]
 RowReport = Callable[[int, int], None]
 """Gets the rows that are done, and about how many there are."""
@@ -84,10 +88,19 @@ def start_intake(
         source = open_veiled_source(place, order, readers, hash_key, known)
         try:
             tables = _described(source.tables, order)
-            if known and list(map(_shape, known)) != list(map(_shape, tables)):
-                raise _changed()
+            if known:
+                _compare(known, tables, _shape)
             plan = PumpPlan(order, source.dialect, source.is_protected, tables, source.left_out)
-            return _run(source, read, create_journal(folder, plan), folder, shelf, report)
+            journal = create_journal(folder, plan)
+            try:
+                return _run(source, read, journal, folder, shelf, report)
+            except Invalid as fault:
+                if fault.code in NEED_OPTIONS and not journal.rows:
+                    # Nothing is lost, and the folder is free for the next attempt.
+                    journal.remove()
+                raise
+            finally:
+                journal.close()
         finally:
             source.close()
 
@@ -104,16 +117,14 @@ def resume_intake(
 ) -> Dataset:
     """Go on with a dataset that is not complete. Raises as `start_intake`, and Invalid:
     `dataset_missing`, `source_changed`; Corrupt(`dataset_damaged`)."""
-    with _holding(folder):
-        journal = open_journal(folder)
-        source = open_veiled_source(place, order, readers, hash_key, journal.plan.tables)
-        try:
-            if _described(source.tables, order) != journal.plan.tables:
-                raise _changed()
-            return _run(source, read, journal, folder, shelf, report)
-        finally:
-            source.close()
-            journal.close()
+    with _holding(folder), ExitStack() as opened:
+        journal = opened.enter_context(closing(open_journal(folder)))
+        planned = journal.plan.tables
+        source = open_veiled_source(place, order, readers, hash_key, same_window(planned))
+        opened.callback(source.close)
+        is_veiled = bool(order.masked)
+        _compare(planned, _described(source.tables, order), _shape if is_veiled else _division)
+        return _run(source, read, journal, folder, shelf, report)
 
 
 def _find_grown(folder: Path, order: PumpOrder) -> tuple[DataTable, ...]:
@@ -132,16 +143,28 @@ def _find_grown(folder: Path, order: PumpOrder) -> tuple[DataTable, ...]:
     )
 
 
-def _shape(table: DataTable) -> tuple[object, ...]:
-    return table.title, table.columns
+def _shape(table: DataTable) -> object:
+    """What must be the same for all chunks of a table."""
+    return [(column.name, column.kind, column.origin) for column in table.columns]
 
 
-def _changed() -> Invalid:
-    return Invalid(
-        "source_changed",
-        "the tables or their columns are not the same as at the beginning: start again in another "
-        "folder",
-    )
+def _division(table: DataTable) -> object:
+    """What must be the same for the bounds of its parts, too."""
+    return _shape(table), table.key, [rule for rule in table.constraints if "UNIQUE" in rule]
+
+
+def _compare(
+    before: Sequence[DataTable], now: Sequence[DataTable], trait: Callable[[DataTable], object]
+) -> None:
+    """Raises Invalid(`source_changed`)."""
+    old, new = ({table.title: trait(table) for table in tables} for tables in (before, now))
+    if list(old.items()) != list(new.items()):
+        changed = [title for title in {**old, **new} if old.get(title) != new.get(title)]
+        raise Invalid(
+            "source_changed",
+            "the tables or their columns are not the same as at the beginning "
+            f"({listed(changed) or 'their order'}): start again in another folder",
+        )
 
 
 def _described(tables: Sequence[DataTable], order: PumpOrder) -> tuple[DataTable, ...]:
@@ -165,8 +188,7 @@ def _making(folder: Path) -> Iterator[None]:
         yield
     finally:
         if is_new and [each.name for each in folder.iterdir()] == [CHUNKS]:
-            (folder / CHUNKS).rmdir()
-            folder.rmdir()
+            shutil.rmtree(folder)
 
 
 @contextmanager
@@ -199,14 +221,23 @@ def _run(
     shelf: Shelf | None,
     report: RowReport,
 ) -> Dataset:
-    if journal.states and any(state != source.state for state, _ in journal.states):
+    is_changed = any(state != source.state for state, _ in journal.states)
+    if is_changed:
         for number in range(len(source.tables)):
             if not source.keeps_keys(number):
                 journal.forget(number)
+    countable = [
+        number
+        for number, progress in enumerate(journal.tables)
+        if not (is_changed and progress.parts)
+    ]
     journal.begin(source.state, time.time_ns() // 1_000_000)
     shelf = shelf or ShelfFolder(folder / CHUNKS)
     take = partial(_take_part, source, read, shelf, folder)
     _read_parts(source, journal, take, folder, report)
+    if journal.plan.order.content != "metadata":
+        for number in countable:
+            _check_count(source, journal, number)
     dataset = describe(journal)
     if not source.is_protected:
         dataset = replace(dataset, consistency=Consistency.UNPROTECTED)
@@ -220,6 +251,23 @@ def _run(
     journal.remove()
     sync_folder(folder)
     return dataset
+
+
+def _check_count(source: DataSource, journal: PumpJournal, number: int) -> None:
+    """Compare a table that was read from one state with the source's own count.
+
+    Raises Invalid(`rows_miscounted`); the table is then read again by `resume_intake`.
+    """
+    table, progress = source.tables[number], journal.tables[number]
+    counted = source.count_rows(number) if table.columns else None
+    taken = sum(chunk.rows for chunk in progress.chunks)
+    if counted is not None and counted != taken:
+        journal.forget(number)
+        raise Invalid(
+            "rows_miscounted",
+            f"the database counts {counted} rows in {quoted(table.title)}, but its parts have "
+            f"{taken}: check its indexes, or divide it by another column with --split-by",
+        )
 
 
 def describe(journal: PumpJournal) -> Dataset:
@@ -298,7 +346,11 @@ def _take_part(
     source: DataSource, read: PartReader, shelf: Shelf, folder: Path, part: DatasetPart
 ) -> Chunks:
     """Read a part, and put its rows on the shelf."""
-    return tuple(_store(file, shelf, folder) for file in read(source, part))
+    chunks = []
+    # In a loop: after an error, a comprehension would keep the reader open, and its connection.
+    for file in read(source, part):
+        chunks.append(_store(file, shelf, folder))
+    return tuple(chunks)
 
 
 def _store(file: RowFile, shelf: Shelf, folder: Path) -> DataChunk:

@@ -4,26 +4,28 @@ import importlib.util
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from fnmatch import fnmatchcase
-from typing import TYPE_CHECKING, Annotated, Final, Protocol
+from typing import TYPE_CHECKING, Annotated, Final, Protocol, TypeVar
 
 from p2p_aios.codec.limits import Range
 from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.dataset import DataTable, DataText, DataTexts, Omission
+from p2p_aios.pump.dataset import DataColumn, DataTable, DataText, DataTexts, Omission
 from p2p_aios.pump.growth import limit_growth
 from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.ranges import Bound, TableKey
+from p2p_aios.tables.names import quoted
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-    from p2p_aios.pump.reading.sql import SqlLink, SqlTable
+    from p2p_aios.pump.reading.sql import Relation, SqlLink, SqlTable
 
 LIBRARIES: Final = ("psycopg", "pymysql", "adbc_driver_postgresql", "adbc_driver_sqlite")
 """What the extra `pump` installs."""
 FILES: Final = ("csv", "jsonl", "parquet", "excel", "npz")
 """Dialects of files with one table."""
+Named = TypeVar("Named", DataTable, "Relation")
 
 
 @dataclass(frozen=True, slots=True)
@@ -105,6 +107,9 @@ class DataSource(Protocol):
     def guess_rows(self, number: int) -> int:
         """About how many rows there are."""
 
+    def count_rows(self, number: int) -> int | None:
+        """How many rows all ranges together must give; None if that cannot be known."""
+
     def close(self) -> None: ...
 
 
@@ -125,7 +130,7 @@ def open_source(
     known: for a dataset that grows, its tables (`growth.limit_growth`).
 
     Raises Invalid: `pump_not_installed`, `database_refused`, `unknown_table`, `unknown_column`;
-    Unavailable(`database_silent`); and as `tables.parts.open_parts`.
+    Unavailable: `database_silent`, `database_busy`; and as `tables.parts.open_parts`.
     """
     if place.dialect in FILES:
         return _open_file(place, order, readers)
@@ -136,15 +141,42 @@ def open_source(
 
     link = _open_link(place, readers)
     try:
-        found = [link.describe(order.query)] if order.query else link.list_tables()
-        chosen = choose_tables([each.table for each in found], order.include, order.exclude)
-        adapted = [_adapt(link, each, order) for each in found if each.table in chosen]
+        tables, skipped = _open_tables(link, order, known)
+        check_columns([table.table for table in tables], order.text)
+        adapted = [_adapt(link, table, order) for table in tables]
         if order.since:
-            adapted = [limit_growth(link, each, order.since, known) for each in adapted]
-        return SqlSource(link, tuple(adapted), order.sample_ppm)
+            adapted = [limit_growth(link, table, order.since, known) for table in adapted]
+        left_out = (*skipped, *(gap for table in adapted for gap in table.left_out))
+        return SqlSource(link, tuple(adapted), order.sample_ppm, left_out)
     except BaseException:
         link.close()
         raise
+
+
+def _open_tables(
+    link: "SqlLink", order: PumpOrder, known: Sequence[DataTable]
+) -> tuple[Sequence["SqlTable"], list[Omission]]:
+    """The tables that the order asks for, and what it asks for that is not read."""
+    if order.query:
+        result = link.describe(order.query)
+        return [result] if choose_tables([result.table], order.include, order.exclude) else [], []
+    chosen = choose_tables(link.list_relations(), order.include, order.exclude)
+    if known:
+        # An earlier release did not see all kinds of tables. What it has begun must go on.
+        titles, reason = {table.title for table in known}, "the dataset began without it"
+        chosen = tuple(
+            relation
+            if relation.reason or relation.kind == "table" or relation.title in titles
+            else replace(relation, reason=reason)
+            for relation in chosen
+        )
+    skipped = [Omission(gap.kind, gap.title, gap.reason) for gap in chosen if gap.reason]
+    if order.include and skipped and len(skipped) == len(chosen):
+        first = skipped[0]
+        raise Invalid(
+            "unknown_table", f"the {first.kind} {quoted(first.name)} is not read: {first.reason}"
+        )
+    return link.open_tables([relation for relation in chosen if not relation.reason]), skipped
 
 
 def _open_file(place: DataPlace, order: PumpOrder, readers: int) -> DataSource:
@@ -177,13 +209,15 @@ def _open_link(place: DataPlace, readers: int) -> "SqlLink":
 
 
 def choose_tables(
-    found: Sequence[DataTable], include: Sequence[str], exclude: Sequence[str]
-) -> tuple[DataTable, ...]:
+    found: Sequence[Named], include: Sequence[str], exclude: Sequence[str]
+) -> tuple[Named, ...]:
     """The tables whose names fit. Raises Invalid(`unknown_table`) for a pattern that fits none."""
 
-    def fits(table: DataTable, patterns: Sequence[str]) -> bool:
+    def fits(table: Named, patterns: Sequence[str]) -> bool:
         return any(
-            fnmatchcase(name, pattern) for name in (table.name, table.title) for pattern in patterns
+            name == pattern or fnmatchcase(name, pattern)
+            for name in (table.name, table.title)
+            for pattern in patterns
         )
 
     for pattern in (*include, *exclude):
@@ -195,6 +229,20 @@ def choose_tables(
         for table in found
         if (not include or fits(table, include)) and not fits(table, exclude)
     )
+
+
+def column_names(table: DataTable, column: DataColumn) -> set[str]:
+    """How people may name a column."""
+    return {column.name, f"{table.name}.{column.name}", f"{table.title}.{column.name}"}
+
+
+def check_columns(tables: Sequence[DataTable], names: Sequence[str]) -> None:
+    """Raises Invalid(`unknown_column`) for a name that fits no column of any table."""
+    known = {
+        name for table in tables for column in table.columns for name in column_names(table, column)
+    }
+    if unknown := [name for name in names if name not in known]:
+        raise Invalid("unknown_column", f"no table has a column {unknown[0]!r}")
 
 
 def _adapt(link: "SqlLink", found: "SqlTable", order: PumpOrder) -> "SqlTable":
@@ -209,7 +257,9 @@ def _adapt(link: "SqlLink", found: "SqlTable", order: PumpOrder) -> "SqlTable":
         key = TableKey(quoted, nullable, is_null_last, link.dialect != "mysql")
         found = replace(found, key=key, is_key_lasting=True, pages=0)
     columns = tuple(
-        replace(column, kind="string") if column.name in order.text else column
+        column
+        if column_names(found.table, column).isdisjoint(order.text)
+        else replace(column, kind="string")
         for column in found.table.columns
     )
     return replace(found, table=replace(found.table, columns=columns))

@@ -15,7 +15,7 @@ from typing import TYPE_CHECKING, Final
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.dataset import DataColumn, DataTable
 from p2p_aios.pump.ranges import Bound
-from p2p_aios.pump.source import DataSource, PumpOrder, open_source
+from p2p_aios.pump.source import DataSource, PumpOrder, check_columns, column_names, open_source
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -67,23 +67,20 @@ class VeiledSource:
             raise Invalid("hash_key_wrong", "this is another key than at the beginning")
         self._source, self._key = source, hash_key
         self._order = order
-        names = {
-            name
+        hidden = (*order.drop, *order.hashed, *order.masked)
+        if any(
+            column.name == order.since and self._has(hidden, table, column)
             for table in source.tables
-            for each in table.columns
-            for name in _names(table, each)
-        }
-        if order.since in (*order.drop, *order.hashed, *order.masked):
+            for column in table.columns
+        ):
             raise Invalid("pump_option_unfit", "the manifest tells values of the column --since")
-        for name in (*order.drop, *order.hashed, *order.masked):
-            if name not in names:
-                raise Invalid("unknown_column", f"no table has a column {name!r}")
+        check_columns(source.tables, hidden)
         self.tables: Sequence[DataTable] = tuple(map(self._hide, source.tables))
         self.dialect, self.state = source.dialect, source.state
         self.readers, self.left_out = source.readers, source.left_out
 
     def _has(self, chosen: Sequence[str], table: DataTable, column: DataColumn) -> bool:
-        return not _names(table, column).isdisjoint(chosen)
+        return not column_names(table, column).isdisjoint(chosen)
 
     def _hide(self, table: DataTable) -> DataTable:
         """The table as the dataset describes it."""
@@ -93,7 +90,8 @@ class VeiledSource:
             replace(each, kind="string", origin="") if self._has(veiled, table, each) else each
             for each in kept
         )
-        names = {each.name for each in kept}
+        # Masks of different values can be equal.
+        names = {each.name for each in kept if not self._has(self._order.masked, table, each)}
         key = table.key if names.issuperset(table.key) else ()
         return replace(table, columns=columns, key=key, constraints=())
 
@@ -133,6 +131,9 @@ class VeiledSource:
     def guess_rows(self, number: int) -> int:
         return self._source.guess_rows(number)
 
+    def count_rows(self, number: int) -> int | None:
+        return self._source.count_rows(number)
+
     def next_bound(self, number: int, after: Bound | None, rows: int) -> Bound | None:
         return self._source.next_bound(number, after, rows)
 
@@ -145,11 +146,6 @@ class VeiledSource:
 
     def close(self) -> None:
         self._source.close()
-
-
-def _names(table: DataTable, column: DataColumn) -> set[str]:
-    """How people may name a column."""
-    return {column.name, f"{table.name}.{column.name}", f"{table.title}.{column.name}"}
 
 
 def _hash(key: bytes, value: bytes) -> str:

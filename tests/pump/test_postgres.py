@@ -123,7 +123,7 @@ def test_readers_are_as_strict_as_the_address(postgres: str) -> None:
 
     link = PostgresLink(parse_place(f"{postgres}&sslmode=verify-full&sslrootcert=ca.pem"), 2)
     one = DataColumn("one", "int32", "integer", True, "")
-    assert link.fetch("SELECT 1 AS one", [one]).to_pylist() == [{"one": 1}]
+    assert next(link.fetch("SELECT 1 AS one", [one])).to_pylist() == [{"one": 1}]
     link.close()
     given = conninfo_to_dict(link._address)
     assert (given["sslmode"], given["sslrootcert"]) == ("verify-full", "ca.pem")
@@ -221,7 +221,7 @@ def test_a_lost_connection_stops_it_cleanly(
             if len(turns) == 3:
                 database.execute(
                     "SELECT pg_terminate_backend(pid) FROM pg_stat_activity "
-                    "WHERE application_name = 'aios pump'"
+                    "WHERE application_name LIKE 'aios pump%'"
                 )
             return take(*given)  # type: ignore[arg-type]
 

@@ -18,10 +18,11 @@ from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.storage.access import Owning
 from p2p_aios.codec import schema
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.pump.estimation import estimate_pump
 from p2p_aios.pump.inspection import look_at, stop_pump, verify_dataset
-from p2p_aios.pump.intake import resume_intake, start_intake
-from p2p_aios.pump.journal import open_journal
+from p2p_aios.pump.intake import NEED_OPTIONS, resume_intake, start_intake
+from p2p_aios.pump.journal import JOURNAL, open_journal
 from p2p_aios.pump.outlet import write_out
 from p2p_aios.pump.parts import PartReader, read_part
 from p2p_aios.pump.transit import copy_data
@@ -253,9 +254,27 @@ def _fill(
         open_row_progress("Reading") as report,
     ):
         read = _open_reader(clustered, place.dialect)
-        made = intake(place, order, dataset, readers, report, hash_key(), shelf, read)
+        try:
+            made = intake(place, order, dataset, readers, report, hash_key(), shelf, read)
+        except (Invalid, Unavailable) as fault:
+            fault.message += _way_on(fault, dataset)
+            raise
     _show(made, "complete")
     _show_types(made)
+
+
+def _way_on(fault: Invalid | Unavailable, dataset: Path) -> str:
+    """What to do after an error, which depends on whether a dataset was begun."""
+    is_begun = (dataset / JOURNAL).exists()
+    if fault.code in ("database_busy", "database_silent"):
+        again = f"`aios pump resume {dataset}` goes on" if is_begun else "Run the command again"
+        return f". {again}"
+    if fault.code in NEED_OPTIONS and is_begun:
+        return (
+            ". With other options, choose another folder; if you correct the source, "
+            f"`aios pump resume {dataset}` goes on"
+        )
+    return ""
 
 
 def _open_reader(clustered: Clustered, dialect: str) -> PartReader:

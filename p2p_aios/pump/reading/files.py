@@ -61,6 +61,9 @@ class FileSource:
     def guess_rows(self, _number: int) -> int:
         return self._parts.rows
 
+    def count_rows(self, _number: int) -> None:
+        return None
+
     def next_bound(self, _number: int, after: Bound | None, rows: int) -> Bound | None:
         end = self._parts.next_bound(_position(after), rows)
         return None if end is None else (str(end),)

@@ -96,3 +96,12 @@ def unfit(name: str) -> Invalid:
         f"column {name!r} has a value that its type cannot hold in a dataset, such as `infinity`, "
         f"`00123` or a word among numbers: read it as text, with --text {name}",
     )
+
+
+def no_text(name: str) -> Invalid:
+    """The error for bytes that are not UTF-8, in a column that is read as text, if it is known."""
+    column = f"column {name!r}" if name else "a column"
+    return Invalid(
+        "value_unfit",
+        f"{column} has bytes that are no text in UTF-8: read it with --query and hex(COLUMN)",
+    )

@@ -4,9 +4,10 @@ These databases cannot share a state between connections, so one connection read
 for all values as text, which has all their digits.
 """
 
-import re
+import ssl
 import threading
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, closing
 from secrets import token_hex
 from typing import Any, Final
 
@@ -15,52 +16,40 @@ import pymysql
 from pymysql.converters import encoders
 
 from p2p_aios.errors import AiosError, Invalid, Unavailable
-from p2p_aios.pump.dataset import DataColumn, DataTable
+from p2p_aios.pump.dataset import DataColumn, Omission
 from p2p_aios.pump.places import DataPlace
-from p2p_aios.pump.ranges import TableKey
-from p2p_aios.pump.reading.fitting import fit_table
-from p2p_aios.pump.reading.sql import SqlTable, query_table
+from p2p_aios.pump.reading import mysql_catalog as catalog
+from p2p_aios.pump.reading.fitting import fit_table, no_text
+from p2p_aios.pump.reading.lookout import LOCK_S_MAX, Lookout, gave_way, locked_out
+from p2p_aios.pump.reading.mysql_catalog import SHAPES, is_binary, make_column, type_word
+from p2p_aios.pump.reading.sql import PIECE_BYTES, Relation, SqlTable, naming, query_table
 from p2p_aios.pump.wording import quote_mysql_name, quote_query, refuse_rows
 
 CONNECT_S_MAX: Final = 15
 READ_S_MAX: Final = 3600
-KINDS: Final = {
-    "tinyint": "int64",
-    "smallint": "int64",
-    "mediumint": "int64",
-    "int": "int64",
-    "bigint": "int64",
-    "year": "int64",
-    "float": "double",
-    "double": "double",
-    "date": "date32",
-    "datetime": "timestamp[us]",
-    "timestamp": "timestamp[us, tz=UTC]",
-    **dict.fromkeys(("bit", "binary", "varbinary", "geometry"), "large_binary"),
-    **dict.fromkeys(("tinyblob", "blob", "mediumblob", "longblob"), "large_binary"),
-}
-"""Types by the first word of their name. All others are read as text."""
 NUMBERS: Final = (*("tinyint", "smallint", "mediumint", "int", "bigint", "year"), "decimal")
-TOLD: Final = (1044, 1045, 1046, 1049, 1054, 1060, 1064, 1142, 1143, 1146, 1698)
+NUMBERED: Final = ("enum", "set", "bit")
+"""Types that are sorted by a number, and compared with a text as texts."""
+TOLD: Final = (
+    *(1044, 1045, 1046, 1049, 1052, 1054, 1060, 1064, 1130, 1142, 1143, 1146, 1227, 1286, 1305),
+    *(1356, 1370, 1449, 1698, 1792, 1932, 3159),
+)
 """Errors that speak about names and permissions, not about values."""
-BATCH_ROWS: Final = 50_000
-_DECIMAL: Final = re.compile(r"decimal\((\d+),(\d+)\)")
-_DIGITS_MAX: Final = 38
-_COLUMNS: Final = """
-SELECT c.table_name, c.column_name, concat(c.column_type,
-    if(c.collation_name REGEXP '_(bin|cs)$', ' COLLATE utf8mb4_bin', '')),
-  c.is_nullable = 'YES', c.column_comment,
-  t.table_comment, t.engine = 'InnoDB', coalesce(t.table_rows, 0)
-FROM information_schema.columns c JOIN information_schema.tables t
-  ON t.table_schema = c.table_schema AND t.table_name = c.table_name
-WHERE c.table_schema = database() AND t.table_type = 'BASE TABLE'
-ORDER BY c.table_name, c.ordinal_position"""
-_KEYS: Final = """
-SELECT table_name, index_name, column_name FROM information_schema.statistics
-WHERE table_schema = database() AND non_unique = 0 AND index_name NOT IN (
-  SELECT index_name FROM information_schema.statistics AS s WHERE s.table_schema = database()
-    AND s.table_name = statistics.table_name AND (s.nullable = 'YES' OR s.sub_part IS NOT NULL))
-ORDER BY table_name, index_name <> 'PRIMARY', index_name, seq_in_index"""
+LOCKED: Final = 1205
+REBUILT: Final = 1412
+NO_TLS: Final = 2026
+BATCH_ROWS: Final = 10_000
+PROBE_TABLES_MAX: Final = 50
+"""Tables that the lookout asks for in one statement."""
+SETTINGS: Final = (
+    f"SET time_zone = '+00:00', lock_wait_timeout = {LOCK_S_MAX}, sql_auto_is_null = 0, "
+    f"sql_select_limit = {2**64 - 1}, sql_big_selects = 1, "
+    f"wait_timeout = {READ_S_MAX}, net_write_timeout = {READ_S_MAX} "
+    "/*!50708 , max_execution_time = 0 */ /*M!100300 , max_statement_time = 0, "
+    "idle_transaction_timeout = 0, idle_readonly_transaction_timeout = 0 */"
+)
+"""No setting of the server cuts a result short. One comment is for MySQL, one for MariaDB."""
+_SERVER: Final = "SELECT @@hostname, @@port"
 
 
 class MysqlLink:
@@ -75,99 +64,194 @@ class MysqlLink:
         """Raises Invalid(`database_refused`), Unavailable(`database_silent`)."""
         self._place = place
         self._lock = threading.Lock()
-        self._connection = connect_mysql(place)
-        self.ask("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
-        self.ask("SET time_zone = '+00:00'")
-        self.ask("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
+        self._lookout: Lookout | None = None
+        self._held: dict[str, str] = {}
+        """What stands after FROM, for each table that the transaction has locked."""
+        self._guesses: dict[str, int] = {}
         # The database has no name for a state.
         self.state = token_hex(16)
-        self._guesses: dict[str, int] = {}
+        with ExitStack() as opened:
+            self._connection = opened.enter_context(closing(connect_mysql(place)))
+            self.ask(SETTINGS)
+            self.ask("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
+            self.ask("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
+            self._lookout = self._post_lookout(opened.enter_context(closing(connect_mysql(place))))
+            opened.callback(self._lookout.close)
+            self._opened = opened.pop_all()
+
+    def _post_lookout(self, connection: "pymysql.Connection[Any]") -> Lookout:
+        """Few users may see who waits. So the lookout tries whether it can still read itself."""
+        ((session,),), server = self.ask("SELECT connection_id()"), self.ask(_SERVER)
+
+        def is_blocked(names: Sequence[str], seconds: int) -> bool:
+            probes = (f"(SELECT 1 FROM {self._held[name]} WHERE 0 LIMIT 0)" for name in names)
+            ask_mysql(connection, f"SET lock_wait_timeout = {seconds}")
+            try:
+                ask_mysql(connection, " UNION ALL ".join(probes))
+            except Unavailable as fault:
+                if fault.code != "database_busy":
+                    raise
+                return True
+            return False
+
+        def look() -> None:
+            held = list(self._held)
+            for first in range(0, len(held), PROBE_TABLES_MAX):
+                names = held[first : first + PROBE_TABLES_MAX]
+                if is_blocked(names, 1):
+                    raise gave_way(next((name for name in names if is_blocked([name], 0)), ""))
+
+        def let_go() -> None:
+            # Behind a proxy, this may be another server, where the number means somebody else.
+            if ask_mysql(connection, _SERVER) == server:
+                ask_mysql(connection, f"KILL {int(session)}")
+
+        return Lookout(look, let_go)
 
     def ask(self, sql: str) -> list[tuple[Any, ...]]:
         with self._lock:
-            return ask_mysql(self._connection, sql)
+            self._check()
+            try:
+                return ask_mysql(self._connection, sql)
+            except AiosError:
+                self._check()
+                raise
 
-    def list_tables(self) -> list[SqlTable]:
-        keys: dict[str, dict[str, list[str]]] = {}
-        for table, index, column in self.ask(_KEYS):
-            keys.setdefault(table, {}).setdefault(index, []).append(column)
-        columns: dict[str, list[DataColumn]] = {}
-        facts = {}
-        for name, column, origin, is_nullable, comment, *rest in self.ask(_COLUMNS):
-            columns.setdefault(name, []).append(
-                _column(column, origin, is_nullable == "1", comment)
-            )
-            facts[name] = rest
-        return [
-            self._table(name, columns[name], keys.get(name, {}), *facts[name]) for name in facts
-        ]
+    def _check(self) -> None:
+        if self._lookout is not None:
+            self._lookout.check()
 
-    def _table(
-        self,
-        name: str,
-        columns: Sequence[DataColumn],
-        keys: dict[str, list[str]],
-        comment: str,
-        is_protected: str,
-        rows: str,
-    ) -> SqlTable:
-        self._guesses[name] = int(rows)
-        primary = tuple(keys.get("PRIMARY", ()))
-        table = DataTable("", name, comment, tuple(columns), primary, (), ())
-        unique = next(iter(keys.values()), None)
-        key = TableKey(tuple(map(self.quote, unique)), has_tuples=False) if unique else None
-        return SqlTable(table, self.quote(name), key, key is not None, is_protected == "1")
+    def list_relations(self) -> list[Relation]:
+        if not self._place.database:
+            raise Invalid("data_address_wrong", "name the database: mysql://USER@HOST/DATABASE")
+        return catalog.list_relations(self.ask)
+
+    def open_tables(self, relations: Sequence[Relation]) -> list[SqlTable]:
+        # In other modes, the server would not understand the literals that it writes.
+        self.ask("SET sql_mode = ''")
+        left_out = {relation.name: self._hold(relation) for relation in relations}
+        tables, self._guesses = catalog.describe_tables(self.ask, left_out)
+        return tables
+
+    def _hold(self, relation: Relation) -> tuple[Omission, ...]:
+        """Lock a table. Returns what of it cannot be read."""
+        name, origin = relation.name, self.quote(relation.name)
+        with naming(name):
+            self.ask(f"SELECT 1 FROM {origin} LIMIT 0")
+        self._held[name] = origin
+        left_out = []
+        if relation.kind == catalog.VERSIONED:
+            left_out.append(Omission("history", name, "read it with --query and FOR SYSTEM_TIME"))
+        try:
+            self.ask(f"SELECT * FROM {origin} LIMIT 0")
+        except Invalid:
+            left_out.append(Omission("columns", name, "this user may read only some of them"))
+        return tuple(left_out)
 
     def describe(self, query: str) -> SqlTable:
-        """Types come from a temporary table, because results do not tell them exactly."""
-        name = f"aios_{token_hex(8)}"
+        origin = quote_query(query)
         try:
-            with connect_mysql(self._place) as connection, connection.cursor() as cursor:
-                cursor.execute(
-                    f"CREATE TEMPORARY TABLE {name} SELECT * FROM {quote_query(query)} LIMIT 0"
-                )
-                cursor.execute(f"SHOW COLUMNS FROM {name}")
-                told = cursor.fetchall()
+            with self._lock, self._connection.cursor() as cursor:
+                cursor.execute(f"SELECT * FROM {origin} LIMIT 0")
+                types = [(field.name, catalog.type_of(field)) for field in cursor._result.fields]
         except pymysql.Error as error:
             raise fault_of_mysql(error) from None
-        return query_table(
-            query, (_column(column, origin, True, "") for column, origin, *_ in told)
-        )
+        self._held[""] = origin
+        types = self._exact_types(origin) or types
+        return query_table(query, (make_column(name, kind, True, "") for name, kind in types))
 
-    def fetch(self, sql: str, columns: Sequence[DataColumn]) -> pa.Table:
-        kinds = [pa.large_binary() if "binary" in each.kind else pa.string() for each in columns]
-        names = [each.name for each in columns]
-        found = [pa.table([pa.array([], kind) for kind in kinds], names)]
+    def _exact_types(self, origin: str) -> list[tuple[str, str]]:
+        """A result does not tell the length of a text, or the members of an ENUM. A temporary
+        table does, if this user may create one."""
+        name = f"aios_{token_hex(8)}"
+        with closing(connect_mysql(self._place)) as connection:
+            try:
+                ask_mysql(connection, f"SET lock_wait_timeout = {LOCK_S_MAX}")
+                ask_mysql(
+                    connection, f"CREATE TEMPORARY TABLE {name} SELECT * FROM {origin} LIMIT 0"
+                )
+            except AiosError:
+                return []
+            told = ask_mysql(connection, f"SHOW COLUMNS FROM {name}")
+        return [(column, kind) for column, kind, *_ in told]
+
+    def fetch(self, sql: str, columns: Sequence[DataColumn]) -> Iterator[pa.Table]:
+        batches, size = [_as_table([], columns)], 0
         try:
-            with self._lock, self._connection.cursor(pymysql.cursors.SSCursor) as cursor:
-                cursor.execute(sql)
-                while rows := cursor.fetchmany(BATCH_ROWS):
-                    values = zip(kinds, zip(*rows, strict=True), strict=True)
-                    found.append(pa.table([pa.array(each, kind) for kind, each in values], names))
+            with self._lock:
+                self._check()
+                for rows in _stream(self._connection, sql):
+                    batches.append(_as_table(rows, columns))
+                    if (size := size + batches[-1].nbytes) >= PIECE_BYTES:
+                        yield fit_table(pa.concat_tables(batches), columns)
+                        batches, size = batches[:1], 0
         except pymysql.Error as error:
+            self._check()
             raise fault_of_mysql(error) from None
-        return fit_table(pa.concat_tables(found), columns)
+        yield fit_table(pa.concat_tables(batches), columns)
 
     def quote(self, name: str) -> str:
         return quote_mysql_name(name)
 
     def literal(self, column: str, origin: str) -> str:
-        if origin.startswith(NUMBERS):
+        word = type_word(origin)
+        if word in NUMBERS:
             return f"ifnull({column}, 'NULL')"
-        if "binary" in KINDS.get(_word(origin), ""):
-            return f"ifnull(concat('0x', hex({column})), 'NULL')"
+        if word in NUMBERED:
+            return f"ifnull(cast({column} AS unsigned), 'NULL')"
+        if word == "float":
+            return f"ifnull(cast({column} AS double), 'NULL')"
+        if is_binary(origin):
+            return f"if({column} IS NULL, 'NULL', concat('x', quote(hex({column}))))"
         return f"quote({column})"
 
     def expression(self, column: DataColumn) -> str:
-        name = self.quote(column.name)
-        # A FLOAT would come with six digits.
-        return f"cast({name} AS double) AS {name}" if _word(column.origin) == "float" else name
+        name, word = self.quote(column.name), type_word(column.origin)
+        if word == "float":  # It would come with six digits.
+            return f"cast({name} AS double) AS {name}"
+        if column.kind != "string":
+            return name
+        if word in SHAPES:
+            return f"st_astext({name}) AS {name}"
+        if word == "bit":
+            return f"cast({name} AS unsigned) AS {name}"
+        return name
 
     def guess_rows(self, table: SqlTable) -> int:
         return self._guesses.get(table.table.name, 0)
 
     def close(self) -> None:
-        self._connection.close()
+        self._opened.close()
+
+
+def _stream(connection: "pymysql.Connection[Any]", sql: str) -> Iterator[list[tuple[Any, ...]]]:
+    """The rows of a query, without holding all of them."""
+    cursor = connection.cursor(pymysql.cursors.SSCursor)
+    try:
+        cursor.execute(sql)
+        while rows := cursor.fetchmany(BATCH_ROWS):
+            yield rows
+    except UnicodeDecodeError:
+        raise no_text("") from None
+    finally:
+        if not connection.open and cursor._result is not None:
+            # The library would try to read the rest, and fail with an error of Python.
+            cursor._result.unbuffered_active = False
+        cursor.close()
+
+
+def _as_table(rows: Sequence[tuple[Any, ...]], columns: Sequence[DataColumn]) -> pa.Table:
+    """Rows as texts and bytes. Raises Invalid(`value_unfit`)."""
+    by_column = zip(*rows, strict=True) if rows else [()] * len(columns)
+    arrays = []
+    for column, values in zip(columns, by_column, strict=True):
+        try:
+            arrays.append(
+                pa.array(values, pa.large_binary() if "binary" in column.kind else pa.string())
+            )
+        except pa.ArrowInvalid:
+            raise no_text(column.name) from None
+    return pa.table(arrays, [column.name for column in columns])
 
 
 def connect_mysql(place: DataPlace) -> "pymysql.Connection[Any]":
@@ -217,11 +301,25 @@ def _encryption(options: dict[str, str]) -> dict[str, Any]:
             return {"ssl_disabled": True}
         case "require" if root is None:
             return {"ssl": {"verify_mode": "none", "check_hostname": False}}
-        case "require" | "verify-ca":
-            return {"ssl_ca": root, "ssl_verify_cert": True}
-        case "verify-full":
-            return {"ssl_ca": root, "ssl_verify_cert": True, "ssl_verify_identity": True}
-    raise Invalid("data_address_wrong", "sslmode is none of those that PostgreSQL has")
+        case "require" | "verify-ca" | "verify-full" as mode:
+            return {"ssl": _checking(root, checks_name=mode == "verify-full")}
+    raise Invalid(
+        "data_address_wrong", "sslmode must be disable, prefer, require, verify-ca or verify-full"
+    )
+
+
+def _checking(root: str | None, *, checks_name: bool) -> ssl.SSLContext:
+    """PyMySQL's own context checks no name unless it is given a root certificate."""
+    try:
+        context = ssl.create_default_context(cafile=root)
+    except OSError:
+        raise Invalid(
+            "data_address_wrong", f"sslrootcert: {root} is no file with certificates in PEM"
+        ) from None
+    context.check_hostname = checks_name
+    # The certificates that MySQL makes for itself lack extensions that Python 3.13 demands.
+    context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+    return context
 
 
 def fault_of_mysql(error: pymysql.Error) -> AiosError:
@@ -229,19 +327,19 @@ def fault_of_mysql(error: pymysql.Error) -> AiosError:
     number, told = (*error.args, "", "")[:2]
     if number in TOLD:
         return Invalid("database_refused", f"the database refused: {told}")
+    if number == LOCKED:
+        return locked_out()
+    if number == REBUILT:
+        return Unavailable("database_busy", "the table was replaced just as the pump began")
+    cause = getattr(error, "original_exception", None)
+    if isinstance(cause, ssl.SSLCertVerificationError):
+        return Invalid(
+            "database_refused",
+            f"the certificate of the server is not accepted: {cause.verify_message.rstrip('.')}. "
+            "The address must have the name that is in it, and sslrootcert the file of its issuer",
+        )
+    if number == NO_TLS or isinstance(cause, ssl.SSLError):
+        return Invalid("database_refused", f"the connection cannot be encrypted: {cause or told}")
     if isinstance(error, pymysql.OperationalError | pymysql.InterfaceError):
         return Unavailable("database_silent", f"the database does not answer (error {number})")
     return refuse_rows(str(number))
-
-
-def _word(origin: str) -> str:
-    return re.split(r"[ (]", origin, maxsplit=1)[0]
-
-
-def _column(name: str, origin: str, is_nullable: bool, comment: str) -> DataColumn:
-    kind = KINDS.get(_word(origin), "string")
-    if kind == "int64" and "unsigned" in origin:
-        kind = "uint64"
-    if (decimal := _DECIMAL.match(origin)) and int(decimal[1]) <= _DIGITS_MAX:
-        kind = f"decimal128({decimal[1]}, {decimal[2]})"
-    return DataColumn(name, kind, origin, is_nullable, comment)

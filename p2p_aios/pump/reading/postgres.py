@@ -8,7 +8,8 @@ come as text, and become exact values here.
 import re
 import threading
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
+from secrets import token_hex
 from typing import Any, Final
 
 import psycopg
@@ -17,28 +18,16 @@ from adbc_driver_postgresql import dbapi
 from psycopg.conninfo import make_conninfo
 
 from p2p_aios.errors import AiosError, Invalid, Unavailable
-from p2p_aios.pump.dataset import DataColumn, DataTable
+from p2p_aios.pump.dataset import DataColumn
 from p2p_aios.pump.places import DataPlace
-from p2p_aios.pump.ranges import TableKey
+from p2p_aios.pump.reading import postgres_catalog as catalog
 from p2p_aios.pump.reading.fitting import fit_table
-from p2p_aios.pump.reading.sql import SqlTable, query_table
+from p2p_aios.pump.reading.lookout import LOCK_S_MAX, Lookout, gave_way, locked_out
+from p2p_aios.pump.reading.postgres_catalog import DIRECT as DIRECT
+from p2p_aios.pump.reading.sql import PIECE_BYTES, Relation, SqlTable, query_table
 from p2p_aios.pump.wording import quote_name, quote_query, refuse_rows
 
 CONNECT_S_MAX: Final = 15
-DIRECT: Final = {
-    "smallint": "int16",
-    "integer": "int32",
-    "bigint": "int64",
-    "real": "float",
-    "double precision": "double",
-    "boolean": "bool",
-    "text": "string",
-    "bytea": "large_binary",
-    "date": "date32",
-    "timestamp without time zone": "timestamp[us]",
-    "timestamp with time zone": "timestamp[us, tz=UTC]",
-}
-"""Types that the driver reads exactly."""
 CASTS: Final = {
     **{kind: origin for origin, kind in DIRECT.items() if kind != "string"},
     "time64[us]": "time",
@@ -46,54 +35,44 @@ CASTS: Final = {
 """How a value becomes what the driver reads exactly, also if its type is a domain."""
 FORMS: Final = (
     "SELECT set_config('DateStyle', 'ISO', true), set_config('TimeZone', 'UTC', true), "
-    "set_config('IntervalStyle', 'postgres', true), set_config('extra_float_digits', '1', true)"
+    "set_config('IntervalStyle', 'postgres', true), set_config('extra_float_digits', '1', true), "
+    "set_config('bytea_output', 'hex', true)"
 )
 """Makes values as text the same on all connections."""
+PATIENCE: Final = f"""
+SELECT set_config(name, CASE name WHEN 'lock_timeout' THEN '{LOCK_S_MAX}s' ELSE '0' END, true)
+FROM pg_settings WHERE name IN (
+  'lock_timeout', 'statement_timeout', 'idle_in_transaction_session_timeout', 'transaction_timeout'
+)"""
+"""Reading may take any time, as with pg_dump. Waiting for a lock may not."""
 BEGIN: Final = "BEGIN ISOLATION LEVEL REPEATABLE READ READ ONLY"
-TOLD: Final = ("0A", "25", "28", "3D", "3F", "42")
+ALL_ROWS: Final = "SET LOCAL row_security = off"
+"""A query fails instead of giving only the rows that a policy lets through."""
+TOLD: Final = ("0A", "25", "28", "3D", "3F", "42", "55")
 """Classes of errors whose text speaks about names and SQL, not about values."""
-PASSING: Final = ("starting up", "shutting down", "recovery", "too many", "remaining connection")
+PASSING: Final = (
+    *("starting up", "shutting down", "recovery", "too many", "remaining connection"),
+    "terminating connection",
+)
 """Words of refusals that end by themselves."""
-LOST: Final = ("08", "53", "57", "58")
+LOST: Final = ("08", "40", "53", "57", "58")
 """Classes of errors after which another attempt can succeed."""
-_NUMERIC: Final = re.compile(r"numeric\((\d+),(\d+)\)")
-_FRACTION: Final = re.compile(r"(?<=^time)\(\d\)|(?<=^timestamp)\(\d\)")
-"""How many digits a time has after its seconds."""
-ROWS_PER_PAGE: Final = 64
-"""A guess for a table that was never analyzed."""
-_DIGITS_MAX: Final = 38
-"""Of a decimal number in Arrow."""
-_TABLES: Final = """
-SELECT c.oid, n.nspname, c.relname, coalesce(obj_description(c.oid, 'pg_class'), ''),
-  CASE WHEN c.relkind = 'r' THEN pg_relation_size(c.oid) / current_setting('block_size')::int
-    ELSE 0 END,
-  greatest(c.reltuples, 0)::bigint, greatest(c.relpages, 1)
-FROM pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace
-WHERE c.relkind IN ('r', 'p', 'm') AND NOT c.relispartition AND c.relpersistence <> 't'
-  AND n.nspname NOT IN ('pg_catalog', 'information_schema')
-ORDER BY 2, 3"""
-_COLUMNS: Final = """
-SELECT attrelid, attname, format_type(atttypid, atttypmod), NOT attnotnull,
-  coalesce(col_description(attrelid, attnum), ''),
-  CASE WHEN typtype = 'd' THEN format_type(typbasetype, typtypmod) END
-FROM pg_attribute JOIN pg_type ON pg_type.oid = atttypid
-WHERE attnum > 0 AND NOT attisdropped ORDER BY attrelid, attnum"""
-_KEYS: Final = """
-SELECT indrelid, indisprimary, array_agg(a.attname::text ORDER BY place)
-FROM pg_index i CROSS JOIN unnest(indkey::int2[]) WITH ORDINALITY AS k (attnum, place)
-  JOIN pg_attribute a ON a.attrelid = indrelid AND a.attnum = k.attnum
-WHERE indisunique AND indisvalid AND indpred IS NULL AND indexprs IS NULL AND place <= indnkeyatts
-GROUP BY indexrelid, indrelid, indisprimary HAVING bool_and(a.attnotnull)
-ORDER BY indisprimary DESC, indexrelid"""
-_CONSTRAINTS: Final = """
-SELECT conrelid, pg_get_constraintdef(oid), contype <> 'f' AS is_first FROM pg_constraint
-WHERE contype IN ('u', 'f', 'c') AND conrelid <> 0
-UNION ALL
-SELECT indrelid, CASE WHEN indisunique THEN 'UNIQUE ' ELSE '' END || 'INDEX '
-  || substr(pg_get_indexdef(indexrelid), strpos(pg_get_indexdef(indexrelid), ' USING ') + 1), true
-FROM pg_index WHERE indisvalid AND NOT EXISTS (
-  SELECT FROM pg_constraint WHERE conindid = indexrelid AND contype IN ('p', 'u', 'x'))
-ORDER BY 1, 3 DESC, 2"""
+LOCKED: Final = "55P03"
+MISENCODED: Final = ("22021", "22P05")
+_SIZE: Final = re.compile(r"\(\d+\)$")
+_PADDED: Final = """
+WITH RECURSIVE padded AS (
+  SELECT 'bpchar'::regtype::oid AS oid
+  UNION SELECT t.oid FROM pg_type t JOIN padded ON t.typbasetype = padded.oid
+) SELECT format_type(oid, NULL) FROM padded UNION SELECT 'bpchar'"""
+"""Types whose values are filled up with blanks."""
+_OURS: Final = (
+    "SELECT pid FROM pg_stat_activity WHERE application_name = '{}' AND usename = session_user"
+)
+_WAITING: Final = """
+SELECT coalesce(relation::regclass::text, '') FROM pg_locks
+WHERE CASE WHEN granted THEN false
+  ELSE pg_blocking_pids(pid) && ARRAY({ours}) AND pid NOT IN ({ours}) END"""
 
 
 class PostgresLink:
@@ -106,20 +85,34 @@ class PostgresLink:
     def __init__(self, place: DataPlace, readers: int) -> None:
         """Raises Invalid(`database_refused`), Unavailable(`database_silent`)."""
         self.readers = readers
-        self._control: psycopg.Connection[tuple[Any, ...]] | None = connect(place)
-        self._address = _address(self._control.info)
         self._prepare(readers)
-        self.ask(BEGIN)
-        self.ask(FORMS)
+        # All connections with this name are of this pump, also those of other machines.
+        name = f"aios pump {token_hex(8)}"
+        with ExitStack() as opened:
+            self._control = connect(place)
+            opened.callback(self._control.close)
+            self._address = _address(self._control.info)
+            self._begin((PATIENCE, FORMS, f"SET LOCAL application_name = '{name}'"))
+            self._lookout = _post_lookout(opened.enter_context(connect(place)), name)
+            opened.callback(self._lookout.close)
+            self._opened = opened.pop_all()
+
+    def _begin(self, settings: tuple[str, ...]) -> None:
+        for order in (BEGIN, *settings):
+            self.ask(order)
+        self._padded = frozenset(origin for (origin,) in self.ask(_PADDED))
         exported, state, is_standby, system = self.ask(
             "SELECT pg_export_snapshot(), pg_current_snapshot()::text, pg_is_in_recovery(), "
             "(SELECT oid::text FROM pg_database WHERE datname = current_database())"
         )[0]
         # On a standby server, the text does not name all transactions: it may not name one state.
         self.state = f"{system}:{exported if is_standby else state}"
-        self._joining = (BEGIN, f"SET TRANSACTION SNAPSHOT '{exported}'", FORMS)
+        self._joining = [BEGIN, f"SET TRANSACTION SNAPSHOT '{exported}'", *settings]
 
     def _prepare(self, readers: int) -> None:
+        self._control: psycopg.Connection[tuple[Any, ...]] | None = None
+        self._lookout: Lookout | None = None
+        self._opened = ExitStack()
         self._places = threading.BoundedSemaphore(readers)
         self._opening = threading.Lock()
         self._first: dbapi.Connection | None = None
@@ -127,78 +120,72 @@ class PostgresLink:
 
     def __getstate__(self) -> dict[str, Any]:
         """For other machines. They read parts of the same snapshot, and do nothing else."""
-        return {"_address": self._address, "_joining": self._joining}
+        return {"_address": self._address, "_joining": self._joining, "_padded": self._padded}
 
     def __setstate__(self, state: dict[str, Any]) -> None:
-        self.__dict__.update(state, _control=None)
+        self.__dict__.update(state)
         self._prepare(1)
 
     def ask(self, sql: str) -> list[tuple[Any, ...]]:
-        return ask_postgres(self._chief, sql)
+        self._check()
+        try:
+            return ask_postgres(self._chief, sql)
+        except AiosError:
+            self._check()
+            raise
+
+    def _check(self) -> None:
+        if self._lookout is not None:
+            self._lookout.check()
 
     @property
     def _chief(self) -> "psycopg.Connection[tuple[Any, ...]]":
         assert self._control is not None, "other machines only read parts"
         return self._control
 
-    def list_tables(self) -> list[SqlTable]:
-        columns, keys = (_grouped(self.ask(sql)) for sql in (_COLUMNS, _KEYS))
-        ((path,),) = self.ask("SHOW search_path")
-        # Without a path, definitions name other tables with their schema.
-        self.ask("SET LOCAL search_path = ''")
-        constraints = _grouped(self.ask(_CONSTRAINTS))
-        self.ask(f"SET LOCAL search_path = {path or chr(39) * 2}")
-        found = []
-        for oid, schema, name, comment, pages, rows, known_pages in self.ask(_TABLES):
-            unique = keys.get(oid, [])
-            primary = tuple(unique[0][1]) if unique and unique[0][0] else ()
-            table = DataTable(
-                schema,
-                name,
-                comment,
-                tuple(_column(*each) for each in columns.get(oid, [])),
-                primary,
-                tuple(each[0] for each in constraints.get(oid, [])),
-                (),
-            )
-            origin = f"{self.quote(schema)}.{self.quote(name)}"
-            if unique:
-                key = TableKey(tuple(map(self.quote, unique[0][1])), is_null_last=True)
-                found.append(SqlTable(table, origin, key))
-            elif pages:
-                density = max(1, rows // known_pages) if rows else ROWS_PER_PAGE
-                key = TableKey(("ctid",))
-                found.append(
-                    SqlTable(table, origin, key, False, pages=pages, rows_per_page=density)
-                )
-            else:
-                found.append(SqlTable(table, origin, None, False))
-        return found
+    def list_relations(self) -> list[Relation]:
+        return catalog.list_relations(self.ask)
+
+    def open_tables(self, relations: Sequence[Relation]) -> list[SqlTable]:
+        self.ask(ALL_ROWS)
+        self._joining.append(ALL_ROWS)
+        return catalog.open_tables(self.ask, relations)
 
     def describe(self, query: str) -> SqlTable:
         try:
             answer = self._chief.execute(f"SELECT * FROM {quote_query(query)} LIMIT 0")
         except psycopg.Error as error:
+            self._check()
             raise fault_of_postgres(error) from None
+        catalog.check_unreplaced(self.ask)
         columns = []
-        for each in answer.description or ():
+        for place, column in enumerate(answer.description or ()):
             modifier = "NULL"
-            if each.type_code == psycopg.adapters.types["numeric"].oid and each.precision:
-                modifier = str((each.precision << 16 | (each.scale or 0)) + 4)
-            origin = self.ask(f"SELECT format_type({each.type_code}, {modifier})")[0][0]
-            columns.append(_column(each.name, origin, True, ""))
+            if column.type_code == psycopg.adapters.types["numeric"].oid and answer.pgresult:
+                modifier = str(answer.pgresult.fmod(place))
+            origin = self.ask(f"SELECT format_type({column.type_code}, {modifier})")[0][0]
+            columns.append(catalog.make_column(column.name, origin, True, ""))
         return query_table(query, columns)
 
-    def fetch(self, sql: str, columns: Sequence[DataColumn]) -> pa.Table:
+    def fetch(self, sql: str, columns: Sequence[DataColumn]) -> Iterator[pa.Table]:
+        self._check()
         try:
             with self._places, self._borrow_reader() as reader, reader.cursor() as cursor:
                 cursor.execute(sql)
-                found = cursor.fetch_arrow_table()
-        except dbapi.Error as error:
+                # What `fetch_record_batch` returns would lose the SQLSTATE of an error.
+                stream = cursor._results.reader
+                batches, size = [], 0
+                for batch in stream:
+                    batches.append(batch)
+                    if (size := size + batch.nbytes) >= PIECE_BYTES:
+                        yield fit_table(pa.Table.from_batches(batches), columns)
+                        batches, size = [], 0
+                rest = pa.Table.from_batches(batches, stream.schema)
+        except (dbapi.Error, OSError) as error:
             if self._control is not None:
                 self.ask("SELECT 1")  # Tells if the connection with the snapshot is lost, too.
             raise _fault_of_reader(error) from None
-        return fit_table(found, columns)
+        yield fit_table(rest, columns)
 
     @contextmanager
     def _borrow_reader(self) -> Iterator[dbapi.Connection]:
@@ -239,8 +226,8 @@ class PostgresLink:
     def expression(self, column: DataColumn) -> str:
         name = self.quote(column.name)
         # As text, PostgreSQL would strip the blanks at the end of `character(9)`.
-        if column.origin.startswith("character"):
-            return name
+        if _SIZE.sub("", column.origin) in self._padded:
+            return f"{name}::bpchar AS {name}"
         return f"{name}::{CASTS.get(column.kind, 'text')} AS {name}"
 
     def guess_rows(self, table: SqlTable) -> int:
@@ -252,8 +239,21 @@ class PostgresLink:
     def close(self) -> None:
         for reader in self._idle:
             reader.close()
-        if self._control is not None:
-            self._control.close()
+        self._opened.close()
+
+
+def _post_lookout(connection: "psycopg.Connection[tuple[Any, ...]]", name: str) -> Lookout:
+    """Watches over the connections with this name."""
+    ours = _OURS.format(name)
+
+    def look() -> None:
+        if waiting := ask_postgres(connection, _WAITING.format(ours=ours)):
+            raise gave_way(waiting[0][0])
+
+    def let_go() -> None:
+        ask_postgres(connection, f"SELECT pg_terminate_backend(pid) FROM ({ours}) AS ours")
+
+    return Lookout(look, let_go)
 
 
 def connect(place: DataPlace) -> "psycopg.Connection[tuple[Any, ...]]":
@@ -269,6 +269,7 @@ def connect(place: DataPlace) -> "psycopg.Connection[tuple[Any, ...]]":
         "password": place.secret,
         "connect_timeout": CONNECT_S_MAX,
         "application_name": "aios pump",
+        "client_encoding": "UTF8",
         **dict(place.options),
     }
     try:
@@ -298,51 +299,48 @@ def ask_postgres(
 def fault_of_postgres(error: psycopg.Error) -> AiosError:
     """The error for an error of the database. It repeats no values of rows."""
     state, told = error.sqlstate or "", error.diag.message_primary
-    if state[:2] in TOLD:
-        return Invalid("database_refused", f"the database refused: {told}")
+    if known := _known_fault(state, told or ""):
+        return known
     if state and not isinstance(error, psycopg.OperationalError):
         return refuse_rows(state)
     said = str(error).partition("\n")[0].removeprefix("connection failed: ")
-    if "FATAL:" in said and not any(word in said for word in PASSING):
+    if ("FATAL:" in said or "certificate" in said) and not any(word in said for word in PASSING):
         return Invalid("database_refused", f"the database refused: {said}")
     return Unavailable("database_silent", f"the database does not answer: {said}")
 
 
-def _fault_of_reader(error: dbapi.Error) -> AiosError:
+def _fault_of_reader(error: dbapi.Error | OSError) -> AiosError:
     """As `fault_of_postgres`, for the other driver."""
-    state = error.sqlstate or ""
-    if state[:2] in TOLD:
+    state, told = "", ""
+    if isinstance(error, dbapi.Error):
+        state = error.sqlstate or ""
         told = dict(error.details).get(b"PG_DIAG_MESSAGE_PRIMARY", b"").decode(errors="replace")
-        return Invalid("database_refused", f"the database refused: {told}")
+    if known := _known_fault(state, told):
+        return known
     if state and state[:2] not in LOST:
         return refuse_rows(state)
+    if state:
+        return Unavailable("database_silent", f"the database has ended the reading: {told}")
     return Unavailable(
         "database_silent", "the connection to the database was lost while a part was read"
     )
+
+
+def _known_fault(state: str, told: str) -> AiosError | None:
+    if state == LOCKED:
+        return locked_out()
+    if state in MISENCODED:
+        return Invalid(
+            "database_refused",
+            "a text cannot be converted between UTF-8 and the encoding of the database; to read "
+            "it as bytes, use --query and convert_to(COLUMN, 'SQL_ASCII')",
+        )
+    if state[:2] in TOLD:
+        return Invalid("database_refused", f"the database refused: {told}")
+    return None
 
 
 def _address(info: psycopg.ConnectionInfo) -> str:
     """The same server for other connections, with the password and the options that libpq found."""
     found = {"host": info.host, "port": info.port, "dbname": info.dbname}
     return str(make_conninfo(info.dsn, password=info.password, **found))
-
-
-def _column(
-    name: str, origin: str, is_nullable: bool, comment: str, base: str | None = None
-) -> DataColumn:
-    """base: the type that a domain stands for."""
-    exact = _FRACTION.sub("", base or origin)
-    kind = DIRECT.get(exact, "string")
-    if (numeric := _NUMERIC.fullmatch(exact)) and int(numeric[1]) <= _DIGITS_MAX:
-        kind = f"decimal128({numeric[1]}, {numeric[2]})"
-    elif exact == "time without time zone":
-        kind = "time64[us]"
-    return DataColumn(name, kind, origin, is_nullable, comment)
-
-
-def _grouped(rows: Sequence[tuple[Any, ...]]) -> dict[int, list[tuple[Any, ...]]]:
-    """Rows by their first column."""
-    groups: dict[int, list[tuple[Any, ...]]] = {}
-    for first, *rest in rows:
-        groups.setdefault(first, []).append(tuple(rest))
-    return groups

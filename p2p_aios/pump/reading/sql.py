@@ -3,21 +3,44 @@
 What differs between databases is behind `SqlLink`.
 """
 
-from collections.abc import Iterable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
+from p2p_aios.errors import AiosError
 from p2p_aios.pump.dataset import DataColumn, DataTable, Omission
 from p2p_aios.pump.ranges import Bound, TableKey, condition
 from p2p_aios.pump.wording import quote_query
+from p2p_aios.tables.names import quoted
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
+Ask = Callable[[str], list[tuple[Any, ...]]]
+"""Runs SQL, and returns its rows."""
 SAMPLE_ROWS: Final = 1000
 BOUND_SAMPLES: Final = 2000
 """Rows of a sample for each part. So the parts differ by a few percent."""
+PIECE_BYTES: Final = 64 << 20
+"""A part that is larger in memory, as of a table without a key, comes in pieces of this size."""
+BY_QUERY: Final = "read it with --query"
+
+
+@dataclass(frozen=True, slots=True)
+class Relation:
+    """Something in a database that has rows."""
+
+    schema: str
+    name: str
+    kind: str = "table"
+    reason: str = ""
+    """Why it is not read; empty if it is."""
+
+    @property
+    def title(self) -> str:
+        return f"{self.schema}.{self.name}" if self.schema else self.name
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,6 +61,8 @@ class SqlTable:
     rows_per_page: int = 1
     where: str = ""
     """Condition for the rows that are read at all."""
+    left_out: tuple[Omission, ...] = ()
+    """What of this table is not read."""
 
     def conditions(self, low: Bound | None = None, high: Bound | None = None) -> list[str]:
         """Conditions for the rows of a range."""
@@ -49,6 +74,16 @@ def query_table(query: str, columns: Iterable[DataColumn]) -> SqlTable:
     """The result of a query as a table."""
     table = DataTable("", "query", "", tuple(columns), (), (), ())
     return SqlTable(table, quote_query(query), None, False)
+
+
+@contextmanager
+def naming(title: str) -> Iterator[None]:
+    """An error that is raised inside says which table it is about."""
+    try:
+        yield
+    except AiosError as fault:
+        message = f"while reading {quoted(title)}: {fault.message}"
+        raise type(fault)(fault.code, message, *fault.traits, **fault.details) from None
 
 
 class SqlLink(Protocol):
@@ -65,8 +100,14 @@ class SqlLink(Protocol):
     chance: str
     """Expression for a random number from 0 to 1."""
 
-    def list_tables(self) -> Sequence[SqlTable]:
-        """All tables of users."""
+    def list_relations(self) -> Sequence[Relation]:
+        """All that users have, also what cannot be read."""
+
+    def open_tables(self, relations: Sequence[Relation]) -> Sequence[SqlTable]:
+        """Describe tables, and see to it that their state can be read until the link is closed.
+
+        Raises Invalid(`database_refused`), Unavailable(`database_busy`).
+        """
 
     def describe(self, query: str) -> SqlTable:
         """The result of a query as a table. Raises Invalid(`database_refused`)."""
@@ -74,8 +115,11 @@ class SqlLink(Protocol):
     def ask(self, sql: str) -> list[tuple[Any, ...]]:
         """A small answer."""
 
-    def fetch(self, sql: str, columns: Sequence[DataColumn]) -> "pa.Table":
-        """The rows of a query that selects these columns, in their declared types."""
+    def fetch(self, sql: str, columns: Sequence[DataColumn]) -> Iterator["pa.Table"]:
+        """The rows of a query that selects these columns, in their declared types.
+
+        They come in one piece or more. Nothing else may be asked before the last one.
+        """
 
     def quote(self, name: str) -> str:
         """A name as it stands in SQL."""
@@ -128,7 +172,17 @@ class SqlSource:
         return self.found[number].is_key_lasting
 
     def guess_rows(self, number: int) -> int:
-        return self.link.guess_rows(self.found[number])
+        with naming(self.found[number].table.title):
+            return self.link.guess_rows(self.found[number])
+
+    def count_rows(self, number: int) -> int | None:
+        table = self.found[number]
+        is_one_query = table.key is None and table.origin.startswith("(")
+        if is_one_query or self.sample_ppm < 1_000_000 or not table.is_protected:
+            return None
+        counting = f"SELECT count(*) FROM {table.origin} WHERE {table.where or '1 = 1'}"
+        with naming(table.table.title):
+            return int(self.link.ask(counting)[0][0])
 
     def close(self) -> None:
         self.link.close()
@@ -142,10 +196,13 @@ class SqlSource:
             return _next_page(table, after, rows)
         known = self.bounds.setdefault(number, {})
         if after not in known:
-            found = self._divide(table, table.key, after, rows)
-            if not found or self._can_sample(table):
-                found.append(None)
-            known.update(pairwise([after, *dict.fromkeys(found)]))
+            with naming(table.table.title):
+                bounds = self._divide(table, table.key, after, rows)
+            # A bound that came before would lead in a circle.
+            bounds = [bound for bound in bounds if bound != after and bound not in known]
+            if not bounds or self._can_sample(table):
+                bounds.append(None)
+            known.update(pairwise([after, *dict.fromkeys(bounds)]))
         return known[after]
 
     def _can_sample(self, table: SqlTable) -> bool:
@@ -179,18 +236,22 @@ class SqlSource:
         conditions = table.conditions(low, high)
         if self.sample_ppm < 1_000_000:
             conditions.append(f"{self.link.chance} < {self.sample_ppm / 1_000_000}")
-        yield self._fetch(table, f" WHERE {' AND '.join(conditions)}" if conditions else "")
+        return self.select(number, table.table.columns, " AND ".join(conditions))
 
     def sample(self, number: int) -> "pa.Table":
         """Some rows, whichever the database gives first."""
         table = self.found[number]
-        where = f" WHERE {table.where}" if table.where else ""
-        return self._fetch(table, f"{where} LIMIT {SAMPLE_ROWS}")
+        return next(self.select(number, table.table.columns, table.where, f" LIMIT {SAMPLE_ROWS}"))
 
-    def _fetch(self, table: SqlTable, end: str) -> "pa.Table":
-        columns = table.table.columns
+    def select(
+        self, number: int, columns: Sequence[DataColumn], where: str, end: str = ""
+    ) -> Iterator["pa.Table"]:
+        """Some columns of the rows that meet a condition."""
+        table = self.found[number]
         selected = ", ".join(map(self.link.expression, columns))
-        return self.link.fetch(f"SELECT {selected} FROM {table.origin}{end}", columns)
+        sql = f"SELECT {selected} FROM {table.origin} WHERE {where or '1 = 1'}{end}"
+        with naming(table.table.title):
+            yield from self.link.fetch(sql, columns)
 
 
 def _next_page(table: SqlTable, after: Bound | None, rows: int) -> Bound | None:
