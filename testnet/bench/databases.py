@@ -56,8 +56,10 @@ def serve_postgres(password: str) -> Iterator[str]:
 
 
 @contextmanager
-def serve_mariadb(password: str) -> Iterator[str]:
+def serve_mariadb(password: str, *options: str) -> Iterator[str]:
     """Yields the address of a database that does not exist yet, whose user is `root`.
+
+    options: more words for the command line of the server.
 
     Raises Unavailable: `database_missing`, `database_silent`.
     """
@@ -75,7 +77,7 @@ def serve_mariadb(password: str) -> Iterator[str]:
         process = subprocess.Popen(
             [
                 *(*_as_nobody(), server, "--no-defaults", data, f"--socket={socket}"),
-                *("--skip-networking", "--innodb-flush-log-at-trx-commit=0"),
+                *("--skip-networking", "--innodb-flush-log-at-trx-commit=0", *options),
             ],
             stderr=subprocess.DEVNULL,
             cwd="/",

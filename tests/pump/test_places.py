@@ -1,4 +1,4 @@
-"""Addresses, and that no connection is less strict than its address says."""
+"""Addresses of databases and files."""
 
 import pytest
 

@@ -81,6 +81,9 @@ class PostgresLink:
     dialect = "postgresql"
     sampling = "TABLESAMPLE SYSTEM ({})"
     chance = "random()"
+    # Other machines have neither.
+    _control: "psycopg.Connection[tuple[Any, ...]] | None" = None
+    _lookout: Lookout | None = None
 
     def __init__(self, place: DataPlace, readers: int) -> None:
         """Raises Invalid(`database_refused`), Unavailable(`database_silent`)."""
@@ -110,8 +113,6 @@ class PostgresLink:
         self._joining = [BEGIN, f"SET TRANSACTION SNAPSHOT '{exported}'", *settings]
 
     def _prepare(self, readers: int) -> None:
-        self._control: psycopg.Connection[tuple[Any, ...]] | None = None
-        self._lookout: Lookout | None = None
         self._opened = ExitStack()
         self._places = threading.BoundedSemaphore(readers)
         self._opening = threading.Lock()
