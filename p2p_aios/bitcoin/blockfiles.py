@@ -1,20 +1,21 @@
 """The files `blk*.dat` and `rev*.dat` of Bitcoin Core: blocks, and the coins that they spent.
 
 Both files consist of records: the magic number of the network, the length, and the data. In undo
-files a checksum follows. The rest of a file may be filled with zeros. Blocks are stored in the
-order in which the node received them, also blocks that lost. The undo data of a block is in the
-file with the same number, but in another order.
+files a checksum follows. Between and behind records there may be zeros, or remains of a crash.
+Blocks are stored in the order in which the node received them, also blocks that lost. The undo data
+of a block is in the file with the same number, but in another order.
 """
 
 import os
-from collections.abc import Iterator
+import re
+from collections.abc import Collection, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 import numpy as np
 
-from p2p_aios.bitcoin.chain import BLOCK, HEADER_BYTES, Blocks, row_of
+from p2p_aios.bitcoin.chain import BLOCK, HEADER_BYTES, NO_HASH, Blocks, row_of
 from p2p_aios.bitcoin.integers import compact_at
 from p2p_aios.bitcoin.obfuscation import NO_KEY, guess_key, remove_key
 from p2p_aios.documents import shown
@@ -31,7 +32,11 @@ NETWORKS: Final = {
 FRAME_BYTES: Final = 8
 CHECKSUM_BYTES: Final = 32
 BLOCK_BYTES_MAX: Final = 4_000_000
+SEARCH_BYTES: Final = 1 << 16
+"""What is read at once to find the end of a gap."""
 _HEAD_BYTES: Final = FRAME_BYTES + HEADER_BYTES + 9
+_FIRST_BLOCK: Final = b"\1\0\0\0" + NO_HASH
+"""Version and previous block in the first block of each network."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -58,31 +63,39 @@ class BlockFile:
             handle = file.fileno()
             # Records are far apart. Without this, the system would read what lies between them.
             os.posix_fadvise(handle, 0, 0, os.POSIX_FADV_RANDOM)
-            end, at, magic = os.fstat(handle).st_size, 0, b""
+            end, at = os.fstat(handle).st_size, 0
+            magics: Collection[bytes] = NETWORKS
+            follows_gap = False
             while at < end:
                 stored = os.pread(handle, _HEAD_BYTES, at)
-                if not any(stored[:FRAME_BYTES]):
-                    return
                 head = remove_key(stored, self.key, at)
-                if head[:4] not in NETWORKS:
-                    if at == 0:
-                        raise self._foreign(stored)
-                    # After a crash, Bitcoin Core may leave remains of a record. It skips them, too.
-                    rest = remove_key(os.pread(handle, end - at, at), self.key, at)
-                    gap = rest.find(magic)
-                    if gap < 0:
-                        return
-                    at += gap
-                    continue
-                magic = head[:4]
+                is_record = head[:4] in magics
+                # The zeros of a gap are not XORed, unless Bitcoin Core has written them itself.
+                if at == 0 and not is_record and any(stored[:4]) and any(head[:4]):
+                    raise self._foreign(stored)
                 length = int.from_bytes(head[4:FRAME_BYTES], "little")
-                if at + FRAME_BYTES + length + after > end:
+                stop = at + FRAME_BYTES + length + after
+                if is_record and stop > end and not follows_gap:
                     raise Invalid(
                         "bitcoin_file_truncated",
                         f"{shown(self.path)} ends in the middle of a record: copy it again",
                     )
+                follows_gap = not is_record or not length or stop > end
+                if follows_gap:
+                    at = self._find_magic(handle, magics, at + 1, end)
+                    continue
                 yield at + FRAME_BYTES, length, head[FRAME_BYTES:]
-                at += FRAME_BYTES + length + after
+                at, magics = stop, [head[:4]]
+
+    def _find_magic(self, handle: int, magics: Collection[bytes], start: int, end: int) -> int:
+        """Where the next record may begin, or `end`. Bitcoin Core searches in the same way."""
+        pattern = re.compile(b"|".join(map(re.escape, magics)))
+        for at in range(start, end, SEARCH_BYTES):
+            # A magic number may lie across the border of two reads.
+            stored = os.pread(handle, SEARCH_BYTES + 3, at)
+            if match := pattern.search(remove_key(stored, self.key, at)):
+                return at + match.start()
+        return end
 
     def _foreign(self, stored: bytes) -> Invalid:
         """The error for a file that does not begin with a record."""
@@ -92,6 +105,12 @@ class BlockFile:
                 f"{shown(self.path)} is XORed with another key than the one in xor.dat: copy "
                 "xor.dat from the same folder of Bitcoin Core as the block files",
             )
+        if remove_key(stored, self.key, 0)[FRAME_BYTES : FRAME_BYTES + 36] == _FIRST_BLOCK:
+            return Invalid(
+                "bitcoin_file_foreign",
+                f"{shown(self.path)} is of another network, such as a custom signet: this program "
+                f"reads {', '.join(NETWORKS.values())}",
+            )
         return Invalid(
             "bitcoin_file_foreign",
             f"{shown(self.path)} is no file of Bitcoin Core, or it is damaged: copy it again",
@@ -100,8 +119,10 @@ class BlockFile:
 
 def list_blocks(file: BlockFile, number: int) -> Blocks:
     """Headers and places of all blocks in a file. number: of the file. Raises as `records`."""
-    rows = [
-        row_of(head[:HEADER_BYTES], compact_at(head, HEADER_BYTES)[0], number, at, length)
-        for at, length, head in file.records()
-    ]
+    rows = []
+    for at, length, head in file.records():
+        transactions = compact_at(head, HEADER_BYTES)[0] if length > HEADER_BYTES else 0
+        # Anything else is no block. If the chain needs it, `find_chain` says that it is missing.
+        if 0 < transactions < length <= BLOCK_BYTES_MAX:
+            rows.append(row_of(head[:HEADER_BYTES], transactions, number, at, length))
     return np.array(rows, BLOCK)

@@ -21,6 +21,14 @@ WINDOW_S: Final = 5 * YEAR_S
 """A coin is dormant if its address has spent nothing for this long (DESIGN §15)."""
 MEDIAN_BLOCKS: Final = 11
 NO_HASH: Final = bytes(32)
+FIRST_BLOCKS: Final = {
+    "000000000019d6689c085ae165831e934ff763ae46a2a6c172b3f1b60a8ce26f": "main",
+    "000000000933ea01ad0ee984209779baaec3ced90fa3f408719526f8d77f4943": "testnet3",
+    "00000000da84f2bafbbc53dee25a72ae507ff4914b867c565be350b0da8bf043": "testnet4",
+    "00000008819873e925422c1ff0f99f7cc9bbb232af63a077a480a3633bee1ef6": "signet",
+    "0f9188f13cb7b2c71f2a335e3a4fc328bf5beb436012afca590b1a11466e2206": "regtest",
+}
+"""Hash of the first block of each network, and its name."""
 BLOCK: Final = np.dtype(
     [
         ("hash", "V32"),
@@ -74,8 +82,17 @@ def row_of(header: bytes, transactions: int = 0, *place: int) -> tuple[Any, ...]
     return hash_twice(header), header[4:36], time, bits, transactions, *(place or (0, 0, 0))
 
 
+def find_network(blocks: Blocks) -> str | None:
+    """Name of the network whose first block is among these, or None."""
+    firsts = blocks["hash"][blocks["previous"] == np.void(NO_HASH)].tolist()
+    return FIRST_BLOCKS.get(shown_hash(firsts[0])) if firsts else None
+
+
 def find_tip(blocks: Blocks) -> bytes:
-    """Hash of the block whose chain has cost the most work. blocks: in any order."""
+    """Hash of the block whose chain has cost the most work. blocks: in any order.
+
+    Raises Invalid(`bitcoin_blocks_missing`).
+    """
     known = {each: number for number, each in enumerate(blocks["hash"].tolist())}
     previous, costs = blocks["previous"].tolist(), [_work(bits) for bits in blocks["bits"].tolist()]
     sums: dict[bytes, int] = {NO_HASH: 0}
@@ -89,7 +106,14 @@ def find_tip(blocks: Blocks) -> bytes:
         for each in reversed(path):
             work = work + costs[known[each]] if work >= 0 else -1
             sums[each] = work
-    return max(sums, key=lambda each: sums[each])
+    tip = max(sums, key=lambda each: sums[each])
+    if tip == NO_HASH:
+        raise Invalid(
+            "bitcoin_blocks_missing",
+            "the first block is missing: the folder is not complete, or Bitcoin Core runs with "
+            "-prune",
+        )
+    return tip
 
 
 def _work(bits: int) -> int:

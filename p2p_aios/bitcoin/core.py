@@ -6,7 +6,7 @@ RPC `getblock` with verbosity 3. This is slow, because the answers are large JSO
 needs the file `.cookie` from the data folder of Bitcoin Core.
 """
 
-import base64
+import re
 from dataclasses import dataclass
 from pathlib import Path
 from time import monotonic
@@ -15,18 +15,17 @@ from typing import Any, Final
 import httpx
 import numpy as np
 
-from p2p_aios.bitcoin.chain import BLOCK, HEADER_BYTES, Blocks, row_of, shown_hash
+from p2p_aios.bitcoin.chain import BLOCK, HEADER_BYTES, Blocks, hash_twice, row_of, shown_hash
+from p2p_aios.bitcoin.core_http import PRUNED, call, is_unserved, refusal, send, strange_answer
 from p2p_aios.bitcoin.folder import OUTPUT_VALUE_BYTES, outputs_of
 from p2p_aios.bitcoin.groups import ANSWER, find_coins
 from p2p_aios.bitcoin.integers import Data, compact_at
 from p2p_aios.bitcoin.scripts import RAW_FORM, Scripts, find_raw
-from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, parse_json, read_file
 from p2p_aios.errors import Invalid, Trait, Unavailable
 
 HEADERS_MAX: Final = 2000
 """Headers that Bitcoin Core gives at once."""
 WAIT_S: Final = 60.0
-COOKIE_BYTES_MAX: Final = 200
 SAMPLED_BLOCKS: Final = 5
 
 
@@ -35,27 +34,31 @@ class Core:
     """A Bitcoin Core, by its URL."""
 
     url: str
+    """It ends with a slash."""
     cookie: Path | None
     """File with the password for the RPC. If it is given, spent coins are asked over the RPC."""
     http: httpx.Client
 
     @classmethod
-    def open(cls, url: str, cookie: Path | None = None) -> "Core":
+    def open(cls, url: str, cookie: Path | None = None, wait_s: float | None = WAIT_S) -> "Core":
         # Loading the certificates takes long.
-        client = httpx.Client(timeout=WAIT_S, trust_env=False, verify=url.startswith("https"))
-        return cls(url, cookie, client)
+        client = httpx.Client(timeout=wait_s, trust_env=False, verify=url.startswith("https"))
+        return cls(f"{url.rstrip('/')}/", cookie, client)
 
     def headers(self) -> Blocks:
-        """Headers of the chain. Raises Unavailable(`bitcoin_core_silent`), Invalid
-        (`bitcoin_core_refused`).
-        """
-        first = bytes.fromhex(self._get("blockhashbyheight/0.hex").decode().strip())[::-1]
+        """Headers of the chain. Raises Invalid(`bitcoin_core_refused`), and as `send`."""
+        named = self._get("blockhashbyheight/0.hex").strip()
+        if not re.fullmatch(b"[0-9a-f]{64}", named):
+            raise strange_answer("/rest/blockhashbyheight")
+        first = bytes.fromhex(named.decode())[::-1]
         rows: list[Any] = []
         while True:
             start = rows[-1][0] if rows else first
             data = self._get(f"headers/{shown_hash(start)}.bin?count={HEADERS_MAX}")
             parts = [data[at : at + HEADER_BYTES] for at in range(0, len(data), HEADER_BYTES)]
             # Each answer begins with the last block of the one before it.
+            if len(data) % HEADER_BYTES or hash_twice(parts[0]) != start:
+                raise strange_answer("/rest/headers")
             rows += [row_of(header) for header in parts[1 if rows else 0 :]]
             if len(parts) < HEADERS_MAX:
                 return np.array(rows, BLOCK)
@@ -80,8 +83,12 @@ class Core:
         return outputs_of([self._get(f"block/{name}.bin") for name in names])
 
     def tells_spent(self, block: bytes) -> bool:
-        """Whether it tells spent coins over REST. Versions before 30 do not."""
-        return self._answer(f"spenttxouts/{shown_hash(block)}.bin") is not None
+        """Whether it tells spent coins over REST, as since version 30. Raises as `headers`."""
+        path = f"rest/spenttxouts/{shown_hash(block)}.bin"
+        response = send(self.http, "GET", self.url + path)
+        if response.status_code != httpx.codes.OK and not is_unserved(response):
+            raise refusal(f"/{path}", response)
+        return not is_unserved(response)
 
     def estimate(self, blocks: Blocks) -> float:
         """Seconds that `spent` needs for some blocks, from a few of them."""
@@ -91,45 +98,32 @@ class Core:
         return (monotonic() - start) / len(sample) * len(blocks)
 
     def _get(self, path: str) -> bytes:
-        answer = self._answer(path)
-        if answer is None:
-            raise Invalid(
-                "bitcoin_core_refused",
-                f"Bitcoin Core does not serve /rest/{path}: start it with -rest, and let it load "
-                "all blocks",
+        response = send(self.http, "GET", f"{self.url}rest/{path}")
+        if response.status_code != httpx.codes.OK:
+            raise refusal(f"/rest/{path}", response)
+        if not response.content:  # headers, if the block has just lost against another one
+            raise Unavailable(
+                "bitcoin_core_busy",
+                f"Bitcoin Core has answered /rest/{path} with nothing: try again later",
+                Trait.AGAIN,
             )
-        return answer
-
-    def _answer(self, path: str) -> bytes | None:
-        """The answer of the REST interface, or None if it knows nothing of this path."""
-        response = self._send("GET", f"rest/{path}")
-        return response.content if response.status_code == httpx.codes.OK else None
+        return response.content
 
     def _tell_block(self, cookie: Path, block: bytes) -> list[bytes]:
         """Scripts of all coins that a block has spent, over the RPC."""
-        call = {"method": "getblock", "params": [shown_hash(block), 3]}
-        response = self._send("POST", "", json=call, headers=_authorization(cookie))
-        if response.status_code != httpx.codes.OK:
-            raise Invalid(
-                "bitcoin_core_refused",
-                f"Bitcoin Core refused the call `getblock` with status {response.status_code}: "
-                "check that --cookie names the file .cookie of this Bitcoin Core",
-            )
-        transactions = parse_json(response.text)["result"]["tx"]
-        inputs = [each for transaction in transactions for each in transaction["vin"]]
-        told = [each["prevout"]["scriptPubKey"]["hex"] for each in inputs if "prevout" in each]
-        return [bytes.fromhex(text) for text in told]
-
-    def _send(self, method: str, path: str, **content: Any) -> httpx.Response:
+        told = call(self.http, self.url, cookie, "getblock", shown_hash(block), 3)
         try:
-            return self.http.request(method, f"{self.url.rstrip('/')}/{path}", **content)
-        except (httpx.TransportError, httpx.InvalidURL) as error:
-            raise Unavailable(
-                "bitcoin_core_silent",
-                f"Bitcoin Core does not answer ({type(error).__name__}): check that it runs, and "
-                "that --core is its address, such as http://127.0.0.1:8332",
-                Trait.AGAIN,
-            ) from None
+            # The first transaction spends nothing.
+            inputs = [spent for transaction in told["tx"][1:] for spent in transaction["vin"]]
+            if all("prevout" in spent for spent in inputs):
+                return [bytes.fromhex(spent["prevout"]["scriptPubKey"]["hex"]) for spent in inputs]
+        except (LookupError, TypeError, ValueError):
+            raise strange_answer("the call `getblock`") from None
+        # Without undo data, Bitcoin Core leaves them out and reports no error.
+        raise Invalid(
+            "undo_missing",
+            f"Bitcoin Core does not tell which coins block {shown_hash(block)} has spent: {PRUNED}",
+        )
 
 
 def write_snapshot(url: str, cookie: Path, path: Path, height: int) -> None:
@@ -137,27 +131,20 @@ def write_snapshot(url: str, cookie: Path, path: Path, height: int) -> None:
 
     path: absolute. Both programs must see this file.
 
-    Raises Unavailable(`bitcoin_core_silent`), Invalid(`bitcoin_core_refused`).
+    Raises as `Core.headers`.
     """
-    client = httpx.Client(timeout=None, trust_env=False, verify=url.startswith("https"))
-    call = {"method": "dumptxoutset", "params": [str(path), "rollback", {"rollback": height}]}
-    response = Core(url, cookie, client)._send(
-        "POST", "", json=call, headers=_authorization(cookie)
-    )
-    if response.status_code != httpx.codes.OK:
-        raise Invalid(
-            "bitcoin_core_refused",
-            f"Bitcoin Core refused the call `dumptxoutset` with status {response.status_code}: "
-            "its log says why",
-        )
+    core = Core.open(url, wait_s=None)
+    call(core.http, core.url, cookie, "dumptxoutset", str(path), "rollback", {"rollback": height})
 
 
-def _authorization(cookie: Path) -> dict[str, str]:
+def is_dumping(url: str, cookie: Path) -> bool:
+    """Whether Bitcoin Core may be writing a snapshot: True unless it says that it is not."""
+    core = Core.open(url)
     try:
-        secret = read_file(cookie, COOKIE_BYTES_MAX).strip()
-    except (FileMissing, FileUnreadable, FileMalformed) as error:
-        raise Invalid("bitcoin_core_refused", f"the cookie file cannot be used: {error}") from None
-    return {"Authorization": f"Basic {base64.b64encode(secret).decode()}"}
+        running = call(core.http, core.url, cookie, "getrpcinfo")["active_commands"]
+        return any(command["method"] == "dumptxoutset" for command in running)
+    except (Invalid, Unavailable, LookupError, TypeError):
+        return True
 
 
 def _join(blocks: list[list[bytes]]) -> tuple[Data, Scripts]:

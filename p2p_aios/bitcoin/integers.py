@@ -16,6 +16,7 @@ Ints: TypeAlias = NDArray[np.int64]
 Words: TypeAlias = NDArray[np.uint64]
 PADDING_BYTES: Final = 128
 """Zero bytes behind the data, so that reads near its end stay inside."""
+SATOSHIS_MAX: Final = 21_000_000 * 10**8
 _ONE: Final = np.uint64(1)
 _LOW_BITS: Final = np.uint64(0x7F7F7F7F7F7F7F7F)
 _HIGH_BITS: Final = np.uint64(0x8080808080808080)
@@ -97,8 +98,10 @@ def read_varint(data: Data, at: Ints) -> Ints:
 
 
 def expand_amounts(packed: Ints) -> Ints:
-    """Satoshis from compressed amounts."""
+    """Satoshis from compressed amounts. Raises Invalid(`bitcoin_data_damaged`)."""
     rest, exponent = np.divmod(packed - 1, 10)
     tens, digit = np.divmod(rest, 9)
-    amount = np.where(exponent < 9, tens * 10 + digit + 1, rest + 1) * _POWERS[exponent]
-    return np.where(packed == 0, 0, amount)
+    amount = np.where(exponent < 9, tens * 10 + digit + 1, rest + 1)
+    if (amount > (SATOSHIS_MAX // _POWERS)[exponent]).any():
+        raise Invalid("bitcoin_data_damaged", "bitcoin data contains an impossible amount")
+    return np.where(packed == 0, 0, amount * _POWERS[exponent])

@@ -53,4 +53,4 @@ def guess_key(first: bytes) -> bytes:
     The hash of the previous block ends with zeros, or has only zeros in the first block. The XOR
     of zeros is the key. Here, these zeros are at 36 to 44.
     """
-    return first[40:44] + first[36:40]
+    return (first[40:44] + first[36:40]).ljust(KEY_BYTES, b"\0")

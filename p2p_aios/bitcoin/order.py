@@ -23,6 +23,8 @@ class ReportOrder:
     cookie: str
     """Its file `.cookie`, or empty."""
     processes: int = 2
+    network: str = ""
+    """Network that the blocks must be of, such as `main`. Empty: any."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -16,12 +16,12 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
 
-from p2p_aios.bitcoin.chain import find_chain, find_tip
-from p2p_aios.bitcoin.core import write_snapshot
+from p2p_aios.bitcoin.chain import find_chain, find_network, find_tip
+from p2p_aios.bitcoin.core import is_dumping, write_snapshot
 from p2p_aios.bitcoin.order import BitcoinReport, ReportOrder
 from p2p_aios.bitcoin.pool import local_pool
 from p2p_aios.bitcoin.scan import BitcoinScan, list_all_blocks, scan_dormant
-from p2p_aios.errors import AiosError, Trait, Unavailable
+from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.system.files import replace_file
 from p2p_aios.system.refusal import tell_refusal
 from p2p_aios.system.terminal import warn
@@ -33,7 +33,8 @@ NICENESS: Final = 10
 def find_report(order: ReportOrder) -> BitcoinReport:
     """Find the target block, and measure the bitcoin that is dormant after it.
 
-    Raises as `scan_dormant`, and Unavailable: `bitcoin_block_early`, `snapshot_missing`.
+    Raises as `scan_dormant`, Invalid(`bitcoin_network_wrong`), and Unavailable:
+    `bitcoin_block_early`, `snapshot_missing`, `snapshot_pending`.
     """
     folder = Path(order.folder)
     folder.mkdir(parents=True, exist_ok=True)
@@ -55,6 +56,7 @@ def _find_target(order: ReportOrder) -> int:
         source = order.blocks or order.core
         blocks = list_all_blocks(source, Path(tables), local_pool(order.processes), lambda _: None)
     chain = find_chain(blocks, find_tip(blocks))
+    _check_network(order, find_network(chain.blocks))
     height = chain.first_after(order.date_s)
     if height is None or height + order.depth_blocks > chain.height:
         raise Unavailable(
@@ -65,17 +67,18 @@ def _find_target(order: ReportOrder) -> int:
     return height
 
 
+def _check_network(order: ReportOrder, network: str | None) -> None:
+    told = f"the bitcoin data is of the network {network or 'of an unknown first block'}"
+    if order.network and network != order.network:
+        raise Invalid("bitcoin_network_wrong", f"{told}, but node.toml names {order.network}")
+    if not order.network and network != "main":
+        warn(f"warning: {told}, not main; if that is meant, set `network` in [bitcoin]")
+
+
 def _scan(order: ReportOrder, height: int) -> dict[str, Any]:
     path = Path(order.snapshots).resolve() / f"utxo-{height}.dat"
     if not path.exists():
-        if not (order.core and order.cookie):
-            raise Unavailable(
-                "snapshot_missing",
-                f"{path} is missing; write it with `bitcoin-cli -rpcclienttimeout=0 -named "
-                f"dumptxoutset {path} rollback={height}`",
-                Trait.AGAIN,
-            )
-        write_snapshot(order.core, Path(order.cookie), path, height)
+        _make_snapshot(order, path, height)
     scan = BitcoinScan(
         path,
         order.blocks or order.core,
@@ -85,7 +88,30 @@ def _scan(order: ReportOrder, height: int) -> dict[str, Any]:
         processes=order.processes,
     )
     found = scan_dormant(scan, _silently, warn)
+    if order.network:  # The target may have been found before this was set.
+        _check_network(order, found.network)
     return asdict(BitcoinReport(found.height, found.block_hash, found.dormant_sat))
+
+
+def _make_snapshot(order: ReportOrder, path: Path, height: int) -> None:
+    can_ask = bool(order.core and order.cookie)
+    # Bitcoin Core opens this file before it rolls back, and leaves it behind if it is stopped.
+    draft = min(path.parent.glob("*.incomplete"), default=None)
+    if draft and (not can_ask or is_dumping(order.core, Path(order.cookie))):
+        raise Unavailable(
+            "snapshot_pending",
+            f"Bitcoin Core is writing {draft}; if it has stopped doing so, delete this file",
+            Trait.AGAIN,
+        )
+    advice = (
+        f"write it with `bitcoin-cli -rpcclienttimeout=0 -named dumptxoutset {path} "
+        f"rollback={height}`"
+    )
+    if can_ask:
+        write_snapshot(order.core, Path(order.cookie), path, height)
+        advice = "Bitcoin Core has written it, so it sees another folder under this path"
+    if not path.exists():
+        raise Unavailable("snapshot_missing", f"{path} is missing; {advice}", Trait.AGAIN)
 
 
 @contextmanager

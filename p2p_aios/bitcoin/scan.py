@@ -27,7 +27,14 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 import numpy as np
 
 from p2p_aios.bitcoin.activity import Activity
-from p2p_aios.bitcoin.chain import YEAR_S, BitcoinChain, Blocks, find_chain, shown_hash
+from p2p_aios.bitcoin.chain import (
+    YEAR_S,
+    BitcoinChain,
+    Blocks,
+    find_chain,
+    find_network,
+    shown_hash,
+)
 from p2p_aios.bitcoin.folder import BlockFolder
 from p2p_aios.bitcoin.holdings import AGES, AddressFilter, Sums, Table, sum_dormant
 from p2p_aios.bitcoin.integers import Ints
@@ -95,6 +102,8 @@ class DormantBitcoin:
     activity: str
     ages: tuple[DormantPart, ...]
     types: tuple[DormantPart, ...]
+    network: str | None = None
+    """Such as `main` or `regtest`. None if its first block is not known."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -126,7 +135,7 @@ def scan_dormant(
     pool: what runs the steps. By default, these are `scan.processes` processes of this machine.
 
     Raises Invalid with the codes of docs/errors.md, "Bitcoin data"; Unavailable:
-    `bitcoin_core_silent`, `scan_process_ended`; and OSError.
+    `bitcoin_core_silent`, `bitcoin_core_busy`, `scan_process_ended`; and OSError.
     """
     snapshot = open_snapshot(scan.snapshot)
     folder = scan.folder / _identity(scan, snapshot)
@@ -167,6 +176,7 @@ def _find_window(
     with progress("Reading headers") as report:
         blocks = list_all_blocks(scan.source, folder, pool, report)
     try:
+        _check_network(snapshot, blocks)
         chain = find_chain(blocks, snapshot.block)
     except Invalid:
         shutil.rmtree(folder)  # The next scan may find more blocks in the same files.
@@ -182,6 +192,16 @@ def _find_window(
     save_table(folder, AGES_FILE, np.where(is_recent, YOUNG, ages))
     save_table(folder, WINDOW_FILE, np.sort(chain.blocks[is_recent], order=["file", "at"]))
     return chain
+
+
+def _check_network(snapshot: CoinSnapshot, blocks: Blocks) -> None:
+    network = find_network(blocks)
+    if network and snapshot.network and network != snapshot.network:
+        raise Invalid(
+            "unknown_bitcoin_block",
+            f"the snapshot is of the network {snapshot.network}, and the blocks are of {network}: "
+            "take both from the same Bitcoin Core",
+        )
 
 
 def list_all_blocks(
@@ -265,6 +285,7 @@ def _result(chain: BitcoinChain, activity: Activity, sums: Sums) -> DormantBitco
         activity.value,
         _parts(AGES, sums.by_age),
         tuple(sorted(types, key=lambda part: part.name == ScriptType.OTHER.name)),
+        find_network(chain.blocks),
     )
 
 

@@ -56,13 +56,16 @@ def open_snapshot(path: Path) -> CoinSnapshot:
     """Read the header of a snapshot. Raises Invalid(`snapshot_foreign`) and OSError."""
     with open(path, "rb") as file:
         head, size = file.read(_HEADER_BYTES[VERSION]), os.fstat(file.fileno()).st_size
+    if size < _HEADER_BYTES[VERSION if head.startswith(MAGIC) else 1]:
+        raise Invalid("snapshot_foreign", f"{shown(path)} is too short to be a snapshot")
     if not head.startswith(MAGIC):
         return CoinSnapshot(path, 1, head[:32], int.from_bytes(head[32:40], "little"), None, size)
     version, network = int.from_bytes(head[5:7], "little"), NETWORKS.get(head[7:11])
-    if version != VERSION or network is None or len(head) < _HEADER_BYTES[VERSION]:
+    if version != VERSION or network is None:
+        what = f"version {version}" if version != VERSION else "a custom signet or other network"
         raise Invalid(
             "snapshot_foreign",
-            f"{shown(path)} is a snapshot of version {version}: this program reads versions 1 "
+            f"{shown(path)} is a snapshot of {what}: this program reads versions 1 "
             f"and {VERSION}, of the networks {', '.join(NETWORKS.values())}",
         )
     coins = int.from_bytes(head[43:51], "little")

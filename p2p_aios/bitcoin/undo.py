@@ -18,6 +18,7 @@ from p2p_aios.bitcoin.groups import UNDO, find_coins, undo_coin
 from p2p_aios.bitcoin.integers import Data, compact_at, read_compact
 from p2p_aios.bitcoin.scripts import Scripts, find_compressed, read_owners
 from p2p_aios.bitcoin.transactions import Part, find_parts
+from p2p_aios.documents import shown
 from p2p_aios.errors import Invalid
 
 
@@ -29,6 +30,12 @@ def read_undo(undo: BlockFile, source: BlockFile, blocks: Blocks) -> list[bytes]
 
     Raises Invalid: `undo_missing`, `undo_ambiguous`, and as `BlockFile.records`.
     """
+    if not undo.path.exists():
+        raise Invalid(
+            "undo_missing",
+            f"{shown(undo.path)} is missing: the folder is not complete, or Bitcoin Core runs with "
+            "-prune",
+        )
     content = undo.read(0, undo.path.stat().st_size)
     sized: dict[int, list[int]] = defaultdict(list)
     for row, count in enumerate(blocks["transactions"].tolist()):
@@ -85,6 +92,7 @@ def _spenders(record: bytes) -> bytes:
 
 def find_spent(records: Sequence[bytes]) -> tuple[Data, Scripts]:
     """The scripts of all coins in some undo data. Raises Invalid(`bitcoin_data_damaged`)."""
+    records = records or [b"\0"]  # as that of a block that spends nothing
     data = Data(*records)
     stops = np.cumsum([len(each) for each in records])
     starts = np.append(0, stops[:-1])

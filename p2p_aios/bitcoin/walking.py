@@ -94,6 +94,7 @@ def _walk(data: Data, grammar: Grammar, starts: Ints, stops: Ints) -> tuple[Ints
     ends = starts.astype(np.int64)
     lane = np.flatnonzero(starts < stops)
     at, stop, state = ends[lane], stops[lane], np.zeros((grammar.rows, len(lane)), np.int64)
+    stop = np.minimum(stop, data.size + 1)
     found, owners = [np.zeros(0, np.int64)], [np.zeros(0, np.int64)]
     while len(lane):
         at, state, marks = grammar.advance(data, at, state)

@@ -166,6 +166,8 @@ class BitcoinSection:
     """URL of a running Bitcoin Core. It is needed if `blocks` is not given."""
     cookie: Path | None = None
     """File `.cookie` of this Bitcoin Core. With it, the node lets Core write missing snapshots."""
+    network: str | None = None
+    """Such as `main` or `regtest`. With it, the node reports nothing from other bitcoin data."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,11 +18,15 @@ from tests.bitcoin.history import snapshot_after, told_blocks
 from tests.bitcoin.plain import hash_twice, records
 
 PASSWORD: Final = b"__cookie__:0f1e2d"
+Replies = dict[str, list[tuple[bytes, int]]]
+"""Contents and statuses, by the first word of the path or by the method. Each is given once."""
 
 
 @contextmanager
-def serve_core(regtest: Path, *, is_old: bool = False) -> Iterator[str]:
-    """URL of the server. is_old: answer as versions before 30 do."""
+def serve_core(
+    regtest: Path, *, is_old: bool = False, replies: Replies | None = None
+) -> Iterator[str]:
+    """URL of the server. is_old: answer as versions before 30 do. replies: given first."""
     told = told_blocks(regtest)
     whole = {hash_twice(block[:80])[::-1].hex(): block for block in stored(regtest)}
     names = [block["hash"] for block in told]
@@ -33,6 +37,8 @@ def serve_core(regtest: Path, *, is_old: bool = False) -> Iterator[str]:
 
         def do_GET(self) -> None:
             match re.split(r"[/.?]", self.path.removeprefix("/rest/")):
+                case kind, *_ if replies and replies.get(kind):
+                    self.reply(*replies[kind].pop(0))
                 case "blockhashbyheight", height, "hex":
                     self.reply(names[int(height)].encode() + b"\n")
                 case "headers", name, "bin", count:
@@ -51,6 +57,9 @@ def serve_core(regtest: Path, *, is_old: bool = False) -> Iterator[str]:
             given = b64decode(self.headers["Authorization"].removeprefix("Basic "))
             if given != PASSWORD:
                 self.reply(b"", 401)
+                return
+            if replies and replies.get(call["method"]):
+                self.reply(*replies[call["method"]].pop(0))
                 return
             match call["method"], *call["params"]:
                 case "getblock", name, 3:
@@ -71,7 +80,7 @@ def serve_core(regtest: Path, *, is_old: bool = False) -> Iterator[str]:
 
     server = ThreadingHTTPServer(("127.0.0.1", 0), Handler)
     server.daemon_threads = True
-    thread = Thread(target=server.serve_forever)
+    thread = Thread(target=server.serve_forever, args=(0.01,))
     thread.start()
     try:
         yield f"http://127.0.0.1:{server.server_port}"

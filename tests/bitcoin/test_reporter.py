@@ -9,7 +9,7 @@ import pytest
 from p2p_aios.bitcoin import reporter
 from p2p_aios.bitcoin.order import ReportOrder
 from p2p_aios.bitcoin.reporter import find_report
-from p2p_aios.errors import Unavailable
+from p2p_aios.errors import Invalid, Unavailable
 from tests.bitcoin.core_server import PASSWORD, serve_core
 from tests.bitcoin.history import dormant_after, snapshot_after, told_blocks
 
@@ -71,3 +71,30 @@ def test_a_running_core_writes_the_snapshot(regtest: Path, tmp_path: Path) -> No
     with serve_core(regtest) as url:
         found = find_report(replace(order, blocks="", core=url, cookie=str(tmp_path / ".cookie")))
     assert (found.height, found.dormant_sat) == (450, dormant_after(blocks, 450))
+
+
+def test_no_second_snapshot_is_begun_beside_an_incomplete_one(
+    regtest: Path, tmp_path: Path
+) -> None:
+    (tmp_path / ".cookie").write_bytes(PASSWORD)
+    (tmp_path / "utxo-450.dat.incomplete").touch()
+    alone = order_of(regtest, tmp_path, told_blocks(regtest)[450]["mediantime"])
+    running = b'{"result": {"active_commands": [{"method": "%s"}]}}'
+    replies = {
+        "getrpcinfo": [(running % b"dumptxoutset", 200), (b"", 403), (running % b"getrpcinfo", 200)]
+    }
+    with serve_core(regtest, replies=replies) as url:
+        order = replace(alone, core=url, cookie=str(tmp_path / ".cookie"))
+        for waiting in (alone, order, order):
+            with pytest.raises(Unavailable, match="snapshot_pending"):
+                find_report(waiting)
+        assert find_report(order).height == 450, "the file was left by a dump that has ended"
+
+
+def test_data_of_another_network_is_not_reported(regtest: Path, tmp_path: Path, capsys) -> None:
+    order = order_of(regtest, tmp_path, told_blocks(regtest)[450]["mediantime"])
+    with pytest.raises(Invalid, match="bitcoin_network_wrong"):
+        find_report(replace(order, network="main"))
+    with pytest.raises(Unavailable, match="snapshot_missing"):
+        find_report(order)
+    assert "regtest, not main" in capsys.readouterr().err

@@ -11,6 +11,8 @@ import pytest
 
 from p2p_aios.bitcoin import scan, snapshot
 from p2p_aios.bitcoin.activity import Activity
+from p2p_aios.bitcoin.blockfiles import SEARCH_BYTES
+from p2p_aios.bitcoin.obfuscation import remove_key
 from p2p_aios.bitcoin.scan import BitcoinScan, scan_dormant
 from p2p_aios.bitcoin.snapshot import open_snapshot
 from p2p_aios.bitcoin.steps import FindActive, ReadOldCoins
@@ -92,6 +94,29 @@ def test_remains_of_a_crash_are_skipped(files: Path, truth: Any) -> None:
     assert found(scan_of(files)) == expected(truth, Activity.SPEND)
 
 
+@pytest.mark.parametrize("key", [bytes(8), KEY])
+@pytest.mark.parametrize("gap", [3, 8, 293, SEARCH_BYTES - 1])
+def test_zeros_between_records_are_skipped(files: Path, truth: Any, key: bytes, gap: int) -> None:
+    """Also at the beginning. Zeros that nobody has written are not XORed."""
+    (files / "blocks" / "xor.dat").write_bytes(key)
+    for name, second in (("blk00000.dat", 293), ("rev00000.dat", 41)):
+        path = files / "blocks" / name
+        data = path.read_bytes()
+        first = bytes(8) + remove_key(data[:second], key, 8) + bytes(gap)
+        path.write_bytes(first + remove_key(data[second:], key, len(first)))
+    assert found(scan_of(files)) == expected(truth, Activity.SPEND)
+
+
+def test_the_network_is_named_and_compared(files: Path) -> None:
+    assert scan_dormant(scan_of(files), silent, pytest.fail).network == "regtest"
+    replace(files / "utxo-snapshot.dat", 7, bytes.fromhex("f9beb4d9"))
+    with pytest.raises(Invalid, match="of the network main, and the blocks are of regtest"):
+        found(scan_of(files))
+    replace(files / "blocks/blk00000.dat", 0, b"mine")
+    with pytest.raises(Invalid, match="custom signet"):
+        found(scan_of(files))
+
+
 def test_a_snapshot_of_version_1_gives_the_same_sum(files: Path, truth: Any) -> None:
     path = files / "utxo-snapshot.dat"
     path.write_bytes(as_version_1(path.read_bytes()))
@@ -158,6 +183,8 @@ def cut_key(files: Path) -> None:
             "undo_missing",
             lambda files: (files / "blocks/rev00000.dat").write_bytes(bytes(9_000)),
         ),
+        ("undo_missing", lambda files: (files / "blocks/rev00000.dat").unlink()),
+        ("snapshot_foreign", lambda files: cut(files / "utxo-snapshot.dat", 0)),
         ("snapshot_damaged", lambda files: cut(files / "utxo-snapshot.dat", 30_000)),
         ("snapshot_damaged", lambda files: replace(files / "utxo-snapshot.dat", 43, b"\x4e")),
         ("snapshot_foreign", lambda files: replace(files / "utxo-snapshot.dat", 5, b"\3")),

@@ -77,7 +77,7 @@ def height(
     aios btc height --blocks ~/.bitcoin/blocks
     aios btc height 2026-01-03 --blocks ~/.bitcoin/blocks
     """
-    from p2p_aios.bitcoin.chain import find_chain, find_tip, shown_hash
+    from p2p_aios.bitcoin.chain import find_chain, find_network, find_tip, shown_hash
     from p2p_aios.bitcoin.pool import local_pool
     from p2p_aios.bitcoin.scan import list_all_blocks
 
@@ -95,6 +95,7 @@ def height(
             "height": found,
             "block hash": shown_hash(bytes(chain.blocks["hash"][found])),
             "later blocks": depth,
+            "network": find_network(known),
         }
     )
 
@@ -168,7 +169,7 @@ def scan(
         jobs,
     )
     pool = None if ray is None else _open_ray(ray, ray_token_file)
-    found = scanning.scan_dormant(wanted, open_progress, _tell, pool)
+    found = scanning.scan_dormant(wanted, open_progress, warn, pool)
     if plot is not None:
         from compute.cli.btc.figure import draw_dormant
 
@@ -182,10 +183,6 @@ def _open_ray(address: str, token_file: Path | None) -> "StepPool":
     return open_ray_pool(address, require_token(address, token_file))
 
 
-def _tell(sentence: str) -> None:
-    warn(sentence)
-
-
 def _show(found: "DormantBitcoin") -> None:
     if current().is_json:
         emit_json(asdict(found))
@@ -197,6 +194,7 @@ def _show(found: "DormantBitcoin") -> None:
             "dormant": in_bitcoin(found.dormant_sat),
             "coins": found.coins,
             "addresses": found.addresses,
+            "network": found.network,
         }
     )
     for title, parts in (("age", found.ages), ("script", found.types)):

@@ -53,6 +53,7 @@ listen = {rpc_listen}
 # core = "http://127.0.0.1:8332"    # a running one; needed without `blocks`
 # snapshots = "utxo"                # folder with snapshots of Bitcoin Core: utxo-HEIGHT.dat
 # cookie = "~/.bitcoin/.cookie"     # with it, the node lets Core write missing snapshots
+# network = "main"                  # report nothing from data of another bitcoin network
 
 # [provider]                        # to store files for others, and be paid for it
 # room_gib = 50                     # needs a bond of 0.1 AIOS for each GiB, and at least 10 AIOS

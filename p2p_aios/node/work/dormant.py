@@ -137,6 +137,7 @@ class BitcoinWork:
             str(section.blocks or ""),
             section.core or "",
             str(section.cookie or ""),
+            network=section.network or "",
         )
         done = await trio.run_process(
             python_command("p2p_aios.bitcoin.reporter", json.dumps(asdict(order))),
