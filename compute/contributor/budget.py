@@ -5,8 +5,9 @@ It measures differential privacy for the replacement of one row, with zero-conce
 gradients by at most 2 clips, and the noise has a deviation of `noise` clips. So a pass costs
 ρ = 2 / noise². The costs of all passes are added, and ε = ρ + 2 √(ρ ln 1/δ).
 
-The additional protection by random batches is not counted, so the true ε is lower. What refusals
-reveal is not counted either.
+The additional protection by random batches is not counted, so the true ε of the updates is lower.
+What refusals reveal is not counted either, nor are passes without noise. So this is no guarantee
+for all that a contributor lets out.
 """
 
 import json
@@ -45,7 +46,7 @@ def _rho_of(noise: float, passes: int) -> float:
 
 def qualify_epsilon(epsilon: float) -> str:
     """Words that follow an ε, so that nobody takes a large one for a protection."""
-    return ", which is no useful guarantee" if epsilon > 20 else ""
+    return ", which is too large to mean anything" if epsilon > 20 else ""
 
 
 class PrivacyBudget:

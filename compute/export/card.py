@@ -40,7 +40,8 @@ _TRAINING: Final = """\
 
 ## Protection of the training rows
 
-{protection}. The chain cannot see whether a contributor has applied it."""
+{protection}. The chain cannot see whether a contributor has applied it.
+An ε counts only the updates of this task, not what refusals reveal."""
 _CARD: Final = """\
 # {heading} {label}
 

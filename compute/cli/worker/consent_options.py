@@ -121,7 +121,8 @@ class ConsentOptions:
         typer.Option(
             "--epsilon",
             min=0,
-            help="Privacy budget for all updates together. Use it with a --noise of 2 or more.",
+            help="Privacy budget for all updates together, at δ = 1e-6. It does not count what "
+            "refusals reveal. Use it with a --noise of 2 or more.",
             rich_help_panel=_PANEL,
         ),
     ] = None

@@ -90,7 +90,7 @@ function protectionOf({ protection, plan, rounds }) {
   const [clip, noise] = [protection.clip / 1e9, protection.noise / 1e9];
   if (noise === 0) return clip === 0 ? "None" : `Clip ${clip}, without noise`;
   const rho = (2 * plan.epochs * rounds) / noise ** 2;
-  return `Clip ${clip}, noise ${noise}: ε at most ${(rho + 2 * Math.sqrt(rho * Math.log(1e6))).toFixed(1)} (δ = 0.000001)`;
+  return `Clip ${clip}, noise ${noise}: ε at most ${(rho + 2 * Math.sqrt(rho * Math.log(1e6))).toFixed(1)} (δ = 0.000001), without what refusals reveal`;
 }
 
 const Terms = ({ task: { specification: asked, submitter, model } }) => html`
