@@ -33,6 +33,8 @@ RAY_SETTINGS: Final = {
     "RAY_AUTH_MODE": "token",
     # Ray otherwise packs the working folder and starts each worker through uv: 11 s, or never.
     "RAY_ENABLE_UV_RUN_RUNTIME_ENV": "0",
+    # Otherwise, all machines would need the same Python down to the last number of its version.
+    "RAY_DEFAULT_PYTHON_VERSION_MATCH_LEVEL": "minor",
     "RAY_USAGE_STATS_ENABLED": "0",
     "RAY_gcs_rpc_server_reconnect_timeout_s": "5",
     "RAY_enable_metrics_collection": "0",

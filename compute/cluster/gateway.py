@@ -21,6 +21,7 @@ from typing import TYPE_CHECKING, Any, Final
 
 from compute.cluster.environment import check_token, is_listening, set_environment
 from compute.cluster.leash import NICENESS
+from compute.cluster.raylog import find_mismatch
 from p2p_aios.codec import schema
 from p2p_aios.codec.frames import LENGTH_BYTES, encode_frame
 from p2p_aios.errors import AiosError, Invalid, Unavailable
@@ -125,7 +126,7 @@ def _connect(
         open_driver(address, node_ip, is_own_source=True)
         return Cluster(Handlers({**HANDLERS, **more}), WARM_UPS)
     except Exception as error:  # noqa: BLE001 - boundary: ray raises many kinds; the supervisor tries again
-        log.error("cannot join the cluster at %s: %s", address, error)
+        log.error("cannot join the cluster at %s: %s", address, find_mismatch(str(error)) or error)
         os._exit(NO_CLUSTER)
 
 

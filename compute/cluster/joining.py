@@ -4,6 +4,7 @@ import os
 from pathlib import Path
 
 from compute.cluster.environment import address_here, check_token, is_listening, set_environment
+from compute.cluster.raylog import find_mismatch
 from p2p_aios.errors import Trait, Unavailable
 
 
@@ -11,7 +12,7 @@ def join_cluster(address: str, token_file: Path) -> None:
     """Connect this process to the cluster at host:port. This machine must belong to it.
 
     Raises Unavailable: `head_unreachable`, `ray_token_missing`, `ray_failed`; Invalid:
-    `ray_token_exposed`, `ray_token_malformed`.
+    `ray_token_exposed`, `ray_token_malformed`, `ray_version_differs`.
     """
     check_token(token_file)
     if not is_listening(address):
@@ -24,7 +25,7 @@ def join_cluster(address: str, token_file: Path) -> None:
         open_driver(address, address_here(address))
     except Exception as error:
         # Ray raises many kinds.
-        raise Unavailable(
+        raise find_mismatch(str(error)) or Unavailable(
             "ray_failed",
             f"cannot use the Ray cluster at {address} ({type(error).__name__}): run this command "
             "on a machine of the cluster, with the token of the cluster",

@@ -78,7 +78,7 @@ def _name_of(pid: int) -> str | None:
 def _read_stat(pid: int) -> tuple[str | None, int]:
     """Name and parent of a process. The name is None if it is a zombie, or if there is none."""
     try:
-        text = Path(f"/proc/{pid}/stat").read_text()
+        text = Path(f"/proc/{pid}/stat").read_text(errors="replace")
     except OSError:
         return None, 0
     # The format is "pid (name) state parent ...". A name may contain spaces and parentheses.
@@ -145,7 +145,7 @@ def _end_descendants(child: "subprocess.Popen[bytes]") -> None:
 def _kill(pid: int) -> None:
     try:
         os.kill(pid, signal.SIGKILL)
-    except ProcessLookupError:
+    except (ProcessLookupError, PermissionError):
         return
 
 

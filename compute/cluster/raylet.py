@@ -25,8 +25,8 @@ from compute.cluster.environment import (
     set_environment,
 )
 from compute.cluster.leftovers import end_leftovers
-from compute.cluster.raylog import last_words, size_of
-from p2p_aios.errors import Unavailable
+from compute.cluster.raylog import find_mismatch, last_words, read_since, size_of
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.children import child_environment, python_command
 from p2p_aios.system.signals import ending_signals
 
@@ -119,6 +119,10 @@ class Raylet:
         words = last_words(log, self._log_start)
         return f"ray ended with code {self.exit_code()}; {log} ends: {words}"
 
+    def find_mismatch(self) -> Invalid | None:
+        """The error, if it has ended because its versions are not those of the cluster."""
+        return find_mismatch(read_since(self._config.log_file, self._log_start))
+
     def stop(self) -> None:
         """End it and all its descendants. Blocks up to STOP_S_MAX."""
         process, self._process = self._process, None
@@ -140,7 +144,7 @@ async def supervise_raylet(
 
     Each start waits for `before`. `after` runs at the same time as the raylet, and returns when it
     is ready. Raises Unavailable(`ray_failed`) if the raylet has ended STARTS_MAX times and was
-    never ready.
+    never ready; Invalid(`ray_version_differs`) if it has never been ready for that reason.
     """
     pause_s, starts, was_up = PAUSE_S, 0, False
 
@@ -159,8 +163,11 @@ async def supervise_raylet(
                 while raylet.exit_code() is None:
                     await trio.sleep(POLL_S)
                 why = await trio.to_thread.run_sync(raylet.why_ended)
-                log.warning("%s", why)
                 nursery.cancel_scope.cancel()
+            mismatch = await trio.to_thread.run_sync(raylet.find_mismatch)
+            if mismatch is not None and not was_up:
+                raise mismatch
+            log.warning("%s", mismatch or why)
             starts += 1
             if starts >= STARTS_MAX and not was_up:
                 raise Unavailable("ray_failed", f"gave up after {starts} starts: {why}")

@@ -5,6 +5,7 @@ import re
 from pathlib import Path
 from typing import Final
 
+from p2p_aios.errors import Invalid
 from p2p_aios.system.refusal import reason
 
 LINES: Final = 3
@@ -12,6 +13,9 @@ LINE_CHARS_MAX: Final = 300
 _READ_BYTES: Final = 1 << 16
 _COLOUR: Final = re.compile(r"\x1b\[[0-9;]*m")
 _EMPTY: Final = re.compile(r"[\W_]*")
+_VERSIONS: Final = r"started with:\s+Ray: ([\w.+]+)\s+Python: ([\w.+]+)\s"
+_MISMATCH: Final = re.compile(rf"Version mismatch: The cluster was {_VERSIONS}.*{_VERSIONS}")
+"""From `ray._private.utils.check_version_info`."""
 
 
 def size_of(log: Path) -> int:
@@ -19,15 +23,32 @@ def size_of(log: Path) -> int:
     return log.stat().st_size if log.exists() else 0
 
 
-def last_words(log: Path, since: int) -> str:
-    """The last lines with text that were written after byte `since`."""
+def read_since(log: Path, since: int) -> str:
+    """The end of what was written after byte `since`, or why it cannot be read."""
     try:
         with log.open("rb") as file:
             end = file.seek(0, os.SEEK_END)
             file.seek(max(since if since <= end else 0, end - _READ_BYTES))
-            text = _COLOUR.sub("", file.read().decode(errors="replace"))
+            return _COLOUR.sub("", file.read().decode(errors="replace"))
     except OSError as error:
         return reason(error)
-    lines = [line.strip()[:LINE_CHARS_MAX] for line in text.splitlines()]
+
+
+def last_words(log: Path, since: int) -> str:
+    """The last lines with text that were written after byte `since`."""
+    lines = [line.strip()[:LINE_CHARS_MAX] for line in read_since(log, since).splitlines()]
     told = [line for line in lines if not _EMPTY.fullmatch(line)][-LINES:]
     return " / ".join(told) or "nothing"
+
+
+def find_mismatch(words: str) -> Invalid | None:
+    """The error, if these words of Ray say that the cluster has other versions than we have."""
+    versions = _MISMATCH.search(words)
+    if versions is None:
+        return None
+    return Invalid(
+        "ray_version_differs",
+        "the cluster has Ray {} on Python {}, but this machine has Ray {} on Python {}; install the"
+        " same version of AIOS everywhere, with a Python that differs at most in its third"
+        " number".format(*versions.groups()),
+    )

@@ -2,10 +2,8 @@
 
 import json
 import logging
-import os
 import zipfile
-from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from textwrap import shorten
@@ -32,6 +30,7 @@ from p2p_aios.storage.objects.keys import OwnerKeys
 from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.storage.objects.transfer import fetch_map
 from p2p_aios.system.children import public_environment, python_command
+from p2p_aios.system.memory_file import open_memory_file
 from p2p_aios.system.refusal import read_refusal
 from p2p_aios.system.threads import ONE_THREAD
 from p2p_aios.tables.formats import zip_format
@@ -126,13 +125,13 @@ async def order_reading(origin: DataOrigin, reader: KeyPair) -> ReadingOrder:
 
 async def describe_dataset(order: ReadingOrder) -> RowsForm:
     """Raises as `dataset_reader.read_dataset`."""
-    with _file_in_memory() as file:
+    with open_memory_file() as file:
         return await _read(replace(order, is_parsed=False), file)
 
 
 async def read_plain(order: ReadingOrder) -> LocalData:
     """Raises as `dataset_reader.read_dataset`."""
-    with _file_in_memory() as file:
+    with open_memory_file() as file:
         form = await _read(order, file)
         written = map_rows(file, form.rows, len(form.features))
     data = await trio.to_thread.run_sync(_checked, written)
@@ -147,7 +146,7 @@ async def read_with_features(
     from compute.features.document import ClassLabel, encode_features
 
     use = FeaturesUse(encode_features(document), document.width, tuple(columns), is_protected)
-    with _file_in_memory() as file:
+    with open_memory_file() as file:
         form = await _read(replace(order, features=use), file)
         written = map_rows(file, form.rows, use.width)
     assert form.counts is not None
@@ -231,13 +230,3 @@ async def _read(order: ReadingOrder, file: int) -> RowsForm:
     if "refusal" in answer:
         raise read_refusal(answer["refusal"])
     return schema.from_json(RowsForm, answer["form"])
-
-
-@contextmanager
-def _file_in_memory() -> Iterator[int]:
-    """Descriptor of a file without a name. It disappears with its last reader."""
-    descriptor = os.memfd_create("rows")
-    try:
-        yield descriptor
-    finally:
-        os.close(descriptor)

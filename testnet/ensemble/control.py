@@ -154,12 +154,14 @@ async def take_down(layout: Layout) -> Ended:
     was_running = is_supervised(layout)
     before = find_processes(plan.id, leaders=leaders)
     supervisor = supervisor_of(layout)
-    if was_running and supervisor is not None:
-        await _end_supervisor(layout, supervisor)
+    try:
+        if was_running and supervisor is not None:
+            await _end_supervisor(layout, supervisor)
+    finally:
+        # Read again: the supervisor may have restarted a service before the signal arrived.
         state = read_state(layout)
-    # Read again: the supervisor may have restarted a service before the signal arrived.
-    every_leader = {*leaders, *(state.leaders if state else ())}
-    stuck = await sweep(plan.id, leaders=every_leader, grace_s=ORPHAN_GRACE_S)
+        every_leader = {*leaders, *(state.leaders if state else ())}
+        stuck = await sweep(plan.id, leaders=every_leader, grace_s=ORPHAN_GRACE_S)
     _remove_runtime(plan)
     if stuck or is_supervised(layout):
         raise Unavailable(

@@ -15,7 +15,7 @@ import trio
 from p2p_aios.errors import AiosError, Unavailable, invariant
 from testnet.ensemble.logs import bound_log
 from testnet.ensemble.processes import ProcessId, boot_id, find_processes, read_process, sweep
-from testnet.ensemble.service import ORPHAN_GRACE_S, ServiceProcess, ServiceSpec
+from testnet.ensemble.service import ORPHAN_GRACE_S, ServiceProcess, ServiceSpec, stop_services
 from testnet.ensemble.state import EnsembleState, ServiceState, read_state, write_state
 from testnet.folder.layout import Layout, Plan
 
@@ -106,9 +106,7 @@ class Ensemble:
 
     async def _stop_all(self) -> None:
         for stage in reversed(self._stages):
-            async with trio.open_nursery() as nursery:
-                for service in stage:
-                    nursery.start_soon(service.stop)
+            await stop_services(stage)
         await self.end_leftovers()
 
     async def end_leftovers(self) -> None:

@@ -16,7 +16,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.compute import RetireWorker
 from testnet.ensemble.readiness import REGISTERED, require_hope
-from testnet.ensemble.service import ServiceProcess
+from testnet.ensemble.service import ServiceProcess, stop_services
 
 JOIN_S_MAX: Final = 90.0
 LEAVE_S_MAX: Final = 20.0
@@ -46,11 +46,11 @@ async def joined(client: Client, guests: Sequence[Guest]) -> AsyncIterator[None]
             yield
         finally:
             with trio.CancelScope(shield=True):
-                with trio.move_on_after(LEAVE_S_MAX):
-                    await _retire(client, guests)
-                async with trio.open_nursery() as stopping:
-                    for service in services:
-                        stopping.start_soon(service.stop)
+                try:
+                    with trio.move_on_after(LEAVE_S_MAX):
+                        await _retire(client, guests)
+                finally:
+                    await stop_services(services)
 
 
 async def _until_registered(services: Sequence[ServiceProcess]) -> None:

@@ -10,14 +10,16 @@ id and the service's name. A process belongs to a service if one of these is tru
 Ray's workers overwrite their environment, and orphans get another parent, but no process changes
 all three. So all processes are found, even after the supervisor was killed.
 
-A process is identified by its pid and its start time, and gets signals through a pid file
-descriptor. So a signal never reaches another process that reuses the pid. This needs Linux's /proc.
+A process is identified by its pid and its start time. Both are compared just before each signal,
+which goes through a pid file descriptor if there are any. So it does not reach another process that
+reuses the pid. This needs Linux's /proc.
 """
 
 import os
 import signal
 import time
 from collections.abc import Iterable, Mapping
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -59,10 +61,10 @@ class ProcessRow:
 
 
 def read_process(pid: int) -> ProcessRow | None:
-    """None if there is no such process."""
+    """None if there is no such process, or if the system hides it from this user."""
     try:
         stat = (_PROC / str(pid) / "stat").read_text(errors="replace")
-    except (FileNotFoundError, ProcessLookupError):
+    except (FileNotFoundError, ProcessLookupError, PermissionError):
         return None
     # The command is in parentheses, and may contain spaces and parentheses.
     rest = stat[stat.rindex(")") + 2 :].split()
@@ -97,22 +99,32 @@ def command_of(pid: int) -> tuple[str, ...]:
 
 
 def signal_process(process: ProcessId, signum: int) -> bool:
-    """Send a signal to exactly this process. Returns False if it has ended."""
-    try:
-        handle = os.pidfd_open(process.pid)
-    except ProcessLookupError:
-        return False
+    """Send a signal to exactly this process. Returns False if it has ended, or is not ours."""
+    handle = _open_pidfd(process.pid)
     try:
         # Compare after opening: now the handle refers to one process only.
         row = read_process(process.pid)
         if row is None or row.id != process:
             return False
-        signal.pidfd_send_signal(handle, signum)
-    except ProcessLookupError:
+        if handle is None:
+            os.kill(process.pid, signum)
+        else:
+            signal.pidfd_send_signal(handle, signum)
+    except (ProcessLookupError, PermissionError):
         return False
     finally:
-        os.close(handle)
+        if handle is not None:
+            os.close(handle)
     return True
+
+
+def _open_pidfd(pid: int) -> int | None:
+    """None if the process has ended, and where there are no pid file descriptors: with conda's
+    Python, before Linux 5.3, and in some containers."""
+    if hasattr(os, "pidfd_open") and hasattr(signal, "pidfd_send_signal"):
+        with suppress(OSError):
+            return os.pidfd_open(pid)
+    return None
 
 
 def find_processes(

@@ -5,10 +5,11 @@ stops its children in order. A child writes its output directly to a file, not t
 would break if the supervisor ended.
 """
 
+import logging
 import os
 import signal
 import subprocess
-from collections.abc import Callable, Mapping
+from collections.abc import Callable, Iterable, Mapping
 from dataclasses import dataclass
 from enum import StrEnum
 from pathlib import Path
@@ -22,7 +23,6 @@ from testnet.ensemble.processes import (
     ProcessId,
     marked_environment,
     read_process,
-    signal_process,
     sweep,
 )
 
@@ -34,6 +34,7 @@ HOLD_POLL_S: Final = 0.2
 SAID_BYTES_MAX: Final = 1 << 20
 ORPHAN_GRACE_S: Final = 2.0
 """Time that processes get to end by themselves after the process that started them."""
+LOG = logging.getLogger("aios.testnet")
 
 
 class ServicePhase(StrEnum):
@@ -72,6 +73,7 @@ class ServiceProcess:
         self.restarts = 0
         self.exit_status: int | None = None
         """Exit status of the last run; negative if a signal ended it."""
+        self._child: trio.Process | None = None
         self._log_start = 0
         self._testnet = testnet
         self._on_change = on_change
@@ -106,10 +108,11 @@ class ServiceProcess:
             self._signal(signal.SIGKILL)
         await self._stopped.wait()
 
-    def _signal(self, *signals: int) -> None:
-        if self.process is not None and self.phase is ServicePhase.RUNNING:
+    def _signal(self, *signals: signal.Signals) -> None:
+        """A child keeps its pid until we have waited for it, and then gets no signals."""
+        if self._child is not None:
             for signum in signals:
-                signal_process(self.process, signum)
+                self._child.send_signal(signum)
 
     async def _keep_running(self) -> None:
         backoff_s = BACKOFF_LEAST_S
@@ -135,7 +138,7 @@ class ServiceProcess:
     async def _run_once(self) -> float:
         """Run the child until it ends, then end its descendants. Returns the seconds it ran."""
         begun = trio.current_time()
-        child = await self._open()
+        self._child = child = await self._open()
         row = read_process(child.pid)
         # Nobody has waited for the child yet, so /proc lists it even if it has ended.
         invariant(row is not None, "a child stays in /proc until its parent waits for it")
@@ -172,3 +175,17 @@ class ServiceProcess:
     def _enter(self, phase: ServicePhase) -> None:
         self.phase = phase
         self._on_change()
+
+
+async def stop_services(services: Iterable[ServiceProcess]) -> None:
+    """Stop all at the same time. If that fails for one, the others are still stopped."""
+
+    async def stop(service: ServiceProcess) -> None:
+        try:
+            await service.stop()
+        except Exception:  # boundary: the sweep at the end of the testnet finds its processes
+            LOG.exception("cannot stop %s", service.spec.name)
+
+    async with trio.open_nursery() as nursery:
+        for service in services:
+            nursery.start_soon(stop, service)

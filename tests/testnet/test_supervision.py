@@ -1,23 +1,30 @@
 """The supervisor, with real processes: restarts, orderly ends, and ends that are anything but."""
 
+import errno
 import os
 import signal
 import subprocess
 import sys
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
+from types import SimpleNamespace
 
 import pytest
 import trio
 
 from p2p_aios.errors import Unavailable
 from testnet.ensemble.control import open_testnet, start_supervisor, take_down, wait_ready
+from testnet.ensemble.ensemble import Ensemble
+from testnet.ensemble.guests import Guest, joined
 from testnet.ensemble.processes import ProcessId, find_processes, is_alive, signal_process, sweep
+from testnet.ensemble.readiness import REGISTERED
 from testnet.ensemble.service import BACKOFF_LEAST_S, ServicePhase, ServiceProcess, ServiceSpec
 from testnet.ensemble.state import EnsembleState, is_supervised, read_state
 from testnet.faults import kept_down, send_signal, wait_restarted
 from testnet.folder.layout import Layout, read_plan, runtime_folder
 from testnet.health.status import survey
+from tests.testnet.sleepers import sleeper, until_running
 
 SLEEPERS = (str(Path(__file__).parent / "sleepers.py"),)
 SPEAKER = """
@@ -183,6 +190,49 @@ async def test_an_open_testnet_closes_with_its_block(layout: Layout) -> None:
         assert state.ready
         assert is_supervised(layout)
     assert not is_supervised(layout)
+    assert everyone(layout) == ()
+
+
+def refuse(*_: object) -> None:
+    raise OSError(errno.ENOSYS, "as before Linux 5.3")
+
+
+@pytest.mark.parametrize("pidfd_open", [None, refuse])
+async def test_down_needs_no_pid_file_descriptors(
+    layout: Layout, monkeypatch: pytest.MonkeyPatch, pidfd_open
+) -> None:
+    if pidfd_open is None:
+        monkeypatch.delattr(os, "pidfd_open", raising=False)
+        monkeypatch.delattr(signal, "pidfd_send_signal", raising=False)
+    else:
+        monkeypatch.setattr(os, "pidfd_open", pidfd_open, raising=False)
+    supervisor, state = await start(layout)
+    namesake = ProcessId(supervisor.pid, state.supervisor.started_ticks + 1)
+    assert not signal_process(namesake, signal.SIGKILL)
+    assert (await take_down(layout)).was_running
+    assert (supervisor.wait(), everyone(layout)) == (0, ())
+
+
+async def test_a_service_that_cannot_be_stopped_keeps_no_other_running(layout: Layout) -> None:
+    plan = read_plan(layout)
+    ensemble = Ensemble(layout, plan, [[sleeper(layout, node.name)] for node in plan.nodes])
+    ensemble.services[-1]._signal = refuse
+    async with trio.open_nursery() as nursery:
+        nursery.start_soon(ensemble.run, partial(until_running, ensemble))
+        await until(lambda: len(everyone(layout)) == 2 * FAMILY, "all run")
+        nursery.cancel_scope.cancel()
+    assert everyone(layout) == ()
+
+
+async def test_guests_end_also_if_their_node_is_gone(layout: Layout) -> None:
+    async def send_and_wait(*_: object) -> None:
+        raise Unavailable("node_unreachable", "it has ended")
+
+    program = f"import time; print({REGISTERED!r}, flush=True); time.sleep(600)"
+    service = ServiceProcess(sleeper(layout, "guest", program), read_plan(layout).id, lambda: None)
+    with pytest.RaisesGroup(pytest.RaisesExc(Unavailable, match="node_unreachable")):
+        async with joined(SimpleNamespace(send_and_wait=send_and_wait), [Guest(None, service)]):
+            assert len(everyone(layout)) == 1
     assert everyone(layout) == ()
 
 

@@ -280,7 +280,8 @@ def _check_host(host: str) -> None:
         raise Invalid(
             "address_unjoinable",
             f"Ray replaces {host} by another address; use the address of the machine, or 127.0.0.2 "
-            "to 127.0.0.254 for a cluster on this machine only",
+            "to 127.0.0.254 if all members are on this machine (Ray still listens on all network "
+            "interfaces, so use a firewall)",
         )
 
 

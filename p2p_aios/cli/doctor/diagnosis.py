@@ -30,7 +30,9 @@ DIAL_S_MAX: Final = 2.0
 COMPILERS: Final = ("cc", "gcc", "clang")
 DISTRIBUTION: Final = "p2p-aios"
 RAY_PROCESSES: Final = ("gcs_server", "raylet")
-_PIN: Final = re.compile(r"([A-Za-z0-9._-]+)(?:\[[^]]*\])?==([^;\s]+)$")
+_PIN: Final = re.compile(
+    r"([A-Za-z0-9._-]+)(?:\[[^]]*\])?==([^;\s]+)(?: ?; sys_platform == .linux.)?$"
+)
 _TIME_ERROR: Final = 5
 """Answer of adjtimex if no program keeps the clock right (Linux, timex.h)."""
 
@@ -120,7 +122,7 @@ def check_sandbox() -> Finding:
         "warning",
         "this machine cannot fence programs that read the files of others: a validator here does "
         "not check data cards, and a contributor cannot train with datasets",
-        "use Linux with seccomp, on x86-64 or ARM64; in a container, allow the call seccomp",
+        "use Linux 4.14 or newer, on x86-64 or ARM64; in a container, allow the call seccomp",
     )
 
 

@@ -3,8 +3,8 @@
 They are enough to calculate, and to use what is open already. No file and no connection can be
 opened any more, no process or thread started, and no signal sent to others.
 
-The list says what is allowed. A list of forbidden calls would lack those that Linux will add. Linux
-filters calls since version 3.5, for every user, and also in most containers.
+The list says what is allowed. A list of forbidden calls would lack those that Linux will add. This
+filter needs Linux 4.14. It works for every user, and also in most containers.
 """
 
 import ctypes

@@ -1,8 +1,11 @@
 """A `ray start` that never comes up: its own words are told, and an end is made of it."""
 
 import logging
+import os
+import platform
 import signal
 from collections.abc import Callable
+from importlib import metadata
 from pathlib import Path
 
 import pytest
@@ -12,7 +15,7 @@ from trio.testing import MockClock
 from compute.cluster import raylet
 from compute.cluster.environment import parse_host_port
 from compute.cluster.raylet import STARTS_MAX, Raylet, RayletConfig, supervise_raylet
-from compute.cluster.raylog import last_words
+from compute.cluster.raylog import find_mismatch, last_words
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.signals import ending_signals
 
@@ -76,6 +79,31 @@ async def test_what_was_up_once_is_started_for_ever(
     failing.starts_max = 3 * STARTS_MAX
     with pytest.raises(EnoughError):
         await supervise_raylet(failing, at_once, at_once)
+
+
+def words_of_ray(ray_version: str, python: str) -> str:
+    """What Ray itself says of a cluster with these versions. Empty if it accepts them."""
+    from ray._private.utils import check_version_info
+
+    try:
+        check_version_info({"ray_version": ray_version, "python_version": python}, "node 127.0.0.9")
+    except RuntimeError as error:
+        return str(error)
+    return ""
+
+
+async def test_only_other_minor_versions_are_refused_and_both_are_named(
+    failing: Failing, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setattr(os, "environ", raylet.raylet_environment(failing._config))
+    ours, python = metadata.version("ray"), platform.python_version()
+    assert words_of_ray(ours, python.rpartition(".")[0] + ".99") == ""
+    assert "has Ray 2.1.0 on" in find_mismatch(words_of_ray("2.1.0", python)).message
+    (tmp_path / "ray.log").write_text(f"RuntimeError: {words_of_ray(ours, '3.8.1')}\n")
+    with pytest.raises(Invalid, match="ray_version_differs") as caught:
+        await supervise_raylet(failing, at_once, never)
+    assert failing.starts == 1
+    assert f"Python 3.8.1, but this machine has Ray {ours} on Python {python};" in str(caught.value)
 
 
 def test_the_last_words_are_of_this_start(tmp_path: Path) -> None:
