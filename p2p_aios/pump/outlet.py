@@ -45,6 +45,8 @@ class OutletOrder:
     include: Sequence[str] = ()
     exclude: Sequence[str] = ()
     if_exists: IfExists = IfExists.REFUSE
+    escapes_formulas: bool = field(default=False, kw_only=True)
+    """For CSV: whether a text that a spreadsheet would run gets an apostrophe in front."""
     is_empty: bool = False
     """Only create the tables."""
     names: NewNames = field(default_factory=NewNames)
@@ -111,7 +113,7 @@ def _write_file(
     order: OutletOrder,
     report: Callable[[int, int], None],
 ) -> None:
-    from p2p_aios.pump.reading.fitting import arrow_schema
+    from p2p_aios.pump.reading.fitting import FILE_NUMBER, arrow_schema
     from p2p_aios.pump.writing.files import write_table_file
 
     path = place.path or Path()
@@ -132,14 +134,23 @@ def _write_file(
             report(done, table.rows)
 
     first = read_chunk(shelf, table, table.chunks[0]).schema if table.chunks else None
-    write_table_file(path, place.dialect, first or arrow_schema(table.columns), parts())
+    write_table_file(
+        path,
+        place.dialect,
+        first or arrow_schema(table.columns),
+        parts(),
+        escapes_formulas=order.escapes_formulas,
+        numbers={column.name for column in table.columns if column.origin == FILE_NUMBER},
+    )
 
 
 def read_chunk(shelf: Shelf, table: DataTable, chunk: DataChunk) -> "pa.Table":
     """The rows of a chunk, with the names that the table has now."""
     import pyarrow.parquet as pq
 
-    rows = pq.read_table(shelf.fetch(chunk.cid))
+    # `pq.read_table` adds columns such as `__filename`, and fails if the table has them.
+    with pq.ParquetFile(shelf.fetch(chunk.cid)) as file:
+        rows = file.read()
     return rows.rename_columns([column.name for column in table.columns])
 
 

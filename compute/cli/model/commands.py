@@ -17,7 +17,7 @@ from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, deliver
-from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.cli.shell.table_options import FormulasOption, TableReading
 from p2p_aios.cli.storage.access import Owning
 from p2p_aios.errors import AiosError, Unavailable
 
@@ -236,6 +236,7 @@ def predict(
     last: Annotated[
         bool, typer.Option("--last", help="Use the last weights instead of the best ones.")
     ] = False,
+    escape_formulas: FormulasOption = True,
 ) -> None:
     """Predict the label of each row of a table, with the probability of each class, if any.
 
@@ -255,7 +256,11 @@ def predict(
             raise typer.BadParameter(f"the predictions are CSV: name the file {out.stem}.csv")
     trained = _load(model, flags, last)
     with open_table(file, reading.options()) as loaded, open_output(out) as output:
-        write_predictions(trained, loaded.table, output, kept or ())
+        notes = write_predictions(
+            trained, loaded.table, output, kept or (), escapes_formulas=escape_formulas
+        )
+    for note in notes:
+        warn(note)
     warn_of_unknown(trained.features, loaded)
     if out is not None:
         emit_fields({"file": str(out), "rows": loaded.table.num_rows})

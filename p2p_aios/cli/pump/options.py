@@ -10,7 +10,7 @@ from typing import Annotated, Any, Final
 import typer
 
 from p2p_aios.cli.pump.secrets import hash_key
-from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.cli.shell.table_options import FormulasOption, TableReading
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_toml, shown_name
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.outlet import IfExists, OutletOrder
@@ -162,6 +162,7 @@ class Landing:
     if_exists: Annotated[
         IfExists, typer.Option(help="What to do with a table that exists already.")
     ] = IfExists.REFUSE
+    escape_formulas: FormulasOption = False
     ddl_only: Annotated[bool, typer.Option("--ddl-only", help="Only create the tables.")] = False
     rename_schema: Annotated[
         list[str] | None, typer.Option(metavar="OLD=NEW", help="Give a schema another name.")
@@ -187,9 +188,10 @@ class Landing:
             _pairs(self.rename_schema), _pairs(self.rename_table), _pairs(self.rename_column)
         )
         include, exclude = (selection.include, selection.exclude) if selection else ((), ())
-        return OutletOrder(
+        order = OutletOrder(
             include or (), exclude or (), self.if_exists, self.ddl_only, names, self.no_constraints
         )
+        return replace(order, escapes_formulas=self.escape_formulas)
 
 
 def _pairs(given: Sequence[str] | None) -> dict[str, Any]:

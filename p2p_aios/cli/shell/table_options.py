@@ -1,4 +1,4 @@
-"""Options that say how to read a table, for every command that takes one from a file.
+"""Options for every command that reads a table from a file, or writes one.
 
 @app.command()
 @spread
@@ -15,6 +15,13 @@ import typer
 from p2p_aios.tables.options import SKIPPED_MAX, TableOptions
 
 _SEPARATORS: Final = {"tab": "\t", "\\t": "\t", "space": " "}
+FormulasOption = Annotated[
+    bool,
+    typer.Option(
+        "--escape-formulas/--keep-formulas",
+        help="In CSV, put an apostrophe before a text such as =1+1, which a spreadsheet would run.",
+    ),
+]
 
 
 def _option(*flags: str, **settings: Any) -> Any:

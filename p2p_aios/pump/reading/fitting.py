@@ -12,6 +12,9 @@ from p2p_aios.errors import Invalid
 from p2p_aios.pump.dataset import DataColumn, DataTable
 
 HEADER_BYTES: Final = 100
+FILE_NUMBER: Final = "number in a file"
+"""Origin of a column such as `12.50`, which is a decimal only to keep its last zeros. A float holds
+its values, so it stays a number in targets that have no decimals."""
 _DECIMAL: Final = re.compile(r"decimal128\((\d+), (\d+)\)")
 _MOMENT: Final = re.compile(r"timestamp\[us(?:, tz=UTC)?\]")
 _YEARS: Final = (-62_135_596_800_000_000, 253_402_300_799_999_999)

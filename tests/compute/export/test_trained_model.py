@@ -17,7 +17,7 @@ from compute.export import model as model_module
 from compute.export.families import AllowedFamily
 from compute.export.graph import encode_onnx, input_names
 from compute.export.model import TrainedModel
-from compute.export.predictions import as_cell, write_predictions
+from compute.export.predictions import write_predictions
 from compute.features.document import (
     CategoryFeature,
     NumberFeature,
@@ -106,9 +106,10 @@ def test_the_csv_file_keeps_text_as_text(model):
     assert header[:3] == ["'=ID", "prediction", "probability_=free"]
     assert [row[:2] for row in rows] == [[id, "'=free"] for id in ("'@x", "-7", ids[2])]
     assert sum(map(float, rows[0][2:])) == pytest.approx(1, abs=1e-5)
-    assert [as_cell(text) for text in ("<=50K", "+1", "-1+1", " =A1")] == [
-        *("<=50K", "+1", "'-1+1", "' =A1")
-    ]
+    out = io.BytesIO()
+    (note,) = write_predictions(model, table, out, ["=ID"], escapes_formulas=False)
+    assert out.getvalue().splitlines()[1].startswith(b"@x,=free,")
+    assert "--escape-formulas" in note
 
 
 @pytest.mark.parametrize(
