@@ -44,10 +44,10 @@ def logs(
     aios testnet logs node-0 -f
     """
     from testnet.ensemble.logs import size_of, tail
-    from testnet.folder.layout import read_plan
+    from testnet.folder.layout import read_any_plan
 
     layout = layout_at(root)
-    known = (*read_plan(layout).service_names(), "supervisor")
+    known = (*read_any_plan(layout).service_names(), "supervisor")
     if name not in known:
         raise Invalid("unknown_process", f"{name!r} is none of {', '.join(known)}")
     end = size_of(layout.log(name))

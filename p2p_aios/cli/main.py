@@ -67,7 +67,7 @@ GROUPS: Final = {
     ),
     "validator": ("p2p_aios.cli.node.validator:app", "Vote on blocks, or choose who does."),
     "provider": ("p2p_aios.cli.node.provider:app", "Store files for others, and earn coins."),
-    "db": ("p2p_aios.cli.node.db:app", "Check, replay and compact the chain of a node."),
+    "db": ("testnet.migration.command:app", "Check, replay, compact and migrate a chain."),
 }
 """Name of each group, its module, and its line in `aios --help`, which loads no module."""
 GLOBAL: Final = ("--rpc", "--profile", "--checkpoint")

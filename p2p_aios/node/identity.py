@@ -2,7 +2,6 @@
 
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
 
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import load_keystore
@@ -10,9 +9,8 @@ from p2p_aios.crypto.passphrase import read_passphrase_file
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.node.config import NodeConfig
+from p2p_aios.store.formats import GENESIS_BYTES_MAX, is_old_genesis, migration_due
 from p2p_aios.types.genesis import Genesis, genesis_from_json
-
-GENESIS_BYTES_MAX: Final = 16 << 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -26,8 +24,10 @@ class NodeKeys:
 
 
 def load_genesis(path: Path) -> Genesis:
-    """Raises Invalid: `genesis_missing`, `genesis_malformed`, `schema_mismatch`;
+    """Raises Invalid: `genesis_missing`, `genesis_malformed`, `schema_mismatch`, `migration_due`;
     Unavailable(`genesis_unreadable`)."""
+    if is_old_genesis(path):
+        raise migration_due(path)
     try:
         return genesis_from_json(read_json(path, GENESIS_BYTES_MAX))
     except FileMissing as fault:

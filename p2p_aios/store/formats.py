@@ -6,8 +6,14 @@ not damaged, and nothing may change it: another version of AIOS can still use it
 
 from collections.abc import Container
 from pathlib import Path
+from typing import Final
 
-from p2p_aios.errors import Corrupt, Outdated
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
+from p2p_aios.errors import Corrupt, Invalid, Outdated
+
+MIGRATED_FORMAT: Final = ("aios chain", 1)
+"""The chains of commit a59466b. Their rules are gone, so only `aios db migrate` reads them."""
+GENESIS_BYTES_MAX: Final = 16 << 20
 
 
 def check_format(place: Path, stored: int, own: int, upgradable: Container[int] = ()) -> None:
@@ -29,3 +35,21 @@ def check_format(place: Path, stored: int, own: int, upgradable: Container[int] 
             f"{place} has format {stored}, which this program cannot convert to its format {own}; "
             "keep the folder, and use the version of AIOS that made it. Nothing was changed",
         )
+
+
+def is_old_genesis(file: Path) -> bool:
+    """Whether commit a59466b has written the file. Only its chains have this parameter."""
+    try:
+        # A pipe is left alone: it can be read only once.
+        return file.is_file() and "validator_share" in read_json(file, GENESIS_BYTES_MAX)["params"]
+    except (FileMissing, FileUnreadable, FileMalformed, OSError, LookupError, TypeError):
+        return False
+
+
+def migration_due(place: Path) -> Invalid:
+    """The error for a part of a node or testnet of commit a59466b."""
+    return Invalid(
+        "migration_due",
+        f"{place} is from an earlier version of AIOS; run `aios db migrate OLD NEW` with the "
+        "folder of its node or testnet as OLD, which stays as it is",
+    )

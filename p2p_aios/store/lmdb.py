@@ -29,7 +29,7 @@ from lmdb.verify import verify as verify_pages
 
 from p2p_aios.codec import cbor
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
-from p2p_aios.store.formats import check_format
+from p2p_aios.store.formats import MIGRATED_FORMAT, check_format, migration_due
 from p2p_aios.store.gate import ReaderGate
 from p2p_aios.store.transaction import Reader, Writer, fault
 from p2p_aios.system.locks import try_lock
@@ -44,6 +44,7 @@ TABLES_MAX: Final = 64
 GROW_WAIT_S_MAX: Final = 30.0
 """Longest time that a writer waits for readers, when the map must grow."""
 DATA_FILE: Final = "data.mdb"
+OWNER_FILE: Final = "owner.lock"
 _ABOUT: Final = b"about"
 """Name of the table with the format record."""
 _FORMAT: Final = b"format"
@@ -248,7 +249,8 @@ def check_stored_format(
 ) -> int:
     """The format of an open environment, if this program can use it.
 
-    Raises Corrupt(`store_foreign`), Unavailable(`store_upgrade_due`), and as `check_format`.
+    Raises Corrupt(`store_foreign`), Unavailable(`store_upgrade_due`), Invalid(`migration_due`), and
+    as `check_format`.
     """
     try:
         about = env.open_db(_ABOUT, create=False)
@@ -258,6 +260,8 @@ def check_stored_format(
         stored_kind = stored = None
     if stored_kind != kind or not isinstance(stored, int):
         raise Corrupt("store_foreign", f"{folder} contains another database, and no {kind}")
+    if (kind, stored) == MIGRATED_FORMAT and stored < version:
+        raise migration_due(folder)
     check_format(folder, stored, version, upgrades)
     if stored < version and not may_upgrade:
         raise Unavailable(
@@ -279,7 +283,7 @@ def flush_path(path: Path) -> None:
 
 def _own(folder: Path) -> int:
     """Lock the folder until this process ends. Returns the file descriptor of the lock."""
-    lock = os.open(folder / "owner.lock", os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
+    lock = os.open(folder / OWNER_FILE, os.O_RDWR | os.O_CREAT | os.O_CLOEXEC, 0o600)
     try:
         if not try_lock(lock, folder):
             raise Unavailable("store_locked", f"another process uses {folder}")

@@ -28,7 +28,7 @@ from testnet.ensemble.state import (
     running_refusal,
     supervisor_of,
 )
-from testnet.folder.layout import Layout, Plan, read_plan, runtime_folder
+from testnet.folder.layout import Layout, Plan, read_any_plan, read_plan, runtime_folder
 
 PROGRAM: Final = ("-m", "testnet")
 """Arguments with which Python runs the supervisor. Tests replace them."""
@@ -148,7 +148,7 @@ async def take_down(layout: Layout) -> Ended:
 
     Raises Invalid(`testnet_missing`), Unavailable(`testnet_stuck`).
     """
-    plan = read_plan(layout)
+    plan = read_any_plan(layout)
     state = read_state(layout)
     leaders = state.leaders if state else ()
     was_running = is_supervised(layout)

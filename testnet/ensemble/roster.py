@@ -151,5 +151,5 @@ def chain_id_of(layout: Layout) -> Hash:
     except (Invalid, Unavailable) as error:
         raise Corrupt(
             "testnet_genesis_corrupt",
-            f"{error.message}; `aios testnet up --fresh` creates a new testnet",
+            f"{error.message}; restore it from a copy, or create another testnet with --dir",
         ) from None

@@ -33,6 +33,7 @@ from testnet.folder.genesis import (
 )
 from testnet.folder.layout import (
     EXAMINERS,
+    MIGRATED,
     WALLETS,
     Layout,
     NodePlan,
@@ -199,7 +200,7 @@ def _clear_half_made(layout: Layout) -> None:
 
 
 def _is_own(entry: Path) -> bool:
-    return entry.name in OWN_ENTRIES or entry.name.startswith(".")
+    return entry.name in (*OWN_ENTRIES, MIGRATED) or entry.name.startswith(".")
 
 
 def _write_node(

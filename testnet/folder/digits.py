@@ -26,7 +26,7 @@ from compute.data.partition import similarity_split
 from compute.exact.aggregation.aggregate import aggregate, next_model
 from compute.exact.evaluate import evaluate
 from compute.exact.parameters import read_model, write_parameters
-from compute.exact.shard import make_shard, write_shard
+from compute.exact.shard import make_shard, read_shard, write_shard
 from compute.models.initial import initial_parameters
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.params import PRESETS
@@ -102,13 +102,16 @@ def digits_task(
     """
     seats = max(1, len(plan.workers))
     rows = slice_rows(rounds) if examiners else None
+    # The shard of a migrated testnet has other rows than today's.
+    shard = layout.test_shard.read_bytes()
+    public_rows = len(read_shard(shard, MODEL.layers[0], MODEL.layers[-1]).labels)
     return SubmitTask(
         model=MODEL,
         base=cid_of(layout.base_model.read_bytes()),
         plan=TRAINING,
         aggregation=DEFAULT_AGGREGATION,
-        test_shard=None if rows else cid_of(layout.test_shard.read_bytes()),
-        test_rows=len(examiners) * rows if rows else TEST_ROWS,
+        test_shard=None if rows else cid_of(shard),
+        test_rows=len(examiners) * rows if rows else public_rows,
         examiners=examiners,
         update_limit=UPDATE_LIMIT,
         rounds=rounds,

@@ -13,6 +13,7 @@
       digits/               test.shard and base.model of the demo's task
       ray/token             cluster token
       logs/NAME.log
+      migrated/             after `aios db migrate`: archive/, models/ and report.json
 
 Sockets and Ray's files are in another folder with a short path, under the system's temporary
 folder: the path of a Unix socket may have at most 107 bytes.
@@ -20,12 +21,14 @@ folder: the path of a Unix socket may have at most 107 bytes.
 
 import json
 import os
+import shlex
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Any, Final
 
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
 from p2p_aios.errors import Corrupt, Invalid
+from p2p_aios.store.formats import is_old_genesis
 
 DEFAULT_ROOT: Final = Path(".testnet")
 WALLETS: Final = ("treasury", "alice", "bob")
@@ -36,6 +39,8 @@ EXAMINERS: Final = ("examiner-0", "examiner-1", "examiner-2")
 """Accounts that own test rows, and never train."""
 EXAMINING: Final = "examiners"
 """Name of the service that runs all of them."""
+MIGRATED: Final = "migrated"
+"""Folder with what `aios db migrate` has kept of an earlier chain. AIOS never removes it."""
 RAY_HEAD: Final = "ray-head"
 """Name of the service that runs the Ray head."""
 
@@ -88,11 +93,13 @@ class Plan:
     `aios worker join`."""
     search_path: tuple[str, ...] = ()
     """PYTHONPATH of its processes, if `modules` are not installed."""
+    has_examiners: bool = True
+    """False for a migrated testnet, whose genesis has no accounts for them."""
 
     @property
     def has_digits(self) -> bool:
         """Whether it has the data of the demo's task, and examiners."""
-        return self.ray is not None and not self.worker_options
+        return self.ray is not None and not self.worker_options and self.has_examiners
 
     def service_names(self) -> tuple[str, ...]:
         """Names of all supervised processes, in the order in which they start."""
@@ -209,7 +216,23 @@ def write_plan(layout: Layout, plan: Plan) -> None:
 
 
 def read_plan(layout: Layout) -> Plan:
-    """Raises Invalid(`testnet_missing`), Corrupt(`testnet_plan_corrupt`)."""
+    """Raises Invalid(`migration_due`), and as `read_any_plan`."""
+    plan = read_any_plan(layout)
+    if is_old_genesis(layout.genesis_file):
+        root = shlex.quote(str(layout.root))
+        raise Invalid(
+            "migration_due",
+            f"this testnet is from an earlier version of AIOS; stop it if it runs, and carry it "
+            f"over with `mv -T {root} {root}-old && aios db migrate {root}-old {root}`",
+        )
+    return plan
+
+
+def read_any_plan(layout: Layout) -> Plan:
+    """Also that of a testnet which this program cannot run.
+
+    Raises Invalid(`testnet_missing`), Corrupt(`testnet_plan_corrupt`).
+    """
     try:
         value = read_json(layout.plan_file, PLAN_BYTES_MAX)
     except FileMissing:
@@ -236,13 +259,15 @@ def _plan_of(value: dict[str, Any]) -> Plan:
         modules=tuple(map(str, value.get("modules", ()))),
         worker_options=tuple(map(tuple, value.get("worker_options", ()))),
         search_path=tuple(map(str, value.get("search_path", ()))),
+        has_examiners=bool(value.get("has_examiners", True)),
     )
 
 
 def _corrupt(layout: Layout, error: Exception) -> Corrupt:
     return Corrupt(
         "testnet_plan_corrupt",
-        f"{layout.plan_file} is damaged ({error}); `aios testnet up --fresh` creates a new one",
+        f"{layout.plan_file} is damaged ({error}); restore it from a copy, or create another "
+        "testnet with --dir",
     )
 
 

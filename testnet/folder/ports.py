@@ -48,8 +48,8 @@ def require_free(ports: Mapping[str, int]) -> None:
         if not is_free(port):
             raise Unavailable(
                 "testnet_port_taken",
-                f"another program uses port {port} ({purpose}); stop it, or create a new testnet "
-                "with other ports by `aios testnet up --fresh`",
+                f"another program uses port {port} ({purpose}); stop it, or create another testnet "
+                "with --dir, which gets other ports",
                 port=port,
                 purpose=purpose,
             )

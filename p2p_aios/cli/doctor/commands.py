@@ -21,6 +21,7 @@ from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec.url import format_url
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.storage.retention import describe_period
+from p2p_aios.store.formats import is_old_genesis, migration_due
 from p2p_aios.system.terminal import escape, say
 from p2p_aios.types.retention import Retention
 from p2p_aios.types.views import NodeStatus, SeatState
@@ -43,6 +44,8 @@ PEERS_DIALLED_MAX: Final = 8
 RPC_PORT: Final = 8645
 NETWORK_PORT: Final = 9645
 """Default port for other nodes, as in `aios node init`."""
+_TESTNET: Final = Path(".testnet")
+"""Default folder of `aios testnet`."""
 _TCP: Final = re.compile(r"/(?:ip[46]|dns[46]?)/([^/]+)/tcp/([0-9]{1,5})(?:/|$)")
 _START: Final = "start a node (aios testnet up, or aios node run), or name one (--rpc, AIOS_RPC)"
 _MUTE: Final = (
@@ -119,6 +122,8 @@ def examine(config: Path | None) -> Iterator[Finding]:
 
 def _check_here() -> Iterator[Finding]:
     """Check the node and the cluster that other commands use, or else the ports for a new node."""
+    if is_old_genesis(_TESTNET / "genesis.json"):
+        yield _migration_due(_TESTNET)
     head, token = os.environ.get("AIOS_RAY_ADDRESS"), os.environ.get("AIOS_RAY_TOKEN_FILE")
     if head is not None:
         yield from diagnosis.check_ray_head(head, None if token is None else Path(token))
@@ -142,6 +147,8 @@ def _check_config(file: Path) -> Iterator[Finding]:
         yield Finding("configuration", "fault", fault.message, f"edit {file}")
         return
     yield Finding("configuration", "ok", str(file))
+    if is_old_genesis(config.node.genesis):
+        yield _migration_due(config.node.genesis)
     yield diagnosis.check_disk(config.node.data)
     for key in (config.node.peer_key, config.node.validator_key):
         if key is not None and not key.is_file():
@@ -159,6 +166,11 @@ def _check_config(file: Path) -> Iterator[Finding]:
         if listen := _TCP.match(config.network.listen):
             yield diagnosis.check_port("network", listen[1], int(listen[2]))
         yield from _check_peers(config.network.peers)
+
+
+def _migration_due(place: Path) -> Finding:
+    detail, _, remedy = migration_due(place).message.rpartition("; ")
+    return Finding("migration", "fault", detail, remedy)
 
 
 def _check_peers(peers: Sequence[str]) -> Iterator[Finding]:

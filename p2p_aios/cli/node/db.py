@@ -1,4 +1,7 @@
-"""`aios db`: checks, replays and compacts the chain on disk."""
+"""`aios db`: checks, replays and compacts the chain on disk.
+
+`testnet.migration.command` adds `migrate` to the group.
+"""
 
 import sys
 from dataclasses import asdict
@@ -19,7 +22,7 @@ if TYPE_CHECKING:
     from p2p_aios.ledger.rulebook import Rulebook
 
 app = typer.Typer(
-    help="Check, replay and compact the chain of a node.",
+    help="Check, replay, compact and migrate a chain.",
     no_args_is_help=True,
     add_completion=False,
 )

@@ -3,17 +3,21 @@
 A beacon chain is a hash chain of secrets. It is calculated from the validator's key, the name of
 the network and a generation number. The chain in the genesis has the first number. So the node
 needs only the key to find its chain again: it tries generations until the anchor matches the state.
+After `aios db migrate`, the anchor is the last secret that the validator revealed on the old chain.
+Then only the rest of this generation is used.
 
 The state contains the current anchor and the next one. A new anchor becomes active two epochs after
 its registration (`ledger.registry.beacon`). Until then, the node keeps both chains.
 """
 
 import logging
+from dataclasses import replace
 from typing import Final
 
 import trio
 
-from p2p_aios.crypto.beacon import BeaconChain, beacon_chain, beacon_seed
+from p2p_aios.crypto.beacon import STRIDE, BeaconChain, beacon_chain, beacon_seed
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.environment import epoch_of
@@ -51,6 +55,8 @@ class Beacon:
         self._anchors: list[Hash] = []
         """Anchors of the generations that were calculated so far."""
         self._held: dict[Hash, BeaconChain] = {}
+        self._generations: dict[Hash, int] = {}
+        """Of the anchors that were found."""
         self._foreign: Hash | None = None
         """An anchor in the state that does not belong to this key."""
         self._registering: Hash | None = None
@@ -104,11 +110,11 @@ class Beacon:
             position = read_beacon_position(state, self._key.address, epoch)
         if validator is None or position is None or position.anchor not in self._held:
             return None
-        left = self._length - position.reveals
+        left = self._held[position.anchor].length - position.reveals
         low = max(self._length // LOW_DIVISOR, MARGIN_EPOCHS * params.epoch_blocks)
         if is_anchor_pending(validator, epoch) or left > low:
             return None
-        return self._anchors.index(position.anchor) + 1
+        return self._generations[position.anchor] + 1
 
     def _is_waiting(self) -> bool:
         if self._registering is not None and self._transactions.mempool.contains(self._registering):
@@ -134,9 +140,9 @@ class Beacon:
         """Find the generation with this anchor, and keep its chain."""
         known = self._anchors.index(anchor) if anchor in self._anchors else len(self._anchors)
         for generation in range(known, GENERATIONS_MAX):
-            made = await self._make(generation)
-            if made.anchor == anchor:
-                self._held[anchor] = made
+            rest = chain_below(await self._make(generation), anchor)
+            if rest is not None:
+                self._held[anchor], self._generations[anchor] = rest, generation
                 return
         self._foreign = anchor
         log.error(
@@ -152,3 +158,15 @@ class Beacon:
         if generation == len(self._anchors):
             self._anchors.append(made.anchor)
         return made
+
+
+def chain_below(chain: BeaconChain, anchor: Hash) -> BeaconChain | None:
+    """The part of a chain that ends with `anchor`. None if that is no element of it."""
+    places = {element: number * STRIDE for number, element in enumerate(chain.checkpoints)}
+    places[chain.anchor] = chain.length
+    element = anchor
+    for steps in range(STRIDE):
+        if element in places:
+            return replace(chain, anchor=anchor, length=places[element] - steps)
+        element = sha256(element)
+    return None

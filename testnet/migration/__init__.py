@@ -1,0 +1,8 @@
+"""`aios db migrate`: from a node or testnet of commit a59466b to one of today.
+
+The rules of that commit are gone, so its chain cannot go on. A new chain starts from its state.
+This package is in the top layer, because it needs the node, model folders and testnets.
+
+Read in this order: `records` and `old_chain` (reading), `genesis`, `archive`, `models` and
+`folders` (writing), `migrate` (all steps), `command`.
+"""
