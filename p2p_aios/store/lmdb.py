@@ -260,7 +260,7 @@ def check_stored_format(
         stored_kind = stored = None
     if stored_kind != kind or not isinstance(stored, int):
         raise Corrupt("store_foreign", f"{folder} contains another database, and no {kind}")
-    if (kind, stored) == MIGRATED_FORMAT and stored < version:
+    if (kind, stored) == MIGRATED_FORMAT and stored not in (version, *upgrades):
         raise migration_due(folder)
     check_format(folder, stored, version, upgrades)
     if stored < version and not may_upgrade:

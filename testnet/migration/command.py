@@ -11,6 +11,7 @@ from p2p_aios.cli.node.db import app as app
 from p2p_aios.cli.shell.arguments import checked, parse_owner
 from p2p_aios.cli.shell.display import emit, emit_fields
 from p2p_aios.cli.shell.session import current
+from p2p_aios.system.terminal import say
 from p2p_aios.units import format_amount
 
 if TYPE_CHECKING:
@@ -51,8 +52,9 @@ def migrate(
         emit(report)
         return
     emit_fields(_carried_over(report, new))
-    print("\nNot carried over:", *(f"- {line}" for line in _left_behind(report)), sep="\n")
-    print("", *_next_steps(report, new), sep="\n")
+    left_behind = [f"- {line}" for line in _left_behind(report)]
+    for line in ("", "Not carried over:", *left_behind, "", *_next_steps(report, new)):
+        say(line)
 
 
 def _carried_over(report: "MigrationReport", new: Path) -> dict[str, str]:

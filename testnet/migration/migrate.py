@@ -147,7 +147,8 @@ def _write_nodes(old: OldFolder, draft: Path, state: OldState, genesis: Genesis)
     folders.copy_files(old, draft, state.chain_id, chain_id(genesis))
     write_json(draft / folders.GENESIS_FILE, schema.to_json(genesis))
     for node in old.nodes:
-        yield from folders.write_config(old, node, draft, old.plan and _owner_of(node, genesis))
+        owner = _owner_of(node, genesis) if old.plan else None
+        yield from folders.write_config(old, node, draft, owner)
 
 
 def _owner_of(node: OldNode, genesis: Genesis) -> Address | None:

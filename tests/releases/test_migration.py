@@ -283,6 +283,15 @@ def test_damage_has_a_name(old: Path, table: str) -> None:
     assert refusal(old, "observer") == "migration_source_damaged"
 
 
+def test_a_state_that_was_pruned_is_no_damage(old: Path) -> None:
+    with lmdb.open(str(old / "observer/data/chain"), max_dbs=16) as env:
+        roots = env.open_db(b"roots")
+        with env.begin(write=True, db=roots) as txn:
+            assert txn.delete((5).to_bytes(8, "big"))
+    assert refusal(old, "observer", "--height", 5) == "migration_height_unavailable"
+    assert migrate(old / "observer", old / "new", "--height", 0)["height"] == 0
+
+
 def flipped(value: bytes) -> bytes:
     return value[:10] + bytes([value[10] ^ 1]) + value[11:]
 
