@@ -11,7 +11,7 @@ from p2p_aios.cli.blob.files import open_blob_file, open_output
 from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.session import ask, current
-from p2p_aios.codec.cid import DAG_CBOR, format_cid, parse_cid
+from p2p_aios.codec.cid import DAG_CBOR, DAG_PB, format_cid, parse_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.system.terminal import say
 from p2p_aios.units import Cid
@@ -88,7 +88,7 @@ def show(cid: CidArgument) -> None:
     emit_fields(
         {
             "cid": format_cid(Cid(cid)),
-            "codec": "dag-cbor" if cid[1] == DAG_CBOR else "raw",
+            "codec": {DAG_CBOR: "dag-cbor", DAG_PB: "dag-pb"}.get(cid[1], "raw"),
             "is_held": length is not None,
             "bytes": length,
         }

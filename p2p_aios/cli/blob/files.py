@@ -31,6 +31,7 @@ if TYPE_CHECKING:
     from p2p_aios.sdk import Client
 
 BLOB_BYTES_MAX: Final = 64 << 20
+_PIECE_BYTES: Final = 1 << 18
 
 
 @dataclass(frozen=True, slots=True)
@@ -161,7 +162,7 @@ def open_blob_file(file: Path) -> Iterator[BinaryIO]:
             source = SteadyFile(opened, file)
             if source.status.st_size > BLOB_BYTES_MAX:
                 raise Invalid("blob_too_large", f"{file} is larger than 64 MiB")
-            shutil.copyfileobj(source, copy)
+            copy.writelines(iter(lambda: source.read(_PIECE_BYTES), b""))
             yield copy
     except (FileMissing, FileUnreadable) as fault:
         raise Invalid("blob_file_unreadable", str(fault)) from None
