@@ -1,20 +1,41 @@
 """Datasets that grow: each run adds the rows whose value in one column is higher than before.
 
 The column should only ever grow, such as a number or the time of a change. A dataset remembers the
-highest value that it has. Rows with NULL in this column are not read. A transaction that ends later
-than others with higher values is missed, so choose a time when few are open.
+highest value that it has. Rows with NULL in this column are not read. Those that come with an equal
+or a lower value are found by `late_rows`. Of the rows with one key, the last in the chunks is the
+newest.
 """
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING
+from typing import TYPE_CHECKING, Final, Protocol
 
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.dataset import Consistency, Dataset, DataTable
+from p2p_aios.pump.dataset import Consistency, Dataset, DataTable, Omission
 from p2p_aios.pump.ranges import NULL
 
 if TYPE_CHECKING:
+    import pyarrow as pa
+
     from p2p_aios.pump.reading.sql import SqlLink, SqlTable
+
+LITERAL: Final = "aios_literal"
+
+
+class GrowingSource(Protocol):
+    """What a database offers beyond a `DataSource`."""
+
+    @property
+    def tables(self) -> Sequence[DataTable]: ...
+
+    def read_earlier(
+        self, number: int, names: Sequence[str], literals: Sequence[str] | None
+    ) -> Iterator["pa.Table"]:
+        """Some columns of the rows up to `grown_from`, in one piece or more.
+
+        literals: only the rows with these values in the growing column. One more column, `LITERAL`,
+        tells this value of each row.
+        """
 
 
 def limit_growth(
@@ -27,18 +48,24 @@ def limit_growth(
     table = found.table
     origins = {each.name: each.origin for each in table.columns}
     if column not in origins:
-        raise Invalid("unknown_column", f"{table.title} has no column {column!r}")
+        raise Invalid("unknown_column", f"it has no column {column!r} for --since")
     name = link.quote(column)
     before = next((each for each in known if each.title == table.title), table)
     low, high = before.grown_from, before.grown_to
     if not high:
+        above = f"{name} > {low}" if low else f"{name} IS NOT NULL"
         rows = link.ask(
             f"SELECT {link.literal(name, origins[column])} FROM {found.origin} "
-            f"WHERE {name} IS NOT NULL ORDER BY {name} DESC LIMIT 1"
+            f"WHERE {above} ORDER BY {name} DESC LIMIT 1"
         )
         high = str(rows[0][0]) if rows else low
-    where = " AND ".join([*([f"{name} > {low}"] if low else []), f"{name} <= {high or 'NULL'}"])
-    return replace(found, table=replace(table, grown_from=low, grown_to=high), where=where)
+    where = " AND ".join([*([f"{name} > {low}"] if low else []), f"{name} <= {high or NULL}"])
+    left_out = found.left_out
+    if empty := int(link.ask(f"SELECT count(*) FROM {found.origin} WHERE {name} IS NULL")[0][0]):
+        reason = f"{empty} without a value in the column of --since"
+        left_out = (*left_out, Omission("rows", table.title, reason))
+    table = replace(table, grown_from=low, grown_to=high)
+    return replace(found, table=table, where=where, since=column, left_out=left_out)
 
 
 def next_window(dataset: Dataset) -> tuple[DataTable, ...]:
@@ -57,7 +84,7 @@ def join_datasets(first: Dataset, second: Dataset) -> Dataset:
     If the first one has them already, because that run was killed at its very end, it stays.
     """
     pairs = list(zip(first.tables, second.tables, strict=True))
-    if any(old.grown_to != new.grown_from for old, new in pairs):
+    if second.read_at[0] in first.read_at:
         return first
     tables = (
         replace(old, chunks=(*old.chunks, *new.chunks), grown_to=new.grown_to) for old, new in pairs

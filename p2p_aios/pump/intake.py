@@ -4,7 +4,8 @@
 2. Each table is divided into ranges of its key. Several threads read ranges, and write their rows
    as Parquet files that are named by their content.
 3. The journal notes each range when its files are safe on disk.
-4. When all ranges are done, the manifest is written, and the journal is removed.
+4. When all ranges are done, their rows are counted against the source. Then the manifest
+   is written, and the journal is removed.
 
 After any interruption, `resume_intake` goes on with the ranges that the journal does not have. If
 the database is still in the same state, the dataset is as if nothing had happened. Otherwise the
@@ -23,7 +24,7 @@ from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from secrets import token_hex
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 from p2p_aios.codec.cid import cid_of_digest
 from p2p_aios.errors import Invalid, Unavailable
@@ -37,9 +38,9 @@ from p2p_aios.pump.dataset import (
     read_manifest,
     write_manifest,
 )
-from p2p_aios.pump.growth import join_datasets, next_window, same_window
+from p2p_aios.pump.growth import GrowingSource, join_datasets, next_window, same_window
 from p2p_aios.pump.journal import JOURNAL, PumpJournal, PumpPlan, create_journal, open_journal
-from p2p_aios.pump.parts import DatasetPart, PartReader, RowFile, read_part
+from p2p_aios.pump.parts import DatasetPart, PartReader, RowFile, files_of, read_part
 from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.shelf import Shelf, ShelfFolder
 from p2p_aios.pump.source import DataSource, PumpOrder
@@ -238,6 +239,8 @@ def _run(
     if journal.plan.order.content != "metadata":
         for number in countable:
             _check_count(source, journal, number)
+        if journal.plan.order.since and (folder / MANIFEST).exists():
+            _catch_up(cast(GrowingSource, source), journal, shelf, folder)
     dataset = describe(journal)
     if not source.is_protected:
         dataset = replace(dataset, consistency=Consistency.UNPROTECTED)
@@ -260,7 +263,8 @@ def _check_count(source: DataSource, journal: PumpJournal, number: int) -> None:
     """
     table, progress = source.tables[number], journal.tables[number]
     counted = source.count_rows(number) if table.columns else None
-    taken = sum(chunk.rows for chunk in progress.chunks)
+    ranges = range(len(progress.bounds))
+    taken = sum(chunk.rows for part in ranges for chunk in progress.parts[part])
     if counted is not None and counted != taken:
         journal.forget(number)
         raise Invalid(
@@ -268,6 +272,22 @@ def _check_count(source: DataSource, journal: PumpJournal, number: int) -> None:
             f"the database counts {counted} rows in {quoted(table.title)}, but its parts have "
             f"{taken}: check its indexes, or divide it by another column with --split-by",
         )
+
+
+def _catch_up(source: GrowingSource, journal: PumpJournal, shelf: Shelf, folder: Path) -> None:
+    """Add the late rows of each table, as one more part after its ranges."""
+    from p2p_aios.pump.late_rows import read_late_rows
+
+    order = journal.plan.order
+    if order.sample_ppm < 1_000_000:  # Most rows are missing on purpose.
+        return
+    for number, earlier in enumerate(read_manifest(folder).tables):
+        part = len(journal.tables[number].bounds)
+        if source.tables[number].grown_from and part not in journal.tables[number].parts:
+            chunks: list[DataChunk] = []
+            for rows in read_late_rows(source, number, order.since, earlier.chunks, shelf):
+                chunks += (_store(file, shelf, folder) for file in files_of(rows))
+            journal.finish(number, part, tuple(chunks))
 
 
 def describe(journal: PumpJournal) -> Dataset:

@@ -45,18 +45,18 @@ PartReader = Callable[[DataSource, DatasetPart], Iterable[RowFile]]
 def read_part(source: DataSource, part: DatasetPart) -> Iterator[RowFile]:
     """A `PartReader` on this machine."""
     for rows in source.read(part.table, part.low, part.high):
-        yield from _files_of(rows)
+        yield from files_of(rows)
 
 
-def _files_of(rows: "pa.Table") -> Iterator[RowFile]:
+def files_of(rows: "pa.Table") -> Iterator[RowFile]:
     """One file, or several if it would be too large."""
     if not rows.num_rows:
         return
     data = encode_rows(rows)
     if len(data) > FILE_BYTES_MAX and rows.num_rows > 1:
         half = rows.num_rows // 2
-        yield from _files_of(rows.slice(0, half))
-        yield from _files_of(rows.slice(half))
+        yield from files_of(rows.slice(0, half))
+        yield from files_of(rows.slice(half))
         return
     yield RowFile(rows.num_rows, data)
 

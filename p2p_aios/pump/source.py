@@ -137,7 +137,7 @@ def open_source(
     if order.reading != DEFAULT_OPTIONS:
         raise Invalid("pump_option_unfit", "options such as --separator are not for a database")
     require_libraries()
-    from p2p_aios.pump.reading.sql import SqlSource
+    from p2p_aios.pump.reading.sql import SqlSource, naming
 
     link = _open_link(place, readers)
     try:
@@ -145,7 +145,9 @@ def open_source(
         check_columns([table.table for table in tables], order.text)
         adapted = [_adapt(link, table, order) for table in tables]
         if order.since:
-            adapted = [limit_growth(link, table, order.since, known) for table in adapted]
+            for place, table in enumerate(adapted):
+                with naming(table.table.title):
+                    adapted[place] = limit_growth(link, table, order.since, known)
         left_out = (*skipped, *(gap for table in adapted for gap in table.left_out))
         return SqlSource(link, tuple(adapted), order.sample_ppm, left_out)
     except BaseException:

@@ -10,10 +10,11 @@ import hashlib
 import hmac
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Final, cast
 
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.dataset import DataColumn, DataTable
+from p2p_aios.pump.growth import GrowingSource
 from p2p_aios.pump.ranges import Bound
 from p2p_aios.pump.source import DataSource, PumpOrder, check_columns, column_names, open_source
 
@@ -97,7 +98,8 @@ class VeiledSource:
 
     def _veil(self, number: int, rows: "pa.Table") -> "pa.Table":
         table = self._source.tables[number]
-        for column in table.columns:
+        present = set(rows.column_names)
+        for column in (column for column in table.columns if column.name in present):
             if self._has(self._order.drop, table, column):
                 rows = rows.drop_columns([column.name])
                 continue
@@ -139,6 +141,13 @@ class VeiledSource:
 
     def read(self, number: int, low: Bound | None, high: Bound | None) -> Iterator["pa.Table"]:
         for rows in self._source.read(number, low, high):
+            yield self._veil(number, rows)
+
+    def read_earlier(
+        self, number: int, names: Sequence[str], literals: Sequence[str] | None
+    ) -> Iterator["pa.Table"]:
+        """As `GrowingSource.read_earlier`."""
+        for rows in cast(GrowingSource, self._source).read_earlier(number, names, literals):
             yield self._veil(number, rows)
 
     def sample(self, number: int) -> "pa.Table":

@@ -93,7 +93,7 @@ class Choice:
         str,
         typer.Option(
             metavar="COLUMN",
-            help="Let the dataset grow: the same command later adds rows with higher values.",
+            help="Let the dataset grow: the same command later adds new and changed rows.",
         ),
     ] = ""
     part_rows: Annotated[

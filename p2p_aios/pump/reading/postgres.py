@@ -198,7 +198,7 @@ class PostgresLink:
         try:
             yield reader
         except BaseException:
-            reader.close()
+            self._discard(reader)
             raise
         self._idle.append(reader)
 
@@ -214,9 +214,15 @@ class PostgresLink:
             for order in self._joining:
                 reader.execute(order).close()
         except BaseException:
-            reader.close()
+            self._discard(reader)
             raise
         return reader
+
+    def _discard(self, reader: dbapi.Connection) -> None:
+        with self._opening:
+            if reader is self._first:  # A closed one cannot be cloned.
+                self._first = None
+            reader.close()
 
     def quote(self, name: str) -> str:
         return quote_name(name)

@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from p2p_aios.errors import AiosError
 from p2p_aios.pump.dataset import DataColumn, DataTable, Omission
+from p2p_aios.pump.growth import LITERAL
 from p2p_aios.pump.ranges import Bound, TableKey, condition
 from p2p_aios.pump.wording import quote_query
 from p2p_aios.tables.names import quoted
@@ -63,6 +64,8 @@ class SqlTable:
     """Condition for the rows that are read at all."""
     left_out: tuple[Omission, ...] = ()
     """What of this table is not read."""
+    since: str = ""
+    """The column by which a dataset grows."""
 
     def conditions(self, low: Bound | None = None, high: Bound | None = None) -> list[str]:
         """Conditions for the rows of a range."""
@@ -236,18 +239,30 @@ class SqlSource:
         conditions = table.conditions(low, high)
         if self.sample_ppm < 1_000_000:
             conditions.append(f"{self.link.chance} < {self.sample_ppm / 1_000_000}")
-        return self.select(number, table.table.columns, " AND ".join(conditions))
+        return self._select(table, " AND ".join(conditions))
 
     def sample(self, number: int) -> "pa.Table":
         """Some rows, whichever the database gives first."""
         table = self.found[number]
-        return next(self.select(number, table.table.columns, table.where, f" LIMIT {SAMPLE_ROWS}"))
+        return next(self._select(table, table.where, f" LIMIT {SAMPLE_ROWS}"))
 
-    def select(
-        self, number: int, columns: Sequence[DataColumn], where: str, end: str = ""
+    def read_earlier(
+        self, number: int, names: Sequence[str], literals: Sequence[str] | None
     ) -> Iterator["pa.Table"]:
-        """Some columns of the rows that meet a condition."""
+        """As `GrowingSource.read_earlier`."""
         table = self.found[number]
+        columns = {column.name: column for column in table.table.columns}
+        since, wanted = self.link.quote(table.since), [columns[name] for name in names]
+        literal = self.link.literal(since, columns[table.since].origin)
+        selected = ", ".join([*map(self.link.expression, wanted), f"{literal} AS {LITERAL}"])
+        sql = f"SELECT {selected} FROM {table.origin} WHERE {since} <= {table.table.grown_from}"
+        if literals is not None:
+            sql += f" AND {since} IN ({', '.join(literals)})"
+        with naming(table.table.title):
+            yield from self.link.fetch(sql, [*wanted, DataColumn(LITERAL, "string", "", True, "")])
+
+    def _select(self, table: SqlTable, where: str, end: str = "") -> Iterator["pa.Table"]:
+        columns = table.table.columns
         selected = ", ".join(map(self.link.expression, columns))
         sql = f"SELECT {selected} FROM {table.origin} WHERE {where or '1 = 1'}{end}"
         with naming(table.table.title):
