@@ -16,12 +16,10 @@ GLIBC_MIN = (2, 28)
 LINUX_MIN = (3, 17)
 """The first with memfd_create and getrandom."""
 SYSTEMS = {"darwin": "macOS", "win32": "Windows", "cygwin": "Windows"}
-REFUSED = 1
-"""Exit code, as for every error that will come again."""
 
 
 def require_support() -> None:
-    """End the program, as `aios` does after an error, if this system is not supported."""
+    """End the program with status 1 and a message like all others of `aios`, if it cannot run."""
     message = find_obstacle()
     if message is None:
         return
@@ -30,9 +28,8 @@ def require_support() -> None:
         import json
 
         print(json.dumps({"error": {"code": code, "message": message}}))
-    else:
-        print(f"error [{code}]: {message}", file=sys.stderr)
-    sys.exit(REFUSED)
+        sys.exit(1)
+    sys.exit(f"error [{code}]: {message}")
 
 
 def find_obstacle() -> str | None:

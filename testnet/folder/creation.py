@@ -70,7 +70,7 @@ class Wish:
     workers: int = 3
     preset: str = "fast"
     has_ray: bool = True
-    """False: no Ray head, no workers and no gateways."""
+    """False: no Ray head and no workers. The nodes judge in child processes."""
     dormant_sat: int = DORMANT_SAT
     funds: tuple[tuple[Address, Amount], ...] = ()
     """More accounts, and the balances that genesis gives them."""
