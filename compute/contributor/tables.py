@@ -19,6 +19,7 @@ from compute.exact.quantize import Float32s
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Corrupt, Invalid
 from p2p_aios.pump.dataset import DataChunk, Dataset, DataTable, DataText, DataTexts
+from p2p_aios.tables.formats import NUMBER_TEXT
 from p2p_aios.tables.names import column_key
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX
 
@@ -79,10 +80,11 @@ def read_rows(table: DataTable, use: TableUse, fetch: FetchChunk, data: LocalDat
     import pyarrow as pa
 
     names = choose_features(table, use)
+    texts = _number_texts(table)
     labels: list[pa.Array] = []
     done = 0
     for batch in read_batches(table, [*names, use.label], fetch):
-        _fill(data.x[done : done + len(batch)], batch, names)
+        _fill(data.x[done : done + len(batch)], batch, names, texts)
         labels.append(batch.column(use.label))
         done += len(batch)
     data.y[:] = number_classes(pa.chunked_array(labels), use)
@@ -156,8 +158,9 @@ def choose_features(table: DataTable, use: TableUse) -> list[str]:
     if not use.label:
         raise _unlabelled(table)
     features = list_usable(table, use)
+    texts = _number_texts(table)
     for name, kind in features.items():
-        if not _NUMBERS.fullmatch(kind):
+        if not _NUMBERS.fullmatch(kind) and name not in texts:
             raise _unfit(
                 f"the column {name!r} is {kind}, and a model needs numbers: leave it out with "
                 f"--leave-out {name}"
@@ -206,14 +209,27 @@ def number_classes(
     return np.asarray(numbers.to_numpy(), np.int64)
 
 
-def _fill(x: Float32s, batch: "pa.RecordBatch", names: Sequence[str]) -> None:
-    """x: (rows, features). Raises Invalid(`data_malformed`), Corrupt(`dataset_damaged`)."""
+def _number_texts(table: DataTable) -> set[str]:
+    return {column.name for column in table.columns if column.origin == NUMBER_TEXT}
+
+
+def _fill(x: Float32s, batch: "pa.RecordBatch", names: Sequence[str], texts: set[str]) -> None:
+    """x: (rows, features). texts: columns with numbers as text.
+
+    Raises Invalid(`data_malformed`), Corrupt(`dataset_damaged`).
+    """
     import pyarrow as pa
+    import pyarrow.compute as pc
 
     for place, name in enumerate(names):
         column = batch.column(name)
         if column.null_count:
             raise _missing(name)
+        if name in texts and column.type == pa.string():
+            try:
+                column = pc.ascii_trim_whitespace(column).cast(pa.float64())
+            except pa.ArrowInvalid:
+                raise _unfit(f"the column {name!r} has values that are no numbers") from None
         if not _NUMBERS.fullmatch(str(column.type)):
             raise Corrupt("dataset_damaged", f"{name!r} has not the type that the manifest says")
         with np.errstate(over="ignore"):

@@ -22,6 +22,7 @@ from p2p_aios.pump.shelf import Shelf, ShelfFolder
 from p2p_aios.pump.source import FILES, choose_tables, require_libraries
 from p2p_aios.pump.writing.renaming import NewNames
 from p2p_aios.pump.writing.target import DataTarget, define_table, write_nested_as_text
+from p2p_aios.tables.formats import FILE_NUMBER
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -113,7 +114,7 @@ def _write_file(
     order: OutletOrder,
     report: Callable[[int, int], None],
 ) -> None:
-    from p2p_aios.pump.reading.fitting import FILE_NUMBER, arrow_schema
+    from p2p_aios.pump.reading.fitting import arrow_schema
     from p2p_aios.pump.writing.files import write_table_file
 
     path = place.path or Path()

@@ -133,7 +133,7 @@ def open_source(
     Unavailable: `database_silent`, `database_busy`; and as `tables.parts.open_parts`.
     """
     if place.dialect in FILES:
-        return _open_file(place, order, readers)
+        return _open_file(place, order, readers, known)
     if order.reading != DEFAULT_OPTIONS:
         raise Invalid("pump_option_unfit", "options such as --separator are not for a database")
     require_libraries()
@@ -181,7 +181,9 @@ def _open_tables(
     return link.open_tables([relation for relation in chosen if not relation.reason]), skipped
 
 
-def _open_file(place: DataPlace, order: PumpOrder, readers: int) -> DataSource:
+def _open_file(
+    place: DataPlace, order: PumpOrder, readers: int, known: Sequence[DataTable]
+) -> DataSource:
     path = place.path
     if path is None or not path.is_file():
         raise Invalid("data_file_missing", f"there is no file {path}")
@@ -192,7 +194,7 @@ def _open_file(place: DataPlace, order: PumpOrder, readers: int) -> DataSource:
         )
     from p2p_aios.pump.reading.files import FileSource
 
-    return FileSource(path, replace(order.reading, text=order.text), readers)
+    return FileSource(path, replace(order.reading, text=order.text), readers, known)
 
 
 def _open_link(place: DataPlace, readers: int) -> "SqlLink":

@@ -88,7 +88,11 @@ def read_column(
         return values
     texts = bare_values(texts, options)
     if (values := notation.read(texts)) is None:
-        raise unfit_value(locate(notation.first_misfit(texts), name), name)
+        row = notation.first_misfit(texts)
+        is_fraction = pa.types.is_decimal(notation.kind) or notation.kind == pa.float64()
+        is_number = notations.EXACT_FLOAT.read(texts[row : row + 1]) is not None
+        other = ", or as floats, with --decimal ." if is_fraction and is_number else ""
+        raise unfit_value(locate(row, name), name, "" if options.decimal else other)
     return values
 
 
@@ -136,14 +140,16 @@ def _readings(name: str, texts: pa.ChunkedArray, options: TableOptions) -> list[
                 return [ColumnReading(notation, typed, choice)]
         return []
 
-    integer = notations.INTEGER if options.exact else notations.SIGNED_INTEGER
-    if plain := read((integer, notations.BOOLEAN, *notations.EXACT_TIMES)):
+    if options.exact:
+        whole = (notations.PLAIN_INTEGER, notations.PLAIN_BOOLEAN)
+    else:
+        whole = (notations.SIGNED_INTEGER, notations.BOOLEAN)
+    if plain := read((*whole, *notations.EXACT_TIMES)):
         return plain
-    numbers = [
-        way for mark, ways in _numbers(options).items() for way in read(ways, ("decimal", mark))
-    ]
-    if numbers:
-        return [] if _is_code(name, values) else _distinct(numbers)
+    marks = _numbers(options, len(first.partition(".")[2]))
+    if numbers := [way for mark, ways in marks.items() for way in read(ways, ("decimal", mark))]:
+        is_words = options.exact and not pc.any(matches(values, r"\d")).as_py()  # Such as Inf.
+        return [] if is_words or _is_code(name, values) else _distinct(numbers)
     if not options.exact and (clear := read((*notations.ROUNDED_TIMES, *notations.CLEAR_DATES))):
         return clear
     if options.day_first is not None:
@@ -155,10 +161,12 @@ def _readings(name: str, texts: pa.ChunkedArray, options: TableOptions) -> list[
     )
 
 
-def _numbers(options: TableOptions) -> dict[str, tuple[Notation, ...]]:
-    """Notations of numbers with fractions, by their decimal mark."""
+def _numbers(options: TableOptions, decimals: int = 0) -> dict[str, tuple[Notation, ...]]:
+    """Notations of numbers with fractions, by their decimal mark. decimals: of the first value."""
     if options.exact and not options.decimal:
-        return {".": (notations.WARY_FLOAT if options.separator == ";" else notations.EXACT_FLOAT,)}
+        fixed = [notations.fixed_point(decimals)] if 0 < decimals < notations.SAFE_DIGITS else []
+        lossless = (notations.PLAIN_FLOAT, *fixed)
+        return {".": tuple(map(notations.wary, lossless)) if options.separator == ";" else lossless}
     plain = notations.EXACT_FLOAT if options.exact else notations.FLOAT
     ways = {
         ".": (plain, grouped_number(".", is_exact=options.exact)),
@@ -222,10 +230,9 @@ def _why_text(
     if any(way.read(values) is not None for way in ways):
         return []
     row = max(way.first_misfit(values) for way in ways)
-    is_unclear = (
-        options.exact
-        and not options.decimal
-        and re.search(r"\d[.,]\d{3}$|\d,\d", values[row].as_py())
-    )
-    advice = "; if it is one, name its decimal mark with --decimal" if is_unclear else ""
+    is_open, advice = options.exact and not options.decimal, ""
+    if is_open and re.search(r"\d[.,]\d{3}$|\d,\d", values[row].as_py()):
+        advice = "; if it is one, name its decimal mark with --decimal"
+    elif is_open and notations.EXACT_FLOAT.read(values) is not None:
+        advice = "; for floats, in which 1.10 becomes 1.1, say --decimal ."
     return [f"{locate(row, name)}: this is no plain number, so the column is text{advice}"]

@@ -128,7 +128,7 @@ class CsvFormat:
             first = last = int(np.searchsorted(starts, start))
             while last < len(is_inside) and is_inside[last]:
                 last += 1
-            if len(self.names) > 1 and (widths[first : last + 1] == len(self.names)).all():
+            if len(self.names) > 1 and widths[first] == widths[last] == len(self.names):
                 why = f"quotes enclose whole rows; if that is meant, say --quotes; {_QUOTE_ADVICE}"
                 raise TableFault(why, first, "data_file_ambiguous")
 

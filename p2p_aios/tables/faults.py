@@ -52,11 +52,11 @@ def too_large(where: object, why: str) -> Invalid:
     return Invalid("data_file_too_large", f"{where}: {why}")
 
 
-def unfit_value(where: str, column: str) -> Invalid:
+def unfit_value(where: str, column: str, other_way: str = "") -> Invalid:
     return Invalid(
         "value_unfit",
         f"{where}: this value does not fit to the type of those above it: correct it, or read the "
-        f"column as text, with --text {as_argument(column)}",
+        f"column as text, with --text {as_argument(column)}{other_way}",
     )
 
 

@@ -12,6 +12,12 @@ TABLE_ENDINGS: Final = {
     ".npz": "npz",
 }
 PACKED_ENDINGS: Final = (".gz", ".bz2", ".xz", ".zst", ".zip")
+FILE_NUMBER: Final = "number in a file"
+"""Origin of a dataset's column such as `12.50`, which is a decimal only to keep its last zeros.
+A float holds its values. So it stays a number where decimals are texts, and is a float in training.
+"""
+NUMBER_TEXT: Final = "numbers or codes in a file"
+"""Origin of a column of text such as `1.9` and `1.10`, which training may take for numbers."""
 
 
 def unpacked_name(name: str) -> PurePath:

@@ -6,10 +6,9 @@ Only parts with such values go through the slow parser of Python.
 import io
 import json
 import re
-from collections.abc import Collection, Iterator
+from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
 from decimal import Decimal
-from itertools import islice
 from typing import Any, Final
 
 import numpy as np
@@ -18,22 +17,21 @@ import pyarrow.compute as pc
 import pyarrow.json
 
 from p2p_aios.tables.csv_format import Positions
-from p2p_aios.tables.faults import COLUMNS_MAX, TableFault
+from p2p_aios.tables.faults import TableFault
+from p2p_aios.tables.json_shape import check_shape
 from p2p_aios.tables.names import quoted
-from p2p_aios.tables.notations import loses_digits
+from p2p_aios.tables.notations import has_lost_digits, loses_digits
+from p2p_aios.tables.texts import NOT_FINITE
 
 EXACT_MAX: Final = 2.0**53
 """A float holds every integer up to this one."""
-DEPTH_MAX: Final = 48
-SPARSE_CELLS_FREE: Final = 1 << 23
-SPARSE_CELLS_PER_BYTE: Final = 8
-"""Each key becomes a column with a cell in each row. So few bytes can ask for many cells."""
-CHECKED_ROWS: Final = 100
-"""Rows of each part whose floats are compared with their text in any case."""
-_LONG_FRACTION: Final = r"\d{12}\.\d|\.0*[1-9]\d{17}|" + "|".join(
-    rf"[1-9]\d{{{whole - 1}}}\.\d{{{18 - whole}}}" for whole in range(1, 12)
+_LONG_FRACTION: Final = re.compile(
+    rb"(?<![\d.])(?=[\d.]{16}|[\d.]+[eE][-+]?\d{3})(?=\d+[.eE])\d+(?:\.\d+)?(?:[eE][-+]?\d+)?"
 )
-"""Has more digits than a printed float, or is so large that cents can be lost."""
+"""Has so many digits, or such a power, that a float may not hold it. Also inside a text."""
+_ANY_LONG: Final = r"[\d.]{16}|\d[eE][-+]?\d{3}"
+_WORDS: Final = frozenset(NOT_FINITE.values())
+_KeyPath = tuple[str, ...]
 _MISFIT: Final = re.compile(r"Column\(/([^)/]+).*\) changed from")
 
 
@@ -53,6 +51,8 @@ class JsonLines:
     """Columns that are read as text, whatever they contain."""
     schema: pa.Schema | None = None
     """None: the records decide it."""
+    has_float_words: bool = False
+    """Whether the texts "NaN", "Infinity" and "-Infinity" are floats among numbers."""
 
     def end_of(self, block: bytes) -> int:
         return block.rfind(b"\n") + 1
@@ -66,32 +66,48 @@ class JsonLines:
         if not data.strip():
             return (pa.schema([]) if self.schema is None else self.schema).empty_table()
         if self.schema is not None:
+            check_shape(data, self.schema)
             texts = {field.name for field in self.schema if field.type == pa.string()}
-            return _parse(data, self.schema, texts)
+            return self._parse_words(data, self.schema, texts)
         guessed = self.guess(data)
         schema = pa.schema(list(without_times(pa.struct(guessed.schema))))
         return guessed if schema == guessed.schema else _parse(data, schema, self.text)
 
     def guess(self, data: bytes) -> pa.Table:
         """With the types that Arrow finds. Raises TableFault, JsonMisfit."""
-        _check_shape(data)
-        return _parse(_as_text(data, self.text) if self.text else data, None, ())
+        check_shape(data)
+        return self._parse_words(_as_text(data, self.text) if self.text else data, None, ())
+
+    def _parse_words(
+        self, data: bytes, schema: pa.Schema | None, text: Collection[str]
+    ) -> pa.Table:
+        try:
+            return _parse(data, schema, text)
+        except JsonMisfit:
+            if not self.has_float_words or (bare := _with_floats(data, schema)) is data:
+                raise
+        return _parse(bare, schema, text)
 
 
 def find_rounded(table: pa.Table, data: bytes) -> dict[str, int]:
     """Columns in which a float has lost digits, each with the first such row."""
-    floats = [field.name for field in table.schema if "double" in str(field.type)]
+    floats = {field.name for field in table.schema if any(_float_paths(field.type, ("",)))}
     if not floats:
         return {}
-    is_suspect = any(_has_large_floats(table[name]) for name in floats) or (
-        pc.match_substring_regex(pa.scalar(data, pa.large_binary()), _LONG_FRACTION).as_py()
-    )
+    is_suspect = any(_has_large_floats(table[name]) for name in floats) or _has_long_loss(data)
     rounded: dict[str, int] = {}
-    for number, row in enumerate(islice(_rows(data), None if is_suspect else CHECKED_ROWS)):
-        for name in floats:
-            if name not in rounded and _is_too_exact(row.get(name)):
+    for number, row in enumerate(_rows(data) if is_suspect else ()):
+        for name, value in row.items():
+            if name in floats and name not in rounded and _is_too_exact(value):
                 rounded[name] = number
     return rounded
+
+
+def _has_long_loss(data: bytes) -> bool:
+    """Whether something that looks like a fraction is no float. Much faster than parsing."""
+    if not pc.match_substring_regex(pa.scalar(data, pa.large_binary()), _ANY_LONG).as_py():
+        return False
+    return has_lost_digits(pa.chunked_array([_LONG_FRACTION.findall(data)], pa.string()))
 
 
 def _parse(data: bytes, schema: pa.Schema | None, text: Collection[str]) -> pa.Table:
@@ -102,7 +118,10 @@ def _parse(data: bytes, schema: pa.Schema | None, text: Collection[str]) -> pa.T
     )
     reading = pa.json.ReadOptions(use_threads=False, block_size=len(data))
     try:
-        return pa.json.read_json(io.BytesIO(data), reading, options)
+        table = pa.json.read_json(io.BytesIO(data), reading, options)
+        if b"\\ud" in data or b"\\uD" in data:
+            table.validate(full=True)  # Arrow lets half a surrogate pair pass.
+        return table
     except (pa.ArrowInvalid, pa.ArrowNotImplementedError) as error:
         told = str(error)
     if text:
@@ -128,6 +147,8 @@ def _fits(value: Any, kind: pa.DataType) -> bool:
         )
     if isinstance(value, list) and pa.types.is_list(kind):
         return all(_fits(inner, kind.value_type) for inner in value)
+    if kind == pa.float64():
+        return not isinstance(value, str | bool | list | dict)
     if kind == pa.int64():
         return value is None or (isinstance(value, int) and -(1 << 63) <= value < 1 << 63)
     return value is None or not pa.types.is_null(kind)
@@ -142,27 +163,44 @@ def without_times(kind: pa.DataType) -> pa.DataType:
     return pa.string() if pa.types.is_timestamp(kind) else kind
 
 
-def _check_shape(data: bytes) -> None:
-    """Raises TableFault for what would take Arrow too much stack or memory."""
-    if data.lstrip()[:1] != b"{":
-        raise TableFault("each line must be one JSON object, without a list around them")
-    pieces = data.replace(b"\\\\", b"_").replace(b'\\"', b"_").split(b'"')
-    bare = np.frombuffer(b"".join(pieces[::2]), np.uint8) | 0x20  # [ and ] become { and }.
-    brackets = np.flatnonzero((bare == ord("{")) | (bare == ord("}")))
-    depths = np.cumsum(np.where(bare[brackets] == ord("{"), 1, -1))
-    if depths.max() > DEPTH_MAX:
-        line = b"".join(pieces[::2])[: brackets[np.argmax(depths > DEPTH_MAX)]].count(b"\n")
-        why = f"values are nested more than {DEPTH_MAX} deep, or brackets are not closed"
-        raise TableFault(why, line, "data_file_too_large")
-    pairs = zip(pieces[1::2], pieces[2::2], strict=False)
-    keys = len({key for key, after in pairs if after.lstrip()[:1] == b":"})
-    cells = keys * int(np.count_nonzero(depths == 0))
-    if keys > COLUMNS_MAX or cells > max(SPARSE_CELLS_FREE, SPARSE_CELLS_PER_BYTE * len(data)):
-        why = (
-            f"the records from here on have {keys} different keys, too many for a table of their "
-            "size: keep what varies as values, not as keys"
-        )
-        raise TableFault(why, code="data_file_too_large")
+def _with_floats(data: bytes, schema: pa.Schema | None) -> bytes:
+    """The same lines with NaN in place of "NaN" and the like, where the others are numbers."""
+    if not any(f'"{word}"'.encode() in data for word in _WORDS):
+        return data
+    if schema is None:
+        paths = {path for row in _rows(data) for path in _number_paths(row)}
+    else:
+        paths = set(_float_paths(pa.struct(schema)))
+
+    def bare(value: Any, path: _KeyPath) -> Any:
+        if isinstance(value, dict):
+            return {key: bare(inner, (*path, key)) for key, inner in value.items()}
+        if isinstance(value, list):
+            return [bare(inner, path) for inner in value]
+        return float(value) if value in _WORDS and path in paths else value
+
+    return _rewritten(data, lambda row: bare(row, ()))
+
+
+def _number_paths(value: Any, path: _KeyPath = ()) -> Iterator[_KeyPath]:
+    if isinstance(value, dict):
+        for key, inner in value.items():
+            yield from _number_paths(inner, (*path, key))
+    elif isinstance(value, list):
+        for inner in value:
+            yield from _number_paths(inner, path)
+    elif type(value) in (int, float, Decimal):
+        yield path
+
+
+def _float_paths(kind: pa.DataType, path: _KeyPath = ()) -> Iterator[_KeyPath]:
+    if pa.types.is_struct(kind):
+        for field in kind:
+            yield from _float_paths(field.type, (*path, field.name))
+    elif pa.types.is_list(kind):
+        yield from _float_paths(kind.value_type, path)
+    elif kind == pa.float64():
+        yield path
 
 
 def _numbered_rows(data: bytes) -> Iterator[tuple[int, dict[str, Any]]]:
@@ -192,11 +230,19 @@ def _unique(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
 
 def _as_text(data: bytes, text: Collection[str]) -> bytes:
     """The same lines, with the values of these columns as text. Raises TableFault."""
+
+    def change(row: dict[str, Any]) -> dict[str, Any]:
+        others = [name for name in row if name in text and not isinstance(row[name], str | None)]
+        return row | {name: _write(row[name]) for name in others}
+
+    return _rewritten(data, change)
+
+
+def _rewritten(data: bytes, change: Callable[[dict[str, Any]], Any]) -> bytes:
     lines = [b""] * len(data.splitlines())
     for line, row in _numbered_rows(data):
-        others = [name for name in row if name in text and not isinstance(row[name], str | None)]
         try:
-            lines[line] = _write(row | {name: _write(row[name]) for name in others}).encode()
+            lines[line] = _write(change(row)).encode()
         except (RecursionError, UnicodeError):
             raise TableFault("a value is nested too deep, or is no Unicode", line) from None
     return b"\n".join(lines)
@@ -225,4 +271,4 @@ def _is_too_exact(value: Any) -> bool:
         return any(map(_is_too_exact, value.values() if isinstance(value, dict) else value))
     if isinstance(value, Decimal):
         return loses_digits(str(value))
-    return isinstance(value, int) and float(Decimal(value)) != value
+    return isinstance(value, int) and abs(value) > EXACT_MAX and loses_digits(str(value))

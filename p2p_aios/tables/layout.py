@@ -77,7 +77,8 @@ def find_layout(
     if not has_header:
         # Empty rows at the top are then rows like others.
         return TableLayout(names, head.index(top) if titles else 0)
-    if not options.exact and len(body) > 1 and _has_units(body[0], body[1:]):
+    is_again = bool(body) and _are_same(body[0].cells, top.cells)
+    if not options.exact and not is_again and len(body) > 1 and _has_units(body[0], body[1:]):
         top = body[0]
         notes.append(f"{place(path, top.line, unit=unit)}: this row of units is left out")
     return TableLayout(names, head.index(top) + 1)
@@ -189,7 +190,9 @@ def _has_header(
     own = list(map(_kind, top.cells))
     kinds = _column_kinds(body or [top], len(own))
     pairs = [(cell, kind) for cell, kind in zip(own, kinds, strict=True) if kind and cell]
+    doubt = [f"{where}: this is taken for the header; if it is a row, say --no-header"]
     if any(cell != kind for cell, kind in pairs):
+        notes += doubt if options.exact and any(cell == kind for cell, kind in pairs) else []
         return True
     is_repeated = any(
         sum(row.cells[number] == cell and row.cells != top.cells for row in body) > 1
@@ -199,6 +202,7 @@ def _has_header(
     if not pairs and not is_repeated:
         if options.names and not any(kinds):
             raise ambiguous(where, "this may be a header or a row: say --header or --no-header")
+        notes += doubt if options.exact else []
         return True
     is_unclear = _is_scale(top.cells, own) and not is_repeated if pairs else options.exact
     is_unclear = is_unclear or _has_only_years(top, body)
@@ -211,7 +215,7 @@ def _has_header(
         return False
     if not options.exact:
         raise ambiguous(where, "this may be a header or a row: say --header or --no-header")
-    notes.append(f"{where}: this is taken for the header; if it is a row, say --no-header")
+    notes += doubt
     return True
 
 

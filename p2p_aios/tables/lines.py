@@ -119,6 +119,9 @@ def open_csv(file: PlainFile, options: TableOptions, notes: list[str]) -> LineFi
         head, starts = form.head(data, file.line_at(lines.start))
         form.checked(data[: starts[-1]])
     layout = find_layout(file.path, head, options, notes)
+    is_guess = form.separator == "\t" and form.quotes is None and len(layout.names) == 1
+    if is_guess and len(form.survey(data)[1]) < len(_LINES.survey(data)[1]):
+        notes.append(f"{file.path}: quotes join several lines; if not, say --no-quotes")
     return LineFile(
         file, replace(form, names=layout.names), lines.start + starts[layout.first], end
     )

@@ -13,6 +13,7 @@ from p2p_aios.tables.archive import read_arrays
 from p2p_aios.tables.csv_format import CsvFormat, Positions
 from p2p_aios.tables.dataset import CHUNKS, SUFFIX, DataChunk, damaged, read_manifest
 from p2p_aios.tables.faults import ambiguous, check_columns, check_loaded, malformed, unfit_value
+from p2p_aios.tables.formats import FILE_NUMBER
 from p2p_aios.tables.json_format import JsonLines, JsonMisfit, find_rounded
 from p2p_aios.tables.lines import LineFile, open_csv, open_json
 from p2p_aios.tables.names import default_name, listed
@@ -166,7 +167,11 @@ def load_dataset(folder: Path, name: str) -> TableCells:
         table = None
     if table is None or table.num_rows != chosen[0].rows:
         raise damaged(folder, "its chunks are not what the manifest says")
-    return TableCells(table, key=chosen[0].key)
+    columns = [
+        values.cast(pa.string()).cast(pa.float64()) if column.origin == FILE_NUMBER else values
+        for column, values in zip(chosen[0].columns, table.columns, strict=True)
+    ]
+    return TableCells(pa.table(columns, names), key=chosen[0].key)
 
 
 def _load_chunk(folder: Path, chunk: DataChunk) -> pa.Table:

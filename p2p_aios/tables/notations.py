@@ -6,7 +6,7 @@ number allows zeros in front: `00123` is a code.
 
 import re
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from datetime import datetime
 from decimal import Decimal
 from functools import partial
@@ -17,12 +17,14 @@ import pyarrow.compute as pc
 
 SAFE_DIGITS: Final = 15
 """A float holds every decimal number with so many digits."""
-PRINTED_FLOATS_ENOUGH: Final = 1000
-"""If so many long numbers of a column are floats, digit for digit, a program printed floats."""
 PRINTED_DIGITS: Final = 17
-CENTS_SAFE_MAX: Final = 1e11
+"""So many digits tell each float from its neighbours."""
+_FLOAT_SAFE_MAX: Final = 1e300
+_WRITTEN_CHARS_MAX: Final = 800
 _WHOLE: Final = r"(0|[1-9]\d*)"
-_POWER: Final = r"([eE][-+]?0*(\d{1,2}|[12]\d\d|30[0-7]))?"
+_EXPONENT: Final = r"0*(\d{1,2}|[12]\d\d|30[0-7])"
+_POWER: Final = f"([eE][-+]?{_EXPONENT})?"
+_VAST_POWER: Final = re.compile(r"[eE][-+]?0*[1-9]\d{3}")
 _NOT_FINITE: Final = "NaN|nan|NAN|inf|Inf|INF|infinity|Infinity|INFINITY"
 _GAPS: Final = " '\u00a0\u202f\u2019"
 _DAY: Final = r"\d{4}-\d\d-\d\d"
@@ -33,7 +35,6 @@ _MONTHS: Final = (
     *("january", "february", "march", "april", "may", "june", "july", "august", "september"),
     *("october", "november", "december"),
 )
-_TOO_LONG: Final = r"^-?(\d{16,}(\.\d*)?|[0.]*[1-9](\.?\d){16,}\.?[1-9]0*)$"
 LIKE_THOUSANDS: Final = r"^-?[1-9]\d{0,2}\.\d{3}$"
 
 ConvertTexts = Callable[[pa.ChunkedArray], pa.ChunkedArray]
@@ -73,36 +74,59 @@ def matches(texts: pa.ChunkedArray, pattern: str) -> pa.ChunkedArray:
     return pc.match_substring_regex(texts, pattern)
 
 
-def loses_digits(written: str) -> bool:
-    """Whether the nearest float, printed with as many digits, is another number."""
-    number, nearest = Decimal(written), float(written)
+def loses_digits(written: str, *, may_be_printed: bool = False) -> bool:
+    """Whether the nearest float is written back as another number.
+
+    A program that prints floats may add digits that say nothing. These are no loss if it writes
+    `1.000000000000000056e-01`, or, with `may_be_printed`, `0.10000000000000001`.
+    """
+    nearest = float(written)
+    if written == repr(nearest):
+        return False
+    if len(written) > _WRITTEN_CHARS_MAX or _VAST_POWER.search(written):
+        return True
+    number = Decimal(written)
     if number == Decimal(repr(nearest)):
         return False
-    return number != Decimal(f"{nearest:.{min(len(number.as_tuple().digits), 800) - 1}e}")
+    digits = len(number.as_tuple().digits)
+    is_printed = "e" in written.lower() or (may_be_printed and digits <= PRINTED_DIGITS)
+    return not is_printed or number != Decimal(f"{nearest:.{digits - 1}e}")
 
 
-def _whole_floats(texts: pa.ChunkedArray) -> pa.ChunkedArray:
+def has_lost_digits(texts: pa.ChunkedArray, *, may_be_printed: bool = False) -> bool:
+    """Whether one of these numbers `loses_digits`. Raises ValueError for what is no number."""
+    shortest = texts.cast(pa.float64()).cast(pa.string())
+    doubtful = pc.unique(texts.filter(pc.not_equal(shortest, texts))).to_pylist()
+    return any(loses_digits(text, may_be_printed=may_be_printed) for text in doubtful)
+
+
+def _whole_floats(texts: pa.ChunkedArray, *, may_be_printed: bool = True) -> pa.ChunkedArray:
     """Floats, if no digit is lost."""
     numbers = texts.cast(pa.float64())
     is_long = pc.greater(pc.binary_length(texts), SAFE_DIGITS)
-    if not pc.any(is_long).as_py():
-        return numbers
-    # More digits than a printed float has, or so large that cents can be lost.
-    has_many = pc.greater(pc.binary_length(pc.ascii_ltrim(texts, "-0.")), PRINTED_DIGITS)
-    is_large = pc.and_(is_long, pc.greater(pc.abs(numbers), CENTS_SAFE_MAX))
-    if pc.any(matches(texts.filter(pc.or_(has_many, is_large)), _TOO_LONG)).as_py():
-        raise ValueError("a float has fewer digits")
-    for long in (texts.filter(is_long)[:PRINTED_FLOATS_ENOUGH], texts.filter(is_large)):
-        doubtful = long.filter(pc.not_equal(long.cast(pa.float64()).cast(pa.string()), long))
-        if any(map(loses_digits, doubtful[:PRINTED_FLOATS_ENOUGH].to_pylist())):
-            raise ValueError("a float would lose digits")
+    is_doubtful = pc.or_(is_long, pc.greater(pc.abs(numbers), _FLOAT_SAFE_MAX))
+    if pc.any(is_doubtful).as_py() and has_lost_digits(
+        texts.filter(is_doubtful), may_be_printed=may_be_printed
+    ):
+        raise ValueError("a float would lose digits")
     return numbers
 
 
-def _floats_unlike_thousands(texts: pa.ChunkedArray) -> pa.ChunkedArray:
+def _unlike_thousands(convert: ConvertTexts | None, texts: pa.ChunkedArray) -> pa.ChunkedArray:
     if pc.any(matches(texts, LIKE_THOUSANDS)).as_py():
         raise ValueError("a point may stand between thousands")
-    return _whole_floats(texts)
+    return convert(texts) if convert else texts
+
+
+def wary(notation: Notation) -> Notation:
+    """For files with semicolons, which are usual in countries where 1.234 means 1234."""
+    return replace(notation, convert=partial(_unlike_thousands, notation.convert))
+
+
+def fixed_point(decimals: int) -> Notation:
+    """Numbers that all have so many decimals, from 1 to 14. A float would drop their last zeros."""
+    whole = rf"(0|[1-9]\d{{0,{SAFE_DIGITS - decimals - 1}}})"
+    return Notation(pa.decimal128(SAFE_DIGITS, decimals), rf"-?{whole}\.\d{{{decimals}}}")
 
 
 def _unsigned(texts: pa.ChunkedArray) -> pa.ChunkedArray:
@@ -167,9 +191,18 @@ SIGNED_INTEGER: Final = Notation(pa.int64(), rf"-?{_WHOLE}|\+(0|[1-9]\d{{0,5}})"
 _FLOAT: Final = rf"(({_WHOLE}(\.\d*)?|\.\d+){_POWER}|{_NOT_FINITE})"
 FLOAT: Final = Notation(pa.float64(), f"[-+]?{_FLOAT}")
 EXACT_FLOAT: Final = Notation(pa.float64(), f"-?{_FLOAT}", _whole_floats)
-WARY_FLOAT: Final = Notation(pa.float64(), f"-?{_FLOAT}", _floats_unlike_thousands)
-"""For files with semicolons, which are usual in countries where 1.234 means 1234."""
-BOOLEAN: Final = Notation(pa.bool_(), "true|True|TRUE|false|False|FALSE|0|1")
+"""For those who say that these are numbers: `1.10` is 1.1."""
+_BARE: Final = rf"{_WHOLE}(\.0?)?|{_WHOLE}?\.\d*[1-9]"
+_SCIENTIFIC: Final = rf"({_WHOLE}\.\d*|\.\d+)[eE][-+]?{_EXPONENT}|{_WHOLE}[eE][-+]{_EXPONENT}"
+PLAIN_FLOAT: Final = Notation(
+    pa.float64(),
+    f"-?({_BARE}|{_SCIENTIFIC}|{_NOT_FINITE})",
+    partial(_whole_floats, may_be_printed=False),
+)
+"""As programs print floats. `1.10` may be a version, and `7E2` a code."""
+PLAIN_INTEGER: Final = Notation(pa.int64(), r"0|-?[1-9]\d*")
+PLAIN_BOOLEAN: Final = Notation(pa.bool_(), "true|True|TRUE|false|False|FALSE")
+BOOLEAN: Final = Notation(pa.bool_(), f"{PLAIN_BOOLEAN.pattern}|0|1")
 EXACT_TIMES: Final = (
     Notation(pa.date32(), _DAY),
     Notation(pa.time64("us"), r"\d\d:\d\d(:\d\d)?", _clock),

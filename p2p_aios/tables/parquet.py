@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import contextmanager
+from itertools import chain
 from typing import Final
 
 import pyarrow as pa
@@ -26,8 +27,14 @@ class ParquetParts:
         with self._open() as parquet:
             self._metadata = parquet.metadata
             check_columns(file.path, self._metadata.num_columns)
+        self.notes: list[str] = []
         if self._has_far_times():
             self._int96_unit = "us"
+            if self._has_nanoseconds():
+                self.notes.append(
+                    f"{file.path}: its times reach beyond the years 1677 to 2262, so they are read "
+                    "without their nanoseconds"
+                )
         with self._open() as parquet:
             self.schema = parquet.schema_arrow.remove_metadata()
         self.rows = int(self._metadata.num_rows)
@@ -43,8 +50,12 @@ class ParquetParts:
 
     def read(self, low: int | None, high: int | None) -> pa.Table:
         last = self._metadata.num_row_groups if high is None else high
+        groups = range(low or 0, last)
+        self._check_size(groups)
         with self._open() as parquet:
-            return parquet.read_row_groups(range(low or 0, last)).replace_schema_metadata()
+            table = parquet.read_row_groups(groups).replace_schema_metadata()
+            table.validate(full=True)
+            return table
 
     def sample(self) -> pa.Table:
         with self._open() as parquet:
@@ -53,26 +64,32 @@ class ParquetParts:
 
     def load(self) -> pa.Table:
         """All rows. Raises as `check_loaded`."""
-        groups = map(self._metadata.row_group, range(self._metadata.num_row_groups))
-        size = sum(group.total_byte_size for group in groups)
-        check_loaded(self._file.path, self.rows, self._metadata.num_columns, size)
-        with self._open() as parquet:
-            table = parquet.read().replace_schema_metadata()
-            table.validate(full=True)
-            return table
+        return self.read(None, None)
+
+    def _check_size(self, groups: range) -> None:
+        size = sum(self._metadata.row_group(group).total_byte_size for group in groups)
+        rows = sum(map(self._rows_of, groups))
+        check_loaded(self._file.path, rows, self._metadata.num_columns, size)
 
     def _rows_of(self, group: int) -> int:
         return int(self._metadata.row_group(group).num_rows)
 
     def _has_far_times(self) -> bool:
         """Whether a time of the old type INT96, which Spark writes, overflows as nanoseconds."""
+        farthest = (pc.max(pc.abs(ticks)).as_py() or 0 for ticks in self._int96_ticks("ms"))
+        return any(ticks > _NANOSECOND_YEARS_MS for ticks in farthest)
+
+    def _has_nanoseconds(self) -> bool:
+        # Arrow's product overflows in the same way as its nanoseconds do.
+        pairs = zip(self._int96_ticks("us"), self._int96_ticks("ns"), strict=True)
+        return any(not pc.multiply(coarse, 1000).equals(fine) for coarse, fine in pairs)
+
+    def _int96_ticks(self, unit: str) -> Iterator[pa.Array]:
         columns = map(self._metadata.schema.column, range(self._metadata.num_columns))
-        paths = [column.path for column in columns if column.physical_type == "INT96"]
-        if not paths:
-            return False
-        with self._open("ms") as parquet:
-            batches = parquet.iter_batches(columns=paths)
-            return any(_is_far(column) for batch in batches for column in batch.columns)
+        if paths := [column.path for column in columns if column.physical_type == "INT96"]:
+            with self._open(unit) as parquet:
+                for batch in parquet.iter_batches(columns=paths):
+                    yield from chain.from_iterable(map(_ticks, batch.columns))
 
     @contextmanager
     def _open(self, int96_unit: str = "") -> Iterator[pq.ParquetFile]:
@@ -88,11 +105,13 @@ class ParquetParts:
             raise malformed(self._file.path, "it is no Parquet file, or it is damaged") from None
 
 
-def _is_far(values: pa.Array) -> bool:
+def _ticks(values: pa.Array) -> Iterator[pa.Array]:
+    """The times in a column, also in its lists and structures, as integers."""
     if pa.types.is_timestamp(values.type):
-        return (pc.max(pc.abs(values.cast(pa.int64()))).as_py() or 0) > _NANOSECOND_YEARS_MS
-    if pa.types.is_struct(values.type):
-        return any(map(_is_far, values.flatten()))
-    if pa.types.is_map(values.type):
-        return _is_far(values.values)
-    return pa.types.is_nested(values.type) and _is_far(values.flatten())
+        yield values.cast(pa.int64())
+    elif pa.types.is_struct(values.type):
+        yield from chain.from_iterable(map(_ticks, values.flatten()))
+    elif pa.types.is_map(values.type):
+        yield from _ticks(values.values)
+    elif pa.types.is_nested(values.type):
+        yield from _ticks(values.flatten())

@@ -4,29 +4,38 @@ No value is changed (`TableOptions.exact`). The first records of CSV and JSON Li
 types, and a later value that does not fit is refused. Workbooks and .npz files are read as a whole.
 """
 
+from collections import Counter
 from collections.abc import Mapping
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import islice
 from pathlib import Path
-from typing import Any, Protocol
+from typing import Any, Final, Protocol
 
 import pyarrow as pa
 
 from p2p_aios.tables import lines
-from p2p_aios.tables.columns import Locate, guess_types, read_column
+from p2p_aios.tables.columns import Locate, bare_values, guess_types, read_column
 from p2p_aios.tables.csv_format import CsvFormat
 from p2p_aios.tables.faults import UNPACKED_BYTES_MAX, malformed, unfit_value
+from p2p_aios.tables.formats import FILE_NUMBER, NUMBER_TEXT
 from p2p_aios.tables.json_format import JsonLines, JsonMisfit, find_rounded, without_times
 from p2p_aios.tables.lines import LineFile, open_csv, open_json
 from p2p_aios.tables.loading import load_cells
-from p2p_aios.tables.names import find_columns
-from p2p_aios.tables.notations import Notation
+from p2p_aios.tables.names import find_columns, quoted
+from p2p_aios.tables.notations import BOOLEAN, EXACT_FLOAT, INTEGER, TEXT, Notation
 from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.parquet import SAMPLE_ROWS, ParquetParts
 from p2p_aios.tables.reader import type_cells
 from p2p_aios.tables.rows import find_headers
 from p2p_aios.tables.unpacking import PlainFile
+
+PART_BYTES_MAX: Final = 32 << 20
+"""Of CSV and JSON Lines, unless one record is longer."""
+_LENIENT: Final = {str(way.kind): way for way in (EXACT_FLOAT, INTEGER, BOOLEAN)}
+Kinds = Mapping[str, str]
+"""Types of columns, as Arrow names them."""
 
 
 class TableParts(Protocol):
@@ -57,28 +66,37 @@ class OpenedTable:
     """Its format, such as `csv`."""
     notes: tuple[str, ...]
     """What the reader has assumed, for the user."""
+    origins: Mapping[str, str]
+    """`FILE_NUMBER` or `NUMBER_TEXT`, for the columns that are such."""
 
 
-def open_parts(path: Path, options: TableOptions) -> OpenedTable:
-    """Raises as `reader.load_table`; and so do the parts, also Invalid(`value_unfit`)."""
+def open_parts(path: Path, options: TableOptions, kinds: Kinds | None = None) -> OpenedTable:
+    """kinds: with which a part of the file was read before, perhaps by a less careful release.
+
+    Raises as `reader.load_table`; and so do the parts, also Invalid(`value_unfit`).
+    """
     notes: list[str] = []
     options = replace(options, exact=True)
     file, form = open_file(path, options, notes, UNPACKED_BYTES_MAX, lines.FIRST_BYTES)
     parts: TableParts
     try:
         if form == "parquet":
-            parts = ParquetParts(file)
+            parts = _parquet_parts(file, notes)
         elif form == "csv":
-            parts = _csv_parts(open_csv(file, options, notes), options, notes)
+            parts = _csv_parts(open_csv(file, options, notes), options, kinds or {}, notes)
         elif form == "jsonl":
-            parts = _json_parts(open_json(file, options), options, notes)
+            parts = _json_parts(open_json(file, options), options, kinds or {}, notes)
         else:
             cells = load_cells(file, form, options, notes)
             parts = MemoryParts(type_cells(path, cells, options, notes).table)
     except BaseException:
         file.close()
         raise
-    return OpenedTable(parts, file, form, tuple(notes))
+    origins = dict.fromkeys(parts.number_texts if isinstance(parts, LineParts) else (), NUMBER_TEXT)
+    if form != "parquet":
+        decimals = (field.name for field in parts.schema if pa.types.is_decimal(field.type))
+        origins |= dict.fromkeys(decimals, FILE_NUMBER)
+    return OpenedTable(parts, file, form, tuple(notes), origins)
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,13 +134,16 @@ class LineParts:
     """Of the columns that the format gives as text."""
     schema: pa.Schema
     row_bytes: int
+    number_texts: tuple[str, ...]
+    """Columns that are text, because floats would be written in another way."""
 
     @property
     def rows(self) -> int:
         return (self.records.end - self.records.start) // self.row_bytes
 
     def next_bound(self, after: int | None, rows: int) -> int | None:
-        end = self.records.next_end(after or self.records.start, rows * self.row_bytes)
+        length = min(rows * self.row_bytes, PART_BYTES_MAX)
+        end = self.records.next_end(after or self.records.start, length)
         return end if end < self.records.end else None
 
     def read(self, low: int | None, high: int | None) -> pa.Table:
@@ -146,7 +167,8 @@ class LineParts:
         return pa.table(columns, schema=self.schema)
 
     def sample(self) -> pa.Table:
-        table = self.read(None, self.next_bound(None, SAMPLE_ROWS))
+        rows = min(SAMPLE_ROWS, 1 + lines.FIRST_BYTES // self.row_bytes)
+        table = self.read(None, self.next_bound(None, rows))
         # Its size decides where parts end. A cast leaves a bitmap also where no value is missing.
         columns = (
             column if column.type == pa.string() else pa.concat_arrays(column.chunks)
@@ -174,45 +196,87 @@ def _parse(records: LineFile[Any], start: int, data: bytes, *, is_guess: bool = 
         raise unfit_value(where, misfit.column) from None
 
 
-def _csv_parts(records: LineFile[CsvFormat], options: TableOptions, notes: list[str]) -> LineParts:
+def _parquet_parts(file: PlainFile, notes: list[str]) -> ParquetParts:
+    parts = ParquetParts(file)
+    notes += parts.notes
+    for name, count in Counter(parts.schema.names).most_common(1):
+        if count > 1:
+            raise malformed(file.path, f"it has two columns {quoted(name)}: rename one of them")
+    return parts
+
+
+def _csv_parts(
+    records: LineFile[CsvFormat], options: TableOptions, kinds: Kinds, notes: list[str]
+) -> LineParts:
     data = records.first_part()
     text = find_columns(records.form.names, options.text, records.file.path)
     options = replace(options, separator=records.form.separator, text=tuple(text))
-    return _typed_parts(records, data, _parse(records, records.start, data), options, notes)
+    first = _parse(records, records.start, data)
+    for row, _ in islice(find_headers(first), 1):
+        where = records.locate(records.start, data, row, first.column_names[0])
+        notes.append(f"{where}: the header comes again, and is kept as a row of text")
+    return _typed_parts(records, data, first, options, kinds, notes)
 
 
-def _json_parts(records: LineFile[JsonLines], options: TableOptions, notes: list[str]) -> LineParts:
+def _json_parts(
+    records: LineFile[JsonLines], options: TableOptions, kinds: Kinds, notes: list[str]
+) -> LineParts:
     """JSON has types of its own, except for dates and times."""
     data = records.first_part()
     if not data.strip():
         raise malformed(records.file.path, "it is empty")
-    records = replace(records, form=JsonLines(frozenset(options.text)))
+    records = replace(records, form=JsonLines(frozenset(options.text), has_float_words=True))
     guessed = _parse(records, records.start, data, is_guess=True)
+    if not guessed.num_columns:
+        raise malformed(records.file.path, "its first records have no keys")
     text = set(find_columns(guessed.column_names, options.text, records.file.path))
+    # Parquet cannot hold an object without keys.
+    text |= {field.name for field in guessed.schema if "struct<>" in str(field.type)}
     with records.placing(records.start):
-        text |= set(find_rounded(guessed, data))
+        rounded = set(find_rounded(guessed, data))
+    as_text = text | rounded
     schema = pa.schema(
-        (name, pa.string() if name in text or kind == pa.null() else without_times(kind))
+        (name, pa.string() if name in as_text or kind == pa.null() else without_times(kind))
         for name, kind in zip(guessed.column_names, guessed.schema.types, strict=True)
     )
     is_same = schema == guessed.schema
-    records = replace(records, form=JsonLines(schema=schema))
+    records = replace(records, form=JsonLines(schema=schema, has_float_words=True))
     first = guessed if is_same else _parse(records, records.start, data)
-    text |= {field.name for field in guessed.schema if not pa.types.is_timestamp(field.type)}
-    return _typed_parts(records, data, first, replace(options, text=tuple(text)), notes)
+    typed = {field.name for field in guessed.schema if not pa.types.is_timestamp(field.type)}
+    options = replace(options, text=tuple(text | (typed - rounded)))
+    return _typed_parts(records, data, first, options, kinds, notes)
 
 
 def _typed_parts(
-    records: LineFile[Any], data: bytes, first: pa.Table, options: TableOptions, notes: list[str]
+    records: LineFile[Any],
+    data: bytes,
+    first: pa.Table,
+    options: TableOptions,
+    kinds: Kinds,
+    notes: list[str],
 ) -> LineParts:
     """first: the records in `data`, which decide the types."""
     columns = zip(first.column_names, first.columns, strict=True)
     texts = {name: column for name, column in columns if column.type == pa.string()}
     readings = guess_types(texts, options, partial(records.locate, records.start, data), notes)
     notations = {name: reading.notation for name, reading in readings.items()}
+    for name, column in texts.items():
+        earlier = _LENIENT.get(kinds.get(name, ""))
+        is_other = earlier is not None and earlier.kind != notations[name].kind
+        if earlier and is_other and earlier.read(bare_values(column, options)) is not None:
+            notations[name] = earlier
     schema = pa.schema(
         field.with_type(notations[field.name].kind) if field.name in notations else field
         for field in first.schema
     )
     row_bytes = max(1, len(data) // max(1, int(first.num_rows)))
-    return LineParts(records, options, notations, schema, row_bytes)
+    kept = set(options.text)
+    number_texts = tuple(
+        name
+        for name, column in texts.items()
+        if notations[name] == TEXT
+        and name not in kept
+        and column.null_count < len(column)
+        and EXACT_FLOAT.read(bare_values(column, options)) is not None
+    )
+    return LineParts(records, options, notations, schema, row_bytes, number_texts)

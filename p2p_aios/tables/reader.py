@@ -77,6 +77,8 @@ class LoadedTable:
             raise self._no_number(pc.index(pc.is_valid(values), True).as_py(), name)
         if values.null_count == len(values):
             return np.full(len(values), np.nan)
+        if pa.types.is_decimal(values.type):
+            values = values.cast(pa.string())  # Arrow's own cast can miss the nearest float.
         return np.asarray(values.cast(pa.float64(), safe=False).to_numpy(), np.float64)
 
     def _no_number(self, row: int, name: str) -> Invalid:

@@ -37,8 +37,8 @@ def test_csv_keeps_what_numbers_would_lose(tmp_path: Path) -> None:
     made = pump(tmp_path / "t.csv", tmp_path / "out")
     at = datetime(2024, 2, 29, 12, 0, 0, 1, UTC)
     assert rows_of(tmp_path / "out", made) == [
-        (-1, "00123", 1.5, "9" * 20, 'a,\n"b"', date(2024, 2, 29), at, None),
-        (2, "12345", 2.0, "1", "", date(2024, 3, 1), None, None),
+        (-1, "00123", "1.50", "9" * 20, 'a,\n"b"', date(2024, 2, 29), at, None),
+        (2, "12345", "2", "1", "", date(2024, 3, 1), None, None),
     ]
 
 

@@ -251,6 +251,8 @@ def test_what_was_assumed_is_told(tmp_path):
     assert "--names" in header
     assert "line 5, column 'column_3'" in text
     assert load_table(save(tmp_path, CLEAN)).notes == ()
+    twice = load_table(save(tmp_path, f"{HEADER}\n{CLEAN}"))
+    assert (twice.table, twice.notes) == (TABLE, ())
 
 
 def test_arrays_are_columns_without_names(tmp_path):

@@ -1,12 +1,13 @@
 """Reads a file with one table, through the reader that training uses too (`tables.parts`)."""
 
 import logging
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from pathlib import Path
 
 import pyarrow as pa
 
 from p2p_aios.errors import Invalid
+from p2p_aios.pump.dataset import DataTable
 from p2p_aios.pump.ranges import Bound
 from p2p_aios.pump.reading.fitting import file_table, fingerprint
 from p2p_aios.tables.formats import unpacked_name
@@ -21,16 +22,23 @@ class FileSource:
 
     left_out = ()
 
-    def __init__(self, path: Path, options: TableOptions, readers: int) -> None:
-        """Raises as `open_parts`, and Invalid(`pump_option_unfit`)."""
+    def __init__(
+        self, path: Path, options: TableOptions, readers: int, known: Sequence[DataTable] = ()
+    ) -> None:
+        """known: the table of a pump that goes on.
+
+        Raises as `open_parts`, and Invalid(`pump_option_unfit`).
+        """
         self.readers = readers
         # Other processes may have another working folder.
         self._path = path.absolute()
         self.state = fingerprint(path)
-        opened = open_parts(path, options)
+        earlier = [column for table in known for column in table.columns]
+        opened = open_parts(path, options, {column.name: column.kind for column in earlier})
         self._parts, self._file = opened.parts, opened.file
         self.dialect = opened.form
-        self.tables = (file_table(unpacked_name(path.name), self._parts.schema),)
+        origins = {**opened.origins, **{column.name: column.origin for column in earlier}}
+        self.tables = (file_table(unpacked_name(path.name), self._parts.schema, origins),)
         is_typed = self.dialect == "parquet" and options != TableOptions(sheet=options.sheet)
         if is_typed or (self.dialect == "jsonl" and options.names):
             self.close()

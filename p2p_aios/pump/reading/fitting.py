@@ -2,7 +2,7 @@
 
 import hashlib
 import re
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path, PurePath
 from typing import Final
 
@@ -12,9 +12,6 @@ from p2p_aios.errors import Invalid
 from p2p_aios.pump.dataset import DataColumn, DataTable
 
 HEADER_BYTES: Final = 100
-FILE_NUMBER: Final = "number in a file"
-"""Origin of a column such as `12.50`, which is a decimal only to keep its last zeros. A float holds
-its values, so it stays a number in targets that have no decimals."""
 _DECIMAL: Final = re.compile(r"decimal128\((\d+), (\d+)\)")
 _MOMENT: Final = re.compile(r"timestamp\[us(?:, tz=UTC)?\]")
 _YEARS: Final = (-62_135_596_800_000_000, 253_402_300_799_999_999)
@@ -74,9 +71,12 @@ def _check_range(numbers: pa.ChunkedArray, bounds: tuple[int, int]) -> None:
         raise pa.ArrowInvalid("out of range")
 
 
-def file_table(path: PurePath, schema: pa.Schema) -> DataTable:
+def file_table(path: PurePath, schema: pa.Schema, origins: Mapping[str, str]) -> DataTable:
     """The table in a file."""
-    columns = (DataColumn(each.name, str(each.type), "", each.nullable, "") for each in schema)
+    columns = (
+        DataColumn(field.name, str(field.type), origins.get(field.name, ""), field.nullable, "")
+        for field in schema
+    )
     return DataTable("", path.stem, "", tuple(columns), (), (), ())
 
 
