@@ -21,6 +21,7 @@ from dataclasses import fields, is_dataclass
 from functools import cache
 from typing import Annotated, Any, Final, NamedTuple, NewType, TypeVar, Union, get_args, get_origin
 
+from p2p_aios import aliases
 from p2p_aios.codec import cbor
 from p2p_aios.codec.converters import (
     UINT64,
@@ -36,7 +37,7 @@ from p2p_aios.codec.converters import (
 )
 from p2p_aios.codec.limits import Range, Size, Variants
 from p2p_aios.codec.tagged import Sealed, Tagged, Vocabulary, is_family
-from p2p_aios.codec.versions import field_reader, record_fields, version_of
+from p2p_aios.codec.versions import FIRST_SCHEMA, field_reader, record_fields, version_of
 from p2p_aios.errors import Invalid
 
 T = TypeVar("T")
@@ -53,6 +54,8 @@ class Dialect(NamedTuple):
     """The newest schema version in the JSON that it writes. None: everything."""
     is_lenient: bool
     """Whether it ignores unknown fields in the JSON that it reads."""
+    has_aliases: bool = False
+    """Whether the JSON that it writes has the names and fields of `aliases`, too."""
 
 
 def encode(value: Any) -> bytes:
@@ -101,7 +104,8 @@ def to_json(value: Any, annotation: Any = None, version: int | None = None) -> A
     Amounts become decimal strings of units, because JavaScript cannot hold them exactly.
 
     version: the schema version of the reader. Newer fields are left out. A member of a family that
-    needs a newer version is `Sealed`, so that the reader can still calculate its hash.
+    needs a newer version is `Sealed`, so that the reader can still calculate its hash. Version 0
+    is version 1 with the fields of `aliases`.
     """
     return converter(annotation or type(value), version=version).to_json(value)
 
@@ -121,6 +125,8 @@ def converter(
     is_lenient: bool = False,
 ) -> Converter:
     """The compiled converter of a type. Raises TypeError if the schema does not support it."""
+    if version == aliases.FORMER_SCHEMA:
+        return _compile(annotation, Dialect(vocabulary, FIRST_SCHEMA, is_lenient, has_aliases=True))
     return _compile(annotation, Dialect(vocabulary, version, is_lenient))
 
 
@@ -202,8 +208,13 @@ def _json_object(kind: type, parts: list[Converter], dialect: Dialect) -> tuple[
         if dialect.version is None or field.since <= dialect.version
     ]
 
+    former = aliases.FIELDS.get(kind.__name__, {}) if dialect.has_aliases else {}
+
     def to_json(value: Any) -> dict[str, Any]:
-        return {name: convert(getattr(value, name)) for name, convert in written}
+        members = {name: convert(getattr(value, name)) for name, convert in written}
+        for name, field in former.items():
+            members[name] = _compile(field.annotation, dialect).to_json(field.derive(value))
+        return members
 
     def from_json(value: Any) -> list[Any]:
         if not isinstance(value, dict):
@@ -313,6 +324,7 @@ def _union(annotation: Any, variants: Variants | None, dialect: Dialect) -> Conv
 def _family(family: type[Tagged], dialect: Dialect) -> Converter:
     """In CBOR [tag, encoding of the member]; in JSON an object whose `type` names the member."""
     known, version = dialect.vocabulary, dialect.version
+    writing = Dialect(None, version, False, dialect.has_aliases)
 
     def to_plain(value: Any) -> list[Any]:
         if type(value) is Sealed:
@@ -332,9 +344,11 @@ def _family(family: type[Tagged], dialect: Dialect) -> Converter:
     def to_json(value: Any) -> dict[str, Any]:
         if version is not None and version_of(value) > version:
             value = Sealed(*to_plain(value))
+        member: Any = type(value)
+        name = member.__name__
         return {
-            "type": type(value).__name__,
-            **converter(type(value), version=version).to_json(value),
+            "type": aliases.EVENTS.get(name, name) if dialect.has_aliases else name,
+            **_compile(member, writing).to_json(value),
         }
 
     def from_json(value: Any) -> list[Any]:

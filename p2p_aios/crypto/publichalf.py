@@ -2,7 +2,8 @@
 
 An encrypted key file does not show its public key. If a user restores only one of the two files
 from a backup, they may not belong together, and coins would go to a lost key. Therefore the `.pub`
-file contains the sha256 of its key file.
+file contains the sha256 of its key file. Those of release a59466b lack it: they are believed, as
+that release believed them, and `aios doctor` says how to add it.
 
     key-file-sha256: 3f9c…
     -----BEGIN PUBLIC KEY-----
@@ -70,13 +71,18 @@ def read_public_half(path: Path) -> PublicKey:
             "public_key_malformed",
             f"{beside} is damaged ({fault}); delete it, then {_remedy(path)}",
         ) from None
-    if public != own and (own is not None or digest != _digest(keystore)):
+    if public != own and (own is not None or digest not in (None, _digest(keystore))):
         raise Invalid(
             "public_key_differs",
             f"{beside} does not belong to {path}, so the address of the key is not certain; "
             f"{_remedy(path)}",
         )
     return public
+
+
+def names_its_key_file(path: Path) -> bool:
+    """Whether the `.pub` file that `read_public_half` has accepted for `path` has the sha256."""
+    return _parse(decode_text(read_file(path.with_suffix(".pub"), PUBLIC_BYTES_MAX)))[0] is not None
 
 
 def _digest(keystore: Keystore) -> str:

@@ -66,7 +66,7 @@ from p2p_aios.documents import (
     shown_name,
 )
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.rpc.config import RpcLimits
+from p2p_aios.rpc.config import DefaultSchema, RpcLimits
 from p2p_aios.system.paths import expand_home
 from p2p_aios.types.storage import PRICED_LEAVES
 from p2p_aios.units import Address, Amount, parse_amount
@@ -116,6 +116,8 @@ class RpcSection:
     """Whether the node keeps an index of accounts, for `account.history`. What it costs is in
     docs/growth.md. The node makes it from the chain, so this can be changed at any time."""
     limits: RpcLimits = field(default_factory=RpcLimits)
+    default_schema: DefaultSchema = 1
+    """For clients that name no schema version. 0 adds the fields of release a59466b."""
 
     @property
     def address(self) -> tuple[str, int]:

@@ -82,8 +82,9 @@ class RpcApp:
     def _dispatcher(self, caller: HTTPConnection) -> CallDispatcher:
         host = host_of(caller)
         is_exempt = self._gate.is_exempt(host, caller.headers)
+        version = read_schema(caller.query_params, self._service.schema)
         return CallDispatcher(
-            self._service.for_client(host, is_exempt, read_schema(caller.query_params)),
+            self._service.for_client(host, is_exempt, version),
             self._methods,
             self._gate.is_authorized(caller.headers),
             self._limits.batch_max,

@@ -71,7 +71,7 @@ class BlobRoutes:
                 raise Invalid("unauthorized", "PUT /blob needs the node's bearer token")
             named = request.path_params.get("cid")
             expected = None if named is None else parse_cid(named)
-            version = read_schema(request.query_params)
+            version = read_schema(request.query_params, self._service.schema)
             self._gate.charge(request, 1)
             view: BlobView | None = None
             with self.hold(request):

@@ -4,7 +4,12 @@ from dataclasses import dataclass, field
 from typing import Annotated
 
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import FIRST_SCHEMA
 from p2p_aios.rpc.dispatch import BATCH_MAX
+
+DefaultSchema = Annotated[int, Range(0, FIRST_SCHEMA)]
+"""The schema version for clients that name none. 0 serves programs for release a59466b. The client
+of 023ca4c refuses its fields."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -40,3 +45,4 @@ class RpcConfig:
     token: Annotated[str, Size(16, 256)] | None = field(default=None, repr=False)
     """Bearer token for methods that change the state. If it is None, everybody may call them."""
     limits: RpcLimits = field(default_factory=RpcLimits)
+    default_schema: DefaultSchema = FIRST_SCHEMA

@@ -50,17 +50,16 @@ class Service:
         return replace(self, client=host, is_exempt=is_exempt, schema=schema)
 
 
-def read_schema(query: Mapping[str, str]) -> int:
+def read_schema(query: Mapping[str, str], default: int) -> int:
     """The schema version for a client whose URL has this query: `?schema=2`, or `?schema=latest`.
 
-    Clients of AIOS 0.1 name none, and refuse fields that they do not know. Raises
-    Invalid(`request_malformed`).
+    Clients of AIOS 0.1 name none, and get `default`. Raises Invalid(`request_malformed`).
     """
-    named = query.get("schema", str(FIRST_SCHEMA))
+    named = query.get("schema", str(default))
     if named == "latest":
         return SCHEMA_VERSION
-    if not re.fullmatch("[1-9][0-9]{0,8}", named):
-        raise Invalid("request_malformed", "schema must be a whole number from 1 on, or latest")
+    if not re.fullmatch("0|[1-9][0-9]{0,8}", named):
+        raise Invalid("request_malformed", "schema must be a whole number, or latest")
     return min(int(named), SCHEMA_VERSION)
 
 

@@ -50,7 +50,7 @@ async def serve_rpc(
     """
     gate = Gate(config)
     fetches = Fetches(config.limits.fetched_bytes_per_s)
-    service = Service(backend, feed, rulebook, fetches=fetches)
+    service = Service(backend, feed, rulebook, fetches=fetches, schema=config.default_schema)
     app = make_app(service, config, gate, meter or CallMeter(), routes)
     await serve_app(app, gate, config, listeners, task_status=task_status)
 

@@ -6,6 +6,7 @@ from typing import BinaryIO, Final, TypeVar
 
 import trio
 
+from p2p_aios import aliases
 from p2p_aios.codec.cid import (
     Hasher,
     cid_of,
@@ -125,3 +126,6 @@ async def _digest(file: BinaryIO, hasher: Hasher) -> bytes:
 
 def _mismatch(cid: Cid) -> Invalid:
     return Invalid("blob_mismatch", f"the node sent other bytes than those of {format_cid(cid)}")
+
+
+aliases.attach(globals())

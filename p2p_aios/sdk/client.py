@@ -71,7 +71,8 @@ from p2p_aios.sdk.calls import Calls
 from p2p_aios.sdk.checking import CheckingReader
 from p2p_aios.sdk.failover import TRIES, Nodes
 from p2p_aios.sdk.following import Subscriptions
-from p2p_aios.sdk.inputs import check_inputs
+from p2p_aios.sdk.inputs import prepare_action
+from p2p_aios.sdk.light import TypedCall
 from p2p_aios.sdk.origin import Origin
 from p2p_aios.sdk.proofs import Trusted, trust_genesis
 from p2p_aios.sdk.reading import ChainReader, PlainReader
@@ -81,10 +82,8 @@ from p2p_aios.sdk.transactions import Transactions, require_success
 from p2p_aios.types.action import Action
 from p2p_aios.types.block import Header
 from p2p_aios.types.committee import Committee
-from p2p_aios.types.compute import SubmitJob
 from p2p_aios.types.genesis import Genesis
 from p2p_aios.types.history import AccountHistory, HistoryPlace
-from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.proof import FinalityProof, StateProof
 from p2p_aios.types.views import (
     LISTING_MAX,
@@ -159,6 +158,10 @@ class Client:
     async def request(self, method: str, result: Any, **params: Any) -> Any:
         """Call any method. `params` are JSON values, `result` is the type of the answer."""
         return await self._calls.request(method, result, **params)
+
+    async def request_all(self, questions: Sequence[TypedCall]) -> list[Any]:
+        """Call several methods of one node in one batch: each is (result, method, params)."""
+        return await self._calls.request_all(questions)
 
     async def discover(self) -> dict[str, Any]:
         """The node's interface as an OpenRPC document."""
@@ -417,8 +420,7 @@ class Client:
         After this, the node has the transaction, but it is not in the chain yet. `wait` returns its
         result. For a task or job, the blobs are checked first (see `sdk.inputs`).
         """
-        if isinstance(action, SubmitTask | SubmitJob):
-            await check_inputs(self._blobs, await self.params(), action)
+        action = await prepare_action(self._blobs, self.params, action)
         return await self.sender(key).send(action, fee=fee)
 
     async def send_and_wait(

@@ -1,11 +1,36 @@
 """Checks the window and the blobs of a task or job before it is signed."""
 
+from collections.abc import Awaitable, Callable
+from dataclasses import replace
+
+from p2p_aios.aliases import UNSTATED
 from p2p_aios.errors import Invalid
 from p2p_aios.params import Params
 from p2p_aios.sdk.blobs import Blobs
-from p2p_aios.types.compute import SubmitJob
-from p2p_aios.types.fitting import check_job, check_task
+from p2p_aios.types.action import Action
+from p2p_aios.types.compute import RegisterWorker, SubmitJob
+from p2p_aios.types.fitting import check_job, check_shard, check_task
 from p2p_aios.types.learning import SubmitTask
+
+
+async def prepare_action(
+    blobs: Blobs, find_params: Callable[[], Awaitable[Params]], action: Action
+) -> Action:
+    """The action, with values for what is UNSTATED in it. Raises as `check_inputs`."""
+    if isinstance(action, RegisterWorker) and action.bond == UNSTATED:
+        return replace(action, bond=(await find_params()).worker_bond_min)
+    if isinstance(action, SubmitTask):
+        action = await count_test_rows(blobs, action)
+    if isinstance(action, SubmitTask | SubmitJob):
+        await check_inputs(blobs, await find_params(), action)
+    return action
+
+
+async def count_test_rows(blobs: Blobs, task: SubmitTask) -> SubmitTask:
+    """The task with the number of rows in its test shard, if it does not state one."""
+    if task.test_rows != UNSTATED or task.test_shard is None:
+        return task
+    return replace(task, test_rows=check_shard(await blobs.get(task.test_shard), task.model))
 
 
 async def check_inputs(blobs: Blobs, params: Params, action: SubmitTask | SubmitJob) -> None:

@@ -17,6 +17,7 @@ from typing import Any, Final, Protocol, TypeVar
 
 import trio
 
+from p2p_aios import aliases
 from p2p_aios.consensus.committee import last_height
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, invariant
 from p2p_aios.ledger.state import StateReader
@@ -276,3 +277,6 @@ async def checked_anywhere(read: Callable[[], Awaitable[T]], nodes: Nodes) -> T:
                 raise
         nodes.leave()
     return await read()
+
+
+aliases.attach(globals())

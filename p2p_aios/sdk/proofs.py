@@ -10,6 +10,7 @@ from dataclasses import dataclass, replace
 from itertools import pairwise
 from typing import Annotated, Final
 
+from p2p_aios import aliases
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range
 from p2p_aios.consensus.committee import verify_certificate
@@ -150,3 +151,6 @@ def check_succession(
             "committee_unproven", f"block {header.height} has the hash of other committees"
         )
     return replace(trusted, committee=following, timestamp_ms=header.timestamp_ms)
+
+
+aliases.attach(globals())

@@ -13,6 +13,7 @@ from typing import Any, BinaryIO, Final
 import httpcore
 import trio
 
+from p2p_aios import aliases
 from p2p_aios.codec.bearer import bearer_header
 from p2p_aios.codec.versions import SCHEMA_VERSION
 from p2p_aios.crypto.leaves import Bytes
@@ -309,3 +310,6 @@ def _reason(error: Exception) -> str:
     if isinstance(error, httpcore.ReadTimeout):
         return "something listens there, but does not answer"
     return str(error) or type(error).__name__
+
+
+aliases.attach(globals())

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, Any, Final
 
+from p2p_aios import aliases
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import Since
 from p2p_aios.crypto.hashing import sha256
@@ -260,3 +261,6 @@ class JobRefunded(Event, tag=21):
 
     def payments(self) -> Iterable[Payment]:
         return ((self.submitter, self.refunded),)
+
+
+aliases.attach(globals())

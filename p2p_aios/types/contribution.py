@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated
 
+from p2p_aios import aliases
 from p2p_aios.codec.limits import Size
 from p2p_aios.params import KINDS_COUNT
 from p2p_aios.types.event import Event, Payment
@@ -76,3 +77,6 @@ class EpochPaid(Event, tag=13):
     epoch: Epoch
     returned: Amount
     """What nobody has earned. It has gone back to the reserve."""
+
+
+aliases.attach(globals())

@@ -15,6 +15,7 @@ from collections.abc import Mapping
 from dataclasses import dataclass
 from typing import Annotated, Any, Final, Generic, TypeVar
 
+from p2p_aios import aliases
 from p2p_aios.codec import schema
 from p2p_aios.codec.frames import check_length
 from p2p_aios.codec.limits import Range, Size, Variants
@@ -250,3 +251,6 @@ def length_of(head: bytes) -> int:
     Raises Invalid(`frame_too_large`).
     """
     return check_length(int.from_bytes(head, "big"), FRAME_BYTES_MAX)
+
+
+aliases.attach(globals())

@@ -9,6 +9,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, Final
 
+from p2p_aios import aliases
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import FIRST_SCHEMA, Since, version_of
@@ -315,3 +316,6 @@ def result_seal(
     """It fixes the result without showing it, and is valid only for this validator and round."""
     where = task + round.to_bytes(8, "big") + validator
     return signing_digest("result-seal", chain_id, where + schema.encode(result) + salt)
+
+
+aliases.attach(globals())

@@ -4,6 +4,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Annotated, Final
 
+from p2p_aios import aliases
 from p2p_aios.codec.limits import Size
 from p2p_aios.types.event import Code, Event, Payment
 from p2p_aios.types.learning import Amounts, Round, RoundResult, SeatRefusal, Seats, TaskId
@@ -195,3 +196,6 @@ class TaskFinished(Event, tag=40):
 
     def payments(self) -> Iterable[Payment]:
         return ((self.submitter, self.refunded),)
+
+
+aliases.attach(globals())

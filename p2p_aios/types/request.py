@@ -8,6 +8,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Annotated, Final
 
+from p2p_aios import aliases
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size, Variants
 from p2p_aios.types.block import FinalizedBlock
@@ -211,3 +212,6 @@ def blocks_that_fit(blocks: Iterable[FinalizedBlock], count: int) -> Blocks:
         if len(fitting) == min(count, RANGE_BLOCKS_MAX):
             break
     return Blocks(tuple(fitting[: certified or len(fitting)]))
+
+
+aliases.attach(globals())

@@ -8,6 +8,7 @@ from dataclasses import dataclass
 from enum import IntEnum
 from typing import Annotated, Final
 
+from p2p_aios import aliases
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import Since
 from p2p_aios.types.activation import CHAPTERS_MAX, Edition
@@ -207,3 +208,6 @@ class ReceiptNotice:
 class BlobView:
     cid: Cid
     bytes: Natural
+
+
+aliases.attach(globals())

@@ -322,15 +322,17 @@ def test_a_public_half_of_another_key_is_never_paid(
         assert run("key", "show", name, "--json").json["address"] == kept
 
 
-def test_a_public_half_that_names_no_key_file_is_not_believed(
+def test_a_public_half_that_names_no_key_file_gets_its_mark_by_an_export(
     run: Run, home: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     monkeypatch.setenv("AIOS_PASSPHRASE", PASSPHRASE)
     made = run("key", "new", "a", "--json").json
     half = home / "keys" / "a.pub"
     half.write_text(half.read_text().partition("\n")[2])
-    assert "[public_key_differs]" in run("key", "show", "a").err
+    assert states(check_keys(home / "keys")).count("warning") == 1
+    half.unlink()
     assert run("key", "export-public", "a").code == 0
+    assert "warning" not in states(check_keys(home / "keys"))
     assert run("key", "show", "a", "--json").json["address"] == made["address"]
 
 

@@ -47,11 +47,16 @@ class Program:
 TODAY = Program(ROOT)
 
 
-def find_release(commit: str, scratch: Path) -> Program:
+def unpack_release(commit: str, scratch: Path) -> Path:
     """The source of a release: in $AIOS_RELEASES, or else from the history of the checkout."""
     source = scratch / commit
     source.mkdir()
     subprocess.run(["tar", "-x", "-C", source], input=_archive(commit), check=True)
+    return source
+
+
+def find_release(commit: str, scratch: Path) -> Program:
+    source = unpack_release(commit, scratch)
     program = Program(source)
     asked = f"import {', '.join(PACKAGES)}; print({', '.join(f'{p}.__file__' for p in PACKAGES)})"
     expected = " ".join(str(source / package / "__init__.py") for package in PACKAGES)

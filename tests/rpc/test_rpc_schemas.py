@@ -56,7 +56,7 @@ async def test_only_a_client_that_names_a_version_gets_additions(
         assert ("chapters" in status) == has_additions
 
 
-@pytest.mark.parametrize("named", ["0", "-1", "two", "", "1.5", "9" * 5000, "%D9%A2"])
+@pytest.mark.parametrize("named", ["01", "-1", "two", "", "1.5", "9" * 5000, "%D9%A2"])
 async def test_a_version_that_is_no_number_is_refused(named: str) -> None:
     async with serving() as served:
         error = (await call(served, f"?schema={named}", "node.status"))["error"]

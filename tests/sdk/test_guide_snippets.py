@@ -20,10 +20,10 @@ from p2p_aios.types.transaction import check_transaction
 from p2p_aios.units import Amount, Hash
 from tests.node.chain_backend import ChainBackend
 from tests.node.founders import ALICE, BOB, Founders
+from tests.releases.old_program import unpack_release
 from tests.rpc.serving import serving
 
 GUIDE = Path(__file__).parent.parent.parent / "docs" / "guide.md"
-SNIPPETS = re.findall(r"^```python\n(.*?)^```$", GUIDE.read_text(), re.M | re.S)
 FOUNDERS = Founders(timestamp_ms=int(time.time() * 1000))
 SNIPPET_S_MAX = 20
 
@@ -70,6 +70,16 @@ async def running(chain: Chain) -> AsyncIterator[list[str]]:
         nursery.cancel_scope.cancel()
 
 
+@pytest.fixture(scope="module", params=["today", "a59466b"])
+def snippets(request, tmp_path_factory) -> list[str]:
+    """Programs that were written from the guide of the first release keep working, too."""
+    guide = GUIDE
+    if request.param != "today":
+        guide = unpack_release(request.param, tmp_path_factory.mktemp("old")) / "docs/guide.md"
+    blocks = re.findall(r"^```python\n(.*?)^```$", guide.read_text(), re.M | re.S)
+    return [code for code in blocks if "Client" in code]
+
+
 @pytest.mark.parametrize(
     ("number", "said"),
     [
@@ -81,11 +91,12 @@ async def running(chain: Chain) -> AsyncIterator[list[str]]:
 async def test_snippet_runs(
     number: int,
     said: str,
+    snippets: list[str],
     tmp_path: Path,
     monkeypatch: pytest.MonkeyPatch,
     capsys: pytest.CaptureFixture[str],
 ) -> None:
-    assert len(SNIPPETS) == 3
+    assert len(snippets) == 3
     monkeypatch.chdir(tmp_path)
     keys = Path(".testnet/keys")
     keys.mkdir(parents=True)
@@ -93,7 +104,7 @@ async def test_snippet_runs(
         save_keystore(keys / f"{name}.pem", key, None)
     Path("genesis.json").write_text(json.dumps(schema.to_json(FOUNDERS.genesis)))
     async with FOUNDERS.open_chain(tmp_path / "chain") as chain, running(chain) as urls:
-        code = SNIPPETS[number]
+        code = snippets[number]
         for shown, real in zip(("127.0.0.1:8645", "127.0.0.1:8646"), urls, strict=True):
             assert shown in code
             code = code.replace(f"http://{shown}", real)

@@ -124,12 +124,15 @@ def submit_task(
         from compute.export.folder import check_place
 
         check_place(save)
-    ask(lambda client: check_version(client, draft.task))
+    from p2p_aios.sdk.inputs import count_test_rows
+
+    task = ask(lambda client: count_test_rows(client.blobs, draft.task))
+    ask(lambda client: check_version(client, task))
     if not current().is_json:
-        ask(lambda client: tell_terms(client, draft.task, _address_of(signing)))
-    elif draft.task.test_shard is not None:
+        ask(lambda client: tell_terms(client, task, _address_of(signing)))
+    elif task.test_shard is not None:
         warn(PUBLIC_ROWS)
-    id = submit(signing, draft.task, draft.uploads)
+    id = submit(signing, task, draft.uploads)
     if is_followed or save is not None:
         finished = ask(lambda client: follow_task(client, id))
         if finished.score is not None:

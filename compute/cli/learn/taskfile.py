@@ -11,6 +11,7 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 from compute.cli.learn.tasktext import DEFAULTS, example_task
 from compute.cli.table_files import read_noted, warn_of_unknown
+from p2p_aios.aliases import UNSTATED
 from p2p_aios.cli.blob.files import read_blob_file
 from p2p_aios.cli.shell.display import warn
 from p2p_aios.cli.shell.scales import PARAMETER_ONE, RATE_ONE, to_scaled
@@ -44,9 +45,9 @@ _SOURCES: Final = (
     ("base", "base_file", "start_from"),
     ("test_shard", "test_shard_file", "test_file"),
 )
+"""Keys that say the same thing."""
 _OF_PARENT: Final = ("model", "features", "parent")
 """What `start_from` takes from the earlier model."""
-"""Keys that say the same thing."""
 _RATES: Final = ("learning_rate", "momentum", "weight_decay")
 Record = TypeVar("Record")
 ParentFinder = Callable[[str], tuple[ModelRecord, "FeaturesDocument | None"]]
@@ -99,6 +100,10 @@ def build_task(
 ) -> TaskDraft:
     """Create a task from the values of a file. Paths are relative to `folder`."""
     values = {**DEFAULTS, **document}
+    if "rule" in values:
+        if "aggregation" in document:
+            raise Invalid("task_malformed", "use either rule or [aggregation]")
+        values["aggregation"] = {"rule": values.pop("rule"), "preparations": []}
     for keys in _SOURCES:
         if len(given := [key for key in keys if key in values]) > 1:
             raise Invalid("task_malformed", f"use either {' or '.join(given)}")
@@ -119,8 +124,13 @@ def build_task(
         values.setdefault("test_shard", None)
     protection = values.pop("protection", None)
     values["model"] = schema.to_json(start.model)
+    is_uncounted = "test_rows" not in values and values.get("test_shard") is not None
+    if is_uncounted:
+        values["test_rows"] = 1
     _check_keys(values)
     task = _convert(SubmitTask, _in_units(values))
+    if is_uncounted:
+        task = replace(task, test_rows=UNSTATED)
     if start.base is not None:
         check_parameters(start.base, task.model, "the base")
     if shard is not None and check_shard(shard, task.model) != task.test_rows:

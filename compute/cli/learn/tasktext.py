@@ -37,8 +37,7 @@ _EXAMPLE: Final = """\
 rounds = 20
 budget = "1000"               # payment for all accepted updates; locked until the end
 base_file = "base.bin"        # base model, from `aios learn base`; or a CID: base = "bafk..."
-test_shard_file = "test.bin"  # test shard, from `aios learn shard`; or a CID and the number of
-                              # rows: test_shard = "bafk..." and test_rows = 360
+test_shard_file = "test.bin"  # test shard, from `aios learn shard`; or: test_shard = "bafk..."
 
 # For tables with named columns, write these two lines instead of base_file and test_shard_file:
 # features = "features.json"  # from `aios learn features`; it is published with the task

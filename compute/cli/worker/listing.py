@@ -4,11 +4,10 @@ from typing import TYPE_CHECKING, Annotated, get_type_hints
 
 import typer
 
-from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, text_of
+from p2p_aios.cli.shell.display import emit, emit_fields, print_table, text_of
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, submit
-from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.compute.queries import Workers, WorkerView
 from p2p_aios.system.terminal import warn
@@ -29,7 +28,7 @@ def list_all() -> None:
     workers = ask(lambda client: client.workers())
     columns = ("address", "home", "kinds", "submitters", "held", "capacity", "speed", "bond")
     if current().is_json:
-        emit_json(schema.to_json(workers, Workers))
+        emit(workers, Workers)
         return
     hints = get_type_hints(WorkerView, include_extras=True)
     rows = [

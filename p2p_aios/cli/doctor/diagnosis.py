@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from p2p_aios.crypto.keystore import is_encrypted, load_keystore
-from p2p_aios.crypto.publichalf import read_public_half
+from p2p_aios.crypto.publichalf import names_its_key_file, read_public_half
 from p2p_aios.documents import shown
 from p2p_aios.errors import Invalid
 from p2p_aios.system.refusal import reason
@@ -199,6 +199,10 @@ def _check_encryption(key: Path) -> Finding:
     try:
         if is_encrypted(key):
             read_public_half(key)
+            if not names_its_key_file(key):
+                detail = f"{key.stem}: encrypted, but its .pub file does not name its key file"
+                remedy = f"delete {key.stem}.pub, then run `aios key export-public {key.stem}`"
+                return Finding("keys", "warning", detail, remedy)
             return Finding("keys", "ok", f"{key.stem}: encrypted, and only you can read it")
         load_keystore(key, None)
     except Invalid as fault:

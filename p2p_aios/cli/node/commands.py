@@ -20,6 +20,18 @@ app = typer.Typer(
 )
 
 
+@app.command(hidden=True)
+def validators() -> None:
+    """The former name of `aios validator list`.
+
+    \b
+    aios node validators
+    """
+    from p2p_aios.cli.node.validator import show_list
+
+    show_list()
+
+
 @app.command()
 def run(config: ConfigOption = Path("node.toml")) -> None:
     """Run a node until you stop it with Ctrl-C or SIGTERM.

@@ -30,6 +30,7 @@ peers = {peers}             # multiaddresses of other nodes
 listen = {rpc_listen}
 # token = "a long random text"      # needed if other machines can connect
 # history = true                    # whether the node keeps the histories of accounts
+# default_schema = 1                # 0 adds the fields of release a59466b to its answers
 
 # [rpc.limits]                      # limits for clients; these are the defaults
 # calls_per_s = 200                 # from one address without the token

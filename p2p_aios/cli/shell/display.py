@@ -1,5 +1,6 @@
 """Prints values as text for people, or with `--json` as one JSON value per line."""
 
+import os
 import shutil
 import sys
 import types
@@ -11,6 +12,7 @@ from enum import IntEnum
 from itertools import takewhile
 from typing import Annotated, Any, Final, NewType, get_args, get_origin
 
+from p2p_aios.aliases import FORMER_SCHEMA
 from p2p_aios.cli.shell.scales import PARAMETER_ONE, RATE_ONE, format_scaled
 from p2p_aios.cli.shell.session import current
 from p2p_aios.codec import schema
@@ -49,12 +51,17 @@ def emit(value: Any, annotation: Any = None, *, apart: Collection[str] = ()) -> 
     """Print one value: as JSON, or with one field per line, without those that the caller prints
     apart."""
     if current().is_json:
-        emit_json(schema.to_json(value, annotation))
+        emit_json(schema.to_json(value, annotation, _json_version()))
     elif is_dataclass(value):
         pairs = _flatten(value)
         _print_fields([(name, text) for name, text in pairs if name.split(".")[0] not in apart])
     else:
         say(text_of(value, annotation or type(value)))
+
+
+def _json_version() -> int | None:
+    """Scripts for release a59466b ask for its fields by the environment."""
+    return FORMER_SCHEMA if os.environ.get("AIOS_SCHEMA") == str(FORMER_SCHEMA) else None
 
 
 def emit_fields(values: dict[str, Any]) -> None:
@@ -68,7 +75,7 @@ def emit_fields(values: dict[str, Any]) -> None:
 def emit_table(entries: Sequence[Any], annotation: Any, columns: Sequence[str]) -> None:
     """Print a list: as a JSON array, or as a table of the given fields (`a.b` if nested)."""
     if current().is_json:
-        emit_json(schema.to_json(entries, annotation))
+        emit_json(schema.to_json(entries, annotation, _json_version()))
         return
     if entries:
         known = {field.name for field in fields(entries[0])}

@@ -65,8 +65,9 @@ class RpcProcess:
 
         Raises Invalid(`token_required`), Unavailable(`port_unavailable`).
         """
-        host, port = self._config.rpc.address
-        config = RpcConfig(host, port, self._config.rpc.token, self._config.rpc.limits)
+        section = self._config.rpc
+        host, port = section.address
+        config = RpcConfig(host, port, section.token, section.limits, section.default_schema)
         self._listeners = await open_listeners(config)
         self._parts, self._node = parts, LocalNode(parts, metrics)
         begin = Begin(
