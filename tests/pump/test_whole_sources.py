@@ -71,6 +71,18 @@ def test_a_query_comes_in_pieces(source, out, monkeypatch):
     assert [number for number, _ in rows_of(out, made)] == [*range(8)]
 
 
+@EVERYWHERE
+def test_an_error_in_a_query_is_no_lost_connection(source, out, monkeypatch):
+    """And it repeats no value, also if it comes after the first rows."""
+    monkeypatch.setattr("p2p_aios.pump.reading.sqlite.BATCH_ROWS", 1)
+    execute(source, "CREATE TABLE t (word text)", "INSERT INTO t VALUES (NULL), ('private')")
+    failing = {"postgresql": "word::int", "mysql": "pow(length(word), 999)"}
+    value = failing.get(source.partition(":")[0], "json_extract('1', word)")
+    with pytest.raises(Invalid, match="database_refused") as caught:
+        pump(source, out, query=f"SELECT {value} AS n FROM t")
+    assert "private" not in str(caught.value)
+
+
 def test_hidden_rows_are_refused(postgres, out):
     execute(
         postgres,

@@ -32,9 +32,15 @@ NUMBERED: Final = ("enum", "set", "bit")
 """Types that are sorted by a number, and compared with a text as texts."""
 TOLD: Final = (
     *(1044, 1045, 1046, 1049, 1052, 1054, 1060, 1064, 1130, 1142, 1143, 1146, 1227, 1286, 1305),
-    *(1356, 1370, 1449, 1698, 1792, 1932, 3159),
+    *(1242, 1290, 1356, 1370, 1449, 1698, 1792, 1932, 3159),
 )
 """Errors that speak about names and permissions, not about values."""
+PASSING: Final = (
+    *(1021, 1037, 1038, 1040, 1041, 1047, 1053, 1114, 1135, 1152, 1158, 1159, 1160, 1161, 1203),
+    *(1213, 1226, 1317, 1927, 1969, 3024, 4031),
+)
+"""Errors of the server after which another attempt can succeed: it is full, or ended the work."""
+CLIENT_ERRORS: Final = range(2000, 3000)
 LOCKED: Final = 1205
 REBUILT: Final = 1412
 NO_TLS: Final = 2026
@@ -340,6 +346,8 @@ def fault_of_mysql(error: pymysql.Error) -> AiosError:
         )
     if number == NO_TLS or isinstance(cause, ssl.SSLError):
         return Invalid("database_refused", f"the connection cannot be encrypted: {cause or told}")
-    if isinstance(error, pymysql.OperationalError | pymysql.InterfaceError):
-        return Unavailable("database_silent", f"the database does not answer (error {number})")
+    # Not by its class: PyMySQL calls every error that it does not know operational.
+    if number in PASSING or number in CLIENT_ERRORS or isinstance(error, pymysql.InterfaceError):
+        why = f": {cause.strerror or cause}" if isinstance(cause, OSError) else ""
+        return Unavailable("database_silent", f"the database does not answer (error {number}{why})")
     return refuse_rows(str(number))

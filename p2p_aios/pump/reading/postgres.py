@@ -252,6 +252,7 @@ class PostgresLink:
 def _post_lookout(connection: "psycopg.Connection[tuple[Any, ...]]", name: str) -> Lookout:
     """Watches over the connections with this name."""
     ours = _OURS.format(name)
+    connection.prepare_threshold = None  # A pooler may send each question to another session.
 
     def look() -> None:
         if waiting := ask_postgres(connection, _WAITING.format(ours=ours)):

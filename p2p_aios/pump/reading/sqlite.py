@@ -48,6 +48,7 @@ EXACT: Final = 2**53
 """Up to here, a floating-point number holds all integers."""
 _STEP: Final = re.compile(r"^(?:[A-Z_]+: )?(?:Failed to [a-z ]+: )?")
 """What the driver says before the words of SQLite."""
+_QUOTED: Final = re.compile(r"(?<=JSON path): '.*")
 _MISMATCH: Final = re.compile(r"Type mismatch in column (\d+)")
 
 
@@ -117,9 +118,7 @@ class SqliteLink:
             self._check()
             if columns and (place := _MISMATCH.search(str(error))):
                 raise unfit(columns[int(place[1])].name) from None
-            if isinstance(error, dbapi.Error):
-                raise fault_of_sqlite(error) from None
-            raise Unavailable("database_silent", "the file could not be read further") from None
+            raise fault_of_sqlite(error) from None
         self._check()
         yield rest
 
@@ -282,10 +281,15 @@ def _kind_of(stored: set[str]) -> str:
     return "binary" if "blob" in stored else "string"
 
 
-def fault_of_sqlite(error: dbapi.Error) -> AiosError:
+def fault_of_sqlite(error: dbapi.Error | OSError) -> AiosError:
     told = _STEP.sub("", str(error).partition("\n")[0].rpartition("] ")[2])
     if "locked" in told:
         return Unavailable("database_silent", "another program has locked the database")
+    if "I/O error" in told:
+        return Unavailable(
+            "database_silent", "the file of the database could not be read or written"
+        )
     if "unable to open" in told:
         return Unavailable("database_silent", "the file of the database cannot be opened")
-    return Invalid("database_refused", f"the database refused: {told}")
+    # A wrong path into JSON is quoted, and may come from a row.
+    return Invalid("database_refused", f"the database refused: {_QUOTED.sub('', told)}")
