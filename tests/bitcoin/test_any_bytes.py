@@ -118,7 +118,9 @@ def test_any_bytes_give_a_value_or_a_named_error(read, samples, tmp_path, monkey
             assert tracemalloc.get_traced_memory()[1] < MEMORY_BYTES_MAX, f"seed {seed}"
     finally:
         tracemalloc.stop()
-    assert 0 < outcomes.total() < CASES
+    assert outcomes
+    # Only undo files have checksums. Elsewhere, some damage must reach the last reader.
+    assert read is read_undo_file or outcomes.total() < CASES
 
 
 def test_many_gaps_do_not_read_the_file_again_and_again(tmp_path, monkeypatch) -> None:
