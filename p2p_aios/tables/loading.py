@@ -50,7 +50,10 @@ def load_cells(file: PlainFile, form: str, options: TableOptions, notes: list[st
         return TableCells(*read_sheet(file, options, notes), is_written=True)
     check_loaded(file.path, 0, 0, file.size)
     if form == "jsonl":
-        return _load_json(open_json(file, options), options)
+        records = open_json(file, options)
+        # Digits are lost in a float before its column could become text.
+        text = frozenset(options.text if options.exact else ())
+        return _load_json(replace(records, form=JsonLines(text)), options)
     return _load_csv(open_csv(file, options, notes))
 
 
@@ -97,7 +100,7 @@ def _load_json(records: LineFile[JsonLines], options: TableOptions) -> TableCell
             widened = [_as_floats(part, floats) for part in parts]
             table = pa.concat_tables(widened, promote_options="default")
             return TableCells(table, np.concatenate(lines), "line")
-        records = replace(records, form=JsonLines(frozenset(mixed)))
+        records = replace(records, form=JsonLines(records.form.text | mixed))
 
 
 def _as_floats(table: pa.Table, names: set[str]) -> pa.Table:

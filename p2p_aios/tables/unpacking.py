@@ -167,7 +167,8 @@ def _unpacked(path: Path, packed: IO[bytes], stream: IO[bytes], bytes_max: int) 
             return
         size += len(block)
         if size > bytes_max:
-            raise too_large(path, f"unpacked, it is larger than {bytes_max >> 30} GiB")
+            limit = f"{bytes_max >> 30} GiB" if bytes_max >> 30 else f"{bytes_max >> 20} MiB"
+            raise too_large(path, f"unpacked, it is larger than {limit}")
         if size > max(RATIO_FREE_BYTES, RATIO_MAX * packed.tell()):
             raise too_large(path, f"it grows more than {RATIO_MAX} times: unpack it yourself")
         yield block

@@ -1,10 +1,13 @@
 """Many transfers at once, decoding without a node, and following events."""
 
 import json
+import os
 import threading
 from collections.abc import Iterator
+from decimal import Decimal
 from pathlib import Path
 
+import pyarrow as pa
 import pytest
 import trio
 
@@ -13,11 +16,13 @@ from p2p_aios.cli.chain.tx import IN_FLIGHT_MAX
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Client, sign_action
+from p2p_aios.tables.options import TableOptions
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.transaction import TransactionBody, sign_transaction
-from p2p_aios.units import AIOS, ZERO_HASH, Amount, Hash, Height
+from p2p_aios.units import AIOS, ZERO_HASH, Amount, Hash, Height, format_amount, parse_amount
 from tests.cli.conftest import Node, Run
 from tests.rpc.world import ALICE, BOB, GENESIS
+from tests.tables.test_reader import parquet, save, workbook
 
 Keys = dict[str, KeyPair]
 
@@ -100,20 +105,26 @@ def test_a_refused_line_is_named(
     [
         ("", "0 transfers"),
         ("to,amount\n", "0 transfers"),
-        ("to,amount\nbob\n", "line 2: it has 1 fields"),
-        ("to,sum\nbob,1\n", "line 1: the first line must be to,amount"),
+        ("to,amount\nbob\n", "line 2: it has 1 values"),
+        ("to,amount\nbob,\nbob,1\n", "line 2: it needs both"),
+        ("to,amount\n,AIOS\nbob,1\nbob,2\n", "line 2: it needs both"),
+        ("to,sum\nbob,1\n", "line 1: the columns must be to and amount, but are 'to', 'sum'"),
+        ("to,amount,unit\nbob,1,EUR\n", "line 1: the columns must be to and amount"),
         ("to,amount\nbob,1\nnobody,1\n", "line 3: there is no key 'nobody'"),
         ("to,amount\nbob,one\n", "line 2: "),
-        ("to,amount,to\nbob,1,alice\n", "line 1: the first line must be to,amount"),
-        ("to,amount, amount\nbob,1,2\n", "line 1: the first line must be to,amount"),
-        ("to,amount\nbob,1,5\n", "line 2: it has 3 fields"),
-        ('{"to": "bob", "amount": "1", "amount": "9"}', "line 1: amount appears twice"),
-        ('to,amount\n"bob,1\n', "unexpected end of data"),
-        ('{"to": "bob", "amount": 1}', "line 1: both fields must be text"),
+        ("to,amount,to\nbob,1,alice\n", "line 1: it has two columns 'to'"),
+        ("to,amount, amount\nbob,1,2\n", "line 1: it has two columns 'amount'"),
+        ("to,amount\nbob,1,5\n", "line 2: it has 3 values"),
+        ("to;amount\nbob;1,5\n", "line 2: the mark in the amount"),
+        ("to;amount\nbob;1.500\n", "say --decimal"),
+        ('{"to": "bob", "amount": "1", "amount": "9"}', "line 1: each line must be one JSON"),
+        ('to,amount\n"bob,1\n', "line 2: a quote is not closed"),
+        ('{"to": "bob", "amount": true}', "line 1: 'true' is not an amount"),
+        ('{"to": "bob", "amount": "1"}\n{}', "line 2: it needs both"),
         ('{"to": "bob", "amount": "1"}\n[]', "line 2: each line must be one JSON object"),
         ('[{"to": "bob", "amount": "1"}]', "line 1: each line must be one JSON object"),
-        ('{"to": "bob", "amount": "1"}\n{', "line 2: it is not JSON: "),
-        ("{" + '"a":[' * 100_000, "line 1: it is not JSON: "),
+        ('{"to": "bob", "amount": "1"}\n{', "line 2: each line must be one JSON object"),
+        pytest.param("{" + '"a":[' * 100_000, "line 1: values are nested", id="deep"),
     ],
 )
 def test_a_malformed_file_sends_nothing(tmp_path: Path, text: str, why: str) -> None:
@@ -122,11 +133,60 @@ def test_a_malformed_file_sends_nothing(tmp_path: Path, text: str, why: str) -> 
     assert why in caught.value.message
 
 
+@pytest.mark.parametrize(
+    ("content", "options"),
+    [
+        ("amount , to\r\n\r\n 12345678901.00000001 , bob\r\n", {}),
+        ("to,amount\nbob,12_345_678_901.00000001", {}),
+        ("To;Amount;\nbob;12345678901.00000001;\n;;\n", {}),
+        ("TO\tAMOUNT\nbob\t12345678901.00000001".encode("utf-16"), {}),
+        ("to;amount\nbob;12.345.678.901,00000001", {"decimal": ","}),
+        ("bob,12345678901.00000001", {"names": ("to", "amount")}),
+        ('\ufeff{"amount": 12345678901.00000001, "to": "bob"}', {}),
+        (workbook(Pay=[["To", "Amount"], ["bob", "12345678901.00000001"]]), {}),
+        (parquet(pa.table({"to": ["bob"], "amount": [Decimal("12345678901.00000001")]})), {}),
+    ],
+    ids=range(9),
+)
+def test_each_way_to_save_pays_the_same(keys, tmp_path, content, options):
+    ((_, transfer),) = read_transfers(save(tmp_path, content), TableOptions(**options))
+    assert transfer == Transfer(keys["bob"].address, 12345678901 * AIOS + 1)
+
+
+def test_a_pipe_is_read(keys):
+    source, sink = os.pipe()
+    os.write(sink, b"to,amount\nbob,1\n")
+    os.close(sink)
+    with open(source):
+        transfers = read_transfers(Path(f"/dev/fd/{source}"))
+    assert transfers == [(2, Transfer(keys["bob"].address, AIOS))]
+
+
+@pytest.mark.usefixtures("node", "keys")
+def test_a_batch_above_the_balance_pays_nothing(run, tmp_path):
+    def pay(last):
+        file = write(tmp_path, f"to,amount\nbob,1\nbob,{format_amount(last).replace(',', '')}\n")
+        return run("tx", "batch", str(file), "--key", "alice", "--json")
+
+    def account():
+        return run("account", "show", "alice", "--json").json
+
+    balance = int(account()["balance"])
+    error = pay(balance - AIOS).json["error"]
+    assert (error["code"], account()["next_nonce"]) == ("funds_insufficient", 0)
+    fees = parse_amount(error["message"].split()[3].replace(",", "")) - balance
+    assert pay(balance - AIOS - fees + 1).code == 1
+    assert account()["next_nonce"] == 0
+    assert pay(balance - AIOS - fees).code == 0
+    # A salt that happens to be short makes a fee a little lower.
+    assert int(account()["balance"]) < fees // 10
+
+
 def test_an_unreadable_file(run: Run, tmp_path: Path) -> None:
     missing = run("tx", "batch", str(tmp_path / "none"))
     assert (missing.code, "[transfer_file_unreadable]" in missing.err) == (1, True)
-    (tmp_path / "binary").write_bytes(b"\xff\xfe\x00\x80")
-    assert "save it as UTF-8" in run("tx", "batch", str(tmp_path / "binary")).err
+    (tmp_path / "binary").write_bytes(bytes(99))
+    assert "[transfer_file_unreadable]" in run("tx", "batch", str(tmp_path / "binary")).err
 
 
 def test_a_transaction_is_decoded_without_a_node(run: Run) -> None:

@@ -19,18 +19,25 @@ from p2p_aios.cli.shell.arguments import (
     parse_id,
     unlock,
 )
-from p2p_aios.cli.shell.display import emit, emit_fields, emit_json
+from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, warn
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, submit
-from p2p_aios.codec import schema
+from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.codec import cbor, schema
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.terms import expiry, sign_action
 from p2p_aios.system.terminal import say
 from p2p_aios.types.money import Transfer
-from p2p_aios.types.transaction import TRANSACTION_BYTES_MAX, Transaction, check_transaction
-from p2p_aios.units import Address, Amount, Hash
+from p2p_aios.types.transaction import (
+    SALT_MAX,
+    TRANSACTION_BYTES_MAX,
+    Transaction,
+    check_transaction,
+)
+from p2p_aios.units import Address, Amount, Hash, format_amount
 
 if TYPE_CHECKING:
     from p2p_aios.sdk.client import Client
@@ -106,24 +113,27 @@ def wait(id: IdArgument, timeout_s: TimeoutOption = 30) -> None:
 
 
 @app.command()
+@spread
 def batch(
     file: Annotated[
-        Path, typer.Argument(metavar="FILE", help="CSV or JSON lines with `to` and `amount`.")
+        Path, typer.Argument(metavar="FILE", help="A table with the columns `to` and `amount`.")
     ],
+    reading: TableReading,
     key: KeyOption = "default",
     timeout_s: TimeoutOption = 30,
     passphrase_file: PassphraseOption = None,
 ) -> None:
     """Send all transfers of a file in their order, and print the result of each.
 
-    The whole file is checked before the first transfer is sent. The command stops with status 1
-    when a transfer is refused or fails. Some later transfers may have been sent by then: their
-    results are printed, too.
+    The whole file is checked before the first transfer is sent, and so is the balance, with all
+    fees. The command stops with status 1 when a transfer is refused or fails. Some later transfers
+    may have been sent by then: their results are printed, too. Before you run it again, remove the
+    rows that are paid.
 
     \b
     aios tx batch payroll.csv --key alice
     """
-    transfers = read_transfers(file)
+    transfers = read_transfers(file, reading.options(), warn)
     signer = unlock(key, passphrase_file)
 
     ask(lambda client: _send_lines(client, signer, transfers, timeout_s))
@@ -133,6 +143,7 @@ async def _send_lines(
     client: "Client", key: KeyPair, lines: Sequence[tuple[int, Transfer]], timeout_s: float
 ) -> None:
     """Keep IN_FLIGHT_MAX transfers waiting: send the next one when the oldest is final."""
+    await _check_balance(client, key, lines)
     under_way: deque[tuple[int, Hash]] = deque()
     fault: AiosError | None = None
     for line, transfer in lines:
@@ -152,6 +163,33 @@ async def _send_lines(
         fault = fault or failure
     if fault is not None:
         raise fault
+
+
+async def _check_balance(
+    client: "Client", key: KeyPair, lines: Sequence[tuple[int, Transfer]]
+) -> None:
+    """Raises Invalid(`funds_insufficient`) if the balance would end before the last transfer."""
+    chain_id, genesis = await client.chain()
+    account = await client.account(key.address)
+    expires = expiry(genesis.params, account.height)
+    fees: dict[int, Amount] = {}
+    spent = needed = 0
+    for nonce, (_, transfer) in enumerate(lines, account.next_nonce):
+        # The fee grows with the bytes, and only these two numbers differ in their length.
+        size = len(cbor.encode([nonce, transfer.amount]))
+        if size not in fees:
+            draft = sign_action(
+                key, chain_id, genesis.params, transfer, nonce=nonce, expires=expires, salt=SALT_MAX
+            )
+            fees[size] = draft.body.fee
+        needed = max(needed, spent + fees[size] + transfer.amount)
+        spent += fees[size] + (0 if transfer.recipient == key.address else transfer.amount)
+    if needed > account.balance:
+        raise Invalid(
+            "funds_insufficient",
+            f"the transfers need {format_amount(Amount(needed))} AIOS with their fees, but the "
+            f"balance is {format_amount(account.balance)}; nothing was sent",
+        )
 
 
 async def _tell_final(client: "Client", line: int, id: Hash, timeout_s: float) -> Invalid | None:
