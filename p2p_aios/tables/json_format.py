@@ -8,7 +8,6 @@ import json
 import re
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
-from decimal import Decimal
 from typing import Any, Final
 
 import numpy as np
@@ -33,6 +32,13 @@ _ANY_LONG: Final = r"[\d.]{16}|\d[eE][-+]?\d{3}"
 _WORDS: Final = frozenset(NOT_FINITE.values())
 _KeyPath = tuple[str, ...]
 _MISFIT: Final = re.compile(r"Column\(/([^)/]+).*\) changed from")
+
+
+@dataclass(frozen=True, slots=True)
+class _Fraction:
+    """A number that is no integer, as its file has it."""
+
+    written: str
 
 
 class JsonMisfit(Exception):
@@ -189,7 +195,7 @@ def _number_paths(value: Any, path: _KeyPath = ()) -> Iterator[_KeyPath]:
     elif isinstance(value, list):
         for inner in value:
             yield from _number_paths(inner, path)
-    elif type(value) in (int, float, Decimal):
+    elif type(value) in (int, float, _Fraction):
         yield path
 
 
@@ -209,8 +215,8 @@ def _numbered_rows(data: bytes) -> Iterator[tuple[int, dict[str, Any]]]:
         if not record.strip():
             continue
         try:
-            row = json.loads(record, parse_float=Decimal, object_pairs_hook=_unique)
-        except (ValueError, ArithmeticError, RecursionError):
+            row = json.loads(record, parse_float=_Fraction, object_pairs_hook=_unique)
+        except (ValueError, RecursionError):
             row = None
         if not isinstance(row, dict):
             raise TableFault("each line must be one JSON object, with each key once", line)
@@ -249,12 +255,12 @@ def _rewritten(data: bytes, change: Callable[[dict[str, Any]], Any]) -> bytes:
 
 
 def _write(value: Any) -> str:
-    """As `json.dumps`, which cannot write all digits of a Decimal."""
+    """As `json.dumps`, which cannot write all digits of a fraction."""
     if isinstance(value, dict):
         return "{" + ", ".join(f"{_write(key)}: {_write(value[key])}" for key in value) + "}"
     if isinstance(value, list):
         return "[" + ", ".join(map(_write, value)) + "]"
-    return str(value) if isinstance(value, Decimal) else json.dumps(value, ensure_ascii=False)
+    return value.written if isinstance(value, _Fraction) else json.dumps(value, ensure_ascii=False)
 
 
 def _has_large_floats(column: pa.ChunkedArray) -> bool:
@@ -269,6 +275,6 @@ def _is_too_exact(value: Any) -> bool:
     """Whether the value contains a number that no float can hold."""
     if isinstance(value, dict | list):
         return any(map(_is_too_exact, value.values() if isinstance(value, dict) else value))
-    if isinstance(value, Decimal):
-        return loses_digits(str(value))
+    if isinstance(value, _Fraction):
+        return loses_digits(value.written)
     return isinstance(value, int) and abs(value) > EXACT_MAX and loses_digits(str(value))

@@ -49,7 +49,7 @@ def _unescaped(data: bytes) -> bytes:
 def _count(data: bytes) -> tuple[int, int]:
     """The keys, each once for each place that it has; and their cells. Raises TableFault."""
     columns: dict[_Place, int] = {(0, None): 1}
-    rows_of = {1: 1}
+    rows_of = {0: 1, 1: 1}
     """For each column, the innermost elements in which it has a cell."""
     rows: Counter[int] = Counter()
     keys: Counter[int] = Counter()

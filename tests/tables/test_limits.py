@@ -3,6 +3,7 @@
 import csv
 import gzip
 import io
+import json
 from decimal import Decimal
 
 import openpyxl
@@ -106,6 +107,16 @@ def far_cell():
         ("t.csv", lambda: 'a,b\n1,"' + "x\n" * (3 << 20), "line 2: .* a quote in it is not closed"),
         ("t.jsonl", lambda: "{}\n" + '{"a":' * 100_000, "line 2: values are nested more than 48"),
         ("t.jsonl", lambda: "".join(f'{{"k{n}":1}}\n' for n in range(8000)), "8000 different keys"),
+        (
+            "t.jsonl",
+            lambda: '{"a":[' + ",".join(f'{{"k{n}":1}}' for n in range(4000)) + "]}",
+            "4001 d",
+        ),
+        (
+            "t.jsonl",
+            lambda: "".join(f'{{"a{n // 60}":{{"b{n % 60}":1}}}}\n' for n in range(3600)),
+            "3660 d",
+        ),
         ("t.csv.gz", lambda: gzip.compress(b"1\n" * (2 << 20)), "grows more than 500 times"),
         ("t.xlsx", far_cell, "reaches to XFD1000000"),
     ],
@@ -116,6 +127,13 @@ def test_limits_are_named(tmp_path, monkeypatch, read, name, make, told):
     monkeypatch.setattr(unpacking, "RATIO_FREE_BYTES", 1 << 20)
     with pytest.raises(Invalid, match=f"data_file_too_large.*{told}"):
         read(save(tmp_path, make(), name))
+
+
+def test_later_records_cannot_ask_for_more_cells_than_the_first(tmp_path, monkeypatch):
+    wide = json.dumps(dict.fromkeys(map(str, range(300)), 1)) + "\n"
+    monkeypatch.setattr(lines, "FIRST_BYTES", len(wide))
+    with pytest.raises(Invalid, match=r"data_file_too_large.*300 different keys"):
+        read_in_parts(save(tmp_path, wide + "{}\n" * 30_000, "t.jsonl"), rows=1000)
 
 
 @pytest.mark.parametrize("name", ["clean.csv", "t.jsonl", "t.parquet"])
