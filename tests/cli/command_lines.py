@@ -88,6 +88,8 @@ SAMPLES: Final[dict[str, str]] = {
     "EPOCH": "0",
     "--owner": "bob",
     "--mnist": "mnist",
+    "OLD": "node.toml",
+    "NEW": "../migrated",
 }
 """By name or metavar of what is required, where needed after the command's name."""
 OPTIONAL: Final[dict[str, str]] = {
