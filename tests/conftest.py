@@ -14,6 +14,7 @@ import pytest
 
 from p2p_aios.crypto import pkcs8
 from tests.examples import FAST, FULL
+from tests.schedule import Schedule
 
 if TYPE_CHECKING:
     from testnet.solo.chain import Solo
@@ -23,23 +24,6 @@ ROOT = Path(__file__).parent.parent
 # Set before numpy is loaded: the matrices of the tests are small, and threads only slow them down.
 os.environ.setdefault("OMP_NUM_THREADS", "1")
 os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
-
-GROUPS = {
-    ("live", False): "small",
-    ("explorer", True): "small",
-    ("pump", True): "small",
-    ("live", True): "large",
-}
-"""Groups of tests, by their folder and whether they are slow. Where tests run side by side, one
-worker runs all tests of a group, one after the other. Small ones start a few nodes, a browser or a
-database, and large ones start testnets or Ray clusters."""
-PATIENT = {
-    *("test_mixed_releases", "test_node_retention", "test_testnet_upgrade", "test_toy_chapter"),
-    *("test_wheel", "test_data_confirm", "test_storage_grants", "test_storage_deals"),
-    *("test_testnet_bitcoin", "test_node_oracle", "test_node_history", "test_working_folder"),
-    *("test_pump_on_ray", "test_scan_on_ray", "test_bench_on_ray"),
-}
-"""Slow live tests that judge no speed, and pass on a busy machine. They run with the small ones."""
 
 NAMED_LENGTH = 60
 """Longest text or bytes that name a parametrized test by their content."""
@@ -58,32 +42,11 @@ def pytest_configure(config: pytest.Config) -> None:
     """
     # xdist would begin with the largest group, whatever the order of the tests.
     config.option.loadscopereorder = False
+    config.pluginmanager.register(Schedule(config))
     is_fast = "not slow" in config.getoption("markexpr")
     hypothesis.settings.load_profile("fast" if is_fast else "full")
     if signal.getsignal(signal.SIGINT) is signal.SIG_IGN:
         signal.signal(signal.SIGINT, signal.default_int_handler)
-
-
-def group_of(item: pytest.Item) -> str | None:
-    folder = item.path.relative_to(ROOT / "tests").parts[0]
-    if folder == "live" and item.path.stem in PATIENT:
-        return "small"
-    return GROUPS.get((folder, item.get_closest_marker("slow") is not None))
-
-
-def turn_of(item: pytest.Item) -> int:
-    """Slow tests come before fast ones, so that all workers end at about the same time. Then the
-    large ones have the machine for themselves."""
-    turns = {"small": 0, "large": 3}
-    return turns.get(group_of(item) or "", 1 if item.get_closest_marker("slow") else 2)
-
-
-@pytest.hookimpl(tryfirst=True)  # before xdist reads the groups
-def pytest_collection_modifyitems(items: list[pytest.Item]) -> None:
-    items.sort(key=turn_of)
-    for item in items:
-        if group := group_of(item):
-            item.add_marker(pytest.mark.xdist_group(group))
 
 
 def pytest_make_parametrize_id(val: object, argname: str) -> str | None:

@@ -7,7 +7,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parent.parent
-TOOL_S_MAX = 600
+TOOL_S_MAX = 1800
 
 
 def run(tool: str, *arguments: str) -> None:
@@ -37,6 +37,5 @@ def test_everything_is_formatted() -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.timeout(TOOL_S_MAX)
 def test_types_hold() -> None:
     run("mypy")

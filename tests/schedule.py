@@ -1,0 +1,94 @@
+"""Which tests run when, where workers of xdist run them side by side."""
+
+import fcntl
+import os
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+TESTS = Path(__file__).parent
+GROUPS = {
+    ("live", False): "small",
+    ("explorer", True): "small",
+    ("pump", True): "small",
+    ("live", True): "large",
+}
+"""Groups of tests, by their folder and whether they are slow. Where tests run side by side, one
+worker runs all tests of a group, one after the other. Small ones start a few nodes, a browser or a
+database, and large ones start testnets or Ray clusters."""
+PATIENT = {
+    *("test_mixed_releases", "test_node_retention", "test_testnet_upgrade", "test_toy_chapter"),
+    *("test_wheel", "test_data_confirm", "test_storage_grants", "test_storage_deals"),
+    *("test_testnet_bitcoin", "test_node_oracle", "test_node_history", "test_working_folder"),
+    *("test_pump_on_ray", "test_scan_on_ray", "test_bench_on_ray"),
+}
+"""Slow live tests that judge no speed, and pass on a busy machine. They run with the small ones."""
+CALCULATIONS = {
+    *("test_consensus_worlds", "test_lost_disks", "test_clocks", "test_income", "test_economy"),
+    "test_layers",
+}
+"""Their slow tests only calculate, and wait for nothing. They run beside the large ones."""
+CALCULATION_S_MAX = 1800
+
+
+def group_of(item: pytest.Item) -> str | None:
+    folder = item.path.relative_to(TESTS).parts[0]
+    if folder == "live" and item.path.stem in PATIENT:
+        return "small"
+    is_slow = item.get_closest_marker("slow") is not None
+    if is_slow and folder != "live" and item.path.stem in CALCULATIONS:
+        return "calculations"
+    return GROUPS.get((folder, is_slow))
+
+
+def turn_of(item: pytest.Item) -> int:
+    """Slow tests come before fast ones, so that all workers end at about the same time. Then the
+    large ones have the machine for themselves, apart from calculations that give way to them."""
+    turns = {"small": 0, "large": 3, "calculations": 4}
+    return turns.get(group_of(item) or "", 1 if item.get_closest_marker("slow") else 2)
+
+
+class Schedule:
+    """A plugin of pytest."""
+
+    def __init__(self, config: pytest.Config) -> None:
+        self._busy: int | None = None
+        """A shared lock, which a worker holds until it is done with all ordinary tests."""
+        if hasattr(config, "workerinput"):
+            self._busy = os.open(Path(config.option.basetemp).parent, os.O_RDONLY)
+            fcntl.flock(self._busy, fcntl.LOCK_SH)
+
+    @pytest.hookimpl(tryfirst=True)  # before xdist reads the groups
+    def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
+        items.sort(key=turn_of)
+        for item in items:
+            if group := group_of(item):
+                item.add_marker(pytest.mark.xdist_group(group))
+            if group == "calculations":
+                item.add_marker(pytest.mark.timeout(CALCULATION_S_MAX), append=False)
+
+    @pytest.hookimpl(wrapper=True, tryfirst=True)  # before the time limit of the test begins
+    def pytest_runtest_protocol(self, item: pytest.Item):
+        group = group_of(item)
+        if self._busy is not None and group in ("large", "calculations"):
+            if group == "large":
+                fcntl.flock(self._busy, fcntl.LOCK_EX)
+            else:
+                give_way()
+            self.pytest_sessionfinish()
+        return (yield)
+
+    def pytest_sessionfinish(self) -> None:
+        if self._busy is not None:
+            fcntl.flock(self._busy, fcntl.LOCK_UN)
+            self._busy = None
+
+
+def give_way() -> None:
+    """Use only the time that other processes leave idle. This cannot be undone."""
+    os.nice(19)
+    # Linux shares the processors between sessions first, and only then between their processes.
+    with suppress(OSError):
+        os.setsid()
+        Path("/proc/self/autogroup").write_text("19")
