@@ -12,7 +12,7 @@ from safetensors.numpy import load_file, save_file
 
 from compute.contributor.budget import epsilon_for
 from compute.exact.parameters import write_parameters
-from compute.export.card import write_card
+from compute.export.card import _plain, write_card
 from compute.export.folder import open_folder
 from compute.export.importing import read_import
 from compute.export.manifest import format_manifest, read_manifest
@@ -71,7 +71,12 @@ def test_best_and_last_weights_have_the_scores_of_the_chain(folder):
         ).sum() == weights.score.correct
     card = (folder / "README.md").read_text()
     assert f"| 1 | {100 * manifest.best.score.correct / len(labels):.1f} % |" in card
+    assert "No licence is given" in card
     assert (folder / "curve.png").read_bytes().startswith(b"\x89PNG")
+
+
+def test_a_name_stays_text_in_the_card():
+    assert _plain("<b>|\x1b\n# a") == r"\<b\>\|\\x1b\\n\# a"
 
 
 def test_other_tools_can_use_the_tensors(folder):
