@@ -59,7 +59,7 @@ def _await_files(task: Any) -> Sequence[RowFile]:
         raise Unavailable(
             "ray_failed",
             f"a part was lost {ATTEMPTS} times ({type(error).__name__}), perhaps because memory "
-            "ran out: `aios pump resume` goes on",
+            "ran out",
             Trait.AGAIN,
         ) from None
     if isinstance(found, tuple):
@@ -75,7 +75,7 @@ def read_shared(source: DataSource, part: DatasetPart) -> list[RowFile] | tuple[
             raise Invalid(
                 "source_changed",
                 "the file is not the same on all machines of the cluster, or it has changed: put "
-                "it into a folder that they share, and run `aios pump resume`",
+                "it into a folder that they share",
             )
         return [RowFile(each.rows, bytes(each.data)) for each in read_part(source, part)]
     except (AiosError, OSError) as error:

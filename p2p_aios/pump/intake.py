@@ -27,7 +27,7 @@ from secrets import token_hex
 from typing import TYPE_CHECKING, Final, cast
 
 from p2p_aios.codec.cid import cid_of_digest
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.pump.dataset import (
     MANIFEST,
     VERSION,
@@ -59,8 +59,8 @@ STOP: Final = "stop"
 PART_BYTES: Final = 16 << 20
 """Size of a part in memory."""
 PART_ROWS: Final = (1_000, 1_000_000)
-NEED_OPTIONS: Final = ("value_unfit", "database_refused", "rows_miscounted")
-"""Errors whose advice is a command with other options."""
+UNFINISHED: Final = "unfinished"
+"""A detail of an error: the folder in which `resume_intake` can go on."""
 Chunks = tuple[DataChunk, ...]
 RowReport = Callable[[int, int], None]
 """Gets the rows that are done, and about how many there are."""
@@ -95,10 +95,12 @@ def start_intake(
             journal = create_journal(folder, plan)
             try:
                 return _run(source, read, journal, folder, shelf, report)
-            except Invalid as fault:
-                if fault.code in NEED_OPTIONS and not journal.rows:
-                    # Nothing is lost, and the folder is free for the next attempt.
+            except AiosError as fault:
+                if isinstance(fault, Invalid) and not journal.rows:
+                    # Nothing is lost, and the folder is free for an attempt with other options.
                     journal.remove()
+                else:
+                    fault.details[UNFINISHED] = str(folder)
                 raise
             finally:
                 journal.close()
@@ -125,7 +127,11 @@ def resume_intake(
         opened.callback(source.close)
         is_veiled = bool(order.masked)
         _compare(planned, _described(source.tables, order), _shape if is_veiled else _division)
-        return _run(source, read, journal, folder, shelf, report)
+        try:
+            return _run(source, read, journal, folder, shelf, report)
+        except AiosError as fault:
+            fault.details[UNFINISHED] = str(folder)
+            raise
 
 
 def _find_grown(folder: Path, order: PumpOrder) -> tuple[DataTable, ...]:
@@ -329,7 +335,7 @@ def _read_parts(
         try:
             for part in _missing_parts(source, journal):
                 if (folder / STOP).exists():
-                    raise Unavailable("pump_stopped", "stopped; `aios pump resume` goes on")
+                    raise Unavailable("pump_stopped", "stopped by `aios pump stop`")
                 running[threads.submit(take, part)] = part
                 if len(running) > source.readers:
                     note(next(as_completed(running)))

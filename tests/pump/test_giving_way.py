@@ -82,7 +82,7 @@ def test_it_does_not_wait_for_a_locked_table(server, tmp_path, capsys):
         assert main(["pump", "in", server, str(tmp_path / "out")]) != 0
         told = capsys.readouterr().err
         assert "z': another session has locked" in told
-        assert "Run the command again" in told
+        assert "resume" not in told, "there is nothing to resume"
         assert pump(server, tmp_path / "out", exclude=("z",)).rows == len(ROWS)
 
 

@@ -12,7 +12,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.pump import ranges
 from p2p_aios.pump.dataset import MANIFEST
 from p2p_aios.pump.reading import sql
-from tests.pump.datasets import PASSWORD, pump, rows_of
+from tests.pump.datasets import PASSWORD, pump, resume, rows_of
 from tests.pump.sources import address_of, execute, left_out
 
 pytestmark = pytest.mark.slow
@@ -166,6 +166,16 @@ def test_the_advice_for_an_unfit_value_works_in_the_same_folder(postgres, out):
     with pytest.raises(Invalid, match=r"value_unfit.*'public.t'.*--text price"):
         pump(postgres, out)
     assert all_rows(postgres, out, text=("price",)) == {"t": [("NaN",)]}
+
+
+def test_an_unfinished_dataset_is_told_how_it_goes_on(file, out, capsys):
+    execute(
+        file, "CREATE TABLE a AS SELECT 1", "CREATE TABLE b (n INT)", "INSERT INTO b VALUES ('')"
+    )
+    assert main(["pump", "in", file, str(out)]) == 1
+    assert f"`aios pump resume {out}` goes on" in capsys.readouterr().err
+    execute(file, "UPDATE b SET n = 2")
+    assert resume(out).rows == 2
 
 
 def test_all_tables_of_mariadb_are_read_or_named(mariadb, out):

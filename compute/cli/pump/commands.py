@@ -1,5 +1,6 @@
 """`aios pump`: copies data from databases and files into datasets, and back."""
 
+import shlex
 from collections.abc import Callable
 from dataclasses import asdict
 from pathlib import Path
@@ -21,8 +22,8 @@ from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.pump.estimation import estimate_pump
 from p2p_aios.pump.inspection import look_at, stop_pump, verify_dataset
-from p2p_aios.pump.intake import NEED_OPTIONS, resume_intake, start_intake
-from p2p_aios.pump.journal import JOURNAL, open_journal
+from p2p_aios.pump.intake import UNFINISHED, resume_intake, start_intake
+from p2p_aios.pump.journal import open_journal
 from p2p_aios.pump.outlet import write_out
 from p2p_aios.pump.parts import PartReader, read_part
 from p2p_aios.pump.transit import copy_data
@@ -257,24 +258,19 @@ def _fill(
         try:
             made = intake(place, order, dataset, readers, report, hash_key(), shelf, read)
         except (Invalid, Unavailable) as fault:
-            fault.message += _way_on(fault, dataset)
+            if UNFINISHED in fault.details:
+                fault.message += _way_on(fault, dataset)
             raise
     _show(made, "complete")
     _show_types(made)
 
 
 def _way_on(fault: Invalid | Unavailable, dataset: Path) -> str:
-    """What to do after an error, which depends on whether a dataset was begun."""
-    is_begun = (dataset / JOURNAL).exists()
-    if fault.code in ("database_busy", "database_silent"):
-        again = f"`aios pump resume {dataset}` goes on" if is_begun else "Run the command again"
-        return f". {again}"
-    if fault.code in NEED_OPTIONS and is_begun:
-        return (
-            ". With other options, choose another folder; if you correct the source, "
-            f"`aios pump resume {dataset}` goes on"
-        )
-    return ""
+    """What to do with a dataset that an error has left unfinished."""
+    going_on = f"`aios pump resume {shlex.quote(str(dataset))}` goes on"
+    if isinstance(fault, Unavailable):
+        return f". {going_on}"
+    return f". With other options, choose another folder. If you mend the cause, {going_on}"
 
 
 def _open_reader(clustered: Clustered, dialect: str) -> PartReader:

@@ -54,8 +54,8 @@ class FileSource:
         if self._file.is_copy:
             raise Invalid(
                 "pump_option_unfit",
-                "only this machine can read a file that is compressed or not in UTF-8: go on with "
-                "`aios pump resume`, without --ray",
+                "only this machine can read a file that is compressed or not in UTF-8: run the "
+                "command without --ray",
             )
         return self.__dict__
 

@@ -59,5 +59,5 @@ def gave_way(table: str) -> Unavailable:
 
 def locked_out() -> Unavailable:
     return Unavailable(
-        "database_busy", "another session has locked the table, for example to alter it"
+        "database_busy", "another session has locked the table, for example to alter it: try later"
     )

@@ -93,10 +93,11 @@ class MysqlLink:
             probes = (f"(SELECT 1 FROM {self._held[name]} WHERE 0 LIMIT 0)" for name in names)
             ask_mysql(connection, f"SET lock_wait_timeout = {seconds}")
             try:
-                ask_mysql(connection, " UNION ALL ".join(probes))
-            except Unavailable as fault:
-                if fault.code != "database_busy":
-                    raise
+                with connection.cursor() as cursor:
+                    cursor.execute(" UNION ALL ".join(probes))
+            except pymysql.Error as error:
+                if error.args[:1] != (LOCKED,):
+                    raise fault_of_mysql(error) from None
                 return True
             return False
 
@@ -336,7 +337,9 @@ def fault_of_mysql(error: pymysql.Error) -> AiosError:
     if number == LOCKED:
         return locked_out()
     if number == REBUILT:
-        return Unavailable("database_busy", "the table was replaced just as the pump began")
+        return Unavailable(
+            "database_busy", "the table was replaced just as the pump began: try again"
+        )
     cause = getattr(error, "original_exception", None)
     if isinstance(cause, ssl.SSLCertVerificationError):
         return Invalid(

@@ -11,7 +11,7 @@ from pymysql.constants import FIELD_TYPE, FLAG
 
 from p2p_aios.pump.dataset import DataColumn, DataTable, Omission
 from p2p_aios.pump.ranges import TableKey
-from p2p_aios.pump.reading.sql import BY_QUERY, Ask, Relation, SqlTable
+from p2p_aios.pump.reading.sql import BY_QUERY, AskSql, Relation, SqlTable
 from p2p_aios.pump.wording import quote_mysql_name
 
 SHAPES: Final = (
@@ -65,7 +65,7 @@ FROM information_schema.statistics WHERE table_schema = database() AND non_uniqu
 ORDER BY index_name <> 'PRIMARY', index_name, seq_in_index"""
 
 
-def list_relations(ask: Ask) -> list[Relation]:
+def list_relations(ask: AskSql) -> list[Relation]:
     return [
         Relation("", name, *RELATIONS.get(kind, (kind.lower(), BY_QUERY)))
         for name, kind, *_ in ask(_TABLES)
@@ -73,7 +73,7 @@ def list_relations(ask: Ask) -> list[Relation]:
 
 
 def describe_tables(
-    ask: Ask, left_out: Mapping[str, tuple[Omission, ...]]
+    ask: AskSql, left_out: Mapping[str, tuple[Omission, ...]]
 ) -> tuple[list[SqlTable], dict[str, int]]:
     """The tables that `left_out` names, and about how many rows each has."""
     facts = {name: rest for name, _, *rest in ask(_TABLES)}

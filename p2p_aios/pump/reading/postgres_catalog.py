@@ -7,7 +7,7 @@ from typing import Any, Final
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.pump.dataset import DataColumn, DataTable, Omission
 from p2p_aios.pump.ranges import TableKey
-from p2p_aios.pump.reading.sql import BY_QUERY, Ask, Relation, SqlTable, naming
+from p2p_aios.pump.reading.sql import BY_QUERY, AskSql, Relation, SqlTable, naming
 from p2p_aios.pump.wording import quote_name
 from p2p_aios.tables.names import quoted
 
@@ -95,12 +95,12 @@ FROM pg_index WHERE indisvalid AND indrelid = ANY ({ids}) AND NOT EXISTS (
 ORDER BY 1, 3 DESC, 2"""
 
 
-def list_relations(ask: Ask) -> list[Relation]:
+def list_relations(ask: AskSql) -> list[Relation]:
     """This waits for no lock."""
     return [Relation(schema, name, *RELATIONS[kind]) for schema, name, kind in ask(_RELATIONS)]
 
 
-def open_tables(ask: Ask, relations: Sequence[Relation]) -> list[SqlTable]:
+def open_tables(ask: AskSql, relations: Sequence[Relation]) -> list[SqlTable]:
     """Lock these tables, and then describe them. No other table is touched.
 
     Raises Invalid(`database_refused`), Unavailable: `database_busy`, `database_silent`.
@@ -121,12 +121,13 @@ def open_tables(ask: Ask, relations: Sequence[Relation]) -> list[SqlTable]:
     return _describe(ask, dict(zip(origins, relations, strict=True)), origins)
 
 
-def check_unreplaced(ask: Ask) -> None:
+def check_unreplaced(ask: AskSql) -> None:
     """A table that was truncated or rewritten after the snapshot, and before its lock, looks empty
     (manual, 13.6 Caveats). Raises Unavailable(`database_busy`) for such a table."""
     if replaced := ask(_REPLACED):
         raise Unavailable(
-            "database_busy", f"table {quoted(replaced[0][0])} was replaced just as the pump began"
+            "database_busy",
+            f"table {quoted(replaced[0][0])} was replaced just as the pump began: try again",
         )
 
 
@@ -139,7 +140,9 @@ def _filtered(relation: Relation) -> Invalid:
     )
 
 
-def _describe(ask: Ask, relations: dict[int, Relation], origins: dict[int, str]) -> list[SqlTable]:
+def _describe(
+    ask: AskSql, relations: dict[int, Relation], origins: dict[int, str]
+) -> list[SqlTable]:
     def ask_about(sql: str) -> dict[int, list[tuple[Any, ...]]]:
         groups: dict[int, list[tuple[Any, ...]]] = {oid: [] for oid in relations}
         for oid, *rest in ask(sql.format(ids=f"'{{{','.join(map(str, relations))}}}'::oid[]")):

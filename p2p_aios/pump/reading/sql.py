@@ -19,7 +19,7 @@ from p2p_aios.tables.names import quoted
 if TYPE_CHECKING:
     import pyarrow as pa
 
-Ask = Callable[[str], list[tuple[Any, ...]]]
+AskSql = Callable[[str], list[tuple[Any, ...]]]
 """Runs SQL, and returns its rows."""
 SAMPLE_ROWS: Final = 1000
 BOUND_SAMPLES: Final = 2000
