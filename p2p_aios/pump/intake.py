@@ -252,6 +252,7 @@ def _run(
         dataset = replace(dataset, consistency=Consistency.UNPROTECTED)
     if journal.plan.order.since and (folder / MANIFEST).exists():
         dataset = join_datasets(read_manifest(folder), dataset)
+    dataset = replace(dataset, definitions=source.definitions)
     kept = {chunk.cid for table in dataset.tables for chunk in table.chunks}
     for cid in shelf.held():
         if cid not in kept:

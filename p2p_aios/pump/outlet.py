@@ -1,33 +1,37 @@
 """Writes a dataset into a database: `aios pump out`.
 
-Each chunk is written in one transaction, together with a mark that it is there. So after any
-interruption, the same command goes on with the chunks that are missing. The marks are in the table
-`aios_pump` of the target. They are removed when all rows are there.
+It either completes, or leaves the target as it was: also if it is killed. So after an interruption
+the same command writes all rows, once.
+
+1. Names are checked, and it is decided for each table whether it is made, replaced or appended to.
+2. The new tables are made.
+3. The rows are loaded, parents before the tables that refer to them, and counted in the target.
+4. Constraints, indexes and the rest of the schema are added. What the target cannot take is listed.
 """
 
-import hashlib
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
+from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
-from p2p_aios.codec import schema
-from p2p_aios.codec.cbor import encode
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.dataset import DataChunk, Dataset, DataTable, read_manifest
+from p2p_aios.pump.dataset import DataChunk, Dataset, DataTable, Omission, read_manifest
 from p2p_aios.pump.intake import CHUNKS
 from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.shelf import Shelf, ShelfFolder
 from p2p_aios.pump.source import FILES, choose_tables, require_libraries
-from p2p_aios.pump.writing.renaming import NewNames
-from p2p_aios.pump.writing.target import DataTarget, define_table, write_nested_as_text
+from p2p_aios.pump.writing.constraints import kind_of, list_constraints, title_of
+from p2p_aios.pump.writing.marks import ChunkMarks
+from p2p_aios.pump.writing.renaming import NewNames, name_jobs
+from p2p_aios.pump.writing.target import DataTarget, TableJob, TableStep
 from p2p_aios.tables.formats import FILE_NUMBER
+from p2p_aios.tables.names import listed
 
 if TYPE_CHECKING:
     import pyarrow as pa
-
-MARKS: Final = "aios_pump"
 
 
 class IfExists(StrEnum):
@@ -52,7 +56,20 @@ class OutletOrder:
     """Only create the tables."""
     names: NewNames = field(default_factory=NewNames)
     is_plain: bool = False
-    """Without constraints and indexes. Those of others can call functions of the database."""
+    """Without constraints and indexes."""
+    is_trusted: bool = False
+    """Whether the schema may call any function of the target (`expressions`)."""
+    text: Sequence[str] = ()
+    """Columns that are written as text."""
+    is_nan_null: bool = False
+    """Whether NaN is written as NULL."""
+
+
+STEPS: Final = {
+    IfExists.APPEND: TableStep.APPEND,
+    IfExists.REPLACE: TableStep.REPLACE,
+    IfExists.SKIP: TableStep.SKIP,
+}
 
 
 def write_out(
@@ -62,13 +79,15 @@ def write_out(
     report: Callable[[int, int], None],
     shelf: Shelf | None = None,
 ) -> Dataset:
-    """Write tables of a dataset into a database. Returns what is there now.
+    """Write tables of a dataset into a database. Returns what is there now, and what is not.
 
     report: gets the rows that are written, and how many there are. shelf: where the chunks are, if
     not in the folder.
 
     Raises Invalid: `pump_not_installed`, `dataset_missing`, `chunk_missing`, `unknown_table`,
-    `table_exists`, `database_refused`; Unavailable(`database_silent`); Corrupt(`dataset_damaged`).
+    `unknown_column`, `name_unfit`, `table_exists`, `table_in_use`, `value_unfit`,
+    `rows_miscounted`, `database_refused`; Unavailable: `database_silent`, `database_busy`;
+    Corrupt(`dataset_damaged`).
     """
     require_libraries()
     dataset, shelf = read_manifest(folder), shelf or ShelfFolder(folder / CHUNKS)
@@ -81,30 +100,124 @@ def write_out(
             f"the table {bare[0]} has no columns, which only PostgreSQL allows: use --exclude",
         )
     if place.dialect in FILES:
+        if order.text or order.is_nan_null:
+            raise Invalid("pump_option_unfit", "--as-text and --nan-as-null are for databases")
         _write_file(shelf, tables, place, order, report)
         return replace(dataset, tables=tables)
-    target = open_target(place)
+    with closing(open_target(place, dataset, order)) as target:
+        with _unchanged(), target.atomic():
+            marks = ChunkMarks(target, dataset)
+            jobs = _plan(target, marks, name_jobs(target, chosen, order.names, order.text), order)
+            tables = _fill(target, jobs, dataset.dialect, order, shelf, report)
+            marks.remove()
+            constraints = target.finish(jobs)
+        marks.drop_table()
+    tables = tuple(
+        replace(table, constraints=constraints.get(job.name, ()))
+        for job, table in zip(jobs, tables, strict=True)
+    )
+    if place.dialect != "postgresql":
+        target.left_out += _only_for_postgres(dataset, jobs, order)
+    return replace(dataset, tables=tables, left_out=(*dataset.left_out, *target.left_out))
+
+
+@contextmanager
+def _unchanged() -> Iterator[None]:
+    """Refusals say that no harm is done. After a lost connection, nobody knows yet."""
     try:
-        marks = ChunkMarks(target, _name(dataset))
-        marks.open()
-        begun = {
-            table.title: _begin(target, marks, table, dataset.dialect, order) for table in tables
-        }
-        expected = sum(table.rows for table in tables)
-        done = 0
-        for table in tables:
-            for number, chunk in enumerate(table.chunks):
-                if begun[table.title] and not order.is_empty:
-                    _write_chunk(target, marks, table, number, shelf)
-                done += chunk.rows
-                report(done, expected)
-        if order.is_plain:
-            tables = tuple(replace(table, constraints=()) for table in tables)
-        tables = _constrain(target, marks, tables, order)
-        marks.close()
-    finally:
-        target.close()
-    return replace(dataset, tables=tables)
+        yield
+    except Invalid as refusal:
+        refusal.message += ". The target is as it was"
+        raise
+
+
+def _plan(
+    target: DataTarget, marks: ChunkMarks, jobs: Sequence[TableJob], order: OutletOrder
+) -> list[TableJob]:
+    """The jobs with their steps. Raises Invalid(`table_exists`)."""
+    planned, existing = [], []
+    for job in jobs:
+        if target.columns_of(job.table) is None:
+            planned.append(job)
+        elif begun := marks.go_on(job):
+            planned.append(begun)
+        elif order.if_exists is IfExists.REFUSE:
+            existing.append(job.table.title)
+        else:
+            planned.append(replace(job, step=STEPS[order.if_exists]))
+    if existing:
+        raise Invalid(
+            "table_exists", f"the target has {listed(existing)}: say with --if-exists what to do"
+        )
+    for job in planned:
+        if job.step is TableStep.SKIP:
+            target.left_out.append(Omission("table", job.table.title, "the target has it already"))
+    return planned
+
+
+def _fill(
+    target: DataTarget,
+    jobs: Sequence[TableJob],
+    dialect: str,
+    order: OutletOrder,
+    shelf: Shelf,
+    report: Callable[[int, int], None],
+) -> tuple[DataTable, ...]:
+    """Make the tables and load their rows. Returns them, without rows that newer ones outdate."""
+    from p2p_aios.pump.writing.loading import TableLoader
+
+    expected, done = sum(job.table.rows for job in jobs), 0
+
+    def advance(rows: int) -> None:
+        nonlocal done
+        done += rows
+        report(done, expected)
+
+    loader = TableLoader(
+        target, dialect, lambda table, chunk: read_chunk(shelf, table, chunk), order.is_nan_null
+    )
+    places = target.create(jobs, dialect)
+    tables = [job.table for job in jobs]
+    for number in _parents_first(target, jobs):
+        job = jobs[number]
+        if job.step is TableStep.SKIP or order.is_empty:
+            advance(job.table.rows)
+        else:
+            tables[number] = loader.load(job, places[number], advance)
+    return tuple(tables)
+
+
+def _parents_first(target: DataTarget, jobs: Sequence[TableJob]) -> list[int]:
+    """Places of the jobs, each after those that its table refers to, as far as that is possible."""
+    numbers = {target.table_key(job.name): n for n, job in enumerate(jobs) if not job.is_new}
+    parents: dict[int, set[int]] = {number: set() for number in range(len(jobs))}
+    for names in target.foreign_keys() if numbers else ():
+        child, parent = (numbers.get(target.table_key(name)) for name in names)
+        if child is not None and parent is not None:
+            parents[child].add(parent)
+    while True:
+        try:
+            return list(TopologicalSorter(parents).static_order())
+        except CycleError as error:
+            parent, child, *_ = error.args[1]
+            parents[child].remove(parent)
+
+
+def _only_for_postgres(
+    dataset: Dataset, jobs: Sequence[TableJob], order: OutletOrder
+) -> Iterator[Omission]:
+    """All of the schema of new tables but columns, NOT NULL and the primary key."""
+    reason = "only PostgreSQL gets it"
+    tables = {(job.source.schema, job.source.name): job.source for job in jobs if job.is_new}
+    for table in tables.values():
+        if table.comment or any(column.comment for column in table.columns):
+            yield Omission("comments", table.title, "only PostgreSQL gets them")
+        for constraint in () if order.is_plain else list_constraints(dataset.definitions, table):
+            yield Omission(kind_of(constraint), title_of(constraint), reason)
+    for part in dataset.definitions if tables else ():
+        is_wanted = not part.table or (part.schema, part.table) in tables
+        if is_wanted and part.kind not in ("primary key", "constraint", "exclusion"):
+            yield Omission(part.kind, part.title, reason)
 
 
 def _write_file(
@@ -155,16 +268,22 @@ def read_chunk(shelf: Shelf, table: DataTable, chunk: DataChunk) -> "pa.Table":
     return rows.rename_columns([column.name for column in table.columns])
 
 
-def open_target(place: DataPlace) -> DataTarget:
-    """Connect to a database that is written to.
+def open_target(
+    place: DataPlace, dataset: Dataset | None = None, order: OutletOrder | None = None
+) -> DataTarget:
+    """Connect to a database that is written to. dataset, order: for the schema of new tables.
 
     Raises Invalid(`database_refused`), Unavailable(`database_silent`).
     """
+    order = order or OutletOrder()
     # Imported here: each needs its own library.
     if place.dialect == "postgresql":
         from p2p_aios.pump.writing.postgres import PostgresTarget
+        from p2p_aios.pump.writing.postgres_schema import SchemaOrder
 
-        return PostgresTarget(place)
+        definitions = dataset.definitions if dataset else ()
+        wishes = SchemaOrder(definitions, order.names.schemas, order.is_plain, order.is_trusted)
+        return PostgresTarget(place, wishes)
     if place.dialect == "mysql":
         from p2p_aios.pump.writing.mysql import MysqlTarget
 
@@ -172,112 +291,3 @@ def open_target(place: DataPlace) -> DataTarget:
     from p2p_aios.pump.writing.sqlite import SqliteTarget
 
     return SqliteTarget(place)
-
-
-@dataclass(frozen=True, slots=True)
-class ChunkMarks:
-    """Which chunks of a dataset the target has. A mark is written together with its chunk."""
-
-    target: DataTarget
-    dataset: str
-
-    def open(self) -> None:
-        self.target.ask(
-            f"CREATE TABLE IF NOT EXISTS {MARKS} "
-            "(dataset varchar(64), place varchar(64), PRIMARY KEY (dataset, place))"
-        )
-
-    def has(self, table: DataTable, number: int | str = "begun") -> bool:
-        """Whether a chunk is there, or something else was done."""
-        where = f"dataset = '{self.dataset}' AND place = '{_place(table, number)}'"
-        return bool(self.target.ask(f"SELECT 1 FROM {MARKS} WHERE {where}"))
-
-    def add(self, table: DataTable, number: int | str = "begun") -> None:
-        place = _place(table, number)
-        self.target.ask(f"INSERT INTO {MARKS} VALUES ('{self.dataset}', '{place}')")
-
-    def close(self) -> None:
-        """All is there. Other datasets may still need the table."""
-        self.target.ask(f"DELETE FROM {MARKS} WHERE dataset = '{self.dataset}'")
-        if not self.target.ask(f"SELECT 1 FROM {MARKS} LIMIT 1"):
-            self.target.ask(f"DROP TABLE {MARKS}")
-
-
-def _place(table: DataTable, number: int | str) -> str:
-    return f"{hashlib.sha256(table.title.encode()).hexdigest()[:32]}-{number}"
-
-
-def _name(dataset: Dataset) -> str:
-    return hashlib.sha256(encode(schema.converter(Dataset).to_plain(dataset))).hexdigest()
-
-
-def _begin(
-    target: DataTarget, marks: ChunkMarks, table: DataTable, dialect: str, order: OutletOrder
-) -> bool:
-    """Create a table, unless an earlier attempt has. Returns whether to write its rows."""
-    is_marked, has_table = marks.has(table), target.has_table(table.schema, table.name)
-    if is_marked and has_table:
-        return True
-    if has_table and order.if_exists is IfExists.SKIP:
-        return False
-    if has_table and order.if_exists is IfExists.REFUSE:
-        raise Invalid(
-            "table_exists",
-            f"the table {table.title} exists already: say with --if-exists what to do",
-        )
-    name = target.name_of(table.schema, table.name)
-    with target.transaction():
-        if has_table and order.if_exists is IfExists.REPLACE:
-            target.ask(f"DROP TABLE {name}")
-            has_table = False
-        # In this order, because MySQL ends the transaction when it creates a table.
-        if not is_marked:
-            marks.add(table)
-        if not has_table:
-            target.ask(define_table(target, name, table.columns, table.key, dialect))
-            target.comment(name, table)
-            marks.add(table, "made")
-    return True
-
-
-def _constrain(
-    target: DataTarget, marks: ChunkMarks, tables: Sequence[DataTable], order: OutletOrder
-) -> tuple[DataTable, ...]:
-    """Add constraints and indexes to new tables. Returns the tables with those that they have now.
-
-    The database refuses some, for example if they name a column that has another name now. Foreign
-    keys come last, because they need the other constraints. They are left out if names have
-    changed, because they could mean the old tables.
-    """
-    kept: dict[str, list[str]] = {table.title: [] for table in tables}
-    found = [
-        (constraint.startswith("FOREIGN KEY"), table, constraint)
-        for table in tables
-        if marks.has(table, "made")
-        for constraint in table.constraints
-    ]
-    for is_foreign, table, constraint in sorted(found, key=lambda each: each[0]):
-        if is_foreign and order.names != NewNames():
-            continue
-        mark = hashlib.sha256(constraint.encode()).hexdigest()[:16]
-        try:
-            if not marks.has(table, mark):
-                with target.transaction():
-                    target.constrain(target.name_of(table.schema, table.name), constraint)
-                    marks.add(table, mark)
-        except Invalid:
-            continue
-        kept[table.title].append(constraint)
-    return tuple(replace(table, constraints=tuple(kept[table.title])) for table in tables)
-
-
-def _write_chunk(
-    target: DataTarget, marks: ChunkMarks, table: DataTable, number: int, shelf: Shelf
-) -> None:
-    if marks.has(table, number):
-        return
-    rows = write_nested_as_text(read_chunk(shelf, table, table.chunks[number]))
-    computed = set(target.computed(table.schema, table.name)).intersection(rows.column_names)
-    with target.transaction():
-        target.load(target.name_of(table.schema, table.name), rows.drop_columns(sorted(computed)))
-        marks.add(table, number)

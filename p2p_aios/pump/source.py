@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Final, Protocol, TypeVar
 from p2p_aios.codec.limits import Range
 from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.dataset import DataColumn, DataTable, DataText, DataTexts, Omission
+from p2p_aios.pump.dataset import DataTable, DataText, DataTexts, Definition, Omission
 from p2p_aios.pump.growth import limit_growth
 from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.ranges import Bound, TableKey
@@ -78,6 +78,10 @@ class DataSource(Protocol):
         """What the source has beside these tables, and cannot give."""
 
     @property
+    def definitions(self) -> tuple[Definition, ...]:
+        """Of its schema, as it is now."""
+
+    @property
     def dialect(self) -> str: ...
 
     @property
@@ -137,6 +141,7 @@ def open_source(
     if order.reading != DEFAULT_OPTIONS:
         raise Invalid("pump_option_unfit", "options such as --separator are not for a database")
     require_libraries()
+    from p2p_aios.pump.reading.schema import read_schema
     from p2p_aios.pump.reading.sql import SqlSource, naming
 
     link = _open_link(place, readers)
@@ -149,7 +154,8 @@ def open_source(
                 with naming(table.table.title):
                     adapted[place] = limit_growth(link, table, order.since, known)
         left_out = (*skipped, *(gap for table in adapted for gap in table.left_out))
-        return SqlSource(link, tuple(adapted), order.sample_ppm, left_out)
+        definitions, left_out = read_schema(link, [t.table for t in tables], order, left_out)
+        return SqlSource(link, tuple(adapted), order.sample_ppm, left_out, definitions)
     except BaseException:
         link.close()
         raise
@@ -235,15 +241,13 @@ def choose_tables(
     )
 
 
-def column_names(table: DataTable, column: DataColumn) -> set[str]:
-    """How people may name a column."""
-    return {column.name, f"{table.name}.{column.name}", f"{table.title}.{column.name}"}
-
-
 def check_columns(tables: Sequence[DataTable], names: Sequence[str]) -> None:
     """Raises Invalid(`unknown_column`) for a name that fits no column of any table."""
     known = {
-        name for table in tables for column in table.columns for name in column_names(table, column)
+        name
+        for table in tables
+        for column in table.columns
+        for name in table.spellings(column.name)
     }
     if unknown := [name for name in names if name not in known]:
         raise Invalid("unknown_column", f"no table has a column {unknown[0]!r}")
@@ -262,7 +266,7 @@ def _adapt(link: "SqlLink", found: "SqlTable", order: PumpOrder) -> "SqlTable":
         found = replace(found, key=key, is_key_lasting=True, pages=0)
     columns = tuple(
         column
-        if column_names(found.table, column).isdisjoint(order.text)
+        if set(order.text).isdisjoint(found.table.spellings(column.name))
         else replace(column, kind="string")
         for column in found.table.columns
     )

@@ -16,7 +16,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.pump.dataset import DataColumn, DataTable
 from p2p_aios.pump.growth import GrowingSource
 from p2p_aios.pump.ranges import Bound
-from p2p_aios.pump.source import DataSource, PumpOrder, check_columns, column_names, open_source
+from p2p_aios.pump.source import DataSource, PumpOrder, check_columns, open_source
 
 if TYPE_CHECKING:
     import pyarrow as pa
@@ -79,9 +79,10 @@ class VeiledSource:
         self.tables: Sequence[DataTable] = tuple(map(self._hide, source.tables))
         self.dialect, self.state = source.dialect, source.state
         self.readers, self.left_out = source.readers, source.left_out
+        self.definitions = source.definitions
 
     def _has(self, chosen: Sequence[str], table: DataTable, column: DataColumn) -> bool:
-        return not column_names(table, column).isdisjoint(chosen)
+        return not set(chosen).isdisjoint(table.spellings(column.name))
 
     def _hide(self, table: DataTable) -> DataTable:
         """The table as the dataset describes it."""

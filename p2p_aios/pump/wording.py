@@ -3,6 +3,7 @@
 from typing import Final
 
 from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import quoted
 
 REASONS: Final = {
     **dict.fromkeys(("23505", "1062"), "a row with the same key is there already"),
@@ -12,6 +13,11 @@ REASONS: Final = {
     **dict.fromkeys(("22001", "1406"), "a text is too long for its column"),
     **dict.fromkeys(("22003", "1264"), "a number is too large for its column"),
     **dict.fromkeys(("22P02", "22007"), "a text does not have the form that its type needs"),
+    **dict.fromkeys(("22008", "1292"), "a date or time does not fit its column"),
+    **dict.fromkeys(("1265", "1366"), "a value does not fit the type or encoding of its column"),
+    "22P05": "a text has a character that the encoding of the database lacks",
+    "23P01": "a row conflicts with another one (EXCLUDE)",
+    **dict.fromkeys(("P0001", "1644"), "a trigger or function raised an error"),
 }
 """By SQLSTATE of PostgreSQL, and by error number of MySQL. Their own texts repeat values."""
 
@@ -35,11 +41,8 @@ def quote_query(query: str) -> str:
     return f"({query.rstrip().rstrip(';')}\n) AS q"
 
 
-def refuse_rows(state: str) -> Invalid:
+def refuse_rows(state: str, column: str = "") -> Invalid:
     """The error for what `REASONS` knows, or for an error that is only a number."""
-    return Invalid(
-        "database_refused",
-        f"the database refused: {REASONS[state]}"
-        if state in REASONS
-        else f"the database refused, with error {state}",
-    )
+    reason = f": {REASONS[state]}" if state in REASONS else f", with error {state}"
+    place = f" (column {quoted(column)})" if column else ""
+    return Invalid("database_refused", f"the database refused{reason}{place}")

@@ -98,6 +98,10 @@ class DataTable:
         """Name with schema, for people."""
         return f"{self.schema}.{self.name}" if self.schema else self.name
 
+    def spellings(self, column: str) -> tuple[str, ...]:
+        """How people may name a column. The most exact way comes first."""
+        return f"{self.title}.{column}", f"{self.name}.{column}", column
+
     @property
     def rows(self) -> int:
         return sum(chunk.rows for chunk in self.chunks)
@@ -126,6 +130,35 @@ Omissions = Annotated[tuple[Omission, ...], Size(0, 1 << 20)]
 
 
 @dataclass(frozen=True, slots=True)
+class Definition:
+    """A part of the schema of PostgreSQL that `DataTable` has no place for."""
+
+    kind: DataText
+    """`enum`, `composite type`, `domain`, `sequence` or `view`. Of a table: `primary key`,
+    `constraint`, `exclusion`. Of a column: `type`, `collation`, `default`, `generated`, `identity`,
+    `identity by default`."""
+    schema: DataText
+    name: DataText
+    """Empty for what has no name of its own, such as a default."""
+    sql: DataText
+    """What defines it, as PostgreSQL writes it. It is text of a stranger (`pump.expressions`)."""
+    table: DataText = ""
+    """That it belongs to, in the same schema."""
+    column: DataText = ""
+    next_value: DataText = ""
+    """Of a sequence or an identity, in digits. Empty if the reader was not allowed to see it."""
+
+    @property
+    def title(self) -> str:
+        """For people."""
+        names = (self.table, self.column or self.name) if self.table else (self.name,)
+        return ".".join((self.schema, *((self.name,) if self.kind == "sequence" else names)))
+
+
+Definitions = Annotated[tuple[Definition, ...], Size(0, 1 << 22)]
+
+
+@dataclass(frozen=True, slots=True)
 class Dataset:
     """What a manifest says."""
 
@@ -138,6 +171,7 @@ class Dataset:
     tables: DataTables
     left_out: Annotated[Omissions, Since(2)] = ()
     """What the pump could not take along. What its user has excluded is not listed."""
+    definitions: Annotated[Definitions, Since(2)] = ()
 
     @property
     def rows(self) -> int:

@@ -13,12 +13,10 @@ from p2p_aios.cli.main import main
 from p2p_aios.cli.pump.secrets import open_place
 from p2p_aios.errors import Invalid
 from p2p_aios.pump import intake, outlet
-from p2p_aios.pump.dataset import DataColumn
 from p2p_aios.pump.estimation import estimate_pump
 from p2p_aios.pump.outlet import IfExists, OutletOrder, open_target, write_out
 from p2p_aios.pump.places import parse_place
 from p2p_aios.pump.source import PumpOrder
-from p2p_aios.pump.writing.target import basic_kind, define_table
 from tests.pump.datasets import pump, rows_of, silent
 
 ROWS = [(number, f"é'{number}", number / 3, bytes([number]), None) for number in range(30)]
@@ -73,28 +71,11 @@ def test_a_table_that_exists(dataset: Path, tmp_path: Path) -> None:
     assert read(target) == ROWS
 
 
-@pytest.mark.parametrize("stop", range(1, 7))
-def test_an_interrupted_writing_goes_on(
-    dataset: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch, stop: int
-) -> None:
-    """The rows of a chunk are there, but its transaction has not ended."""
-    from p2p_aios.pump.writing.sqlite import SqliteTarget
-
-    target, load, turns = tmp_path / "to.db", SqliteTarget.load, []
-
-    def interrupted(self: SqliteTarget, table: str, rows: Any) -> None:
-        load(self, table, rows)
-        turns.append(rows)
-        if len(turns) == stop:
-            raise KeyboardInterrupt
-
-    with monkeypatch.context() as patch:
-        patch.setattr(SqliteTarget, "load", interrupted)
-        with pytest.raises(KeyboardInterrupt):
-            write(dataset, target)
-    assert len(read(target)) == 5 * (stop - 1)
-    write(dataset, target)
-    assert read(target) == ROWS
+def test_a_file_that_was_not_there_is_not_left_behind(dataset: Path, tmp_path: Path) -> None:
+    next(dataset.glob("chunks/*")).unlink()
+    with pytest.raises(Invalid, match="chunk_missing"):
+        write(dataset, tmp_path / "to.db")
+    assert not list(tmp_path.glob("to.db*"))
 
 
 def test_a_copy_goes_on_and_leaves_nothing_behind(
@@ -103,7 +84,7 @@ def test_a_copy_goes_on_and_leaves_nothing_behind(
     """The reading is stopped once, and the writing is stopped once."""
     monkeypatch.setenv("AIOS_HOME", str(tmp_path / "home"))
     command = ["pump", "copy", str(database), str(tmp_path / "to.db"), "--json"]
-    for module, name in ((intake, "_take_part"), (outlet, "_write_chunk")):
+    for module, name in ((intake, "_take_part"), (outlet, "read_chunk")):
         call, turns = getattr(module, name), []
 
         def broken(*given: Any, call: Any = call, turns: list[Any] = turns) -> Any:
@@ -167,31 +148,3 @@ def test_a_table_computes_its_own_columns(
     write_out(tmp_path / "out", place, OutletOrder(if_exists=IfExists.APPEND), silent)
     assert [tuple(map(int, row)) for row in there.ask("SELECT * FROM t")] == [(3, 6)]
     there.close()
-
-
-@pytest.mark.parametrize(
-    ("origin", "is_type"),
-    [
-        ("character varying(40)", True),
-        ("timestamp(3) without time zone", True),
-        ('public."Mood"[]', True),
-        ("numeric(5,-2)", True),
-        ("decimal(10, 2) unsigned zerofill", True),
-        ("enum('a b','it''s','é;')", True),
-        ("varchar(9) COLLATE utf8mb4_bin", True),
-        ("int); DROP TABLE things; --", False),
-        ("int) SELECT * FROM secrets", False),
-        ("int DEFAULT (SELECT (1))", False),
-        ("int -- ", False),
-        ("enum('\\') SELECT 1 -- ')", False),
-    ],
-)
-def test_a_type_in_a_dataset_cannot_contain_orders(
-    tmp_path: Path, origin: str, is_type: bool
-) -> None:
-    """Datasets come from others, too."""
-    target = open_target(parse_place(str(tmp_path / "to.db")))
-    column = DataColumn("a", "int64", origin, True, "")
-    assert (origin in define_table(target, "t", [column], (), "sqlite")) == is_type
-    assert basic_kind(f"decimal128(9, 2) {origin}") == "string"
-    target.close()

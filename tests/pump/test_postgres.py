@@ -298,7 +298,8 @@ UNION ALL SELECT 'orders', col_description('orders'::regclass, 2) ORDER BY 1, 2"
         write_out(tmp_path / "out", parse_place(str(tmp_path / "b.db")), OutletOrder(), silent)
         names = NewNames(schemas={"public": "archive"})
         moved = write_out(tmp_path / "out", place, OutletOrder(names=names), silent)
-        assert [len(table.constraints) for table in moved.tables] == [1, 2]
+        assert [len(table.constraints) for table in moved.tables] == [2, 2]
+        database.execute("DROP SCHEMA archive CASCADE")
 
 
 def test_a_constraint_in_a_dataset_is_only_one_order(postgres: str, tmp_path: Path) -> None:

@@ -104,7 +104,7 @@ def out(
 ) -> None:
     """Write tables of a dataset into a database.
 
-    If the command is interrupted, run it again: it goes on without loss or repetition.
+    It writes all, or leaves the target as it was. If it is interrupted, run it again.
 
     \b
     aios pump out customers/ postgresql://writer@localhost/archive

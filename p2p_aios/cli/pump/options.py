@@ -178,8 +178,23 @@ class Landing:
         bool,
         typer.Option(
             "--no-constraints",
-            help="Leave out constraints and indexes. Those of strangers can harm your database.",
+            help="Leave out constraints and indexes.",
         ),
+    ] = False
+    trust_schema: Annotated[
+        bool,
+        typer.Option(
+            "--trust-schema",
+            help="Let defaults, constraints and views call any function of the target. "
+            "Never for a dataset of a stranger.",
+        ),
+    ] = False
+    as_text: Annotated[
+        list[str] | None,
+        typer.Option(metavar="COLUMN", help="Write a column as text, with all its digits."),
+    ] = None
+    nan_as_null: Annotated[
+        bool, typer.Option("--nan-as-null", help="Write NULL for NaN, which not all can store.")
     ] = False
 
     def order(self, selection: Selection | None = None) -> OutletOrder:
@@ -189,7 +204,15 @@ class Landing:
         )
         include, exclude = (selection.include, selection.exclude) if selection else ((), ())
         order = OutletOrder(
-            include or (), exclude or (), self.if_exists, self.ddl_only, names, self.no_constraints
+            include or (),
+            exclude or (),
+            self.if_exists,
+            self.ddl_only,
+            names,
+            self.no_constraints,
+            is_trusted=self.trust_schema,
+            text=self.as_text or (),
+            is_nan_null=self.nan_as_null,
         )
         return replace(order, escapes_formulas=self.escape_formulas)
 

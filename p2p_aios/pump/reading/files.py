@@ -21,6 +21,7 @@ class FileSource:
     """A file as a `DataSource` with one table."""
 
     left_out = ()
+    definitions = ()
 
     def __init__(
         self, path: Path, options: TableOptions, readers: int, known: Sequence[DataTable] = ()

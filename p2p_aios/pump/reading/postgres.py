@@ -23,7 +23,7 @@ from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.reading import postgres_catalog as catalog
 from p2p_aios.pump.reading.fitting import fit_table
 from p2p_aios.pump.reading.lookout import LOCK_S_MAX, Lookout, gave_way, locked_out
-from p2p_aios.pump.reading.postgres_catalog import DIRECT as DIRECT
+from p2p_aios.pump.reading.postgres_catalog import DIRECT
 from p2p_aios.pump.reading.sql import PIECE_BYTES, Relation, SqlTable, query_table
 from p2p_aios.pump.wording import quote_name, quote_query, refuse_rows
 
@@ -290,15 +290,11 @@ def connect(place: DataPlace) -> "psycopg.Connection[tuple[Any, ...]]":
 
 
 def ask_postgres(
-    connection: "psycopg.Connection[tuple[Any, ...]]", sql: str, *, is_single: bool = False
+    connection: "psycopg.Connection[tuple[Any, ...]]", sql: str
 ) -> list[tuple[Any, ...]]:
-    """Run SQL, and return its rows if it has any. Raises as `PostgresLink`.
-
-    is_single: refuse several statements, because a part of the text comes from a dataset.
-    """
+    """Run SQL, and return its rows if it has any. Raises as `PostgresLink`."""
     try:
-        # The protocol for binary answers allows only one statement.
-        answer = connection.execute(sql, binary=is_single)
+        answer = connection.execute(sql)
         return answer.fetchall() if answer.description else []
     except psycopg.Error as error:
         raise fault_of_postgres(error) from None

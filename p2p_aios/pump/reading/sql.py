@@ -10,7 +10,7 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from p2p_aios.errors import AiosError
-from p2p_aios.pump.dataset import DataColumn, DataTable, Omission
+from p2p_aios.pump.dataset import DataColumn, DataTable, Definition, Omission
 from p2p_aios.pump.growth import LITERAL
 from p2p_aios.pump.ranges import Bound, TableKey, condition
 from p2p_aios.pump.wording import quote_query
@@ -80,12 +80,12 @@ def query_table(query: str, columns: Iterable[DataColumn]) -> SqlTable:
 
 
 @contextmanager
-def naming(title: str) -> Iterator[None]:
+def naming(title: str, doing: str = "reading") -> Iterator[None]:
     """An error that is raised inside says which table it is about."""
     try:
         yield
     except AiosError as fault:
-        message = f"while reading {quoted(title)}: {fault.message}"
+        message = f"while {doing} {quoted(title)}: {fault.message}"
         raise type(fault)(fault.code, message, *fault.traits, **fault.details) from None
 
 
@@ -148,6 +148,7 @@ class SqlSource:
     sample_ppm: int = 1_000_000
     """Share of the rows that is read, in millionths."""
     left_out: tuple[Omission, ...] = ()
+    definitions: tuple[Definition, ...] = ()
     bounds: dict[int, dict[Bound | None, Bound | None]] = field(default_factory=dict)
     """For each table: the bound that follows another one."""
 

@@ -1,108 +1,123 @@
-"""Writes into PostgreSQL with COPY."""
+"""Writes into PostgreSQL with COPY, in one transaction."""
 
+from collections.abc import Iterable, Mapping, Sequence
 from contextlib import AbstractContextManager
-from typing import Any, Final
+from itertools import chain
+from typing import Final
 
-import psycopg
 import pyarrow as pa
 import pyarrow.csv
 
-from p2p_aios.pump.dataset import DataColumn, DataTable
+from p2p_aios.errors import Invalid
+from p2p_aios.pump.dataset import DataTable
+from p2p_aios.pump.expressions import NAME_BYTES_MAX
 from p2p_aios.pump.places import DataPlace
-from p2p_aios.pump.reading.postgres import DIRECT, ask_postgres, connect, fault_of_postgres
+from p2p_aios.pump.reading.postgres_schema import qualify
 from p2p_aios.pump.wording import quote_name, quote_text
-from p2p_aios.pump.writing.target import basic_kind, between
+from p2p_aios.pump.writing.postgres_schema import SchemaBuilder, SchemaOrder
+from p2p_aios.pump.writing.postgres_session import PostgresSession
+from p2p_aios.pump.writing.target import TableJob, TargetColumn, between
+from p2p_aios.pump.writing.values import ValueUnfit, has_match, is_text, map_texts
+from p2p_aios.tables.names import quoted
 
-TYPES: Final = {
-    **{kind: origin for origin, kind in DIRECT.items()},
-    "int8": "smallint",
-    "uint64": "numeric(20)",
-    "time64[us]": "time",
-}
+_SCHEMA: Final = """
+SELECT coalesce((SELECT nspname FROM pg_class c JOIN pg_namespace n ON n.oid = relnamespace
+  WHERE c.oid = to_regclass({})), current_schema(), 'public')::text"""
+_COLUMNS: Final = """
+SELECT attname::text, CASE typtype WHEN 'd' THEN format_type(typbasetype, typtypmod)
+  ELSE format_type(atttypid, atttypmod) END, coalesce(to_jsonb(a)->>'attgenerated' > '', false)
+FROM pg_attribute a JOIN pg_type t ON t.oid = atttypid
+WHERE attrelid = {}::regclass AND attnum > 0 AND NOT attisdropped ORDER BY attnum"""
+"""Before PostgreSQL 12, the catalog has no `attgenerated`."""
+_FOREIGN_KEYS: Final = """
+SELECT n.nspname::text, child.relname::text, m.nspname::text, parent.relname::text
+FROM pg_constraint JOIN pg_class child ON child.oid = conrelid
+  JOIN pg_class parent ON parent.oid = confrelid
+  JOIN pg_namespace n ON n.oid = child.relnamespace
+  JOIN pg_namespace m ON m.oid = parent.relnamespace"""
 
 
-class PostgresTarget:
+class PostgresTarget(PostgresSession):
     """A PostgreSQL database as a `DataTarget`."""
 
-    table_options = ""
+    dialect = "postgresql"
+    _builder: SchemaBuilder
 
-    def __init__(self, place: DataPlace) -> None:
+    def __init__(self, place: DataPlace, order: SchemaOrder) -> None:
         """Raises Invalid(`database_refused`), Unavailable(`database_silent`)."""
-        self._connection = connect(place)
+        super().__init__(place)
+        self._order = order
 
-    def ask(self, sql: str) -> list[tuple[Any, ...]]:
-        return ask_postgres(self._connection, sql, is_single=True)
+    def name_of(self, table: DataTable) -> str:
+        """Always with a schema. Raises also Invalid(`name_unfit`)."""
+        name = self.column_key(table.name)
+        schema = table.schema or self.ask(_SCHEMA.format(quote_text(quote_name(name))))[0][0]
+        if schema.startswith("pg_") or schema == "information_schema" or "\0" in schema:
+            raise Invalid(
+                "name_unfit",
+                f"the table {quoted(table.title)} would be one of PostgreSQL itself: use "
+                "--rename-table OLD=SCHEMA.NEW",
+            )
+        return qualify((self.column_key(schema), name))
 
-    def transaction(self) -> AbstractContextManager[None]:
-        return between(self, "BEGIN")
+    def table_key(self, name: str) -> str:
+        return name
 
-    def load(self, table: str, rows: pa.Table) -> None:
-        names = ", ".join(map(self.quote, rows.column_names))
-        order = f"COPY {table} ({names}) FROM STDIN (FORMAT csv)"
-        try:
-            with self._connection.cursor() as cursor, cursor.copy(order) as copy:
-                copy.write(_lines(rows))
-        except psycopg.Error as error:
-            raise fault_of_postgres(error) from None
+    def column_key(self, name: str) -> str:
+        if len(name.encode()) <= NAME_BYTES_MAX:
+            return name
+        return str(self.ask(f"SELECT {quote_text(name)}::name::text")[0][0])
 
-    def quote(self, name: str) -> str:
-        return quote_name(name)
+    def columns_of(self, table: DataTable) -> list[TargetColumn] | None:
+        name = self.name_of(table)
+        if not self.has_relation(name):
+            return None
+        return [TargetColumn(*row) for row in self.ask(_COLUMNS.format(quote_text(name)))]
 
-    def name_of(self, schema: str, table: str) -> str:
-        if not schema:
-            return self.quote(table)
-        if not self.ask(f"SELECT 1 FROM pg_namespace WHERE nspname = {quote_text(schema)}"):
-            self.ask(f"CREATE SCHEMA IF NOT EXISTS {self.quote(schema)}")
-        return f"{self.quote(schema)}.{self.quote(table)}"
+    def count_rows(self, name: str) -> int | None:
+        rows: int | None = None
+        with self.attempt():
+            rows = self.ask(f"SELECT count(*) FROM {name}")[0][0]
+        return rows
 
-    def _found(self, schema: str, name: str) -> str:
-        """SQL for the table with this name, or NULL."""
-        path = f"{self.quote(schema)}.{self.quote(name)}" if schema else self.quote(name)
-        return f"to_regclass({quote_text(path)})"
+    def foreign_keys(self) -> list[tuple[str, str]]:
+        return [(qualify(row[:2]), qualify(row[2:])) for row in self.ask(_FOREIGN_KEYS)]
 
-    def has_table(self, schema: str, name: str) -> bool:
-        return bool(self.ask(f"SELECT {self._found(schema, name)} IS NOT NULL")[0][0])
+    def atomic(self) -> AbstractContextManager[None]:
+        # At this level, rows that others write meanwhile are not counted.
+        return between(self, "BEGIN ISOLATION LEVEL REPEATABLE READ")
 
-    def computed(self, schema: str, name: str) -> list[str]:
-        # Before PostgreSQL 12, there is no such column in the catalog.
-        where = f"attrelid = {self._found(schema, name)} AND to_jsonb(a)->>'attgenerated' > ''"
-        return [each for (each,) in self.ask(f"SELECT attname FROM pg_attribute a WHERE {where}")]
+    def create(self, jobs: Sequence[TableJob], dialect: str) -> Sequence[TableJob]:
+        self.ask("SET CONSTRAINTS ALL DEFERRED")
+        self._builder = SchemaBuilder(self, self._order, jobs)
+        self._builder.begin(dialect)
+        return jobs
 
-    def comment(self, name: str, table: DataTable) -> None:
-        if table.comment:
-            self.ask(f"COMMENT ON TABLE {name} IS {quote_text(table.comment)}")
-        for column in table.columns:
-            if column.comment:
-                place = f"{name}.{self.quote(column.name)}"
-                self.ask(f"COMMENT ON COLUMN {place} IS {quote_text(column.comment)}")
+    def encode(self, values: pa.ChunkedArray) -> pa.ChunkedArray:
+        if is_text(values) and has_match(values, r"\x00"):
+            raise ValueUnfit(
+                "a text with the character NUL, which PostgreSQL cannot store: append to a table "
+                "that has this column as bytea, or leave it out at `pump in` with --drop"
+            )
+        if pa.types.is_large_binary(values.type):
+            return map_texts(values, lambda raw: f"\\x{raw.hex()}")
+        return values
 
-    def constrain(self, name: str, constraint: str) -> None:
-        kind, mark, rest = constraint.partition("INDEX ")
-        if mark and kind in ("", "UNIQUE "):
-            self.ask(f"CREATE {kind}INDEX ON {name} {rest}")
-        else:
-            self.ask(f"ALTER TABLE {name} ADD {constraint}")
+    def load(self, name: str, parts: Iterable[pa.Table]) -> None:
+        """With one statement: then rows may refer to later rows of their table."""
+        waiting = iter(parts)
+        if (first := next(waiting, None)) is not None:
+            names = ", ".join(map(quote_name, first.column_names))
+            statement = f"COPY {name} ({names}) FROM STDIN (FORMAT csv)"
+            self.copy(statement, map(_lines, chain([first], waiting)))
 
-    def type_of(self, column: DataColumn, dialect: str, _is_key: bool) -> str:
-        # The type may have been created by users of the other database.
-        if dialect == "postgresql" and column.origin:
-            name = quote_text(column.origin.partition("(")[0])
-            if self.ask(f"SELECT to_regtype({name}) IS NOT NULL") == [(True,)]:
-                return column.origin
-        kind = basic_kind(column.kind)
-        return TYPES.get(kind) or kind.replace("decimal128", "numeric")
-
-    def close(self) -> None:
-        self._connection.close()
+    def finish(self, _jobs: Sequence[TableJob]) -> Mapping[str, tuple[str, ...]]:
+        self.ask("SET CONSTRAINTS ALL IMMEDIATE")
+        return self._builder.end()
 
 
 def _lines(rows: pa.Table) -> memoryview:
     """Rows as CSV: NULL is nothing, and an empty text is a pair of quotes."""
-    for place, field in enumerate(rows.schema):
-        if pa.types.is_binary(field.type) or pa.types.is_large_binary(field.type):
-            values = rows.column(place).to_pylist()
-            written = [None if value is None else f"\\x{value.hex()}" for value in values]
-            rows = rows.set_column(place, field.name, pa.array(written, pa.string()))
     output = pa.BufferOutputStream()
     pyarrow.csv.write_csv(rows, output, pyarrow.csv.WriteOptions(include_header=False))
     return memoryview(output.getvalue())

@@ -1,18 +1,22 @@
 """What databases need to do so that a dataset can be written into them."""
 
-import json
 import re
-from collections.abc import Iterator, Sequence
-from contextlib import AbstractContextManager, contextmanager
-from dataclasses import replace
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
+from dataclasses import dataclass
+from enum import Enum, auto
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
-from p2p_aios.pump.dataset import DataColumn, DataTable
+from p2p_aios.errors import AiosError, Invalid, Unavailable
+from p2p_aios.pump.dataset import DataColumn, DataTable, Omission
+from p2p_aios.pump.reading.sql import naming
+from p2p_aios.tables.names import SHOWN_NAMES_MAX
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
-
+LOCK_S_MAX: Final = 30
+"""The pump waits so long for a table that others use. Meanwhile, still others may wait for it."""
 BASIC: Final = (
     *("int8", "int16", "int32", "int64", "uint64", "float", "double", "bool", "string"),
     *("date32", "time64[us]", "large_binary"),
@@ -28,58 +32,109 @@ SIMILAR: Final = {
     "fixed_size_binary": "large_binary",
 }
 """Other types by how their names begin."""
-_DECIMAL: Final = re.compile(r"decimal128\(\d+, ?-?\d+\)")
-_ORIGIN: Final = re.compile(
-    r"""(?:[\w .]|"[^"]*"|\[\]|\((?:[\w ,.]|-(?=\d)|'[^'\\]*')*\))+""", re.ASCII
-)
-"""A type as databases write it. A dataset may come from somebody who would like to run SQL here."""
+_DECIMAL: Final = re.compile(r"decimal(?:32|64|128|256)(\(\d{1,2}, ?\d{1,2}\))")
+_DICTIONARY: Final = re.compile(r"dictionary<values=(.*), indices=\w+, ordered=\d>")
+
+
+class TableStep(Enum):
+    """What happens to a table of the target."""
+
+    CREATE = auto()
+    REPLACE = auto()
+    APPEND = auto()
+    SKIP = auto()
+
+
+@dataclass(frozen=True, slots=True)
+class TableJob:
+    """A table of a dataset on its way into the target."""
+
+    source: DataTable
+    """As the dataset describes it."""
+    table: DataTable
+    """With the names that the target gets."""
+    name: str
+    """As it stands in SQL."""
+    step: TableStep = TableStep.CREATE
+    written: frozenset[int] = frozenset()
+    """Chunks that the target has already (`marks`)."""
+
+    @property
+    def is_new(self) -> bool:
+        return self.step in (TableStep.CREATE, TableStep.REPLACE)
+
+
+@dataclass(frozen=True, slots=True)
+class TargetColumn:
+    """A column as the target has it."""
+
+    name: str
+    declared: str
+    """Its type. For a domain, the type that it stands for."""
+    is_computed: bool
+    """Whether the database computes its values, and takes them from nobody."""
 
 
 class DataTarget(Protocol):
-    """A connection that writes to a database."""
+    """A connection that writes to a database. Its methods raise as `outlet.open_target`."""
 
-    table_options: str
-    """What stands after `CREATE TABLE (…)`."""
+    dialect: str
+    left_out: list[Omission]
+    """What it could not take."""
 
     def ask(self, sql: str) -> list[tuple[Any, ...]]:
-        """Run SQL, and return its rows if it has any. Raises as `open_target`."""
+        """Run one statement, and return its rows if it has any."""
 
-    def transaction(self) -> AbstractContextManager[None]:
-        """All that is done inside counts, or, after an error or a crash, nothing of it."""
+    def name_of(self, table: DataTable) -> str:
+        """Name of a table as it stands in SQL."""
 
-    def load(self, table: str, rows: "pa.Table") -> None:
-        """Append rows. The columns of the table have the same names."""
+    def table_key(self, name: str) -> str:
+        """Equal for results of `name_of` that mean the same table."""
 
-    def quote(self, name: str) -> str:
-        """A name as it stands in SQL."""
+    def column_key(self, name: str) -> str:
+        """Equal for names that mean the same column."""
 
-    def name_of(self, schema: str, table: str) -> str:
-        """Name of a table as it stands in SQL. Creates the schema if the database has any."""
+    def columns_of(self, table: DataTable) -> Sequence[TargetColumn] | None:
+        """None if there is no such table."""
 
-    def has_table(self, schema: str, name: str) -> bool: ...
+    def count_rows(self, name: str) -> int | None:
+        """None if the user may not read the table."""
 
-    def computed(self, schema: str, name: str) -> Sequence[str]:
-        """Columns of a table whose values the database computes itself, and takes from nobody."""
+    def foreign_keys(self) -> Sequence[tuple[str, str]]:
+        """Each table that refers to one, and that one, as `name_of` writes them."""
 
-    def comment(self, name: str, table: DataTable) -> None:
-        """Give a new table and its columns their comments, if the database has any."""
+    def atomic(self) -> AbstractContextManager[None]:
+        """All that is done inside counts, or, after an error or a kill, nothing of it."""
 
-    def constrain(self, name: str, constraint: str) -> None:
-        """Add a constraint or index of `DataTable`. Raises Invalid(`database_refused`)."""
+    def create(self, jobs: Sequence[TableJob], dialect: str) -> Sequence[TableJob]:
+        """Make the new tables. Returns the jobs, with the tables that their rows go into.
 
-    def type_of(self, column: DataColumn, dialect: str, is_key: bool) -> str:
-        """Type for a column of a dataset that comes from `dialect`."""
+        dialect: of the source. Raises also Invalid(`table_in_use`).
+        """
+
+    def load(self, name: str, parts: Iterable["pa.Table"]) -> None:
+        """Append rows of `values.plain_values`, with the names of the table's columns."""
+
+    def encode(self, values: "pa.ChunkedArray") -> "pa.ChunkedArray":
+        """Plain values as `load` needs them. Raises ValueUnfit."""
+
+    def finish(self, jobs: Sequence[TableJob]) -> Mapping[str, tuple[str, ...]]:
+        """The last step inside `atomic`. Returns the constraints of new tables, by their `name`."""
 
     def close(self) -> None: ...
 
 
 def basic_kind(kind: str) -> str:
-    """The closest of the types that every database has, in Arrow's notation.
+    """The closest of the types that every database has, in Arrow's notation, or `decimal(P, S)`.
 
-    Lists and other nested values become text (`write_nested_as_text`).
+    Lists and other nested values become text (`values.plain_values`).
     """
-    if kind in BASIC or _DECIMAL.fullmatch(kind):
+    if dictionary := _DICTIONARY.fullmatch(kind):
+        kind = dictionary[1]
+    if kind in BASIC:
         return kind
+    if decimal := _DECIMAL.fullmatch(kind):
+        return f"decimal{decimal[1]}"
     if kind.startswith("timestamp"):
         return "timestamp[us, tz=UTC]" if "tz=" in kind else "timestamp[us]"
     for beginning, basic in SIMILAR.items():
@@ -88,37 +143,59 @@ def basic_kind(kind: str) -> str:
     return "string"
 
 
-def write_nested_as_text(rows: "pa.Table") -> "pa.Table":
-    """Lists, maps and structures as JSON."""
-    import pyarrow as pa
-
-    for place, field in enumerate(rows.schema):
-        if pa.types.is_nested(field.type):
-            values = rows.column(place).to_pylist()
-            texts = [None if value is None else json.dumps(value, default=str) for value in values]
-            rows = rows.set_column(place, field.name, pa.array(texts, pa.string()))
-    return rows
-
-
 def define_table(
-    target: DataTarget, table: str, columns: Sequence[DataColumn], key: Sequence[str], dialect: str
+    quote: Callable[[str], str], name: str, table: DataTable, types: Sequence[str]
 ) -> str:
-    """`CREATE TABLE` for a table of a dataset."""
+    """`CREATE TABLE` for a table of a dataset. types: of its columns."""
     lines = [
-        f"{target.quote(column.name)} "
-        f"{target.type_of(_checked(column), dialect, column.name in key)}"
-        f"{'' if column.is_nullable or column.name in key else ' NOT NULL'}"
-        for column in columns
+        f"{quote(column.name)} {declared}"
+        f"{'' if column.is_nullable or column.name in table.key else ' NOT NULL'}"
+        for column, declared in zip(table.columns, types, strict=True)
     ]
-    if key:
-        lines.append(f"PRIMARY KEY ({', '.join(map(target.quote, key))})")
-    body = ",\n  ".join(lines)
-    return f"CREATE TABLE {table} (\n  {body}\n){target.table_options}"
+    if table.key:
+        lines.append(f"PRIMARY KEY ({', '.join(map(quote, table.key))})")
+    return f"CREATE TABLE {name} ({', '.join(lines)})"
 
 
-def _checked(column: DataColumn) -> DataColumn:
-    """Without its original type if this is no type."""
-    return column if _ORIGIN.fullmatch(column.origin) else replace(column, origin="")
+def other_type(table: DataTable, column: DataColumn, declared: str) -> Omission:
+    """For a column that does not get the type that it had in a database of the same kind."""
+    return Omission("type", f"{table.title}.{column.name}", f"the column is {declared} here")
+
+
+def dropped_along(kind: str, name: str) -> Omission:
+    """For a trigger or the like that the target had."""
+    return Omission(kind, name, "it went with the table that was replaced")
+
+
+def refuse_dependents(target: DataTarget, jobs: Sequence[TableJob]) -> None:
+    """Raises Invalid(`table_in_use`) if a table that stays refers to one that is replaced."""
+    replaced = {target.table_key(job.name): job for job in jobs if job.step is TableStep.REPLACE}
+    dependents = {
+        f"a foreign key of {child} refers to {parent}"
+        for child, parent in (target.foreign_keys() if replaced else ())
+        if target.table_key(parent) in replaced and target.table_key(child) not in replaced
+    }
+    if dependents:
+        raise in_use(sorted(dependents))
+
+
+def in_use(dependents: Sequence[str]) -> Invalid:
+    """The error for tables that cannot be replaced. dependents: a clause for each."""
+    more = "; …" if len(dependents) > SHOWN_NAMES_MAX else ""
+    return Invalid(
+        "table_in_use",
+        f"others depend on what would be replaced: {'; '.join(dependents[:SHOWN_NAMES_MAX])}"
+        f"{more}. Remove these from the target first, or write new tables with --rename-table",
+    )
+
+
+def while_writing(table: DataTable) -> AbstractContextManager[None]:
+    """An error that is raised inside says which table it is about."""
+    return naming(table.title, "writing")
+
+
+def table_busy() -> Unavailable:
+    return Unavailable("database_busy", "others use the table: run the command again later")
 
 
 @contextmanager
@@ -128,6 +205,7 @@ def between(target: DataTarget, begin: str) -> Iterator[None]:
     try:
         yield
     except BaseException:
-        target.ask("ROLLBACK")
+        with suppress(AiosError):  # The first error says more. A lost connection rolls back, too.
+            target.ask("ROLLBACK")
         raise
     target.ask("COMMIT")

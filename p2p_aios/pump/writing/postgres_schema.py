@@ -1,0 +1,369 @@
+"""Builds the schema of a dataset in PostgreSQL. What the target cannot take is listed by name.
+
+All text of the manifest passes `expressions.SqlGuard`. Nothing that the target has is changed,
+except for what is replaced: the tables, and the views and types that the dataset has, too.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass, field
+from graphlib import CycleError, TopologicalSorter
+from typing import Final
+
+from p2p_aios.pump.dataset import DataColumn, Definition, Omission
+from p2p_aios.pump.expressions import (
+    UNSAFE_FUNCTIONS,
+    QualifiedName,
+    SqlGuard,
+    SqlRefused,
+    is_same_text,
+    names_in,
+    qualified_names,
+    split_tokens,
+)
+from p2p_aios.pump.reading.postgres_catalog import DIRECT
+from p2p_aios.pump.reading.postgres_schema import (
+    list_attached,
+    list_views,
+    plain_catalog,
+    qualify,
+    read_types,
+)
+from p2p_aios.pump.wording import quote_name, quote_text
+from p2p_aios.pump.writing.constraints import kind_of, list_constraints, title_of
+from p2p_aios.pump.writing.postgres_session import PostgresSession
+from p2p_aios.pump.writing.sequences import free_name, make_sequence, options_of, set_sequences
+from p2p_aios.pump.writing.target import (
+    TableJob,
+    TableStep,
+    basic_kind,
+    define_table,
+    dropped_along,
+    in_use,
+    other_type,
+    while_writing,
+)
+
+TYPES: Final = {
+    **{kind: origin for origin, kind in DIRECT.items()},
+    "int8": "smallint",
+    "uint64": "numeric(20)",
+    "time64[us]": "time",
+}
+CREATE_TYPE: Final = {
+    "enum": "CREATE TYPE {} AS ENUM ({})",
+    "composite type": "CREATE TYPE {} AS ({})",
+    "domain": "CREATE DOMAIN {} AS {}",
+}
+IDENTITIES: Final = {"identity": "ALWAYS", "identity by default": "BY DEFAULT"}
+
+
+@dataclass(frozen=True, slots=True)
+class SchemaOrder:
+    """The schema of a dataset, and what `OutletOrder` says about it."""
+
+    definitions: Sequence[Definition] = ()
+    schemas: Mapping[str, str] = field(default_factory=dict)
+    """New names by old ones."""
+    is_plain: bool = False
+    is_trusted: bool = False
+
+
+class SchemaBuilder:
+    """For one pump, inside its transaction: `begin` before the rows, `end` after them."""
+
+    def __init__(
+        self, session: PostgresSession, order: SchemaOrder, jobs: Sequence[TableJob]
+    ) -> None:
+        self._session, self._order, self._jobs = session, order, jobs
+        self._new = {(job.source.schema, job.source.name): job for job in jobs if job.is_new}
+        self._owned: dict[QualifiedName, list[Definition]] = {name: [] for name in self._new}
+        for part in order.definitions:
+            self._owned.get((part.schema, part.table), []).append(part)
+        unsafe = None if order.is_trusted else {name for (name,) in session.ask(UNSAFE_FUNCTIONS)}
+        self._guard = SqlGuard(unsafe, {(j.source.schema, j.source.name): j.name for j in jobs})
+        for part in self._shared(*CREATE_TYPE, "view"):
+            self._guard.names[part.schema, part.name] = qualify(self._place_of(part))
+        self._positions: dict[str, tuple[Definition, bool]] = {}
+        self._dropped_views: set[QualifiedName] = set()
+        self._known_types: dict[str, bool] = {}
+
+    def begin(self, dialect: str) -> None:
+        """dialect: of the source. Raises Invalid: `table_in_use`, `database_refused`."""
+        self._drop()
+        for job in self._new.values():
+            with while_writing(job.table):
+                self._make_schema(_path(job)[0])
+        for sequence in self._shared("sequence"):
+            with self._session.attempt(sequence.kind, sequence.title):
+                self._make_sequence(sequence)
+        self._make_types()
+        for job in self._new.values():
+            with while_writing(job.table):
+                self._make_table(job, dialect)
+
+    def end(self) -> dict[str, tuple[str, ...]]:
+        """Returns what each new table got of `DataTable.constraints`, by its name in SQL."""
+        for key, job in self._new.items():
+            with while_writing(job.table):
+                self._comment(job)
+                for part in self._owned[key]:
+                    if part.kind in ("default", "sequence", "primary key", *IDENTITIES):
+                        with self._session.attempt(part.kind, part.title):
+                            self._alter(job, part)
+        constraints = {} if self._order.is_plain else self._constrain()
+        self._make_views()
+        set_sequences(self._session, self._jobs, self._positions)
+        return constraints
+
+    def _shared(self, *kinds: str) -> Iterator[Definition]:
+        """Definitions that tables may share. None if no table is made."""
+        parts = self._order.definitions if self._new else ()
+        used = {
+            name for own in self._owned.values() for p in own for name in qualified_names(p.sql)
+        }
+        for part in (part for part in parts if part.kind in kinds):
+            is_owned = (part.schema, part.table) in self._new
+            if not part.table or is_owned or (part.schema, part.name) in used:
+                yield part
+
+    def _place_of(self, part: Definition) -> QualifiedName:
+        owner = self._new.get((part.schema, part.table))
+        schema = _path(owner)[0] if owner else self._order.schemas.get(part.schema, part.schema)
+        return schema, part.name
+
+    def _make_schema(self, schema: str) -> None:
+        if schema.startswith("pg_") or schema == "information_schema":
+            raise SqlRefused("this schema belongs to PostgreSQL")
+        if not self._session.ask(
+            f"SELECT 1 FROM pg_namespace WHERE nspname = {quote_text(schema)}"
+        ):
+            self._session.ask(f"CREATE SCHEMA {quote_name(schema)}")
+
+    def _drop(self) -> None:
+        """PostgreSQL itself refuses, and names them, if others depend on what is dropped."""
+        tables = {_path(job) for job in self._jobs if job.step is TableStep.REPLACE}
+        if not tables:
+            return
+        ask, own = self._session.ask, set(map(self._place_of, self._shared("view")))
+        views = {view: used for view, used in list_views(ask).items() if view in own}
+        gone = set(tables)
+        while more := {view for view, used in views.items() if used & gone} - gone:
+            gone |= more
+        self._dropped_views = gone - tables
+        self._session.left_out += (dropped_along(*row) for row in list_attached(ask, gone))
+        for kind, names in (("VIEW", self._dropped_views), ("TABLE", tables)):
+            if names:
+                ask(f"DROP {kind} {', '.join(map(qualify, sorted(names)))}")
+
+    def _make_sequence(self, sequence: Definition) -> None:
+        schema, _ = self._place_of(sequence)
+        self._make_schema(schema)
+        name, is_new = make_sequence(self._session, schema, sequence)
+        self._guard.sequences[sequence.schema, sequence.name] = name
+        self._positions[name] = sequence, is_new
+
+    def _make_types(self) -> None:
+        ask, wanted = self._session.ask, list(self._shared(*CREATE_TYPE))
+        if not wanted:
+            return
+        with plain_catalog(ask):
+            there = {(part.schema, part.name): part for part in read_types(ask)}
+        is_replacing = any(job.step is TableStep.REPLACE for job in self._jobs)
+        for part in _in_order(wanted):
+            place = self._place_of(part)
+            with self._session.attempt(part.kind, part.title):
+                sql = self._guard.admit(part.sql)
+                if old := there.get(place):
+                    if old.kind == part.kind and is_same_text(old.sql, sql):
+                        continue
+                    if not is_replacing or not self._drop_type(place):
+                        raise SqlRefused("the target has another type of this name, which is used")
+                self._make_schema(place[0])
+                ask(CREATE_TYPE[part.kind].format(qualify(place), sql))
+
+    def _drop_type(self, place: QualifiedName) -> bool:
+        with self._session.attempt():
+            self._session.ask(f"DROP TYPE {qualify(place)}")
+            return True
+        return False
+
+    def _make_table(self, job: TableJob, dialect: str) -> None:
+        table, own = job.table, self._owned[job.source.schema, job.source.name]
+        places = {column.name: place for place, column in enumerate(job.source.columns)}
+        exact = {part.column: part.sql for part in own if part.kind == "type"}
+        types = [
+            self._type_of(job, column, exact.get(old, column.origin), dialect)
+            for old, column in zip(places, table.columns, strict=True)
+        ]
+        # Each clause is tried by itself, so that one that is refused takes no other along.
+        for part in own:
+            if part.kind in ("collation", "generated") and part.column in places:
+                with self._session.attempt(part.kind, part.title):
+                    tried = list(types)
+                    tried[places[part.column]] += self._clause(job, part)
+                    self._session.ask(define_table(quote_name, job.name, table, tried))
+                    self._session.ask(f"DROP TABLE {job.name}")
+                    types = tried
+        self._session.ask(define_table(quote_name, job.name, table, types))
+
+    def _type_of(self, job: TableJob, column: DataColumn, origin: str, dialect: str) -> str:
+        kind = basic_kind(column.kind)
+        basic = TYPES.get(kind, kind)
+        if dialect != "postgresql" or not column.origin:
+            return basic
+        if origin not in self._known_types:
+            self._known_types[origin] = False
+            with self._session.attempt():
+                # It takes a type and nothing else.
+                question = f"to_regtype({quote_text(self._guard.admit(origin))}) IS NOT NULL"
+                self._known_types[origin] = self._session.ask(f"SELECT {question}")[0][0]
+        if self._known_types[origin]:
+            return self._guard.admit(origin)
+        self._session.left_out.append(other_type(job.table, column, basic))
+        return basic
+
+    def _clause(self, job: TableJob, part: Definition) -> str:
+        self._column(job, part)
+        if part.kind == "generated":
+            return f" GENERATED ALWAYS AS ({self._admit(job, part.sql)}) STORED"
+        if split_tokens(part.sql)[1::2] not in ([], ["."]):
+            raise SqlRefused("this is no name of a collation")
+        return f" COLLATE {part.sql}"
+
+    def _column(self, job: TableJob, part: Definition) -> str:
+        """The column that a definition belongs to, in SQL. Raises SqlRefused."""
+        for old, new in zip(job.source.columns, job.table.columns, strict=True):
+            if old.name == part.column and new.origin:
+                return quote_name(new.name)
+        raise SqlRefused("its column is written as text")
+
+    def _admit(self, job: TableJob, sql: str) -> str:
+        """A text about the columns of a table. Raises SqlRefused."""
+        if renamed := sorted(_renamed_columns(job) & names_in(sql)):
+            raise SqlRefused(f"it names the column {renamed[0]}, which has another name now")
+        return self._guard.admit(sql, is_list=False)
+
+    def _alter(self, job: TableJob, part: Definition) -> None:
+        ask, alter = self._session.ask, f"ALTER TABLE {job.name}"
+        if part.kind == "primary key":
+            self._name_key(job, part)
+        elif part.kind == "default":
+            column, value = self._column(job, part), self._guard.admit(part.sql)
+            ask(f"{alter} ALTER {column} SET DEFAULT ({value})")
+        elif part.kind == "sequence":
+            name = self._guard.sequences.get((part.schema, part.name), "")
+            if name and self._positions[name][1]:
+                ask(f"ALTER SEQUENCE {name} OWNED BY {job.name}.{self._column(job, part)}")
+        else:
+            name = free_name(self._session, *self._place_of(part))
+            ask(
+                f"{alter} ALTER {self._column(job, part)} ADD GENERATED {IDENTITIES[part.kind]} "
+                f"AS IDENTITY (SEQUENCE NAME {name} {options_of(part)})"
+            )
+            self._positions[name] = part, True
+
+    def _name_key(self, job: TableJob, key: Definition) -> None:
+        where = f"conrelid = {quote_text(job.name)}::regclass AND contype = 'p'"
+        for (given,) in self._session.ask(f"SELECT conname::text FROM pg_constraint WHERE {where}"):
+            if name := self._constraint_name(job, key):
+                self._session.ask(
+                    f"ALTER TABLE {job.name} RENAME CONSTRAINT {quote_name(given)} TO {name}"
+                )
+        if not key.sql.endswith(")") or ") INCLUDE (" in key.sql:
+            reason = "it has only its columns here"
+            self._session.left_out.append(Omission("options of primary key", key.title, reason))
+
+    def _constraint_name(self, job: TableJob, constraint: Definition) -> str:
+        """In SQL. Empty, so that PostgreSQL chooses one, for a renamed table or if it is taken."""
+        if not constraint.name or job.table.name != job.source.name:
+            return ""
+        is_taken = self._session.has_relation(qualify((_path(job)[0], constraint.name)))
+        return "" if is_taken else quote_name(constraint.name)
+
+    def _comment(self, job: TableJob) -> None:
+        comments = {f"TABLE {job.name}": job.table.comment} | {
+            f"COLUMN {job.name}.{quote_name(column.name)}": column.comment
+            for column in job.table.columns
+        }
+        for place, comment in comments.items():
+            if comment:
+                with self._session.attempt("comment", place):
+                    self._session.ask(f"COMMENT ON {place} IS {quote_text(comment)}")
+
+    def _constrain(self) -> dict[str, tuple[str, ...]]:
+        """Foreign keys come last, because they need the other constraints."""
+        kept: dict[str, tuple[str, ...]] = {}
+        wanted = [
+            (job, constraint)
+            for key, job in self._new.items()
+            for constraint in list_constraints(self._owned[key], job.source)
+        ]
+        for job, constraint in sorted(wanted, key=lambda pair: kind_of(pair[1]) == "foreign key"):
+            with (
+                while_writing(job.table),
+                self._session.attempt(kind_of(constraint), title_of(constraint)),
+            ):
+                self._session.ask(self._constraint_statement(job, constraint))
+                if constraint.kind == "constraint":
+                    kept[job.name] = (*kept.get(job.name, ()), constraint.sql)
+        return kept
+
+    def _constraint_statement(self, job: TableJob, constraint: Definition) -> str:
+        kind, name = kind_of(constraint), self._constraint_name(job, constraint)
+        sql = self._admit(job, constraint.sql)
+        if kind == "index":
+            unique, _, rest = sql.partition("INDEX ")
+            return f"CREATE {unique}INDEX {name} ON {job.name} {rest}"
+        if kind == "constraint":
+            raise SqlRefused("this is no constraint")
+        if kind == "foreign key":
+            self._check_parent(job, constraint.sql)
+        return f"ALTER TABLE {job.name} ADD {f'CONSTRAINT {name} ' if name else ''}{sql}"
+
+    def _check_parent(self, job: TableJob, sql: str) -> None:
+        """With new names, a foreign key could come to mean other columns or an old table."""
+        names = qualified_names(sql)
+        parents = [j for j in self._jobs if (j.source.schema, j.source.name) in names]
+        if not parents and job.table.title != job.source.title:
+            raise SqlRefused("its table has another name now, and the other one is not written")
+        for parent in parents:
+            self._admit(parent, sql)
+
+    def _make_views(self) -> None:
+        """Raises Invalid(`table_in_use`) if one that was dropped cannot be made again."""
+        ask, made = self._session.ask, {_path(job) for job in self._new.values()}
+        for view in self._shared("view"):
+            place, names = self._place_of(view), qualified_names(view.sql)
+            with self._session.attempt(view.kind, view.title):
+                for job in (job for key, job in self._new.items() if key in names):
+                    if _renamed_columns(job) & names_in(view.sql):
+                        raise SqlRefused("it names a column that has another name now")
+                self._make_schema(place[0])
+                ask(f"CREATE VIEW {qualify(place)} AS {self._guard.admit(view.sql)}")
+                if others := list_views(ask, place).get(place, set()) - made:
+                    raise SqlRefused(f"it reads {'.'.join(min(others))}, which is not made here")
+                made.add(place)
+        if lost := sorted(self._dropped_views - made):
+            raise in_use([f"the view {'.'.join(view)} cannot be made again" for view in lost])
+
+
+def _path(job: TableJob) -> QualifiedName:
+    return qualified_names(job.name)[0]
+
+
+def _renamed_columns(job: TableJob) -> set[str]:
+    pairs = zip(job.source.columns, job.table.columns, strict=True)
+    return {old.name for old, new in pairs if old.name != new.name}
+
+
+def _in_order(types: Sequence[Definition]) -> Sequence[Definition]:
+    """Each after those that it names."""
+    by_name = {(part.schema, part.name): part for part in types}
+    needs = {
+        part: [by_name[name] for name in qualified_names(part.sql) if name in by_name]
+        for part in types
+    }
+    try:
+        return list(TopologicalSorter(needs).static_order())
+    except CycleError:
+        return types
