@@ -18,6 +18,8 @@ _DELTA: Final = "DELTA_BINARY_PACKED"
 """Encoding for integers: only differences are stored. So keys and times need little space."""
 _INTEGER_DIGITS: Final = 18
 """Decimal numbers with so many digits are stored as integers."""
+_LONG_ROW_BYTES: Final = 1 << 20
+"""Longer rows get no statistics, for which the writer would keep several copies of a value."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -75,6 +77,7 @@ def encode_rows(rows: "pa.Table") -> memoryview:
         use_dictionary=False,
         column_encoding={each.name: _DELTA for each in rows.schema if _is_integer(each.type)},
         store_decimal_as_integer=True,
+        write_statistics=rows.nbytes < _LONG_ROW_BYTES * max(1, rows.num_rows),
     )
     return memoryview(output.getvalue())
 

@@ -10,13 +10,21 @@ from typing import Final, Generic, TypeVar
 from p2p_aios.tables.csv_format import (
     HEAD_BYTES,
     HEAD_ROWS_MIN,
+    SEPARATORS,
     CsvFormat,
     csv_format,
     find_separator,
     line_ends,
 )
 from p2p_aios.tables.encodings import NOT_UTF8
-from p2p_aios.tables.faults import RECORD_BYTES_MAX, TableFault, malformed, place, too_large
+from p2p_aios.tables.faults import (
+    COLUMNS_MAX,
+    RECORD_BYTES_MAX,
+    TableFault,
+    malformed,
+    place,
+    too_large,
+)
 from p2p_aios.tables.json_format import JsonLines
 from p2p_aios.tables.layout import find_layout
 from p2p_aios.tables.options import TableOptions
@@ -25,6 +33,7 @@ from p2p_aios.tables.unpacking import PlainFile, count_lines
 FIRST_BYTES: Final = 4 << 20
 """Part of the file that decides the types for the pump. Later parts have this size, too."""
 TAIL_BYTES: Final = 4 << 20
+WIDE_BYTES: Final = 2 << 20
 _PREFACE: Final = re.compile(rb'(?:"?sep=([,;\t|])"?(?:\r\n|\r|\n))?[\r\n]*')
 """What may stand before the header: the line `sep=;` of Excel, and empty lines."""
 _LINES: Final = CsvFormat(quotes=False)
@@ -105,6 +114,7 @@ def open_csv(file: PlainFile, options: TableOptions, notes: list[str]) -> LineFi
     preface = _PREFACE.match(file.read(start, min(end, start + HEAD_BYTES)))
     assert preface is not None, "an empty preface always matches"
     lines = LineFile(file, _LINES, start + preface.end(), end)
+    _check_long_header(lines, options)
     data = lines.first_part(2 * HEAD_BYTES)
     # Long rows need more bytes, until there are some of them.
     length = 2 * HEAD_BYTES if count_lines(data) > HEAD_ROWS_MIN else FIRST_BYTES
@@ -125,6 +135,17 @@ def open_csv(file: PlainFile, options: TableOptions, notes: list[str]) -> LineFi
     return LineFile(
         file, replace(form, names=layout.names), lines.start + starts[layout.first], end
     )
+
+
+def _check_long_header(lines: LineFile[CsvFormat], options: TableOptions) -> None:
+    """Raises Invalid(`data_file_too_large`) early, if the first line begins with too many cells."""
+    start = lines.file.read(lines.start, lines.start + WIDE_BYTES)
+    if len(start) < WIDE_BYTES or count_lines(start):
+        return
+    for separator in options.separator or SEPARATORS:
+        if csv_format(separator, options).survey(start)[1][0] > COLUMNS_MAX:
+            where = place(lines.file.path, lines.file.line_at(lines.start))
+            raise too_large(where, f"it has more than the limit of {COLUMNS_MAX} columns")
 
 
 def _has_bare_quotes(lines: LineFile[CsvFormat], form: CsvFormat) -> bool:

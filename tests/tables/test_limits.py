@@ -103,6 +103,7 @@ def far_cell():
     ("name", "make", "told"),
     [
         ("t.csv", lambda: "c," * 100_000, "line 1: it has 100001 columns, and the limit is 65536"),
+        ("t.csv", lambda: '"c";' * 600_000, "line 1: it has more than the limit of 65536 columns"),
         ("t.csv", lambda: "a,b\n1," + "x" * (5 << 20), "line 2: this record is longer"),
         ("t.csv", lambda: 'a,b\n1,"' + "x\n" * (3 << 20), "line 2: .* a quote in it is not closed"),
         ("t.jsonl", lambda: "{}\n" + '{"a":' * 100_000, "line 2: values are nested more than 48"),
