@@ -9,7 +9,7 @@ from dataclasses import dataclass, field
 from graphlib import CycleError, TopologicalSorter
 from typing import Final
 
-from p2p_aios.pump.dataset import DataColumn, Definition, Omission
+from p2p_aios.pump.dataset import Definition
 from p2p_aios.pump.expressions import (
     UNSAFE_FUNCTIONS,
     QualifiedName,
@@ -18,9 +18,7 @@ from p2p_aios.pump.expressions import (
     is_same_text,
     names_in,
     qualified_names,
-    split_tokens,
 )
-from p2p_aios.pump.reading.postgres_catalog import DIRECT
 from p2p_aios.pump.reading.postgres_schema import (
     list_attached,
     list_views,
@@ -31,30 +29,21 @@ from p2p_aios.pump.reading.postgres_schema import (
 from p2p_aios.pump.wording import quote_name, quote_text
 from p2p_aios.pump.writing.constraints import kind_of, list_constraints, title_of
 from p2p_aios.pump.writing.postgres_session import PostgresSession
-from p2p_aios.pump.writing.sequences import free_name, make_sequence, options_of, set_sequences
+from p2p_aios.pump.writing.postgres_tables import TableBuilder, path_of, renamed_columns
+from p2p_aios.pump.writing.sequences import make_sequence, set_sequences
 from p2p_aios.pump.writing.target import (
     TableJob,
     TableStep,
-    basic_kind,
-    define_table,
     dropped_along,
     in_use,
-    other_type,
     while_writing,
 )
 
-TYPES: Final = {
-    **{kind: origin for origin, kind in DIRECT.items()},
-    "int8": "smallint",
-    "uint64": "numeric(20)",
-    "time64[us]": "time",
-}
 CREATE_TYPE: Final = {
     "enum": "CREATE TYPE {} AS ENUM ({})",
     "composite type": "CREATE TYPE {} AS ({})",
     "domain": "CREATE DOMAIN {} AS {}",
 }
-IDENTITIES: Final = {"identity": "ALWAYS", "identity by default": "BY DEFAULT"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -85,31 +74,27 @@ class SchemaBuilder:
             self._guard.names[part.schema, part.name] = qualify(self._place_of(part))
         self._positions: dict[str, tuple[Definition, bool]] = {}
         self._dropped_views: set[QualifiedName] = set()
-        self._known_types: dict[str, bool] = {}
+        self._tables = TableBuilder(session, self._guard, jobs, self._positions)
 
     def begin(self, dialect: str) -> None:
         """dialect: of the source. Raises Invalid: `table_in_use`, `database_refused`."""
         self._drop()
         for job in self._new.values():
             with while_writing(job.table):
-                self._make_schema(_path(job)[0])
+                self._make_schema(path_of(job)[0])
         for sequence in self._shared("sequence"):
             with self._session.attempt(sequence.kind, sequence.title):
                 self._make_sequence(sequence)
         self._make_types()
-        for job in self._new.values():
+        for key, job in self._new.items():
             with while_writing(job.table):
-                self._make_table(job, dialect)
+                self._tables.create(job, self._owned[key], dialect)
 
     def end(self) -> dict[str, tuple[str, ...]]:
         """Returns what each new table got of `DataTable.constraints`, by its name in SQL."""
         for key, job in self._new.items():
             with while_writing(job.table):
-                self._comment(job)
-                for part in self._owned[key]:
-                    if part.kind in ("default", "sequence", "primary key", *IDENTITIES):
-                        with self._session.attempt(part.kind, part.title):
-                            self._alter(job, part)
+                self._tables.complete(job, self._owned[key])
         constraints = {} if self._order.is_plain else self._constrain()
         self._make_views()
         set_sequences(self._session, self._jobs, self._positions)
@@ -128,7 +113,7 @@ class SchemaBuilder:
 
     def _place_of(self, part: Definition) -> QualifiedName:
         owner = self._new.get((part.schema, part.table))
-        schema = _path(owner)[0] if owner else self._order.schemas.get(part.schema, part.schema)
+        schema = path_of(owner)[0] if owner else self._order.schemas.get(part.schema, part.schema)
         return schema, part.name
 
     def _make_schema(self, schema: str) -> None:
@@ -141,7 +126,7 @@ class SchemaBuilder:
 
     def _drop(self) -> None:
         """PostgreSQL itself refuses, and names them, if others depend on what is dropped."""
-        tables = {_path(job) for job in self._jobs if job.step is TableStep.REPLACE}
+        tables = {path_of(job) for job in self._jobs if job.step is TableStep.REPLACE}
         if not tables:
             return
         ask, own = self._session.ask, set(map(self._place_of, self._shared("view")))
@@ -187,109 +172,6 @@ class SchemaBuilder:
             return True
         return False
 
-    def _make_table(self, job: TableJob, dialect: str) -> None:
-        table, own = job.table, self._owned[job.source.schema, job.source.name]
-        places = {column.name: place for place, column in enumerate(job.source.columns)}
-        exact = {part.column: part.sql for part in own if part.kind == "type"}
-        types = [
-            self._type_of(job, column, exact.get(old, column.origin), dialect)
-            for old, column in zip(places, table.columns, strict=True)
-        ]
-        # Each clause is tried by itself, so that one that is refused takes no other along.
-        for part in own:
-            if part.kind in ("collation", "generated") and part.column in places:
-                with self._session.attempt(part.kind, part.title):
-                    tried = list(types)
-                    tried[places[part.column]] += self._clause(job, part)
-                    self._session.ask(define_table(quote_name, job.name, table, tried))
-                    self._session.ask(f"DROP TABLE {job.name}")
-                    types = tried
-        self._session.ask(define_table(quote_name, job.name, table, types))
-
-    def _type_of(self, job: TableJob, column: DataColumn, origin: str, dialect: str) -> str:
-        kind = basic_kind(column.kind)
-        basic = TYPES.get(kind, kind)
-        if dialect != "postgresql" or not column.origin:
-            return basic
-        if origin not in self._known_types:
-            self._known_types[origin] = False
-            with self._session.attempt():
-                # It takes a type and nothing else.
-                question = f"to_regtype({quote_text(self._guard.admit(origin))}) IS NOT NULL"
-                self._known_types[origin] = self._session.ask(f"SELECT {question}")[0][0]
-        if self._known_types[origin]:
-            return self._guard.admit(origin)
-        self._session.left_out.append(other_type(job.table, column, basic))
-        return basic
-
-    def _clause(self, job: TableJob, part: Definition) -> str:
-        self._column(job, part)
-        if part.kind == "generated":
-            return f" GENERATED ALWAYS AS ({self._admit(job, part.sql)}) STORED"
-        if split_tokens(part.sql)[1::2] not in ([], ["."]):
-            raise SqlRefused("this is no name of a collation")
-        return f" COLLATE {part.sql}"
-
-    def _column(self, job: TableJob, part: Definition) -> str:
-        """The column that a definition belongs to, in SQL. Raises SqlRefused."""
-        for old, new in zip(job.source.columns, job.table.columns, strict=True):
-            if old.name == part.column and new.origin:
-                return quote_name(new.name)
-        raise SqlRefused("its column is written as text")
-
-    def _admit(self, job: TableJob, sql: str) -> str:
-        """A text about the columns of a table. Raises SqlRefused."""
-        if renamed := sorted(_renamed_columns(job) & names_in(sql)):
-            raise SqlRefused(f"it names the column {renamed[0]}, which has another name now")
-        return self._guard.admit(sql, is_list=False)
-
-    def _alter(self, job: TableJob, part: Definition) -> None:
-        ask, alter = self._session.ask, f"ALTER TABLE {job.name}"
-        if part.kind == "primary key":
-            self._name_key(job, part)
-        elif part.kind == "default":
-            column, value = self._column(job, part), self._guard.admit(part.sql)
-            ask(f"{alter} ALTER {column} SET DEFAULT ({value})")
-        elif part.kind == "sequence":
-            name = self._guard.sequences.get((part.schema, part.name), "")
-            if name and self._positions[name][1]:
-                ask(f"ALTER SEQUENCE {name} OWNED BY {job.name}.{self._column(job, part)}")
-        else:
-            name = free_name(self._session, *self._place_of(part))
-            ask(
-                f"{alter} ALTER {self._column(job, part)} ADD GENERATED {IDENTITIES[part.kind]} "
-                f"AS IDENTITY (SEQUENCE NAME {name} {options_of(part)})"
-            )
-            self._positions[name] = part, True
-
-    def _name_key(self, job: TableJob, key: Definition) -> None:
-        where = f"conrelid = {quote_text(job.name)}::regclass AND contype = 'p'"
-        for (given,) in self._session.ask(f"SELECT conname::text FROM pg_constraint WHERE {where}"):
-            if name := self._constraint_name(job, key):
-                self._session.ask(
-                    f"ALTER TABLE {job.name} RENAME CONSTRAINT {quote_name(given)} TO {name}"
-                )
-        if not key.sql.endswith(")") or ") INCLUDE (" in key.sql:
-            reason = "it has only its columns here"
-            self._session.left_out.append(Omission("options of primary key", key.title, reason))
-
-    def _constraint_name(self, job: TableJob, constraint: Definition) -> str:
-        """In SQL. Empty, so that PostgreSQL chooses one, for a renamed table or if it is taken."""
-        if not constraint.name or job.table.name != job.source.name:
-            return ""
-        is_taken = self._session.has_relation(qualify((_path(job)[0], constraint.name)))
-        return "" if is_taken else quote_name(constraint.name)
-
-    def _comment(self, job: TableJob) -> None:
-        comments = {f"TABLE {job.name}": job.table.comment} | {
-            f"COLUMN {job.name}.{quote_name(column.name)}": column.comment
-            for column in job.table.columns
-        }
-        for place, comment in comments.items():
-            if comment:
-                with self._session.attempt("comment", place):
-                    self._session.ask(f"COMMENT ON {place} IS {quote_text(comment)}")
-
     def _constrain(self) -> dict[str, tuple[str, ...]]:
         """Foreign keys come last, because they need the other constraints."""
         kept: dict[str, tuple[str, ...]] = {}
@@ -303,40 +185,19 @@ class SchemaBuilder:
                 while_writing(job.table),
                 self._session.attempt(kind_of(constraint), title_of(constraint)),
             ):
-                self._session.ask(self._constraint_statement(job, constraint))
+                self._session.ask(self._tables.constraint_statement(job, constraint))
                 if constraint.kind == "constraint":
                     kept[job.name] = (*kept.get(job.name, ()), constraint.sql)
         return kept
 
-    def _constraint_statement(self, job: TableJob, constraint: Definition) -> str:
-        kind, name = kind_of(constraint), self._constraint_name(job, constraint)
-        sql = self._admit(job, constraint.sql)
-        if kind == "index":
-            unique, _, rest = sql.partition("INDEX ")
-            return f"CREATE {unique}INDEX {name} ON {job.name} {rest}"
-        if kind == "constraint":
-            raise SqlRefused("this is no constraint")
-        if kind == "foreign key":
-            self._check_parent(job, constraint.sql)
-        return f"ALTER TABLE {job.name} ADD {f'CONSTRAINT {name} ' if name else ''}{sql}"
-
-    def _check_parent(self, job: TableJob, sql: str) -> None:
-        """With new names, a foreign key could come to mean other columns or an old table."""
-        names = qualified_names(sql)
-        parents = [j for j in self._jobs if (j.source.schema, j.source.name) in names]
-        if not parents and job.table.title != job.source.title:
-            raise SqlRefused("its table has another name now, and the other one is not written")
-        for parent in parents:
-            self._admit(parent, sql)
-
     def _make_views(self) -> None:
         """Raises Invalid(`table_in_use`) if one that was dropped cannot be made again."""
-        ask, made = self._session.ask, {_path(job) for job in self._new.values()}
+        ask, made = self._session.ask, {path_of(job) for job in self._new.values()}
         for view in self._shared("view"):
             place, names = self._place_of(view), qualified_names(view.sql)
             with self._session.attempt(view.kind, view.title):
                 for job in (job for key, job in self._new.items() if key in names):
-                    if _renamed_columns(job) & names_in(view.sql):
+                    if renamed_columns(job) & names_in(view.sql):
                         raise SqlRefused("it names a column that has another name now")
                 self._make_schema(place[0])
                 ask(f"CREATE VIEW {qualify(place)} AS {self._guard.admit(view.sql)}")
@@ -345,15 +206,6 @@ class SchemaBuilder:
                 made.add(place)
         if lost := sorted(self._dropped_views - made):
             raise in_use([f"the view {'.'.join(view)} cannot be made again" for view in lost])
-
-
-def _path(job: TableJob) -> QualifiedName:
-    return qualified_names(job.name)[0]
-
-
-def _renamed_columns(job: TableJob) -> set[str]:
-    pairs = zip(job.source.columns, job.table.columns, strict=True)
-    return {old.name for old, new in pairs if old.name != new.name}
 
 
 def _in_order(types: Sequence[Definition]) -> Sequence[Definition]:

@@ -16,6 +16,7 @@ from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.reading.sqlite import fault_of_sqlite
 from p2p_aios.pump.wording import quote_name, quote_text
 from p2p_aios.pump.writing.target import (
+    LOCK_S_MAX,
     TableJob,
     TableStep,
     TargetColumn,
@@ -88,6 +89,7 @@ class SqliteTarget:
         return [(quote_name(child), quote_name(parent)) for child, parent in told]
 
     def atomic(self) -> AbstractContextManager[None]:
+        self.ask(f"PRAGMA busy_timeout = {LOCK_S_MAX * 1000}")
         return between(self, "BEGIN IMMEDIATE")
 
     def create(self, jobs: Sequence[TableJob], dialect: str) -> Sequence[TableJob]:
