@@ -103,6 +103,21 @@ def test_an_insert_works_after_rows_were_appended(pg):
 
 
 @pytest.mark.slow
+def test_replace_renews_a_type_that_has_changed(pg):
+    script = """CREATE TYPE e AS ENUM ({});
+CREATE DOMAIN d AS e;
+CREATE TABLE t AS SELECT enum_last(NULL::e)::d AS x;
+CREATE TABLE computed (one int GENERATED ALWAYS AS (1) STORED);
+INSERT INTO computed DEFAULT VALUES"""
+    pg.run(script.format("'a', 'b'"))
+    dataset = pg.read()
+    pg.clear()
+    pg.run(script.format("'a'"))
+    assert left_out(pg.write(dataset, "replace")) == set()
+    assert pg.contents() == {"t": [("b",)], "computed": [(1,)]}
+
+
+@pytest.mark.slow
 def test_the_manifest_tells_nothing_of_what_is_hidden_or_not_chosen(pg):
     pg.run(SCHEMA)
     hidden = pg.read(drop=("m", "moods", "p"))

@@ -106,7 +106,12 @@ class PostgresTarget(PostgresSession):
     def load(self, name: str, parts: Iterable[pa.Table]) -> None:
         """With one statement: then rows may refer to later rows of their table."""
         waiting = iter(parts)
-        if (first := next(waiting, None)) is not None:
+        if (first := next(waiting, None)) is None:
+            return
+        if not first.num_columns:  # The database computes them all.
+            count = sum(rows.num_rows for rows in chain([first], waiting))
+            self.ask(f"INSERT INTO {name} SELECT FROM generate_series(1, {count})")
+        else:
             names = ", ".join(map(quote_name, first.column_names))
             statement = f"COPY {name} ({names}) FROM STDIN (FORMAT csv)"
             self.copy(statement, map(_lines, chain([first], waiting)))

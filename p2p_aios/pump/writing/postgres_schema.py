@@ -148,29 +148,37 @@ class SchemaBuilder:
         self._positions[name] = sequence, is_new
 
     def _make_types(self) -> None:
-        ask, wanted = self._session.ask, list(self._shared(*CREATE_TYPE))
+        ask, wanted = self._session.ask, _in_order(list(self._shared(*CREATE_TYPE)))
         if not wanted:
             return
         with plain_catalog(ask):
-            there = {(part.schema, part.name): part for part in read_types(ask)}
+            types = {(part.schema, part.name): part for part in read_types(ask)}
+        there = {
+            part: types[self._place_of(part)] for part in wanted if self._place_of(part) in types
+        }
         is_replacing = any(job.step is TableStep.REPLACE for job in self._jobs)
-        for part in _in_order(wanted):
+        if is_replacing and not all(self._is_same(*pair) for pair in there.items()):
+            # Also those that are the same, because they may use one that is not.
+            for part in reversed(list(there)):
+                with self._session.attempt():
+                    self._guard.admit(part.sql)  # What could not be made again stays.
+                    ask(f"DROP TYPE {qualify(self._place_of(part))}")
+                    del there[part]
+        for part in wanted:
             place = self._place_of(part)
             with self._session.attempt(part.kind, part.title):
-                sql = self._guard.admit(part.sql)
-                if old := there.get(place):
-                    if old.kind == part.kind and is_same_text(old.sql, sql):
-                        continue
-                    if not is_replacing or not self._drop_type(place):
-                        raise SqlRefused("the target has another type of this name, which is used")
-                self._make_schema(place[0])
-                ask(CREATE_TYPE[part.kind].format(qualify(place), sql))
+                if part not in there:
+                    self._make_schema(place[0])
+                    ask(CREATE_TYPE[part.kind].format(qualify(place), self._guard.admit(part.sql)))
+                elif not self._is_same(part, there[part]):
+                    raise SqlRefused("the target keeps its own type of this name, which differs")
 
-    def _drop_type(self, place: QualifiedName) -> bool:
-        with self._session.attempt():
-            self._session.ask(f"DROP TYPE {qualify(place)}")
-            return True
-        return False
+    def _is_same(self, wanted: Definition, there: Definition) -> bool:
+        try:
+            sql = self._guard.admit(wanted.sql)
+        except SqlRefused:
+            return wanted.sql == there.sql
+        return wanted.kind == there.kind and is_same_text(sql, there.sql)
 
     def _constrain(self) -> dict[str, tuple[str, ...]]:
         """Foreign keys come last, because they need the other constraints."""
