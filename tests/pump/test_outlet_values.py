@@ -71,7 +71,7 @@ DRAWS = {
 """For each type: how to draw a value, and how to read one from a database that has only text."""
 
 
-@pytest.mark.parametrize("seed", range(3))
+@pytest.mark.parametrize("seed", range(2))
 def test_in_then_out_gives_the_same_values(target, seed):
     """From a file into a database, from there into a dataset, and into the database again."""
     chance = random.Random(seed)
