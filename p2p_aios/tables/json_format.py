@@ -25,9 +25,9 @@ from p2p_aios.tables.texts import NOT_FINITE
 EXACT_MAX: Final = 2.0**53
 """A float holds every integer up to this one."""
 _LONG_FRACTION: Final = re.compile(
-    rb"(?<![\d.])(?=[\d.]{16}|[\d.]+[eE][-+]?\d{3})(?=\d+[.eE])\d+(?:\.\d+)?(?:[eE][-+]?\d+)?"
+    rb"[:,\[]\s*-?(?=[\d.]{16}|[\d.]+[eE][-+]?\d{3})(\d+(?:\.\d+)?[eE][-+]?\d+|\d+\.\d+)"
 )
-"""Has so many digits, or such a power, that a float may not hold it. Also inside a text."""
+"""Has so many digits, or such a power, that a float may not hold it. It may be part of a text."""
 _ANY_LONG: Final = r"[\d.]{16}|\d[eE][-+]?\d{3}"
 _WORDS: Final = frozenset(NOT_FINITE.values())
 _KeyPath = tuple[str, ...]

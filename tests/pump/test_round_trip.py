@@ -8,7 +8,9 @@ import json
 import math
 import random
 import re
+import sqlite3
 import struct
+from contextlib import closing
 from datetime import UTC, date, datetime, timedelta
 from decimal import Decimal
 
@@ -187,3 +189,5 @@ def test_prices_keep_their_zeros_and_stay_numbers(tmp_path):
     (tmp_path / "t.csv").write_text("price\n12.50\n")
     out = through_pump(tmp_path / "t.csv", tmp_path / "o.jsonl")
     assert out.read_text() == '{"price": 12.50}\n'
+    with closing(sqlite3.connect(through_pump(tmp_path / "t.csv", tmp_path / "o.db"))) as database:
+        assert database.execute("SELECT price FROM t WHERE price > 9").fetchall() == [(12.5,)]

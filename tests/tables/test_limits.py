@@ -8,6 +8,7 @@ from decimal import Decimal
 
 import openpyxl
 import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
@@ -17,7 +18,7 @@ from p2p_aios.tables import faults, lines, unpacking
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.parts import open_parts
 from p2p_aios.tables.reader import read_table
-from tests.tables.test_reader import SAVED, save
+from tests.tables.test_reader import SAVED, TABLE, save
 
 quick = settings(
     max_examples=120, derandomize=True, deadline=None, suppress_health_check=list(HealthCheck)
@@ -141,6 +142,10 @@ def test_later_records_cannot_ask_for_more_cells_than_the_first(tmp_path, monkey
 def test_only_parts_can_have_more_rows_than_memory_may_hold(tmp_path, monkeypatch, name):
     monkeypatch.setattr(faults, "LOADED_ROWS_MAX", 2)
     path = save(tmp_path, SAVED[name], name)
+    if name == "t.parquet":
+        with pytest.raises(Invalid, match="data_file_too_large"):
+            read_in_parts(path)  # A row group is read as a whole.
+        pq.write_table(TABLE, path, row_group_size=2)
     with pytest.raises(Invalid, match=r"data_file_too_large.*can have 2 rows"):
         read_table(path)
     assert read_in_parts(path).num_rows == 3

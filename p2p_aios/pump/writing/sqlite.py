@@ -29,6 +29,7 @@ from p2p_aios.pump.writing.target import (
     while_writing,
 )
 from p2p_aios.pump.writing.values import ValueUnfit, as_text
+from p2p_aios.tables.formats import FILE_NUMBER
 
 WHOLE: Final = ("int", "uint", "bool")
 REAL: Final = ("float", "double")
@@ -117,6 +118,8 @@ class SqliteTarget:
         declared = "BLOB" if kind == "large_binary" else "TEXT"
         if kind.startswith((*WHOLE, *REAL)):
             declared = "REAL" if kind in REAL else "INTEGER"
+        if column.origin == FILE_NUMBER and kind.startswith("decimal"):
+            declared = "REAL"
         if dialect == "sqlite" and column.origin:
             self.left_out.append(other_type(table, column, declared))
         return declared
