@@ -67,7 +67,8 @@ def read_late_rows(
     known = []
     for chunk, hashes, flags in zip(chunks, values, is_newest, strict=True):
         if (is_doubted := flags & np.isin(hashes, doubted)).any():
-            known.append(_hash_rows(pq.read_table(shelf.fetch(chunk.cid)).filter(is_doubted)))
+            with pq.ParquetFile(shelf.fetch(chunk.cid)) as file:
+                known.append(_hash_rows(file.read().filter(is_doubted)))
     tally, names = RowTally(known), [field.name for field in table.columns]
     for rows in source.read_earlier(number, names, literals):
         whole = rows.select(names)
