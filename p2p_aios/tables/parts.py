@@ -34,7 +34,7 @@ from p2p_aios.tables.unpacking import PlainFile
 PART_BYTES_MAX: Final = 32 << 20
 """Of CSV and JSON Lines, unless one record is longer."""
 _LENIENT: Final = {str(way.kind): way for way in (EXACT_FLOAT, INTEGER, BOOLEAN)}
-Kinds = Mapping[str, str]
+ColumnKinds = Mapping[str, str]
 """Types of columns, as Arrow names them."""
 
 
@@ -70,7 +70,7 @@ class OpenedTable:
     """`FILE_NUMBER` or `NUMBER_TEXT`, for the columns that are such."""
 
 
-def open_parts(path: Path, options: TableOptions, kinds: Kinds | None = None) -> OpenedTable:
+def open_parts(path: Path, options: TableOptions, kinds: ColumnKinds | None = None) -> OpenedTable:
     """kinds: with which a part of the file was read before, perhaps by a less careful release.
 
     Raises as `reader.load_table`; and so do the parts, also Invalid(`value_unfit`).
@@ -206,7 +206,7 @@ def _parquet_parts(file: PlainFile, notes: list[str]) -> ParquetParts:
 
 
 def _csv_parts(
-    records: LineFile[CsvFormat], options: TableOptions, kinds: Kinds, notes: list[str]
+    records: LineFile[CsvFormat], options: TableOptions, kinds: ColumnKinds, notes: list[str]
 ) -> LineParts:
     data = records.first_part()
     text = find_columns(records.form.names, options.text, records.file.path)
@@ -219,7 +219,7 @@ def _csv_parts(
 
 
 def _json_parts(
-    records: LineFile[JsonLines], options: TableOptions, kinds: Kinds, notes: list[str]
+    records: LineFile[JsonLines], options: TableOptions, kinds: ColumnKinds, notes: list[str]
 ) -> LineParts:
     """JSON has types of its own, except for dates and times."""
     data = records.first_part()
@@ -252,7 +252,7 @@ def _typed_parts(
     data: bytes,
     first: pa.Table,
     options: TableOptions,
-    kinds: Kinds,
+    kinds: ColumnKinds,
     notes: list[str],
 ) -> LineParts:
     """first: the records in `data`, which decide the types."""
