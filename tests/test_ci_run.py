@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parent.parent
-STEPS = ("torch", "helia", "compiler", "programs", "wheel")
+STEPS = ("torch", "helia", "conda", "compiler", "programs", "wheel")
 README = """# A project
 
 ## Run it
