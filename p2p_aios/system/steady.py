@@ -6,6 +6,8 @@ memory changes no time. So the file is also read a second time, and compared.
 
 import os
 import zlib
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
 from typing import IO, Final
 
@@ -56,6 +58,27 @@ class SteadyFile:
             continue
         if self.checksum != checksum:
             raise changed(self._path)
+
+
+@contextmanager
+def watch_file(path: Path) -> Iterator[None]:
+    """For a file that a library reads by its path. Only its size and its times are compared.
+
+    Raises Invalid(`file_changed`), also instead of an error that the change may have caused.
+    """
+
+    def look() -> tuple[int, ...] | None:
+        return stamp_of(path.stat()) if os.path.isfile(path) else None
+
+    before = look()
+    try:
+        yield
+    except Invalid:
+        if look() == before:
+            raise
+        raise changed(path) from None
+    if look() != before:
+        raise changed(path)
 
 
 def stamp_of(status: os.stat_result) -> tuple[int, ...]:

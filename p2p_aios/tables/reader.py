@@ -22,6 +22,7 @@ import pyarrow.compute as pc
 from numpy.typing import NDArray
 
 from p2p_aios.errors import Invalid
+from p2p_aios.system.steady import watch_file
 from p2p_aios.tables.columns import bare_values, guess_types
 from p2p_aios.tables.csv_format import Positions
 from p2p_aios.tables.faults import LOADED_BYTES_MAX, malformed, place
@@ -95,14 +96,15 @@ def load_table(path: Path, options: TableOptions = DEFAULT_OPTIONS) -> LoadedTab
 
     Raises Invalid: `data_file_missing`, `data_file_malformed`, `data_file_ambiguous`,
     `data_file_too_large`, `table_option_wrong`, `unknown_column`; Unavailable(`data_unreadable`);
-    OSError; and as `load_dataset`.
+    OSError; and as `load_dataset` and `watch_file`.
     """
     notes: list[str] = []
     if path.is_dir():
         return type_cells(path, load_dataset(path, options.sheet), options, notes)
-    file, form = open_file(path, options, notes, LOADED_BYTES_MAX, LOADED_BYTES_MAX)
-    with closing(file):
-        return type_cells(path, load_cells(file, form, options, notes), options, notes)
+    with watch_file(path):
+        file, form = open_file(path, options, notes, LOADED_BYTES_MAX, LOADED_BYTES_MAX)
+        with closing(file):
+            return type_cells(path, load_cells(file, form, options, notes), options, notes)
 
 
 def type_cells(
