@@ -150,9 +150,9 @@ def open_source(
         check_columns([table.table for table in tables], order.text)
         adapted = [_adapt(link, table, order) for table in tables]
         if order.since:
-            for place, table in enumerate(adapted):
+            for number, table in enumerate(adapted):
                 with naming(table.table.title):
-                    adapted[place] = limit_growth(link, table, order.since, known)
+                    adapted[number] = limit_growth(link, table, order.since, known)
         left_out = (*skipped, *(gap for table in adapted for gap in table.left_out))
         definitions, left_out = read_schema(link, [t.table for t in tables], order, left_out)
         return SqlSource(link, tuple(adapted), order.sample_ppm, left_out, definitions)

@@ -9,12 +9,14 @@ from pathlib import Path
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.versions import version_of
+from p2p_aios.errors import Invalid
 from p2p_aios.pump.dataset import MANIFEST, Dataset
 from p2p_aios.pump.intake import RowReport, resume_intake, start_intake
 from p2p_aios.pump.journal import JOURNAL
 from p2p_aios.pump.outlet import OutletOrder, write_out
 from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.source import PumpOrder
+from p2p_aios.system.terminal import warn
 
 RowProgress = Callable[[str], AbstractContextManager[RowReport]]
 """Opens a bar with a title."""
@@ -32,18 +34,25 @@ def copy_data(
 ) -> Dataset:
     """Copy tables. The same call goes on after an interruption.
 
-    work: folder for datasets on their way. They are removed when all is written.
+    work: folder for datasets on their way. They are removed when all is written or refused.
 
     Raises as `start_intake` and `write_out`.
     """
     # In the oldest form that holds it: then a copy that an earlier release began goes on.
     facts = [schema.to_json(order, version=version_of(order)), target.text]
     folder = work / hashlib.sha256(json.dumps(facts).encode()).hexdigest()[:16]
-    if not (folder / MANIFEST).exists():
+    if (folder / MANIFEST).exists():
+        warn(f"note: an interrupted copy has read the rows. To read them anew, delete {folder}.")
+    else:
         take = resume_intake if (folder / JOURNAL).exists() else start_intake
         with progress("Reading") as report:
             take(source, order, folder, readers, report, hash_key)
-    with progress("Writing") as report:
-        written = write_out(folder, target, outlet, report)
+    try:
+        with progress("Writing") as report:
+            written = write_out(folder, target, outlet, report)
+    except Invalid:
+        # The next call may come weeks later, and must not copy the rows of today.
+        shutil.rmtree(folder)
+        raise
     shutil.rmtree(folder)
     return written

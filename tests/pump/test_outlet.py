@@ -148,3 +148,15 @@ def test_a_table_computes_its_own_columns(
     write_out(tmp_path / "out", place, OutletOrder(if_exists=IfExists.APPEND), silent)
     assert [tuple(map(int, row)) for row in there.ask("SELECT * FROM t")] == [(3, 6)]
     there.close()
+
+
+def test_a_refused_copy_does_not_keep_its_rows_for_the_next_one(tmp_path, monkeypatch):
+    monkeypatch.setenv("AIOS_HOME", str(tmp_path / "home"))
+    source, target = tmp_path / "t.csv", tmp_path / "to.db"
+    command = ["pump", "copy", str(source), str(target)]
+    source.write_text("n,name\n1,a\n")
+    assert [main(command), main(command)] == [0, 1]
+    source.write_text("n,name\n2,b\n")
+    assert main([*command, "--if-exists", "replace"]) == 0
+    with closing(sqlite3.connect(target)) as database:
+        assert database.execute("SELECT * FROM t").fetchall() == [(2, "b")]
