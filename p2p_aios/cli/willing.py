@@ -28,7 +28,8 @@ async def warn_if_nobody(client: "Client", submitter: Address, action: Action) -
         warn(
             f"warning: this {what} needs {needed} contributors, and {willing} accept it now. If "
             "that does not change within two minutes, your money comes back. "
-            "`aios worker list` shows whose tasks each contributor accepts",
+            "`aios worker list` shows whose tasks each contributor accepts. On a testnet, sign "
+            "with one of its wallets, such as --key .testnet/keys/alice.pem",
         )
 
 

@@ -13,6 +13,7 @@ from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.node.identity import load_genesis
 from p2p_aios.system.children import child_environment, python_command
 from p2p_aios.system.threads import ONE_THREAD
+from p2p_aios.types.compute import SUBMITTERS_MAX
 from p2p_aios.types.genesis import chain_id
 from p2p_aios.units import Hash
 from testnet.ensemble.ensemble import Stages
@@ -102,7 +103,8 @@ def worker_service(
         "--rows-min": "1",  # the digits are public, and a worker may have few
     }
     named = (word for option in options.items() for word in option)
-    served = (word for each in _wallets(layout) for word in ("--allow-submitter", each))
+    accounts = [*dict.fromkeys((*_wallets(layout), *plan.submitters))][:SUBMITTERS_MAX]
+    served = (word for account in accounts for word in ("--allow-submitter", account))
     modules = (word for each in plan.modules for word in ("--allow-module", each))
     ray_options = _ray_options(layout, plan, worker.name)
     command = ("join", *named, *served, *modules, *own_options, *ray_options, "--json")

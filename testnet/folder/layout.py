@@ -95,6 +95,8 @@ class Plan:
     """PYTHONPATH of its processes, if `modules` are not installed."""
     has_examiners: bool = True
     """False for a migrated testnet, whose genesis has no accounts for them."""
+    submitters: tuple[str, ...] = ()
+    """Of a migrated testnet: accounts for which its workers have trained, and go on training."""
 
     @property
     def has_digits(self) -> bool:
@@ -260,6 +262,7 @@ def _plan_of(value: dict[str, Any]) -> Plan:
         worker_options=tuple(map(tuple, value.get("worker_options", ()))),
         search_path=tuple(map(str, value.get("search_path", ()))),
         has_examiners=bool(value.get("has_examiners", True)),
+        submitters=tuple(map(str, value.get("submitters", ()))),
     )
 
 

@@ -27,7 +27,7 @@ from p2p_aios.units import Address, Cid, Hash
 from testnet.ensemble.state import is_supervised
 from testnet.folder.creation import ROOM_GIB
 from testnet.folder.layout import Layout, Plan, read_any_plan, write_plan
-from testnet.migration.old_chain import ShowShare
+from testnet.migration.old_chain import OldState, ShowShare
 
 CONFIG_NAMES: Final = ("node.toml", "config.toml")
 GENESIS_FILE: Final = "genesis.json"
@@ -121,7 +121,7 @@ def open_draft(old: OldFolder, new: Path) -> Iterator[Path]:
         shutil.rmtree(draft, ignore_errors=True)
 
 
-def copy_files(old: OldFolder, draft: Path, old_chain: Hash, new_chain: Hash) -> None:
+def copy_files(old: OldFolder, draft: Path, state: OldState, new_chain: Hash) -> None:
     """Copy all that does not belong to the old chain. Contributors are bound to the new one."""
     layout = Layout(old.root)
     skipped = [old.root / GENESIS_FILE]
@@ -135,11 +135,14 @@ def copy_files(old: OldFolder, draft: Path, old_chain: Hash, new_chain: Hash) ->
         copy.parent.mkdir(parents=True, exist_ok=True)
         shutil.copyfile(path, copy)
         copy.chmod(path.stat().st_mode | 0o600)
-        if path.name == PIN and path.read_bytes().strip() == old_chain.hex().encode():
+        if path.name == PIN and path.read_bytes().strip() == state.chain_id.hex().encode():
             copy.write_text(f"{new_chain.hex()}\n")
     if old.plan is not None:
+        orders = (*state.tables["tasks"], *state.tables["jobs"])
+        submitters = tuple(dict.fromkeys(order["submitter"] for order in orders))
+        plan = replace(old.plan, has_examiners=False, submitters=submitters)
         # Processes are found by the id, and those of the old testnet are not ours.
-        write_plan(Layout(draft), replace(old.plan, id=secrets.token_hex(8), has_examiners=False))
+        write_plan(Layout(draft), replace(plan, id=secrets.token_hex(8)))
 
 
 def _files_below(folder: Path, skipped: Collection[Path]) -> Iterator[Path]:

@@ -144,7 +144,7 @@ def _write_archive(draft: Path, chain: OldChain, state: OldState, start: NewStar
 
 def _write_nodes(old: OldFolder, draft: Path, state: OldState, genesis: Genesis) -> Iterator[Path]:
     """Yields the files that the nodes need outside the new folder."""
-    folders.copy_files(old, draft, state.chain_id, chain_id(genesis))
+    folders.copy_files(old, draft, state, chain_id(genesis))
     write_json(draft / folders.GENESIS_FILE, schema.to_json(genesis))
     for node in old.nodes:
         owner = _owner_of(node, genesis) if old.plan else None

@@ -10,6 +10,8 @@ import shutil
 import tarfile
 from collections import Counter
 from contextlib import closing, redirect_stdout
+from dataclasses import replace
+from itertools import pairwise
 from pathlib import Path
 
 import lmdb
@@ -37,9 +39,10 @@ from p2p_aios.types.genesis import chain_id
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, parse_amount
 from testnet.ensemble.control import open_testnet
+from testnet.ensemble.roster import stages_of
 from testnet.folder import creation
 from testnet.folder.digits import digits_task
-from testnet.folder.layout import layout_at, read_any_plan, read_plan
+from testnet.folder.layout import WALLETS, layout_at, read_any_plan, read_plan
 from testnet.folder.ports import choose_ports
 from testnet.migration import genesis as new_genesis
 from testnet.migration import migrate as steps
@@ -208,6 +211,16 @@ def test_keys_and_data_are_copied_and_private(both) -> None:
     assert plan.id != read_any_plan(layout_at(old)).id
     assert plan.service_names() == ("node-0", "node-1", "ray-head", "worker-0", "worker-1")
     assert digits_task(layout_at(new), plan, 1).test_rows == 360
+
+
+def test_workers_go_on_training_for_those_who_have_submitted(both) -> None:
+    old, new = both
+    plan = read_plan(layout_at(new))
+    assert plan.submitters == (address_in(old / "keys" / "alice.pem"),)
+    own = format_address(bytes(range(20)))
+    *_, (*_, worker) = stages_of(layout_at(new), replace(plan, submitters=(*plan.submitters, own)))
+    allowed = [value for option, value in pairwise(worker.argv) if option == "--allow-submitter"]
+    assert allowed[len(WALLETS) :] == [own]
 
 
 def test_nodes_that_end_at_other_heights_get_one_genesis(old: Path) -> None:

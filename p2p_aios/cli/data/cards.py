@@ -15,6 +15,7 @@ from p2p_aios.pump.dataset import Dataset
 from p2p_aios.pump.packed import checked_chunk
 from p2p_aios.pump.source import require_libraries
 from p2p_aios.system.terminal import say
+from p2p_aios.tables.names import listed
 from p2p_aios.types.cardchecks import CardFinding
 from p2p_aios.units import Cid
 
@@ -29,7 +30,10 @@ def make_cards(
     require_libraries()
     known = {column.name for table in dataset.tables for column in table.columns}
     if unknown := set(labels) - known:
-        raise Invalid("unknown_column", f"no table has a column {min(unknown)!r}")
+        raise Invalid(
+            "unknown_column",
+            f"no table has a column {min(unknown)!r}: there are {listed(sorted(known))}",
+        )
     cards = []
     with open_shelf(folder, unlock) as shelf:
         for table in dataset.tables:

@@ -73,7 +73,7 @@ WindowOption = Annotated[
     ),
 ]
 WaitOption = Annotated[
-    bool, typer.Option("--wait", "-w", help="Wait until the job is done, and show its output.")
+    bool, typer.Option("--wait", "-w", help="Wait for the job's output, also beyond --timeout.")
 ]
 
 

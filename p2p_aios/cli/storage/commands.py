@@ -156,7 +156,8 @@ def list_objects(owning: Owning) -> None:
         print_table(columns, [[plain_text(each[column]) for column in columns] for each in found])
         for each in found:
             if each["days_left"] is not None and each["days_left"] < WARNED_DAYS:
-                warn(f"{each['name']} will soon be deleted: aios storage extend {each['object']}")
+                remedy = f"aios storage extend {each['object']} --days 30"
+                warn(f"{each['name']} will soon be deleted: {remedy}")
             if not each["was_complete"]:
                 warn(f"{each['name']} was never complete: store it again")
 
@@ -183,6 +184,7 @@ def remove(object: ObjectArgument, owning: Owning) -> None:
     if not use_store(run):
         raise unknown_object()
     emit_fields({"removed": format_cid(cid)})
+    warn("The node serves it for about half an hour more. Other nodes may keep their copies.")
 
 
 @app.command()

@@ -166,7 +166,11 @@ async def require_deal(client: Client, account: Address, cid: Cid) -> DealView:
     """The deal of this account for an object. Raises Invalid(`unknown_object`) if there is none."""
     deal = await own_deal(client, account, cid)
     if deal is None:
-        raise unknown_object()
+        raise Invalid(
+            "unknown_object",
+            "no provider keeps this object for you: store the file with `aios storage put --days "
+            "30`, and use the CID that this prints",
+        )
     return deal
 
 

@@ -18,6 +18,7 @@ from p2p_aios.crypto.keys import address_of, format_address
 from p2p_aios.storage.objects.access import open_readable
 from p2p_aios.storage.objects.keys import wrap
 from p2p_aios.storage.objects.node_store import NodeStore
+from p2p_aios.system.terminal import warn
 from p2p_aios.types.grants import Grant, GrantFile
 from p2p_aios.units import Address, Cid, Hash
 
@@ -82,6 +83,7 @@ def revoke(
     named = [*map(read_address, readers or ())]
     renewed = use_store(lambda store: renew(store, cid, account, named))
     emit_fields({"revoked": format_cid(cid), "object": format_cid(renewed)})
+    warn("The file has a new CID. Tell it to the readers who keep their grants.")
 
 
 @spread
