@@ -15,7 +15,7 @@ import pytest
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.dataset import read_manifest
 from tests.pump.datasets import rows_of
-from tests.pump.targets import KINDS, Database, dataset_of, open_database
+from tests.pump.targets import KINDS, SERVERS, Database, dataset_of, open_database
 
 LETTERS = "aZ09 \t\r\n,;'\"\\%_.-eé中😀"
 WORDS = ("", "\\.", "\\N", "NULL", "007", "1e3", " a ")
@@ -175,6 +175,55 @@ def test_a_column_of_the_target_rounds_nothing(target):
     target.run("DROP TABLE t;\nCREATE TABLE t (x text)")
     target.write(dataset_of(target.folder, x=[0.1 + 0.2]), "append")
     assert target.contents() == {"t": [("0.30000000000000004",)]}
+
+
+GUESSED = [
+    ("date", ["2024-04-03", "2024/4/3"], ["03.04.2024", "01/02/2024", "15.03.24"], "--day-first"),
+    ("date", [20240403], [240403], "no date"),
+    ("time", ["09:30", "9:30:00"], ["930", "2024-04-03 09:30"], "no time"),
+    ("int", ["12", " 12"], ["00123"], "zeros"),
+    ("decimal(9, 2)", ["12.50", "12.5"], ["12,50", "1_000"], "--decimal ,"),
+]
+GUESSED_BY = {
+    "postgres": [
+        ("money", ["1250.5", "$1,250.50"], ["12,50"], "--decimal ,"),
+        ("timestamp", ["2024-04-03T00:00Z", "3 Apr 2024"], ["now", "2024-04-03 01:00 CET"], "date"),
+        ("int4range", ["[1,3)"], [], ""),
+        ("date[]", ["{2024-04-03}"], [], ""),
+    ],
+    "mariadb": [
+        ("datetime", ["2024-04-03T09:30:00"], [time(12, 3, 4)], "no date"),
+        ("year", [2024], [24], "century"),
+        ("enum('0', '1', '2', 'text')", [2, "2"], [3, "4"], "no member"),
+        ("set('4', '2', '1')", [1, "1"], [3], "no member"),
+    ],
+}
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("target", SERVERS, indirect=True)
+def test_a_target_guesses_nothing(target):
+    for declared, alike, unfit, advice in (*GUESSED, *GUESSED_BY[target.kind]):
+        target.run(f"DROP TABLE IF EXISTS t;\nCREATE TABLE t (x {declared})")
+        for value in alike:
+            target.write(dataset_of(target.folder, x=[value]), "append")
+        for value in unfit:
+            with pytest.raises(Invalid, match=rf"value_unfit.*'t'.*'x'.*{advice}"):
+                target.write(dataset_of(target.folder, x=[value]), "append")
+        assert target.run("SELECT count(*), count(DISTINCT x) FROM t") == [(len(alike), 1)]
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("target", ["postgres"], indirect=True)
+def test_a_time_without_a_zone_is_one_of_utc(target, monkeypatch):
+    monkeypatch.setenv("PGTZ", "Europe/Zurich")
+    target.run("CREATE TABLE t (x timestamptz)")
+    night = datetime(2024, 3, 31, 2, 30)  # The clocks of Zurich skipped it.
+    texts = ["2024-03-31T02:30", "2024-03-31 04:30+02", "2024-03-31 02:30:00Z", "2024-03-31"]
+    for values in ([night], texts, [night.date()]):
+        target.write(dataset_of(target.folder, x=values), "append")
+    times = target.run("SELECT (x AT TIME ZONE 'UTC')::time, count(*) FROM t GROUP BY 1 ORDER BY 1")
+    assert times == [(time(0), 2), (night.time(), 4)]
 
 
 @pytest.mark.slow

@@ -13,13 +13,22 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyarrow import types
 
+from p2p_aios.pump.writing.guesses import (
+    LEADING_ZERO,
+    NUMBER,
+    OTHER_TYPE,
+    check_numbers,
+    fit_members,
+    fit_times,
+)
 from p2p_aios.pump.writing.values import DIGITS, ValueUnfit, as_text, has_match, is_text
 
-AS_TEXT: Final = "give the column another type in the target, or use --as-text for a new table"
-_DECLARED: Final = re.compile(r"([a-z]*)(?:\((?:(\d+)|\d+, ?(-?\d+))\))?")
+AS_TEXT: Final = f"{OTHER_TYPE}, or use --as-text for a new table"
+_DECLARED: Final = re.compile(r"([\w.]*)(?:\((?:(\d+)|\d+, ?(-?\d+))\))?")
 """The first word of a type, with its one number or the second of two."""
-_NUMBER: Final = r"^\s*[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d{1,4})?\s*$"
+_NUMBER: Final = rf"^\s*{NUMBER}\s*$"
 _WHOLE: Final = ("tinyint", "smallint", "mediumint", "int", "integer", "bigint", "year")
+_FRACTIONS: Final = ("numeric", "decimal", "real", "float", "double", "money")
 _TIMES: Final = ("time", "timestamp", "datetime")
 _TEXTS: Final = ("char", "clob", "text")
 _INT64: Final = range(-(2**63), 2**63)
@@ -33,19 +42,24 @@ def fit_values(values: pa.ChunkedArray, declared: str, dialect: str) -> pa.Chunk
             raise ValueUnfit("bytes, but not the type bytea: use --as-text to write Base64")
     elif declared == "bytea":
         return as_text(values).cast(pa.large_binary())  # Backslashes in a text would be codes.
+    elif dialect == "mysql" and declared.startswith(("enum(", "set(")):
+        return fit_members(values, declared)
     elif any(mark in declared for mark in _TEXTS):
         return as_text(values) if types.is_floating(values.type) else values
     elif dialect == "sqlite":
         _check_affinity(values, declared)
     elif not types.is_boolean(values.type):
-        _check_declared(values, declared, is_postgres=dialect == "postgresql")
+        return _fit_declared(values, declared, is_postgres=dialect == "postgresql")
     return values
 
 
-def _check_declared(values: pa.ChunkedArray, declared: str, *, is_postgres: bool) -> None:
+def _fit_declared(values: pa.ChunkedArray, declared: str, *, is_postgres: bool) -> pa.ChunkedArray:
     parts = _DECLARED.match(declared)
     assert parts is not None, "the pattern matches the empty text"
     word, length, scale = parts.groups()
+    is_array = declared.endswith("]")
+    if word in (*_WHOLE, *_FRACTIONS) and not is_array:
+        check_numbers(values, declared)
     if word in _WHOLE or word == "money":
         _check_scale(values, 2 if word == "money" else 0)
     elif word in ("real", "float", "double"):
@@ -64,6 +78,9 @@ def _check_declared(values: pa.ChunkedArray, declared: str, *, is_postgres: bool
     is_cut = word == "date" and not types.is_date(values.type)
     if is_cut and has_match(as_text(values), r"\d[ T][0:.]*[1-9]"):
         raise ValueUnfit(f"a time of day, which a date would drop: {AS_TEXT}")
+    if word in ("date", *_TIMES) and not is_array:
+        return fit_times(values, has_day=word != "time", has_zone="with time zone" in declared)
+    return values
 
 
 def _check_scale(values: pa.ChunkedArray, scale: int) -> None:
@@ -115,7 +132,7 @@ def _check_affinity(values: pa.ChunkedArray, declared: str) -> None:
         texts = _numbers(as_text(values))
         is_rounded = [not (_is_digits(text) and int(text) in _INT64) for text in texts.to_pylist()]
         _check_float(texts.filter(pa.array(is_rounded, pa.bool_())), pa.float64())
-    if is_text(values) and has_match(_numbers(values), r"^\s*[+-]?0\d"):
+    if is_text(values) and has_match(_numbers(values), LEADING_ZERO):
         raise ValueUnfit(f"a text such as 007, which SQLite would turn into a number: {AS_TEXT}")
 
 
