@@ -48,7 +48,11 @@ def limit_growth(
     table = found.table
     origins = {each.name: each.origin for each in table.columns}
     if column not in origins:
-        raise Invalid("unknown_column", f"it has no column {column!r} for --since")
+        raise Invalid(
+            "unknown_column",
+            f"it has no column {column!r} for --since: name another one, or leave the table out "
+            "with --exclude",
+        )
     name = link.quote(column)
     before = next((each for each in known if each.title == table.title), table)
     low, high = before.grown_from, before.grown_to

@@ -66,6 +66,10 @@ RowReport = Callable[[int, int], None]
 """Gets the rows that are done, and about how many there are."""
 
 
+class SourceChanged(Invalid):
+    """The source has other tables or columns than the dataset."""
+
+
 def start_intake(
     place: DataPlace,
     order: PumpOrder,
@@ -90,6 +94,7 @@ def start_intake(
         try:
             tables = _described(source.tables, order)
             if known:
+                _refuse_more(known, tables)
                 _compare(known, tables, _shape)
             plan = PumpPlan(order, source.dialect, source.is_protected, tables, source.left_out)
             journal = create_journal(folder, plan)
@@ -160,6 +165,17 @@ def _division(table: DataTable) -> object:
     return _shape(table), table.key, [rule for rule in table.constraints if "UNIQUE" in rule]
 
 
+def _refuse_more(known: Sequence[DataTable], now: Sequence[DataTable]) -> None:
+    """For a dataset that grows. Raises Invalid(`source_changed`)."""
+    titles = {table.title for table in known}
+    if more := [table.title for table in now if table.title not in titles]:
+        raise Invalid(
+            "source_changed",
+            f"the dataset cannot get more tables ({listed(more)}): leave them out with --exclude, "
+            "or name its own with --include",
+        )
+
+
 def _compare(
     before: Sequence[DataTable], now: Sequence[DataTable], trait: Callable[[DataTable], object]
 ) -> None:
@@ -167,7 +183,7 @@ def _compare(
     old, new = ({table.title: trait(table) for table in tables} for tables in (before, now))
     if list(old.items()) != list(new.items()):
         changed = [title for title in {**old, **new} if old.get(title) != new.get(title)]
-        raise Invalid(
+        raise SourceChanged(
             "source_changed",
             "the tables or their columns are not the same as at the beginning "
             f"({listed(changed) or 'their order'}): start again in another folder",

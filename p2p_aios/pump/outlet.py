@@ -9,10 +9,12 @@ the same command writes all rows, once.
 4. Constraints, indexes and the rest of the schema are added. What the target cannot take is listed.
 """
 
+import logging
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, field, replace
 from enum import StrEnum
+from functools import partial
 from graphlib import CycleError, TopologicalSorter
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
@@ -32,6 +34,8 @@ from p2p_aios.tables.names import listed
 
 if TYPE_CHECKING:
     import pyarrow as pa
+
+log = logging.getLogger(__name__)
 
 
 class IfExists(StrEnum):
@@ -102,8 +106,8 @@ def write_out(
     if place.dialect in FILES:
         if order.text or order.is_nan_null:
             raise Invalid("pump_option_unfit", "--as-text and --nan-as-null are for databases")
-        _write_file(shelf, tables, place, order, report)
-        return replace(dataset, tables=tables)
+        table, outdated = _write_file(shelf, tables, place, order, report)
+        return replace(dataset, tables=(table,), left_out=(*dataset.left_out, *outdated))
     with closing(open_target(place, dataset, order)) as target:
         with _unchanged(), target.atomic():
             marks = ChunkMarks(target, dataset)
@@ -112,6 +116,13 @@ def write_out(
             marks.remove()
             constraints = target.finish(jobs)
         marks.drop_table()
+    replaced = [job.table.title for job in jobs if job.step is TableStep.REPLACE]
+    if replaced and order.if_exists is IfExists.REPLACE:
+        log.warning(
+            "replaced %s: the keys, defaults, checks and indexes that the target had went with the "
+            "old tables, and the new ones have only what the dataset brings",
+            listed(replaced),
+        )
     tables = tuple(
         replace(table, constraints=constraints.get(job.name, ()))
         for job, table in zip(jobs, tables, strict=True)
@@ -226,9 +237,11 @@ def _write_file(
     place: DataPlace,
     order: OutletOrder,
     report: Callable[[int, int], None],
-) -> None:
+) -> tuple[DataTable, tuple[Omission, ...]]:
+    """Returns the table without the rows that newer ones outdate, and a note on those."""
     from p2p_aios.pump.reading.fitting import arrow_schema
     from p2p_aios.pump.writing.files import write_table_file
+    from p2p_aios.pump.writing.newest import NewestRows
 
     path = place.path or Path()
     if len(tables) != 1:
@@ -239,11 +252,12 @@ def _write_file(
     if path.exists() and order.if_exists is not IfExists.REPLACE:
         raise Invalid("table_exists", f"{path} exists already: use --if-exists replace")
     table = tables[0]
+    newest = NewestRows(table, partial(read_chunk, shelf))
 
     def parts() -> "Iterator[pa.Table]":
         done = 0
-        for chunk in () if order.is_empty else table.chunks:
-            yield read_chunk(shelf, table, chunk)
+        for number, chunk in enumerate(() if order.is_empty else table.chunks):
+            yield newest.read(number)
             done += chunk.rows
             report(done, table.rows)
 
@@ -256,6 +270,7 @@ def _write_file(
         escapes_formulas=order.escapes_formulas,
         numbers={column.name for column in table.columns if column.origin == FILE_NUMBER},
     )
+    return newest.table, newest.left_out
 
 
 def read_chunk(shelf: Shelf, table: DataTable, chunk: DataChunk) -> "pa.Table":

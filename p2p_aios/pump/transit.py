@@ -11,7 +11,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.versions import version_of
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.dataset import MANIFEST, Dataset
-from p2p_aios.pump.intake import RowReport, resume_intake, start_intake
+from p2p_aios.pump.intake import RowReport, SourceChanged, resume_intake, start_intake
 from p2p_aios.pump.journal import JOURNAL
 from p2p_aios.pump.outlet import OutletOrder, write_out
 from p2p_aios.pump.places import DataPlace
@@ -46,7 +46,11 @@ def copy_data(
     else:
         take = resume_intake if (folder / JOURNAL).exists() else start_intake
         with progress("Reading") as report:
-            take(source, order, folder, readers, report, hash_key)
+            try:
+                take(source, order, folder, readers, report, hash_key)
+            except SourceChanged:
+                shutil.rmtree(folder)  # Its user cannot choose another folder.
+                start_intake(source, order, folder, readers, report, hash_key)
     try:
         with progress("Writing") as report:
             written = write_out(folder, target, outlet, report)

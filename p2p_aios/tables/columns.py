@@ -29,6 +29,7 @@ STRAY_SAMPLE: Final = 200
 _BLANKS: Final = " \t\r\n\0\u00a0\u2009\u202f\u3000\ufeff\u200b"
 _LIKE_NUMBER: Final = r"^[-+(\p{Sc} ]*[\pN.,]*\pN( ?[-)%\p{Sc}]| \pL{1,3})?$"
 """Also with a currency or a unit, and as accountants write it."""
+_LIKE_DATE: Final = r"\d\d?\.\d\d?\.(\d\d){1,2}"
 _VERSION: Final = re.compile(r"(?<![a-z])(version|release)", re.IGNORECASE)
 _CHOICES: Final = {
     "decimal": "this mark may stand before decimals or between thousands: say --decimal . or "
@@ -230,9 +231,19 @@ def _why_text(
     if any(way.read(values) is not None for way in ways):
         return []
     row = max(way.first_misfit(values) for way in ways)
-    is_open, advice = options.exact and not options.decimal, ""
-    if is_open and re.search(r"\d[.,]\d{3}$|\d,\d", values[row].as_py()):
-        advice = "; if it is one, name its decimal mark with --decimal"
-    elif is_open and notations.EXACT_FLOAT.read(values) is not None:
+    value, is_open = values[row].as_py(), options.exact and not options.decimal
+    reason, advice = "this is no plain number", ""
+    if re.fullmatch(_LIKE_DATE, value):
+        reason = "this looks like a date, but not like 2024-12-31"
+        if options.day_first is None and notations.DAY_FIRST[0].allows(value):
+            advice = "; for dates, say --day-first or --month-first"
+    elif notations.FLOAT.allows(value) and notations.loses_digits(value):
+        reason = "this has more digits than a float holds"
+    elif is_open and re.search(r"\d[.,]\d{3}$|\d,\d", value):
+        reason = "this mark may stand before decimals or between thousands"
+        advice = "; for numbers, name their decimal mark with --decimal"
+    elif notations.EXACT_FLOAT.allows(value):
+        reason = "no type of numbers keeps this and the other values as they are written"
+    if is_open and not advice and notations.EXACT_FLOAT.read(values) is not None:
         advice = "; for floats, in which 1.10 becomes 1.1, say --decimal ."
-    return [f"{locate(row, name)}: this is no plain number, so the column is text{advice}"]
+    return [f"{locate(row, name)}: {reason}, so the column is text{advice}"]

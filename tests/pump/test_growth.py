@@ -45,11 +45,10 @@ def test_a_dataset_grows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
     assert resume(out).rows == 20
     with closing(sqlite3.connect(file)) as database, database:
         database.execute("CREATE TABLE more (id INTEGER PRIMARY KEY, at TEXT)")
-    with pytest.raises(Invalid, match="source_changed"):
+    with pytest.raises(Invalid, match=r"source_changed.*'more'.*--exclude"):
         pump(file, out, since="at")
-    with closing(sqlite3.connect(file)) as database, database:
-        database.execute("DROP TABLE more")
-    made = pump(file, out, since="at")
+    assert pump(file, out, since="at", include=("log",)).rows == 21
+    made = pump(file, out, since="at", exclude=("more",))
     assert [at for _, at in rows_of(out, verify(out))] == [f"2024-{n:03}" for n in range(21)]
     assert made.consistency is Consistency.GROWN
 

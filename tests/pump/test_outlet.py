@@ -16,6 +16,7 @@ from p2p_aios.pump import intake, outlet
 from p2p_aios.pump.estimation import estimate_pump
 from p2p_aios.pump.outlet import IfExists, OutletOrder, open_target, write_out
 from p2p_aios.pump.places import parse_place
+from p2p_aios.pump.reading.lookout import gave_way
 from p2p_aios.pump.source import PumpOrder
 from tests.pump.datasets import pump, rows_of, silent
 
@@ -160,3 +161,18 @@ def test_a_refused_copy_does_not_keep_its_rows_for_the_next_one(tmp_path, monkey
     assert main([*command, "--if-exists", "replace"]) == 0
     with closing(sqlite3.connect(target)) as database:
         assert database.execute("SELECT * FROM t").fetchall() == [(2, "b")]
+
+
+def test_an_interrupted_copy_starts_anew_if_columns_have_changed(database, tmp_path, monkeypatch):
+    monkeypatch.setenv("AIOS_HOME", str(tmp_path / "home"))
+    command = ["pump", "copy", str(database), str(tmp_path / "to.db")]
+
+    def busy(*_given):
+        raise gave_way("things")
+
+    with monkeypatch.context() as patch:
+        patch.setattr(intake, "_take_part", busy)
+        assert main(command) != 0
+    read(database, "ALTER TABLE things ADD COLUMN more TEXT")
+    assert main(command) == 0
+    assert read(tmp_path / "to.db") == [(*row, None) for row in ROWS]

@@ -7,6 +7,7 @@ import sqlite3
 import subprocess
 import sys
 from contextlib import closing
+from dataclasses import replace
 
 import pytest
 
@@ -174,6 +175,9 @@ def test_a_grown_dataset_gives_the_newest_row_of_each_key(target, tmp_path):
     written = target.write(tmp_path / "grown")
     assert target.contents() == {"o": [(1, "a", 11), (1, "b", 2), (2, "a", 20)]}
     assert (written.rows, left_out(written)) == (3, {("rows", "o")})
+    file = replace(target, address=str(tmp_path / "o.csv"))
+    assert file.write(tmp_path / "grown") == written
+    assert len((tmp_path / "o.csv").read_text().splitlines()) == 1 + 3
 
 
 @pytest.mark.parametrize("is_made", [True, False])

@@ -1,5 +1,8 @@
 """The schema comes along from PostgreSQL to PostgreSQL. All that does not is listed by name."""
 
+import re
+import sqlite3
+from contextlib import closing
 from dataclasses import replace
 
 import psycopg
@@ -9,7 +12,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.pump.dataset import Definition, read_manifest, write_manifest
 from p2p_aios.pump.expressions import SqlGuard, SqlRefused
 from p2p_aios.pump.writing.renaming import NewNames
-from tests.pump.targets import KINDS, left_out, open_database
+from tests.pump.targets import KINDS, dataset_of, left_out, open_database
 
 SCHEMA = """CREATE SCHEMA "Odd one";
 CREATE TYPE mood AS ENUM ('sad', 'it''s \\ ok');
@@ -100,6 +103,53 @@ def test_an_insert_works_after_rows_were_appended(pg):
     assert left_out(pg.write(dataset, "append")) == set()
     assert pg.run(INSERT.format("t")) == [(2, 4, 90)]
     assert pg.run('INSERT INTO "Odd one".child (t) VALUES (1) RETURNING id') == [(11,)]
+
+
+@pytest.mark.slow
+def test_append_moves_a_sequence_inside_a_text_or_lists_it(pg):
+    pg.run("""CREATE SEQUENCE inv START 1000;
+CREATE TABLE t (invoice text PRIMARY KEY DEFAULT 'INV-' || nextval('inv'));
+INSERT INTO t DEFAULT VALUES""")
+    dataset, other = pg.read(), replace(pg, address=str(pg.folder / "other.db"))
+    pg.run("TRUNCATE t;\nALTER SEQUENCE inv RESTART")
+    assert left_out(pg.write(dataset, "append")) == set()
+    assert pg.run("INSERT INTO t DEFAULT VALUES RETURNING invoice") == [("INV-1001",)]
+    unknown = pg.write(dataset_of(pg.folder, invoice=["INV-2000"]), "append")
+    assert left_out(unknown) == {("next value", "public.inv")}
+    other.write(dataset)
+    with closing(sqlite3.connect(other.address)) as lite, pytest.raises(sqlite3.IntegrityError):
+        lite.execute("INSERT INTO t VALUES (NULL)")
+
+
+@pytest.mark.slow
+def test_views_that_stand_in_the_way_or_are_lost_get_plain_words(pg, caplog):
+    pg.run("""CREATE TABLE t (id int);
+CREATE TABLE s (id int);
+CREATE VIEW v AS SELECT t.id FROM t, s;
+CREATE VIEW above AS SELECT id FROM v;
+CREATE MATERIALIZED VIEW totals AS SELECT 1 AS n""")
+    dataset = pg.read()
+    for if_exists in ("append", "replace"):
+        with pytest.raises(Invalid, match=r"totals.*materialized view.*--exclude"):
+            pg.write(dataset, if_exists)
+    pg.write(dataset, "replace", exclude=["totals"])
+    assert "'public.t': the keys, defaults, checks and indexes" in caplog.text
+    pg.clear()
+    renamed = pg.write(dataset, names=NewNames(tables={"t": "u"}))
+    assert [gap.reason for gap in renamed.left_out if gap.kind == "view"] == [
+        "it names a table that has another name now",
+        "it reads public.v, which is not made here",
+    ]
+
+
+def test_a_generated_column_that_may_tell_of_a_hidden_one_is_named(target, caplog):
+    target.run(
+        "CREATE TABLE t (id int, price int, gross int GENERATED ALWAYS AS (price * 2) STORED)"
+    )
+    target.read(drop=("price", "gross"))
+    assert "generated" not in caplog.text
+    target.read(masked=("price",), content="data")
+    assert re.search(r"t\.gross' stay in the dataset.*'price'", caplog.text)
 
 
 @pytest.mark.slow

@@ -3,7 +3,9 @@
 import json
 import math
 import random
+import sqlite3
 import struct
+from contextlib import closing
 from datetime import UTC, date, datetime, time, timedelta
 from decimal import Decimal
 from uuid import UUID
@@ -14,7 +16,7 @@ import pytest
 
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.dataset import read_manifest
-from tests.pump.datasets import rows_of
+from tests.pump.datasets import pump, rows_of
 from tests.pump.targets import KINDS, SERVERS, Database, dataset_of, open_database
 
 LETTERS = "aZ09 \t\r\n,;'\"\\%_.-eé中😀"
@@ -224,6 +226,19 @@ def test_a_time_without_a_zone_is_one_of_utc(target, monkeypatch):
         target.write(dataset_of(target.folder, x=values), "append")
     times = target.run("SELECT (x AT TIME ZONE 'UTC')::time, count(*) FROM t GROUP BY 1 ORDER BY 1")
     assert times == [(time(0), 2), (night.time(), 4)]
+
+
+@pytest.mark.slow
+def test_keys_that_mysql_takes_for_the_same(mysql):
+    with closing(sqlite3.connect(mysql.folder / "t.db")) as source:
+        source.executescript(
+            "CREATE TABLE t (k text PRIMARY KEY); INSERT INTO t VALUES ('a'), ('a ')"
+        )
+    pump(mysql.folder / "t.db", mysql.folder / "set")
+    with pytest.raises(Invalid, match=r"'a' and 'a '.*varbinary"):
+        mysql.write(mysql.folder / "set")
+    mysql.run("CREATE TABLE t (k varbinary(9) PRIMARY KEY)")
+    assert mysql.write(mysql.folder / "set", "append").rows == 2
 
 
 @pytest.mark.slow

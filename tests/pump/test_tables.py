@@ -136,6 +136,9 @@ def test_each_long_number_is_compared_with_its_float(tmp_path, name, first, long
         ("t.csv", "A1,5\n7,6\n8,2\n", "line 1: this is taken for the header"),
         ("t.csv", "a,b\na,b\n1,2\n3,4\n", "line 2, column 'a': the header comes again"),
         ("t.csv", "a\n1.9\n1.10\n", "line 3, column 'a'.*1.10 becomes 1.1, say --decimal"),
+        ("t.csv", "a\n12.50\n3.1\n", "keeps this and the other values as they are written"),
+        ("t.csv", "a\n0.12345678901234567891\n", "more digits than a float holds"),
+        ("t.csv", "a\n03.04.2024\n", "looks like a date.*--day-first"),
         ("t.tsv", 'text\n"so\nit\n5"\n', "quotes join several lines"),
     ],
 )

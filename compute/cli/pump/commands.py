@@ -269,7 +269,7 @@ def _way_on(fault: Invalid | Unavailable, dataset: Path) -> str:
     """What to do with a dataset that an error has left unfinished."""
     going_on = f"`aios pump resume {shlex.quote(str(dataset))}` goes on"
     if isinstance(fault, Unavailable):
-        return f". {going_on}"
+        return f". {going_on}, unless columns have changed: then start again in another folder"
     return f". With other options, choose another folder. If you mend the cause, {going_on}"
 
 

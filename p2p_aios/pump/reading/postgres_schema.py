@@ -12,7 +12,7 @@ from p2p_aios.pump.wording import quote_name, quote_text
 SqlAsk = Callable[[str], list[tuple[Any, ...]]]
 """Runs a statement, and returns its rows."""
 NOT_KEPT: Final = "a dataset has no place for it"
-HIDDEN: Final = "it could tell of hidden columns"
+HIDDEN: Final = "its definition could tell of hidden columns"
 _OWN: Final = "nspname !~ '^pg_' AND nspname <> 'information_schema'"
 _NO_EXTENSION: Final = "NOT EXISTS (SELECT FROM pg_depend e WHERE e.objid = {} AND e.deptype = 'e')"
 _CLASSES: Final = "pg_class c JOIN pg_namespace n ON n.oid = c.relnamespace"

@@ -1,5 +1,6 @@
 """What a dataset gets of the schema of a database beside columns and keys, and what it does not."""
 
+import logging
 import re
 from collections.abc import Iterator, Sequence
 from typing import TYPE_CHECKING, Final
@@ -7,11 +8,25 @@ from typing import TYPE_CHECKING, Final
 from p2p_aios.pump.dataset import DataTable, Definition, Omission
 from p2p_aios.pump.reading.postgres_schema import NOT_KEPT, SqlAsk, read_postgres_schema
 from p2p_aios.pump.wording import quote_text
+from p2p_aios.tables.names import listed, quoted
 
 if TYPE_CHECKING:
     from p2p_aios.pump.reading.sql import SqlLink
     from p2p_aios.pump.source import PumpOrder
 
+log = logging.getLogger(__name__)
+
+_GENERATED: Final = {
+    "postgresql": """SELECT nspname || '.' || relname, attname::text FROM pg_attribute
+    JOIN pg_class c ON c.oid = attrelid JOIN pg_namespace n ON n.oid = relnamespace
+    WHERE attgenerated <> ''""",
+    "mysql": """SELECT table_name, column_name FROM information_schema.columns
+    WHERE table_schema = database() AND extra REGEXP 'VIRTUAL|STORED|PERSISTENT'""",
+    "sqlite": """SELECT t.name AS title, c.name
+    FROM pragma_table_list t, pragma_table_xinfo(t.name) c
+    WHERE t.type = 'table' AND c.hidden > 1""",
+}
+"""Titles of tables, with the columns that the database computes."""
 _MYSQL: Final = (
     """SELECT table_name, 'default', column_name FROM information_schema.columns
     WHERE table_schema = database() AND column_default <> 'NULL'""",
@@ -56,6 +71,15 @@ def read_schema(
     link: "SqlLink", tables: Sequence[DataTable], order: "PumpOrder", left_out: Sequence[Omission]
 ) -> tuple[tuple[Definition, ...], tuple[Omission, ...]]:
     """Definitions for these tables, and all that is left out. left_out: what is known of that."""
+    veiled = {*order.drop, *order.hashed, *order.masked}
+    hidden = {
+        (table.title, column.name)
+        for table in tables
+        for column in table.columns
+        if veiled.intersection(table.spellings(column.name))
+    }
+    if hidden and not order.query and order.content != "metadata":
+        _warn_of_generated(link, hidden)
     if order.query or order.content == "data":
         return (), tuple(left_out)
     if link.dialect != "postgresql":
@@ -67,17 +91,23 @@ def read_schema(
             if table in owners
         )
         return (), (*left_out, *missing)
-    veiled = {*order.drop, *order.hashed, *order.masked}
-    hidden = {
-        (table.title, column.name)
-        for table in tables
-        for column in table.columns
-        if veiled.intersection(table.spellings(column.name))
-    }
     views = {gap.name for gap in left_out if gap.kind == "view" and not hidden}
     definitions, more = read_postgres_schema(link.ask, tables, views, hidden, not order.include)
     kept = {(part.kind, part.title) for part in definitions}
     return tuple(definitions), (*(o for o in left_out if (o.kind, o.name) not in kept), *more)
+
+
+def _warn_of_generated(link: "SqlLink", hidden: set[tuple[str, str]]) -> None:
+    """hidden: titles of tables, with columns whose values are hidden."""
+    for title, column in link.ask(_GENERATED[link.dialect]):
+        beside = sorted(name for table, name in hidden if table == title)
+        if beside and column not in beside:
+            log.warning(
+                "the values of the generated column %s stay in the dataset. If it is computed from "
+                "%s, they tell what is hidden: then hide it too",
+                quoted(f"{title}.{column}"),
+                listed(beside),
+            )
 
 
 def _list_mysql(ask: SqlAsk, _tables: Sequence[DataTable]) -> Iterator[tuple[str, ...]]:

@@ -4,12 +4,11 @@ from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
 
 import pyarrow as pa
-import pyarrow.compute as pc
 
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.dataset import DataChunk, DataColumn, DataTable, Omission
 from p2p_aios.pump.writing.capacity import fit_values
-from p2p_aios.pump.writing.newest import find_newest
+from p2p_aios.pump.writing.newest import NewestRows
 from p2p_aios.pump.writing.target import (
     DataTarget,
     TableJob,
@@ -41,26 +40,19 @@ class TableLoader:
         table = job.table
         with while_writing(table):
             columns = self._match_columns(table, self.target.columns_of(place.table) or ())
-            newest = self._find_newest(table)
-            if newest:
-                counts = (pc.sum(mask, min_count=0).as_py() for mask in newest)
-                pairs = zip(table.chunks, counts, strict=True)
-                table = replace(table, chunks=tuple(replace(c, rows=rows) for c, rows in pairs))
+            newest = NewestRows(table, self.read)
+            table = newest.table
 
             def parts() -> Iterator[pa.Table]:
                 for number, chunk in enumerate(job.table.chunks):
                     if number not in job.written:
-                        rows = self.read(table, chunk)
-                        rows = rows.filter(newest[number]) if newest else rows
-                        yield self._encode(table, rows, columns)
+                        yield self._encode(table, newest.read(number), columns)
                     advance(chunk.rows)
 
             before = 0 if job.is_new else self.target.count_rows(place.name)
             self.target.load(place.name, parts())
             self._compare(replace(job, table=table), before, self.target.count_rows(place.name))
-        if outdated := job.table.rows - table.rows:
-            reason = f"{outdated} have a newer row with the same key"
-            self.target.left_out.append(Omission("rows", table.title, reason))
+        self.target.left_out += newest.left_out
         return table
 
     def _match_columns(self, table: DataTable, there: Sequence[TargetColumn]) -> list[TargetColumn]:
@@ -74,12 +66,6 @@ class TableLoader:
                 "add it there, or use --rename-column OLD=NEW",
             )
         return [known[key] for key in keys.values()]
-
-    def _find_newest(self, table: DataTable) -> Sequence[pa.ChunkedArray]:
-        """As `find_newest`; nothing if no row can be outdated."""
-        if not (table.grown_to and table.key and len(table.chunks) > 1):
-            return ()
-        return find_newest(self.read(table, chunk).select(table.key) for chunk in table.chunks)
 
     def _encode(self, table: DataTable, rows: pa.Table, there: Sequence[TargetColumn]) -> pa.Table:
         for column, values, goal in zip(table.columns, rows.columns, there, strict=True):

@@ -67,6 +67,7 @@ DECIMAL_MAX: Final = (65, 30)
 """Digits of a decimal number, and those after its point."""
 CHANGED: Final = ("1264", "1265", "1292", "1366")
 """Warnings that a value was stored as another one."""
+DUPLICATE: Final = 1062
 ORPHAN: Final = "1452"
 LOCKED: Final = (1205, 1213)
 DENIED: Final = (1142, 1143)
@@ -272,7 +273,13 @@ class MysqlTarget:
                 with self._connection.cursor(ExactCursor) as cursor:
                     cursor.executemany(f"INSERT INTO {into} VALUES ({marks})", values)
             except pymysql.Error as error:
-                raise _fault(error, is_about_rows=True) from None
+                fault = _fault(error, is_about_rows=True)
+                if error.args[:1] == (DUPLICATE,) and name.startswith(self._run):
+                    fault.message += (
+                        ". MySQL takes keys such as 'a' and 'a ' for the same: create the table "
+                        "with a key of type varbinary, and use --if-exists append"
+                    )
+                raise fault from None
 
     def finish(self, jobs: Sequence[TableJob]) -> Mapping[str, tuple[str, ...]]:
         for job, key, before in self._unchecked:

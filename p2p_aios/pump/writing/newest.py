@@ -4,11 +4,40 @@ A row that changed between two runs is in the dataset twice, and later chunks ar
 the table are held in memory, but no other columns.
 """
 
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
+from dataclasses import replace
 from itertools import accumulate
 
 import pyarrow as pa
 import pyarrow.compute as pc
+
+from p2p_aios.pump.dataset import DataChunk, DataTable, Omission
+
+
+class NewestRows:
+    """The rows of a table that no newer ones outdate."""
+
+    def __init__(self, table: DataTable, read: Callable[[DataTable, DataChunk], pa.Table]) -> None:
+        self._whole, self._read = table, read
+        self._masks: Sequence[pa.ChunkedArray] = ()
+        self.table = table
+        """Its chunks count only these rows."""
+        if table.grown_to and table.key and len(table.chunks) > 1:
+            self._masks = find_newest(read(table, c).select(table.key) for c in table.chunks)
+            counts = (pc.sum(mask, min_count=0).as_py() for mask in self._masks)
+            pairs = zip(table.chunks, counts, strict=True)
+            self.table = replace(table, chunks=tuple(replace(c, rows=rows) for c, rows in pairs))
+
+    def read(self, number: int) -> pa.Table:
+        """Those of a chunk."""
+        rows = self._read(self._whole, self._whole.chunks[number])
+        return rows.filter(self._masks[number]) if self._masks else rows
+
+    @property
+    def left_out(self) -> tuple[Omission, ...]:
+        outdated = self._whole.rows - self.table.rows
+        reason = f"{outdated} have a newer row with the same key"
+        return (Omission("rows", self.table.title, reason),) if outdated else ()
 
 
 def find_newest(keys: Iterable[pa.Table]) -> Sequence[pa.ChunkedArray]:

@@ -16,7 +16,7 @@ from p2p_aios.pump.reading.postgres_schema import qualify
 from p2p_aios.pump.wording import quote_name, quote_text
 from p2p_aios.pump.writing.postgres_schema import SchemaBuilder, SchemaOrder
 from p2p_aios.pump.writing.postgres_session import PostgresSession
-from p2p_aios.pump.writing.target import TableJob, TargetColumn, between
+from p2p_aios.pump.writing.target import TableJob, TableStep, TargetColumn, between, while_writing
 from p2p_aios.pump.writing.values import ValueUnfit, has_match, is_text, map_texts
 from p2p_aios.tables.names import quoted
 
@@ -88,10 +88,26 @@ class PostgresTarget(PostgresSession):
         return between(self, "BEGIN ISOLATION LEVEL REPEATABLE READ")
 
     def create(self, jobs: Sequence[TableJob], dialect: str) -> Sequence[TableJob]:
+        for job in jobs:
+            self._check_kind(job)
         self.ask("SET CONSTRAINTS ALL DEFERRED")
         self._builder = SchemaBuilder(self, self._order, jobs)
         self._builder.begin(dialect)
         return jobs
+
+    def _check_kind(self, job: TableJob) -> None:
+        if job.step not in (TableStep.APPEND, TableStep.REPLACE):
+            return
+        with while_writing(job.table):
+            ((kind,),) = self.ask(
+                f"SELECT relkind::text FROM pg_class WHERE oid = {quote_text(job.name)}::regclass"
+            )
+            if kind == "m" or (kind == "v" and job.step is TableStep.REPLACE):
+                raise Invalid(
+                    "database_refused",
+                    f"the target has it as a {'materialized ' * (kind == 'm')}view: leave it out "
+                    "with --exclude, or write a new table with --rename-table",
+                )
 
     def encode(self, values: pa.ChunkedArray) -> pa.ChunkedArray:
         if is_text(values) and has_match(values, r"\x00"):

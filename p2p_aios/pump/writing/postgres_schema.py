@@ -9,6 +9,7 @@ from dataclasses import dataclass, field
 from graphlib import CycleError, TopologicalSorter
 from typing import Final
 
+from p2p_aios.errors import Invalid
 from p2p_aios.pump.dataset import Definition
 from p2p_aios.pump.expressions import (
     UNSAFE_FUNCTIONS,
@@ -30,7 +31,7 @@ from p2p_aios.pump.wording import quote_name, quote_text
 from p2p_aios.pump.writing.constraints import kind_of, list_constraints, title_of
 from p2p_aios.pump.writing.postgres_session import PostgresSession
 from p2p_aios.pump.writing.postgres_tables import TableBuilder, path_of, renamed_columns
-from p2p_aios.pump.writing.sequences import make_sequence, set_sequences
+from p2p_aios.pump.writing.sequences import follow_source, make_sequence, set_sequences
 from p2p_aios.pump.writing.target import (
     TableJob,
     TableStep,
@@ -73,6 +74,7 @@ class SchemaBuilder:
         for part in self._shared(*CREATE_TYPE, "view"):
             self._guard.names[part.schema, part.name] = qualify(self._place_of(part))
         self._positions: dict[str, tuple[Definition, bool]] = {}
+        self._views = list(self._shared("view"))
         self._dropped_views: set[QualifiedName] = set()
         self._tables = TableBuilder(session, self._guard, jobs, self._positions)
 
@@ -98,6 +100,8 @@ class SchemaBuilder:
         constraints = {} if self._order.is_plain else self._constrain()
         self._make_views()
         set_sequences(self._session, self._jobs, self._positions)
+        for job in (job for job in self._jobs if job.step is TableStep.APPEND):
+            follow_source(self._session, job, self._order.definitions)
         return constraints
 
     def _shared(self, *kinds: str) -> Iterator[Definition]:
@@ -129,7 +133,7 @@ class SchemaBuilder:
         tables = {path_of(job) for job in self._jobs if job.step is TableStep.REPLACE}
         if not tables:
             return
-        ask, own = self._session.ask, set(map(self._place_of, self._shared("view")))
+        ask, own = self._session.ask, set(map(self._place_of, self._views))
         views = {view: used for view, used in list_views(ask).items() if view in own}
         gone = set(tables)
         while more := {view for view, used in views.items() if used & gone} - gone:
@@ -201,19 +205,34 @@ class SchemaBuilder:
     def _make_views(self) -> None:
         """Raises Invalid(`table_in_use`) if one that was dropped cannot be made again."""
         ask, made = self._session.ask, {path_of(job) for job in self._new.values()}
-        for view in self._shared("view"):
-            place, names = self._place_of(view), qualified_names(view.sql)
+        for view in self._views:
+            place = self._place_of(view)
             with self._session.attempt(view.kind, view.title):
-                for job in (job for key, job in self._new.items() if key in names):
-                    if renamed_columns(job) & names_in(view.sql):
-                        raise SqlRefused("it names a column that has another name now")
-                self._make_schema(place[0])
-                ask(f"CREATE VIEW {qualify(place)} AS {self._guard.admit(view.sql)}")
+                self._make_view(view, made)
                 if others := list_views(ask, place).get(place, set()) - made:
                     raise SqlRefused(f"it reads {'.'.join(min(others))}, which is not made here")
                 made.add(place)
         if lost := sorted(self._dropped_views - made):
             raise in_use([f"the view {'.'.join(view)} cannot be made again" for view in lost])
+
+    def _make_view(self, view: Definition, made: set[QualifiedName]) -> None:
+        """made: the new tables and views. Raises SqlRefused."""
+        place, names = self._place_of(view), qualified_names(view.sql)
+        jobs = [job for key, job in self._new.items() if key in names]
+        if any(renamed_columns(job) & names_in(view.sql) for job in jobs):
+            raise SqlRefused("it names a column that has another name now")
+        if self._session.has_relation(qualify(place)):
+            raise SqlRefused("the target has one of this name already")
+        for other in (part for part in self._views if (part.schema, part.name) in names):
+            if self._place_of(other) not in made:
+                raise SqlRefused(f"it reads {other.title}, which is not made here")
+        self._make_schema(place[0])
+        try:
+            self._session.ask(f"CREATE VIEW {qualify(place)} AS {self._guard.admit(view.sql)}")
+        except Invalid:
+            if any(job.table.name != job.source.name for job in jobs):
+                raise SqlRefused("it names a table that has another name now") from None
+            raise
 
 
 def _in_order(types: Sequence[Definition]) -> Sequence[Definition]:

@@ -4,8 +4,8 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from p2p_aios.pump.dataset import Definition
-from p2p_aios.pump.expressions import NAME_BYTES_MAX, SqlRefused
+from p2p_aios.pump.dataset import Definition, Omission
+from p2p_aios.pump.expressions import NAME_BYTES_MAX, SqlRefused, qualified_names
 from p2p_aios.pump.reading.postgres_schema import qualify
 from p2p_aios.pump.wording import quote_name, quote_text
 from p2p_aios.pump.writing.postgres_session import PostgresSession
@@ -31,6 +31,15 @@ FROM pg_attribute LEFT JOIN pg_attrdef d ON adrelid = attrelid AND adnum = attnu
 WHERE attrelid = {}::regclass AND relkind = 'S'
   AND (SELECT typcategory FROM pg_type WHERE oid = atttypid) = 'N'"""
 """The columns of a table that get their numbers from a sequence, and that sequence."""
+_IN_DEFAULTS: Final = """
+SELECT attname::text, nspname::text, relname::text
+FROM pg_attrdef d JOIN pg_attribute ON adrelid = attrelid AND adnum = attnum
+  JOIN pg_depend ON classid = 'pg_attrdef'::regclass AND objid = d.oid
+    AND refclassid = 'pg_class'::regclass
+  JOIN pg_class c ON c.oid = refobjid JOIN pg_namespace n ON n.oid = relnamespace
+WHERE attrelid = {}::regclass AND relkind = 'S'"""
+"""The same for each default that uses a sequence, such as `'INV-' || nextval(…)`."""
+_NEXT_VALUE: Final = re.compile(r"-?[0-9]{1,20}")
 
 
 def options_of(sequence: Definition) -> str:
@@ -75,7 +84,7 @@ def set_sequences(
     """
     known = set()
     for name, (sequence, is_new) in positions.items():
-        if re.fullmatch(r"-?[0-9]{1,20}", sequence.next_value):
+        if _NEXT_VALUE.fullmatch(sequence.next_value):
             known.add(name)
             with session.attempt("next value", sequence.title):
                 _move(session, name, int(sequence.next_value), is_new)
@@ -84,6 +93,39 @@ def set_sequences(
             name = qualify((schema, sequence_name))
             with session.attempt("next value", f"{schema}.{sequence_name}"):
                 _pass_rows(session, name, job, quote_name(column), job.is_new and name in known)
+
+
+def follow_source(
+    session: PostgresSession, job: TableJob, definitions: Sequence[Definition]
+) -> None:
+    """After rows were appended: move the sequences whose numbers cannot be read from the rows.
+
+    Each goes on where the sequence of the same column stands in the source, or is listed.
+    """
+    table, source = quote_text(job.name), job.source
+    used = set(session.ask(f"{_IN_DEFAULTS.format(table)} EXCEPT ({_COUNTED.format(table)})"))
+    old_names = {
+        new.name: old.name for old, new in zip(source.columns, job.table.columns, strict=True)
+    }
+    for column, schema, name in sorted(row for row in used if row[0] in old_names):
+        owner = (source.schema, source.name, old_names[column])
+        named = {
+            path
+            for part in definitions
+            if part.kind == "default" and (part.schema, part.table, part.column) == owner
+            for path in qualified_names(part.sql)
+        }
+        next_values = [
+            part.next_value
+            for part in definitions
+            if part.kind == "sequence" and (part.schema, part.name) in named
+        ]
+        if len(next_values) == 1 and _NEXT_VALUE.fullmatch(next_values[0]):
+            with session.attempt("next value", f"{schema}.{name}"):
+                _move(session, qualify((schema, name)), int(next_values[0]), is_new=False)
+        else:
+            reason = "the dataset does not tell it: move it past the new rows with setval"
+            session.left_out.append(Omission("next value", f"{schema}.{name}", reason))
 
 
 def _pass_rows(

@@ -100,7 +100,8 @@ class SqliteTarget:
             with while_writing(job.table):
                 if job.step is TableStep.REPLACE:
                     self._drop(job)
-                self.ask(define_table(quote_name, job.name, job.table, types))
+                is_lax = dialect == "sqlite"
+                self.ask(define_table(quote_name, job.name, job.table, types, is_key_lax=is_lax))
         return jobs
 
     def _drop(self, job: TableJob) -> None:

@@ -144,12 +144,20 @@ def basic_kind(kind: str) -> str:
 
 
 def define_table(
-    quote: Callable[[str], str], name: str, table: DataTable, types: Sequence[str]
+    quote: Callable[[str], str],
+    name: str,
+    table: DataTable,
+    types: Sequence[str],
+    *,
+    is_key_lax: bool = False,
 ) -> str:
-    """`CREATE TABLE` for a table of a dataset. types: of its columns."""
+    """`CREATE TABLE` for a table of a dataset. types: of its columns.
+
+    is_key_lax: whether the primary key may hold NULL, as only SQLite allows.
+    """
     lines = [
         f"{quote(column.name)} {declared}"
-        f"{'' if column.is_nullable or column.name in table.key else ' NOT NULL'}"
+        f"{'' if column.is_nullable or (is_key_lax and column.name in table.key) else ' NOT NULL'}"
         for column, declared in zip(table.columns, types, strict=True)
     ]
     if table.key:
