@@ -6,7 +6,7 @@ from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import export_public_pem, save_keystore
 from tests.cli.command_lines import BASE, SHARD
-from tests.rpc.world import ALICE
+from tests.rpc.world import ALICE, VALIDATOR
 
 TASK = """\
 rounds = 2
@@ -22,7 +22,11 @@ CIDS = f'base = "{format_cid(cid_of(BASE))}"\ntest_shard = "{format_cid(cid_of(S
 
 @pytest.mark.usefixtures("node")
 def test_the_validators_are_listed_under_node(run):
-    assert run("node", "validators", "--json").json == run("validator", "list", "--json").json != []
+    (former,) = run("node", "validators", "--json").json
+    (present,) = run("validator", "list", "--json").json
+    # Their counts of blocks may differ: the chain goes on.
+    assert former.keys() == present.keys()
+    assert former["address"] == present["address"] == format_address(VALIDATOR.address)
 
 
 @pytest.mark.usefixtures("keys", "node")
