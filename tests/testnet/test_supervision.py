@@ -46,10 +46,11 @@ def everyone(layout: Layout) -> tuple[ProcessId, ...]:
 
 
 async def until(condition: Callable[[], bool], what: str) -> None:
-    with trio.fail_after(60):
+    """It is not asked again once it holds: a count of processes that just start can waver."""
+    with trio.move_on_after(60) as waiting:
         while not condition():
             await trio.sleep(0.05)
-    assert condition(), what
+    assert not waiting.cancelled_caught, what
 
 
 async def start(layout: Layout) -> tuple["subprocess.Popen[bytes]", EnsembleState]:
