@@ -17,7 +17,7 @@ setup:
 demo *arguments: setup
     {{ bin }}/uv run aios testnet demo {{ arguments }}
 
-# The tests, the slow ones too, on up to four cores at once; AIOS_ALL_TESTS=1 adds five long ones
+# Every test, the slow ones too, on up to four cores at once
 test *arguments: setup
     {{ bin }}/uv run --extra test pytest -n logical --maxprocesses 4 --dist loadgroup {{ arguments }}
 

@@ -8,7 +8,6 @@ from pathlib import Path
 import pytest
 
 TESTS = Path(__file__).parent
-IS_ALL_WANTED = os.environ.get("AIOS_ALL_TESTS") == "1"
 GROUPS = {
     ("live", False): "small",
     ("explorer", True): "small",
@@ -31,14 +30,6 @@ CALCULATIONS = {
 }
 """Their slow tests only calculate, and wait for nothing. They run beside the large ones."""
 CALCULATION_S_MAX = 1800
-ON_REQUEST = {
-    "test_two_hostile_of_ten_contributors_do_no_harm_and_earn_nothing",
-    "test_a_reader_of_the_guide_trains_a_pytorch_module",
-    "test_the_demo_opens_the_page_and_keeps_the_network",
-    "test_the_finality_bench_prints_one_object_last",
-    "test_memory_stays_flat",
-}
-"""With these, all tests take more than 45 minutes on two cores. AIOS_ALL_TESTS=1 runs them."""
 
 
 def group_of(item: pytest.Item) -> str | None:
@@ -72,8 +63,6 @@ class Schedule:
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:
         items.sort(key=turn_of)
         for item in items:
-            if item.name in ON_REQUEST and not IS_ALL_WANTED:
-                item.add_marker(pytest.mark.skip(reason="it is long: set AIOS_ALL_TESTS=1"))
             if group := group_of(item):
                 item.add_marker(pytest.mark.xdist_group(group))
             if group == "calculations":
