@@ -2,6 +2,7 @@
 
 import io
 import re
+from array import array
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from itertools import pairwise
@@ -176,14 +177,14 @@ class CsvFormat:
         opening = quotes[::2]
         if np.isin(octets[opening[opening > 0] - 1], [*borders, ord('"')]).all():
             return quotes
-        enclosing: list[int] = []
-        for at in quotes.tolist():
+        enclosing, last = array("q"), -2
+        for at in quotes.data:
             start = at
             while self.is_padded and start and block[start - 1] == ord(" "):
                 start -= 1
             is_first = start == 0 or block[start - 1] in borders
-            if len(enclosing) % 2 or is_first or enclosing[-1:] == [at - 1]:
-                enclosing.append(at)
+            if len(enclosing) % 2 or is_first or last == at - 1:
+                enclosing.append(last := at)
         return np.array(enclosing, np.intp)
 
 

@@ -56,8 +56,11 @@ class LineFile(Generic[Form]):
         Raises Invalid(`data_file_too_large`).
         """
         while start + length < self.end:
-            if end := self.form.end_of(self.file.read(start, start + length)):
+            block = self.file.read(start, start + length)
+            if end := self.form.end_of(block):
                 return start + end
+            if isinstance(self.form, CsvFormat) and self.form is not _LINES:
+                self.check_width(start, self.form, block)
             if length >= RECORD_BYTES_MAX:
                 raise too_large(
                     place(self.file.path, self.file.line_at(start)),
@@ -66,6 +69,12 @@ class LineFile(Generic[Form]):
                 )
             length = min(2 * length, RECORD_BYTES_MAX)
         return self.end
+
+    def check_width(self, start: int, form: CsvFormat, block: bytes) -> None:
+        """Refuse a record by its beginning: each of its cells would cost time and memory."""
+        if form.survey(block)[1][0] > COLUMNS_MAX:
+            where = place(self.file.path, self.file.line_at(start))
+            raise too_large(where, f"it has more than the limit of {COLUMNS_MAX} columns")
 
     def ranges(self) -> Iterator[tuple[int, int]]:
         """Start and end of all parts; of one at least."""
@@ -143,9 +152,7 @@ def _check_long_header(lines: LineFile[CsvFormat], options: TableOptions) -> Non
     if len(start) < WIDE_BYTES or count_lines(start):
         return
     for separator in options.separator or SEPARATORS:
-        if csv_format(separator, options).survey(start)[1][0] > COLUMNS_MAX:
-            where = place(lines.file.path, lines.file.line_at(lines.start))
-            raise too_large(where, f"it has more than the limit of {COLUMNS_MAX} columns")
+        lines.check_width(lines.start, csv_format(separator, options), start)
 
 
 def _has_bare_quotes(lines: LineFile[CsvFormat], form: CsvFormat) -> bool:

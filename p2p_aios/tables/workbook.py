@@ -17,6 +17,7 @@ from p2p_aios.tables.layout import HEAD_ROWS, HeadRow, find_layout
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.unpacking import PlainFile
+from p2p_aios.tables.workbook_trial import try_workbook
 
 SHEET_CELLS_MAX: Final = 20_000_000
 """From the first cell to the last one. The library keeps also the empty ones in memory."""
@@ -31,6 +32,8 @@ _DAMAGE: Final = (
     EOFError,
     UnicodeError,
 )
+_UNREADABLE: Final = "the workbook is damaged, or has a password"
+_SHRINK: Final = "delete those outside the table, or save it as CSV"
 _DIMENSION: Final = re.compile(rb'<(?:\w+:)?dimension ref="[A-Z]+\d+:([A-Z]{1,3})(\d{1,9})"')
 
 
@@ -43,13 +46,11 @@ def read_sheet(
     """
     try:
         _check_size(file)
+        _check_on_trial(file)
         with file.location.open("rb") as opened, CalamineWorkbook.from_filelike(opened) as book:
             sheet = _choose_sheet(file, book, options.sheet, notes)
-    except BaseException as error:
-        # Some damage makes the library panic, with a type that cannot be imported.
-        if not isinstance(error, _DAMAGE) and type(error).__name__ != "PanicException":
-            raise
-        raise malformed(file.path, "the workbook is damaged, or has a password") from None
+    except _DAMAGE:
+        raise malformed(file.path, _UNREADABLE) from None
     mark = options.decimal or "."
     # The library gives the empty rows above the first cell, but not the empty columns before it.
     skipped = max(options.skip_rows or 0, sheet.start[0])
@@ -121,5 +122,13 @@ def _check_size(file: PlainFile) -> None:
                 raise too_large(
                     file.path,
                     f"a sheet reaches to {letters.decode()}{rows.decode()}, which is more than "
-                    f"{SHEET_CELLS_MAX:,} cells: delete those outside the table, or save it as CSV",
+                    f"{SHEET_CELLS_MAX:,} cells: {_SHRINK}",
                 )
+
+
+def _check_on_trial(file: PlainFile) -> None:
+    cells = try_workbook(file.location)
+    if cells is None:
+        raise malformed(file.path, f"{_UNREADABLE}, or it needs too much memory: save it as CSV")
+    if cells > SHEET_CELLS_MAX:
+        raise too_large(file.path, f"a sheet has more than {SHEET_CELLS_MAX:,} cells: {_SHRINK}")

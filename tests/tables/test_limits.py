@@ -4,6 +4,8 @@ import csv
 import gzip
 import io
 import json
+import struct
+import zipfile
 from decimal import Decimal
 
 import openpyxl
@@ -14,7 +16,7 @@ from hypothesis import HealthCheck, given, settings
 from hypothesis import strategies as st
 
 from p2p_aios.errors import Invalid
-from p2p_aios.tables import faults, lines, unpacking
+from p2p_aios.tables import faults, lines, unpacking, workbook
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.parts import open_parts
 from p2p_aios.tables.reader import read_table
@@ -93,11 +95,36 @@ def test_parts_keep_every_digit(tmp_path, numbers):
             assert Decimal(number) in (Decimal(str(value)), Decimal(printed))
 
 
-def far_cell():
+def far_cell(corner="XFD1000000"):
     book, file = openpyxl.Workbook(), io.BytesIO()
-    book.active["A1"] = book.active["XFD1000000"] = 1
+    book.active["A1"] = book.active[corner] = 1
     book.save(file)
     return file.getvalue()
+
+
+def hidden_far_cell(corner):
+    """The sheet does not say how far it reaches."""
+    file = io.BytesIO()
+    with zipfile.ZipFile(io.BytesIO(far_cell(corner))) as told, zipfile.ZipFile(file, "w") as book:
+        for name in told.namelist():
+            book.writestr(name, told.read(name).replace(f"A1:{corner}".encode(), b"A1"))
+    return file.getvalue()
+
+
+def many_rows_claimed():
+    dimensions = struct.pack("<HHII", 0x200, 14, 0, 4)
+    assert SAVED["t.xls"].count(dimensions) == 1
+    return SAVED["t.xls"].replace(dimensions, dimensions[:-1] + b"\xff")
+
+
+@pytest.mark.parametrize(
+    ("name", "make"),
+    [("t.xls", many_rows_claimed), ("t.xlsx", lambda: hidden_far_cell("XFD1000000"))],
+)
+def test_a_workbook_that_asks_for_all_memory_ends_no_process(tmp_path, capfd, name, make):
+    with pytest.raises(Invalid, match=r"data_file_malformed.*needs too much memory"):
+        read_table(save(tmp_path, make(), name))
+    assert capfd.readouterr() == ("", "")
 
 
 @pytest.mark.parametrize(
@@ -105,6 +132,8 @@ def far_cell():
     [
         ("t.csv", lambda: "c," * 100_000, "line 1: it has 100001 columns, and the limit is 65536"),
         ("t.csv", lambda: '"c";' * 600_000, "line 1: it has more than the limit of 65536 columns"),
+        ("t.csv", lambda: "a,b\n" + '"c",' * (2 << 20), "line 2: it has more than the limit"),
+        ("t.csv", lambda: "a,b\n1,2\n" + "," * (5 << 20), "line 3: it has more than the limit"),
         ("t.csv", lambda: "a,b\n1," + "x" * (5 << 20), "line 2: this record is longer"),
         ("t.csv", lambda: 'a,b\n1,"' + "x\n" * (3 << 20), "line 2: .* a quote in it is not closed"),
         ("t.jsonl", lambda: "{}\n" + '{"a":' * 100_000, "line 2: values are nested more than 48"),
@@ -121,14 +150,21 @@ def far_cell():
         ),
         ("t.csv.gz", lambda: gzip.compress(b"1\n" * (2 << 20)), "grows more than 500 times"),
         ("t.xlsx", far_cell, "reaches to XFD1000000"),
+        ("t.xlsx", lambda: hidden_far_cell("Z1000"), "more than 25,000 cells"),
     ],
 )
 @pytest.mark.parametrize("read", [read_table, read_in_parts])
 def test_limits_are_named(tmp_path, monkeypatch, read, name, make, told):
     monkeypatch.setattr(lines, "RECORD_BYTES_MAX", 1 << 20)
+    monkeypatch.setattr(workbook, "SHEET_CELLS_MAX", 25_000)
     monkeypatch.setattr(unpacking, "RATIO_FREE_BYTES", 1 << 20)
     with pytest.raises(Invalid, match=f"data_file_too_large.*{told}"):
         read(save(tmp_path, make(), name))
+
+
+def test_separators_inside_a_long_cell_are_no_columns(tmp_path):
+    cell = "x," * (3 << 20)
+    assert read_in_parts(save(tmp_path, f'a,b\n1,y\n2,"{cell}"\n'))["b"].to_pylist() == ["y", cell]
 
 
 def test_later_records_cannot_ask_for_more_cells_than_the_first(tmp_path, monkeypatch):

@@ -13,6 +13,7 @@ import openpyxl
 import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
+import xlwt
 
 from p2p_aios.errors import Corrupt, Invalid
 from p2p_aios.tables import lines
@@ -52,6 +53,16 @@ def workbook(**sheets):
         sheet = book.create_sheet(name)
         for row in rows:
             sheet.append(row)
+    book.save(file)
+    return file.getvalue()
+
+
+def old_workbook(rows):
+    book, file = xlwt.Workbook(), io.BytesIO()
+    sheet, day = book.add_sheet("Data"), xlwt.easyxf(num_format_str="YYYY-MM-DD")
+    for number, row in enumerate(rows):
+        for column, cell in enumerate(row):
+            sheet.write(number, column, cell, *([day] if isinstance(cell, date) else []))
     book.save(file)
     return file.getvalue()
 
@@ -113,6 +124,7 @@ SAVED = {
     ),
     "t.parquet.gz": gzip.compress(parquet(TABLE)),
     "t.xlsx": workbook(Data=SHEET),
+    "t.xls": old_workbook(SHEET),
     "report.xlsx": workbook(
         About=[["Made by hand"]],
         Data=[[], [None, "Sales"], [], *([None, *row] for row in SHEET)],

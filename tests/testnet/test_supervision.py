@@ -46,11 +46,10 @@ def everyone(layout: Layout) -> tuple[ProcessId, ...]:
 
 
 async def until(condition: Callable[[], bool], what: str) -> None:
-    """It is not asked again once it holds: a count of processes that just start can waver."""
-    with trio.move_on_after(60) as waiting:
+    with trio.fail_after(60):
         while not condition():
             await trio.sleep(0.05)
-    assert not waiting.cancelled_caught, what
+    assert condition(), what
 
 
 async def start(layout: Layout) -> tuple["subprocess.Popen[bytes]", EnsembleState]:
