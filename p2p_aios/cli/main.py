@@ -6,6 +6,7 @@ the output stopped first. Errors go to stderr as one message with their code in 
 --json they go to stdout as one object.
 """
 
+import errno
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
@@ -77,6 +78,7 @@ USAGE: Final = 2
 UNAVAILABLE: Final = 3
 CORRUPT: Final = 4
 INTERRUPTED: Final = 130
+NO_MEMORY: Final = OSError(errno.ENOMEM, None)
 
 RootGroup.built_in = GROUPS
 
@@ -147,6 +149,8 @@ def main(arguments: Sequence[str] | None = None) -> int:
         sys.stdout.flush()
     except OSError as error:
         return _report_system(error, is_json)
+    except MemoryError:
+        return _report_system(NO_MEMORY, is_json)
     return code
 
 
@@ -273,7 +277,9 @@ def _report_group(group: BaseExceptionGroup[BaseException], is_json: bool) -> in
     """Trio wraps errors in groups: report the first expected one, or raise the group again."""
     if group.subgroup(KeyboardInterrupt) is not None:
         return INTERRUPTED
-    found: BaseException | None = group.subgroup(AiosError) or group.subgroup(OSError)
+    found: BaseException | None = group.subgroup(AiosError) or group.subgroup(
+        (OSError, MemoryError)
+    )
     while isinstance(found, BaseExceptionGroup):
         found = found.exceptions[0]
     if isinstance(found, AiosError):

@@ -10,7 +10,9 @@ import json
 import logging
 import re
 import sys
+import threading
 import traceback
+import warnings
 from types import TracebackType
 from typing import Any, Final, Literal
 
@@ -96,14 +98,29 @@ def start_log(formatter: logging.Formatter, level: int | str = logging.INFO) -> 
 
 
 def escape_python_reports() -> None:
-    """Escape what Python prints by itself: a traceback, and the log of a process that has none."""
+    """Escape what Python prints by itself: tracebacks, warnings, and a log without a handler."""
     sys.excepthook = _report_crash
+    threading.excepthook = _report_thread_crash
+    warnings.formatwarning = _format_warning
     if logging.lastResort is not None:
         logging.lastResort.setFormatter(PlainFormatter())
 
 
+def _format_warning(
+    message: Warning | str, category: type[Warning], filename: str, lineno: int, line: Any = None
+) -> str:
+    del line  # Python passes it by position, and others by name
+    first, *below = f"{filename}:{lineno}: {category.__name__}: {message}".split("\n")
+    return join_lines(first, *(f"  {more}" for more in below)) + "\n"
+
+
+def _report_thread_crash(crash: threading.ExceptHookArgs) -> None:
+    if crash.exc_type is not SystemExit:
+        _report_crash(crash.exc_type, crash.exc_value, crash.exc_traceback)
+
+
 def _report_crash(
-    kind: type[BaseException], error: BaseException, trace: TracebackType | None
+    kind: type[BaseException], error: BaseException | None, trace: TracebackType | None
 ) -> None:
     parts = traceback.format_exception(kind, error, trace)
     for part in parts:

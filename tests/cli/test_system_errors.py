@@ -7,12 +7,14 @@ import sys
 from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
+from unittest.mock import Mock
 
 import pytest
 
+from p2p_aios.cli.shell import session
 from p2p_aios.cli.shell.settings import Profile, write_profile
 from tests.cli.command_lines import DISKLESS, command_lines, fill, is_starter
-from tests.cli.conftest import Node
+from tests.cli.conftest import Node, Run
 from tests.cli.test_error_catalogue import documented_codes
 from tests.cli.troubled import TROUBLES
 
@@ -81,6 +83,13 @@ def test_every_command_in_every_trouble(folder: Path, node: Node) -> None:
     assert codes["none"].count(0) >= WORKS
     assert codes["none"] == codes["poor"]
     assert codes["output full"].count(3) >= WORKS
+
+
+@pytest.mark.parametrize("error", [MemoryError(), ExceptionGroup("of Trio", [MemoryError()])])
+def test_no_memory_left_has_a_code(run: Run, monkeypatch: pytest.MonkeyPatch, error) -> None:
+    monkeypatch.setattr(session, "open_session", Mock(side_effect=error))
+    ran = run("key", "list")
+    assert (ran.code, ran.err) == (3, "error [memory_exhausted]: there is not enough memory\n")
 
 
 def choose_cases() -> Iterator[tuple[str, list[str]]]:

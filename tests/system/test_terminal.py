@@ -4,7 +4,9 @@ import json
 import logging
 import subprocess
 import sys
+import threading
 import unicodedata
+import warnings
 
 from rich.table import Table
 from rich.text import Text
@@ -58,12 +60,30 @@ def test_neither_a_message_nor_a_traceback_forges_a_record_of_the_log() -> None:
 
 def test_a_crash_shows_its_text_as_text(capsys, monkeypatch) -> None:
     monkeypatch.setattr(sys, "excepthook", sys.excepthook)
+    monkeypatch.setattr(threading, "excepthook", threading.excepthook)
+    monkeypatch.setattr(warnings, "formatwarning", warnings.formatwarning)
     escape_python_reports()
     sys.excepthook(ValueError, ValueError(NAME), None)
     assert capsys.readouterr().err.splitlines() == [
         "ValueError: " + SHOWN.removesuffix(r"\nforged"),
         "  forged",
     ]
+
+
+def test_warnings_and_crashes_of_threads_show_their_text_as_text() -> None:
+    program = f"""
+import threading, warnings
+from p2p_aios.system.terminal import escape_python_reports
+def crash():
+    raise ValueError({NAME!r})
+escape_python_reports()
+warnings.warn({NAME!r})
+threading.Thread(target=crash).start()
+"""
+    told = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True).stderr
+    first = SHOWN.removesuffix(r"\nforged")
+    assert f"UserWarning: {first}\n  forged\n" in told
+    assert f"ValueError: {first}\n  forged\n" in told
 
 
 def test_rich_obeys_neither_markup_nor_escape_codes(capsys) -> None:
