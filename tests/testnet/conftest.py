@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator
 from pathlib import Path
+from secrets import token_hex
 
 import pytest
 
@@ -15,11 +16,12 @@ SUPERVISOR = Path(__file__).parent / "sleepers.py"
 
 @pytest.fixture
 def layout(tmp_path: Path) -> Layout:
-    """A folder with a plan whose two nodes are harmless sleepers."""
+    """A folder with a plan whose two nodes are harmless sleepers. Processes are found by the id of
+    their testnet, so tests that run side by side must not share one."""
     layout = layout_at(tmp_path / "net")
     ports = choose_ports(4)
     nodes = tuple(NodePlan(f"node-{i}", ports[2 * i], ports[2 * i + 1]) for i in range(2))
-    write_plan(layout, Plan(tmp_path.name.encode().hex()[-16:], "fast", nodes, (), None))
+    write_plan(layout, Plan(token_hex(8), "fast", nodes, (), None))
     return layout
 
 
