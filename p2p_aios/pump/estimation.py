@@ -4,7 +4,7 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 
-from p2p_aios.pump.intake import rows_per_part
+from p2p_aios.pump.copying import rows_per_part
 from p2p_aios.pump.parts import encode_rows
 from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.source import DataSource, PumpOrder, open_source

@@ -8,10 +8,12 @@ from pathlib import Path
 from typing import Final
 
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
+from p2p_aios.pump.copying import STOP, describe
 from p2p_aios.pump.dataset import DataChunk, Dataset, read_manifest
-from p2p_aios.pump.intake import CHUNKS, STOP, describe, is_busy
+from p2p_aios.pump.intake import is_busy
 from p2p_aios.pump.journal import JOURNAL, open_journal
 from p2p_aios.pump.shelf import Shelf, ShelfFolder
+from p2p_aios.tables.dataset import CHUNKS
 
 STOP_POLL_S: Final = 0.1
 STOP_S_MAX: Final = 600.0

@@ -21,7 +21,6 @@ from typing import TYPE_CHECKING, Final
 
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.dataset import DataChunk, Dataset, DataTable, Omission, read_manifest
-from p2p_aios.pump.intake import CHUNKS
 from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.shelf import Shelf, ShelfFolder
 from p2p_aios.pump.source import FILES, choose_tables, require_libraries
@@ -29,6 +28,7 @@ from p2p_aios.pump.writing.constraints import kind_of, list_constraints, title_o
 from p2p_aios.pump.writing.marks import ChunkMarks
 from p2p_aios.pump.writing.renaming import NewNames, name_jobs
 from p2p_aios.pump.writing.target import DataTarget, TableJob, TableStep
+from p2p_aios.tables.dataset import CHUNKS
 from p2p_aios.tables.formats import FILE_NUMBER
 from p2p_aios.tables.names import listed
 

@@ -27,10 +27,10 @@ from p2p_aios.pump.dataset import (
     read_manifest,
     write_manifest,
 )
-from p2p_aios.pump.intake import CHUNKS
 from p2p_aios.sdk import Client
 from p2p_aios.storage.objects.decoding import read_label
 from p2p_aios.storage.objects.keys import OwnerKeys
+from p2p_aios.tables.dataset import CHUNKS
 from p2p_aios.types.cardchecks import CardFinding
 from p2p_aios.types.datasets import DatasetId
 from p2p_aios.units import ZERO_HASH, Cid, Hash

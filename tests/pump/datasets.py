@@ -13,10 +13,11 @@ import pytest
 from p2p_aios.cli.pump.secrets import open_place
 from p2p_aios.pump.dataset import Dataset
 from p2p_aios.pump.inspection import verify_dataset
-from p2p_aios.pump.intake import CHUNKS, resume_intake, start_intake
+from p2p_aios.pump.intake import resume_intake, start_intake
 from p2p_aios.pump.journal import JOURNAL, open_journal
 from p2p_aios.pump.shelf import ShelfFolder
 from p2p_aios.pump.source import PumpOrder
+from p2p_aios.tables.dataset import CHUNKS
 
 PASSWORD = "correct/horse@battery:%41ä#?"
 """Of the databases."""

@@ -11,7 +11,7 @@ import psycopg
 import pytest
 
 from p2p_aios.cli.pump.secrets import open_place
-from p2p_aios.pump import intake
+from p2p_aios.pump import copying
 from p2p_aios.pump.dataset import Dataset
 from p2p_aios.pump.reading.mysql import connect_mysql
 
@@ -41,7 +41,7 @@ def address_of(kind: str, request: pytest.FixtureRequest, folder: Path) -> str:
 
 def before_part(patch: pytest.MonkeyPatch, turn: int, disturb: Callable[[], object]) -> None:
     """Let something happen just before the pump reads its first, second … part."""
-    take, lock, turns = intake._take_part, threading.Lock(), []
+    take, lock, turns = copying._take_part, threading.Lock(), []
 
     def disturbed(*given: Any) -> Any:
         with lock:
@@ -50,7 +50,7 @@ def before_part(patch: pytest.MonkeyPatch, turn: int, disturb: Callable[[], obje
                 disturb()
         return take(*given)
 
-    patch.setattr(intake, "_take_part", disturbed)
+    patch.setattr(copying, "_take_part", disturbed)
 
 
 def left_out(dataset: Dataset) -> set[tuple[str, str]]:

@@ -15,7 +15,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2p_aios.errors import Invalid
-from p2p_aios.pump import intake
+from p2p_aios.pump import copying
 from p2p_aios.pump.dataset import Consistency
 from p2p_aios.pump.outlet import IfExists, OutletOrder, write_out
 from p2p_aios.pump.parts import encode_rows
@@ -244,12 +244,12 @@ def test_a_file_that_changes_is_told(
     sent = pickle.loads(pickle.dumps(source))
     assert (sent.readers, sent.is_protected) == (5, True)
     assert next(sent.read(0, None, None)) == next(source.read(0, None, None))
-    take = intake._take_part
+    take = copying._take_part
 
     def change(*given: Any) -> Any:
         os.utime(tmp_path / name, (0, 0))
         return take(*given)
 
-    monkeypatch.setattr(intake, "_take_part", change)
+    monkeypatch.setattr(copying, "_take_part", change)
     made = pump(tmp_path / name, tmp_path / "changed")
     assert (made.consistency, sent.is_protected) == (Consistency.UNPROTECTED, False)

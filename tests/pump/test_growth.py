@@ -8,7 +8,7 @@ from typing import Any
 import pytest
 
 from p2p_aios.errors import Invalid
-from p2p_aios.pump import intake
+from p2p_aios.pump import copying
 from p2p_aios.pump.dataset import Consistency
 from tests.pump.datasets import crash_points, pump, resume, rows_of, verify
 
@@ -30,7 +30,7 @@ def test_a_dataset_grows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
     add(file, *range(10, 20))
 
     with monkeypatch.context() as patch:
-        take, turns = intake._take_part, []
+        take, turns = copying._take_part, []
 
         def broken(*given: Any) -> Any:
             turns.append(given)
@@ -38,7 +38,7 @@ def test_a_dataset_grows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Non
                 raise OSError(28, "No space left on device")
             return take(*given)
 
-        patch.setattr(intake, "_take_part", broken)
+        patch.setattr(copying, "_take_part", broken)
         with pytest.raises(OSError, match="No space"):
             pump(file, out, since="at", part_rows=3)
     add(file, 20)  # This one comes with the next run.

@@ -9,12 +9,13 @@ from typing import Any
 import pytest
 
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
-from p2p_aios.pump import intake
+from p2p_aios.pump import copying, intake
+from p2p_aios.pump.copying import STOP
 from p2p_aios.pump.dataset import MANIFEST, Consistency, read_manifest
 from p2p_aios.pump.inspection import look_at, verify_dataset
-from p2p_aios.pump.intake import CHUNKS, STOP
 from p2p_aios.pump.journal import JOURNAL
 from p2p_aios.pump.places import parse_place
+from p2p_aios.tables.dataset import CHUNKS
 from tests.pump.datasets import crash_points, pump, resume, rows_of, silent
 
 ROWS = 40
@@ -74,7 +75,7 @@ def test_all_parts_are_of_one_state(
     shop: Path, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     """Somebody changes all rows before each part is read."""
-    take = intake._take_part
+    take = copying._take_part
     turns = []
 
     def disturbed(*given: Any) -> Any:
@@ -84,7 +85,7 @@ def test_all_parts_are_of_one_state(
         return take(*given)
 
     before = sqlite3.connect(shop).execute("SELECT * FROM orders").fetchall()
-    monkeypatch.setattr(intake, "_take_part", disturbed)
+    monkeypatch.setattr(copying, "_take_part", disturbed)
     dataset = pump(shop, tmp_path / "out", part_rows=7)
     assert len(turns) == 6
     assert rows_of(tmp_path / "out", dataset) == before

@@ -10,7 +10,7 @@ import pytest
 
 from p2p_aios.cli.pump.secrets import open_place
 from p2p_aios.errors import Invalid
-from p2p_aios.pump import intake
+from p2p_aios.pump import copying
 from p2p_aios.pump.dataset import Consistency
 from p2p_aios.pump.outlet import IfExists, OutletOrder, write_out
 from p2p_aios.pump.reading.mysql import connect_mysql
@@ -68,14 +68,14 @@ def test_concurrent_writers_do_not_show(
         "CREATE TABLE bank (a int, b varchar(9), money int, PRIMARY KEY (a, b))",
         "INSERT INTO bank SELECT seq % 7, seq, 100 FROM seq_0_to_499",
     )
-    take, lock = intake._take_part, threading.Lock()
+    take, lock = copying._take_part, threading.Lock()
 
     def disturbed(*given: Any) -> Any:
         with lock:
             run(mariadb, "UPDATE bank SET money = money + 1, a = a + 1")
         return take(*given)
 
-    monkeypatch.setattr(intake, "_take_part", disturbed)
+    monkeypatch.setattr(copying, "_take_part", disturbed)
     made = pump(mariadb, tmp_path / "out", part_rows=60)
     rows = rows_of(tmp_path / "out", made)
     assert len(made.tables[0].chunks) >= 8

@@ -12,7 +12,7 @@ import pytest
 from p2p_aios.cli.main import main
 from p2p_aios.cli.pump.secrets import open_place
 from p2p_aios.errors import Invalid
-from p2p_aios.pump import intake, outlet
+from p2p_aios.pump import copying, outlet
 from p2p_aios.pump.estimation import estimate_pump
 from p2p_aios.pump.outlet import IfExists, OutletOrder, open_target, write_out
 from p2p_aios.pump.places import parse_place
@@ -85,7 +85,7 @@ def test_a_copy_goes_on_and_leaves_nothing_behind(
     """The reading is stopped once, and the writing is stopped once."""
     monkeypatch.setenv("AIOS_HOME", str(tmp_path / "home"))
     command = ["pump", "copy", str(database), str(tmp_path / "to.db"), "--json"]
-    for module, name in ((intake, "_take_part"), (outlet, "read_chunk")):
+    for module, name in ((copying, "_take_part"), (outlet, "read_chunk")):
         call, turns = getattr(module, name), []
 
         def broken(*given: Any, call: Any = call, turns: list[Any] = turns) -> Any:
@@ -171,7 +171,7 @@ def test_an_interrupted_copy_starts_anew_if_columns_have_changed(database, tmp_p
         raise gave_way("things")
 
     with monkeypatch.context() as patch:
-        patch.setattr(intake, "_take_part", busy)
+        patch.setattr(copying, "_take_part", busy)
         assert main(command) != 0
     read(database, "ALTER TABLE things ADD COLUMN more TEXT")
     assert main(command) == 0

@@ -16,7 +16,7 @@ from psycopg.conninfo import conninfo_to_dict
 
 from p2p_aios.cli.pump.secrets import open_place
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.pump import intake
+from p2p_aios.pump import copying
 from p2p_aios.pump.dataset import Consistency, DataColumn, write_manifest
 from p2p_aios.pump.outlet import IfExists, OutletOrder, write_out
 from p2p_aios.pump.places import DataPlace, parse_place
@@ -214,7 +214,7 @@ def test_a_lost_connection_stops_it_cleanly(
 ) -> None:
     with psycopg.connect(postgres, autocommit=True) as database:
         database.execute("CREATE TABLE t AS SELECT i AS id FROM generate_series(1, 5000) i")
-        take, turns = intake._take_part, []
+        take, turns = copying._take_part, []
 
         def cut(*given: object) -> object:
             turns.append(given)
@@ -226,7 +226,7 @@ def test_a_lost_connection_stops_it_cleanly(
             return take(*given)  # type: ignore[arg-type]
 
         with monkeypatch.context() as patch:
-            patch.setattr(intake, "_take_part", cut)
+            patch.setattr(copying, "_take_part", cut)
             with pytest.raises(Unavailable, match="database_silent"):
                 pump(postgres, tmp_path / "out", part_rows=500)
     made = resume(tmp_path / "out")

@@ -17,12 +17,13 @@ from compute.contributor.local_data import LocalData
 from compute.contributor.tables import TableUse, read_rows
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.pump import intake
+from p2p_aios.pump import copying
 from p2p_aios.pump.journal import JOURNAL, PumpPlan
 from p2p_aios.pump.places import parse_source
 from p2p_aios.pump.shelf import ShelfFolder
 from p2p_aios.pump.source import PumpOrder, open_source
 from p2p_aios.tables import lines
+from p2p_aios.tables.dataset import CHUNKS
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import read_table
 from tests.pump.datasets import pump, resume, rows_of
@@ -154,7 +155,7 @@ def test_training_sees_the_same_floats_in_a_file_and_in_its_dataset(tmp_path):
     assert read_table(path) == read_table(tmp_path / "set") == floats.append_column("y", [[0, 1]])
     data, shelf = (
         LocalData(np.zeros((2, 3), "f4"), np.zeros(2, "i8")),
-        ShelfFolder(tmp_path / "set" / intake.CHUNKS),
+        ShelfFolder(tmp_path / "set" / CHUNKS),
     )
     read_rows(table, TableUse(label="y"), lambda chunk: shelf.fetch(chunk.cid), data)
     assert data.x.T.tolist() == np.array(floats.columns, "f4").tolist()
@@ -166,14 +167,14 @@ def test_a_pump_that_began_with_floats_goes_on_with_them(tmp_path):
     path = save(tmp_path, "a,b\n1.50,1.50\n2.25,2\n")
     made = pump(path, tmp_path / "first", reading=TableOptions(decimal="."))
     plan = PumpPlan(PumpOrder(str(path)), "csv", True, (replace(made.tables[0], chunks=()),))
-    (tmp_path / "out" / intake.CHUNKS).mkdir(parents=True)
+    (tmp_path / "out" / CHUNKS).mkdir(parents=True)
     (tmp_path / "out" / JOURNAL).write_text(json.dumps(schema.to_json(plan, version=1)) + "\n")
     assert rows_of(tmp_path / "out", resume(tmp_path / "out")) == [(1.5, 1.5), (2.25, 2.0)]
 
 
 def test_a_packed_file_goes_on_with_its_options(tmp_path, monkeypatch):
     path = save(tmp_path, gzip.compress(GERMAN.encode("cp1252")), "sales.csv.gz")
-    take = intake._take_part
+    take = copying._take_part
 
     def stop(*given):
         if given[-1].number:
@@ -181,7 +182,7 @@ def test_a_packed_file_goes_on_with_its_options(tmp_path, monkeypatch):
         return take(*given)
 
     with monkeypatch.context() as patched, pytest.raises(Unavailable, match="disk_full"):  # noqa: PT012
-        patched.setattr(intake, "_take_part", stop)
+        patched.setattr(copying, "_take_part", stop)
         pump(path, tmp_path / "out", part_rows=1, reading=GERMAN_WAY)
     made = resume(tmp_path / "out")
     assert (made.tables[0].name, rows_of(tmp_path / "out", made)) == ("sales", ROWS)
@@ -193,7 +194,7 @@ def test_a_journal_from_before_these_options_goes_on(tmp_path):
     plan = PumpPlan(PumpOrder(str(path)), "csv", True, (replace(made.tables[0], chunks=()),))
     line = json.dumps(schema.to_json(plan, version=1))
     assert "reading" not in line
-    (tmp_path / "out" / intake.CHUNKS).mkdir(parents=True)
+    (tmp_path / "out" / CHUNKS).mkdir(parents=True)
     (tmp_path / "out" / JOURNAL).write_text(line + "\n")
     assert resume(tmp_path / "out").tables == made.tables
 

@@ -5,10 +5,10 @@ from contextlib import contextmanager
 from pathlib import Path
 
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.pump.intake import CHUNKS
 from p2p_aios.pump.network_shelf import OBJECTS, NetworkShelf
 from p2p_aios.pump.shelf import Shelf, ShelfFolder
 from p2p_aios.pump.source import PumpOrder
+from p2p_aios.tables.dataset import CHUNKS
 
 
 @contextmanager

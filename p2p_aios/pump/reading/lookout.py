@@ -6,8 +6,8 @@ So a thread watches for this on a connection of its own, and ends the pump's oth
 """
 
 import threading
-from collections.abc import Callable
-from contextlib import suppress
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
 from typing import Final
 
 from p2p_aios.errors import AiosError, Unavailable
@@ -19,18 +19,27 @@ LOCK_S_MAX: Final = 2
 
 
 class Lookout:
-    """Watches from now on, until it is closed."""
+    """Remembers why the pump had to stop."""
 
-    def __init__(self, look: Callable[[], None], let_go: Callable[[], None]) -> None:
+    _fault: AiosError | None = None
+
+    @contextmanager
+    def watching(self, look: Callable[[], None], let_go: Callable[[], None]) -> Iterator[None]:
         """look: raises if the pump must stop. let_go: frees all locks of the pump at once."""
-        self._fault: AiosError | None = None
-        self._is_closed = threading.Event()
-        self._thread = threading.Thread(target=self._watch, args=(look, let_go), daemon=True)
-        self._thread.start()
-
-    def _watch(self, look: Callable[[], None], let_go: Callable[[], None]) -> None:
+        ended = threading.Event()
+        thread = threading.Thread(target=self._watch, args=(look, let_go, ended), daemon=True)
+        thread.start()
         try:
-            while not self._is_closed.wait(POLL_S):
+            yield
+        finally:
+            ended.set()
+            thread.join()
+
+    def _watch(
+        self, look: Callable[[], None], let_go: Callable[[], None], ended: threading.Event
+    ) -> None:
+        try:
+            while not ended.wait(POLL_S):
                 look()
         except AiosError as fault:
             self._fault = fault
@@ -43,9 +52,15 @@ class Lookout:
         if self._fault is not None:
             raise self._fault.again() from None
 
-    def close(self) -> None:
-        self._is_closed.set()
-        self._thread.join()
+    @contextmanager
+    def guarding(self) -> Iterator[None]:
+        """For a statement. If it fails because the lookout has let go, this raises the reason."""
+        self.check()
+        try:
+            yield
+        except AiosError:
+            self.check()
+            raise
 
 
 def gave_way(table: str) -> Unavailable:

@@ -7,7 +7,7 @@ for all values as text, which has all their digits.
 import ssl
 import threading
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, closing
+from contextlib import AbstractContextManager, ExitStack, closing
 from secrets import token_hex
 from typing import Any, Final
 
@@ -70,7 +70,7 @@ class MysqlLink:
         """Raises Invalid(`database_refused`), Unavailable(`database_silent`)."""
         self._place = place
         self._lock = threading.Lock()
-        self._lookout: Lookout | None = None
+        self._lookout = Lookout()
         self._held: dict[str, str] = {}
         """What stands after FROM, for each table that the transaction has locked."""
         self._guesses: dict[str, int] = {}
@@ -81,11 +81,10 @@ class MysqlLink:
             self.ask(SETTINGS)
             self.ask("SET SESSION TRANSACTION ISOLATION LEVEL REPEATABLE READ")
             self.ask("START TRANSACTION WITH CONSISTENT SNAPSHOT, READ ONLY")
-            self._lookout = self._post_lookout(opened.enter_context(closing(connect_mysql(place))))
-            opened.callback(self._lookout.close)
+            opened.enter_context(self._watch(opened.enter_context(closing(connect_mysql(place)))))
             self._opened = opened.pop_all()
 
-    def _post_lookout(self, connection: "pymysql.Connection[Any]") -> Lookout:
+    def _watch(self, connection: "pymysql.Connection[Any]") -> AbstractContextManager[None]:
         """Few users may see who waits. So the lookout tries whether it can still read itself."""
         ((session,),), server = self.ask("SELECT connection_id()"), self.ask(_SERVER)
 
@@ -113,20 +112,11 @@ class MysqlLink:
             if ask_mysql(connection, _SERVER) == server:
                 ask_mysql(connection, f"KILL {int(session)}")
 
-        return Lookout(look, let_go)
+        return self._lookout.watching(look, let_go)
 
     def ask(self, sql: str) -> list[tuple[Any, ...]]:
-        with self._lock:
-            self._check()
-            try:
-                return ask_mysql(self._connection, sql)
-            except AiosError:
-                self._check()
-                raise
-
-    def _check(self) -> None:
-        if self._lookout is not None:
-            self._lookout.check()
+        with self._lock, self._lookout.guarding():
+            return ask_mysql(self._connection, sql)
 
     def list_relations(self) -> list[Relation]:
         if not self._place.database:
@@ -186,14 +176,14 @@ class MysqlLink:
         batches, size = [_as_table([], columns)], 0
         try:
             with self._lock:
-                self._check()
+                self._lookout.check()
                 for rows in _stream(self._connection, sql):
                     batches.append(_as_table(rows, columns))
                     if (size := size + batches[-1].nbytes) >= PIECE_BYTES:
                         yield fit_table(pa.concat_tables(batches), columns)
                         batches, size = batches[:1], 0
         except pymysql.Error as error:
-            self._check()
+            self._lookout.check()
             raise fault_of_mysql(error) from None
         yield fit_table(pa.concat_tables(batches), columns)
 

@@ -8,7 +8,7 @@ come as text, and become exact values here.
 import re
 import threading
 from collections.abc import Iterator, Sequence
-from contextlib import ExitStack, contextmanager
+from contextlib import AbstractContextManager, ExitStack, contextmanager
 from secrets import token_hex
 from typing import Any, Final
 
@@ -81,9 +81,8 @@ class PostgresLink:
     dialect = "postgresql"
     sampling = "TABLESAMPLE SYSTEM ({})"
     chance = "random()"
-    # Other machines have neither.
+    # Other machines have none.
     _control: "psycopg.Connection[tuple[Any, ...]] | None" = None
-    _lookout: Lookout | None = None
 
     def __init__(self, place: DataPlace, readers: int) -> None:
         """Raises Invalid(`database_refused`), Unavailable(`database_silent`)."""
@@ -96,8 +95,7 @@ class PostgresLink:
             opened.callback(self._control.close)
             self._address = _address(self._control.info)
             self._begin((PATIENCE, FORMS, f"SET LOCAL application_name = '{name}'"))
-            self._lookout = _post_lookout(opened.enter_context(connect(place)), name)
-            opened.callback(self._lookout.close)
+            opened.enter_context(_watch(self._lookout, opened.enter_context(connect(place)), name))
             self._opened = opened.pop_all()
 
     def _begin(self, settings: tuple[str, ...]) -> None:
@@ -114,6 +112,7 @@ class PostgresLink:
 
     def _prepare(self, readers: int) -> None:
         self._opened = ExitStack()
+        self._lookout = Lookout()
         self._places = threading.BoundedSemaphore(readers)
         self._opening = threading.Lock()
         self._first: dbapi.Connection | None = None
@@ -128,16 +127,8 @@ class PostgresLink:
         self._prepare(1)
 
     def ask(self, sql: str) -> list[tuple[Any, ...]]:
-        self._check()
-        try:
+        with self._lookout.guarding():
             return ask_postgres(self._chief, sql)
-        except AiosError:
-            self._check()
-            raise
-
-    def _check(self) -> None:
-        if self._lookout is not None:
-            self._lookout.check()
 
     @property
     def _chief(self) -> "psycopg.Connection[tuple[Any, ...]]":
@@ -156,7 +147,7 @@ class PostgresLink:
         try:
             answer = self._chief.execute(f"SELECT * FROM {quote_query(query)} LIMIT 0")
         except psycopg.Error as error:
-            self._check()
+            self._lookout.check()
             raise fault_of_postgres(error) from None
         catalog.check_unreplaced(self.ask)
         columns = []
@@ -169,7 +160,7 @@ class PostgresLink:
         return query_table(query, columns)
 
     def fetch(self, sql: str, columns: Sequence[DataColumn]) -> Iterator[pa.Table]:
-        self._check()
+        self._lookout.check()
         try:
             with self._places, self._borrow_reader() as reader, reader.cursor() as cursor:
                 cursor.execute(sql)
@@ -249,7 +240,9 @@ class PostgresLink:
         self._opened.close()
 
 
-def _post_lookout(connection: "psycopg.Connection[tuple[Any, ...]]", name: str) -> Lookout:
+def _watch(
+    lookout: Lookout, connection: "psycopg.Connection[tuple[Any, ...]]", name: str
+) -> AbstractContextManager[None]:
     """Watches over the connections with this name."""
     ours = _OURS.format(name)
     connection.prepare_threshold = None  # A pooler may send each question to another session.
@@ -261,7 +254,7 @@ def _post_lookout(connection: "psycopg.Connection[tuple[Any, ...]]", name: str) 
     def let_go() -> None:
         ask_postgres(connection, f"SELECT pg_terminate_backend(pid) FROM ({ours}) AS ours")
 
-    return Lookout(look, let_go)
+    return lookout.watching(look, let_go)
 
 
 def connect(place: DataPlace) -> "psycopg.Connection[tuple[Any, ...]]":
