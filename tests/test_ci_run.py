@@ -9,7 +9,7 @@ from pathlib import Path
 import pytest
 
 ROOT = Path(__file__).parent.parent
-STEPS = ("torch", "helia", "conda", "compiler", "programs", "wheel")
+STEPS = ("python", "torch", "helia", "conda", "compiler", "programs", "wheel")
 README = """# A project
 
 ## Run it
@@ -158,9 +158,9 @@ def test_an_installation_is_tried_twice_and_then_fails_the_run(checkout: Path, s
 
 def test_the_tests_get_what_was_installed_at_the_second_try(checkout: Path) -> None:
     calls = with_installer(checkout, "helia", failures=1)
-    commit(checkout, README.format("basename -a $AIOS_HELIA $AIOS_WHEEL # pytest"))
+    commit(checkout, README.format("basename -a ${PATH%%:*} $AIOS_HELIA $AIOS_WHEEL # pytest"))
     done = ci(checkout, installs=True)
-    assert (done.returncode, done.stdout.split()) == (0, ["helia", "wheel"])
+    assert (done.returncode, done.stdout.split()) == (0, ["bin", "helia", "wheel"])
     assert sorted(calls.read_text().split()) == sorted([*STEPS, "helia"])
 
 
