@@ -32,7 +32,6 @@ _DAMAGE: Final = (
     EOFError,
     UnicodeError,
 )
-_UNREADABLE: Final = "the workbook is damaged, or has a password"
 _SHRINK: Final = "delete those outside the table, or save it as CSV"
 _DIMENSION: Final = re.compile(rb'<(?:\w+:)?dimension ref="[A-Z]+\d+:([A-Z]{1,3})(\d{1,9})"')
 
@@ -50,7 +49,7 @@ def read_sheet(
         with file.location.open("rb") as opened, CalamineWorkbook.from_filelike(opened) as book:
             sheet = _choose_sheet(file, book, options.sheet, notes)
     except _DAMAGE:
-        raise malformed(file.path, _UNREADABLE) from None
+        raise malformed(file.path, "the workbook is damaged, or has a password") from None
     mark = options.decimal or "."
     # The library gives the empty rows above the first cell, but not the empty columns before it.
     skipped = max(options.skip_rows or 0, sheet.start[0])
@@ -129,6 +128,7 @@ def _check_size(file: PlainFile) -> None:
 def _check_on_trial(file: PlainFile) -> None:
     cells = try_workbook(file.location)
     if cells is None:
-        raise malformed(file.path, f"{_UNREADABLE}, or it needs too much memory: save it as CSV")
+        why = "the workbook is damaged, has a password, or needs too much memory: save it as CSV"
+        raise malformed(file.path, why)
     if cells > SHEET_CELLS_MAX:
         raise too_large(file.path, f"a sheet has more than {SHEET_CELLS_MAX:,} cells: {_SHRINK}")

@@ -81,6 +81,7 @@ class PostgresLink:
     dialect = "postgresql"
     sampling = "TABLESAMPLE SYSTEM ({})"
     chance = "random()"
+    _lookout: Lookout
     # Other machines have none.
     _control: "psycopg.Connection[tuple[Any, ...]] | None" = None
 
