@@ -7,7 +7,6 @@ import io
 import json
 import re
 import shutil
-import tarfile
 from collections import Counter
 from contextlib import closing, redirect_stdout
 from dataclasses import replace
@@ -46,7 +45,7 @@ from testnet.folder.layout import WALLETS, layout_at, read_any_plan, read_plan
 from testnet.folder.ports import choose_ports
 from testnet.migration import genesis as new_genesis
 from testnet.migration import migrate as steps
-from tests.releases.freezing.frozen import DATA, thaw
+from tests.releases.freezing.frozen import DATA, extract, thaw
 
 ANSWERS = json.loads((DATA / "a59466b" / "answers.json").read_text())
 TESTNET, OBSERVER = ANSWERS["testnet"], ANSWERS["observer"]
@@ -54,8 +53,7 @@ NOTE = b"A blob that belongs to no task.\n"
 
 
 def unpack(folder: Path) -> Path:
-    with tarfile.open(DATA / "a59466b" / "folders.tar.xz") as packed:
-        packed.extractall(folder, filter="tar")
+    extract(DATA / "a59466b" / "folders.tar.xz", folder)
     return folder
 
 

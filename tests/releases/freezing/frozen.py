@@ -96,8 +96,14 @@ class Frozen:
         await play_to_the_end(stage, self.task)
 
 
+def extract(archive: Path, folder: Path) -> None:
+    with tarfile.open(archive) as packed:
+        # Python has filters from 3.11.4 on, and Debian 12 has 3.11.2.
+        packed.extraction_filter = getattr(tarfile, "tar_filter", None)
+        packed.extractall(folder)
+
+
 def thaw(folder: Path, release: str = "023ca4c") -> Frozen:
     """Unpack the files of a release into `folder`."""
-    with tarfile.open(DATA / release / ARCHIVE) as packed:
-        packed.extractall(folder, filter="tar")
+    extract(DATA / release / ARCHIVE, folder)
     return Frozen(folder, json.loads((DATA / release / FACTS).read_text()))
