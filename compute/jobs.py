@@ -10,14 +10,14 @@ from typing import Final, Protocol, TypeVar
 
 import numpy as np
 
-from compute.contributor.trainer import Trainer
 from compute.exact.aggregation.aggregate import aggregate, next_model
-from compute.exact.evaluate import evaluate
 from compute.exact.forward import TrailWatch
 from compute.exact.parameters import read_model, read_update, write_parameters
 from compute.exact.quantize import Int32s
 from compute.exact.shard import read_shard
+from compute.models.evaluate import evaluate
 from compute.standing import score_standing
+from compute.training.trainer import Trainer
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.versions import FIRST_SCHEMA, version_of
 from p2p_aios.crypto.hashing import sha256

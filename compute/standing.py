@@ -9,10 +9,10 @@ from typing import Final
 
 import numpy as np
 
-from compute.exact.evaluate import evaluate
 from compute.exact.forward import TrailWatch
 from compute.exact.quantize import FRACTION_BITS
 from compute.exact.shard import Shard
+from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
 from p2p_aios.types.learning import Score
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, count_classes

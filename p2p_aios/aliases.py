@@ -2,7 +2,7 @@
 
 A module that has lost names ends with `aliases.attach(globals())`. The aliases are found when a
 program asks for them, so this module imports nothing of AIOS, and type checkers do not offer them
-to new code. docs/upgrades.md lists what has no alias, and why.
+to new code. docs/concepts/upgrades.md lists what has no alias, and why.
 """
 
 import dataclasses
@@ -25,7 +25,7 @@ _MOVED: Final = {
     "sdk.chain": {"sdk.client": "ChainCalls=Client"},
     "sdk.following": {"sdk.client": "SubscriptionCalls=Client"},
     "sdk.light": {"sdk.light": "Question=TypedCall Source=ProofSource"},
-    "sdk.sender": {"ledger.terms": "LIFETIME_BLOCKS", "sdk.sender": "Node=SenderNode"},
+    "sdk.sender": {"ledger.signing": "LIFETIME_BLOCKS", "sdk.sender": "Node=SenderNode"},
     "sdk.subscription": {"sdk.subscription": "Topic=SubscriptionTopic"},
     "sdk.transactions": {"sdk.client": "TransactionCalls=Client"},
     "sdk.transport": {"sdk.transport": "Call=MethodCall"},

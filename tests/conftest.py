@@ -17,7 +17,7 @@ from tests.examples import FAST, FULL
 from tests.schedule import Schedule
 
 if TYPE_CHECKING:
-    from testnet.solo.chain import Solo
+    from p2p_aios.solo.chain import Solo
 
 ROOT = Path(__file__).parent.parent
 
@@ -80,11 +80,12 @@ def repeatable_training() -> Iterator[None]:
     """A contributor takes its noise and the order of its rows from the system. Here they come from
     a seed, so that no test of a trained result can fail by chance."""
     # Imported here: numpy must be loaded after its threads are set.
-    from compute.contributor import blur, exposure, trainer
+    from compute.privacy import dp_sgd
+    from compute.training import exposure, trainer
 
     seeded = Random(0)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(blur, "os", SimpleNamespace(urandom=seeded.randbytes))
+        patch.setattr(dp_sgd, "os", SimpleNamespace(urandom=seeded.randbytes))
         patch.setattr(trainer, "secrets", SimpleNamespace(token_bytes=seeded.randbytes))
         patch.setattr(exposure, "secrets", SimpleNamespace(randbits=seeded.getrandbits))
         yield

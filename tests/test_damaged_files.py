@@ -6,16 +6,16 @@ from pathlib import Path
 
 import pytest
 
-from compute.cli.learn.taskfile import read_task
 from compute.cluster.environment import check_token
-from compute.contributor.budget import PrivacyBudget
 from compute.contributor.enrolment import PIN, settle_chain
-from compute.contributor.local_data import load_local_data
+from compute.models.local_data import load_local_data
+from compute.privacy.budget import PrivacyBudget
 from p2p_aios import documents
 from p2p_aios.cli.blob.files import read_blob_file
-from p2p_aios.cli.chain.transferfile import read_transfers
+from p2p_aios.cli.learn.taskfile import read_task
 from p2p_aios.cli.shell.arguments import read_passphrase
 from p2p_aios.cli.shell.settings import FILE, read_settings
+from p2p_aios.cli.tx.transferfile import read_transfers
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.crypto.publichalf import read_public_half
 from p2p_aios.errors import AiosError

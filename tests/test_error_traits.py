@@ -7,24 +7,24 @@ from collections.abc import Iterator
 import pytest
 
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, marking
-from p2p_aios.node.serving import frames
-from p2p_aios.rpc.faults import error_object
+from p2p_aios.node.serving import messages
+from p2p_aios.rpc.jsonrpc.faults import error_object
 from p2p_aios.sdk.transport import fault_of
 from p2p_aios.types import gateway
 from tests.sources import PACKAGES, python_files, shown, tree
 
 pytestmark = pytest.mark.xdist_group("sources")
 BY_CODE = {
-    "compute/cli/learn/figure.py": "why an update was paid, or not",
-    "p2p_aios/cli/chain/account.py": "a receipt's code",
+    "p2p_aios/cli/learn/figure.py": "why an update was paid, or not",
+    "p2p_aios/cli/account/commands.py": "a receipt's code",
     "p2p_aios/cli/doctor/diagnosis.py": "names the remedy for a damaged file",
-    "p2p_aios/cli/keys/commands.py": "says which damage of a file it repairs",
+    "p2p_aios/cli/key/commands.py": "says which damage of a file it repairs",
     "p2p_aios/rpc/accounts/blocks.py": "a receipt's code",
-    "p2p_aios/rpc/bodies.py": "the HTTP status that a code is told with",
-    "p2p_aios/rpc/faults.py": "the JSON-RPC number that a code is told with",
-    "compute/contributor/own_rows.py": "a table that only tasks with features can use",
+    "p2p_aios/rpc/http/bodies.py": "the HTTP status that a code is told with",
+    "p2p_aios/rpc/jsonrpc/faults.py": "the JSON-RPC number that a code is told with",
+    "compute/contributor/data/own_rows.py": "a table that only tasks with features can use",
     "compute/contributor/refusals.py": "lists the causes that may become public",
-    "p2p_aios/rpc/registry.py": "tells a misfit of the schema as one of the parameters",
+    "p2p_aios/rpc/jsonrpc/registry.py": "tells a misfit of the schema as one of the parameters",
     "p2p_aios/sdk/transactions.py": "a receipt's code",
     "testnet/demo/view.py": "why an update was paid, or not",
 }
@@ -102,7 +102,7 @@ def test_traits_survive_every_way(kind: type[AiosError]) -> None:
     ways = [
         fault.again(),
         fault_of(error_object(fault)),
-        frames.error_of(frames.refusal_of(fault)),
+        messages.error_of(messages.refusal_of(fault)),
         gateway.error_of(gateway.failure_of(0, fault)),
     ]
     for back in ways:

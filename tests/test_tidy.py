@@ -358,8 +358,8 @@ RAW_OUTPUT = re.compile(
 )
 MAY_PRINT = {
     "p2p_aios/system/terminal.py",
-    "compute/cluster/leash.py",  # it imports nothing of ours
-    *("p2p_aios/bitcoin/pool.py", "testnet/attack/player.py"),  # JSON into pipes
+    "compute/cluster/parent_watch.py",  # it imports nothing of ours
+    *("p2p_aios/bitcoin/pool.py", "testnet/lab/attack/player.py"),  # JSON into pipes
 }
 
 

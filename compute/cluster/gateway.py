@@ -20,7 +20,7 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
 from compute.cluster.environment import check_token, is_listening, set_environment
-from compute.cluster.leash import NICENESS
+from compute.cluster.parent_watch import NICENESS
 from compute.cluster.raylog import find_mismatch
 from p2p_aios.codec import schema
 from p2p_aios.codec.frames import LENGTH_BYTES, encode_frame

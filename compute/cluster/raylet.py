@@ -1,6 +1,6 @@
 """Runs `ray start`, for the head of a cluster or for a contributor, and starts it again if it ends.
 
-It runs under `compute.cluster.leash`, so that all its processes end together with this one.
+It runs under `compute.cluster.parent_watch`, so that all its processes end together with this one.
 Processes that an earlier run has left are ended first.
 """
 
@@ -82,7 +82,7 @@ def worker_arguments(config: RayletConfig, address: str, contributor: str) -> li
 
 
 class Raylet:
-    """One `ray start`, under `compute.cluster.leash`."""
+    """One `ray start`, under `compute.cluster.parent_watch`."""
 
     def __init__(self, config: RayletConfig, arguments: Sequence[str], watched: str) -> None:
         self._config = config
@@ -101,7 +101,7 @@ class Raylet:
         self._log_start = size_of(self._config.log_file)
         with self._config.log_file.open("ab") as output:
             self._process = subprocess.Popen(
-                python_command("compute.cluster.leash", self._watched, "--", *ray),
+                python_command("compute.cluster.parent_watch", self._watched, "--", *ray),
                 stdin=subprocess.PIPE,
                 stdout=output,
                 stderr=output,

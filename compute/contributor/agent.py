@@ -24,12 +24,12 @@ from typing import Any, Final, TypeVar
 
 import trio
 
-from compute.contributor.budget import PrivacyBudget
-from compute.contributor.consent import Consent
-from compute.contributor.local_data import LocalData
 from compute.contributor.orders import Orders
-from compute.contributor.overtime import stopping_when
-from compute.contributor.trainer import RowSource, Trainer
+from compute.models.local_data import LocalData
+from compute.models.overtime import stopping_when
+from compute.privacy.budget import PrivacyBudget
+from compute.privacy.consent import Consent
+from compute.training.trainer import RowSource, Trainer
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid

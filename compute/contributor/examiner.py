@@ -6,7 +6,7 @@ from functools import partial
 import trio
 
 from compute.contributor.agent import Agent
-from compute.contributor.slices import OFFERED, SliceStore
+from compute.contributor.data.slices import OFFERED, SliceStore
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
 from p2p_aios.types.gateway import Answered, Signed

@@ -11,14 +11,14 @@ import trio
 
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.examiner import Examiner
-from compute.contributor.local_data import NO_DATA
 from compute.contributor.orders import ChainSource, ProvenOrders
+from compute.models.local_data import NO_DATA
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import AiosError
 from p2p_aios.ledger.learning.queries import RoundView
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.ledger.money.queries import AccountView
-from p2p_aios.ledger.terms import choose_terms
+from p2p_aios.ledger.signing import choose_terms
 from p2p_aios.sdk.client import Client, require_success
 from p2p_aios.types.learning import Round, TaskId
 from p2p_aios.types.learning_work import RevealSlice

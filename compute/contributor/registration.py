@@ -12,7 +12,7 @@ from p2p_aios.ledger.activation.queries import list_chapters
 from p2p_aios.ledger.compute.chapter import COMPUTE_2
 from p2p_aios.ledger.compute.queries import WorkerView
 from p2p_aios.ledger.query import NoParameters
-from p2p_aios.ledger.terms import choose_terms
+from p2p_aios.ledger.signing import choose_terms
 from p2p_aios.sdk.client import Client, require_success
 from p2p_aios.types.compute import RegisterWorker
 from p2p_aios.types.views import GatewayState

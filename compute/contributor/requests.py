@@ -18,7 +18,7 @@ AgentHandler = Callable[[Any, Sequence[bytes]], Awaitable[Answered[Any]]]
 or Unavailable. It may be called by anyone in the Ray cluster, so it must check what it signs."""
 
 
-def usual_handlers(agent: Agent) -> dict[type[WorkRequest], AgentHandler]:
+def default_handlers(agent: Agent) -> dict[type[WorkRequest], AgentHandler]:
     """Those of an agent that is given no others."""
     rounds, jobs = RoundWork(agent), AssignedJobs(agent)
 
@@ -35,5 +35,5 @@ def usual_handlers(agent: Agent) -> dict[type[WorkRequest], AgentHandler]:
     }
 
 
-def usual_answers(agent: Agent) -> Handlers[AgentHandler]:
-    return Handlers(usual_handlers(agent))
+def default_answers(agent: Agent) -> Handlers[AgentHandler]:
+    return Handlers(default_handlers(agent))

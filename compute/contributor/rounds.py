@@ -10,12 +10,12 @@ import trio
 
 from compute.contributor.agent import Agent, check_blobs
 from compute.contributor.commitments import CommitmentStore, CommittedUpdate, make_committed
-from compute.contributor.momentum import add_momentum
 from compute.contributor.refusals import LOGGED, refusal_for
-from compute.contributor.trainer import TaskDemands
-from compute.contributor.training import plan_of_round
 from compute.exact.parameters import read_model, read_update, write_parameters
 from compute.exact.quantize import Int32s
+from compute.training.local import plan_of_round
+from compute.training.momentum import add_momentum
+from compute.training.trainer import TaskDemands
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.gateway import Answered, Signed

@@ -5,8 +5,8 @@ from typing import Final
 
 import numpy as np
 
-from compute.exact.evaluate import evaluate
 from compute.exact.shard import Shard
+from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec
 from p2p_aios.types.workload import evaluation_work

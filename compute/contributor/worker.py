@@ -31,11 +31,11 @@ from compute.cluster.raylet import (
 )
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.agent_socket import open_agent_socket
-from compute.contributor.data_origin import DataOrigin
+from compute.contributor.data.origin import DataOrigin
+from compute.contributor.data.own_rows import OwnRows, open_rows
 from compute.contributor.orders import ChainSource, ProvenOrders
-from compute.contributor.own_rows import OwnRows, open_rows
 from compute.contributor.registration import WorkerOffer, register, watch_place
-from compute.contributor.requests import usual_answers
+from compute.contributor.requests import default_answers
 from compute.contributor.speed import measure_speed
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import AiosError, Invalid, Trait
@@ -118,7 +118,7 @@ async def run_worker(config: WorkerConfig, key: KeyPair, notices: WorkerCallback
 
     async def work() -> None:
         async with (
-            open_agent_socket(usual_answers(agent), socket_path),
+            open_agent_socket(default_answers(agent), socket_path),
             trio.open_nursery() as nursery,
         ):
             if data is None:

@@ -14,10 +14,10 @@ import numpy as np
 import numpy.typing as npt
 
 from compute.exact import arithmetic as exact
+from compute.exact.layout import split_layers
+from compute.exact.logistic import class_logits
 from compute.exact.quantize import FRACTION_BITS, ONE, Int32s, Int64s
 from compute.exact.shard import Shard
-from compute.models.layout import split_layers
-from compute.models.logistic import class_logits
 from p2p_aios.types.learning import Score
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, Objective
 

@@ -13,13 +13,14 @@ from typing import Annotated, Final
 import numpy as np
 import numpy.typing as npt
 
-from compute.contributor.local_data import LABEL_MAX
 from compute.exact.quantize import Int32s, Int64s, quantize
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid
-from p2p_aios.types.fitting import NUMBER_SHARD
+from p2p_aios.types.blob_checks import NUMBER_SHARD
 
+LABEL_MAX: Final = (1 << 20) - 1
+"""Largest class number: one less than the largest number of outputs of a model."""
 VERSION: Final = 1
 SHARD_BYTES_MAX: Final = 64 << 20
 ROWS_MAX: Final = 1 << 22

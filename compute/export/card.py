@@ -3,17 +3,17 @@
 import re
 from typing import Final
 
-from compute.export.graph import describe_input, input_names
-from compute.export.manifest import CURVE_FILE, ModelManifest
-from compute.export.model import TrainedModel
-from compute.export.proofs import ProvenModel
-from compute.export.wording import (
+from compute.export.descriptions import (
     UNCHECKED,
     describe_protection,
     figures_of,
     full_name,
     short_name,
 )
+from compute.export.graph import describe_input, input_names
+from compute.export.manifest import CURVE_FILE, ModelManifest
+from compute.export.model import TrainedModel
+from compute.export.proofs import ProvenModel
 from compute.features.document import ClassLabel
 from compute.features.summary import describe_column
 from p2p_aios.codec.cid import format_cid

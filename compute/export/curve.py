@@ -7,8 +7,8 @@ from typing import Final
 from matplotlib.figure import Figure
 from matplotlib.ticker import MaxNLocator
 
+from compute.export.descriptions import metrics_of, title_of
 from compute.export.manifest import RoundWeights
-from compute.export.wording import metrics_of, title_of
 
 ROUNDS_MARKED: Final = 60
 """With more rounds, the lines have no points."""

@@ -4,9 +4,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
 
+from compute.exact.layout import GraphNodes, NamedShape
 from compute.exact.quantize import Int32s
 from compute.models.family import ModelFamily, family_of
-from compute.models.layout import GraphNodes, NamedShape
 from compute.models.permission import allowing
 from compute.models.pytorch.state import ModuleRecipe
 from compute.models.recipe import decode_recipe

@@ -6,8 +6,8 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Annotated, Final
 
+from compute.exact.layout import NamedShape as NamedShape
 from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel, numbered_features
-from compute.models.layout import NamedShape as NamedShape
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json

@@ -13,15 +13,15 @@ from typing import Final
 
 import numpy as np
 
-from compute.contributor.blur import Blur, bound_rows
-from compute.contributor.local_data import Labels, LocalData
 from compute.exact.forward import TrailWatch, forward, score_stack
+from compute.exact.layout import GraphNodes, Layer, NamedShape, join_layers, split_layers
+from compute.exact.logistic import class_logits
 from compute.exact.quantize import FRACTION_BITS, Float32s, Int32s, Int64s, dequantize
 from compute.exact.shard import Shard
 from compute.models import linear, mlp
 from compute.models.descent import descend
-from compute.models.layout import GraphNodes, Layer, NamedShape, join_layers, split_layers
-from compute.models.logistic import class_logits
+from compute.models.local_data import Labels, LocalData
+from compute.privacy.dp_sgd import DpSgd, bound_rows
 from p2p_aios.types.learning import Score
 from p2p_aios.types.model import (
     Activation,
@@ -83,7 +83,7 @@ class DenseFamily:
         base: Int32s,
         data: Sequence[LocalData],
         seeds: Sequence[bytes],
-        blur: Blur | None,
+        dp_sgd: DpSgd | None,
     ) -> Float32s:
         models = np.tile(dequantize(base), (len(data), 1))
         gradient = np.empty_like(models)
@@ -91,13 +91,13 @@ class DenseFamily:
 
         def mean_gradient(x: Float32s, y: Labels) -> Float32s:
             inputs, signals = backpropagate(self.spec, layers, x, y)
-            if blur is not None:
-                bound_rows(blur, inputs, signals)
+            if dp_sgd is not None:
+                bound_rows(dp_sgd, inputs, signals)
             for taken, signal, part in zip(inputs, signals, parts, strict=True):
                 linear.gradient(taken, signal, out=part)
             return gradient
 
-        descend(plan, models, data, seeds, blur, mean_gradient)
+        descend(plan, models, data, seeds, dp_sgd, mean_gradient)
         return models
 
     def signals(self, parameters: Int32s, x: Float32s, y: Labels) -> list[Float32s]:

@@ -10,10 +10,10 @@ from typing import Final
 
 import numpy as np
 
-from compute.contributor.blur import Blur, add_noise, with_stock
-from compute.contributor.local_data import Labels, LocalData
-from compute.contributor.overtime import check_overtime
 from compute.exact.quantize import Float32s
+from compute.models.local_data import Labels, LocalData
+from compute.models.overtime import check_overtime
+from compute.privacy.dp_sgd import DpSgd, add_noise, with_stock
 from p2p_aios.types.model import Optimizer, TrainingPlan
 from p2p_aios.units import FIXED_ONE
 
@@ -31,7 +31,7 @@ def descend(
     models: Float32s,
     data: Sequence[LocalData],
     seeds: Sequence[bytes],
-    blur: Blur | None,
+    dp_sgd: DpSgd | None,
     mean_gradient: MeanGradient,
 ) -> None:
     """Train each model on its own rows, in place. models: (len(data), parameters).
@@ -41,7 +41,7 @@ def descend(
     rows, joined = len(data[0].y), _join(data)
     first_rows = rows * np.arange(len(data))[:, np.newaxis]
     randoms = [np.random.Generator(np.random.PCG64(int.from_bytes(seed, "big"))) for seed in seeds]
-    blur = blur and with_stock(blur)
+    dp_sgd = dp_sgd and with_stock(dp_sgd)
     optimizer = _OPTIMIZERS[plan.optimizer](plan, models)
     with np.errstate(over="ignore", invalid="ignore"):
         for _ in range(plan.epochs):
@@ -49,8 +49,8 @@ def descend(
             # Steps of nearly equal size. A last step with few rows would get most of the noise.
             for batch in np.array_split(orders, -(-rows // plan.batch), axis=1):
                 gradient = mean_gradient(joined.x[batch], joined.y[batch])
-                if blur is not None:
-                    add_noise(blur, gradient, batch.shape[1])
+                if dp_sgd is not None:
+                    add_noise(dp_sgd, gradient, batch.shape[1])
                 optimizer.step(gradient)
                 check_overtime()
 

@@ -7,14 +7,14 @@ a kind that the ledger knows, else in `compute.models.recipe`. The second needs 
 from collections.abc import Callable, Iterable, Sequence
 from typing import Final, Protocol
 
-from compute.contributor.blur import Blur
-from compute.contributor.local_data import Labels, LocalData
 from compute.exact.forward import TrailWatch
+from compute.exact.layout import GraphNodes, NamedShape
 from compute.exact.quantize import Float32s, Int32s
 from compute.exact.shard import Shard
 from compute.models.dense import DenseFamily
-from compute.models.layout import GraphNodes, NamedShape
+from compute.models.local_data import Labels, LocalData
 from compute.models.torch_module import ModuleFamily
+from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.types.learning import Score
 from p2p_aios.types.model import ModelKind, ModelSpec, TrainingPlan
 
@@ -35,7 +35,7 @@ class ModelFamily(Protocol):
         """Refuse a model whose code may not run here, without running any."""
 
     def check_protectable(self) -> None:
-        """Refuse what would make `train` with a blur fail here, whatever the rows are."""
+        """Refuse what would make `train` with DP-SGD fail here, whatever the rows are."""
 
     def row_work(self) -> int:
         """Multiplications for scoring one row. The price of a round rests on it."""
@@ -49,7 +49,7 @@ class ModelFamily(Protocol):
         base: Int32s,
         data: Sequence[LocalData],
         seeds: Sequence[bytes],
-        blur: Blur | None,
+        dp_sgd: DpSgd | None,
     ) -> Float32s:
         """One trained model for each of `data`, as real numbers: (len(data), parameters).
 

@@ -2,8 +2,8 @@
 
 import numpy as np
 
+from compute.exact.layout import Layer
 from compute.exact.quantize import Float32s
-from compute.models.layout import Layer
 
 
 def logits(theta: Layer[np.float32], x: Float32s) -> Float32s:

@@ -8,9 +8,9 @@ from collections.abc import Sequence
 
 import numpy as np
 
+from compute.exact.layout import Layer
 from compute.exact.quantize import Float32s
 from compute.models import linear
-from compute.models.layout import Layer
 from p2p_aios.types.model import Activation
 
 

@@ -21,14 +21,14 @@ from typing import Any, Final
 import numpy as np
 import numpy.typing as npt
 
-from compute.contributor.blur import Blur
-from compute.contributor.local_data import Labels, LocalData
 from compute.exact.forward import TrailWatch
+from compute.exact.layout import GraphNodes, NamedShape
 from compute.exact.quantize import ONE, Float32s, Int32s, dequantize, quantize
 from compute.exact.shard import Shard
 from compute.models.descent import descend
-from compute.models.layout import GraphNodes, NamedShape
+from compute.models.local_data import Labels, LocalData
 from compute.models.permission import check_allowed, is_allowed
+from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.errors import Invalid
 from p2p_aios.types.learning import Score
 from p2p_aios.types.model import ModelSpec, TrainingPlan
@@ -70,16 +70,16 @@ class ModuleFamily:
         base: Int32s,
         data: Sequence[LocalData],
         seeds: Sequence[bytes],
-        blur: Blur | None,
+        dp_sgd: DpSgd | None,
     ) -> Float32s:
         models = np.tile(dequantize(base), (len(data), 1))
-        clip = math.inf if blur is None else blur.clip
+        clip = math.inf if dp_sgd is None else dp_sgd.clip
 
         def gradients(x: Float32s, y: Labels) -> Float32s:
             steps = zip(models, x, y, strict=True)
             return np.stack([mean_gradient(self.spec, *step, clip=clip) for step in steps])
 
-        descend(plan, models, data, seeds, blur, gradients)
+        descend(plan, models, data, seeds, dp_sgd, gradients)
         return models
 
     def signals(self, parameters: Int32s, x: Float32s, y: Labels) -> list[Float32s]:  # noqa: ARG002

@@ -4,11 +4,11 @@ from collections import Counter
 from collections.abc import Iterator
 from typing import Final
 
-from compute.contributor.consent import Consent
 from compute.features.fit import FittedFeatures
 from compute.features.summary import describe_column, describe_revealed
 from compute.planning.protection import describe_protection
 from compute.planning.wishes import TaskWishes
+from compute.privacy.consent import Consent
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
 from p2p_aios.types.learning import SubmitTask

@@ -1,6 +1,6 @@
 """The model, the training and the time limits of a task, where the user has no wish.
 
-The rules know only sizes and the protection. docs/tasks.md has what they reach.
+The rules know only sizes and the protection. docs/how-to/tasks.md has what they reach.
 """
 
 import math
@@ -8,10 +8,10 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from compute.contributor.consent import PASSES_MAX, STEPS_MIN
 from compute.features.document import ClassLabel, FeaturesDocument
 from compute.planning.protection import ProtectionWish
 from compute.planning.wishes import TaskWishes, wrong_wish
+from compute.privacy.consent import PASSES_MAX, STEPS_MIN
 from p2p_aios.types.model import (
     ModelKind,
     ModelSpec,

@@ -4,7 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 from typing import Final
 
-from compute.contributor.budget import DELTA, epsilon_for, noise_for, qualify_epsilon
+from compute.privacy.budget import DELTA, epsilon_for, noise_for, qualify_epsilon
 from p2p_aios.errors import Invalid
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.protection import DEFAULT_PROTECTION, NO_PROTECTION, Protection

@@ -16,11 +16,11 @@ from typing import Annotated
 import trio
 
 from compute.export import manifest as files
+from compute.export.descriptions import UNCHECKED, full_name
 from compute.export.graph import encode_onnx
 from compute.export.manifest import ModelManifest, RecordName, damaged, read_manifest
 from compute.export.model import load_model, open_family
 from compute.export.proofs import ProvenModel, check_proofs, manifest_of, read_proofs
-from compute.export.wording import UNCHECKED, full_name
 from compute.verify.lineage import Texts, repeat_rounds
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.codec.limits import Size

@@ -13,16 +13,16 @@ from hashlib import sha256
 import numpy as np
 
 from compute.exact.aggregation.aggregate import aggregate, next_model
-from compute.exact.evaluate import evaluate
-from compute.exact.metrics import add_scores, score_model
 from compute.exact.parameters import read_model, read_update, write_parameters
 from compute.exact.quantize import Int32s
 from compute.exact.shard import Shard, read_shard
-from compute.exact.valuation.measure import measure
-from compute.exact.valuation.noise import noise_margin
-from compute.exact.valuation.reasons import reason_of
-from compute.exact.valuation.screening import RoundUpdates, combine_updates
 from compute.features.document import ClassLabel, decode_features
+from compute.models.evaluate import evaluate
+from compute.models.metrics import add_scores, score_model
+from compute.valuation.measure import measure
+from compute.valuation.noise import noise_margin
+from compute.valuation.reasons import reason_of
+from compute.valuation.screening import RoundUpdates, combine_updates
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.errors import Invalid, Trait, marking
 from p2p_aios.types.learning import (

@@ -4,8 +4,8 @@ from collections.abc import Sequence
 
 import numpy as np
 
-from compute.exact.evaluate import evaluate
 from compute.exact.shard import Shard
+from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
 from compute.models.permission import allowing
 from compute.verify.judge import inspect, judge

@@ -28,7 +28,7 @@ from p2p_aios.codec.frames import FrameBuffer, read_varint_header
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.network.host import Host
 from p2p_aios.network.identity import format_peer
-from p2p_aios.network.pace import RateLimiter, is_crowded
+from p2p_aios.network.rate_limit import RateLimiter, is_crowded
 from p2p_aios.network.wire import Stream
 from p2p_aios.units import Cid
 

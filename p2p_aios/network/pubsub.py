@@ -28,8 +28,8 @@ from libp2p.pubsub.validators import signature_validator
 from p2p_aios.codec.frames import FrameBuffer, read_varint_header
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.network.host import Host
-from p2p_aios.network.pace import RateLimiter, is_crowded
 from p2p_aios.network.penalties import GARBAGE, NUISANCE, REJECTED
+from p2p_aios.network.rate_limit import RateLimiter, is_crowded
 from p2p_aios.network.router import GuardedRouter
 from p2p_aios.network.wire import FRAME_BYTES_MAX, Stream
 

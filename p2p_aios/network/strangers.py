@@ -12,7 +12,7 @@ from typing import Final
 
 import trio
 
-from p2p_aios.network.pace import FairPace
+from p2p_aios.network.rate_limit import FairRateLimit
 
 MS_PER_S: Final = 500.0
 """Processor time, in each second, that unknown peers can use together."""
@@ -36,7 +36,7 @@ class StrangersShare:
         """find_place: returns the address of a peer, or what counts as one address."""
         self._is_known = is_known
         self._find_place = find_place
-        self._pace = FairPace(MS_PER_S, MS_BURST)
+        self._pace = FairRateLimit(MS_PER_S, MS_BURST)
         self._waiting: Counter[bytes] = Counter()
 
     async def admits(self, peer: bytes) -> bool:

@@ -9,8 +9,8 @@ from typing import Final
 
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.rulebook import Rulebook
+from p2p_aios.node.work.defaults import WORK
 from p2p_aios.node.work.kinds import Kinds
-from p2p_aios.node.work.usual import WORK
 
 
 @dataclass(frozen=True, slots=True)

@@ -94,7 +94,7 @@ class RpcHost(Protocol):
     """The object that serves the RPC of a node."""
 
     async def begin(self, parts: Parts, metrics: Metrics) -> str:
-        """Start to serve. Returns the base URL. Raises as `rpc.listening.open_listeners`."""
+        """Start to serve. Returns the base URL. Raises as `rpc.http.listening.open_listeners`."""
         ...
 
     def tell_final(self, height: Height) -> None:

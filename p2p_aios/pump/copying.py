@@ -15,6 +15,7 @@ from typing import TYPE_CHECKING, Final, cast
 
 from p2p_aios.codec.cid import cid_of_digest
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.pump.chunk_store import ChunkStore, FolderStore
 from p2p_aios.pump.dataset import (
     MANIFEST,
     VERSION,
@@ -27,7 +28,6 @@ from p2p_aios.pump.dataset import (
 from p2p_aios.pump.growth import GrowingSource, join_datasets
 from p2p_aios.pump.journal import PumpJournal
 from p2p_aios.pump.parts import DatasetPart, PartReader, RowFile, files_of
-from p2p_aios.pump.shelf import Shelf, ShelfFolder
 from p2p_aios.pump.source import DataSource
 from p2p_aios.system.files import sync_folder
 from p2p_aios.tables.dataset import CHUNKS
@@ -52,7 +52,7 @@ def copy_parts(
     read: PartReader,
     journal: PumpJournal,
     folder: Path,
-    shelf: Shelf | None,
+    chunk_store: ChunkStore | None,
     report: RowReport,
 ) -> Dataset:
     """Read what the journal does not have, and complete the dataset."""
@@ -67,14 +67,14 @@ def copy_parts(
         if not (is_changed and progress.parts)
     ]
     journal.begin(source.state, time.time_ns() // 1_000_000)
-    shelf = shelf or ShelfFolder(folder / CHUNKS)
-    take = partial(_take_part, source, read, shelf, folder)
+    chunk_store = chunk_store or FolderStore(folder / CHUNKS)
+    take = partial(_take_part, source, read, chunk_store, folder)
     _read_parts(source, journal, take, folder, report)
     if journal.plan.order.content != "metadata":
         for number in countable:
             _check_count(source, journal, number)
         if journal.plan.order.since and (folder / MANIFEST).exists():
-            _catch_up(cast(GrowingSource, source), journal, shelf, folder)
+            _catch_up(cast(GrowingSource, source), journal, chunk_store, folder)
     dataset = describe(journal)
     if not source.is_protected:
         dataset = replace(dataset, consistency=Consistency.UNPROTECTED)
@@ -82,9 +82,9 @@ def copy_parts(
         dataset = join_datasets(read_manifest(folder), dataset)
     dataset = replace(dataset, definitions=source.definitions)
     kept = {chunk.cid for table in dataset.tables for chunk in table.chunks}
-    for cid in shelf.held():
+    for cid in chunk_store.held():
         if cid not in kept:
-            shelf.drop(cid)
+            chunk_store.drop(cid)
     write_manifest(folder, dataset)
     journal.remove()
     sync_folder(folder)
@@ -109,7 +109,9 @@ def _check_count(source: DataSource, journal: PumpJournal, number: int) -> None:
         )
 
 
-def _catch_up(source: GrowingSource, journal: PumpJournal, shelf: Shelf, folder: Path) -> None:
+def _catch_up(
+    source: GrowingSource, journal: PumpJournal, chunk_store: ChunkStore, folder: Path
+) -> None:
     """Add the late rows of each table, as one more part after its ranges."""
     from p2p_aios.pump.late_rows import read_late_rows
 
@@ -120,8 +122,8 @@ def _catch_up(source: GrowingSource, journal: PumpJournal, shelf: Shelf, folder:
         part = len(journal.tables[number].bounds)
         if source.tables[number].grown_from and part not in journal.tables[number].parts:
             chunks: list[DataChunk] = []
-            for rows in read_late_rows(source, number, order.since, earlier.chunks, shelf):
-                chunks += (_store(file, shelf, folder) for file in files_of(rows))
+            for rows in read_late_rows(source, number, order.since, earlier.chunks, chunk_store):
+                chunks += (_store(file, chunk_store, folder) for file in files_of(rows))
             journal.finish(number, part, tuple(chunks))
 
 
@@ -198,23 +200,23 @@ def rows_per_part(sample: "pa.Table") -> int:
 
 
 def _take_part(
-    source: DataSource, read: PartReader, shelf: Shelf, folder: Path, part: DatasetPart
+    source: DataSource, read: PartReader, chunk_store: ChunkStore, folder: Path, part: DatasetPart
 ) -> Chunks:
     """Read a part, and put its rows on the shelf."""
     chunks = []
     # In a loop: after an error, a comprehension would keep the reader open, and its connection.
     for file in read(source, part):
-        chunks.append(_store(file, shelf, folder))
+        chunks.append(_store(file, chunk_store, folder))
     return tuple(chunks)
 
 
-def _store(file: RowFile, shelf: Shelf, folder: Path) -> DataChunk:
+def _store(file: RowFile, chunk_store: ChunkStore, folder: Path) -> DataChunk:
     cid = cid_of_digest(hashlib.sha256(file.data).digest())
-    if not shelf.has(cid):
+    if not chunk_store.has(cid):
         draft = folder / f".{token_hex(8)}"
         try:
             draft.write_bytes(file.data)
-            shelf.take(cid, draft)
+            chunk_store.take(cid, draft)
         finally:
             draft.unlink(missing_ok=True)
     return DataChunk(cid, file.rows, len(file.data))

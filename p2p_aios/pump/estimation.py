@@ -4,9 +4,9 @@ import time
 from collections.abc import Iterator
 from dataclasses import dataclass
 
+from p2p_aios.pump.addresses import DataAddress
 from p2p_aios.pump.copying import rows_per_part
 from p2p_aios.pump.parts import encode_rows
-from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.source import DataSource, PumpOrder, open_source
 
 
@@ -22,7 +22,7 @@ class PumpEstimate:
     """With one reader."""
 
 
-def estimate_pump(place: DataPlace, order: PumpOrder) -> Iterator[PumpEstimate]:
+def estimate_pump(place: DataAddress, order: PumpOrder) -> Iterator[PumpEstimate]:
     """Read the first part of each table, and conclude from it. Raises as `open_source`."""
     source = open_source(place, order, 1)
     try:

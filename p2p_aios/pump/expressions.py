@@ -15,7 +15,7 @@ from collections.abc import Collection, Iterator
 from dataclasses import dataclass, field
 from typing import Final
 
-from p2p_aios.pump.wording import quote_text
+from p2p_aios.pump.sql_quoting import quote_text
 
 HARMLESS: Final = (
     *("now", "clock_timestamp", "statement_timestamp", "transaction_timestamp", "random"),

@@ -8,11 +8,11 @@ from pathlib import Path
 from typing import Final
 
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
+from p2p_aios.pump.chunk_store import ChunkStore, FolderStore
 from p2p_aios.pump.copying import STOP, describe
 from p2p_aios.pump.dataset import DataChunk, Dataset, read_manifest
 from p2p_aios.pump.intake import is_busy
 from p2p_aios.pump.journal import JOURNAL, open_journal
-from p2p_aios.pump.shelf import Shelf, ShelfFolder
 from p2p_aios.tables.dataset import CHUNKS
 
 STOP_POLL_S: Final = 0.1
@@ -59,30 +59,30 @@ def stop_pump(folder: Path) -> bool:
 
 
 def verify_dataset(
-    folder: Path, report: Callable[[int, int], None], shelf: Shelf | None = None
+    folder: Path, report: Callable[[int, int], None], chunk_store: ChunkStore | None = None
 ) -> Dataset:
     """Read every chunk, and compare it with the manifest.
 
-    report: gets the rows that were checked, and the rows of the dataset. shelf: where the chunks
-    are, if not in the folder.
+    report: gets the rows that were checked, and the rows of the dataset. chunk_store: where the
+    chunks are, if not in the folder.
 
     Raises Invalid: `dataset_missing`, `chunk_missing`; Corrupt: `dataset_damaged`, `chunk_damaged`.
     """
     dataset = read_manifest(folder)
-    shelf = shelf or ShelfFolder(folder / CHUNKS)
+    chunk_store = chunk_store or FolderStore(folder / CHUNKS)
     done = 0
     for table in dataset.tables:
         for chunk in table.chunks:
-            _check(shelf, chunk, [column.name for column in table.columns])
+            _check(chunk_store, chunk, [column.name for column in table.columns])
             done += chunk.rows
             report(done, dataset.rows)
     return dataset
 
 
-def _check(shelf: Shelf, chunk: DataChunk, names: list[str]) -> None:
+def _check(chunk_store: ChunkStore, chunk: DataChunk, names: list[str]) -> None:
     import pyarrow.parquet as pq
 
-    path = shelf.fetch(chunk.cid)
+    path = chunk_store.fetch(chunk.cid)
     with path.open("rb") as file:
         digest = hashlib.file_digest(file, "sha256").digest()
     if digest != chunk.cid[4:]:

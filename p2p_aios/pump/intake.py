@@ -22,6 +22,8 @@ from pathlib import Path
 from typing import Final
 
 from p2p_aios.errors import AiosError, Invalid, Unavailable
+from p2p_aios.pump.addresses import DataAddress
+from p2p_aios.pump.chunk_store import ChunkStore
 from p2p_aios.pump.copying import STOP, RowReport, copy_parts
 from p2p_aios.pump.dataset import (
     MANIFEST,
@@ -32,10 +34,8 @@ from p2p_aios.pump.dataset import (
 from p2p_aios.pump.growth import next_window, same_window
 from p2p_aios.pump.journal import JOURNAL, PumpPlan, create_journal, open_journal
 from p2p_aios.pump.parts import PartReader, read_part
-from p2p_aios.pump.places import DataPlace
-from p2p_aios.pump.shelf import Shelf
+from p2p_aios.pump.redaction import open_redacted_source
 from p2p_aios.pump.source import PumpOrder
-from p2p_aios.pump.veil import open_veiled_source
 from p2p_aios.system.locks import try_lock
 from p2p_aios.tables.dataset import CHUNKS
 from p2p_aios.tables.names import listed
@@ -49,26 +49,26 @@ class SourceChanged(Invalid):
 
 
 def start_intake(
-    place: DataPlace,
+    place: DataAddress,
     order: PumpOrder,
     folder: Path,
     readers: int,
     report: RowReport,
     hash_key: str = "",
-    shelf: Shelf | None = None,
+    chunk_store: ChunkStore | None = None,
     read: PartReader = read_part,
 ) -> Dataset:
     """Copy tables into a new dataset.
 
-    hash_key: for the hashes of hidden values. shelf: for the chunks, instead of the folder. read:
-    reads parts, perhaps on other machines.
+    hash_key: for the hashes of hidden values. chunk_store: for the chunks, instead of the folder.
+    read: reads parts, perhaps on other machines.
 
     Raises Invalid(`dataset_exists`), Unavailable: `dataset_busy`, `pump_stopped`; as
-    `open_veiled_source`; and OSError.
+    `open_redacted_source`; and OSError.
     """
     with _making(folder), _holding(folder):
         known = _find_grown(folder, order)
-        source = open_veiled_source(place, order, readers, hash_key, known)
+        source = open_redacted_source(place, order, readers, hash_key, known)
         try:
             tables = _described(source.tables, order)
             if known:
@@ -77,7 +77,7 @@ def start_intake(
             plan = PumpPlan(order, source.dialect, source.is_protected, tables, source.left_out)
             journal = create_journal(folder, plan)
             try:
-                return copy_parts(source, read, journal, folder, shelf, report)
+                return copy_parts(source, read, journal, folder, chunk_store, report)
             except AiosError as fault:
                 if isinstance(fault, Invalid) and not journal.rows:
                     # Nothing is lost, and the folder is free for an attempt with other options.
@@ -92,13 +92,13 @@ def start_intake(
 
 
 def resume_intake(
-    place: DataPlace,
+    place: DataAddress,
     order: PumpOrder,
     folder: Path,
     readers: int,
     report: RowReport,
     hash_key: str = "",
-    shelf: Shelf | None = None,
+    chunk_store: ChunkStore | None = None,
     read: PartReader = read_part,
 ) -> Dataset:
     """Go on with a dataset that is not complete. Raises as `start_intake`, and Invalid:
@@ -106,12 +106,12 @@ def resume_intake(
     with _holding(folder), ExitStack() as opened:
         journal = opened.enter_context(closing(open_journal(folder)))
         planned = journal.plan.tables
-        source = open_veiled_source(place, order, readers, hash_key, same_window(planned))
+        source = open_redacted_source(place, order, readers, hash_key, same_window(planned))
         opened.callback(source.close)
-        is_veiled = bool(order.masked)
-        _compare(planned, _described(source.tables, order), _shape if is_veiled else _division)
+        is_redacted = bool(order.masked)
+        _compare(planned, _described(source.tables, order), _shape if is_redacted else _division)
         try:
-            return copy_parts(source, read, journal, folder, shelf, report)
+            return copy_parts(source, read, journal, folder, chunk_store, report)
         except AiosError as fault:
             fault.details[UNFINISHED] = str(folder)
             raise

@@ -19,9 +19,9 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 from numpy.typing import NDArray
 
+from p2p_aios.pump.chunk_store import ChunkStore
 from p2p_aios.pump.dataset import DataChunk
 from p2p_aios.pump.growth import LITERAL, GrowingSource
-from p2p_aios.pump.shelf import Shelf
 
 LITERALS_MAX: Final = 1000
 """With more late values, all earlier rows are compared."""
@@ -53,12 +53,16 @@ class RowTally:
 
 
 def read_late_rows(
-    source: GrowingSource, number: int, column: str, chunks: Sequence[DataChunk], shelf: Shelf
+    source: GrowingSource,
+    number: int,
+    column: str,
+    chunks: Sequence[DataChunk],
+    chunk_store: ChunkStore,
 ) -> Iterator[pa.Table]:
     """The earlier rows of a table that these chunks lack. Raises as the source and the shelf."""
     table = source.tables[number]
     marks = list(dict.fromkeys([*table.key, column]))
-    held, values, is_newest = _survey(chunks, shelf, table.key, marks, column)
+    held, values, is_newest = _survey(chunks, chunk_store, table.key, marks, column)
     late = _late_values(source, number, marks, RowTally(held))
     literals = [table.grown_from, *late] if len(late) <= LITERALS_MAX else None
     # The database decides which values are equal to these: it may ignore case, for example.
@@ -67,7 +71,7 @@ def read_late_rows(
     known = []
     for chunk, hashes, flags in zip(chunks, values, is_newest, strict=True):
         if (is_doubted := flags & np.isin(hashes, doubted)).any():
-            with pq.ParquetFile(shelf.fetch(chunk.cid)) as file:
+            with pq.ParquetFile(chunk_store.fetch(chunk.cid)) as file:
                 known.append(_hash_rows(file.read().filter(is_doubted)))
     tally, names = RowTally(known), [field.name for field in table.columns]
     for rows in source.read_earlier(number, names, literals):
@@ -76,13 +80,17 @@ def read_late_rows(
 
 
 def _survey(
-    chunks: Sequence[DataChunk], shelf: Shelf, key: Sequence[str], marks: list[str], column: str
+    chunks: Sequence[DataChunk],
+    chunk_store: ChunkStore,
+    key: Sequence[str],
+    marks: list[str],
+    column: str,
 ) -> tuple[list[Hashes], list[Hashes], list[Flags]]:
     """For each chunk: the hashes of the marks of its newest rows, the hashes of `column` in all its
     rows, and which rows are the newest of their key."""
     held, values, keys, is_newest = [], [], [], []
     for chunk in chunks:
-        rows = pq.ParquetFile(shelf.fetch(chunk.cid)).read(marks).select(marks)
+        rows = pq.ParquetFile(chunk_store.fetch(chunk.cid)).read(marks).select(marks)
         held.append(_hash_rows(rows))
         values.append(_hash_rows(rows.select([column])))
         keys.append(_hash_rows(rows.select(key)))

@@ -20,9 +20,9 @@ from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from p2p_aios.errors import Invalid
+from p2p_aios.pump.addresses import DataAddress
+from p2p_aios.pump.chunk_store import ChunkStore, FolderStore
 from p2p_aios.pump.dataset import DataChunk, Dataset, DataTable, Omission, read_manifest
-from p2p_aios.pump.places import DataPlace
-from p2p_aios.pump.shelf import Shelf, ShelfFolder
 from p2p_aios.pump.source import FILES, choose_tables, require_libraries
 from p2p_aios.pump.writing.constraints import kind_of, list_constraints, title_of
 from p2p_aios.pump.writing.marks import ChunkMarks
@@ -78,15 +78,15 @@ STEPS: Final = {
 
 def write_out(
     folder: Path,
-    place: DataPlace,
+    place: DataAddress,
     order: OutletOrder,
     report: Callable[[int, int], None],
-    shelf: Shelf | None = None,
+    chunk_store: ChunkStore | None = None,
 ) -> Dataset:
     """Write tables of a dataset into a database. Returns what is there now, and what is not.
 
-    report: gets the rows that are written, and how many there are. shelf: where the chunks are, if
-    not in the folder.
+    report: gets the rows that are written, and how many there are. chunk_store: where the chunks
+    are, if not in the folder.
 
     Raises Invalid: `pump_not_installed`, `dataset_missing`, `chunk_missing`, `unknown_table`,
     `unknown_column`, `name_unfit`, `table_exists`, `table_in_use`, `value_unfit`,
@@ -94,7 +94,7 @@ def write_out(
     Corrupt(`dataset_damaged`).
     """
     require_libraries()
-    dataset, shelf = read_manifest(folder), shelf or ShelfFolder(folder / CHUNKS)
+    dataset, chunk_store = read_manifest(folder), chunk_store or FolderStore(folder / CHUNKS)
     chosen = choose_tables(dataset.tables, order.include, order.exclude)
     order.names.check(chosen)
     tables = tuple(map(order.names.apply, chosen))
@@ -106,13 +106,13 @@ def write_out(
     if place.dialect in FILES:
         if order.text or order.is_nan_null:
             raise Invalid("pump_option_unfit", "--as-text and --nan-as-null are for databases")
-        table, outdated = _write_file(shelf, tables, place, order, report)
+        table, outdated = _write_file(chunk_store, tables, place, order, report)
         return replace(dataset, tables=(table,), left_out=(*dataset.left_out, *outdated))
     with closing(open_target(place, dataset, order)) as target:
         with _unchanged(), target.atomic():
             marks = ChunkMarks(target, dataset)
             jobs = _plan(target, marks, name_jobs(target, chosen, order.names, order.text), order)
-            tables = _fill(target, jobs, dataset.dialect, order, shelf, report)
+            tables = _fill(target, jobs, dataset.dialect, order, chunk_store, report)
             marks.remove()
             constraints = target.finish(jobs)
         marks.drop_table()
@@ -171,7 +171,7 @@ def _fill(
     jobs: Sequence[TableJob],
     dialect: str,
     order: OutletOrder,
-    shelf: Shelf,
+    chunk_store: ChunkStore,
     report: Callable[[int, int], None],
 ) -> tuple[DataTable, ...]:
     """Make the tables and load their rows. Returns them, without rows that newer ones outdate."""
@@ -185,7 +185,10 @@ def _fill(
         report(done, expected)
 
     loader = TableLoader(
-        target, dialect, lambda table, chunk: read_chunk(shelf, table, chunk), order.is_nan_null
+        target,
+        dialect,
+        lambda table, chunk: read_chunk(chunk_store, table, chunk),
+        order.is_nan_null,
     )
     places = target.create(jobs, dialect)
     tables = [job.table for job in jobs]
@@ -232,14 +235,14 @@ def _only_for_postgres(
 
 
 def _write_file(
-    shelf: Shelf,
+    chunk_store: ChunkStore,
     tables: Sequence[DataTable],
-    place: DataPlace,
+    place: DataAddress,
     order: OutletOrder,
     report: Callable[[int, int], None],
 ) -> tuple[DataTable, tuple[Omission, ...]]:
     """Returns the table without the rows that newer ones outdate, and a note on those."""
-    from p2p_aios.pump.reading.fitting import arrow_schema
+    from p2p_aios.pump.reading.casting import arrow_schema
     from p2p_aios.pump.writing.files import write_table_file
     from p2p_aios.pump.writing.newest import NewestRows
 
@@ -252,7 +255,7 @@ def _write_file(
     if path.exists() and order.if_exists is not IfExists.REPLACE:
         raise Invalid("table_exists", f"{path} exists already: use --if-exists replace")
     table = tables[0]
-    newest = NewestRows(table, partial(read_chunk, shelf))
+    newest = NewestRows(table, partial(read_chunk, chunk_store))
 
     def parts() -> "Iterator[pa.Table]":
         done = 0
@@ -261,7 +264,7 @@ def _write_file(
             done += chunk.rows
             report(done, table.rows)
 
-    first = read_chunk(shelf, table, table.chunks[0]).schema if table.chunks else None
+    first = read_chunk(chunk_store, table, table.chunks[0]).schema if table.chunks else None
     write_table_file(
         path,
         place.dialect,
@@ -273,18 +276,18 @@ def _write_file(
     return newest.table, newest.left_out
 
 
-def read_chunk(shelf: Shelf, table: DataTable, chunk: DataChunk) -> "pa.Table":
+def read_chunk(chunk_store: ChunkStore, table: DataTable, chunk: DataChunk) -> "pa.Table":
     """The rows of a chunk, with the names that the table has now."""
     import pyarrow.parquet as pq
 
     # `pq.read_table` adds columns such as `__filename`, and fails if the table has them.
-    with pq.ParquetFile(shelf.fetch(chunk.cid)) as file:
+    with pq.ParquetFile(chunk_store.fetch(chunk.cid)) as file:
         rows = file.read()
     return rows.rename_columns([column.name for column in table.columns])
 
 
 def open_target(
-    place: DataPlace, dataset: Dataset | None = None, order: OutletOrder | None = None
+    place: DataAddress, dataset: Dataset | None = None, order: OutletOrder | None = None
 ) -> DataTarget:
     """Connect to a database that is written to. dataset, order: for the schema of new tables.
 

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Annotated, Final, Protocol, TypeVar
 from p2p_aios.codec.limits import Range
 from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
+from p2p_aios.pump.addresses import DataAddress
 from p2p_aios.pump.dataset import DataTable, DataText, DataTexts, Definition, Omission
 from p2p_aios.pump.growth import limit_growth
-from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.ranges import Bound, TableKey
 from p2p_aios.tables.names import quoted
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
@@ -127,7 +127,7 @@ def require_libraries() -> None:
 
 
 def open_source(
-    place: DataPlace, order: PumpOrder, readers: int, known: Sequence[DataTable] = ()
+    place: DataAddress, order: PumpOrder, readers: int, known: Sequence[DataTable] = ()
 ) -> DataSource:
     """Connect to a database, or open a file.
 
@@ -188,7 +188,7 @@ def _open_tables(
 
 
 def _open_file(
-    place: DataPlace, order: PumpOrder, readers: int, known: Sequence[DataTable]
+    place: DataAddress, order: PumpOrder, readers: int, known: Sequence[DataTable]
 ) -> DataSource:
     path = place.path
     if path is None or not path.is_file():
@@ -203,7 +203,7 @@ def _open_file(
     return FileSource(path, replace(order.reading, text=order.text), readers, known)
 
 
-def _open_link(place: DataPlace, readers: int) -> "SqlLink":
+def _open_link(place: DataAddress, readers: int) -> "SqlLink":
     # Imported here: each needs its own library.
     if place.dialect == "postgresql":
         from p2p_aios.pump.reading.postgres import PostgresLink

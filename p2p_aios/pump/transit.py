@@ -10,12 +10,12 @@ from pathlib import Path
 from p2p_aios.codec import schema
 from p2p_aios.codec.versions import version_of
 from p2p_aios.errors import Invalid
+from p2p_aios.pump.addresses import DataAddress
 from p2p_aios.pump.copying import RowReport
 from p2p_aios.pump.dataset import MANIFEST, Dataset
 from p2p_aios.pump.intake import SourceChanged, resume_intake, start_intake
 from p2p_aios.pump.journal import JOURNAL
 from p2p_aios.pump.outlet import OutletOrder, write_out
-from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.source import PumpOrder
 from p2p_aios.system.terminal import warn
 
@@ -24,9 +24,9 @@ RowProgress = Callable[[str], AbstractContextManager[RowReport]]
 
 
 def copy_data(
-    source: DataPlace,
+    source: DataAddress,
     order: PumpOrder,
-    target: DataPlace,
+    target: DataAddress,
     outlet: OutletOrder,
     work: Path,
     readers: int,

@@ -20,15 +20,15 @@ from starlette.websockets import WebSocket
 
 from p2p_aios.codec.url import is_loopback
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.rpc.blobs import BlobRoutes
-from p2p_aios.rpc.bodies import JSON_TYPE, CountedResponse, Unsent, read_body, refuse, take
 from p2p_aios.rpc.config import RpcConfig
-from p2p_aios.rpc.dispatch import CallDispatcher
-from p2p_aios.rpc.gate import Gate, SameSite, host_of
-from p2p_aios.rpc.gateway import IpfsGateway
-from p2p_aios.rpc.meter import CallMeter
+from p2p_aios.rpc.http.access import AccessControl, SameSite, host_of
+from p2p_aios.rpc.http.bodies import JSON_TYPE, CountedResponse, Unsent, read_body, refuse, take
+from p2p_aios.rpc.jsonrpc.dispatch import CallDispatcher
+from p2p_aios.rpc.jsonrpc.meter import CallMeter
+from p2p_aios.rpc.jsonrpc.registry import Service, read_schema
 from p2p_aios.rpc.methods import make_methods
-from p2p_aios.rpc.registry import Service, read_schema
+from p2p_aios.rpc.transfer.blobs import BlobRoutes
+from p2p_aios.rpc.transfer.ipfs import IpfsGateway
 from p2p_aios.rpc.websocket import WebSocketSession
 
 BODY_S_MAX: Final = 10
@@ -42,7 +42,9 @@ CLOSE_REFUSED: Final = 1008
 class RpcApp:
     """The handlers of JSON-RPC. `make_app` connects them with their routes."""
 
-    def __init__(self, service: Service, config: RpcConfig, gate: Gate, meter: CallMeter) -> None:
+    def __init__(
+        self, service: Service, config: RpcConfig, gate: AccessControl, meter: CallMeter
+    ) -> None:
         self._service = service
         self._methods = make_methods(service.rulebook)
         self._limits = config.limits
@@ -99,7 +101,7 @@ class RpcApp:
 def make_app(
     service: Service,
     config: RpcConfig,
-    gate: Gate,
+    gate: AccessControl,
     meter: CallMeter,
     routes: Sequence[BaseRoute] = (),
 ) -> ASGIApp:

@@ -5,7 +5,7 @@ from typing import Annotated
 
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import FIRST_SCHEMA
-from p2p_aios.rpc.dispatch import BATCH_MAX
+from p2p_aios.rpc.jsonrpc.dispatch import BATCH_MAX
 
 DefaultSchema = Annotated[int, Range(0, FIRST_SCHEMA)]
 """The schema version for clients that name none. 0 serves programs for release a59466b. The client

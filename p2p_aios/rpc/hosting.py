@@ -11,14 +11,14 @@ from p2p_aios.explorer.files import explorer_routes
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.rpc.accounts.histories import AccountHistories
-from p2p_aios.rpc.backend import Backend
+from p2p_aios.rpc.chain.backend import Backend
+from p2p_aios.rpc.chain.feed import Feed
+from p2p_aios.rpc.chain.running import RunningNode
+from p2p_aios.rpc.chain.stored import StoredBackend
 from p2p_aios.rpc.config import RpcConfig
-from p2p_aios.rpc.feed import Feed
-from p2p_aios.rpc.meter import CallMeter
+from p2p_aios.rpc.jsonrpc.meter import CallMeter
 from p2p_aios.rpc.metrics import metrics_route
-from p2p_aios.rpc.running import RunningNode
 from p2p_aios.rpc.server import serve_rpc
-from p2p_aios.rpc.stored import StoredBackend
 from p2p_aios.store.snapshot import Snapshot
 from p2p_aios.units import Height
 

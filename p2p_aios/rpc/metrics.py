@@ -11,9 +11,9 @@ from starlette.responses import Response
 from starlette.routing import Route
 
 from p2p_aios.errors import Unavailable
-from p2p_aios.rpc.bodies import refuse
-from p2p_aios.rpc.feed import Feed
-from p2p_aios.rpc.meter import CallMeter
+from p2p_aios.rpc.chain.feed import Feed
+from p2p_aios.rpc.http.bodies import refuse
+from p2p_aios.rpc.jsonrpc.meter import CallMeter
 
 
 def metrics_route(read_node: Callable[[], Awaitable[bytes]], feed: Feed, calls: CallMeter) -> Route:

@@ -13,16 +13,16 @@ from p2p_aios.errors import Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.rpc.app import make_app
-from p2p_aios.rpc.backend import Backend
+from p2p_aios.rpc.chain.backend import Backend
+from p2p_aios.rpc.chain.feed import Feed
+from p2p_aios.rpc.chain.fetches import Fetches
 from p2p_aios.rpc.config import RpcConfig
-from p2p_aios.rpc.connection import Connection
-from p2p_aios.rpc.feed import Feed
-from p2p_aios.rpc.fetches import Fetches
-from p2p_aios.rpc.gate import Gate
-from p2p_aios.rpc.listening import open_listeners, url_of
-from p2p_aios.rpc.meter import CallMeter
-from p2p_aios.rpc.places import Places
-from p2p_aios.rpc.registry import Service
+from p2p_aios.rpc.connection_limits import ConnectionLimits
+from p2p_aios.rpc.http.access import AccessControl
+from p2p_aios.rpc.http.connection import Connection
+from p2p_aios.rpc.http.listening import open_listeners, url_of
+from p2p_aios.rpc.jsonrpc.meter import CallMeter
+from p2p_aios.rpc.jsonrpc.registry import Service
 
 DEAD_S: Final = 60
 """If a client does not acknowledge bytes for this time, its connection is closed."""
@@ -48,7 +48,7 @@ async def serve_rpc(
     result of `open_listeners`, if the caller has already opened them. Raises as `open_listeners`,
     and Corrupt (in a group).
     """
-    gate = Gate(config)
+    gate = AccessControl(config)
     fetches = Fetches(config.limits.fetched_bytes_per_s)
     service = Service(backend, feed, rulebook, fetches=fetches, schema=config.default_schema)
     app = make_app(service, config, gate, meter or CallMeter(), routes)
@@ -57,7 +57,7 @@ async def serve_rpc(
 
 async def serve_app(
     app: ASGIApp,
-    gate: Gate,
+    gate: AccessControl,
     config: RpcConfig,
     listeners: Sequence[trio.SocketListener] | None = None,
     *,
@@ -77,10 +77,12 @@ async def serve_app(
 class Acceptor:
     """Serves new connections, up to the limits."""
 
-    def __init__(self, app: ASGIApp, gate: Gate) -> None:
+    def __init__(self, app: ASGIApp, gate: AccessControl) -> None:
         self._app = app
         self._gate = gate
-        self._places = Places(gate.limits.connections_max, gate.limits.client_connections_max)
+        self._places = ConnectionLimits(
+            gate.limits.connections_max, gate.limits.client_connections_max
+        )
 
     async def accept(self, stream: trio.SocketStream) -> None:
         """Serve one connection."""

@@ -16,8 +16,8 @@ from typing import Annotated, Final
 from p2p_aios.codec.limits import Size
 from p2p_aios.codec.tagged import Vocabulary
 from p2p_aios.errors import Invalid
-from p2p_aios.rpc.finalized import Finalized
-from p2p_aios.rpc.registry import Method, Service, method
+from p2p_aios.rpc.chain.finalized import Finalized
+from p2p_aios.rpc.jsonrpc.registry import Method, Service, method
 from p2p_aios.types.notices import KindNames, SubjectText, make_filter
 
 TOPICS: Final = ("blocks", "events", "receipts", "rounds")

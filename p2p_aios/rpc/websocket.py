@@ -16,11 +16,11 @@ import trio
 from starlette.websockets import WebSocket
 
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.rpc.bodies import Unsent
-from p2p_aios.rpc.dispatch import CallDispatcher, write_json
-from p2p_aios.rpc.faults import error_response
-from p2p_aios.rpc.feed import Follower
-from p2p_aios.rpc.registry import Method, Service
+from p2p_aios.rpc.chain.feed import Follower
+from p2p_aios.rpc.http.bodies import Unsent
+from p2p_aios.rpc.jsonrpc.dispatch import CallDispatcher, write_json
+from p2p_aios.rpc.jsonrpc.faults import error_response
+from p2p_aios.rpc.jsonrpc.registry import Method, Service
 from p2p_aios.rpc.topics import (
     Subscribe,
     Unsubscribe,

@@ -8,8 +8,8 @@ from p2p_aios.errors import Invalid
 from p2p_aios.params import Params
 from p2p_aios.sdk.blobs import Blobs
 from p2p_aios.types.action import Action
+from p2p_aios.types.blob_checks import check_job, check_shard, check_task
 from p2p_aios.types.compute import RegisterWorker, SubmitJob
-from p2p_aios.types.fitting import check_job, check_shard, check_task
 from p2p_aios.types.learning import SubmitTask
 
 

@@ -14,7 +14,7 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.money.queries import AccountView
-from p2p_aios.ledger.terms import Tariff, expiry, sign_action
+from p2p_aios.ledger.signing import Tariff, expiry, sign_action
 from p2p_aios.mempool.entrance import replacement_fee
 from p2p_aios.sdk.outbox import SENT_MAX, Outbox, Sent, outbox_file
 from p2p_aios.types.action import Action

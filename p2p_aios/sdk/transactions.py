@@ -16,7 +16,7 @@ from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.money.queries import AccountView
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.rulebook import Rulebook
-from p2p_aios.ledger.terms import Tariff
+from p2p_aios.ledger.signing import Tariff
 from p2p_aios.sdk.calls import Calls
 from p2p_aios.sdk.origin import Origin
 from p2p_aios.sdk.reading import ChainReader

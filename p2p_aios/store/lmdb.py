@@ -30,7 +30,7 @@ from lmdb.verify import verify as verify_pages
 from p2p_aios.codec import cbor
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.store.formats import MIGRATED_FORMAT, check_format, migration_due
-from p2p_aios.store.gate import ReaderGate
+from p2p_aios.store.remap_lock import ReaderGate
 from p2p_aios.store.transaction import Reader, Writer, fault
 from p2p_aios.system.locks import try_lock
 from p2p_aios.system.refusal import reason

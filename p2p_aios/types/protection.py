@@ -1,6 +1,6 @@
 """How an update hides single rows: what a task asks for, and the least that a contributor accepts.
 
-`compute.contributor.blur` applies it, and `compute.contributor.budget` gives its ε.
+`compute.privacy.dp_sgd` applies it, and `compute.privacy.budget` gives its ε.
 """
 
 from dataclasses import dataclass

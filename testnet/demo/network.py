@@ -7,6 +7,7 @@ from pathlib import Path
 import trio
 from rich.console import Console
 
+from p2p_aios.cli.testnet.screen import invite
 from testnet.demo.view import DemoView
 from testnet.ensemble.control import (
     StateListener,
@@ -15,7 +16,6 @@ from testnet.ensemble.control import (
     take_down,
     wait_ready,
 )
-from testnet.ensemble.screen import invite
 from testnet.ensemble.state import EnsembleState
 from testnet.ensemble.temporary import temporary_layout
 from testnet.folder.layout import DEFAULT_ROOT, Layout, Plan, layout_at

@@ -11,7 +11,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
-from compute.contributor.local_data import LocalData
+from compute.models.local_data import LocalData
 from p2p_aios.types.datasets import DatasetId, DataUse, Purpose
 from p2p_aios.units import PublicKey
 from testnet.demo.programs import run_aios

@@ -55,7 +55,9 @@ async def run_aios(home: Path, url: str, commands: Sequence[Sequence[object]]) -
         "AIOS_TOKEN": "",
         "AIOS_CHECKPOINT": "",
     }
-    answers = await run_program("testnet.demo.batch", (), json.dumps(lines).encode(), variables)
+    answers = await run_program(
+        "p2p_aios.cli.testnet.batch", (), json.dumps(lines).encode(), variables
+    )
     # Some commands print a list.
     if isinstance(answers[-1], dict) and (error := answers[-1].get("error")):
         raise Unavailable("check_failed", f"`aios {commands[0][0]}`: {error['message']}")

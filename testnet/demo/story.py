@@ -12,6 +12,7 @@ from pathlib import Path
 import trio
 from rich.console import Console
 
+from p2p_aios.cli.testnet.screen import invite, page_of
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Unavailable
 from p2p_aios.units import Address
@@ -21,7 +22,6 @@ from testnet.demo.network import open_folder, open_network, tell_kept, tell_star
 from testnet.demo.progress import Progress
 from testnet.demo.training import make_task, train
 from testnet.demo.view import open_view
-from testnet.ensemble.screen import invite, page_of
 from testnet.folder.creation import Asked, prepare
 from testnet.folder.layout import (
     Layout,

@@ -10,10 +10,10 @@ from typing import Final
 
 import trio
 
-from compute.cli.worker.logs import log_to_stderr
 from compute.cluster.raylet import run_until_signalled
 from compute.contributor.examining import run_examiner
 from compute.contributor.orders import ChainSource
+from p2p_aios.cli.worker.logs import log_to_stderr
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.node.identity import load_genesis
 from p2p_aios.types.genesis import chain_id

@@ -31,9 +31,9 @@ from testnet.folder.layout import (
 )
 
 AIOS: Final = python_command("p2p_aios.cli.main")
-WORKER: Final = python_command("compute.cli.worker.commands")
+WORKER: Final = python_command("p2p_aios.cli.worker.commands")
 """`aios worker`."""
-HOSTILE_WORKER: Final = python_command("testnet.attack.hostile_worker")
+HOSTILE_WORKER: Final = python_command("p2p_aios.cli.attack.hostile_worker")
 ATTACK: Final = "sign-flip"
 """What the hostile workers of a testnet do."""
 RAY_SETTINGS: Final = {"RAY_ENABLE_UV_RUN_RUNTIME_ENV": "0", "RAY_USAGE_STATS_ENABLED": "0"}

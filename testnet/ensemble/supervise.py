@@ -21,7 +21,7 @@ from testnet.ensemble.state import hold_lock
 from testnet.folder.layout import Layout, Plan, read_plan, runtime_folder
 from testnet.folder.ports import require_free
 
-LEASH_READ_BYTES: Final = 1024
+PIPE_READ_BYTES: Final = 1024
 LOG = logging.getLogger("aios.testnet")
 
 Ender = Callable[[], Awaitable[None]]
@@ -95,6 +95,6 @@ async def _await_signal(signals: AsyncIterator[int]) -> None:
 
 async def _await_end(descriptor: int) -> None:
     async with trio.lowlevel.FdStream(os.dup(descriptor)) as stream:
-        while await stream.receive_some(LEASH_READ_BYTES):
+        while await stream.receive_some(PIPE_READ_BYTES):
             pass
     LOG.info("the leash closed: stopping the testnet")

@@ -18,11 +18,7 @@ from p2p_aios.crypto.keystore import generate_key, save_keystore
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.chapters import FIRST_EDITIONS
 from p2p_aios.network.identity import address_of, peer_id_of
-from p2p_aios.params import Params
-from p2p_aios.units import Address, Amount
-from testnet.bitcoin.years import blocks_of, write_years
-from testnet.folder.digits import write_digits
-from testnet.folder.genesis import (
+from p2p_aios.node.genesis import (
     DORMANT_SAT,
     WORKING_BALANCE,
     ValidatorKeys,
@@ -31,6 +27,10 @@ from testnet.folder.genesis import (
     params_of,
     wallet_balance,
 )
+from p2p_aios.params import Params
+from p2p_aios.units import Address, Amount
+from testnet.bitcoin.years import blocks_of, write_years
+from testnet.folder.digits import write_digits
 from testnet.folder.layout import (
     EXAMINERS,
     MIGRATED,

@@ -17,17 +17,15 @@ from typing import Final
 
 import numpy as np
 
-from compute.contributor.blur import Blur
-from compute.contributor.local_data import LocalData, load_local_data, save_local_data
-from compute.contributor.slices import OFFERED, SLICE_ROWS_MIN, SliceStore, divide_rows
-from compute.contributor.training import train_model, train_update
-from compute.data.digits import load_digits_split
-from compute.data.partition import similarity_split
+from compute.contributor.data.slices import OFFERED, SLICE_ROWS_MIN, SliceStore, divide_rows
 from compute.exact.aggregation.aggregate import aggregate, next_model
-from compute.exact.evaluate import evaluate
 from compute.exact.parameters import read_model, write_parameters
 from compute.exact.shard import make_shard, read_shard, write_shard
+from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
+from compute.models.local_data import LocalData, load_local_data, save_local_data
+from compute.privacy.dp_sgd import DpSgd
+from compute.training.local import train_model, train_update
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.params import PRESETS
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION
@@ -35,6 +33,8 @@ from p2p_aios.types.learning import Score, SubmitTask
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, TrainingPlan
 from p2p_aios.types.rows import OfferId, OfferRows, RowShape
 from p2p_aios.units import AIOS, Amount, Hash
+from testnet.data.digits import load_digits_split
+from testnet.data.partition import similarity_split
 from testnet.folder.layout import EXAMINERS, Layout, Plan, read_plan
 
 MODEL: Final = ModelSpec(ModelKind.MLP, (64, 64, 10), Activation.RELU)
@@ -138,7 +138,7 @@ def train_without(rounds: int, workers: int, hostile: int) -> Score:
     model = initial_parameters(MODEL, MODEL_SEED)
     for number in range(rounds):
         seed = Hash(number.to_bytes(32, "big"))
-        updates = [train_update(MODEL, TRAINING, model, own, seed, Blur()) for own in data]
+        updates = [train_update(MODEL, TRAINING, model, own, seed, DpSgd()) for own in data]
         combined = aggregate(DEFAULT_AGGREGATION, np.stack(updates), (1,) * len(data), seed)
         model = next_model(model, combined.delta)
     return evaluate(MODEL, model, make_shard(test.x, test.y))

@@ -65,7 +65,7 @@ class WorkerPlan:
     home: str
     """Name of the node whose gateway the worker uses."""
     is_hostile: bool = False
-    """Whether it sends its updates backwards. See `testnet.attack.hostile_worker`."""
+    """Whether it sends its updates backwards. See `p2p_aios.cli.attack.hostile_worker`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -5,7 +5,6 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
 
-from compute.cli.learn.reasons import REASONS
 from compute.contributor.refusals import LOGGED, NEUTRAL
 from compute.planning.progress import (
     closed_rounds,
@@ -13,6 +12,7 @@ from compute.planning.progress import (
     metrics_text,
     refusal_text,
 )
+from p2p_aios.cli.learn.reasons import REASONS
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.learning.queries import RoundView, SeatView
 from p2p_aios.sdk import Client

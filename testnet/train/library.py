@@ -25,7 +25,8 @@ def train(tables: Any, label: str, *, quiet: bool = False, **options: Any) -> "T
 
     tables: a list of data frames, Arrow tables or paths, or only one of them.
     options: the fields of `TrainingRequest`, such as `test`, `contributors` and `out`, and those of
-    `compute.planning.wishes.TaskWishes`, such as `rounds` and `protection`. docs/train.md has all.
+    `compute.planning.wishes.TaskWishes`, such as `rounds` and `protection`.
+    docs/start/train.md has all.
     quiet: print no progress.
 
     Raises AiosError. An interrupt stops the network, after the best model so far is saved in `out`.

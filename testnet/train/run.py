@@ -13,9 +13,10 @@ from typing import Final
 
 import trio
 
-from compute.cli.model.saving import ChainModel, ModelRequest, find_model, save_model
 from compute.export.model import TrainedModel
 from compute.planning.progress import metrics_text
+from p2p_aios.cli.model.saving import ChainModel, ModelRequest, find_model, save_model
+from p2p_aios.cli.testnet.screen import invite, page_of
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import AiosError
@@ -23,7 +24,6 @@ from p2p_aios.sdk import Client
 from p2p_aios.system.terminal import join_lines
 from p2p_aios.types.learning import CancelTask, TaskId
 from testnet.demo.network import open_network
-from testnet.ensemble.screen import invite, page_of
 from testnet.ensemble.temporary import temporary_layout
 from testnet.folder.layout import Layout, Plan, layout_at
 from testnet.train.following import TrainingFollower, metrics_of

@@ -21,8 +21,8 @@ from p2p_aios.bitcoin.scripts import ScriptType, find_raw, read_owners
 from p2p_aios.bitcoin.snapshot import find_boundary, open_snapshot, read_coins
 from p2p_aios.bitcoin.transactions import Part, find_parts
 from p2p_aios.bitcoin.undo import find_spent, read_undo
-from testnet.bench.bitcoin import snapshot_parts
 from testnet.bitcoin.packing import pack_amount, pack_compact, pack_varint
+from testnet.lab.bench.data.bitcoin import snapshot_parts
 from tests.bitcoin.plain import PlainBlock, records
 
 ZERO = np.array([0])

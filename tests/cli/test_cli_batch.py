@@ -11,8 +11,8 @@ import pyarrow as pa
 import pytest
 import trio
 
-from p2p_aios.cli.chain.transferfile import read_transfers
-from p2p_aios.cli.chain.tx import IN_FLIGHT_MAX
+from p2p_aios.cli.tx.commands import IN_FLIGHT_MAX
+from p2p_aios.cli.tx.transferfile import read_transfers
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Client, sign_action

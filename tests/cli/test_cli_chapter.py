@@ -6,7 +6,7 @@ from pathlib import Path
 
 import pytest
 
-from p2p_aios.cli.chain.chapter import (
+from p2p_aios.cli.chapter.commands import (
     ChapterRow,
     ChapterState,
     _parse_edition,
@@ -14,7 +14,7 @@ from p2p_aios.cli.chain.chapter import (
     is_free_vote,
     list_rows,
 )
-from p2p_aios.cli.keys.keyring import add_key
+from p2p_aios.cli.key.keyring import add_key
 from p2p_aios.cli.shell.session import open_session
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid

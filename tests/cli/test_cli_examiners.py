@@ -5,12 +5,12 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from compute.cli.learn.taskfile import example_task
+from compute.contributor.data.slices import OFFERED, SliceStore
 from compute.contributor.enrolment import default_folder
-from compute.contributor.local_data import LocalData, save_local_data
-from compute.contributor.slices import OFFERED, SliceStore
 from compute.exact.shard import read_shard
-from p2p_aios.cli.keys.keyring import add_key
+from compute.models.local_data import LocalData, save_local_data
+from p2p_aios.cli.key.keyring import add_key
+from p2p_aios.cli.learn.taskfile import example_task
 from p2p_aios.cli.shell.session import current
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.units import AIOS, Hash

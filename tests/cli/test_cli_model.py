@@ -9,9 +9,9 @@ import pyarrow.csv
 import pytest
 import trio
 
-from compute.contributor.local_data import load_local_data
-from compute.data.digits import load_digits_split
+from compute.models.local_data import load_local_data
 from p2p_aios.ledger.lookup import list_tasks
+from testnet.data.digits import load_digits_split
 from tests.compute.export.training import TEST, TRAIN, play_round, register_worker
 from tests.compute.lesson import Lesson, open_lesson, teach
 

@@ -8,9 +8,9 @@ import pyarrow.csv
 import pytest
 from safetensors.numpy import load_file, save_file
 
-from compute.cli.model.naming import find_record
 from compute.export.manifest import read_manifest
 from compute.export.model import load_model
+from p2p_aios.cli.model.naming import find_record
 from p2p_aios.cli.shell.session import ask, open_session
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import format_address

@@ -9,13 +9,13 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2p_aios.cli.pump.network import open_shelf
+from p2p_aios.cli.pump.network import open_chunk_store
 from p2p_aios.cli.storage import deals
 from p2p_aios.cli.storage.deals import find_deals
+from p2p_aios.pump.addresses import parse_place
 from p2p_aios.pump.inspection import verify_dataset
 from p2p_aios.pump.intake import start_intake
-from p2p_aios.pump.network_shelf import OBJECTS
-from p2p_aios.pump.places import parse_place
+from p2p_aios.pump.network_store import OBJECTS
 from p2p_aios.pump.source import PumpOrder
 from tests.cli.conftest import Node, Run
 from tests.cli.test_storage_deals import BLOCK_S, open_market
@@ -58,9 +58,11 @@ async def test_providers_keep_what_was_pumped(
 
     def pump(minutes: int) -> None:
         order = PumpOrder(str(source), since="id", is_remote=True, kept_minutes=minutes)
-        with open_shelf(folder, lambda: ALICE, order) as shelf:
-            start_intake(parse_place(order.source), order, folder, 2, silent, shelf=shelf)
-            verify_dataset(folder, silent, shelf)
+        with open_chunk_store(folder, lambda: ALICE, order) as chunk_store:
+            start_intake(
+                parse_place(order.source), order, folder, 2, silent, chunk_store=chunk_store
+            )
+            verify_dataset(folder, silent, chunk_store)
 
     async with open_market(tmp_path / "index") as store:
         ends = []

@@ -7,12 +7,12 @@ from pathlib import Path
 import pyarrow.csv
 import pytest
 
-from compute.cli.learn.options import TaskOptions
-from compute.cli.learn.taskfile import read_task
-from compute.contributor.budget import epsilon_for
 from compute.features.document import read_features
 from compute.planning.plan import plan_task
 from compute.planning.split import hold_back
+from compute.privacy.budget import epsilon_for
+from p2p_aios.cli.learn.options import TaskOptions
+from p2p_aios.cli.learn.taskfile import read_task
 from p2p_aios.cli.shell.display import short_address
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid

@@ -7,11 +7,12 @@ from pathlib import Path
 
 import pytest
 
-from compute.cli.learn.reasons import REASONS
+from p2p_aios.cli.learn.reasons import REASONS
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.learning.phases import TRANSITIONS, Cause
 from p2p_aios.ledger.learning.records import RoundPhase
+from p2p_aios.solo.rounds import attest_result, inspect_updates, open_round, submit_updates
 from p2p_aios.types.compute import JobKind, RegisterWorker
 from p2p_aios.types.learning import (
     DeclineSeat,
@@ -27,7 +28,6 @@ from p2p_aios.types.learning import (
 from p2p_aios.types.model import ModelKind, Objective
 from p2p_aios.types.protection import Protection
 from p2p_aios.units import Hash
-from testnet.solo.rounds import attest_result, inspect_updates, open_round, submit_updates
 from tests.cli.conftest import Node, Run
 from tests.compute.lesson import CAST, KEYS, Lesson, giant, honest, hostile, open_lesson, teach
 from tests.rpc.world import ALICE, BOB, TASK, WORKER

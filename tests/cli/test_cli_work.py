@@ -12,22 +12,23 @@ import numpy as np
 import pytest
 import trio
 
-from compute.cli.learn.taskfile import DEFAULTS, build_task, example_task
-from compute.contributor.budget import PrivacyBudget
-from compute.contributor.consent import Consent
-from compute.contributor.local_data import LocalData, save_local_data
-from compute.contributor.trainer import Trainer
 from compute.exact.parameters import read_model
 from compute.exact.shard import make_shard, write_shard
 from compute.jobs import run_job
 from compute.models.initial import initial_parameters
+from compute.models.local_data import LocalData, save_local_data
+from compute.privacy.budget import PrivacyBudget
+from compute.privacy.consent import Consent
 from compute.receipts import make_receipt
+from compute.training.trainer import Trainer
+from p2p_aios.cli.learn.taskfile import DEFAULTS, build_task, example_task
 from p2p_aios.cli.shell.display import short_address
 from p2p_aios.codec.cid import cid_of, format_cid, parse_cid
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.ledger.compute.records import ComputeJob
 from p2p_aios.ledger.learning.records import LearningTask
 from p2p_aios.ledger.lookup import list_open_jobs, list_tasks, read_job
+from p2p_aios.solo.chain import Solo
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION
 from p2p_aios.types.compute import JobReceipt, SubmitReceipt
 from p2p_aios.types.datasets import DataUse, Purpose
@@ -35,7 +36,6 @@ from p2p_aios.types.gateway import Terms
 from p2p_aios.types.job_work import RunJob
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec
 from p2p_aios.units import AIOS, Amount, Cid, Hash, Height
-from testnet.solo.chain import Solo
 from tests.cli.conftest import Node, Run
 from tests.rpc.world import ALICE, WORKER, make_blocks, register_worker, settle_round
 

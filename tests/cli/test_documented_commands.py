@@ -21,9 +21,9 @@ from tests.rpc.world import ALICE
 ROOT = Path(__file__).parent.parent.parent
 DOCUMENTS = (
     *("README.md", "ARCHITECTURE.md", "CHANGELOG.md"),
-    *sorted(f"docs/{page.name}" for page in (ROOT / "docs").glob("*.md")),
+    *sorted(str(page.relative_to(ROOT)) for page in (ROOT / "docs").rglob("*.md")),
 )
-WITHOUT_COMMANDS = ("CHANGELOG.md", "docs/glossary.md")
+WITHOUT_COMMANDS = ("CHANGELOG.md", "docs/reference/glossary.md")
 """Documents that may name no command."""
 PACKAGES = ("p2p_aios", "compute", "testnet")
 VARIABLE = re.compile(r"(?<![A-Z_])AIOS_[A-Z_]*[A-Z]\b")
@@ -226,7 +226,9 @@ def test_variables_are_those_that_are_read() -> None:
     assert read - told == INTERNAL, "the guide tells of every one that people may set"
 
 
-@pytest.mark.parametrize("name", ["docs/guide.md", "docs/bitcoin.md", "docs/errors.md"])
+@pytest.mark.parametrize(
+    "name", ["docs/guide.md", "docs/how-to/bitcoin.md", "docs/reference/errors.md"]
+)
 def test_documented_configuration_is_known(name: str) -> None:
     """Blocks of TOML, and keys such as `rpc.token` in the prose."""
     text = (ROOT / name).read_text()

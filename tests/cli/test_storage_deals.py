@@ -22,6 +22,7 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.storage.queries import ListSearching, list_searching
 from p2p_aios.sdk import Client
+from p2p_aios.solo.chain import Solo
 from p2p_aios.storage.objects.access import open_readable
 from p2p_aios.storage.objects.encoding import ObjectEncoder
 from p2p_aios.storage.objects.keys import OwnerKeys, wrap
@@ -32,7 +33,6 @@ from p2p_aios.types.grants import Grant, GrantFile
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.storage import PRICED_LEAVES, ConfirmColumn, OfferStorage
 from p2p_aios.units import AIOS, Address, Amount, Cid, Hash
-from testnet.solo.chain import Solo
 from tests.rpc.serving import serving
 from tests.rpc.world import (
     ALICE,

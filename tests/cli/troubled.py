@@ -26,7 +26,6 @@ from pathlib import Path
 from pkgutil import walk_packages
 from typing import Any, Final
 
-import compute.cli
 import p2p_aios.cli
 import p2p_aios.network.identity
 import p2p_aios.sdk
@@ -178,7 +177,7 @@ def _wait(pid: int) -> int | None:
 
 
 PRELOADED: Final = (
-    *("compute.cli.model.saving", "compute.export.predictions", "compute.features.fit"),
+    *("p2p_aios.cli.model.saving", "compute.export.predictions", "compute.features.fit"),
     *("compute.verify.folder", "p2p_aios.tables.reader", "p2p_aios.pump.intake", "pandas"),
 )
 """Modules that take a second to load, and that commands import only when they run."""
@@ -186,7 +185,7 @@ PRELOADED: Final = (
 
 def preload() -> None:
     """Load what commands load, once and not in each fork."""
-    for package in (p2p_aios.cli, p2p_aios.sdk, p2p_aios.storage, compute.cli):
+    for package in (p2p_aios.cli, p2p_aios.sdk, p2p_aios.storage):
         for module in walk_packages(package.__path__, f"{package.__name__}."):
             import_module(module.name)
     for name in PRELOADED:

@@ -5,8 +5,8 @@ from collections.abc import Callable
 import numpy as np
 import pytest
 
-from compute.contributor.local_data import LocalData
 from compute.exact.shard import make_shard, write_shard
+from compute.models.local_data import LocalData
 from p2p_aios.codec import cbor
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid

@@ -10,9 +10,9 @@ from itertools import pairwise
 
 import numpy as np
 
-from compute.contributor.local_data import LocalData
+from compute.exact.layout import join_layers, split_layers
 from compute.exact.quantize import ONE, Float64s, Int32s, quantize
-from compute.models.layout import join_layers, split_layers
+from compute.models.local_data import LocalData
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, TrainingPlan
 
 COLUMNS = 64

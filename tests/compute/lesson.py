@@ -9,14 +9,12 @@ from typing import Final
 
 import numpy as np
 
-from compute.contributor.local_data import LocalData
-from compute.contributor.training import train_update
-from compute.data.digits import load_digits_split
-from compute.data.partition import dirichlet_split
 from compute.exact.parameters import read_model, write_parameters
 from compute.exact.quantize import Int32s
 from compute.exact.shard import make_shard, write_shard
 from compute.models.initial import initial_parameters
+from compute.models.local_data import LocalData
+from compute.training.local import train_update
 from compute.verify.judge import inspect, judge
 from compute.verify.rounds import panel_requests
 from p2p_aios.codec.cid import cid_of
@@ -24,6 +22,7 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.ledger.learning.queries import RoundView, view_round
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.ledger.lookup import read_round, read_task
+from p2p_aios.solo.chain import Solo
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION
 from p2p_aios.types.datasets import DataUse
 from p2p_aios.types.learning import (
@@ -41,7 +40,8 @@ from p2p_aios.types.learning_work import EarlierWork, inspected_blobs, judged_bl
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.workload import compared_rounds
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Cid, Hash
-from testnet.solo.chain import Solo
+from testnet.data.digits import load_digits_split
+from testnet.data.partition import dirichlet_split
 from tests.rpc.world import ALICE, TASK, register_worker
 
 Update = Callable[["Lesson", Int32s, LocalData], Int32s | None]

@@ -5,7 +5,7 @@ from xml.etree import ElementTree
 
 import pytest
 
-from compute.cli.learn.figure import WORKERS_SHOWN, choose_rows, draw_task, mark_of
+from p2p_aios.cli.learn.figure import WORKERS_SHOWN, choose_rows, draw_task, mark_of
 from p2p_aios.cli.shell.display import score_text, short_address
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.ledger.learning.queries import RoundView, SeatView

@@ -4,22 +4,22 @@ import numpy as np
 import pyarrow as pa
 import pytest
 
-from compute.contributor.blur import Blur
-from compute.contributor.consent import Consent
-from compute.contributor.local_data import LocalData
-from compute.contributor.training import plan_of_round, train_update
 from compute.exact.aggregation.aggregate import aggregate, next_model
-from compute.exact.evaluate import evaluate
 from compute.exact.parameters import read_model
 from compute.exact.shard import read_shard
 from compute.features.document import VectorFeature
 from compute.features.fit import fit_features
 from compute.features.transform import transform_labelled
+from compute.models.evaluate import evaluate
+from compute.models.local_data import LocalData
 from compute.planning import defaults, limits
 from compute.planning.plan import plan_task
 from compute.planning.protection import parse_protection
 from compute.planning.split import HELD_ROWS_MAX, hold_back
 from compute.planning.wishes import TaskWishes
+from compute.privacy.consent import Consent
+from compute.privacy.dp_sgd import DpSgd
+from compute.training.local import plan_of_round, train_update
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import read_table
@@ -36,10 +36,10 @@ def train(table, test, label):
     parts = [LocalData(rows.x[first::3], rows.y[first::3]) for first in range(3)]
     model = read_model(planned.uploads[0], task.model)
     shard = read_shard(planned.uploads[1], planned.features.width, count_classes(task.model))
-    scores, blur = [], Blur.of(task.protection)
+    scores, dp_sgd = [], DpSgd.of(task.protection)
     for number in range(task.rounds):
         plan, seed = plan_of_round(task.plan, number, task.rounds), bytes([number])
-        updates = np.stack([train_update(task.model, plan, model, p, seed, blur) for p in parts])
+        updates = np.stack([train_update(task.model, plan, model, p, seed, dp_sgd) for p in parts])
         model = next_model(model, aggregate(task.aggregation, updates, [1] * 3, bytes(32)).delta)
         scores.append(evaluate(task.model, model, shard))
     return planned.features, min(scores, key=lambda score: score.loss)

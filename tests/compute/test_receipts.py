@@ -51,11 +51,11 @@ def test_the_digests_are_constructed_as_documented(tmp_path: Path) -> None:
 @pytest.mark.parametrize(
     ("edited", "changes"),
     [
-        ("compute/exact/evaluate.py", True),
-        ("compute/contributor/blur.py", True),
+        ("compute/models/evaluate.py", True),
+        ("compute/privacy/dp_sgd.py", True),
         ("p2p_aios/codec/schema.py", True),
         ("p2p_aios/codec/cbor.py", True),
-        ("compute/cli/worker/commands.py", False),
+        ("p2p_aios/cli/worker/commands.py", False),
         ("compute/cluster/ray_start.py", False),
         ("compute/receipts.py", False),
         ("p2p_aios/cli/main.py", False),

@@ -12,7 +12,7 @@ from p2p_aios.consensus.inquiries import INQUIRIES_MAX, RETRY_MS, Allowance, Inq
 from p2p_aios.types.block import Block, Proposal, block_hash
 from p2p_aios.types.vote import Ballot, Certificate, Vote, VoteKind
 from p2p_aios.units import ZERO_HASH, Address, Epoch, Hash, Height, Millis, Signature, View
-from testnet.simulate.application import CHAIN_ID, GENESIS_MS, make_block
+from testnet.lab.simulate.application import CHAIN_ID, GENESIS_MS, make_block
 
 GENESIS = Anchor(CHAIN_ID, Height(0), Millis(GENESIS_MS), None)
 

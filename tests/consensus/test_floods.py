@@ -15,7 +15,13 @@ from p2p_aios.params import MAINNET
 from p2p_aios.types.block import Proposal, block_hash
 from p2p_aios.types.vote import Ballot, Vote, VoteKind, ballot_digest
 from p2p_aios.units import ZERO_HASH, Epoch, Hash, Height, Millis, View
-from testnet.simulate.application import CHAIN_ID, GENESIS_MS, Ledger, make_block, simulated_keys
+from testnet.lab.simulate.application import (
+    CHAIN_ID,
+    GENESIS_MS,
+    Ledger,
+    make_block,
+    simulated_keys,
+)
 
 KEYS = sorted((simulated_keys(i) for i in range(4)), key=lambda keys: keys.address)
 COMMITTEE = Ledger(KEYS, MAINNET, (100, 100)).next_committee()

@@ -8,7 +8,7 @@ from pathlib import Path
 from typing import Any
 
 from p2p_aios.explorer.files import explorer_routes, read_files
-from testnet.browser import Browser, find_chromium, open_browser
+from testnet.lab.browser import Browser, find_chromium, open_browser
 from tests.rpc.serving import serving
 
 CHROMIUM = find_chromium()

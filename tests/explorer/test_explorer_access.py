@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from p2p_aios.explorer.files import explorer_routes
-from testnet.browser import Browser
+from testnet.lab.browser import Browser
 from tests.explorer.visiting import browsing, make_life, needs_chromium, visit
 from tests.rpc.serving import serving
 from tests.rpc.world import await_histories, keeping_histories, open_world

@@ -7,7 +7,7 @@ import pytest
 import trio
 
 from p2p_aios.explorer.files import explorer_routes
-from testnet.browser import Browser
+from testnet.lab.browser import Browser
 from tests.explorer.visiting import browsing, needs_chromium
 from tests.rpc.serving import serving
 from tests.rpc.world import make_blocks, open_world

@@ -12,10 +12,10 @@ from typing import Any
 import pytest
 import trio
 
+from p2p_aios.cli.explorer.remote import serve_explorer
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.explorer.files import explorer_routes
-from p2p_aios.explorer.remote import serve_explorer
 from p2p_aios.ledger.datasets.checks import CardChecker
 from p2p_aios.ledger.learning.queries import RoundView
 from p2p_aios.ledger.state import State
@@ -31,7 +31,7 @@ from p2p_aios.types.proof import FinalityProof, StateProof
 from p2p_aios.types.receipt import BlockOutcome
 from p2p_aios.types.views import TransactionState, TransactionStatus
 from p2p_aios.units import ZERO_HASH, Address, Amount, Hash, Height, Millis
-from testnet.browser import Browser, find_chromium, open_browser
+from testnet.lab.browser import Browser, find_chromium, open_browser
 from tests.explorer.proving import PROVEN
 from tests.explorer.test_model_pages import MODEL_READS
 from tests.node.chain_backend import ChainBackend

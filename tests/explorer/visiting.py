@@ -9,12 +9,12 @@ import pytest
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.money.queries import GetAccount, get_account
+from p2p_aios.solo.chain import Solo
 from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.model_records import ImportModel
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, Amount, format_amount
-from testnet.browser import Browser, find_chromium, open_browser
-from testnet.solo.chain import Solo
+from testnet.lab.browser import Browser, find_chromium, open_browser
 from tests.explorer.memory import register_family, store_file
 from tests.rpc.world import ALICE, BOB, GENESIS, TASK, WORKER, make_blocks, open_tasks, settle_round
 

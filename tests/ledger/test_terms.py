@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from p2p_aios.ledger import terms
+from p2p_aios.ledger import signing as terms
 from tests.sources import python_files, shown, tree
 
 pytestmark = pytest.mark.xdist_group("sources")
@@ -13,8 +13,8 @@ CHOOSING = {"TransactionBody", "fee_min"}
 """Calls of whoever writes or prices a transaction."""
 ELSEWHERE = {
     "compute/contributor/agent.py": "signs on the terms that it is given",
-    "testnet/economy/market.py": "simulates accounts without signatures",
-    "testnet/bench/chain.py": "makes bytes that no ledger reads",
+    "testnet/lab/economy/market.py": "simulates accounts without signatures",
+    "testnet/lab/bench/ledger/chain.py": "makes bytes that no ledger reads",
 }
 
 

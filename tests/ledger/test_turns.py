@@ -7,8 +7,8 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2p_aios.ledger.compute.records import STANDING_TURN
+from p2p_aios.ledger.rotation import take_turns
 from p2p_aios.ledger.state import State
-from p2p_aios.ledger.turns import take_turns
 
 ADDRESSES = st.lists(st.binary(min_size=20, max_size=20), unique=True, max_size=60).map(sorted)
 

@@ -10,8 +10,8 @@ import pytest
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.admission import check_admission
 from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.signing import choose_terms
 from p2p_aios.ledger.state import State
-from p2p_aios.ledger.terms import choose_terms
 from p2p_aios.types.compute import RetireWorker
 from p2p_aios.types.learning import DeclineSeat
 from p2p_aios.types.rows import RevealRows

@@ -5,8 +5,8 @@ from collections.abc import Sequence
 from dataclasses import replace
 
 from compute.contributor import assigned_jobs
-from compute.contributor.trainer import Trainer
 from compute.jobs import Job, JobOutput, run_job
+from compute.training.trainer import Trainer
 from p2p_aios.cli.main import main
 
 

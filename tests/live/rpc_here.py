@@ -13,7 +13,7 @@ from p2p_aios.node.program import NodeProgram
 from p2p_aios.node.serving.running import LocalNode
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.hosting import host_rpc
-from p2p_aios.rpc.listening import open_listeners, url_of
+from p2p_aios.rpc.http.listening import open_listeners, url_of
 from p2p_aios.units import Height
 
 

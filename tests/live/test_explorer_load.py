@@ -11,9 +11,9 @@ import trio
 
 from p2p_aios.explorer.files import explorer_routes
 from p2p_aios.sdk.socket import NodeSocket
-from testnet.bench.explorer import load_page, show_overview
-from testnet.bench.page import measure_page
-from testnet.solo.chain import Solo
+from p2p_aios.solo.chain import Solo
+from testnet.lab.bench.network.explorer import load_page, show_overview
+from testnet.lab.bench.network.page import measure_page
 from tests.explorer.visiting import browsing, needs_chromium
 from tests.node.chain_backend import ChainBackend
 from tests.node.founders import Founders

@@ -21,13 +21,13 @@ import numpy as np
 import pytest
 import trio
 
-from compute.cluster.leash import descendants_of
 from compute.cluster.leftovers import end_leftovers, processes_of
-from compute.contributor.local_data import LocalData, save_local_data
-from compute.exact.evaluate import evaluate
+from compute.cluster.parent_watch import descendants_of
 from compute.exact.parameters import read_model, write_parameters
 from compute.exact.shard import make_shard, read_shard, write_shard
+from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
+from compute.models.local_data import LocalData, save_local_data
 from compute.verify.judge import judge
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
@@ -128,7 +128,7 @@ class RunningCluster:
 
 
 def launch(root: Path, name: str, *options: Any) -> "subprocess.Popen[bytes]":
-    command = [sys.executable, "-m", "compute.cli.worker.commands", *map(str, options)]
+    command = [sys.executable, "-m", "p2p_aios.cli.worker.commands", *map(str, options)]
     folder = root / "r" / name
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
     with (root / f"{name}.log").open("ab") as output:

@@ -18,7 +18,7 @@ from tests.live.test_node_rpc import BRISK
 from tests.node.founders import ALICE, BOB
 from tests.node.work.test_gateway_supervision import open_up, ping
 
-DASHBOARD = Path(__file__).parent.parent.parent / "docs" / "grafana.json"
+DASHBOARD = Path(__file__).parent.parent.parent / "docs/reference/grafana.json"
 ENDINGS = {"counter": ("_total",), "summary": ("_sum", "_count"), "gauge": ("",)}
 ENDINGS["histogram"] = ("_bucket", "_sum", "_count")
 Samples = dict[tuple[str, str], float]

@@ -11,7 +11,6 @@ import numpy as np
 import pytest
 import trio
 
-from compute.data.digits import load_digits_split
 from compute.exact.parameters import write_parameters
 from compute.exact.shard import make_shard, write_shard
 from compute.models.initial import initial_parameters
@@ -24,11 +23,12 @@ from p2p_aios.node.identity import NodeKeys
 from p2p_aios.node.run import serve_node
 from p2p_aios.node.work.panel import judge_request
 from p2p_aios.sdk import Client
+from p2p_aios.solo.rounds import attest_result, find_round, inspect_updates, submit_updates
 from p2p_aios.storage.retention import DAY_MS
 from p2p_aios.types.compute import JobKind, RegisterWorker
 from p2p_aios.types.learning import Verdict
 from p2p_aios.types.retention import BlobRole
-from testnet.solo.rounds import attest_result, find_round, inspect_updates, submit_updates
+from testnet.data.digits import load_digits_split
 from tests.node.founders import ALICE, BOB, PARAMS, Founders
 from tests.rpc.world import TASK
 
@@ -46,7 +46,7 @@ MOMENT_DAYS = 1e-9
 
 
 class Driven:
-    """A running node, with what `testnet.solo.rounds` needs: the test is its panel."""
+    """A running node, with what `p2p_aios.solo.rounds` needs: the test is its panel."""
 
     def __init__(self, serving, client):
         self.url, self.client = serving.url, client

@@ -12,8 +12,8 @@ import trio
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.ledger.lookup import read_account
+from p2p_aios.rpc.jsonrpc.openrpc import describe_interface
 from p2p_aios.rpc.methods import METHODS
-from p2p_aios.rpc.openrpc import describe_interface
 from p2p_aios.sdk import Client
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.views import GatewayState, TransactionState

@@ -10,7 +10,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
 
 def test_the_notebook_trains_a_model_and_leaves_nothing_behind(tmp_path):
-    notebook = nbformat.read(ROOT / "docs" / "train.ipynb", as_version=4)
+    notebook = nbformat.read(ROOT / "docs/start/train.ipynb", as_version=4)
     assert not any(cell.get("outputs") for cell in notebook.cells)
     notebook.cells.insert(
         0, nbformat.v4.new_code_cell(f"import tempfile; tempfile.tempdir = {str(tmp_path)!r}")

@@ -12,7 +12,7 @@ import pytest
 
 from p2p_aios.pump.dataset import read_manifest
 from p2p_aios.system.children import child_environment
-from testnet.bench.databases import serve_postgres
+from testnet.lab.bench.data.databases import serve_postgres
 from tests.live.raylets import TwoMachines, two_machines
 from tests.pump.conftest import serve
 from tests.pump.datasets import PASSWORD, rows_of

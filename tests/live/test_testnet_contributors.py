@@ -34,7 +34,7 @@ from tests.live.standing_testnet import Standing, standing_testnet
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 WAIT_S_MAX = 120.0
-WORKER = ("-m", "compute.cli.worker.commands")
+WORKER = ("-m", "p2p_aios.cli.worker.commands")
 LIAR = Path(__file__).parent / "lying_worker.py"
 
 

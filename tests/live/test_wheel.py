@@ -17,9 +17,9 @@ import pandas as pd
 import pytest
 from sklearn.datasets import load_iris
 
-from compute.data.digits import load_digits_split
 from compute.receipts import code_digest
 from p2p_aios.pump.source import LIBRARIES
+from testnet.data.digits import load_digits_split
 from tests.sources import PACKAGES, ROOT
 
 INSTALLED = os.environ.get("AIOS_WHEEL", "")
@@ -126,7 +126,7 @@ def test_only_the_pump_and_pytorch_need_an_extra_to_be_imported(user):
     modules = [
         ".".join(file.with_suffix("").parts).removesuffix(".__init__")
         for file in source_files()
-        if file.suffix == ".py" and file.parent != Path("testnet/bench/peers")
+        if file.suffix == ".py" and file.parent != Path("testnet/lab/bench/peers")
     ]
     missing = json.loads(user.run("python", "-c", IMPORT_ALL, *modules))
     others = {module: name for module, name in missing.items() if name not in LIBRARIES}

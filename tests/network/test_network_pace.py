@@ -5,7 +5,7 @@ from collections import Counter
 from hypothesis import given
 from hypothesis import strategies as st
 
-from p2p_aios.network.pace import MORE_STREAMS_MAX, FairPace, RateLimiter, is_crowded
+from p2p_aios.network.rate_limit import MORE_STREAMS_MAX, FairRateLimit, RateLimiter, is_crowded
 
 
 def test_a_burst_is_free_and_the_rest_is_worked_off() -> None:
@@ -41,7 +41,7 @@ def test_many_peers_cannot_have_many_streams_each() -> None:
 
 def test_greedy_users_do_not_keep_out_others() -> None:
     """Ten of them ask for a hundred times the rate. A newcomer still gets its equal part."""
-    pace, now_s, got = FairPace(units_per_s=100, burst_units=100), 0.0, 0
+    pace, now_s, got = FairRateLimit(units_per_s=100, burst_units=100), 0.0, 0
     for _ in range(2000):
         now_s += 0.01
         for greedy in range(10):
@@ -53,7 +53,7 @@ def test_greedy_users_do_not_keep_out_others() -> None:
 
 
 def test_a_single_user_gets_the_whole_rate_and_no_more() -> None:
-    pace, now_s, units = FairPace(units_per_s=50, burst_units=20), 0.0, 0
+    pace, now_s, units = FairRateLimit(units_per_s=50, burst_units=20), 0.0, 0
     while now_s < 100:
         now_s += pace.spend("alone", 1, now_s)
         units += 1

@@ -7,8 +7,8 @@ from p2p_aios.mempool.mempool import Mempool
 from p2p_aios.mempool.outcomes import Outcomes
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.serving.running import LocalNode
-from p2p_aios.rpc.feed import Feed
-from p2p_aios.rpc.stored import StoredBackend
+from p2p_aios.rpc.chain.feed import Feed
+from p2p_aios.rpc.chain.stored import StoredBackend
 
 
 class ChainBackend(StoredBackend):

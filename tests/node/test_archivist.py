@@ -12,14 +12,14 @@ from p2p_aios.node.config import StoreSection, load_config
 from p2p_aios.node.identity import load_genesis
 from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.params import MAINNET
+from p2p_aios.solo.chain import NOBODY
+from p2p_aios.solo.rounds import play_round
 from p2p_aios.storage.retention import DAY_MS, FOR_EVER, RetentionPeriods
 from p2p_aios.types.learning import Reason, RoundResult, Score
 from p2p_aios.types.model_records import ImportModel
 from p2p_aios.types.retention import BlobRole
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import layout_at
-from testnet.solo.chain import NOBODY
-from testnet.solo.rounds import play_round
 from tests.compute.export.training import register_worker as register_any_worker
 from tests.rpc.world import ALICE, GENESIS, TASK, WORKER, register_worker
 

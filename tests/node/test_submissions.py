@@ -9,9 +9,9 @@ import pytest
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import AiosError, Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
-from p2p_aios.rpc import submissions as module
-from p2p_aios.rpc.running import Submission
-from p2p_aios.rpc.submissions import Submissions
+from p2p_aios.rpc.chain import submissions as module
+from p2p_aios.rpc.chain.running import Submission
+from p2p_aios.rpc.chain.submissions import Submissions
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import Amount, Hash
 from tests.node.founders import ALICE, BOB, Founders

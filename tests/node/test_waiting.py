@@ -8,10 +8,10 @@ import pytest
 import trio
 
 from p2p_aios.codec import schema
-from p2p_aios.rpc import stored
+from p2p_aios.rpc.chain import stored
+from p2p_aios.rpc.chain.shared import SharedReads
+from p2p_aios.rpc.jsonrpc.registry import Service
 from p2p_aios.rpc.methods.transaction import WaitTransaction, wait
-from p2p_aios.rpc.registry import Service
-from p2p_aios.rpc.shared import SharedReads
 from p2p_aios.types.block import Block
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.receipt import BlockOutcome

@@ -47,7 +47,7 @@ from p2p_aios.types.vote import (
     is_conflict,
 )
 from p2p_aios.units import ZERO_HASH, Epoch, Hash, Height, Millis, Signature, View
-from testnet.simulate.application import (
+from testnet.lab.simulate.application import (
     CHAIN_ID,
     GENESIS_MS,
     Ledger,

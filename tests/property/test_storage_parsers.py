@@ -23,7 +23,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.cid import DAG_PB, cid_of, format_cid, is_cid, parse_cid, version_0_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.network.bitswap import Bitswap, _Hope
-from p2p_aios.rpc.negotiation import choose_type, read_archive_wish
+from p2p_aios.rpc.transfer.negotiation import choose_type, read_archive_wish
 from p2p_aios.storage.objects.attributes import Appendix, Attributes, Subfolder
 from p2p_aios.storage.objects.car import encode_block, encode_header, read_blocks
 from p2p_aios.storage.objects.decoding import ObjectDecoder, read_map

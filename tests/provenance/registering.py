@@ -6,9 +6,10 @@ from pathlib import Path
 from p2p_aios.provenance.card import DataCard, make_card
 from p2p_aios.provenance.commitment import commit_dataset
 from p2p_aios.provenance.croissant import Description, write_croissant
+from p2p_aios.pump.chunk_store import FolderStore
 from p2p_aios.pump.dataset import read_manifest
-from p2p_aios.pump.shelf import ShelfFolder
 from p2p_aios.sdk import Client
+from p2p_aios.solo.chain import Solo
 from p2p_aios.storage.objects.encoding import EncodedObject, ObjectEncoder
 from p2p_aios.storage.objects.erasure import ErasureCode
 from p2p_aios.storage.objects.keys import OwnerKeys
@@ -23,7 +24,6 @@ from p2p_aios.types.datasets import (
     Use,
     UseTerms,
 )
-from testnet.solo.chain import Solo
 from tests.rpc.world import ALICE
 
 TERMS = UseTerms((Use.RESEARCH,))
@@ -32,7 +32,7 @@ TERMS = UseTerms((Use.RESEARCH,))
 def card_of(folder: Path, *labels: str) -> DataCard:
     """The right card of the first table."""
     table = read_manifest(folder).tables[0]
-    return make_card(table, ShelfFolder(folder / CHUNKS).fetch, labels)
+    return make_card(table, FolderStore(folder / CHUNKS).fetch, labels)
 
 
 async def register(solo: Solo, folder: Path, cards: Sequence[DataCard]) -> DatasetId:

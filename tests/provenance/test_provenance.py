@@ -20,8 +20,8 @@ from p2p_aios.provenance.commitment import commit_dataset
 from p2p_aios.provenance.croissant import Description, read_cards, read_licence, write_croissant
 from p2p_aios.provenance.licences import find_contradiction
 from p2p_aios.provenance.lineage import draw_lineage, write_lineage
+from p2p_aios.pump.chunk_store import FolderStore
 from p2p_aios.pump.dataset import Dataset
-from p2p_aios.pump.shelf import ShelfFolder
 from p2p_aios.storage.objects.keys import OwnerKeys
 from p2p_aios.tables.dataset import CHUNKS
 from p2p_aios.types.datasets import Use, UseTerms
@@ -43,8 +43,8 @@ def make(folder: Path, rows: list[tuple[object, ...]] = ROWS) -> tuple[Dataset, 
     database.executemany("INSERT INTO people VALUES (?, ?, ?, ?)", rows)
     database.commit()
     dataset = pump(folder / "people.db", folder / "data")
-    shelf = ShelfFolder(folder / "data" / CHUNKS)
-    return dataset, make_card(dataset.tables[0], shelf.fetch, ("sex", "kind"))
+    chunk_store = FolderStore(folder / "data" / CHUNKS)
+    return dataset, make_card(dataset.tables[0], chunk_store.fetch, ("sex", "kind"))
 
 
 def test_a_card_counts_rows_but_hides_small_groups(tmp_path: Path) -> None:
@@ -56,10 +56,10 @@ def test_a_card_counts_rows_but_hides_small_groups(tmp_path: Path) -> None:
     assert [(each.value, each.rows) for each in sex.counts] == [("a", 20), ("b", 20)]
     assert ([(each.value, each.rows) for each in kind.counts], kind.hidden) == ([("usual", 37)], 3)
     assert GROUP_MIN > 3
-    shelf = ShelfFolder(tmp_path)
+    chunk_store = FolderStore(tmp_path)
     dataset, _ = make(tmp_path / "b")
     with pytest.raises(Invalid, match="unknown_column"):
-        make_card(dataset.tables[0], shelf.fetch, ("nothing",))
+        make_card(dataset.tables[0], chunk_store.fetch, ("nothing",))
 
 
 def test_a_commitment_fixes_the_rows_and_hides_them(tmp_path: Path) -> None:

@@ -8,7 +8,7 @@ import pytest
 from p2p_aios.cli.pump.secrets import open_place
 from p2p_aios.errors import Unavailable
 from p2p_aios.pump.reading.mysql import connect_mysql
-from testnet.bench.databases import serve_mariadb, serve_postgres
+from testnet.lab.bench.data.databases import serve_mariadb, serve_postgres
 from tests.pump.datasets import PASSWORD
 
 

@@ -11,11 +11,11 @@ import pyarrow.parquet as pq
 import pytest
 
 from p2p_aios.cli.pump.secrets import open_place
+from p2p_aios.pump.chunk_store import FolderStore
 from p2p_aios.pump.dataset import Dataset
 from p2p_aios.pump.inspection import verify_dataset
 from p2p_aios.pump.intake import resume_intake, start_intake
 from p2p_aios.pump.journal import JOURNAL, open_journal
-from p2p_aios.pump.shelf import ShelfFolder
 from p2p_aios.pump.source import PumpOrder
 from p2p_aios.tables.dataset import CHUNKS
 
@@ -47,9 +47,9 @@ def verify(folder: Path) -> Dataset:
 
 def rows_of(folder: Path, dataset: Dataset, table: int = 0) -> list[tuple[Any, ...]]:
     """All rows of a table, in the order of the chunks."""
-    shelf = ShelfFolder(folder / CHUNKS)
+    chunk_store = FolderStore(folder / CHUNKS)
     chunks = dataset.tables[table].chunks
-    tables = [pq.read_table(shelf.fetch(chunk.cid)) for chunk in chunks]
+    tables = [pq.read_table(chunk_store.fetch(chunk.cid)) for chunk in chunks]
     return [tuple(row.values()) for each in tables for row in each.to_pylist()]
 
 

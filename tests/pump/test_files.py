@@ -16,10 +16,10 @@ from hypothesis import strategies as st
 
 from p2p_aios.errors import Invalid
 from p2p_aios.pump import copying
+from p2p_aios.pump.addresses import parse_place
 from p2p_aios.pump.dataset import Consistency
 from p2p_aios.pump.outlet import IfExists, OutletOrder, write_out
 from p2p_aios.pump.parts import encode_rows
-from p2p_aios.pump.places import parse_place
 from p2p_aios.pump.source import PumpOrder, open_source
 from p2p_aios.tables import lines as reading
 from p2p_aios.tables.csv_format import CsvFormat

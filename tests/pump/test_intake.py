@@ -10,11 +10,11 @@ import pytest
 
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.pump import copying, intake
+from p2p_aios.pump.addresses import parse_place
 from p2p_aios.pump.copying import STOP
 from p2p_aios.pump.dataset import MANIFEST, Consistency, read_manifest
 from p2p_aios.pump.inspection import look_at, verify_dataset
 from p2p_aios.pump.journal import JOURNAL
-from p2p_aios.pump.places import parse_place
 from p2p_aios.tables.dataset import CHUNKS
 from tests.pump.datasets import crash_points, pump, resume, rows_of, silent
 

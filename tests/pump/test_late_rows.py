@@ -6,10 +6,10 @@ from collections import Counter
 import pytest
 
 from p2p_aios.pump import late_rows
+from p2p_aios.pump.addresses import parse_place
 from p2p_aios.pump.intake import start_intake
-from p2p_aios.pump.places import parse_place
+from p2p_aios.pump.redaction import mark_of
 from p2p_aios.pump.source import PumpOrder
-from p2p_aios.pump.veil import mark_of
 from tests.pump.datasets import crash_points, pump, resume, rows_of, silent
 from tests.pump.sources import address_of, execute, left_out
 

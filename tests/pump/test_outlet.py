@@ -13,9 +13,9 @@ from p2p_aios.cli.main import main
 from p2p_aios.cli.pump.secrets import open_place
 from p2p_aios.errors import Invalid
 from p2p_aios.pump import copying, outlet
+from p2p_aios.pump.addresses import parse_place
 from p2p_aios.pump.estimation import estimate_pump
 from p2p_aios.pump.outlet import IfExists, OutletOrder, open_target, write_out
-from p2p_aios.pump.places import parse_place
 from p2p_aios.pump.reading.lookout import gave_way
 from p2p_aios.pump.source import PumpOrder
 from tests.pump.datasets import pump, rows_of, silent

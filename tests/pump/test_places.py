@@ -3,7 +3,7 @@
 import pytest
 
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.places import parse_place
+from p2p_aios.pump.addresses import parse_place
 
 
 def test_an_address_has_these_parts() -> None:

@@ -17,11 +17,11 @@ from psycopg.conninfo import conninfo_to_dict
 from p2p_aios.cli.pump.secrets import open_place
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.pump import copying
+from p2p_aios.pump.addresses import DataAddress, parse_place
 from p2p_aios.pump.dataset import Consistency, DataColumn, write_manifest
 from p2p_aios.pump.outlet import IfExists, OutletOrder, write_out
-from p2p_aios.pump.places import DataPlace, parse_place
+from p2p_aios.pump.redaction import open_redacted_source
 from p2p_aios.pump.source import PumpOrder
-from p2p_aios.pump.veil import open_veiled_source
 from p2p_aios.pump.writing.renaming import NewNames
 from tests.pump.datasets import PASSWORD, pump, resume, rows_of, silent
 from tests.secrecy import everything_told, leak_in, spellings_of_text
@@ -179,7 +179,7 @@ def test_other_machines_read_the_same_snapshot(postgres: str) -> None:
         database.execute("CREATE TABLE bank (id int PRIMARY KEY, owner text)")
         database.execute("INSERT INTO bank VALUES (1, 'ann')")
         order = PumpOrder(postgres, drop=("owner",))
-        source = open_veiled_source(open_place(postgres, None, False), order, 2)
+        source = open_redacted_source(open_place(postgres, None, False), order, 2)
         database.execute("INSERT INTO bank VALUES (2, 'bob')")
         sent = pickle.loads(pickle.dumps(source))
         (rows,) = sent.read(0, None, None)
@@ -242,7 +242,7 @@ def test_no_error_tells_the_password(
 
     monkeypatch.delenv("PGPASSWORD")
     folder = postgres.partition("?host=")[2]
-    place = DataPlace(
+    place = DataAddress(
         "postgresql", postgres, host=folder, user="aios", database="no", secret=secret
     )
     with pytest.raises(Invalid, match="database_refused") as caught:

@@ -19,8 +19,8 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
+from p2p_aios.pump.addresses import parse_place
 from p2p_aios.pump.outlet import OutletOrder, write_out
-from p2p_aios.pump.places import parse_place
 from p2p_aios.tables.options import TableOptions
 from tests.pump.datasets import pump, silent
 

@@ -13,14 +13,14 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import pytest
 
-from compute.contributor.local_data import LocalData
-from compute.contributor.tables import TableUse, read_rows
+from compute.contributor.data.tables import TableUse, read_rows
+from compute.models.local_data import LocalData
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.pump import copying
+from p2p_aios.pump.addresses import parse_source
+from p2p_aios.pump.chunk_store import FolderStore
 from p2p_aios.pump.journal import JOURNAL, PumpPlan
-from p2p_aios.pump.places import parse_source
-from p2p_aios.pump.shelf import ShelfFolder
 from p2p_aios.pump.source import PumpOrder, open_source
 from p2p_aios.tables import lines
 from p2p_aios.tables.dataset import CHUNKS
@@ -153,11 +153,11 @@ def test_training_sees_the_same_floats_in_a_file_and_in_its_dataset(tmp_path):
     floats = pa.table({"a": [1.5, 0.07], "b": [1.5, 2.0], "c": [0.001, 700.0]})
     (table,) = pump(path, tmp_path / "set").tables
     assert read_table(path) == read_table(tmp_path / "set") == floats.append_column("y", [[0, 1]])
-    data, shelf = (
+    data, chunk_store = (
         LocalData(np.zeros((2, 3), "f4"), np.zeros(2, "i8")),
-        ShelfFolder(tmp_path / "set" / CHUNKS),
+        FolderStore(tmp_path / "set" / CHUNKS),
     )
-    read_rows(table, TableUse(label="y"), lambda chunk: shelf.fetch(chunk.cid), data)
+    read_rows(table, TableUse(label="y"), lambda chunk: chunk_store.fetch(chunk.cid), data)
     assert data.x.T.tolist() == np.array(floats.columns, "f4").tolist()
     made = pump(path, tmp_path / "floats", reading=TableOptions(decimal="."))
     assert {column.kind for column in made.tables[0].columns} == {"double", "int64"}

@@ -9,11 +9,11 @@ import pytest
 
 from p2p_aios.cli.main import main
 from p2p_aios.errors import Invalid
+from p2p_aios.pump.addresses import parse_place
 from p2p_aios.pump.dataset import read_manifest
 from p2p_aios.pump.intake import start_intake
-from p2p_aios.pump.places import parse_place
+from p2p_aios.pump.redaction import mark_of
 from p2p_aios.pump.source import PumpOrder
-from p2p_aios.pump.veil import mark_of
 from tests.pump.datasets import pump, rows_of, silent
 
 KEY = "a-long-key-for-hashes"
@@ -33,7 +33,7 @@ def people(tmp_path: Path) -> Path:
     return file
 
 
-def veiled(people: Path, out: Path, **more: Any) -> Any:
+def redacted(people: Path, out: Path, **more: Any) -> Any:
     order = PumpOrder(
         str(people), hashed=("mail", "buyer"), masked=("people.name",), drop=("pin",), **more
     )
@@ -42,7 +42,7 @@ def veiled(people: Path, out: Path, **more: Any) -> Any:
 
 def test_hidden_values_are_nowhere(people: Path, tmp_path: Path) -> None:
     out = tmp_path / "out"
-    made = veiled(people, out, hash_mark=mark_of(KEY))
+    made = redacted(people, out, hash_mark=mark_of(KEY))
     ((_, buyer),) = rows_of(out, made, 0)
     (_, mail, name), (_, *nothing) = rows_of(out, made, 1)
     assert (buyer, len(mail), name, nothing) == (mail, 32, "xxxx x-0", [None, None])
@@ -53,7 +53,7 @@ def test_hidden_values_are_nowhere(people: Path, tmp_path: Path) -> None:
 
 def test_a_hash_needs_the_same_good_key(people: Path, tmp_path: Path) -> None:
     with pytest.raises(Invalid, match="hash_key_wrong"):
-        veiled(people, tmp_path / "out", hash_mark=mark_of("another-long-key-for-it"))
+        redacted(people, tmp_path / "out", hash_mark=mark_of("another-long-key-for-it"))
     with pytest.raises(Invalid, match="hash_key_wrong"):
         mark_of("short")
     with pytest.raises(Invalid, match=r"unknown_column.*'male'"):

@@ -13,6 +13,7 @@ from dataclasses import MISSING, fields, replace
 from pathlib import Path
 
 import trio
+from p2p_aios.rpc.registry import read_parameters
 
 from p2p_aios.cli.main import main as aios
 from p2p_aios.codec import schema
@@ -20,7 +21,6 @@ from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.chapters import RULEBOOK
-from p2p_aios.rpc.registry import read_parameters
 from p2p_aios.sdk import Client, trust_genesis
 from p2p_aios.sdk.ranges import read_range
 from p2p_aios.types.genesis import Genesis

@@ -12,6 +12,7 @@ from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
 from p2p_aios.types.aggregation import Aggregation, AggregationRule
+from p2p_aios.types.blob_checks import check_job
 from p2p_aios.types.compute import (
     AggregateArguments,
     EvaluateArguments,
@@ -19,7 +20,6 @@ from p2p_aios.types.compute import (
     SubmitJob,
     TrainArguments,
 )
-from p2p_aios.types.fitting import check_job
 from p2p_aios.types.model import ModelKind, ModelSpec, Objective, RecipeTerms, TrainingPlan
 from tests.releases.old_program import TODAY, Program
 

@@ -22,7 +22,7 @@ from p2p_aios.codec.limits import Range, Size, Variants
 from p2p_aios.codec.versions import Since, members_since
 from p2p_aios.ledger.chapter import Chapter, Rule
 from p2p_aios.ledger.table import table
-from p2p_aios.rpc.registry import method
+from p2p_aios.rpc.jsonrpc.registry import method
 from p2p_aios.types.action import Action
 from p2p_aios.units import Amount, Height
 

@@ -12,7 +12,7 @@ from starlette.routing import BaseRoute
 
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.server import serve_rpc
-from testnet.solo.chain import Solo
+from p2p_aios.solo.chain import Solo
 from tests.rpc.world import open_world
 
 DEFAULT = RpcConfig(port=0)

@@ -20,8 +20,9 @@ from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.money.queries import GetAccount, get_account
 from p2p_aios.rpc.accounts import histories as module
 from p2p_aios.rpc.accounts.index import ATTEMPTS_MAX, NO_BLOCKS, Coverage, open_index
-from p2p_aios.rpc.projection import decode_transaction
+from p2p_aios.rpc.chain.projection import decode_transaction
 from p2p_aios.sdk.client import Client
+from p2p_aios.solo.chain import Solo
 from p2p_aios.store.snapshot import BLOCKS, height_key
 from p2p_aios.types.action import Action
 from p2p_aios.types.block import block_hash
@@ -29,7 +30,6 @@ from p2p_aios.types.compute import JobKind, RetireWorker, SubmitJob
 from p2p_aios.types.history import BLOCK_EVENTS_FIRST, HistoryEntry, HistoryPlace
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, Address, Amount, Hash, Height
-from testnet.solo.chain import Solo
 from tests.rpc.serving import serving
 from tests.rpc.world import (
     ALICE,

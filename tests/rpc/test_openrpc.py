@@ -14,10 +14,10 @@ from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, InvariantBroken
 from p2p_aios.ledger.chapters import RULEBOOK
-from p2p_aios.rpc.jsonschema import Schemas
+from p2p_aios.rpc.jsonrpc.jsonschema import Schemas
+from p2p_aios.rpc.jsonrpc.openrpc import describe_interface
+from p2p_aios.rpc.jsonrpc.registry import JSON, read_parameters
 from p2p_aios.rpc.methods import METHODS
-from p2p_aios.rpc.openrpc import describe_interface
-from p2p_aios.rpc.registry import JSON, read_parameters
 from p2p_aios.sdk import Client, sign_action
 from p2p_aios.sdk.socket import open_socket
 from p2p_aios.types.action import Action

@@ -14,11 +14,11 @@ import trio
 from p2p_aios.codec.cid import DAG_CBOR, DAG_PB, cid_of, format_cid, fragment_cid
 from p2p_aios.crypto.leaves import leaf_root
 from p2p_aios.errors import Invalid
-from p2p_aios.rpc.blobs import BLOCK_BYTES_MAX as BLOCK
-from p2p_aios.rpc.byterange import read_range
+from p2p_aios.rpc.chain.fetches import BURST_BYTES, CLIENT_PULLS_MAX
 from p2p_aios.rpc.config import RpcConfig, RpcLimits
-from p2p_aios.rpc.fetches import BURST_BYTES, CLIENT_PULLS_MAX
 from p2p_aios.rpc.methods.blob import SMALL_BLOB_BYTES_MAX
+from p2p_aios.rpc.transfer.blobs import BLOCK_BYTES_MAX as BLOCK
+from p2p_aios.rpc.transfer.byterange import read_range
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.transport import Transport
 from p2p_aios.storage.objects.car import read_blocks, write_car
@@ -152,7 +152,7 @@ async def test_each_block_of_an_archive_has_a_price() -> None:
 
 async def test_a_blob_that_no_peer_sends_ends_the_wait(monkeypatch: pytest.MonkeyPatch) -> None:
     """A request of an IPFS program once hung for minutes, because its time limit had no effect."""
-    monkeypatch.setattr("p2p_aios.rpc.blobs.BLOB_S_MAX", 0.1)
+    monkeypatch.setattr("p2p_aios.rpc.transfer.blobs.BLOB_S_MAX", 0.1)
     async with serving() as served:
         looks = 0
 

@@ -11,12 +11,15 @@ import trio
 
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.rpc import blobs, bodies, connection, dispatch, frames, server, wire
-from p2p_aios.rpc.bodies import Unsent
+from p2p_aios.rpc import server
 from p2p_aios.rpc.config import RpcConfig, RpcLimits
+from p2p_aios.rpc.http import bodies, connection, upgraded, wire
+from p2p_aios.rpc.http.bodies import Unsent
+from p2p_aios.rpc.jsonrpc import dispatch
 from p2p_aios.rpc.rates import Rates
+from p2p_aios.rpc.transfer import blobs
+from p2p_aios.solo.chain import Solo
 from p2p_aios.units import Cid
-from testnet.solo.chain import Solo
 from tests.rpc.serving import Served, forever, serving
 from tests.rpc.test_rpc_websocket import ask, frame, raw_websocket, ws
 
@@ -141,7 +144,7 @@ async def test_a_client_that_vanished_is_noticed(monkeypatch: pytest.MonkeyPatch
     async with serving() as served:
         assert "result" in await served.call("supply.get")
     assert patience_ms == [1000 * server.DEAD_S]
-    assert frames.PING_S < server.DEAD_S
+    assert upgraded.PING_S < server.DEAD_S
 
 
 async def test_half_closed_clients_leave_nothing_behind() -> None:

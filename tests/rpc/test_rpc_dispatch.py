@@ -12,20 +12,20 @@ from trio.testing import MockClock
 
 from p2p_aios.errors import Corrupt, Invalid, Trait, Unavailable
 from p2p_aios.ledger.query import NoParameters
-from p2p_aios.rpc.dispatch import (
+from p2p_aios.rpc.chain.running import Submission
+from p2p_aios.rpc.jsonrpc.dispatch import (
     MESSAGE_S_MAX,
     RATE_LIMITED_S,
     TURN_S_MAX,
     CallDispatcher,
     write_json,
 )
-from p2p_aios.rpc.meter import OTHER, SUCCESS
+from p2p_aios.rpc.jsonrpc.meter import OTHER, SUCCESS
+from p2p_aios.rpc.jsonrpc.registry import Service, method
 from p2p_aios.rpc.methods import METHODS
 from p2p_aios.rpc.methods.transaction import SubmitTransaction
-from p2p_aios.rpc.registry import Service, method
-from p2p_aios.rpc.running import Submission
+from p2p_aios.solo.chain import Solo
 from p2p_aios.units import Hash
-from testnet.solo.chain import Solo
 from tests.rpc.test_rpc_methods import transfer
 
 Prepared = Callable[[Service, Sequence[Any]], Awaitable[None]]

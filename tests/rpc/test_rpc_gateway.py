@@ -6,7 +6,7 @@ import pytest
 
 from p2p_aios.codec.cid import DAG_CBOR, DAG_PB, cid_of, format_cid, version_0_of
 from p2p_aios.rpc.config import RpcConfig, RpcLimits
-from p2p_aios.rpc.negotiation import ARCHIVE_TYPE, BLOCK_TYPE, FILE_TYPE, choose_type
+from p2p_aios.rpc.transfer.negotiation import ARCHIVE_TYPE, BLOCK_TYPE, FILE_TYPE, choose_type
 from p2p_aios.storage.objects.car import encode_block, encode_header, read_blocks
 from tests.codec.test_cid import OLD, OLD_BLOCK
 from tests.rpc.serving import serving

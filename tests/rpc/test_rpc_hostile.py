@@ -13,18 +13,19 @@ from trio_websocket import open_websocket_url
 
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
-from p2p_aios.rpc import app, connection
+from p2p_aios.rpc import app
+from p2p_aios.rpc.chain.feed import Feed
 from p2p_aios.rpc.config import RpcConfig, RpcLimits
-from p2p_aios.rpc.dispatch import MESSAGE_S_MAX, CallDispatcher
-from p2p_aios.rpc.feed import Feed
+from p2p_aios.rpc.http import connection
+from p2p_aios.rpc.jsonrpc.dispatch import MESSAGE_S_MAX, CallDispatcher
+from p2p_aios.rpc.jsonrpc.registry import Service
 from p2p_aios.rpc.methods import METHODS
-from p2p_aios.rpc.registry import Service
 from p2p_aios.rpc.server import serve_rpc
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.socket import open_socket
+from p2p_aios.solo.chain import Solo
 from p2p_aios.types.views import TransactionStatus
 from p2p_aios.units import Hash
-from testnet.solo.chain import Solo
 from tests.rpc.serving import Served, forever, serving
 
 TOKEN = "a token of sixteen or more"
@@ -356,7 +357,7 @@ async def test_deadline_of_a_message(
 
 
 async def test_answers_are_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr("p2p_aios.rpc.dispatch.ANSWER_BYTES_MAX", 600)
+    monkeypatch.setattr("p2p_aios.rpc.jsonrpc.dispatch.ANSWER_BYTES_MAX", 600)
     async with serving() as served:
         answers = (await served.post(f"[{GOOD},{GOOD},{GOOD}]")).json()
         assert "result" in answers[0]

@@ -7,8 +7,8 @@ from contextlib import asynccontextmanager
 import trio
 import trio.testing
 
+from p2p_aios.rpc.chain.feed import FOLLOWERS_MAX, Feed
 from p2p_aios.rpc.config import RpcLimits
-from p2p_aios.rpc.feed import FOLLOWERS_MAX, Feed
 from p2p_aios.rpc.hosting import Publisher
 from p2p_aios.rpc.websocket import SUBSCRIPTIONS_MAX
 from p2p_aios.units import Height

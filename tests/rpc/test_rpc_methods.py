@@ -8,9 +8,9 @@ import trio
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.rpc.jsonrpc.registry import JSON
 from p2p_aios.rpc.methods import METHODS
 from p2p_aios.rpc.methods.blob import SMALL_BLOB_BYTES_MAX
-from p2p_aios.rpc.registry import JSON
 from p2p_aios.sdk import Client, sign_action
 from p2p_aios.types.compute import JobKind, JobReceipt, SubmitJob, SubmitReceipt, input_digest
 from p2p_aios.types.money import Transfer

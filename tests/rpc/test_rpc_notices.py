@@ -5,8 +5,8 @@ from typing import Any
 import pytest
 
 from p2p_aios.codec.cid import cid_of
-from p2p_aios.rpc import finalized
-from p2p_aios.rpc.finalized import Finalized
+from p2p_aios.rpc.chain import finalized
+from p2p_aios.rpc.chain.finalized import Finalized
 from p2p_aios.types.learning_events import (
     InspectOpened,
     RevealedUpdate,

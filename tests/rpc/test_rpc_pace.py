@@ -16,10 +16,10 @@ import trio.testing
 from wsproto.frame_protocol import FrameDecoder
 
 from p2p_aios.rpc.config import RpcConfig, RpcLimits
-from p2p_aios.rpc.pace import STEPS_PER_CALL, STEPS_PER_TURN, Pace, Visitor
+from p2p_aios.rpc.http.fair_queue import CREDIT, FairQueue
+from p2p_aios.rpc.http.throttle import STEPS_PER_CALL, STEPS_PER_TURN, ByteThrottle, Visitor
 from p2p_aios.rpc.rates import Rates
-from p2p_aios.rpc.turns import CREDIT, Turns
-from testnet.bench.attacks import ATTACKS, UPGRADE, Attack
+from testnet.lab.bench.network.attacks import ATTACKS, UPGRADE, Attack
 from tests.rpc.serving import serving
 
 STRANGERS = RpcConfig(port=0, limits=RpcLimits(limits_loopback=True))
@@ -115,7 +115,7 @@ async def test_every_frame_is_charged_to_its_sender(monkeypatch: pytest.MonkeyPa
 def test_who_does_more_than_is_fair_waits_until_it_is_paid() -> None:
     async def step() -> list[float]:
         """Seconds that thirty calls' steps take, then those of a neighbour and of the exempt."""
-        pace = Pace(RpcLimits(calls_per_s=10, calls_burst=10))
+        pace = ByteThrottle(RpcLimits(calls_per_s=10, calls_burst=10))
         exempt = Visitor(pace, "192.0.2.1")
         exempt.is_exempt = True
         times = [trio.current_time()]
@@ -140,9 +140,9 @@ async def test_an_honest_call_does_not_wait_for_everybody_who_floods(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     takers: list[str] = []
-    take = Turns.take
+    take = FairQueue.take
 
-    async def noted(turns: Turns, client: str, steps: int) -> None:
+    async def noted(turns: FairQueue, client: str, steps: int) -> None:
         await take(turns, client, steps)
         takers.append(client)
 
@@ -155,7 +155,7 @@ async def test_an_honest_call_does_not_wait_for_everybody_who_floods(
             while True:
                 await stream.send_all(ATTACKS["fragments"].flood)
 
-    monkeypatch.setattr(Turns, "take", noted)
+    monkeypatch.setattr(FairQueue, "take", noted)
     async with serving(STRANGERS) as served, trio.open_nursery() as nursery:
         hosts = {f"127.0.0.{number}" for number in range(10, 74)}
         for host in hosts:

@@ -10,7 +10,7 @@ import trio.testing
 
 from p2p_aios.errors import Unavailable
 from p2p_aios.rpc.config import RpcLimits
-from p2p_aios.rpc.places import Places
+from p2p_aios.rpc.connection_limits import ConnectionLimits
 
 
 def _places(**limits: int) -> tuple[int, int]:
@@ -23,7 +23,7 @@ class Door:
 
     def __init__(self, nursery: trio.Nursery, **limits: int) -> None:
         self._nursery = nursery
-        self._places = Places(*_places(**limits))
+        self._places = ConnectionLimits(*_places(**limits))
         self.held: Counter[str] = Counter()
 
     async def come(self, client: str, count: int = 1) -> None:
@@ -65,7 +65,7 @@ async def test_who_holds_most_makes_room() -> None:
 
 
 async def test_places_are_given_back() -> None:
-    places = Places(*_places(connections_max=1))
+    places = ConnectionLimits(*_places(connections_max=1))
     for _ in range(3):
         with (
             places.hold("192.0.2.1", False),

@@ -136,7 +136,7 @@ async def test_small_answers_from_large_blocks_have_a_price(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """To find one transaction, or a few headers, the node may have to decode megabytes."""
-    monkeypatch.setattr("p2p_aios.rpc.dispatch.READ_BYTES_PER_CALL", 8)
+    monkeypatch.setattr("p2p_aios.rpc.jsonrpc.dispatch.READ_BYTES_PER_CALL", 8)
     async with serving(TIGHT) as served:
         await make_blocks(served.backend, 2)
         height = json.dumps({**CALL, "method": "block.range", "params": {"first": 1}})

@@ -6,8 +6,8 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
-from p2p_aios.rpc import turns
-from p2p_aios.rpc.turns import CREDIT, Turns
+from p2p_aios.rpc.http import fair_queue as turns
+from p2p_aios.rpc.http.fair_queue import CREDIT, FairQueue
 
 
 class Passes(trio.abc.Instrument):
@@ -21,16 +21,16 @@ class Passes(trio.abc.Instrument):
 
 
 @asynccontextmanager
-async def taking() -> AsyncIterator[tuple[Turns, trio.Nursery, list[str]]]:
+async def taking() -> AsyncIterator[tuple[FairQueue, trio.Nursery, list[str]]]:
     """Turns, a nursery, and who had one, in order."""
-    shared = Turns()
+    shared = FairQueue()
     async with trio.open_nursery() as nursery:
         nursery.start_soon(shared.run)
         yield shared, nursery, []
         nursery.cancel_scope.cancel()
 
 
-async def flood(shared: Turns, client: str, had: list[str], steps: int = 10) -> None:
+async def flood(shared: FairQueue, client: str, had: list[str], steps: int = 10) -> None:
     while True:
         await shared.take(client, steps)
         had.append(client)

@@ -9,9 +9,9 @@ from jsonschema import Draft7Validator
 from referencing import Registry, Resource
 
 from p2p_aios.errors import Invalid
-from p2p_aios.rpc.dispatch import BATCH_MAX, VALUES_PER_CALL_MAX, parse_json
+from p2p_aios.rpc.jsonrpc.dispatch import BATCH_MAX, VALUES_PER_CALL_MAX, parse_json
+from p2p_aios.rpc.jsonrpc.openrpc import describe_interface
 from p2p_aios.rpc.methods import METHODS
-from p2p_aios.rpc.openrpc import describe_interface
 from tests.rpc.serving import serving
 from tests.rpc.test_rpc_websocket import ws
 

@@ -12,15 +12,15 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.learning.queries import RoundView
-from p2p_aios.rpc import wire
+from p2p_aios.rpc.chain.feed import Feed
 from p2p_aios.rpc.config import RpcConfig, RpcLimits
-from p2p_aios.rpc.feed import Feed
+from p2p_aios.rpc.http import wire
 from p2p_aios.rpc.websocket import SUBSCRIPTIONS_MAX
 from p2p_aios.sdk import Client
+from p2p_aios.solo.chain import Solo
 from p2p_aios.types.learning_events import RoundVoided, UpdateRefused
 from p2p_aios.types.views import ReceiptNotice
 from p2p_aios.units import Hash, Height
-from testnet.solo.chain import Solo
 from tests.rpc.serving import Served, forever, serving
 from tests.rpc.test_rpc_methods import transfer
 from tests.rpc.world import ALICE, BOB, TASK, VALIDATOR, open_tasks, publish

@@ -12,8 +12,11 @@ from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.node.genesis import ValidatorKeys, make_genesis
 from p2p_aios.params import PRESETS
 from p2p_aios.rpc.accounts.histories import AccountHistories
+from p2p_aios.solo.chain import Solo, open_solo
+from p2p_aios.solo.rounds import play_round
 from p2p_aios.types.aggregation import Aggregation, AggregationRule
 from p2p_aios.types.block import FinalizedBlock
 from p2p_aios.types.compute import JobKind, RegisterWorker
@@ -24,9 +27,6 @@ from p2p_aios.types.model import Activation, ModelKind, ModelSpec, TrainingPlan
 from p2p_aios.types.receipt import BlockOutcome
 from p2p_aios.types.views import GatewayState, NodeStatus, SeatState
 from p2p_aios.units import AIOS, Amount, Epoch, Hash, Height, Millis, View
-from testnet.folder.genesis import ValidatorKeys, make_genesis
-from testnet.solo.chain import Solo, open_solo
-from testnet.solo.rounds import play_round
 
 ALICE, BOB, VALIDATOR, OWNER, PEER, WORKER = (
     KeyPair.from_secret(bytes((number,)) * 32) for number in range(1, 7)

@@ -20,9 +20,9 @@ from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.ledger.state import State
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.params import Params
-from p2p_aios.rpc.dispatch import CallDispatcher
+from p2p_aios.rpc.jsonrpc.dispatch import CallDispatcher
+from p2p_aios.rpc.jsonrpc.registry import Service
 from p2p_aios.rpc.methods import make_methods
-from p2p_aios.rpc.registry import Service
 from p2p_aios.sdk import Client
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.views import Natural

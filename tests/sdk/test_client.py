@@ -16,17 +16,17 @@ from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.learning.queries import GetRowOffer, get_row_offer
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.ledger.query import NoParameters
+from p2p_aios.rpc.chain.feed import Feed
 from p2p_aios.rpc.config import RpcConfig
-from p2p_aios.rpc.feed import Feed
 from p2p_aios.rpc.methods import METHODS
 from p2p_aios.sdk import Client, sign_action, socket, transport
 from p2p_aios.sdk.transport import Transport, fault_of
+from p2p_aios.solo.chain import Solo
 from p2p_aios.types.compute import JobKind, RetireWorker, SubmitJob
 from p2p_aios.types.money import Transfer, Transferred
 from p2p_aios.types.retention import BlobRole
 from p2p_aios.types.views import TransactionState
 from p2p_aios.units import AIOS, Amount, Cid, Height
-from testnet.solo.chain import Solo
 from tests.ledger.learning.test_examiners import offer
 from tests.rpc.serving import serving
 from tests.rpc.world import (

@@ -8,8 +8,8 @@ import trio
 import trio.testing
 
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
-from p2p_aios.rpc.blobs import BLOB_BYTES_PER_CALL
 from p2p_aios.rpc.config import RpcLimits
+from p2p_aios.rpc.transfer.blobs import BLOB_BYTES_PER_CALL
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.blobs import BLOB_BYTES_MAX
 from p2p_aios.sdk.failover import HINT_MS_MAX, NODES_MAX, Nodes, hint_s

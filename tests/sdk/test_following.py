@@ -13,17 +13,17 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.rpc.chain.projection import summarize
 from p2p_aios.rpc.config import RpcConfig, RpcLimits
-from p2p_aios.rpc.projection import summarize
 from p2p_aios.rpc.server import serve_rpc
 from p2p_aios.sdk import Client, Notifications, sign_action, subscription
 from p2p_aios.sdk.calls import Calls
 from p2p_aios.sdk.failover import Nodes
 from p2p_aios.sdk.subscription import SubscriptionTopic, _Progress, _Reader
+from p2p_aios.solo.chain import Solo
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.views import PAGE_MAX, BlockSummaries, BlockSummary
 from p2p_aios.units import Amount, Height
-from testnet.solo.chain import Solo
 from tests.rpc.serving import DEFAULT
 from tests.rpc.world import ALICE, BOB, GENESIS, TASK, open_world
 from tests.sdk.test_client import signed

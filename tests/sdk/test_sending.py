@@ -11,11 +11,11 @@ from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.sdk import Client, sender, sign_action, transactions
 from p2p_aios.sdk.outbox import Outbox
 from p2p_aios.sdk.transport import Transport
+from p2p_aios.solo.chain import Solo
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.types.views import TransactionState
 from p2p_aios.units import AIOS, Amount, Height
-from testnet.solo.chain import Solo
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, BOB, GENESIS
 

@@ -12,7 +12,7 @@ from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.compute.records import WORKERS
 from p2p_aios.node.chain.local_chain import Chain
-from p2p_aios.rpc import stored
+from p2p_aios.rpc.chain import stored
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.ranges import read_range
 from p2p_aios.trie.codec import state_path

@@ -5,8 +5,8 @@ import random
 
 import pytest
 
-from testnet.simulate.conditions import Conditions, Fault
-from testnet.simulate.world import World, run_world
+from testnet.lab.simulate.conditions import Conditions, Fault
+from testnet.lab.simulate.world import World, run_world
 
 MINUTE_MS = 60_000
 DAY_MS = 1440 * MINUTE_MS

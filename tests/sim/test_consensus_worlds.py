@@ -1,13 +1,13 @@
-"""Seeded worlds: the invariants of `testnet.simulate.invariants` hold in every one of them."""
+"""Seeded worlds: the invariants of `testnet.lab.simulate.invariants` hold in every one of them."""
 
 from itertools import pairwise
 
 import pytest
 
-from testnet.simulate.conditions import VILLAINS, Conditions, Fault, draw_conditions
-from testnet.simulate.figures import world_figures
-from testnet.simulate.villains import KINDS
-from testnet.simulate.world import World, run_world
+from testnet.lab.simulate.conditions import VILLAINS, Conditions, Fault, draw_conditions
+from testnet.lab.simulate.figures import world_figures
+from testnet.lab.simulate.villains import KINDS
+from testnet.lab.simulate.world import World, run_world
 
 COURIERS = ["silent", "withholder", "replayer", "splitter", "hoarder", "latecomer"]
 """Villains whose every word is true."""

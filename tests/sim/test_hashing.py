@@ -18,8 +18,8 @@ from p2p_aios.consensus import (
 from p2p_aios.types import block
 from p2p_aios.types.block import Header
 from p2p_aios.units import Hash
-from testnet.simulate.conditions import Conditions
-from testnet.simulate.world import run_world
+from testnet.lab.simulate.conditions import Conditions
+from testnet.lab.simulate.world import run_world
 
 CORE: tuple[ModuleType, ...] = (
     *(candidates, fetching, finality, proposals, proposing, reception, recover, simplex, voting),

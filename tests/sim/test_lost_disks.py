@@ -10,9 +10,9 @@ import pytest
 
 from p2p_aios.consensus.events import Synced
 from p2p_aios.units import Address
-from testnet.simulate.conditions import Conditions, Fault
-from testnet.simulate.validator import SimulatedValidator
-from testnet.simulate.world import START_MS, World, run_world
+from testnet.lab.simulate.conditions import Conditions, Fault
+from testnet.lab.simulate.validator import SimulatedValidator
+from testnet.lab.simulate.world import START_MS, World, run_world
 
 RUN_BLOCKS = 3
 """Blocks fetched at a time; between two fetches consensus stands on the first one's end."""

@@ -99,7 +99,7 @@ def test_no_trap_in_the_working_folder_is_run(tmp_path: Path) -> None:
     started = sorted(programs())
     assert {
         "compute.cluster.gateway",
-        "compute.cluster.leash",
+        "compute.cluster.parent_watch",
         "compute.cluster.ray_start",
         "p2p_aios.cli.main",
         "p2p_aios.provenance.counting",

@@ -82,7 +82,9 @@ def test_the_obstacle_is_named(monkeypatch, changed, words):
     assert obstacle is None if words is None else words in obstacle
 
 
-@pytest.mark.parametrize("program", ["p2p_aios.cli.main", "testnet", "compute.cli.worker.commands"])
+@pytest.mark.parametrize(
+    "program", ["p2p_aios.cli.main", "testnet", "p2p_aios.cli.worker.commands"]
+)
 def test_programs_refuse_before_they_import_any_library(program):
     """Without site-packages, as after an installation that has failed."""
     command = [sys.executable, "-S", "-c", ON_MACOS, program]

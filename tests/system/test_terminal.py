@@ -12,6 +12,7 @@ from rich.table import Table
 from rich.text import Text
 
 from p2p_aios.cli.shell.console import TextConsole
+from p2p_aios.cli.testnet.commands import _quote
 from p2p_aios.system.terminal import (
     PlainFormatter,
     escape,
@@ -20,7 +21,6 @@ from p2p_aios.system.terminal import (
     json_line,
     say,
 )
-from testnet.commands import _quote
 
 NAME = "[red]a\x1b]0;b\x07\x9b\u202e\nforged"
 SHOWN = r"[red]a\x1b]0;b\x07\x9b\u202e\nforged"

@@ -11,8 +11,8 @@ import pyarrow as pa
 import pytest
 
 from p2p_aios.errors import Invalid
+from p2p_aios.pump.addresses import parse_place
 from p2p_aios.pump.outlet import OutletOrder, write_out
-from p2p_aios.pump.places import parse_place
 from p2p_aios.tables.writer import CsvWriter, write_json_lines
 from tests.pump.datasets import pump, silent
 from tests.tables.test_reader import save

@@ -8,10 +8,10 @@ import pytest
 
 from p2p_aios.cli.main import main
 from p2p_aios.errors import Invalid
-from testnet.attack import results
-from testnet.attack.play import play
-from testnet.attack.results import run_trials
-from testnet.attack.trial import ABSENT, HONEST, Trial, TrialResult
+from testnet.lab.attack import results
+from testnet.lab.attack.play import play
+from testnet.lab.attack.results import run_trials
+from testnet.lab.attack.trial import ABSENT, HONEST, Trial, TrialResult
 
 POISONS = (
     *("sign-flip", "label-flip", "alie", "alie-optimal", "ipm", "ipm-optimal"),

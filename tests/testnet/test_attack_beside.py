@@ -10,11 +10,11 @@ import pytest
 
 from p2p_aios.cli.main import main
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION
-from testnet.attack import beside, byzfl, grid, offchain
-from testnet.attack.beside import train_all
-from testnet.attack.play import play
-from testnet.attack.trial import Trial
-from testnet.attack.updates import Combine, combine_as_panel
+from testnet.lab.attack import beside, byzfl, grid, offchain
+from testnet.lab.attack.beside import train_all
+from testnet.lab.attack.play import play
+from testnet.lab.attack.trial import Trial
+from testnet.lab.attack.updates import Combine, combine_as_panel
 
 PYTHON = os.environ.get("AIOS_BYZFL_PYTHON")
 SMALL = Trial(honest=4, hostile=1, rounds=2, attack="mimic", spread="gamma:0.33")

@@ -9,6 +9,8 @@ from pathlib import Path
 import pytest
 from rich.console import Console
 
+from p2p_aios.cli.bench.commands import BENCHES, load_bench
+from p2p_aios.cli.bench.table import growth_table
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair, is_signed
 from p2p_aios.errors import InvariantBroken
@@ -20,15 +22,15 @@ from p2p_aios.types.receipt import BlockOutcome, receipts_root
 from p2p_aios.types.transaction import check_transaction
 from p2p_aios.types.vote import Certificate, ballot_digest
 from p2p_aios.units import Amount
-from testnet.bench import chain, committee, execute, pump, state, tx
-from testnet.bench.command import BENCHES, load_bench
-from testnet.bench.growth import by_size, exponent, growth_figures, sizes_up_to
-from testnet.bench.table import growth_table
-from testnet.bench.usage import node_pids, usage_of
 from testnet.ensemble.processes import ProcessId
 from testnet.ensemble.state import EnsembleState
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import layout_at
+from testnet.lab.bench.data import pump
+from testnet.lab.bench.ledger import chain, committee, execute, state
+from testnet.lab.bench.ledger.growth import by_size, exponent, growth_figures, sizes_up_to
+from testnet.lab.bench.network import tx
+from testnet.lab.bench.usage import node_pids, usage_of
 
 KEYS = [KeyPair.from_secret(number.to_bytes(32, "big")) for number in range(1, 401)]
 

@@ -7,13 +7,13 @@ import subprocess
 import pytest
 from rich.console import Console
 
+from p2p_aios.cli.bench.table import attack_line, attacks_table
 from p2p_aios.errors import Invalid
 from p2p_aios.system.children import child_environment, python_command
-from testnet.bench import hostile
-from testnet.bench.attacker import FIRST_HOST
-from testnet.bench.attacks import ATTACKS
-from testnet.bench.hostile import Observation
-from testnet.bench.table import attack_line, attacks_table
+from testnet.lab.bench.network import hostile
+from testnet.lab.bench.network.attacker import FIRST_HOST
+from testnet.lab.bench.network.attacks import ATTACKS
+from testnet.lab.bench.network.hostile import Observation
 
 
 def test_blocks_that_stopped_and_answers_that_never_came_count_as_waiting() -> None:
@@ -51,7 +51,7 @@ def test_an_attacker_comes_from_an_address_of_its_own_and_ends_by_itself() -> No
     with socket.create_server(("127.0.0.1", 0)) as victim:
         victim.settimeout(60)
         port = victim.getsockname()[1]
-        command = python_command("testnet.bench.attacker", "nowhere", port, 1, 3)
+        command = python_command("testnet.lab.bench.network.attacker", "nowhere", port, 1, 3)
         attacker = subprocess.Popen(command, env=child_environment())
         connection, (host, _) = victim.accept()
         with connection:

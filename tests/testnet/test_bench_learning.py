@@ -6,17 +6,15 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from compute.contributor.local_data import LocalData
-from compute.contributor.training import train_model
 from compute.exact.parameters import read_model, write_parameters
 from compute.exact.quantize import dequantize, quantize
+from compute.models.local_data import LocalData
+from compute.training.local import train_model
 from p2p_aios.errors import Unavailable
 from p2p_aios.system.children import PYTHON
-from testnet.bench import learning
-from testnet.bench.environments import Finished, run_program
-from testnet.bench.learning import Learner, figures_of, write_lesson, write_page
-from testnet.bench.peers.lesson import BATCH, load
-from testnet.bench.pupils import (
+from testnet.lab.bench.environments import Finished, run_program
+from testnet.lab.bench.learning import rounds as learning
+from testnet.lab.bench.learning.pupils import (
     MODEL,
     PLAN,
     TrainClients,
@@ -24,8 +22,10 @@ from testnet.bench.pupils import (
     train_client,
     train_together,
 )
-from testnet.bench.usage import FamilyUsage
-from testnet.resuming import ResultFile
+from testnet.lab.bench.learning.rounds import Learner, figures_of, write_lesson, write_page
+from testnet.lab.bench.peers.lesson import BATCH, load
+from testnet.lab.bench.usage import FamilyUsage
+from testnet.lab.resuming import ResultFile
 
 SPENDS = """
 import json, time

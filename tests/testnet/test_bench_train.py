@@ -3,13 +3,13 @@
 import numpy as np
 import pytest
 
-from compute.contributor.local_data import LocalData
+from compute.models.local_data import LocalData
 from compute.planning.plan import fit_sample
-from testnet.bench.command import TrainWork
-from testnet.bench.train import blamed_percent
-from testnet.bench.train_scores import score_baseline
-from testnet.bench.train_tables import load_work
-from testnet.bench.train_update import fedavg_accuracy
+from p2p_aios.cli.bench.commands import TrainWork
+from testnet.lab.bench.learning.train import blamed_percent
+from testnet.lab.bench.learning.train_scores import score_baseline
+from testnet.lab.bench.learning.train_tables import load_work
+from testnet.lab.bench.learning.train_update import fedavg_accuracy
 from testnet.train.request import TrainingNews, note
 
 

@@ -6,23 +6,23 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from compute.contributor.local_data import LocalData
-from compute.data.mnist import FILES, halve, load_mnist
+from compute.exact.layout import join_layers, split_layers
 from compute.exact.quantize import dequantize
 from compute.models import linear
 from compute.models.dense import backpropagate
 from compute.models.initial import initial_parameters
-from compute.models.layout import join_layers, split_layers
+from compute.models.local_data import LocalData
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.aggregation import check_aggregation
-from testnet.bucketing import results
-from testnet.bucketing.attackers import ALIE_DEVIATIONS, ATTACKS, Mimic, reverse_mean, stray
-from testnet.bucketing.gradients import gradients_of
-from testnet.bucketing.paper import published_percent
-from testnet.bucketing.play import divide, play
-from testnet.bucketing.report import describe_best, write_report
-from testnet.bucketing.results import all_runs, play_all
-from testnet.bucketing.setting import BATCH, HONEST, MODEL, WORKERS, Run
+from testnet.lab.bucketing import results
+from testnet.lab.bucketing.attackers import ALIE_DEVIATIONS, ATTACKS, Mimic, reverse_mean, stray
+from testnet.lab.bucketing.gradients import gradients_of
+from testnet.lab.bucketing.paper import published_percent
+from testnet.lab.bucketing.play import divide, play
+from testnet.lab.bucketing.report import describe_best, write_report
+from testnet.lab.bucketing.results import all_runs, play_all
+from testnet.lab.bucketing.setting import BATCH, HONEST, MODEL, WORKERS, Run
+from testnet.lab.mnist import FILES, halve, load_mnist
 
 RUN = Run("CClip", has_buckets=True, has_momentum=True, attack="IPM", seed=1)
 

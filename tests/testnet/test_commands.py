@@ -8,11 +8,11 @@ import pytest
 import typer
 from rich.console import Console
 
-from compute.cli.worker.commands import app as worker_app
+from p2p_aios.cli.bench.commands import BENCHES
+from p2p_aios.cli.bench.table import figures_table
 from p2p_aios.cli.main import main
+from p2p_aios.cli.worker.commands import app as worker_app
 from p2p_aios.errors import Corrupt
-from testnet.bench.command import BENCHES
-from testnet.bench.table import figures_table
 from testnet.ensemble.logs import bound_log, follow, size_of, tail
 from testnet.ensemble.roster import WORKER, chain_id_of, stages_of
 from testnet.folder.creation import Wish, create

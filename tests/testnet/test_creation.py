@@ -11,10 +11,10 @@ from typing import Any
 import numpy as np
 import pytest
 
-from compute.contributor.consent import Consent
-from compute.contributor.slices import OFFERED, SliceStore
+from compute.contributor.data.slices import OFFERED, SliceStore
 from compute.exact.parameters import read_model
 from compute.exact.shard import read_shard
+from compute.privacy.consent import Consent
 from p2p_aios.codec.cid import matches
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Corrupt, Invalid, Unavailable

@@ -2,11 +2,11 @@
 
 import pytest
 
-from compute.attacks.poison import flip_sign
-from compute.attacks.simulation import Setting, simulate
 from testnet.demo.story import DemoOptions
 from testnet.folder.digits import TEST_ROWS, TRAINING, slice_rows
 from testnet.folder.layout import EXAMINERS
+from testnet.lab.strategies.poison import flip_sign
+from testnet.lab.strategies.simulation import Setting, simulate
 
 pytestmark = pytest.mark.slow
 

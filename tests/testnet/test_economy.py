@@ -8,11 +8,11 @@ import pytest
 
 from p2p_aios.cli.main import main
 from p2p_aios.errors import Invalid
-from testnet.economy.figures import compare, income_map, run_economies
-from testnet.economy.rating import price_of_point
-from testnet.economy.seats import return_of_seats
-from testnet.economy.strategies import STRATEGIES
-from testnet.economy.trial import EconomyResult, EconomyTrial, gini, play
+from testnet.lab.economy.figures import compare, income_map, run_economies
+from testnet.lab.economy.rating import price_of_point
+from testnet.lab.economy.seats import return_of_seats
+from testnet.lab.economy.strategies import STRATEGIES
+from testnet.lab.economy.trial import EconomyResult, EconomyTrial, gini, play
 
 SMALL = EconomyTrial("honest", contributors=2, epochs=2, payment=1, seed=0)
 
@@ -51,7 +51,7 @@ def test_unknown_strategies() -> None:
 def test_the_command_writes_tables_a_picture_and_a_report(
     tmp_path: Path, capsys: pytest.CaptureFixture[str], monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr("testnet.economy.report.RATED_AMONG", (1,))
+    monkeypatch.setattr("testnet.lab.economy.report.RATED_AMONG", (1,))
     picture, report = tmp_path / "economy.png", tmp_path / "economy.md"
     command = f"econ sim --strategy copying --owners 2 --payment 1 --epochs 1 -o {picture}"
     assert main([*command.split(), "--report", str(report), "--json"]) == 0

@@ -9,8 +9,8 @@ import trio
 
 from p2p_aios.errors import Unavailable
 from p2p_aios.rpc.config import RpcConfig, RpcLimits
-from testnet.bench.rawclient import RawConnection
-from testnet.bench.rpc import SUBSCRIBE
+from testnet.lab.bench.network.rawclient import RawConnection
+from testnet.lab.bench.network.rpc import SUBSCRIBE
 from tests.rpc.serving import serving
 
 CALL = {"jsonrpc": "2.0", "id": 1, "method": "supply.get"}

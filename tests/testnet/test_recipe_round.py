@@ -8,11 +8,6 @@ import pytest
 import trio
 from sklearn.metrics import f1_score, roc_auc_score
 
-from compute.cli.model.saving import ModelRequest, save_model
-from compute.contributor.budget import PrivacyBudget
-from compute.contributor.consent import Consent
-from compute.contributor.trainer import TaskDemands, Trainer
-from compute.data.digits import load_digits_split
 from compute.exact.parameters import read_model, write_parameters
 from compute.exact.shard import make_shard, write_shard
 from compute.export.manifest import read_manifest
@@ -21,18 +16,23 @@ from compute.models.permission import allowing
 from compute.models.recipe import module_recipe
 from compute.planning.plan import make_base, plan_task
 from compute.planning.wishes import TaskWishes
+from compute.privacy.budget import PrivacyBudget
+from compute.privacy.consent import Consent
+from compute.training.trainer import TaskDemands, Trainer
 from compute.verify.folder import verify_folder
 from compute.verify.panel import judge_round
+from p2p_aios.cli.model.saving import ModelRequest, save_model
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.lookup import read_round, read_task
 from p2p_aios.node.work.panel import judge_request
 from p2p_aios.sdk import Client
+from p2p_aios.solo.rounds import attest_result, inspect_updates, open_round, submit_updates
 from p2p_aios.types.compute import JobKind, RegisterWorker
 from p2p_aios.types.learning import METRIC_ONE, Verdict
 from p2p_aios.types.learning_work import judged_blobs
 from p2p_aios.types.model import Objective, TrainingPlan
 from p2p_aios.types.protection import NO_PROTECTION
-from testnet.solo.rounds import attest_result, inspect_updates, open_round, submit_updates
+from testnet.data.digits import load_digits_split
 from tests.compute.lesson import blob_of
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, TASK, WORKER
@@ -70,7 +70,7 @@ async def play_round(solo, submitted, number, rows, budget):
     task, spec, demands = submitted
     opened = await open_round(solo, task, number)
     base = read_model(blob_of(solo, opened.base), spec)
-    consent, updates = Consent(blur=None, modules=frozenset({PATH})), {}
+    consent, updates = Consent(dp_sgd=None, modules=frozenset({PATH})), {}
     for key, data in rows.items():
         update = Trainer(data, consent, budget).train(spec, PLAN, base, demands)
         updates[key] = solo.blobs.put(write_parameters(update))
@@ -127,7 +127,7 @@ async def test_a_cnn_is_trained_judged_saved_and_opened_by_plain_pytorch(backend
 
 
 def test_the_benchmark_keeps_up_with_plain_pytorch(shared, monkeypatch):
-    from testnet.bench import train_cnn
+    from testnet.lab.bench.learning import train_cnn
 
     monkeypatch.setattr(train_cnn, "ROWS", 2000)
     monkeypatch.setattr(train_cnn, "ROUNDS", 1)

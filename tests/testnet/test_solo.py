@@ -11,11 +11,11 @@ from p2p_aios.ledger.lookup import read_round
 from p2p_aios.ledger.money.records import SUPPLY
 from p2p_aios.ledger.state import State
 from p2p_aios.sdk import Client
+from p2p_aios.solo.chain import Solo
+from p2p_aios.solo.rounds import play_round
 from p2p_aios.types.learning import Reason, RoundResult, Score
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, Amount
-from testnet.solo.chain import Solo
-from testnet.solo.rounds import play_round
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, BOB, TASK, VALIDATOR, WORKER, register_worker
 

@@ -5,25 +5,25 @@ from pathlib import Path
 
 import pytest
 
-from compute.contributor.budget import PrivacyBudget
-from compute.contributor.consent import Consent
-from compute.contributor.trainer import Trainer
-from compute.data.digits import load_digits_split
 from compute.exact.parameters import write_parameters
 from compute.exact.shard import make_shard, write_shard
 from compute.models.initial import initial_parameters
 from compute.models.permission import allowing
+from compute.privacy.budget import PrivacyBudget
+from compute.privacy.consent import Consent
+from compute.training.trainer import Trainer
 from compute.verify.judge import Judgement, judge
 from compute.verify.rounds import verify_settled_round
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.ledger.lookup import read_round, read_task
 from p2p_aios.node.work.panel import judge_request
 from p2p_aios.sdk import Client
+from p2p_aios.solo.chain import Solo
+from p2p_aios.solo.rounds import attest_result, inspect_updates, open_round, submit_updates
 from p2p_aios.types.learning import SubmitTask, TaskId, Verdict
 from p2p_aios.types.model import ModelKind, ModelSpec, TrainingPlan
 from p2p_aios.units import Cid
-from testnet.solo.chain import Solo
-from testnet.solo.rounds import attest_result, inspect_updates, open_round, submit_updates
+from testnet.data.digits import load_digits_split
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, TASK, WORKER, register_worker
 

@@ -7,7 +7,7 @@ import pyarrow as pa
 import pyarrow.csv
 import pytest
 
-from compute.contributor.prepared_rows import read_prepared
+from compute.contributor.data.prepared_rows import read_prepared
 from compute.features.document import numbered_features
 from compute.planning.wishes import TaskWishes
 from p2p_aios.errors import Invalid

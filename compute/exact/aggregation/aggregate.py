@@ -114,7 +114,7 @@ def _prepare(
 ) -> Prepared | None:
     match preparation:
         case Preparation.SCREENING:
-            return None  # It needs test rows: `compute.exact.valuation.screening`.
+            return None  # It needs test rows: `compute.valuation.screening`.
         case Preparation.BUCKETING:
             return bucket(updates, weights, aggregation.bucket_size, seed)
         case Preparation.MIXING:

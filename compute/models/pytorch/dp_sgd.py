@@ -1,4 +1,4 @@
-"""DP-SGD for a module, with Opacus. It takes the steps that `compute.contributor.blur` describes.
+"""DP-SGD for a module, with Opacus. It takes the steps that `compute.privacy.dp_sgd` describes.
 
 Opacus clips and sums the gradients of the rows, and gives recurrent layers for which they can be
 calculated quickly. Three things differ from its `PrivacyEngine`:
@@ -6,8 +6,8 @@ calculated quickly. Three things differ from its `PrivacyEngine`:
 - Each row goes through the module alone, with `torch.func` (the mode "no_op" of Opacus). Its hooks
   assume that each layer has the rows in its first dimension, and that no row affects another one.
   A module that breaks this would silently lose the protection.
-- The noise is that of `blur`. The generator of torch can be predicted.
-- A pass uses each row once, without Poisson sampling, as `compute.contributor.budget` assumes.
+- The noise is that of `dp_sgd`. The generator of torch can be predicted.
+- A pass uses each row once, without Poisson sampling, as `compute.privacy.budget` assumes.
 """
 
 from collections.abc import Callable, Iterator
@@ -19,8 +19,8 @@ from opacus.layers import DPGRU, DPLSTM, DPRNN
 from opacus.optimizers import DPOptimizer
 from torch.nn.attention import SDPBackend, sdpa_kernel
 
-from compute.contributor.blur import Blur, add_noise
-from compute.contributor.overtime import check_overtime
+from compute.models.overtime import check_overtime
+from compute.privacy.dp_sgd import DpSgd, add_noise
 
 GRADIENT_CELLS_MAX: Final = 1 << 22
 """Largest number of components of the gradients of rows in memory, except for one row: 16 MiB."""
@@ -35,14 +35,14 @@ MeanLoss = Callable[[Any, Any], Any]
 
 
 def protected_step(
-    module: Any, loss_of: MeanLoss, optimizer: Any, blur: Blur
+    module: Any, loss_of: MeanLoss, optimizer: Any, dp_sgd: DpSgd
 ) -> Callable[[Any, Any], None]:
     """A function that takes one step with a batch, x and y."""
     gradients = _RowGradients(module, loss_of)
     clipper = DPOptimizer(
         optimizer,
         noise_multiplier=0,
-        max_grad_norm=blur.clip,
+        max_grad_norm=dp_sgd.clip,
         expected_batch_size=None,
         loss_reduction="sum",
     )
@@ -57,7 +57,7 @@ def protected_step(
             check_overtime()
         for parameter in gradients.trained.values():
             mean = (parameter.summed_grad / len(y)).cpu().contiguous()
-            add_noise(blur, mean.view(-1).numpy(), len(y))
+            add_noise(dp_sgd, mean.view(-1).numpy(), len(y))
             parameter.grad = mean.to(parameter.device)
         optimizer.step()
 

@@ -7,15 +7,15 @@ from typing import Any, Final
 
 import numpy as np
 
-from compute.contributor.blur import Blur
-from compute.contributor.local_data import Labels, LocalData
 from compute.exact.forward import TrailWatch, score_rows
+from compute.exact.layout import GraphNodes, NamedShape
 from compute.exact.quantize import ONE, Float32s, Float64s, Int32s, dequantize, quantize
 from compute.exact.shard import Shard
 from compute.models import permission
-from compute.models.layout import GraphNodes, NamedShape
+from compute.models.local_data import Labels, LocalData
 from compute.models.pytorch.running import import_extra, open_device, running, seeded
 from compute.models.pytorch.state import ModuleRecipe
+from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.errors import Invalid
 from p2p_aios.types.learning import Score
 from p2p_aios.types.model import Objective, TrainingPlan
@@ -77,15 +77,15 @@ class RecipeModuleFamily:
         base: Int32s,
         data: Sequence[LocalData],
         seeds: Sequence[bytes],
-        blur: Blur | None,
+        dp_sgd: DpSgd | None,
     ) -> Float32s:
-        if blur is not None:
+        if dp_sgd is not None:
             self.check_protectable()
         self._check_runnable()
         from compute.models.pytorch.loop import train_module
 
         models = [
-            train_module(self.recipe, plan, base, own, seed, blur)
+            train_module(self.recipe, plan, base, own, seed, dp_sgd)
             for own, seed in zip(data, seeds, strict=True)
         ]
         return np.stack(models, dtype=np.float32)

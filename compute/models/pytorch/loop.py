@@ -7,11 +7,10 @@ from typing import Any
 
 import torch
 
-from compute.contributor.blur import Blur
-from compute.contributor.local_data import LocalData
-from compute.contributor.overtime import check_overtime
 from compute.exact.quantize import Float64s, Int32s
 from compute.models import permission
+from compute.models.local_data import LocalData
+from compute.models.overtime import check_overtime
 from compute.models.pytorch.instance import (
     checked_outputs,
     frozen_tensors,
@@ -21,6 +20,7 @@ from compute.models.pytorch.instance import (
 )
 from compute.models.pytorch.running import import_allowed, open_device, running, seeded
 from compute.models.pytorch.state import ModuleRecipe, hash_frozen
+from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import Objective, Optimizer, TrainingPlan
 from p2p_aios.units import FIXED_ONE
@@ -43,11 +43,11 @@ def train_module(
     base: Int32s,
     data: LocalData,
     seed: bytes,
-    blur: Blur | None,
+    dp_sgd: DpSgd | None,
 ) -> Float64s:
     """The flat parameters after the training. seed: for the order of the rows, and for dropout.
 
-    blur: only after the family's `check_protectable`. Raises Invalid: `device_missing`, and as
+    dp_sgd: only after the family's `check_protectable`. Raises Invalid: `device_missing`, and as
     `open_module`; Unavailable(`training_too_slow`).
     """
     function = import_allowed(recipe.function) if recipe.function else None
@@ -58,7 +58,7 @@ def train_module(
         rate = plan.learning_rate / FIXED_ONE
         local = LocalPlan(plan.epochs, plan.batch, rate, _optimizer(plan, module))
         if function is None:
-            _run_epochs(recipe, module, data, local, blur, device)
+            _run_epochs(recipe, module, data, local, dp_sgd, device)
         else:
             # So a loop that we do not know also stops with its round.
             module.register_forward_pre_hook(lambda *_: check_overtime())
@@ -74,7 +74,7 @@ def _run_epochs(
     module: Any,
     data: LocalData,
     plan: LocalPlan,
-    blur: Blur | None,
+    dp_sgd: DpSgd | None,
     device: Any,
 ) -> None:
     loss_of = partial(_mean_loss, recipe)
@@ -85,10 +85,10 @@ def _run_epochs(
         plan.optimizer.step()
 
     step: Callable[[Any, Any], None] = plain_step
-    if blur is not None:
+    if dp_sgd is not None:
         from compute.models.pytorch.dp_sgd import protected_step
 
-        step = protected_step(module, loss_of, plan.optimizer, blur)
+        step = protected_step(module, loss_of, plan.optimizer, dp_sgd)
     rows = len(data.y)
     for _ in range(plan.epochs):
         # Steps of nearly equal size. BatchNorm cannot take a last step with one row, and a last

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import trio
 
-from p2p_aios.cli.pump.network import open_shelf
+from p2p_aios.cli.pump.network import open_chunk_store
 from p2p_aios.cli.shell.display import print_table
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Corrupt, Invalid
@@ -35,11 +35,11 @@ def make_cards(
             f"no table has a column {min(unknown)!r}: there are {listed(sorted(known))}",
         )
     cards = []
-    with open_shelf(folder, unlock) as shelf:
+    with open_chunk_store(folder, unlock) as chunk_store:
         for table in dataset.tables:
             names = {column.name for column in table.columns}
             cards.append(
-                make_card(table, shelf.fetch, [label for label in labels if label in names])
+                make_card(table, chunk_store.fetch, [label for label in labels if label in names])
             )
     return tuple(cards)
 
@@ -57,10 +57,10 @@ def check_rows(
     Raises Invalid: `content_mismatch`, `card_mismatch`; and as `ask_sandboxed`.
     """
     require_libraries()
-    with open_shelf(folder, unlock) as shelf:
+    with open_chunk_store(folder, unlock) as chunk_store:
 
         async def read(chunk: Cid) -> bytes:
-            path = await trio.to_thread.run_sync(shelf.fetch, chunk)
+            path = await trio.to_thread.run_sync(chunk_store.fetch, chunk)
             return checked_chunk(chunk, await trio.Path(path).read_bytes())
 
         async def check() -> bool:

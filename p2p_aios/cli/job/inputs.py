@@ -11,14 +11,14 @@ from typing import Annotated
 import typer
 
 from p2p_aios.cli.blob.files import NamedBlob, name_blob
-from p2p_aios.cli.modeloptions import (
+from p2p_aios.cli.shell.arguments import checked, parse_id
+from p2p_aios.cli.shell.model_options import (
     LayersOption,
     parse_model,
 )
-from p2p_aios.cli.shell.arguments import checked, parse_id
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.ledger.learning.queries import TaskView
-from p2p_aios.types.fitting import check_parameters
+from p2p_aios.types.blob_checks import check_parameters
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import ModelSpec
 from p2p_aios.units import Cid

@@ -1,1 +1,1 @@
-"""The commands `aios node` and `aios db`."""
+"""`aios node`."""

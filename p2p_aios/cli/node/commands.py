@@ -27,7 +27,7 @@ def validators() -> None:
     \b
     aios node validators
     """
-    from p2p_aios.cli.node.validator import show_list
+    from p2p_aios.cli.validator.commands import show_list
 
     show_list()
 

@@ -8,7 +8,7 @@ from typing import Annotated
 import typer
 
 from p2p_aios.cli.shell.arguments import ask_secret, read_first_line
-from p2p_aios.pump.places import DataPlace, parse_place, parse_source
+from p2p_aios.pump.addresses import DataAddress, parse_place, parse_source
 
 SecretOption = Annotated[
     Path | None,
@@ -28,7 +28,7 @@ def open_place(
     variable: str = "AIOS_DATABASE_PASSWORD",
     *,
     is_source: bool = False,
-) -> DataPlace:
+) -> DataAddress:
     """The place that an address names, with its password.
 
     The password comes from the file, from the terminal, or from the variable. Without

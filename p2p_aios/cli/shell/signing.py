@@ -16,7 +16,7 @@ from p2p_aios.cli.shell.arguments import (
 )
 from p2p_aios.cli.shell.display import emit, emit_fields, text_of
 from p2p_aios.cli.shell.session import ask, current
-from p2p_aios.cli.willing import warn_if_nobody
+from p2p_aios.cli.shell.willing import warn_if_nobody
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.types.action import Action
 from p2p_aios.types.views import TransactionStatus

@@ -9,7 +9,7 @@ from urllib.parse import quote
 import typer
 
 from p2p_aios.cli.blob.files import open_output
-from p2p_aios.cli.keys.keyring import key_path
+from p2p_aios.cli.key.keyring import key_path
 from p2p_aios.cli.shell.arguments import signing_name
 from p2p_aios.cli.shell.display import emit_fields, emit_json, plain_text, print_table, warn
 from p2p_aios.cli.shell.optiongroup import spread

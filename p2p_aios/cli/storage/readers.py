@@ -3,7 +3,7 @@
 import re
 from typing import Final
 
-from p2p_aios.cli.keys.keyring import key_public
+from p2p_aios.cli.key.keyring import key_public
 from p2p_aios.crypto.keys import address_of, format_address, parse_address
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Client

@@ -84,7 +84,7 @@ function Refusals({ rounds }) {
   `;
 }
 
-/** With the ε of a worker that trains in all rounds, as in `compute/contributor/budget.py`. */
+/** With the ε of a worker that trains in all rounds, as in `compute/privacy/budget.py`. */
 function protectionOf({ protection, plan, rounds }) {
   if (!protection) return "As each worker chooses";
   const [clip, noise] = [protection.clip / 1e9, protection.noise / 1e9];

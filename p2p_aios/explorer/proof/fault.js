@@ -1,4 +1,4 @@
-/** A proof that does not hold. `code` is that of the Python client: see docs/errors.md. */
+/** A proof that does not hold. `code` is that of the Python client: see docs/reference/errors.md. */
 export class ProofFault extends Error {
   constructor(code, message) {
     super(message);

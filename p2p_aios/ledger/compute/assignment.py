@@ -32,7 +32,7 @@ from p2p_aios.ledger.draw import draw_seed, draw_weighted
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.ledger.schedule import Due, overdue, with_due
-from p2p_aios.ledger.scores.formula import USUAL_WORK
+from p2p_aios.ledger.scores.formula import DEFAULT_WORK
 from p2p_aios.ledger.scores.scoring import judge_work
 from p2p_aios.types.compute import JobAssigned, JobKind
 from p2p_aios.types.contribution import Kind
@@ -67,7 +67,7 @@ def advance_jobs(env: Environment) -> None:
 def _miss_deadline(env: Environment, job: ComputeJob) -> None:
     if job.worker is not None:
         if job.is_standing:
-            judge_work(env, job.worker, Kind.STANDING, USUAL_WORK, is_good=False)
+            judge_work(env, job.worker, Kind.STANDING, DEFAULT_WORK, is_good=False)
             note_presence(env.state, job.worker, is_present=False)
         # Last, because a retired worker then leaves.
         change_duties(env, job.worker, jobs=-1)

@@ -25,7 +25,7 @@ from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.money.accounts import credit, debit
 from p2p_aios.ledger.money.supply import add
 from p2p_aios.ledger.schedule import Due, least_offer, with_due
-from p2p_aios.ledger.scores.formula import USUAL_WORK
+from p2p_aios.ledger.scores.formula import DEFAULT_WORK
 from p2p_aios.ledger.scores.scoring import credit_work, judge_work
 from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
@@ -180,14 +180,14 @@ def _judge_missed(env: Environment, job: ComputeJob, worker: Address) -> None:
     If nobody delivers, the submitter may be at fault: perhaps it does not serve the inputs. So
     nobody can harm a reputation without paying a surcharge.
     """
-    amount = min(job.order.surcharge, USUAL_WORK)
+    amount = min(job.order.surcharge, DEFAULT_WORK)
     for missed in job.missed:
         if missed != worker:
             judge_work(env, missed, Kind.COMPUTE, amount, is_good=False)
 
 
 def _credit_standing(env: Environment, job: ComputeJob, worker: Address) -> None:
-    judge_work(env, worker, Kind.STANDING, USUAL_WORK, is_good=True)
+    judge_work(env, worker, Kind.STANDING, DEFAULT_WORK, is_good=True)
     note_presence(env.state, worker, is_present=True)
     bond = schema.decode(StandingArguments, job.order.arguments).bond
     credit_work(env, worker, Kind.STANDING, bond)

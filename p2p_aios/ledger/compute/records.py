@@ -7,9 +7,9 @@ from typing import Annotated, Final
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import Since
 from p2p_aios.ledger.marks import Marks
+from p2p_aios.ledger.rotation import LastTurn
 from p2p_aios.ledger.schedule import Due, without_due
 from p2p_aios.ledger.table import Count, table
-from p2p_aios.ledger.turns import LastTurn
 from p2p_aios.types.compute import JobId, JobKind, JobReceipt, Speed, SubmitJob, Submitters
 from p2p_aios.types.event import Code
 from p2p_aios.types.protection import Protection

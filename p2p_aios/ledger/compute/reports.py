@@ -26,7 +26,7 @@ from p2p_aios.ledger.compute.records import JOBS
 from p2p_aios.ledger.compute.workers import change_duties, strike_worker
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.registry.records import COMMITTEES, epoch_key
-from p2p_aios.ledger.scores.formula import USUAL_WORK
+from p2p_aios.ledger.scores.formula import DEFAULT_WORK
 from p2p_aios.ledger.scores.scoring import credit_work, forfeit_reputation, judge_work
 from p2p_aios.ledger.state import State
 from p2p_aios.types.audit import (
@@ -146,10 +146,10 @@ def _decide(env: Environment, audit: JobAudit) -> None:
 def _judge(env: Environment, audit: JobAudit, finding: AuditFinding) -> None:
     """Pay a member by its weight, or lower its reputation."""
     if (finding.output, finding.trail) != (audit.right, audit.trail):
-        judge_work(env, finding.validator, Kind.DECISIONS, USUAL_WORK, is_good=False)
+        judge_work(env, finding.validator, Kind.DECISIONS, DEFAULT_WORK, is_good=False)
     elif finding.is_independent:
         job, weights = env.state.require(JOBS, audit.job), panel_of(env.state, audit)
         # Nobody can order standing work, so its audits need no price.
-        price = USUAL_WORK if job.is_standing else job.order.surcharge
+        price = DEFAULT_WORK if job.is_standing else job.order.surcharge
         part = mul_div_floor(price, weights[finding.validator], sum(weights.values()))
         credit_work(env, finding.validator, Kind.DECISIONS, part)

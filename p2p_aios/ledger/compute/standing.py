@@ -37,7 +37,7 @@ from p2p_aios.ledger.compute.records import (
 from p2p_aios.ledger.draw import draw_seed
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.registry.records import CHAIN
-from p2p_aios.ledger.turns import take_turns
+from p2p_aios.ledger.rotation import take_turns
 from p2p_aios.types.compute import JobKind, StandingArguments, SubmitJob
 from p2p_aios.units import Amount
 

@@ -19,7 +19,7 @@ from p2p_aios.ledger.learning.records import (
 from p2p_aios.ledger.learning.tasks import end_round, finish_task, leave_seats, set_due
 from p2p_aios.ledger.money.accounts import credit
 from p2p_aios.ledger.money.supply import add
-from p2p_aios.ledger.scores.formula import USUAL_WORK
+from p2p_aios.ledger.scores.formula import DEFAULT_WORK
 from p2p_aios.ledger.scores.scoring import judge_work
 from p2p_aios.ledger.state import State
 from p2p_aios.types.contribution import Kind
@@ -150,7 +150,7 @@ def return_bonds(env: Environment, task: LearningTask, workers: Sequence[Address
 
 def forfeit_bond(env: Environment, task: LearningTask, worker: Address, code: str) -> None:
     """Move the worker's bond to the reserve. Its reputation suffers, too."""
-    judge_work(env, worker, Kind.UPDATES, USUAL_WORK, is_good=False)
+    judge_work(env, worker, Kind.UPDATES, DEFAULT_WORK, is_good=False)
     add(env.state, "reserve", task.spec.bond)
     env.events.append(UpdateRefused(task.id, task.round, worker, code))
 

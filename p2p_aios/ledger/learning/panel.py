@@ -14,7 +14,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.learning.records import LearningRound
 from p2p_aios.ledger.registry.records import COMMITTEES, VALIDATORS, epoch_key
-from p2p_aios.ledger.scores.formula import USUAL_WORK
+from p2p_aios.ledger.scores.formula import DEFAULT_WORK
 from p2p_aios.ledger.scores.scoring import judge_work
 from p2p_aios.ledger.state import State
 from p2p_aios.types.committee import is_quorum
@@ -49,6 +49,6 @@ def record_wrong(
     record = env.state.require(VALIDATORS, validator)
     wrong = replace(record, wrong_attestations=record.wrong_attestations + 1)
     env.state.put(VALIDATORS, validator, wrong)
-    judge_work(env, validator, Kind.DECISIONS, USUAL_WORK, is_good=False)
+    judge_work(env, validator, Kind.DECISIONS, DEFAULT_WORK, is_good=False)
     refused = AttestationRefused(learning_round.task, learning_round.number, validator, code)
     env.events.append(refused)

@@ -16,7 +16,7 @@ was burned for ordered work. So it never pays to order work from oneself.
 other half as a reward. If this counted fully, one lost AIOS would buy influence of one AIOS, and a
 validator with influence earns rewards for blocks for years. With this divisor, bought influence
 never brings back what it has cost: at most 45 % in four years, if nobody else works at all. After
-each four years, blocks earn half as much (`docs/reports/economy.md`).
+each four years, blocks earn half as much (`docs/reference/reports/economy.md`).
 
 **Reputation** is the mean of a Beta posterior with exponential forgetting (DESIGN §8). Its counts
 of good and bad work always add up to `MEMORY`: new work first removes the same part of both. For
@@ -52,7 +52,7 @@ NEWCOMER: Final = Fixed(FIXED_ONE // 4)
 """Reputation before the first receipt."""
 MEMORY: Final = Amount(AIOS)
 """Work with this amount decides the whole reputation, and cheaper work a part of it."""
-USUAL_WORK: Final = Amount(MEMORY // 32)
+DEFAULT_WORK: Final = Amount(MEMORY // 32)
 """How much work without a price counts for the reputation, for example a refused update."""
 
 

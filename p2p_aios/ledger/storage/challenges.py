@@ -3,7 +3,7 @@
 Whoever has lost a part of its data is soon found out. With 5 leaves in each epoch, a provider that
 has lost 1 % of them is found within a day with a chance of 99.9 %.
 
-The providers take turns (`ledger.turns`), so that the proofs are spread over the epoch. Each can
+The providers take turns (`ledger.rotation`), so that the proofs are spread over the epoch. Each can
 answer until its next challenge.
 
 A provider is paid for the part of the leaves that it has proven. So it never pays to accept columns
@@ -20,6 +20,7 @@ from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.money.accounts import credit
 from p2p_aios.ledger.money.supply import add
 from p2p_aios.ledger.registry.records import CHAIN
+from p2p_aios.ledger.rotation import take_turns
 from p2p_aios.ledger.scores.scoring import credit_work
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.storage.columns import lose_column
@@ -44,7 +45,6 @@ from p2p_aios.ledger.storage.records import (
     Provider,
     Target,
 )
-from p2p_aios.ledger.turns import take_turns
 from p2p_aios.types.contribution import Kind
 from p2p_aios.types.possession import Column, is_leaf_of
 from p2p_aios.types.storage import ChallengeMissed, ProveStorage, StorageProven

@@ -5,8 +5,8 @@ from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.ledger.marks import Marks
+from p2p_aios.ledger.rotation import LastTurn
 from p2p_aios.ledger.table import Count, table
-from p2p_aios.ledger.turns import LastTurn
 from p2p_aios.types.storage import (
     CHALLENGES_MAX,
     COLUMNS_MAX,

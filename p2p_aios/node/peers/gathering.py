@@ -11,9 +11,9 @@ from typing import Final
 import trio
 
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.node.keyed_locks import KeyedLocks
 from p2p_aios.node.peers.holders import Holders
 from p2p_aios.node.peers.pulling import Puller
-from p2p_aios.node.turns import KeyedLocks
 from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.types.request import BLOBS_TOGETHER_MAX
 from p2p_aios.units import Address, Cid

@@ -23,8 +23,8 @@ from p2p_aios.ledger.activation.records import ACTIVE
 from p2p_aios.ledger.admission import check_admission
 from p2p_aios.ledger.inclusion import check_fee
 from p2p_aios.ledger.lookup import read_account, read_validator
+from p2p_aios.ledger.signing import expiry, sign_action
 from p2p_aios.ledger.state import State, StateReader
-from p2p_aios.ledger.terms import expiry, sign_action
 from p2p_aios.mempool.checked import is_sound_unread
 from p2p_aios.mempool.mempool import AddStatus, Mempool
 from p2p_aios.mempool.outcomes import Outcomes

@@ -20,7 +20,7 @@ from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.node.config import LogSection
 from p2p_aios.node.garbage import spare_collector
 from p2p_aios.node.logs import configure_logging
-from p2p_aios.node.serving.frames import FRAME_BYTES_MAX, Begin, NodeFrame
+from p2p_aios.node.serving.messages import FRAME_BYTES_MAX, Begin, NodeFrame
 from p2p_aios.node.serving.node_link import NodeLink
 from p2p_aios.rpc.hosting import host_rpc
 from p2p_aios.store.reading import open_reading

@@ -17,7 +17,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.frames import encode_frame
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, is_corrupt
 from p2p_aios.mempool.mempool import Mempool
-from p2p_aios.node.serving.frames import (
+from p2p_aios.node.serving.messages import (
     BEAT_S,
     CHANGES_MAX,
     FRAME_BYTES_MAX,
@@ -51,7 +51,7 @@ from p2p_aios.node.serving.frames import (
     refusal_of,
 )
 from p2p_aios.node.streams import FrameReader
-from p2p_aios.rpc.running import PULLS_MAX, RunningNode
+from p2p_aios.rpc.chain.running import PULLS_MAX, RunningNode
 from p2p_aios.units import Address, Hash, Height
 
 SAVED_S_MAX: Final = 0.5

@@ -1,4 +1,4 @@
-"""The child's end of the socket to its node. Implements `p2p_aios.rpc.running.RunningNode`."""
+"""The child's end of the socket to its node. Implements `rpc.chain.running.RunningNode`."""
 
 from collections.abc import Callable, Sequence
 from contextlib import suppress
@@ -10,7 +10,7 @@ import trio
 from p2p_aios.codec import schema
 from p2p_aios.codec.frames import encode_frame
 from p2p_aios.errors import AiosError, invariant
-from p2p_aios.node.serving.frames import (
+from p2p_aios.node.serving.messages import (
     BEAT_S,
     FRAME_BYTES_MAX,
     LOOKS_MAX,
@@ -46,7 +46,7 @@ from p2p_aios.node.serving.frames import (
 )
 from p2p_aios.node.serving.sharing import SharedQuestion
 from p2p_aios.node.streams import FrameReader
-from p2p_aios.rpc.running import PULLS_MAX, Submission, Undecided
+from p2p_aios.rpc.chain.running import PULLS_MAX, Submission, Undecided
 from p2p_aios.storage.layout import path_of, uploads_of
 from p2p_aios.types.retention import Retention
 from p2p_aios.types.views import NodeStatus, PeerView

@@ -16,11 +16,11 @@ from p2p_aios.node.metrics import Metrics
 from p2p_aios.node.parts import Parts
 from p2p_aios.node.program import NodeProgram
 from p2p_aios.node.serving.child_link import ChildLink
-from p2p_aios.node.serving.frames import Begin, NodeFrame
+from p2p_aios.node.serving.messages import Begin, NodeFrame
 from p2p_aios.node.serving.running import LocalNode
 from p2p_aios.node.supervision import Supervisor
 from p2p_aios.rpc.config import RpcConfig
-from p2p_aios.rpc.listening import open_listeners, url_of
+from p2p_aios.rpc.http.listening import open_listeners, url_of
 from p2p_aios.system.children import public_environment, python_command
 from p2p_aios.units import Height
 

@@ -1,4 +1,4 @@
-"""Answers the questions of the RPC in the node (`p2p_aios.rpc.running.RunningNode`)."""
+"""Answers the questions of the RPC in the node (`p2p_aios.rpc.chain.running.RunningNode`)."""
 
 import time
 from collections.abc import Sequence
@@ -12,7 +12,7 @@ from p2p_aios.network.identity import format_peer
 from p2p_aios.node.metrics import Metrics
 from p2p_aios.node.parts import Parts
 from p2p_aios.node.voting.watch import seat_state
-from p2p_aios.rpc.running import Submission, Undecided
+from p2p_aios.rpc.chain.running import Submission, Undecided
 from p2p_aios.types.retention import Retention
 from p2p_aios.types.views import GatewayState, NodeStatus, PeerView, SeatState
 from p2p_aios.units import Address, Cid, Hash, Millis, View

@@ -50,7 +50,7 @@ from p2p_aios.node.peers.catchup import SyncDriver
 from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.voting.beacon import Beacon
 from p2p_aios.node.voting.committee_map import CommitteeMap, StreamEvent
-from p2p_aios.node.voting.terms import anchor_of, committee_after
+from p2p_aios.node.voting.epoch_start import anchor_of, committee_after
 from p2p_aios.node.voting.throttle import Throttle
 from p2p_aios.node.voting.watch import Watch
 from p2p_aios.store.journal import Journal

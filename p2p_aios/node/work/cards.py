@@ -18,7 +18,7 @@ from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.ledger.storage.grants import GRANTS
 from p2p_aios.ledger.storage.records import DEALS, Deal
 from p2p_aios.node.config import RpcSection
-from p2p_aios.node.work.fair_turns import FairTurns
+from p2p_aios.node.work.fair_queue import FairSlots
 from p2p_aios.node.work.kinds import DutyKind, Kinds, Seen, Source, Tools
 from p2p_aios.node.work.results import SealedResults, seal_salt
 from p2p_aios.provenance.order import CardReading, CheckingOrder
@@ -83,7 +83,7 @@ class CardWork:
     """Checks data cards. The rows are read by another process, through this node's own RPC."""
 
     rpc: RpcSection
-    turns: FairTurns = field(default_factory=lambda: FairTurns(CHECKS_AT_ONCE))
+    turns: FairSlots = field(default_factory=lambda: FairSlots(CHECKS_AT_ONCE))
     """Not those of learning rounds: a small file of a stranger can keep a check busy to its time
     limit, and rounds have no time to wait."""
 

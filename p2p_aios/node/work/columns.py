@@ -26,7 +26,7 @@ from p2p_aios.ledger.storage.records import (
 from p2p_aios.node.config import ProviderSection
 from p2p_aios.node.work.column_filling import ColumnFiller
 from p2p_aios.node.work.column_proving import ColumnProver
-from p2p_aios.node.work.fair_turns import FairTurns
+from p2p_aios.node.work.fair_queue import FairSlots
 from p2p_aios.node.work.kinds import DutyKind, Kinds, Seen, Source, Tools
 from p2p_aios.storage.columns import ColumnStore
 from p2p_aios.types.storage import (
@@ -129,7 +129,7 @@ class StorageWork:
         node: multiaddress under which readers can reach this node. Empty if it is unknown.
         """
         self.columns, self.section, self.node = columns, section, node
-        self._turns = FairTurns(COLUMNS_AT_ONCE)
+        self._turns = FairSlots(COLUMNS_AT_ONCE)
         """Of the owners whose columns the node must fetch."""
         self._filler = ColumnFiller(columns)
         self._prover = ColumnProver(columns, self._filler)

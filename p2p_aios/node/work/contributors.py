@@ -10,11 +10,11 @@ from collections.abc import Callable
 from typing import Final
 
 from p2p_aios.errors import Invalid, Trait, Unavailable
-from p2p_aios.ledger.terms import choose_terms, lifetime
+from p2p_aios.ledger.signing import choose_terms, lifetime
 from p2p_aios.node.chain.local_chain import Chain
+from p2p_aios.node.keyed_locks import KeyedLocks
 from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.node.pool.transactions import TransactionPool
-from p2p_aios.node.turns import KeyedLocks
 from p2p_aios.node.work.gateway import CALL_S, Gateway, Inputs
 from p2p_aios.types.gateway import Signed, Terms, WorkRequest
 from p2p_aios.units import Address, Hash

@@ -2,7 +2,7 @@
 
 A duty is work that follows from the finalized state: train for a round, attest it, run a job. To
 add a kind, write its duty and its `DutyKind`, and give the node a tuple of kinds with it (the usual
-ones are `node.work.usual.WORK`):
+ones are `node.work.defaults.WORK`):
 
     @dataclass(frozen=True, slots=True)
     class GreetDuty:
@@ -30,7 +30,7 @@ from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.work.calculator import Calculator
 from p2p_aios.node.work.contributors import Contributors
-from p2p_aios.node.work.fair_turns import FairTurns
+from p2p_aios.node.work.fair_queue import FairSlots
 from p2p_aios.node.work.gateway import Gateway
 from p2p_aios.node.work.results import SealedResults
 from p2p_aios.types.audit import ReportOutput
@@ -85,7 +85,7 @@ class Tools:
     transactions: TransactionPool
     blobs: BlobService
     contributors: Contributors
-    turns: FairTurns
+    turns: FairSlots
     """For computations on the node's own machine that others ordered."""
     gateway: Gateway
     """The one with Ray, which reaches the contributors."""
@@ -115,7 +115,7 @@ def make_tools(
         transactions,
         blobs,
         contributors,
-        FairTurns(),
+        FairSlots(),
         gateway,
         calculator or Calculator(gateway, Gateway(None)),
         SealedResults(),

@@ -18,7 +18,7 @@ from p2p_aios.ledger.lookup import list_running_rounds, read_round, read_task
 from p2p_aios.ledger.state import StateReader
 from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.kinds import DutyKind, Seen, Source, Tools
-from p2p_aios.rpc.history import prove_state
+from p2p_aios.rpc.chain.history import prove_state
 from p2p_aios.types.gateway import Terms
 from p2p_aios.types.learning import Round, TaskId, is_plain_training, task_documents
 from p2p_aios.types.learning_work import (

@@ -16,14 +16,14 @@ import pymysql
 from pymysql.converters import encoders
 
 from p2p_aios.errors import AiosError, Invalid, Unavailable
+from p2p_aios.pump.addresses import DataAddress
 from p2p_aios.pump.dataset import DataColumn, Omission
-from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.reading import mysql_catalog as catalog
-from p2p_aios.pump.reading.fitting import fit_table, no_text
+from p2p_aios.pump.reading.casting import fit_table, no_text
 from p2p_aios.pump.reading.lookout import LOCK_S_MAX, Lookout, gave_way, locked_out
 from p2p_aios.pump.reading.mysql_catalog import SHAPES, is_binary, make_column, type_word
 from p2p_aios.pump.reading.sql import PIECE_BYTES, Relation, SqlTable, naming, query_table
-from p2p_aios.pump.wording import quote_mysql_name, quote_query, refuse_rows
+from p2p_aios.pump.sql_quoting import quote_mysql_name, quote_query, refuse_rows
 
 CONNECT_S_MAX: Final = 15
 READ_S_MAX: Final = 3600
@@ -66,7 +66,7 @@ class MysqlLink:
     sampling = ""
     chance = "rand()"
 
-    def __init__(self, place: DataPlace, _readers: int) -> None:
+    def __init__(self, place: DataAddress, _readers: int) -> None:
         """Raises Invalid(`database_refused`), Unavailable(`database_silent`)."""
         self._place = place
         self._lock = threading.Lock()
@@ -251,7 +251,7 @@ def _as_table(rows: Sequence[tuple[Any, ...]], columns: Sequence[DataColumn]) ->
     return pa.table(arrays, [column.name for column in columns])
 
 
-def connect_mysql(place: DataPlace) -> "pymysql.Connection[Any]":
+def connect_mysql(place: DataAddress) -> "pymysql.Connection[Any]":
     """A connection that gives all values as text. Raises as `MysqlLink`."""
     given: dict[str, Any] = {
         "unix_socket": place.host if place.host.startswith("/") else None,

@@ -18,14 +18,14 @@ from adbc_driver_postgresql import dbapi
 from psycopg.conninfo import make_conninfo
 
 from p2p_aios.errors import AiosError, Invalid, Unavailable
+from p2p_aios.pump.addresses import DataAddress
 from p2p_aios.pump.dataset import DataColumn
-from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.reading import postgres_catalog as catalog
-from p2p_aios.pump.reading.fitting import fit_table
+from p2p_aios.pump.reading.casting import fit_table
 from p2p_aios.pump.reading.lookout import LOCK_S_MAX, Lookout, gave_way, locked_out
 from p2p_aios.pump.reading.postgres_catalog import DIRECT
 from p2p_aios.pump.reading.sql import PIECE_BYTES, Relation, SqlTable, query_table
-from p2p_aios.pump.wording import quote_name, quote_query, refuse_rows
+from p2p_aios.pump.sql_quoting import quote_name, quote_query, refuse_rows
 
 CONNECT_S_MAX: Final = 15
 CASTS: Final = {
@@ -85,7 +85,7 @@ class PostgresLink:
     # Other machines have none.
     _control: "psycopg.Connection[tuple[Any, ...]] | None" = None
 
-    def __init__(self, place: DataPlace, readers: int) -> None:
+    def __init__(self, place: DataAddress, readers: int) -> None:
         """Raises Invalid(`database_refused`), Unavailable(`database_silent`)."""
         self.readers = readers
         self._prepare(readers)
@@ -258,7 +258,7 @@ def _watch(
     return lookout.watching(look, let_go)
 
 
-def connect(place: DataPlace) -> "psycopg.Connection[tuple[Any, ...]]":
+def connect(place: DataAddress) -> "psycopg.Connection[tuple[Any, ...]]":
     """A connection without a transaction. Raises as `PostgresLink`.
 
     What is missing in the address comes from libpq: PGPASSWORD, ~/.pgpass, PGHOST and so on.

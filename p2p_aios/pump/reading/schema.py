@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING, Final
 
 from p2p_aios.pump.dataset import DataTable, Definition, Omission
 from p2p_aios.pump.reading.postgres_schema import NOT_KEPT, SqlAsk, read_postgres_schema
-from p2p_aios.pump.wording import quote_text
+from p2p_aios.pump.sql_quoting import quote_text
 from p2p_aios.tables.names import listed, quoted
 
 if TYPE_CHECKING:
@@ -71,12 +71,12 @@ def read_schema(
     link: "SqlLink", tables: Sequence[DataTable], order: "PumpOrder", left_out: Sequence[Omission]
 ) -> tuple[tuple[Definition, ...], tuple[Omission, ...]]:
     """Definitions for these tables, and all that is left out. left_out: what is known of that."""
-    veiled = {*order.drop, *order.hashed, *order.masked}
+    redacted = {*order.drop, *order.hashed, *order.masked}
     hidden = {
         (table.title, column.name)
         for table in tables
         for column in table.columns
-        if veiled.intersection(table.spellings(column.name))
+        if redacted.intersection(table.spellings(column.name))
     }
     if hidden and not order.query and order.content != "metadata":
         _warn_of_generated(link, hidden)

@@ -13,7 +13,7 @@ from p2p_aios.errors import AiosError
 from p2p_aios.pump.dataset import DataColumn, DataTable, Definition, Omission
 from p2p_aios.pump.growth import LITERAL
 from p2p_aios.pump.ranges import Bound, TableKey, condition
-from p2p_aios.pump.wording import quote_query
+from p2p_aios.pump.sql_quoting import quote_query
 from p2p_aios.tables.names import quoted
 
 if TYPE_CHECKING:

@@ -22,13 +22,13 @@ import pyarrow as pa
 from adbc_driver_sqlite import dbapi
 
 from p2p_aios.errors import AiosError, Invalid, Unavailable
+from p2p_aios.pump.addresses import DataAddress
 from p2p_aios.pump.dataset import DataColumn, DataTable, Omission
-from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.ranges import TableKey
-from p2p_aios.pump.reading.fitting import fingerprint, fit_table, no_text, unfit
+from p2p_aios.pump.reading.casting import fingerprint, fit_table, no_text, unfit
 from p2p_aios.pump.reading.lookout import LOCK_S_MAX
 from p2p_aios.pump.reading.sql import BY_QUERY, PIECE_BYTES, Relation, SqlTable, naming, query_table
-from p2p_aios.pump.wording import quote_name, quote_query, quote_text
+from p2p_aios.pump.sql_quoting import quote_name, quote_query, quote_text
 
 BATCH_ROWS: Final = 1 << 16
 EXAMPLES: Final = {"int64": "0", "double": "0.5", "string": "''", "binary": "x''"}
@@ -60,7 +60,7 @@ class SqliteLink:
     sampling = ""
     chance = "abs(random() / 9223372036854775808.0)"
 
-    def __init__(self, place: DataPlace, _readers: int) -> None:
+    def __init__(self, place: DataAddress, _readers: int) -> None:
         """Raises Invalid(`database_refused`), Unavailable(`database_silent`)."""
         path = place.path or Path()
         if not path.is_file():

@@ -17,10 +17,10 @@ import pyarrow.compute as pc
 import pymysql
 
 from p2p_aios.errors import AiosError, Invalid, Unavailable
+from p2p_aios.pump.addresses import DataAddress
 from p2p_aios.pump.dataset import DataColumn, DataTable, Omission
-from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.reading.mysql import connect_mysql, fault_of_mysql
-from p2p_aios.pump.wording import REASONS, quote_mysql_name, refuse_rows
+from p2p_aios.pump.sql_quoting import REASONS, quote_mysql_name, refuse_rows
 from p2p_aios.pump.writing.mysql_references import ForeignKey, has_circle, list_foreign_keys
 from p2p_aios.pump.writing.target import (
     LOCK_S_MAX,
@@ -104,7 +104,7 @@ class MysqlTarget:
 
     dialect = "mysql"
 
-    def __init__(self, place: DataPlace) -> None:
+    def __init__(self, place: DataAddress) -> None:
         """Raises Invalid(`database_refused`), Unavailable(`database_silent`)."""
         self.left_out: list[Omission] = []
         self._place, self._connection = place, connect_mysql(place)

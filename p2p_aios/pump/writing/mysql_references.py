@@ -10,7 +10,7 @@ from graphlib import CycleError, TopologicalSorter
 from typing import Final
 
 from p2p_aios.pump.reading.postgres_schema import SqlAsk
-from p2p_aios.pump.wording import quote_mysql_name
+from p2p_aios.pump.sql_quoting import quote_mysql_name
 
 _COLUMNS: Final = """
 SELECT nullif(table_schema, database()), table_name, nullif(referenced_table_schema, database()),

@@ -9,11 +9,11 @@ import pyarrow as pa
 import pyarrow.csv
 
 from p2p_aios.errors import Invalid
+from p2p_aios.pump.addresses import DataAddress
 from p2p_aios.pump.dataset import DataTable
 from p2p_aios.pump.expressions import NAME_BYTES_MAX
-from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.reading.postgres_schema import qualify
-from p2p_aios.pump.wording import quote_name, quote_text
+from p2p_aios.pump.sql_quoting import quote_name, quote_text
 from p2p_aios.pump.writing.postgres_schema import SchemaBuilder, SchemaOrder
 from p2p_aios.pump.writing.postgres_session import PostgresSession
 from p2p_aios.pump.writing.target import TableJob, TableStep, TargetColumn, between, while_writing
@@ -43,7 +43,7 @@ class PostgresTarget(PostgresSession):
     dialect = "postgresql"
     _builder: SchemaBuilder
 
-    def __init__(self, place: DataPlace, order: SchemaOrder) -> None:
+    def __init__(self, place: DataAddress, order: SchemaOrder) -> None:
         """Raises Invalid(`database_refused`), Unavailable(`database_silent`)."""
         super().__init__(place)
         self._order = order

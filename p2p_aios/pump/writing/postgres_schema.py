@@ -27,7 +27,7 @@ from p2p_aios.pump.reading.postgres_schema import (
     qualify,
     read_types,
 )
-from p2p_aios.pump.wording import quote_name, quote_text
+from p2p_aios.pump.sql_quoting import quote_name, quote_text
 from p2p_aios.pump.writing.constraints import kind_of, list_constraints, title_of
 from p2p_aios.pump.writing.postgres_session import PostgresSession
 from p2p_aios.pump.writing.postgres_tables import TableBuilder, path_of, renamed_columns

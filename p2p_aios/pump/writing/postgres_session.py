@@ -8,11 +8,11 @@ from typing import Any, Final
 import psycopg
 
 from p2p_aios.errors import AiosError, Invalid, Unavailable
+from p2p_aios.pump.addresses import DataAddress
 from p2p_aios.pump.dataset import Omission
 from p2p_aios.pump.expressions import SqlRefused
-from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.reading.postgres import connect, fault_of_postgres
-from p2p_aios.pump.wording import quote_text, refuse_rows
+from p2p_aios.pump.sql_quoting import quote_text, refuse_rows
 from p2p_aios.pump.writing.target import LOCK_S_MAX, in_use, table_busy
 
 SETTINGS: Final = {
@@ -35,7 +35,7 @@ _COLUMN: Final = re.compile(r"COPY .*?, line \d+, column (.*?): ")
 class PostgresSession:
     """Its methods raise Invalid(`database_refused`) and Unavailable(`database_silent`)."""
 
-    def __init__(self, place: DataPlace) -> None:
+    def __init__(self, place: DataAddress) -> None:
         self.left_out: list[Omission] = []
         self._connection = connect(place)
         for name, value in SETTINGS.items():

@@ -11,10 +11,10 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from adbc_driver_sqlite import dbapi
 
+from p2p_aios.pump.addresses import DataAddress
 from p2p_aios.pump.dataset import DataColumn, DataTable, Omission
-from p2p_aios.pump.places import DataPlace
 from p2p_aios.pump.reading.sqlite import fault_of_sqlite
-from p2p_aios.pump.wording import quote_name, quote_text
+from p2p_aios.pump.sql_quoting import quote_name, quote_text
 from p2p_aios.pump.writing.target import (
     LOCK_S_MAX,
     TableJob,
@@ -45,7 +45,7 @@ class SqliteTarget:
 
     dialect = "sqlite"
 
-    def __init__(self, place: DataPlace) -> None:
+    def __init__(self, place: DataAddress) -> None:
         """Raises Invalid(`database_refused`), Unavailable(`database_silent`)."""
         self.left_out: list[Omission] = []
         self._path = (place.path or Path()).absolute()

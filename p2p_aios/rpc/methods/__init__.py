@@ -5,6 +5,8 @@ from typing import Final
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.rpc import topics
+from p2p_aios.rpc.jsonrpc.reads import answer_query
+from p2p_aios.rpc.jsonrpc.registry import Method
 from p2p_aios.rpc.methods import (
     blob,
     chain,
@@ -19,8 +21,6 @@ from p2p_aios.rpc.methods import (
     transaction,
 )
 from p2p_aios.rpc.methods.discovery import make_discovery
-from p2p_aios.rpc.reads import answer_query
-from p2p_aios.rpc.registry import Method
 
 _FAMILIES: Final = (
     node,

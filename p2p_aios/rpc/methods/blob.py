@@ -9,9 +9,9 @@ from typing import Annotated, BinaryIO, Final
 
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid, Trait, Unavailable
-from p2p_aios.rpc.drafts import open_draft
-from p2p_aios.rpc.reading import note_reading
-from p2p_aios.rpc.registry import Service, method
+from p2p_aios.rpc.chain.reading import note_reading
+from p2p_aios.rpc.jsonrpc.registry import Service, method
+from p2p_aios.rpc.transfer.drafts import open_draft
 from p2p_aios.storage.retention import describe_retention
 from p2p_aios.units import Cid
 

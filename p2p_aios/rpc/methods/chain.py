@@ -8,9 +8,9 @@ from p2p_aios.codec.limits import Range
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.money.queries import AccountView, get_account
 from p2p_aios.ledger.query import NoParameters
-from p2p_aios.rpc.projection import summarize, view_block
-from p2p_aios.rpc.reads import answer_query
-from p2p_aios.rpc.registry import Service, method
+from p2p_aios.rpc.chain.projection import summarize, view_block
+from p2p_aios.rpc.jsonrpc.reads import answer_query
+from p2p_aios.rpc.jsonrpc.registry import Service, method
 from p2p_aios.types.block import FinalizedBlock
 from p2p_aios.types.genesis import Genesis
 from p2p_aios.types.views import PAGE_MAX, BlockSummaries, BlockSummary, BlockView

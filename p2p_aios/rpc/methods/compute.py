@@ -9,9 +9,9 @@ from typing import Annotated, Final
 from p2p_aios.codec.limits import Range
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.queries import Jobs, JobView, list_jobs
+from p2p_aios.rpc.jsonrpc.reads import answer_query
+from p2p_aios.rpc.jsonrpc.registry import Service, method
 from p2p_aios.rpc.methods.transaction import submission_of
-from p2p_aios.rpc.reads import answer_query
-from p2p_aios.rpc.registry import Service, method
 from p2p_aios.types.compute import JobId, SubmitJob
 from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.units import Height

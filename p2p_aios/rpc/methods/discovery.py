@@ -7,8 +7,8 @@ from typing import Any
 
 from p2p_aios.codec.tagged import Vocabulary
 from p2p_aios.ledger.query import NoParameters
-from p2p_aios.rpc.openrpc import describe_interface
-from p2p_aios.rpc.registry import JSON, Method, Service, method
+from p2p_aios.rpc.jsonrpc.openrpc import describe_interface
+from p2p_aios.rpc.jsonrpc.registry import JSON, Method, Service, method
 
 
 def make_discovery(methods: Mapping[str, Method], vocabulary: Vocabulary) -> Method:

@@ -4,7 +4,7 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range
-from p2p_aios.rpc.registry import Service, method
+from p2p_aios.rpc.jsonrpc.registry import Service, method
 from p2p_aios.types.history import AccountHistory, HistoryPlace
 from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.units import Address

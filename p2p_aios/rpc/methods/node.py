@@ -5,7 +5,7 @@ from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.ledger.query import NoParameters
-from p2p_aios.rpc.registry import Service, method
+from p2p_aios.rpc.jsonrpc.registry import Service, method
 from p2p_aios.types.views import LISTING_MAX, NodeStatus, Peers, PeerView
 
 

@@ -6,7 +6,7 @@ from typing import Final
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.learning.records import ROUNDS, TASKS, round_key
 from p2p_aios.ledger.money.records import ACCOUNTS
-from p2p_aios.rpc.registry import Service, method
+from p2p_aios.rpc.jsonrpc.registry import Service, method
 from p2p_aios.types.learning import Round, TaskId
 from p2p_aios.types.proof import FinalityProof, StateKey, StateProof
 from p2p_aios.units import Address, Height

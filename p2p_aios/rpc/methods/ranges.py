@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range
-from p2p_aios.rpc.registry import Service, method
+from p2p_aios.rpc.jsonrpc.registry import Service, method
 from p2p_aios.types.proof import RANGE_RECORDS_MAX, StateRange
 from p2p_aios.units import Hash, Height
 

@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 from typing import Final
 
-from p2p_aios.rpc.registry import Service, method
+from p2p_aios.rpc.jsonrpc.registry import Service, method
 from p2p_aios.types.retention import AskedCids, Retention
 
 

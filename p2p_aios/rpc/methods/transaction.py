@@ -8,9 +8,9 @@ import trio
 
 from p2p_aios.codec.limits import Range
 from p2p_aios.errors import Invalid, Trait
-from p2p_aios.rpc.projection import decode_transaction
-from p2p_aios.rpc.registry import Method, Service, method
-from p2p_aios.rpc.running import Submission
+from p2p_aios.rpc.chain.projection import decode_transaction
+from p2p_aios.rpc.chain.running import Submission
+from p2p_aios.rpc.jsonrpc.registry import Method, Service, method
 from p2p_aios.types.transaction import RawTransaction
 from p2p_aios.types.views import TransactionState, TransactionStatus
 from p2p_aios.units import Hash

@@ -1,6 +1,6 @@
 """The same results as byzfl, a library of robust aggregation rules in floating point.
 
-It has an environment of its own, with `testnet.attack.byzfl.PACKAGES`. These tests run if
+It has an environment of its own, with `testnet.lab.attack.byzfl.PACKAGES`. These tests run if
 AIOS_BYZFL_PYTHON names the Python of that environment, or if this one has byzfl.
 """
 
@@ -16,7 +16,7 @@ from compute.exact.aggregation import centered, geometric
 from compute.exact.aggregation.aggregate import aggregate
 from compute.exact.quantize import ONE, Int32s
 from p2p_aios.types.aggregation import Aggregation, AggregationRule, Preparation
-from testnet.attack.byzfl import Byzfl
+from testnet.lab.attack.byzfl import Byzfl
 from tests.compute.aggregation.examples import SEED, fixed_updates
 
 PYTHON = os.environ.get("AIOS_BYZFL_PYTHON") or (sys.executable if find_spec("byzfl") else None)

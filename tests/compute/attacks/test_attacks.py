@@ -3,13 +3,13 @@
 import numpy as np
 import pytest
 
-from compute.attacks import income, joint, poison
-from compute.attacks.catalogue import ATTACKS
-from compute.attacks.joint import JointView
-from compute.attacks.view import AttackerView
-from compute.contributor.local_data import LocalData
-from compute.data.partition import similarity_split
 from compute.exact.quantize import Int32s
+from compute.models.local_data import LocalData
+from testnet.data.partition import similarity_split
+from testnet.lab.strategies import income, joint, poison
+from testnet.lab.strategies.catalogue import ATTACKS
+from testnet.lab.strategies.joint import JointView
+from testnet.lab.strategies.view import AttackerView
 
 LIMIT = 1 << 20
 HONEST = np.random.default_rng(5).normal(100, 300, (6, 40)).astype(np.int32)

@@ -6,9 +6,9 @@ from functools import cache
 import numpy as np
 import pytest
 
-from compute.attacks import income
-from compute.attacks.simulation import SHARE_ONE, Incomes, Setting, simulate
-from compute.attacks.view import UpdateAttack
+from testnet.lab.strategies import income
+from testnet.lab.strategies.simulation import SHARE_ONE, Incomes, Setting, simulate
+from testnet.lab.strategies.view import UpdateAttack
 
 SHORT = Setting(rounds=3, participants=4)
 

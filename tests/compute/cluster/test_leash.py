@@ -28,7 +28,7 @@ sys.exit(5)
 
 
 def start(folder: Path, seconds: float, watched: str = "") -> "subprocess.Popen[bytes]":
-    command = [sys.executable, "-m", "compute.cluster.leash", watched, "--"]
+    command = [sys.executable, "-m", "compute.cluster.parent_watch", watched, "--"]
     child = subprocess.Popen(
         [*command, sys.executable, "-c", DAEMON, str(seconds)],
         stdin=subprocess.PIPE,

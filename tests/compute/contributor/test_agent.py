@@ -21,15 +21,15 @@ from compute.contributor.actor import ContributorActor
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.agent_socket import open_agent_socket
 from compute.contributor.assigned_jobs import FINISHED_MAX
-from compute.contributor.consent import Consent
-from compute.contributor.local_data import LocalData
 from compute.contributor.orders import DueSlice, OrderedRound, Orders
-from compute.contributor.requests import usual_answers
-from compute.exact.evaluate import evaluate
+from compute.contributor.requests import default_answers
 from compute.exact.parameters import read_update, write_parameters
 from compute.exact.shard import read_shard
 from compute.jobs import JobOutput
+from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
+from compute.models.local_data import LocalData
+from compute.privacy.consent import Consent
 from compute.receipts import code_digest, environment_digest
 from compute.standing import ROWS, score_standing
 from p2p_aios.codec import cbor, schema
@@ -99,7 +99,7 @@ async def open_agent(
     rules = replace(Policy(CHAIN, FEE_MAX, KINDS), **policy)
     path = folder / "agent.sock"
     agent = Agent(KEY, rules, data, folder, orders)
-    async with open_agent_socket(usual_answers(agent), path):
+    async with open_agent_socket(default_answers(agent), path):
         yield path
 
 
@@ -201,7 +201,7 @@ async def test_a_reveal_does_not_wait_for_work_under_way(
         committed = await ask(path, TRAIN, BASE)
         done = await ask(path, job, BASE)
         standing = receipt_for(JobKind.STANDING, StandingArguments(ZERO_HASH, Amount(0)), ())
-        monkeypatch.setattr("compute.contributor.trainer.train_update", never_ending)
+        monkeypatch.setattr("compute.training.trainer.train_update", never_ending)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(train_another)
             await begun.wait()
@@ -340,7 +340,7 @@ async def test_what_was_refused_is_not_tried_again(
         tries.append(None)
         raise Invalid("training_diverged", "by chance")
 
-    monkeypatch.setattr("compute.contributor.trainer.train_update", diverging)
+    monkeypatch.setattr("compute.training.trainer.train_update", diverging)
     job = receipt_for(JobKind.TRAIN, TrainArguments(SPEC, PLAN), (BASE,))
     async with open_agent(tmp_path, tiny_data) as path:
         for request in (TRAIN, job):
@@ -361,7 +361,7 @@ async def test_what_was_refused_keeps_no_memory(
         models.append(weakref.ref(model))
         raise Invalid("training_diverged", "by chance")
 
-    monkeypatch.setattr("compute.contributor.trainer.train_update", diverging)
+    monkeypatch.setattr("compute.training.trainer.train_update", diverging)
     async with open_agent(tmp_path, tiny_data) as path:
         for _ in range(2):
             with pytest.raises(Invalid, match="training_diverged"):

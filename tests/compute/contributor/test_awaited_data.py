@@ -10,8 +10,8 @@ import trio
 from compute.contributor import worker
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.agent_socket import open_agent_socket
-from compute.contributor.local_data import LocalData
-from compute.contributor.requests import usual_answers
+from compute.contributor.requests import default_answers
+from compute.models.local_data import LocalData
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from tests.compute.contributor.test_agent import BASE, CHAIN, FEE_MAX, KEY, KINDS, TRAIN, ask
 
@@ -42,7 +42,7 @@ async def test_it_trains_as_soon_as_it_can_read_the_data(
 ) -> None:
     agent = Agent(KEY, Policy(CHAIN, FEE_MAX, KINDS), None, tmp_path, None)
     path = tmp_path / "agent.sock"
-    async with open_agent_socket(usual_answers(agent), path):
+    async with open_agent_socket(default_answers(agent), path):
         for _ in range(2):
             with pytest.raises(Unavailable, match="data_awaited"):
                 await ask(path, TRAIN, BASE)

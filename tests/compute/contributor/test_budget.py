@@ -4,7 +4,7 @@ from pathlib import Path
 
 import pytest
 
-from compute.contributor.budget import PrivacyBudget, epsilon_for, epsilon_of, noise_for
+from compute.privacy.budget import PrivacyBudget, epsilon_for, epsilon_of, noise_for
 from p2p_aios.errors import Corrupt, Invalid
 
 

@@ -10,17 +10,17 @@ from typing import Any
 import numpy as np
 import pytest
 
-from compute.cli.worker.data_options import parse_data
-from compute.contributor.data_origin import DataOrigin, open_chunks
-from compute.contributor.local_data import LocalData
-from compute.contributor.own_rows import load_data
-from compute.contributor.tables import TableUse, choose_features, choose_table, read_rows
+from compute.contributor.data.origin import DataOrigin, open_chunks
+from compute.contributor.data.own_rows import load_data
+from compute.contributor.data.tables import TableUse, choose_features, choose_table, read_rows
+from compute.models.local_data import LocalData
+from p2p_aios.cli.worker.data_options import parse_data
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Corrupt, Invalid, Trait
+from p2p_aios.pump.chunk_store import FolderStore
 from p2p_aios.pump.dataset import read_manifest, write_manifest
-from p2p_aios.pump.network_shelf import OBJECTS
-from p2p_aios.pump.shelf import ShelfFolder
+from p2p_aios.pump.network_store import OBJECTS
 from p2p_aios.sdk import Client
 from p2p_aios.storage.objects.decoding import read_label
 from p2p_aios.storage.objects.encoding import ObjectEncoder
@@ -94,7 +94,7 @@ def read_here(folder: Path, use: TableUse) -> LocalData:
         np.zeros((table.rows, len(choose_features(table, use))), np.float32),
         np.zeros(table.rows, np.int64),
     )
-    read_rows(table, use, lambda chunk: ShelfFolder(folder / CHUNKS).fetch(chunk.cid), data)
+    read_rows(table, use, lambda chunk: FolderStore(folder / CHUNKS).fetch(chunk.cid), data)
     return data
 
 

@@ -11,8 +11,8 @@ from compute.contributor.enrolment import LOOPBACK_FIRST, PIN, address_towards, 
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.server import serve_rpc
+from p2p_aios.solo.chain import Solo
 from p2p_aios.units import Address, Hash
-from testnet.solo.chain import Solo
 
 OTHER = Hash(b"\xcd" * 32)
 

@@ -8,19 +8,19 @@ from pathlib import Path
 import numpy as np
 import trio
 
+from compute.contributor.data.slices import OFFERED, SliceStore, divide_rows
 from compute.contributor.examining import run_examiner
-from compute.contributor.local_data import LocalData
 from compute.contributor.orders import ChainSource
-from compute.contributor.slices import OFFERED, SliceStore, divide_rows
 from compute.exact.shard import read_shard
+from compute.models.local_data import LocalData
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.ledger.learning.records import RoundPhase
+from p2p_aios.solo.chain import Solo, open_solo
+from p2p_aios.solo.rounds import find_round, open_round
 from p2p_aios.types.learning import CommitUpdate
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.rows import OfferRows, RowShape
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Hash, Millis
-from testnet.solo.chain import Solo, open_solo
-from testnet.solo.rounds import find_round, open_round
 from tests.ledger.world import WORKER_BOND
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, GENESIS, TASK, VALIDATOR, WORKER, register_worker

@@ -13,20 +13,18 @@ from random import Random
 import numpy as np
 import pytest
 
-from compute.contributor.blur import Blur
-from compute.contributor.budget import PrivacyBudget
-from compute.contributor.consent import Consent
-from compute.contributor.exposure import check_base
-from compute.contributor.local_data import LocalData
-from compute.contributor.trainer import Trainer
-from compute.contributor.training import train_model, train_update
-from compute.data.digits import load_digits_split
-from compute.data.partition import dirichlet_split
 from compute.exact.parameters import write_parameters
 from compute.exact.quantize import Int32s
 from compute.exact.shard import make_shard, write_shard
 from compute.jobs import run_job
 from compute.models.initial import initial_parameters
+from compute.models.local_data import LocalData
+from compute.privacy.budget import PrivacyBudget
+from compute.privacy.consent import Consent
+from compute.privacy.dp_sgd import DpSgd
+from compute.training.exposure import check_base
+from compute.training.local import train_model, train_update
+from compute.training.trainer import Trainer
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
@@ -35,6 +33,8 @@ from p2p_aios.types.gateway import Terms
 from p2p_aios.types.job_work import RunJob
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, TrainingPlan
 from p2p_aios.units import ZERO_HASH, Address, Amount, Height
+from testnet.data.digits import load_digits_split
+from testnet.data.partition import dirichlet_split
 from tests.compute.extraction import (
     EVERYTHING,
     UNITS,
@@ -54,11 +54,13 @@ BATCHES = TrainingPlan(epochs=4, batch=16, learning_rate=10**6)
 
 
 def plainly(
-    rows: LocalData, blur: Blur | None
+    rows: LocalData, dp_sgd: DpSgd | None
 ) -> Callable[[ModelSpec, TrainingPlan, Int32s], Int32s]:
     """Training without the checks of the trainer. Each call has another order of the rows."""
     seeds = Random(1)
-    return lambda spec, plan, base: train_update(spec, plan, base, rows, seeds.randbytes(32), blur)
+    return lambda spec, plan, base: train_update(
+        spec, plan, base, rows, seeds.randbytes(32), dp_sgd
+    )
 
 
 LONGEST = "units that few rows move"
@@ -114,12 +116,12 @@ def test_no_row_is_read(
 ) -> None:
     trap = make()
     plain, _ = attack(trap, plainly(rows, None), rows)
-    blurred, known = attack(trap, plainly(rows, Blur()), rows)
-    print(f"read {plain} of {len(rows.y)}; blurred {blurred}, known again {known}")
+    noised, known = attack(trap, plainly(rows, DpSgd()), rows)
+    print(f"read {plain} of {len(rows.y)}; blurred {noised}, known again {known}")
     assert plain >= least
     # By luck, the noise may leave a row that one would know.
     lucky = len(rows.y) // 100
-    assert blurred == 0
+    assert noised == 0
     assert known <= lucky
     trainer = Trainer(rows, Consent(), PrivacyBudget(tmp_path / "privacy.json", None))
     if refusal is None:
@@ -136,7 +138,7 @@ def test_no_row_is_read(
 def test_a_thousand_passes_would_wear_the_noise_off(tmp_path: Path) -> None:
     trap = tails(PUBLIC, TrainingPlan(1000, 100, 10**7), units=300)
     rows = LocalData(ROWS.x[:100], ROWS.y[:100])
-    _, known = attack(trap, plainly(rows, Blur()), rows)
+    _, known = attack(trap, plainly(rows, DpSgd()), rows)
     # About 23. After one pass, it is one at most.
     assert known > 10
     trainer = Trainer(rows, Consent(), PrivacyBudget(tmp_path / "privacy.json", None))

@@ -2,11 +2,11 @@
 
 import pytest
 
-from compute.contributor.data_origin import DataOrigin
-from compute.contributor.file_rows import load_file, plain_rows
-from compute.contributor.local_data import save_local_data
-from compute.contributor.own_rows import load_data
-from compute.contributor.tables import TableUse
+from compute.contributor.data.file_rows import load_file, plain_rows
+from compute.contributor.data.origin import DataOrigin
+from compute.contributor.data.own_rows import load_data
+from compute.contributor.data.tables import TableUse
+from compute.models.local_data import save_local_data
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import TableOptions
 from tests.compute.contributor.test_data_origin import OWNER, check_rows, make_dataset

@@ -15,7 +15,8 @@ import pytest
 from hypothesis import given
 from hypothesis import strategies as st
 
-from compute.contributor.local_data import LABEL_MAX, LocalData, load_local_data, save_local_data
+from compute.exact.shard import LABEL_MAX
+from compute.models.local_data import LocalData, load_local_data, save_local_data
 from p2p_aios.errors import AiosError, Invalid
 
 X, Y = np.arange(6, dtype=np.float32).reshape(3, 2), np.array([0, 1, 1])

@@ -6,23 +6,23 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from compute.contributor.local_data import LocalData
-from compute.contributor.momentum import add_momentum
-from compute.data.digits import load_digits_split
-from compute.data.partition import dirichlet_split
 from compute.exact.aggregation.aggregate import aggregate, next_model
-from compute.exact.evaluate import evaluate
+from compute.exact.layout import join_layers, split_layers
 from compute.exact.parameters import read_model
 from compute.exact.quantize import Int32s, dequantize, quantize
 from compute.exact.shard import make_shard
 from compute.models import linear
 from compute.models.dense import backpropagate
+from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
-from compute.models.layout import join_layers, split_layers
+from compute.models.local_data import LocalData
+from compute.training.momentum import add_momentum
 from p2p_aios.types.aggregation import Aggregation, AggregationRule
 from p2p_aios.types.learning import MOMENTUM_ONE
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec
 from p2p_aios.units import ZERO_HASH
+from testnet.data.digits import load_digits_split
+from testnet.data.partition import dirichlet_split
 from tests.compute.contributor.test_agent import BASE, REVEAL, SPEC, TRAIN, ask, open_agent
 
 DIGITS = ModelSpec(ModelKind.MLP, (64, 64, 10), Activation.RELU)

@@ -24,7 +24,7 @@ from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.learning.records import ROUNDS, TASKS, round_key
 from p2p_aios.ledger.lookup import list_open_jobs, read_round
 from p2p_aios.node.chain.local_chain import Chain
-from p2p_aios.rpc.history import prove_state
+from p2p_aios.rpc.chain.history import prove_state
 from p2p_aios.sdk.checkpoint import renew_checkpoint
 from p2p_aios.sdk.light import LightClient
 from p2p_aios.types.action import Action

@@ -9,12 +9,13 @@ import numpy as np
 import pytest
 import trio
 
-from compute.contributor import overtime, trainer
 from compute.contributor.agent import Agent, Policy
-from compute.contributor.local_data import LocalData
 from compute.contributor.orders import ProvenOrders
-from compute.contributor.training import train_update
+from compute.models import overtime
 from compute.models.initial import initial_parameters
+from compute.models.local_data import LocalData
+from compute.training import trainer
+from compute.training.local import train_update
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.model import TrainingPlan
 from tests.compute.contributor.test_agent import (

@@ -8,8 +8,8 @@ import trio
 
 from compute.contributor import registration
 from compute.contributor.agent import Agent, Policy
-from compute.contributor.local_data import LocalData
 from compute.contributor.registration import WorkerOffer, register
+from compute.models.local_data import LocalData
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid

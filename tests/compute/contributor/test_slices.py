@@ -8,12 +8,12 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from compute.contributor.agent import Agent, Policy
+from compute.contributor.data.slices import OFFERED, SLICE_ROWS_MIN, SliceStore, divide_rows
 from compute.contributor.examiner import Examiner
-from compute.contributor.local_data import LocalData
 from compute.contributor.orders import DueSlice, OrderedRound
-from compute.contributor.slices import OFFERED, SLICE_ROWS_MIN, SliceStore, divide_rows
 from compute.exact.quantize import quantize
 from compute.exact.shard import read_shard
+from compute.models.local_data import LocalData
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.merkle import is_in_merkle
 from p2p_aios.errors import Corrupt, Invalid, Unavailable

@@ -5,15 +5,15 @@ from dataclasses import replace
 import pytest
 import trio
 
-from compute.cli.worker.consent_options import ConsentOptions, LeastProtection
-from compute.cli.worker.rows import _read_rows
 from compute.contributor import registration
-from compute.contributor.data_origin import DataOrigin
+from compute.contributor.data.origin import DataOrigin
+from compute.contributor.data.slices import divide_rows
+from compute.contributor.data.tables import TableUse
 from compute.contributor.registration import WorkerOffer
-from compute.contributor.slices import divide_rows
-from compute.contributor.tables import TableUse
 from compute.exact.shard import read_shard
 from compute.features.document import NumberLabel, format_features
+from p2p_aios.cli.worker.consent_options import ConsentOptions, LeastProtection
+from p2p_aios.cli.worker.rows import _read_rows
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.model import Objective

@@ -9,23 +9,25 @@ import numpy as np
 import pytest
 import trio
 
-from compute.contributor import trainer
 from compute.contributor.agent import Agent, Policy
-from compute.contributor.blur import Blur
-from compute.contributor.consent import Consent
-from compute.contributor.data_origin import DataOrigin
+from compute.contributor.data.origin import DataOrigin
+from compute.contributor.data.own_rows import open_rows
+from compute.contributor.data.tables import TableUse
 from compute.contributor.orders import ChainSource, ProvenOrders
-from compute.contributor.own_rows import open_rows
 from compute.contributor.refusals import NEUTRAL
 from compute.contributor.rounds import RoundWork
-from compute.contributor.tables import TableUse
 from compute.exact.parameters import write_parameters
 from compute.features.document import CategoryFeature, ClassLabel, NumberLabel, encode_features
 from compute.models.initial import initial_parameters
+from compute.privacy.consent import Consent
+from compute.privacy.dp_sgd import DpSgd
+from compute.training import trainer
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.node.work.contributors import Contributors
 from p2p_aios.node.work.learning import TRAIN, TrainDuty
+from p2p_aios.solo.chain import open_solo
+from p2p_aios.solo.rounds import find_round, open_round
 from p2p_aios.types.compute import JobKind, RegisterWorker
 from p2p_aios.types.genesis import chain_id
 from p2p_aios.types.model import (
@@ -38,14 +40,12 @@ from p2p_aios.types.model import (
 )
 from p2p_aios.types.protection import DEFAULT_PROTECTION, NO_PROTECTION, Protection
 from p2p_aios.units import AIOS, Amount, Millis
-from testnet.solo.chain import open_solo
-from testnet.solo.rounds import find_round, open_round
 from tests.compute.contributor.test_own_rows import DOCUMENT, write_clinic
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, GENESIS, TASK, VALIDATOR, WORKER
 
 STRICT = Consent(submitters=frozenset({ALICE.address}))
-OPEN = replace(STRICT, blur=None)
+OPEN = replace(STRICT, dp_sgd=None)
 USE = TableUse(left_out=("name",))
 PLAN = TrainingPlan(epochs=2, batch=16, learning_rate=10**8)
 ONE_STEP = TrainingPlan(epochs=1, batch=1000, learning_rate=10**8)
@@ -109,12 +109,12 @@ async def staged(folder, consent=STRICT, use=USE):
 
 @pytest.fixture
 def trainings(monkeypatch):
-    """Plan, rows and blur of each training. The training itself is the real one."""
+    """Plan, rows and DP-SGD of each training. The training itself is the real one."""
     seen, train_update = [], trainer.train_update
 
-    def watched(spec, plan, base, data, seed, blur):
-        seen.append(SimpleNamespace(plan=plan, data=data, blur=blur))
-        return train_update(spec, plan, base, data, seed, blur)
+    def watched(spec, plan, base, data, seed, dp_sgd):
+        seen.append(SimpleNamespace(plan=plan, data=data, dp_sgd=dp_sgd))
+        return train_update(spec, plan, base, data, seed, dp_sgd)
 
     monkeypatch.setattr(trainer, "train_update", watched)
     return seen
@@ -130,8 +130,8 @@ async def test_a_table_serves_each_task_with_its_features_and_protection(tmp_pat
         assert (await stage.seat(plan=falling)).commitment
         assert (await stage.seat(regression, protection=stricter)).commitment
     first, second = trainings
-    assert (first.blur, first.plan, first.data.x.shape) == (Blur(), PLAN, (60, DOCUMENT.width))
-    assert (second.blur, second.data.y.dtype) == (Blur(2, 0.5), np.float32)
+    assert (first.dp_sgd, first.plan, first.data.x.shape) == (DpSgd(), PLAN, (60, DOCUMENT.width))
+    assert (second.dp_sgd, second.data.y.dtype) == (DpSgd(2, 0.5), np.float32)
 
 
 async def test_without_protection_only_the_owners_own_limits_hold(tmp_path, trainings):
@@ -140,7 +140,7 @@ async def test_without_protection_only_the_owners_own_limits_hold(tmp_path, trai
         assert (await stage.seat(plan=replace(PLAN, epochs=20))).commitment
         assert (await stage.seat(plan=replace(PLAN, epochs=21))).refusal.code == "too_many_passes"
         assert (await stage.seat(plan=ONE_STEP, protection=DEFAULT_PROTECTION)).refusal == NEUTRAL
-    assert [training.blur for training in trainings] == [None, None]
+    assert [training.dp_sgd for training in trainings] == [None, None]
 
 
 async def test_a_public_cause_reaches_the_chain(tmp_path):

@@ -5,18 +5,18 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from compute.contributor.blur import Blur
-from compute.contributor.local_data import LocalData
-from compute.contributor.training import train_model, train_update, train_updates
-from compute.data.digits import load_digits_split
-from compute.data.partition import dirichlet_split
 from compute.exact.aggregation.aggregate import next_model
 from compute.exact.aggregation.combination import mean
-from compute.exact.evaluate import evaluate
 from compute.exact.shard import make_shard
+from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
+from compute.models.local_data import LocalData
+from compute.privacy.dp_sgd import DpSgd
+from compute.training.local import train_model, train_update, train_updates
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, TrainingPlan, count_parameters
+from testnet.data.digits import load_digits_split
+from testnet.data.partition import dirichlet_split
 
 DIGITS = ModelSpec(ModelKind.MLP, (64, 64, 10), Activation.RELU)
 TINY = ModelSpec(ModelKind.LINEAR, (3, 2), Activation.RELU)
@@ -32,7 +32,7 @@ def test_same_seed_same_update_other_seed_another(tiny_data: LocalData) -> None:
 
 @pytest.mark.parametrize("kind", [ModelKind.MLP, ModelKind.LINEAR, ModelKind.LOGISTIC])
 def test_who_learns_together_learns_the_same(kind: ModelKind, monkeypatch) -> None:
-    monkeypatch.setattr("compute.contributor.training.STACK_CELLS_MAX", 300)
+    monkeypatch.setattr("compute.training.local.STACK_CELLS_MAX", 300)
     layers = {ModelKind.MLP: (3, 5, 4, 2), ModelKind.LINEAR: (3, 2), ModelKind.LOGISTIC: (3, 1)}
     spec = ModelSpec(kind, layers[kind], Activation.SIGMOID)
     random = np.random.default_rng(3)
@@ -41,7 +41,7 @@ def test_who_learns_together_learns_the_same(kind: ModelKind, monkeypatch) -> No
         for _ in range(9)
     ]
     seeds, base = [bytes([n]) for n in range(9)], initial_parameters(spec, b"base")
-    clipped = Blur(clip=0.5, noise=0)
+    clipped = DpSgd(clip=0.5, noise=0)
     together = train_updates(spec, PLAN, base, data, seeds, clipped)
     alone = [train_update(spec, PLAN, base, *own, clipped) for own in zip(data, seeds, strict=True)]
     # Matrix products may round differently: 2^-16 of a parameter.
@@ -56,7 +56,7 @@ def test_a_few_rows_too_many_for_a_batch_do_not_bring_more_noise() -> None:
     # All features are zero. So the weights change only by noise.
     x, y = np.zeros((65, 200), np.float32), np.zeros(65, np.int64)
     full, more = (
-        np.std(train_update(spec, PLAN, base, LocalData(x[:rows], y[:rows]), bytes(32), Blur()))
+        np.std(train_update(spec, PLAN, base, LocalData(x[:rows], y[:rows]), bytes(32), DpSgd()))
         for rows in (64, 65)
     )
     assert more < 2 * full

@@ -6,7 +6,7 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from compute.contributor.local_data import LocalData, save_local_data
+from compute.models.local_data import LocalData, save_local_data
 from p2p_aios.cli.main import main
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import save_keystore

@@ -7,16 +7,16 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from compute.data.digits import load_digits_split
 from compute.exact import forward as module
-from compute.exact.evaluate import evaluate, evaluate_all
 from compute.exact.forward import cross_entropy
+from compute.exact.layout import split_layers
 from compute.exact.quantize import FRACTION_BITS, INT32_MAX, INT32_MIN, ONE
 from compute.exact.shard import Shard, make_shard
+from compute.models.evaluate import evaluate, evaluate_all
 from compute.models.initial import initial_parameters
-from compute.models.layout import split_layers
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, count_parameters
+from testnet.data.digits import load_digits_split
 
 DIGITS = ModelSpec(ModelKind.MLP, (64, 64, 10), Activation.RELU)
 

@@ -6,16 +6,15 @@ from typing import Any
 import numpy as np
 import pytest
 
-from compute.contributor.local_data import LABEL_MAX
 from compute.exact.parameters import write_parameters
-from compute.exact.shard import Shard, make_shard, read_shard, write_shard
+from compute.exact.shard import LABEL_MAX, Shard, make_shard, read_shard, write_shard
 from compute.models.initial import initial_parameters
 from compute.verify.judge import judge
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Trait
+from p2p_aios.types.blob_checks import check_job, check_task
 from p2p_aios.types.compute import EvaluateArguments, JobKind, SubmitJob
-from p2p_aios.types.fitting import check_job, check_task
 from p2p_aios.types.learning_work import JudgeRound
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec
 from p2p_aios.units import ZERO_HASH, Amount

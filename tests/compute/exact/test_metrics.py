@@ -7,10 +7,10 @@ import pytest
 from scipy.special import softmax
 from sklearn import metrics as reference
 
-from compute.exact.evaluate import evaluate
-from compute.exact.metrics import score_model
 from compute.exact.quantize import ONE, quantize
 from compute.exact.shard import make_shard
+from compute.models.evaluate import evaluate
+from compute.models.metrics import score_model
 from p2p_aios.types.learning import METRIC_ONE
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, Objective
 

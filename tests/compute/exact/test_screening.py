@@ -6,14 +6,14 @@ from functools import cache
 import numpy as np
 import pytest
 
-from compute.contributor.local_data import LocalData
-from compute.contributor.training import train_update
 from compute.exact.aggregation.aggregate import aggregate
-from compute.exact.evaluate import evaluate
 from compute.exact.quantize import Int32s
 from compute.exact.shard import Shard, make_shard
-from compute.exact.valuation.screening import RoundUpdates, Screened, combine_updates
+from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
+from compute.models.local_data import LocalData
+from compute.training.local import train_update
+from compute.valuation.screening import RoundUpdates, Screened, combine_updates
 from p2p_aios.types.aggregation import Aggregation, AggregationRule, Preparation
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, TrainingPlan
 from p2p_aios.units import Hash

@@ -10,16 +10,16 @@ import numpy.typing as npt
 import pytest
 from scipy.stats import spearmanr
 
-from compute.attacks.poison import flip_sign
-from compute.attacks.simulation import MODEL, Setting, simulate
-from compute.attacks.view import PublishedRound
-from compute.data.digits import load_digits_split
 from compute.exact.aggregation.aggregate import aggregate
 from compute.exact.quantize import Float64s, saturate
 from compute.exact.shard import make_shard
-from compute.exact.valuation.values import values_of
+from compute.valuation.values import values_of
 from p2p_aios.types.aggregation import Aggregation, AggregationRule
 from p2p_aios.units import ZERO_HASH
+from testnet.data.digits import load_digits_split
+from testnet.lab.strategies.poison import flip_sign
+from testnet.lab.strategies.simulation import MODEL, Setting, simulate
+from testnet.lab.strategies.view import PublishedRound
 
 RULE = Aggregation(AggregationRule.MEAN)
 PARTICIPANTS = 8

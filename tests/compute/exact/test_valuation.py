@@ -12,14 +12,14 @@ from hypothesis import strategies as st
 from scipy.stats import spearmanr
 from threadpoolctl import threadpool_limits
 
-from compute.exact.evaluate import evaluate
 from compute.exact.quantize import INT32_MAX, INT32_MIN, Int32s, saturate
 from compute.exact.shard import Shard, make_shard
-from compute.exact.valuation.measure import Valuation, measure
-from compute.exact.valuation.novelty import remove_known
-from compute.exact.valuation.reasons import reason_of
-from compute.exact.valuation.shapley import draw_orders, shapley_values
-from compute.exact.valuation.values import VALUE_BITS
+from compute.models.evaluate import evaluate
+from compute.valuation.measure import Valuation, measure
+from compute.valuation.novelty import remove_known
+from compute.valuation.reasons import reason_of
+from compute.valuation.shapley import draw_orders, shapley_values
+from compute.valuation.values import VALUE_BITS
 from p2p_aios.types.learning import Reason
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, count_parameters
 from p2p_aios.types.workload import ORDER_PAIRS

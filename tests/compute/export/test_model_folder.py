@@ -10,21 +10,21 @@ import numpy as np
 import pytest
 from safetensors.numpy import load_file, save_file
 
-from compute.contributor.budget import epsilon_for
 from compute.exact.parameters import write_parameters
 from compute.export.card import _plain, write_card
+from compute.export.descriptions import metrics_of
 from compute.export.folder import open_folder
 from compute.export.importing import read_import
 from compute.export.manifest import format_manifest, read_manifest
 from compute.export.model import load_model
 from compute.export.proofs import check_proofs, read_proofs
 from compute.export.weights import WeightsLayout
-from compute.export.wording import metrics_of
 from compute.features.document import format_features
 from compute.features.fit import fit_features
 from compute.features.transform import transform
 from compute.models.permission import allowing
 from compute.models.recipe import module_recipe
+from compute.privacy.budget import epsilon_for
 from compute.verify.folder import verify_folder
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of

@@ -11,7 +11,6 @@ import onnxruntime
 import pyarrow as pa
 import pytest
 
-from compute.exact.evaluate import evaluate
 from compute.exact.shard import make_shard
 from compute.export import model as model_module
 from compute.export.families import AllowedFamily
@@ -26,6 +25,7 @@ from compute.features.document import (
 )
 from compute.features.fit import fit_features
 from compute.features.transform import transform
+from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec

@@ -5,9 +5,6 @@ from dataclasses import replace
 import numpy as np
 import trio
 
-from compute.cli.model.saving import ModelRequest, save_model
-from compute.contributor.local_data import LocalData
-from compute.contributor.training import train_update
 from compute.exact.parameters import read_model, write_parameters
 from compute.exact.shard import make_shard, write_shard
 from compute.export.families import AllowedFamily
@@ -16,14 +13,17 @@ from compute.features.document import encode_features
 from compute.features.fit import fit_features
 from compute.features.transform import transform_labelled
 from compute.models.initial import initial_parameters
+from compute.models.local_data import LocalData
+from compute.training.local import train_update
+from p2p_aios.cli.model.saving import ModelRequest, save_model
 from p2p_aios.ledger.lookup import read_task
 from p2p_aios.sdk import Client
+from p2p_aios.solo.rounds import open_round
 from p2p_aios.types.compute import JobKind, RegisterWorker
 from p2p_aios.types.learning import RevealUpdate
 from p2p_aios.types.model import ModelKind, ModelSpec, TrainingPlan
 from p2p_aios.types.protection import DEFAULT_PROTECTION, NO_PROTECTION
 from p2p_aios.units import ZERO_HASH
-from testnet.solo.rounds import open_round
 from tests.compute.features.samples import customers
 from tests.compute.lesson import blob_of, commit, examine
 from tests.rpc.serving import serving

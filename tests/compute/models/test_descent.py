@@ -6,11 +6,11 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from compute.contributor.blur import Blur
-from compute.contributor.local_data import LocalData
-from compute.contributor.training import plan_of_round, train_model, train_updates
 from compute.exact.quantize import ONE, dequantize
 from compute.models.initial import initial_parameters
+from compute.models.local_data import LocalData
+from compute.privacy.dp_sgd import DpSgd
+from compute.training.local import plan_of_round, train_model, train_updates
 from p2p_aios.types.model import (
     ModelKind,
     ModelSpec,
@@ -40,12 +40,14 @@ def rows_for(spec: ModelSpec, seed: int = 0) -> LocalData:
     return LocalData(x, x[:, 0] - x[:, 1] if spec is REGRESSOR else random.integers(3, size=ROWS))
 
 
-def seeded_blur() -> Blur:
+def seeded_dp_sgd() -> DpSgd:
     random = np.random.default_rng(1)
-    return Blur(0.7, 0.5, lambda count: random.standard_normal(count, np.float32))
+    return DpSgd(0.7, 0.5, lambda count: random.standard_normal(count, np.float32))
 
 
-def train_with_torch(spec: ModelSpec, plan: TrainingPlan, base, data: LocalData, blur: Blur | None):
+def train_with_torch(
+    spec: ModelSpec, plan: TrainingPlan, base, data: LocalData, dp_sgd: DpSgd | None
+):
     """Each step has all rows, so their order does not matter."""
     torch = pytest.importorskip("torch")
     flat = torch.tensor(dequantize(base), requires_grad=True)
@@ -64,12 +66,12 @@ def train_with_torch(spec: ModelSpec, plan: TrainingPlan, base, data: LocalData,
         return torch.autograd.grad(loss, flat)[0]
 
     for _ in range(plan.epochs):
-        if blur is None:
+        if dp_sgd is None:
             flat.grad = gradient_of(slice(None))
         else:
             by_row = torch.stack([gradient_of(slice(row, row + 1)) for row in range(ROWS)])
-            total = (blur.clip / by_row.norm(dim=1)).clamp(max=1) @ by_row
-            noise = blur.noise * blur.clip * torch.tensor(blur.normals(len(flat)))
+            total = (dp_sgd.clip / by_row.norm(dim=1)).clamp(max=1) @ by_row
+            noise = dp_sgd.noise * dp_sgd.clip * torch.tensor(dp_sgd.normals(len(flat)))
             flat.grad = (total + noise) / ROWS
         optimizer.step()
     return flat.detach().numpy()
@@ -78,12 +80,12 @@ def train_with_torch(spec: ModelSpec, plan: TrainingPlan, base, data: LocalData,
 @pytest.mark.parametrize("is_blurred", [False, True])
 @pytest.mark.parametrize("spec", [CLASSIFIER, REGRESSOR], ids=["classes", "numbers"])
 @pytest.mark.parametrize("plan", PLANS.values(), ids=list(PLANS))
-def test_the_steps_are_those_of_pytorch(plan: TrainingPlan, spec: ModelSpec, is_blurred) -> None:
+def test_the_steps_are_those_of_pytorch(plan: TrainingPlan, spec: ModelSpec, is_noised) -> None:
     base, data = initial_parameters(spec, b"base"), rows_for(spec)
-    ours = train_model(spec, plan, base, data, b"order", seeded_blur() if is_blurred else None)
-    theirs = train_with_torch(spec, plan, base, data, seeded_blur() if is_blurred else None)
+    ours = train_model(spec, plan, base, data, b"order", seeded_dp_sgd() if is_noised else None)
+    theirs = train_with_torch(spec, plan, base, data, seeded_dp_sgd() if is_noised else None)
     # We round a gradient with noise.
-    np.testing.assert_allclose(ours / ONE, theirs, atol=1e-4 if is_blurred else 5e-6, rtol=0)
+    np.testing.assert_allclose(ours / ONE, theirs, atol=1e-4 if is_noised else 5e-6, rtol=0)
     assert np.abs(theirs - base / ONE).max() > 0.02
 
 
@@ -117,7 +119,7 @@ def test_a_training_does_not_copy_the_rows() -> None:
     base = initial_parameters(spec, b"base")
     tracemalloc.start()
     try:
-        train_model(spec, replace(SGD, epochs=1, batch=256), base, data, b"order", Blur())
+        train_model(spec, replace(SGD, epochs=1, batch=256), base, data, b"order", DpSgd())
         _, peak = tracemalloc.get_traced_memory()
     finally:
         tracemalloc.stop()

@@ -5,15 +5,15 @@ import pytest
 from sklearn.datasets import load_breast_cancer
 from sklearn.linear_model import LogisticRegression
 
-from compute.contributor.local_data import LocalData
-from compute.contributor.training import train_model
 from compute.exact.arithmetic import exp_negative, ln
-from compute.exact.evaluate import evaluate
+from compute.exact.layout import split_layers
 from compute.exact.quantize import ONE, dequantize
 from compute.exact.shard import Shard, make_shard
 from compute.models.dense import backpropagate
+from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
-from compute.models.layout import split_layers
+from compute.models.local_data import LocalData
+from compute.training.local import train_model
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, TrainingPlan, check_model
 

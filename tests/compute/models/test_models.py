@@ -5,11 +5,11 @@ import hashlib
 import numpy as np
 import pytest
 
+from compute.exact.layout import join_layers, split_layers
 from compute.exact.quantize import ONE
 from compute.models import linear, mlp
 from compute.models.dense import d_cross_entropy
 from compute.models.initial import initial_parameters
-from compute.models.layout import join_layers, split_layers
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, check_model, count_parameters
 

@@ -7,27 +7,27 @@ from pkgutil import resolve_name
 import numpy as np
 import pytest
 
-from compute.contributor.blur import Blur
-from compute.contributor.budget import PrivacyBudget
-from compute.contributor.consent import Consent
-from compute.contributor.local_data import LocalData
-from compute.contributor.trainer import TaskDemands, Trainer
-from compute.contributor.training import train_model, train_update
-from compute.data.digits import load_digits_split
-from compute.exact.evaluate import evaluate
 from compute.exact.parameters import write_parameters
 from compute.exact.quantize import INT32_MAX, ONE, quantize
 from compute.exact.shard import make_shard
 from compute.export.weights import WeightsLayout
+from compute.models.evaluate import evaluate
 from compute.models.family import family_of
 from compute.models.initial import initial_parameters
+from compute.models.local_data import LocalData
 from compute.models.permission import allowing
 from compute.models.pytorch.running import seeded
 from compute.models.pytorch.state import decode_state
 from compute.models.recipe import can_be_protected, decode_recipe, encode_recipe, module_recipe
+from compute.privacy.budget import PrivacyBudget
+from compute.privacy.consent import Consent
+from compute.privacy.dp_sgd import DpSgd
+from compute.training.local import train_model, train_update
+from compute.training.trainer import TaskDemands, Trainer
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.model import Objective, Optimizer, TrainingPlan
+from testnet.data.digits import load_digits_split
 
 torch = pytest.importorskip("torch", reason="PyTorch is not installed")
 pytestmark = pytest.mark.slow
@@ -187,7 +187,7 @@ def test_saved_weights_have_all_names_of_tied_ones_and_no_frozen_ones(tmp_path):
 def test_a_function_trains_where_it_is_allowed_and_validators_do_not_need_it():
     with opened("digits", "train_smoothly") as (spec, recipe, base):
         trained = train_model(spec, replace(PLAN, epochs=20), base, ROWS, b"order")
-        assert code_of(train_model, spec, PLAN, base, ROWS, b"", Blur()) == "protection_impossible"
+        assert code_of(train_model, spec, PLAN, base, ROWS, b"", DpSgd()) == "protection_impossible"
     assert ROWS.x.any(), "it gets a copy of the rows"
     with allowing([recipe.module], [encode_recipe(recipe)]):
         assert evaluate(spec, trained, SHARD).correct > 180
@@ -215,7 +215,7 @@ def test_a_protected_step_is_the_mean_of_the_clipped_gradients_of_single_rows(na
         monkeypatch.delattr(dp_sgd._RowGradients, "_alone")
     with opened(name) as (spec, recipe, base):
         assert can_be_protected(encode_recipe(recipe))
-        update = train_update(spec, ONE_STEP, base, FEW, b"", Blur(clip=0.5, noise=0))
+        update = train_update(spec, ONE_STEP, base, FEW, b"", DpSgd(clip=0.5, noise=0))
     module, clipped = plain_module(recipe, base), []
     trained = [parameter for parameter in module.parameters() if parameter.requires_grad]
     for x, y in zip(torch.tensor(FEW.x), torch.tensor(FEW.y), strict=True):
@@ -229,7 +229,9 @@ def test_a_protected_step_is_the_mean_of_the_clipped_gradients_of_single_rows(na
 
 def test_the_noise_has_its_size_and_does_not_follow_from_the_seed():
     with opened("digits") as (spec, _, base):
-        first, second = (train_update(spec, ONE_STEP, base, FEW, b"", Blur(2, 3)) for _ in range(2))
+        first, second = (
+            train_update(spec, ONE_STEP, base, FEW, b"", DpSgd(2, 3)) for _ in range(2)
+        )
     assert np.std((first - second) / ONE) == pytest.approx(2**0.5 * 2 * 3 / 12, rel=0.1)
 
 
@@ -238,7 +240,7 @@ def test_a_row_that_overflows_has_no_more_influence_than_others():
     x[0] = 3e38
     with opened("digits") as (spec, _, base):
         base = quantize(np.abs(base / ONE))
-        update = train_update(spec, ONE_STEP, base, LocalData(x, FEW.y), b"", Blur(1, 0))
+        update = train_update(spec, ONE_STEP, base, LocalData(x, FEW.y), b"", DpSgd(1, 0))
     assert 0 < np.linalg.norm(update / ONE) <= 1
 
 
@@ -265,6 +267,6 @@ def test_a_training_that_cannot_begin_spends_no_privacy(name, changes, device, c
 def test_batch_norm_is_not_protected_whatever_the_recipe_says():
     with opened("cnn") as (spec, recipe, base):
         assert not can_be_protected(encode_recipe(recipe))
-        assert code_of(train_model, spec, PLAN, base, ROWS, b"", Blur()) == "protection_impossible"
+        assert code_of(train_model, spec, PLAN, base, ROWS, b"", DpSgd()) == "protection_impossible"
     with opened("forgetful_norm", mixes_rows=False) as (spec, _, base):
-        assert code_of(train_model, spec, PLAN, base, ROWS, b"", Blur()) == "protection_impossible"
+        assert code_of(train_model, spec, PLAN, base, ROWS, b"", DpSgd()) == "protection_impossible"

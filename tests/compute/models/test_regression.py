@@ -5,19 +5,19 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from compute.contributor.blur import Blur
-from compute.contributor.exposure import check_base
-from compute.contributor.local_data import LocalData
-from compute.contributor.slices import divide_rows
-from compute.contributor.training import train_model
-from compute.exact.evaluate import evaluate, evaluate_all
+from compute.contributor.data.slices import divide_rows
 from compute.exact.quantize import INT32_MAX, INT32_MIN, ONE, quantize
 from compute.exact.shard import ROWS_MAX, Shard, make_shard, read_shard, write_shard
+from compute.models.evaluate import evaluate, evaluate_all
 from compute.models.family import family_of
 from compute.models.initial import initial_parameters
+from compute.models.local_data import LocalData
+from compute.privacy.dp_sgd import DpSgd
+from compute.training.exposure import check_base
+from compute.training.local import train_model
 from p2p_aios.codec import cbor
 from p2p_aios.errors import Invalid
-from p2p_aios.types.fitting import check_shard
+from p2p_aios.types.blob_checks import check_shard
 from p2p_aios.types.learning import Score
 from p2p_aios.types.model import ModelKind, ModelSpec, Objective, Optimizer, TrainingPlan
 
@@ -82,11 +82,11 @@ def test_a_linear_model_finds_the_line() -> None:
     np.testing.assert_allclose(model / ONE, [2, -1, 0.5], atol=1e-3)
 
 
-@pytest.mark.parametrize("blur", [None, Blur()], ids=["plain", "blurred"])
-def test_a_network_learns_what_no_line_can(blur: Blur | None) -> None:
+@pytest.mark.parametrize("dp_sgd", [None, DpSgd()], ids=["plain", "noised"])
+def test_a_network_learns_what_no_line_can(dp_sgd: DpSgd | None) -> None:
     base, shard = initial_parameters(NETWORK, b""), make_shard(X, PRODUCTS.y)
     check_base(NETWORK, base, PRODUCTS)
-    model = train_model(NETWORK, PLAN, base, PRODUCTS, b"order", blur)
+    model = train_model(NETWORK, PLAN, base, PRODUCTS, b"order", dp_sgd)
     assert evaluate(NETWORK, model, shard).loss / ONE / len(X) < 0.3 * PRODUCTS.y.var()
 
 

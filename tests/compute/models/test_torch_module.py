@@ -10,28 +10,28 @@ from typing import Final
 import numpy as np
 import pytest
 
-from compute.contributor.blur import Blur, bound_rows
-from compute.contributor.budget import PrivacyBudget
-from compute.contributor.consent import Consent
-from compute.contributor.trainer import Trainer
-from compute.contributor.training import train_model
-from compute.data.digits import load_digits_split
-from compute.exact.evaluate import evaluate
+from compute.exact.layout import join_layers, split_layers
 from compute.exact.parameters import write_parameters
 from compute.exact.quantize import ONE, dequantize
 from compute.exact.shard import make_shard, write_shard
 from compute.models import linear
 from compute.models.dense import backpropagate
+from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
-from compute.models.layout import join_layers, split_layers
 from compute.models.permission import allowing
 from compute.models.torch_module import count_module_parameters, mean_gradient
+from compute.privacy.budget import PrivacyBudget
+from compute.privacy.consent import Consent
+from compute.privacy.dp_sgd import DpSgd, bound_rows
+from compute.training.local import train_model
+from compute.training.trainer import Trainer
 from compute.verify.panel import judge_round
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.types.learning_work import JudgeRound, judged_blobs
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, TrainingPlan
 from p2p_aios.units import ZERO_HASH
+from testnet.data.digits import load_digits_split
 from tests.compute.conftest import MakeTask
 
 PATH: Final = "tests.compute.torch_nets:digits"
@@ -72,19 +72,19 @@ def test_nothing_is_imported_without_permission(tmp_path: Path) -> None:
 def test_scores_and_gradients_are_those_of_our_own_network() -> None:
     train, test = load_digits_split()
     flat, shard = initial_parameters(OURS, b"torch"), make_shard(test.x, test.y)
-    x, y, blur = train.x[:40], train.y[:40], Blur(clip=1.0)
+    x, y, dp_sgd = train.x[:40], train.y[:40], DpSgd(clip=1.0)
     layers = split_layers(OURS, dequantize(flat))
     with allowing([PATH]):
         found = evaluate(MODULE, flat, shard)
-        gradient = mean_gradient(MODULE, dequantize(flat), x, y, blur.clip)
+        gradient = mean_gradient(MODULE, dequantize(flat), x, y, dp_sgd.clip)
         whole = mean_gradient(MODULE, dequantize(flat), x, y)
     expected = evaluate(OURS, flat, shard)
     assert (found.correct, found.rows) == (expected.correct, expected.rows)
     assert found.loss / ONE == pytest.approx(expected.loss / ONE, abs=1e-3)
-    for clip, each in ((blur.clip, gradient), (math.inf, whole)):
+    for clip, each in ((dp_sgd.clip, gradient), (math.inf, whole)):
         inputs, signals = backpropagate(OURS, layers, x, y)
         if clip < math.inf:
-            bound_rows(blur, inputs, signals)
+            bound_rows(dp_sgd, inputs, signals)
         ours = join_layers([linear.gradient(*pair) for pair in zip(inputs, signals, strict=True)])
         assert np.allclose(each, ours, atol=1e-6)
     assert np.linalg.norm(gradient) < np.linalg.norm(whole), "the limit has an effect"

@@ -5,9 +5,6 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from compute.contributor.local_data import LocalData
-from compute.contributor.training import train_update
-from compute.exact.evaluate import evaluate
 from compute.exact.parameters import Format, ParameterBlob, read_model, write_parameters
 from compute.exact.shard import read_shard
 from compute.features.document import (
@@ -15,7 +12,10 @@ from compute.features.document import (
     encode_features,
     numbered_features,
 )
+from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
+from compute.models.local_data import LocalData
+from compute.training.local import train_update
 from compute.verify.judge import Judgement, inspect, judge
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of

@@ -5,12 +5,11 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
-from compute.contributor.local_data import LocalData
-from compute.contributor.training import train_update
-from compute.data.digits import load_digits_split
 from compute.exact.parameters import read_model, write_parameters
 from compute.exact.shard import make_shard, write_shard
 from compute.models.initial import initial_parameters
+from compute.models.local_data import LocalData
+from compute.training.local import train_update
 from compute.verify.judge import judge
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION
@@ -18,6 +17,7 @@ from p2p_aios.types.learning import Reason
 from p2p_aios.types.learning_work import JudgeRound
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, TrainingPlan
 from p2p_aios.units import Hash
+from testnet.data.digits import load_digits_split
 
 SPEC = ModelSpec(ModelKind.MLP, (64, 64, 10), Activation.RELU)
 PLAN = TrainingPlan(epochs=2, batch=32, learning_rate=200_000_000)

@@ -9,6 +9,7 @@ from compute.verify.lineage import draw_trace, trace_model
 from p2p_aios.ledger.datasets.queries import get_lineage
 from p2p_aios.ledger.learning.models import get_model
 from p2p_aios.sdk import Client
+from p2p_aios.solo.chain import Solo
 from p2p_aios.types.datasets import (
     DatasetId,
     DatasetRegistered,
@@ -20,7 +21,6 @@ from p2p_aios.types.datasets import (
 )
 from p2p_aios.types.learning import CancelTask
 from p2p_aios.units import ZERO_HASH, Hash
-from testnet.solo.chain import Solo
 from tests.compute.lesson import CAST, SPEC, Lesson, honest, open_lesson, teach
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE

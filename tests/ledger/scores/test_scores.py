@@ -13,10 +13,10 @@ from p2p_aios.ledger.registry.backing import contribution_of
 from p2p_aios.ledger.registry.records import epoch_key
 from p2p_aios.ledger.scores import settlement
 from p2p_aios.ledger.scores.formula import (
+    DEFAULT_WORK,
     MEMORY,
     NEWCOMER,
     ORDERED_DIVISOR,
-    USUAL_WORK,
     pash_of,
     reputation_after,
     reward_of,
@@ -264,7 +264,7 @@ def test_reputation_stays_in_its_range_and_recovers_from_everywhere(
         assert abs(changed - level) <= FIXED_ONE * min(amount, MEMORY) // MEMORY
         level = changed
     for _ in range(96):
-        level = reputation_after(level, is_good=True, amount=USUAL_WORK)
+        level = reputation_after(level, is_good=True, amount=DEFAULT_WORK)
     assert level > FIXED_ONE * 9 // 10
 
 

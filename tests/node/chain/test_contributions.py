@@ -19,7 +19,7 @@ from p2p_aios.ledger.shares.records import CONTRIBUTIONS, INFLUENCE_UNITS, Contr
 from p2p_aios.ledger.shares.view import Measure
 from p2p_aios.ledger.state import State
 from p2p_aios.node.chain.local_chain import Chain, open_chain
-from p2p_aios.rpc.history import prove_state
+from p2p_aios.rpc.chain.history import prove_state
 from p2p_aios.sdk.proofs import check_value
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.check import check_chain

@@ -10,13 +10,13 @@ import pytest
 import trio
 
 from p2p_aios.errors import Invalid, Trait, Unavailable
-from p2p_aios.ledger.terms import LIFETIME_BLOCKS
+from p2p_aios.ledger.signing import LIFETIME_BLOCKS
 from p2p_aios.node.chain.candidate import Candidate
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.serving.running import LocalNode
 from p2p_aios.node.work.contributors import Contributors
-from p2p_aios.rpc.stored import StoredBackend
+from p2p_aios.rpc.chain.stored import StoredBackend
 from p2p_aios.types.block import FinalizedBlock
 from p2p_aios.types.compute import RetireWorker
 from p2p_aios.types.gateway import Answered, Signed, Terms

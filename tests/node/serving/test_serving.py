@@ -20,9 +20,9 @@ from p2p_aios.errors import AiosError, Corrupt, Invalid, Trait, Unavailable
 from p2p_aios.mempool.mempool import Mempool
 from p2p_aios.node.serving import child_link
 from p2p_aios.node.serving.child_link import ChildLink
-from p2p_aios.node.serving.frames import SUBMISSIONS_MAX, Lent, Reply
+from p2p_aios.node.serving.messages import SUBMISSIONS_MAX, Lent, Reply
 from p2p_aios.node.serving.node_link import NodeLink
-from p2p_aios.rpc.running import PULLS_MAX, Submission, Undecided
+from p2p_aios.rpc.chain.running import PULLS_MAX, Submission, Undecided
 from p2p_aios.storage.layout import path_of
 from p2p_aios.units import Hash, Height
 from tests.mempool.pool_world import account, transaction

@@ -15,7 +15,7 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.ledger.compute.jobs import open_jobs
 from p2p_aios.ledger.state import State
 from p2p_aios.node.work.audits import AUDIT, REPORT, AuditDuty, ReportDuty
-from p2p_aios.node.work.fair_turns import FairTurns
+from p2p_aios.node.work.fair_queue import FairSlots
 from p2p_aios.node.work.results import SealedResults
 from p2p_aios.types.audit import AuditPassed, ReportsOpened
 from p2p_aios.types.gateway import Answered
@@ -36,7 +36,7 @@ class Node:
             calculator=self,
             transactions=self,
             key=key,
-            turns=FairTurns(),
+            turns=FairSlots(),
             reports=SealedResults(),
             blobs=SimpleNamespace(fetch=None),
         )

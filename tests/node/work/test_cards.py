@@ -21,13 +21,13 @@ from p2p_aios.ledger.state import State
 from p2p_aios.node.config import RpcSection
 from p2p_aios.node.work import cards
 from p2p_aios.node.work.cards import CardWork, CheckCardDuty, ReportCardDuty
-from p2p_aios.node.work.fair_turns import HEAVY_WORK, FairTurns
+from p2p_aios.node.work.fair_queue import HEAVY_WORK, FairSlots
 from p2p_aios.node.work.kinds import make_tools
 from p2p_aios.sdk import Client, light
+from p2p_aios.solo.chain import Solo
 from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.types.cardchecks import CardFinding
 from p2p_aios.types.datasets import DatasetId
-from testnet.solo.chain import Solo
 from tests.compute.contributor.test_data_origin import make_dataset
 from tests.provenance.registering import card_of, register, store
 from tests.rpc.serving import serving
@@ -64,7 +64,7 @@ async def test_a_check_that_takes_long_delays_no_round(monkeypatch: pytest.Monke
     deal = SimpleNamespace(owner=ALICE.address, leaves=1, needed=1)
     monkeypatch.setattr(CardWork, "_order", lambda *_: (None, deal))
     monkeypatch.setattr(cards, "_run", lambda _: trio.sleep_forever())
-    tools: Any = SimpleNamespace(turns=FairTurns(), chain=SimpleNamespace(state=nullcontext))
+    tools: Any = SimpleNamespace(turns=FairSlots(), chain=SimpleNamespace(state=nullcontext))
     kind, _ = CardWork(RpcSection()).kinds()
     async with trio.open_nursery() as nursery:
         for _ in range(4):

@@ -21,11 +21,11 @@ from p2p_aios.ledger.learning.records import LearningRound, RoundPhase
 from p2p_aios.ledger.lookup import list_tasks, read_job, read_round
 from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.node.pool.transactions import TransactionPool
+from p2p_aios.node.work.defaults import WORK
 from p2p_aios.node.work.dispatcher import SHOWN_BLOCKS_MAX, Dispatcher
 from p2p_aios.node.work.gateway import GatewayConfig, open_gateway
 from p2p_aios.node.work.kinds import Kinds, Tools, make_tools
 from p2p_aios.node.work.revealed import find_blob, find_blobs
-from p2p_aios.node.work.usual import WORK
 from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import JobKind, RegisterWorker, SubmitJob

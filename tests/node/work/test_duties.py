@@ -10,13 +10,13 @@ from p2p_aios.crypto.merkle import merkle_root
 from p2p_aios.ledger.execute import Execution
 from p2p_aios.ledger.lookup import read_job
 from p2p_aios.node.work.audits import AuditDuty, ReportDuty
+from p2p_aios.node.work.defaults import WORK
 from p2p_aios.node.work.duties import DutyBook
 from p2p_aios.node.work.jobs import JobDuty
 from p2p_aios.node.work.kinds import Duty
 from p2p_aios.node.work.learning import ExamineDuty, RevealDuty, TrainDuty
 from p2p_aios.node.work.panel import AttestDuty, InspectDuty, SealDuty
 from p2p_aios.node.work.returning import ReturnDuty
-from p2p_aios.node.work.usual import WORK
 from p2p_aios.params import Params
 from p2p_aios.types.compute import JobKind, RegisterWorker, SubmitJob
 from p2p_aios.types.money import Transfer

@@ -5,7 +5,7 @@ from collections.abc import Callable
 import trio
 from trio.testing import wait_all_tasks_blocked
 
-from p2p_aios.node.work.fair_turns import HEAVY_WORK, FairTurns
+from p2p_aios.node.work.fair_queue import HEAVY_WORK, FairSlots
 from p2p_aios.units import Address
 
 LIGHT = 1 << 20
@@ -15,7 +15,7 @@ class Bench:
     """Rounds that are judged as long as the test lets them."""
 
     def __init__(self, nursery: trio.Nursery) -> None:
-        self.turns = FairTurns()
+        self.turns = FairSlots()
         self.begun: list[str] = []
         self._ends: dict[str, trio.Event] = {}
         self._nursery = nursery

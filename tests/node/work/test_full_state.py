@@ -11,8 +11,8 @@ from types import FrameType
 from typing import Any
 
 from p2p_aios.ledger.execute import Execution
+from p2p_aios.node.work.defaults import WORK
 from p2p_aios.node.work.duties import DutyBook
-from p2p_aios.node.work.usual import WORK
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import Amount
 from tests.ledger.full_state import fill

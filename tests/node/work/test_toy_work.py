@@ -14,10 +14,10 @@ import trio
 from p2p_aios.ledger.lookup import read_account
 from p2p_aios.ledger.money.records import ACCOUNTS, Account
 from p2p_aios.ledger.state import State, StateReader
+from p2p_aios.node.work.defaults import WORK
 from p2p_aios.node.work.dispatcher import Dispatcher
 from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.kinds import DutyKind, Seen, Source, Tools, make_tools
-from p2p_aios.node.work.usual import WORK
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import Address, Amount, Hash
 from tests.node import toy_gateway

@@ -20,10 +20,10 @@ import numpy as np
 import trio
 
 from compute.contributor.agent import BUDGET
-from compute.contributor.budget import PrivacyBudget
 from compute.contributor.commitments import CommitmentStore
 from compute.contributor.enrolment import default_folder, settle_chain
 from compute.contributor.rounds import COMMITMENTS
+from compute.privacy.budget import PrivacyBudget
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import save_keystore

@@ -3,7 +3,7 @@
 from dataclasses import replace
 from pathlib import Path
 
-from compute.contributor.slices import SliceStore, divide_rows
+from compute.contributor.data.slices import SliceStore, divide_rows
 from compute.exact.parameters import write_parameters
 from compute.exact.shard import make_shard, write_shard
 from compute.models.initial import initial_parameters

@@ -6,9 +6,9 @@ from dataclasses import replace
 import numpy as np
 
 from compute.contributor.commitments import CommittedUpdate, make_committed
-from compute.contributor.local_data import LocalData
-from compute.contributor.training import train_update
 from compute.exact.parameters import read_model, write_parameters
+from compute.models.local_data import LocalData
+from compute.training.local import train_update
 from compute.verify.judge import inspect, judge
 from compute.verify.rounds import panel_requests
 from p2p_aios.crypto.keys import KeyPair

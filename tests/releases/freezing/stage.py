@@ -15,8 +15,8 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.environment import epoch_of
 from p2p_aios.ledger.lookup import read_account, read_beacon_position, read_committee
+from p2p_aios.ledger.signing import expiry, sign_action
 from p2p_aios.ledger.state import State
-from p2p_aios.ledger.terms import expiry, sign_action
 from p2p_aios.node.chain.candidate import Slot
 from p2p_aios.node.chain.local_chain import open_chain
 from p2p_aios.node.config import load_config

@@ -5,11 +5,11 @@ import time
 from dataclasses import replace
 from pathlib import Path
 
+from p2p_aios.node.genesis import ValidatorKeys, make_genesis
 from p2p_aios.params import PRESETS
 from p2p_aios.types.genesis import Genesis
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS
-from testnet.folder.genesis import ValidatorKeys, make_genesis
 from tests.releases.freezing import jobs, learning, storage, validators
 from tests.releases.freezing.stage import KEYS, NAMES, ScriptedStage, key
 

@@ -12,14 +12,14 @@ from typing import get_args, get_type_hints
 import cbor2
 import typer
 
-from compute.cli.learn.taskfile import example_task, read_task
 from p2p_aios.cli import main
+from p2p_aios.cli.learn.taskfile import example_task, read_task
 from p2p_aios.cli.shell.settings import Profile
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.node.config import NodeConfig
+from p2p_aios.rpc.jsonrpc.registry import JSON
 from p2p_aios.rpc.methods import METHODS
-from p2p_aios.rpc.registry import JSON
 from p2p_aios.rpc.topics import TOPICS
 from tests.releases.surface import source
 from tests.releases.surface.encodings import Shapes
@@ -158,7 +158,12 @@ def _routes() -> Iterator[str]:
 
 def _error_codes() -> list[str]:
     """From the manual: `tests/cli/test_error_catalogue.py` keeps it equal to the source."""
-    rows = re.findall(r"^\|(.*?)\|.*\|.*\|$", (source.ROOT / "docs/errors.md").read_text(), re.M)
+    text = "".join(
+        p.read_text()
+        for p in source.ROOT.glob("docs/**/*.md")
+        if "errors" in str(p.relative_to(source.ROOT))
+    )
+    rows = re.findall(r"^\|(.*?)\|.*\|.*\|$", text, re.M)
     return sorted(code for cell in rows for code in re.findall(r"`([^`]+)`", cell))
 
 

@@ -18,11 +18,11 @@ import numpy as np
 import trio
 from compute.digits import load_digits_split
 from compute.evaluate import _forward
+from compute.models.layout import split_layers
 from compute.parameters import read_model
 from compute.quantize import quantize
 
 from compute import exact
-from compute.models.layout import split_layers
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger import tables

@@ -1,1 +1,0 @@
-"""`aios pump`, which can use a Ray cluster."""

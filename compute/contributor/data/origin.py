@@ -1,0 +1,232 @@
+"""Where the data of a contributor is, and how another process reads a dataset for it."""
+
+import json
+import logging
+import zipfile
+from collections.abc import Sequence
+from dataclasses import dataclass, field, replace
+from pathlib import Path
+from textwrap import shorten
+from typing import TYPE_CHECKING, Annotated, Final
+
+import numpy as np
+import trio
+
+from compute.contributor.data.row_memory import default_limit, map_rows
+from compute.contributor.data.tables import AppliedCounts, FeaturesUse, TableUse, find_unscaled
+from compute.models.local_data import LocalData, checked_data
+from p2p_aios.codec import schema
+from p2p_aios.codec.cid import format_cid
+from p2p_aios.codec.limits import Size
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.documents import FileMalformed
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.pump.dataset import DataText, DataTexts
+from p2p_aios.pump.network_store import OBJECTS, read_objects
+from p2p_aios.sdk.client import Client
+from p2p_aios.storage.objects.access import find_key
+from p2p_aios.storage.objects.decoding import read_label, read_map
+from p2p_aios.storage.objects.keys import OwnerKeys
+from p2p_aios.storage.objects.node_store import NodeStore
+from p2p_aios.storage.objects.transfer import fetch_map
+from p2p_aios.system.children import public_environment, python_command
+from p2p_aios.system.memory_file import open_memory_file
+from p2p_aios.system.refusal import read_refusal
+from p2p_aios.system.threads import ONE_THREAD
+from p2p_aios.tables.formats import zip_format
+from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
+from p2p_aios.units import Cid, Hash
+
+if TYPE_CHECKING:
+    from compute.features.document import FeaturesDocument
+
+READER: Final = "compute.contributor.data.dataset_reader"
+SHOWN_CHARS_MAX: Final = 300
+WordText = Annotated[str, Size(0, 1 << 16)]
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class DataOrigin:
+    """Where the rows of a contributor are."""
+
+    place: Path | Cid
+    """A file, the folder of a dataset, or such a folder on the storage network."""
+    use: TableUse
+    """For a table."""
+    node: str
+    """URL of the node that fetches a dataset from the storage network."""
+    token: str | None = field(default=None, repr=False)
+    """Bearer token of this node."""
+    bytes_max: int = field(default_factory=default_limit)
+    """Memory that the rows of a dataset may need."""
+    reading: TableOptions = DEFAULT_OPTIONS
+    """For a table in a file."""
+
+
+@dataclass(frozen=True, slots=True)
+class OpenedObject:
+    """An object on the storage network, and the key that opens it alone."""
+
+    cid: Cid
+    key: Hash = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class OpenedChunk:
+    chunk: Cid
+    """Name in the manifest of the dataset."""
+    object: OpenedObject
+
+
+@dataclass(frozen=True, slots=True)
+class ReadingOrder:
+    """Where a dataset is: in a folder, in an object, or its chunks in objects of their own."""
+
+    use: TableUse
+    folder: WordText = ""
+    stored: OpenedObject | None = None
+    chunks: Annotated[tuple[OpenedChunk, ...], Size(0, 1 << 24)] = ()
+    node: WordText = ""
+    """URL of the node that fetches objects."""
+    token: WordText | None = field(default=None, repr=False)
+    """Bearer token of this node."""
+    bytes_max: int = field(default_factory=default_limit)
+    features: FeaturesUse | None = None
+    """None: the numbers are taken as they are."""
+    is_parsed: bool = True
+    """False: only the manifest is read."""
+
+
+@dataclass(frozen=True, slots=True)
+class RowsForm:
+    """What the reader has written."""
+
+    rows: int
+    features: DataTexts
+    """Columns that are features, or may become some."""
+    label: DataText
+    """The owner's, as the table spells it."""
+    counts: AppliedCounts | None = None
+
+
+async def order_reading(origin: DataOrigin, reader: KeyPair) -> ReadingOrder:
+    """For a dataset, with the keys that open it. Raises as `find_key` and `open_chunks`."""
+    place = origin.place
+    order = ReadingOrder(
+        origin.use, node=origin.node, token=origin.token, bytes_max=origin.bytes_max
+    )
+    if not isinstance(place, Path):
+        return replace(order, stored=await _open_stored(place, origin, reader))
+    chunks = await open_chunks(place, origin, reader) if (place / OBJECTS).exists() else ()
+    return replace(order, folder=str(place.absolute()), chunks=chunks)
+
+
+async def describe_dataset(order: ReadingOrder) -> RowsForm:
+    """Raises as `dataset_reader.read_dataset`."""
+    with open_memory_file() as file:
+        return await _read(replace(order, is_parsed=False), file)
+
+
+async def read_plain(order: ReadingOrder) -> LocalData:
+    """Raises as `dataset_reader.read_dataset`."""
+    with open_memory_file() as file:
+        form = await _read(order, file)
+        written = map_rows(file, form.rows, len(form.features))
+    data = await trio.to_thread.run_sync(_checked, written)
+    tell_features(data, form.features)
+    return data
+
+
+async def read_with_features(
+    order: ReadingOrder, document: "FeaturesDocument", columns: Sequence[str], is_protected: bool
+) -> tuple[LocalData, AppliedCounts]:
+    """Raises as `dataset_reader.read_dataset`."""
+    from compute.features.document import ClassLabel, encode_features
+
+    use = FeaturesUse(encode_features(document), document.width, tuple(columns), is_protected)
+    with open_memory_file() as file:
+        form = await _read(replace(order, features=use), file)
+        written = map_rows(file, form.rows, use.width)
+    assert form.counts is not None
+    x, y = written.x[: form.counts.kept], written.y[: form.counts.kept]
+    counts = replace(form.counts, notes=tuple(shorten_names([note]) for note in form.counts.notes))
+    if not isinstance(document.label, ClassLabel):
+        return LocalData(x, y.view(np.float64).astype(np.float32)), counts
+    return LocalData(x, y), counts
+
+
+def is_arrays(path: Path) -> bool:
+    """Whether it is an .npz file, and none for the reader of tables."""
+    if path.suffix.lower() in (".npz", ".npy") or not path.is_file():
+        return True
+    try:
+        with zipfile.ZipFile(path) as archive:
+            return zip_format(archive.namelist()) == "npz"
+    except (zipfile.BadZipFile, OSError, RuntimeError, ValueError):
+        return False
+
+
+def _checked(written: LocalData) -> LocalData:
+    """Somebody else's data was parsed into these arrays. Raises Invalid(`data_malformed`)."""
+    try:
+        return checked_data(written.x, written.y)
+    except FileMalformed as fault:
+        raise Invalid("data_malformed", f"this dataset cannot be used: {fault}") from None
+
+
+def tell_features(data: LocalData, features: Sequence[str]) -> None:
+    """Log what a task without features gets."""
+    log.info("tasks without features get the columns %s", shorten_names(features))
+    if unscaled := find_unscaled(data, features):
+        log.warning(
+            "large values make the training of tasks without features fail: scale these columns "
+            "to about -1…1, or leave them out with --leave-out: %s",
+            shorten_names(unscaled),
+        )
+
+
+def shorten_names(names: Sequence[str]) -> str:
+    shown = (name if name.isprintable() else repr(name) for name in names)
+    return shorten(", ".join(shown), SHOWN_CHARS_MAX)
+
+
+async def _open_stored(cid: Cid, origin: DataOrigin, reader: KeyPair) -> OpenedObject:
+    async with Client(origin.node, origin.token) as client:
+        map_ = await fetch_map(NodeStore(client), cid)
+        return OpenedObject(cid, Hash(await find_key(client, cid, map_, reader)))
+
+
+async def open_chunks(folder: Path, origin: DataOrigin, owner: KeyPair) -> tuple[OpenedChunk, ...]:
+    """Keys of the chunks that `aios pump in --network` has stored with the key of `owner`.
+
+    Raises Invalid(`object_locked`), Unavailable(`object_unavailable`).
+    """
+    keys, found = OwnerKeys(owner), []
+    async with Client(origin.node, origin.token) as client:
+        for chunk, cid in read_objects(folder / OBJECTS).items():
+            data = await NodeStore(client).get(cid)
+            if data is None:
+                raise Unavailable("object_unavailable", f"nobody has {format_cid(cid)}")
+            key = read_label(keys, read_map(data).label).key
+            found.append(OpenedChunk(chunk, OpenedObject(cid, key)))
+    return tuple(found)
+
+
+async def _read(order: ReadingOrder, file: int) -> RowsForm:
+    """Run the reader, which writes the rows to this file."""
+    ended = await trio.run_process(
+        python_command(READER, file),
+        stdin=json.dumps(schema.to_json(order)).encode(),
+        capture_stdout=True,
+        check=False,
+        pass_fds=(file,),
+        env=public_environment() | ONE_THREAD,
+    )
+    if ended.returncode != 0:
+        raise Unavailable("data_unreadable", "the process that reads the dataset was ended")
+    answer = json.loads(ended.stdout)
+    if "refusal" in answer:
+        raise read_refusal(answer["refusal"])
+    return schema.from_json(RowsForm, answer["form"])

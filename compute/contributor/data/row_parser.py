@@ -1,0 +1,104 @@
+"""`python -m compute.contributor.data.row_parser FILE ROWS INPUTS APPLIES`: parses a dataset.
+
+`compute.contributor.data.dataset_reader` starts it, and sends the order and then all chunks. FILE
+is the descriptor of the memory that it fills. APPLIES is 1 if the order has a features document.
+"""
+
+import json
+import sys
+from dataclasses import dataclass
+from functools import partial
+from io import BytesIO
+from typing import Any, Final
+
+import numpy as np
+
+from compute.contributor.data.row_memory import bytes_of, map_rows
+from compute.contributor.data.tables import (
+    BATCH_ROWS,
+    NOTES_MAX,
+    AppliedCounts,
+    FeaturesUse,
+    FetchChunk,
+    TableUse,
+    read_batches,
+    read_rows,
+)
+from compute.models.local_data import LocalData
+from p2p_aios.codec import schema
+from p2p_aios.pump.arrow_threads import start_arrow
+from p2p_aios.pump.dataset import DataTable
+from p2p_aios.system.sandbox.inside import ProcessLimits, ReadPiece, serve
+
+PARSER_BYTES: Final = 2 << 30
+"""For Python, its libraries, and the chunk that is parsed."""
+PROCESSOR_S_MAX: Final = 3600
+BATCH_CELLS_MAX: Final = 1 << 24
+"""Inputs that are made at once: 64 MiB."""
+
+
+@dataclass(frozen=True, slots=True)
+class ParsingOrder:
+    table: DataTable
+    use: TableUse
+    features: FeaturesUse | None = None
+
+
+def parse_rows(data: LocalData, read: ReadPiece) -> Any:
+    """Fill `data`. With features, the answer is `AppliedCounts`. Raises as `read_rows`."""
+    order = schema.from_json(ParsingOrder, json.loads(read()))
+
+    def fetch(_: object) -> BytesIO:
+        """The chunks come in the order in which they are asked for."""
+        return BytesIO(read())
+
+    if order.features is None:
+        return read_rows(order.table, order.use, fetch, data)
+    return schema.to_json(_apply(order.table, order.features, fetch, data))
+
+
+def _apply(table: DataTable, use: FeaturesUse, fetch: FetchChunk, data: LocalData) -> AppliedCounts:
+    """The labels of a regression are written as float64, in the place of class numbers."""
+    import pyarrow as pa
+
+    from compute.contributor.data.task_rows import apply_features
+    from compute.features.document import ClassLabel, decode_features
+
+    document = decode_features(use.document)
+    y = data.y if isinstance(document.label, ClassLabel) else data.y.view(np.float64)
+    kept = labelled = unknown = 0
+    notes: dict[str, None] = {}
+    rows_max = min(BATCH_ROWS, BATCH_CELLS_MAX // use.width)
+    for batch in read_batches(table, use.columns, fetch, rows_max):
+        part = pa.Table.from_batches([batch])
+        applied = apply_features(
+            document, part, lambda _, name: f"column {name!r}", is_protected=use.is_protected
+        )
+        rows = slice(kept, kept + len(applied.data.y))
+        data.x[rows], y[rows] = applied.data.x, applied.data.y
+        kept, labelled, unknown = rows.stop, labelled + applied.labelled, unknown + applied.unknown
+        notes |= dict.fromkeys(applied.notes)
+    return AppliedCounts(kept, labelled, unknown, tuple(notes)[:NOTES_MAX])
+
+
+def _load_features() -> None:
+    """Import all that features need, also what libraries import at their first use."""
+    import numpy.random  # noqa: F401
+    import pyarrow as pa
+
+    import compute.contributor.data.task_rows  # noqa: F401
+
+    pa.table({"word": ["a"]}).filter(np.ones(1, np.bool_)).column(0).take(np.zeros(1, np.int64))
+
+
+def main(file: int, rows: int, features: int, applies: int = 0) -> None:
+    data = map_rows(file, rows, features)
+    start_arrow()
+    if applies:
+        _load_features()
+    limits = ProcessLimits(bytes_of(rows, features) + PARSER_BYTES, PROCESSOR_S_MAX)
+    serve(partial(parse_rows, data), limits)
+
+
+if __name__ == "__main__":
+    main(*map(int, sys.argv[1:]))

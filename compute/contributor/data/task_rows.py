@@ -1,0 +1,193 @@
+"""Applies the features document of a task to a contributor's table.
+
+The submitter writes the document, and sees whether an update comes. If one odd cell could stop the
+training, a list of classes would ask "is there any other name in this column?". And the strength of
+the noise shows the number of rows. So each row gives one row, whatever its cells are:
+
+- A cell that is no number or no date counts as missing.
+- A row whose label the document does not know becomes blank: zeros, with a random class. Without
+  protection it is left out, because such an update hides nothing anyway.
+- Only a row with an empty label is always left out. No document has a say in that.
+"""
+
+import re
+import secrets
+from collections.abc import Callable, Collection, Sequence
+from dataclasses import dataclass, replace
+from datetime import datetime
+from typing import Final
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from compute.exact.quantize import Float32s
+from compute.features import cells
+from compute.features.columns import TableColumns
+from compute.features.document import (
+    ClassLabel,
+    DateFeature,
+    FeaturesDocument,
+    NumberFeature,
+    NumberLabel,
+    VectorFeature,
+)
+from compute.features.transform import count_unknown, naming_cell, transform, transform_labelled
+from compute.models.local_data import Labels, LocalData
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import listed, quoted
+
+UNKNOWN_SHARES: Final = (0.25, 0.75)
+"""With a larger share of unknown labels than a random one between these, a table is refused. So one
+row hardly changes the chance of a refusal."""
+_NUMBER_WORDS: Final = ("true", "false", "inf", "+inf", "-inf", "infinity", "-infinity")
+_MOMENT_KEY: Final = re.compile(r"[0-9]{4}(-[0-9]{2}){2} [0-9]{2}(:[0-9]{2}){2}")
+
+RowMask = npt.NDArray[np.bool_]
+LocateCell = Callable[[int, str], str]
+"""Names the place of a row and a column for the owner."""
+
+
+@dataclass(frozen=True, slots=True)
+class AppliedRows:
+    data: LocalData
+    labelled: int
+    """Rows of the table whose label is not empty."""
+    unknown: int
+    """Those of them whose label the document does not know."""
+    notes: tuple[str, ...]
+    """For the owner alone: what did not fit."""
+
+
+def choose_columns(names: Sequence[str], label: str, document: FeaturesDocument) -> list[str]:
+    """The columns for the document's label and features, in this order, as `names` spells them.
+
+    label: the only column that may be predicted; empty for any.
+
+    Raises Invalid: `label_not_allowed`, `features_differ`, `column_missing`, `column_ambiguous`.
+    """
+    if any(isinstance(feature, VectorFeature) for feature in document.features):
+        raise Invalid("features_differ", "the task takes columns by their order, not by name")
+    header = pa.table({name: [name] for name in names})
+    wanted = [column.name for column in (document.label, *document.features)]
+    chosen = [str(column[0]) for column in TableColumns(header, document).require(wanted)]
+    if label and chosen[0] != label:
+        raise Invalid(
+            "label_not_allowed",
+            f"the task predicts {quoted(chosen[0])}, but --label allows only {quoted(label)}",
+        )
+    return chosen
+
+
+def apply_features(
+    document: FeaturesDocument,
+    table: pa.Table,
+    locate: LocateCell,
+    *,
+    is_protected: bool,
+    inputs: Float32s | None = None,
+) -> AppliedRows:
+    """table: the columns of `choose_columns`. inputs: for each of its rows, if they are at hand.
+
+    Raises Invalid(`cell_unfit`) for a column of lists, records or bytes.
+    """
+    table = table.rename_columns([column.name for column in (document.label, *document.features)])
+    notes: list[str] = []
+    with naming_cell(document.label.name):
+        is_labelled = ~_find_empty(table.column(0), () if is_protected else document.missing)
+    table = _without_odd_cells(document, table, locate, notes)
+    is_known = _find_known(document, table.column(0))
+    if len(unknown := np.flatnonzero(is_labelled & ~is_known)):
+        outcome = "count as blank" if is_protected else "are left out"
+        place = locate(int(unknown[0]), document.label.name)
+        notes.append(f"{place}: the task does not know this label; such rows {outcome}")
+    is_kept = is_labelled if is_protected else is_known
+    kept, is_blank = table.filter(is_kept), ~is_known[is_kept]
+    x = transform(document, kept) if inputs is None else inputs[is_kept]
+    x[is_blank] = 0
+    for name, count in count_unknown(document, kept).items():
+        if count > UNKNOWN_SHARES[0] * len(x):
+            notes.append(f"many values of {quoted(name)} are none of the task's categories")
+    data = LocalData(x, _labels(document, kept, is_blank))
+    return AppliedRows(data, int(is_labelled.sum()), len(unknown), tuple(notes))
+
+
+def check_labels(document: FeaturesDocument, labelled: int, unknown: int) -> None:
+    """Raises Invalid(`label_unfit`) if many labels are unknown, or all are empty."""
+    label = document.label
+    if unknown >= labelled * secrets.SystemRandom().uniform(*UNKNOWN_SHARES):
+        wanted = (
+            f"none of {listed(label.classes)}" if isinstance(label, ClassLabel) else "no number"
+        )
+        raise Invalid(
+            "label_unfit",
+            f"{labelled:,} rows have a value in {quoted(label.name)}, and {unknown:,} of these "
+            f"values are {wanted}",
+        )
+
+
+def _labels(document: FeaturesDocument, table: pa.Table, is_blank: RowMask) -> Labels:
+    y: Labels = np.zeros(len(is_blank), np.float32)
+    if isinstance(document.label, ClassLabel):
+        random = np.random.default_rng(secrets.randbits(128))
+        y = random.integers(len(document.label.classes), size=len(is_blank))
+    if not is_blank.all():
+        known = table.select([0]).filter(~is_blank)
+        y[~is_blank] = transform_labelled(replace(document, features=()), known).y
+    return y
+
+
+def _find_empty(column: pa.ChunkedArray, missing: Collection[str]) -> RowMask:
+    empty = {"", *map(cells.value_key, missing)}
+    if _holds_numbers(column):
+        return np.isnan(cells.read_numbers(column, empty))
+    return _find(column, lambda text: cells.value_key(text) in empty)
+
+
+def _find_known(document: FeaturesDocument, labels: pa.ChunkedArray) -> RowMask:
+    if isinstance(document.label, ClassLabel):
+        classes = {*map(cells.class_key, document.label.classes)}
+        return _find(labels, lambda text: cells.class_key(text) in classes)
+    return ~np.isnan(cells.read_numbers(labels, {*map(cells.value_key, document.missing)}))
+
+
+def _without_odd_cells(
+    document: FeaturesDocument, table: pa.Table, locate: LocateCell, notes: list[str]
+) -> pa.Table:
+    """The table with nulls for the cells that `transform` would refuse."""
+    missing = {*map(cells.value_key, document.missing)}
+    for place, use in enumerate((document.label, *document.features)):
+        column, is_date = table.column(place), isinstance(use, DateFeature)
+        is_number = isinstance(use, NumberFeature | NumberLabel)
+        if not is_date and (not is_number or _holds_numbers(column)):
+            continue
+        try:
+            (cells.read_seconds if is_date else cells.read_numbers)(column, missing)
+        except cells.CellUnfit as fault:
+            notes.append(f"{locate(fault.row, use.name)}: {fault.why}; such cells count as missing")
+            with naming_cell(use.name):
+                is_fit = _find(column, _is_moment if is_date else _is_number)
+            table = table.set_column(place, use.name, pc.if_else(is_fit, column, None))
+    return table
+
+
+def _find(column: pa.ChunkedArray, test: Callable[[str], bool]) -> RowMask:
+    distinct = cells.read_texts(column)
+    return np.array([test(text) for text in distinct.texts], np.bool_)[distinct.indices]
+
+
+def _holds_numbers(column: pa.ChunkedArray) -> bool:
+    return bool(pa.types.is_integer(column.type) or pa.types.is_floating(column.type))
+
+
+def _is_number(text: str) -> bool:
+    return cells.is_number(text) or cells.value_key(text) in _NUMBER_WORDS
+
+
+def _is_moment(text: str) -> bool:
+    key = cells.value_key(text)
+    try:
+        return bool(_MOMENT_KEY.fullmatch(key) and datetime.fromisoformat(key))
+    except ValueError:
+        return False

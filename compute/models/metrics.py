@@ -1,0 +1,146 @@
+"""Figures of a model on test rows, in integers: accuracy, F1 and AUC, or RMSE and R².
+
+They have the definitions of `sklearn.metrics`. With two classes, F1 and AUC are those of class 1.
+With more, they are means over the classes that occur ("macro", each class against the rest). A
+figure that is not defined on the rows, or too large for a `Metric`, is left out.
+"""
+
+from collections.abc import Mapping, Sequence
+from fractions import Fraction
+from math import isqrt
+from typing import Final
+
+import numpy as np
+import numpy.typing as npt
+
+from compute.exact import arithmetic as exact
+from compute.exact.products import inner_products
+from compute.exact.quantize import ONE, Int32s, Int64s, saturate
+from compute.exact.shard import Shard
+from compute.models.evaluate import evaluate
+from compute.models.family import family_of
+from p2p_aios.types.learning import METRIC_ONE, Metric, Score
+from p2p_aios.types.model import ModelSpec, count_classes
+
+AUC_CLASSES_MAX: Final = 10
+"""With more classes, there is no AUC: it keeps and sorts a number for each row and class."""
+CELLS_MAX: Final = 1 << 20
+"""Largest number of outputs that a model gives at once, if it is not exact."""
+METRIC_MAX: Final = 1 << 62
+_FINE_ONE: Final = 1 << 64
+"""Unit of figures before they are rounded."""
+_UNSCALED: Final = Fraction(1)
+
+
+def score_model(
+    spec: ModelSpec, parameters: Int32s, shards: Sequence[Shard], scale: Fraction = _UNSCALED
+) -> tuple[Score, tuple[Metric, ...]]:
+    """Score and metrics on the rows of all shards. An exact model needs one forward pass.
+
+    scale: for a regression, the units of the label that 1 in a shard stands for. Raises as
+    `evaluate`.
+    """
+    classes = count_classes(spec)
+    predictions: list[Int32s] = []
+    ranks: list[Int32s] = []
+
+    def watch(outputs: Int32s) -> None:
+        (z,) = outputs
+        predictions.append(z.argmax(axis=1).astype(np.int32) if classes else z[:, 0])
+        if 0 < classes <= AUC_CLASSES_MAX:
+            ranks.append(_log_odds(z))
+
+    score = add_scores([evaluate(spec, parameters, shard, watch) for shard in shards])
+    if not predictions:  # a family that is not exact need not call `watch`
+        family, step = family_of(spec), max(1, CELLS_MAX // max(1, classes))
+        for shard in shards:
+            for start in range(0, len(shard.labels), step):
+                watch(family.outputs(parameters, shard.features[start : start + step])[np.newaxis])
+    labels = np.concatenate([shard.labels for shard in shards])
+    predicted = np.concatenate(predictions)
+    if not classes:
+        return score, _rounded(_regression_figures(predicted, labels.astype(np.int32), scale))
+    figures = {
+        "accuracy": _FINE_ONE * score.correct // score.rows,
+        "f1": _f1(predicted, labels, classes),
+        "auc": _auc(np.concatenate(ranks), labels) if ranks else None,
+    }
+    return score, _rounded(figures)
+
+
+def add_scores(scores: Sequence[Score]) -> Score:
+    """The score on the rows of several shards."""
+    return Score(
+        sum(score.loss for score in scores),
+        sum(score.correct for score in scores),
+        sum(score.rows for score in scores),
+    )
+
+
+def _regression_figures(
+    predicted: Int32s, labels: Int32s, scale: Fraction
+) -> dict[str, int | None]:
+    """predicted, labels: (rows,), 24 fractional bits."""
+    both, rows = np.stack([predicted, labels]), len(labels)
+    (pp, py), (_, yy) = inner_products(both, both)
+    error = pp - 2 * py + yy
+    spread = rows * yy - int(labels.sum(dtype=np.int64)) ** 2
+    return {
+        "rmse": isqrt(error * (scale * _FINE_ONE / ONE) ** 2 // rows),
+        "r2": _FINE_ONE - _FINE_ONE * rows * error // spread if spread else None,
+    }
+
+
+def _f1(predicted: Int32s, labels: Int64s, classes: int) -> int | None:
+    hits, said, real = (
+        np.bincount(numbers, minlength=classes).tolist()
+        for numbers in (labels[predicted == labels], predicted, labels)
+    )
+    counted = (1,) if classes == 2 else range(classes)
+    return _mean(
+        [2 * _FINE_ONE * hits[k] // (said[k] + real[k]) for k in counted if said[k] + real[k]]
+    )
+
+
+def _auc(ranks: Int32s, labels: Int64s) -> int | None:
+    """ranks: (rows, classes), higher where a class is more probable."""
+    classes = ranks.shape[1]
+    counted = (1,) if classes == 2 else range(classes)
+    present = [k for k in counted if 0 < np.count_nonzero(labels == k) < len(labels)]
+    return _mean([_share_in_order(ranks[:, k], labels == k) for k in present])
+
+
+def _share_in_order(ranks: Int32s, is_positive: npt.NDArray[np.bool_]) -> int:
+    """Of all pairs of a positive and a negative row. A tie counts half (Mann-Whitney U)."""
+    positives, negatives = np.sort(ranks[is_positive]), np.sort(ranks[~is_positive])
+    below = negatives.searchsorted(positives, "left").sum(dtype=np.int64)
+    not_above = negatives.searchsorted(positives, "right").sum(dtype=np.int64)
+    return _FINE_ONE * int(below + not_above) // (2 * len(positives) * len(negatives))
+
+
+def _log_odds(z: Int32s) -> Int32s:
+    """ln(p / (1 - p)) of each class, halved so that it fits; z and result: (rows, classes).
+
+    It orders rows as p does. But near 0 and 1, the p of many rows would be rounded to one value.
+    """
+    wide = z.astype(np.int64)
+    odds = np.empty_like(wide)
+    for k in range(z.shape[1]):
+        others = np.delete(wide, k, axis=1)
+        top = others.max(axis=1)
+        total = exact.exp_negative(top[:, np.newaxis] - others).sum(axis=1)
+        odds[:, k] = wide[:, k] - top - exact.ln(total)
+    return saturate(odds >> 1)
+
+
+def _mean(figures: Sequence[int]) -> int | None:
+    return sum(figures) // len(figures) if figures else None
+
+
+def _rounded(figures: Mapping[str, int | None]) -> tuple[Metric, ...]:
+    metrics = (
+        Metric(name, (figure * METRIC_ONE + _FINE_ONE // 2) // _FINE_ONE)
+        for name, figure in figures.items()
+        if figure is not None
+    )
+    return tuple(metric for metric in metrics if abs(metric.value) <= METRIC_MAX)

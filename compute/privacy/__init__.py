@@ -1,0 +1,1 @@
+"""Protection of single rows: DP-SGD, the privacy budget, and what the owner allows."""

@@ -1,0 +1,96 @@
+"""What the owner of the data allows: for whom to train, and how."""
+
+from dataclasses import dataclass, field
+from typing import Final
+
+from compute.privacy.dp_sgd import DpSgd
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import Invalid
+from p2p_aios.types.model import TrainingPlan
+from p2p_aios.types.protection import NO_PROTECTION, Protection
+from p2p_aios.units import FIXED_ONE, Address
+
+STEPS_MIN: Final = 4
+PASSES_MAX: Final = 16
+"""These two limits hold for protected updates, unless the owner sets others."""
+
+
+@dataclass(frozen=True, slots=True)
+class Consent:
+    """The owner's conditions. By default, the contributor trains only for its own account."""
+
+    submitters: frozenset[Address] = frozenset()
+    """Other accounts whose learning tasks and TRAIN jobs may use the data."""
+    is_any_task: bool = False
+    """Whether the learning tasks of all accounts may use it. This does not include TRAIN jobs."""
+    rows_min: int = 32
+    """Minimum number of rows. An update from fewer rows would reveal too much about each."""
+    steps_min: int | None = None
+    """Minimum number of steps for an update. An update from a single step is a plain gradient."""
+    passes_max: int | None = None
+    """Largest number of passes for an update. Each pass uses all rows again, with other noise, and
+    so reveals more about them."""
+    dp_sgd: DpSgd | None = field(default_factory=DpSgd)
+    """The least protection. None: the owner accepts updates without any."""
+    modules: frozenset[str] = frozenset()
+    """Import paths of the PyTorch modules and training functions that may run on this machine."""
+    epsilon_max: float | None = None
+    """Privacy budget for all updates together. See `compute.privacy.budget`."""
+    device: str = "cpu"
+    """Where PyTorch trains."""
+
+    @property
+    def protection(self) -> Protection:
+        """The least protection, as the chain is told."""
+        if self.dp_sgd is None:
+            return NO_PROTECTION
+        clip, noise = (round(value * FIXED_ONE) for value in (self.dp_sgd.clip, self.dp_sgd.noise))
+        return Protection(max(1, clip), noise)
+
+    def dp_sgd_for(self, asked: Protection | None) -> DpSgd | None:
+        """What a task asks for, or else the least. Raises Invalid(`protection_too_weak`)."""
+        if asked is None:
+            return self.dp_sgd
+        if not asked.covers(self.protection):
+            raise Invalid(
+                "protection_too_weak",
+                "the task protects single rows less than this contributor demands; see "
+                "--protection, --clip and --noise",
+            )
+        return DpSgd.of(asked)
+
+    def check_submitter(self, owner: Address, submitter: Address, *, is_task: bool) -> None:
+        """Raises Invalid(`submitter_not_allowed`)."""
+        if submitter == owner or submitter in self.submitters or (is_task and self.is_any_task):
+            return
+        raise Invalid(
+            "submitter_not_allowed",
+            f"this contributor does not train for {format_address(submitter)}",
+        )
+
+    def check_rows(self, rows: int) -> None:
+        """Raises Invalid(`too_few_rows`)."""
+        if rows < self.rows_min:
+            raise Invalid(
+                "too_few_rows",
+                f"{rows} rows are too few, because an update would reveal too much about each; use "
+                f"at least {self.rows_min}, lower --rows-min, or leave `train` out of --kinds",
+            )
+
+    def check_steps(self, plan: TrainingPlan, rows: int, *, is_protected: bool) -> None:
+        """Raises Invalid(`too_few_steps`)."""
+        least = self.steps_min or (STEPS_MIN if is_protected else 1)
+        if plan.epochs * -(-rows // plan.batch) < least:
+            raise Invalid(
+                "too_few_steps",
+                f"this contributor needs at least {least} steps for an update; "
+                "use a smaller batch, or more epochs",
+            )
+
+    def check_passes(self, plan: TrainingPlan, *, is_protected: bool) -> None:
+        """Raises Invalid(`too_many_passes`)."""
+        most = self.passes_max or (PASSES_MAX if is_protected else plan.epochs)
+        if plan.epochs > most:
+            raise Invalid(
+                "too_many_passes", f"this contributor allows at most {most} passes for an update"
+            )

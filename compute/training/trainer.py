@@ -1,0 +1,124 @@
+"""Makes updates for others from a contributor's data. No other module does this."""
+
+import secrets
+from dataclasses import dataclass
+from typing import Final, Protocol
+
+from compute.exact.quantize import Int32s
+from compute.models.family import family_of
+from compute.models.local_data import LocalData
+from compute.models.overtime import check_overtime
+from compute.models.permission import allowing
+from compute.privacy.budget import PrivacyBudget
+from compute.privacy.consent import Consent
+from compute.training.exposure import check_base
+from compute.training.local import check_data, check_step, train_update
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.types.model import ModelSpec, TrainingPlan, check_model
+from p2p_aios.types.protection import Protection
+
+
+class RowSource(Protocol):
+    """Data from which tasks take their rows. Both methods raise Invalid if it has none for them."""
+
+    def plain(self) -> LocalData:
+        """The rows for work without features."""
+
+    def for_model(self, features: bytes, model: ModelSpec, *, is_protected: bool) -> LocalData:
+        """The rows that this features document gives."""
+
+
+@dataclass(frozen=True, slots=True)
+class TaskDemands:
+    """What a task of version 2 says about the training, besides its model and its plan."""
+
+    protection: Protection | None = None
+    features: bytes | None = None
+    """The features document."""
+    documents: tuple[bytes, ...] = ()
+    """All blobs that the task names, such as its recipe."""
+
+
+_NO_DEMANDS: Final = TaskDemands()
+
+
+class Trainer:
+    """Trains with the owner's data, as the owner allows. Only one thread at a time may use it."""
+
+    def __init__(
+        self, data: LocalData | RowSource | None, consent: Consent, budget: PrivacyBudget
+    ) -> None:
+        """data: None if the contributor cannot read it yet. Then it comes with `receive`."""
+        self._data = data
+        self._consent = consent
+        self._budget = budget
+
+    def receive(self, data: LocalData | RowSource) -> None:
+        self._data = data
+
+    @property
+    def rows(self) -> int:
+        """Number of the rows for work without features. Raises as `rows_for`."""
+        source = self._source()
+        return len((source if isinstance(source, LocalData) else source.plain()).y)
+
+    def rows_for(self, spec: ModelSpec, demands: TaskDemands | None) -> LocalData:
+        """Raises Invalid: `features_differ`, `inputs_differ`, and as `Consent.blur_for` and the
+        `RowSource`. Raises Unavailable(`data_awaited`)."""
+        source = self._source()
+        if demands is not None and demands.features is not None:
+            if isinstance(source, LocalData):
+                raise Invalid("features_differ", "the rows were not made with these features")
+            is_protected = self._consent.dp_sgd_for(demands.protection) is not None
+            return source.for_model(demands.features, spec, is_protected=is_protected)
+        data = source if isinstance(source, LocalData) else source.plain()
+        if demands is not None and (columns := data.x.shape[1]) != spec.layers[0]:
+            raise Invalid(
+                "inputs_differ",
+                f"the rows have {columns} columns; the model needs {spec.layers[0]}",
+            )
+        return data
+
+    def train(
+        self, spec: ModelSpec, plan: TrainingPlan, base: Int32s, demands: TaskDemands | None = None
+    ) -> Int32s:
+        """Make an update that may be published. Each call gives a different one.
+
+        demands: None for a job, and for a task of version 1.
+
+        Raises Invalid: `too_few_rows`, `too_few_steps`, `too_many_passes`, `base_singles_out_rows`,
+        `privacy_budget_spent`, `module_not_allowed`, `protection_impossible`, and as `rows_for` and
+        `train_update` do.
+        """
+        consent, asked = self._consent, demands or _NO_DEMANDS
+        with allowing(consent.modules, asked.documents, consent.device):
+            # Public causes come first. Otherwise they would show that the rows have passed a check.
+            check_model(spec)
+            family = family_of(spec)
+            family.check_allowed()
+            dp_sgd = consent.dp_sgd_for(asked.protection)
+            if dp_sgd is not None:
+                family.check_protectable()
+            noise = 0.0 if dp_sgd is None else dp_sgd.noise
+            consent.check_passes(plan, is_protected=dp_sgd is not None)
+            self._budget.check(plan.epochs, noise)
+            data = self.rows_for(spec, demands)
+            check_data(spec, data)
+            consent.check_rows(len(data.y))
+            consent.check_steps(plan, len(data.y), is_protected=dp_sgd is not None)
+            check_step(spec, min(plan.batch, len(data.y)))
+            if dp_sgd is not None:
+                check_base(spec, base, data)
+            # The work may have waited for its turn. Then it must not use up the budget in vain.
+            check_overtime()
+            self._budget.spend(plan.epochs, noise)
+            # The order of the rows is secret, because it shows which rows a step has used.
+            return train_update(spec, plan, base, data, secrets.token_bytes(32), dp_sgd)
+
+    def _source(self) -> LocalData | RowSource:
+        if self._data is None:
+            raise Unavailable(
+                "data_awaited",
+                "the contributor has no key for its data yet: it comes from the owner",
+            )
+        return self._data

@@ -1,0 +1,234 @@
+"""`aios bench NAME`: one benchmark, as a table for people or one line of JSON for programs."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from enum import StrEnum
+from functools import partial
+from importlib import import_module
+from pathlib import Path
+from types import ModuleType
+from typing import Annotated, Any, Final
+
+import typer
+
+from p2p_aios.cli.attack.bucketing import bucketing
+from p2p_aios.cli.shell.arguments import JsonOption
+from p2p_aios.cli.shell.display import emit_json
+from p2p_aios.cli.shell.session import current
+
+
+@dataclass(frozen=True, slots=True)
+class Bench:
+    """Description of a benchmark. It is here so that the help need not import the benchmark."""
+
+    measures: str
+    takes: str | None = None
+    """Option of its function `measure`: `seconds`, `largest`, `environments`, `megabytes`, `rows`
+    and `environments`, `attack` and `seconds`, or `data` and `work`."""
+    has_page: bool = False
+    """Whether its function `write_page` makes a page in Markdown from the figures."""
+
+
+class TrainWork(StrEnum):
+    """What `aios bench train` can measure."""
+
+    ADULT = "adult"
+    WINE = "wine"
+    PENGUINS = "penguins"
+    MNIST = "mnist"
+    MNIST_NOISE = "mnist-noise"
+    UPDATE = "update"
+    CNN = "cnn"
+
+
+BENCHES: Final = {
+    "finality": Bench(
+        "time between blocks, and until a transfer is final (four validators)", "seconds"
+    ),
+    "tx": Bench("transfers per second (four validators, batches of 100)", "seconds"),
+    "execute": Bench("time for the parts of a block: signatures, execution, trie and disk"),
+    "node": Bench("memory and processor time of idle nodes (four validators)", "seconds"),
+    "unpaid": Bench(
+        "effect of 12,000 transactions that cannot be included (four validators)", "seconds"
+    ),
+    "rpc": Bench("requests per second, and the cost of 200 subscribers (one validator)", "seconds"),
+    "explorer": Bench(
+        "cost of 50 open web pages for a node, and times of a page in a browser", "seconds"
+    ),
+    "hostile": Bench("effect of attacks on the RPC on blocks and on other clients", "attack"),
+    "learning": Bench(
+        "rounds of federated learning, beside Flower and pfl", "environments", has_page=True
+    ),
+    "train": Bench("models from published tables, beside a training in one place", "data"),
+    "aggregate": Bench("time to combine 100 updates with a million parameters, for each rule"),
+    "scan": Bench("reading the files of Bitcoin Core, to find dormant bitcoin"),
+    "pump": Bench(
+        "reading tables of PostgreSQL and SQLite into a dataset, beside other programs",
+        "rows",
+    ),
+    "storage": Bench(
+        "encrypting, storing and reading objects, also after losses, and the memory", "megabytes"
+    ),
+    "repair": Bench(
+        "time to replace the lost part of a large file (five storage providers)", "megabytes"
+    ),
+    "trie": Bench("updates, proofs and reads of the state trie"),
+    "pash": Bench("updates, proofs and draws with a million participants"),
+    "settle": Bench("time to pay the rewards of an epoch to 100,000 contributors"),
+    "state": Bench("cost of a block with 5,000 updates as the number of accounts grows", "largest"),
+    "chain": Bench("cost of a block with 20 transfers as the chain grows", "largest"),
+    "history": Bench("cost of the index of accounts as the chain grows", "largest"),
+    "committee": Bench("cost of a block for each validator as the committee grows", "largest"),
+}
+
+MODULES: Final = {
+    **{
+        n: f"network.{n}"
+        for n in ("finality", "tx", "node", "unpaid", "rpc", "explorer", "hostile")
+    },
+    **{n: f"ledger.{n}" for n in ("execute", "trie", "pash", "settle", "state", "chain")},
+    **{n: f"ledger.{n}" for n in ("history", "committee")},
+    **{n: f"data.{n}" for n in ("scan", "pump", "storage", "repair")},
+    **{n: f"learning.{n}" for n in ("train", "aggregate")},
+    "learning": "learning.rounds",
+}
+
+Environments = Annotated[
+    Path | None,
+    typer.Option(
+        help="Folder in which the other programs are installed, for the next time. "
+        "Default: a temporary one."
+    ),
+]
+
+bench_app = typer.Typer(
+    name="bench",
+    help="Measure AIOS on this machine, and compare it with others.",
+    no_args_is_help=True,
+    add_completion=False,
+)
+
+
+def load_bench(name: str) -> ModuleType:
+    """Import a benchmark when it is needed, because it uses large libraries."""
+    return import_module(f"testnet.lab.bench.{MODULES[name]}")
+
+
+def run_bench(
+    name: str, is_json: bool, page: Path | None = None, **options: float | list[str] | Path | None
+) -> None:
+    """Run a benchmark and print the result. For options that are None, it uses its defaults.
+
+    page: a file for the result as Markdown.
+    """
+    # Imported here: `aios --help` loads this file.
+    from p2p_aios.cli.bench.table import attack_line, attacks_table, figures_table, growth_table
+    from p2p_aios.cli.shell.console import TextConsole
+    from testnet.lab.bench.machine import describe_machine
+
+    bench = load_bench(name)
+    chosen: dict[str, Any] = {name: value for name, value in options.items() if value is not None}
+    progress = TextConsole(stderr=True)
+    if BENCHES[name].takes == "attack":
+        chosen["report"] = lambda *known: progress.print(attack_line(*known), highlight=False)
+    if BENCHES[name].takes in ("environments", "rows", "data"):
+        chosen["report"] = partial(progress.print, highlight=False, markup=False)
+    with progress.status(f"{name}: {BENCHES[name].measures}"):
+        figures, peers = bench.measure(**chosen)
+    machine = describe_machine()
+    if page is not None:
+        page.write_text(bench.write_page(figures, peers, machine))
+    console = TextConsole(stderr=is_json)
+    console.print(f"{name} on {machine['cpu']}, {machine['cores']} cores")
+    match BENCHES[name].takes:
+        case "largest":
+            console.print(growth_table(figures))
+        case "attack":
+            console.print(attacks_table(figures))
+        case _:
+            console.print(figures_table(figures, peers))
+    if is_json:
+        emit_json({"bench": name, "figures": figures, "peers": peers, "machine": machine})
+
+
+def _train(
+    data: Annotated[
+        Path, typer.Option(help="Has the folders adult, wine-quality, penguins and mnist.")
+    ],
+    work: Annotated[
+        list[TrainWork] | None, typer.Option(help="Run only this work. Repeat it for several.")
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    names = [chosen.value for chosen in work or ()]
+    run_bench("train", as_json or current().is_json, data=data, work=names)
+
+
+def _command_of(name: str) -> Callable[..., None]:
+    """Create the command of a benchmark, with its options."""
+
+    def plain(as_json: JsonOption = False) -> None:
+        run_bench(name, as_json or current().is_json)
+
+    def timed(
+        seconds: Annotated[
+            float | None, typer.Option(help="Length of the measurement.", min=1)
+        ] = None,
+        as_json: JsonOption = False,
+    ) -> None:
+        run_bench(name, as_json or current().is_json, seconds=seconds)
+
+    def sized(
+        largest: Annotated[int | None, typer.Option(help="Largest size to measure.", min=1)] = None,
+        as_json: JsonOption = False,
+    ) -> None:
+        run_bench(name, as_json or current().is_json, largest=largest)
+
+    def attacked(
+        attack: Annotated[
+            list[str] | None, typer.Option(help="Run only this attack. Repeat it for several.")
+        ] = None,
+        seconds: Annotated[float | None, typer.Option(help="Length of each attack.", min=1)] = None,
+        as_json: JsonOption = False,
+    ) -> None:
+        run_bench(name, as_json or current().is_json, seconds=seconds, attack=attack)
+
+    def accompanied(
+        rows: Annotated[int | None, typer.Option(help="Size of the table.", min=1000)] = None,
+        environments: Environments = None,
+        as_json: JsonOption = False,
+    ) -> None:
+        run_bench(name, as_json or current().is_json, rows=rows, environments=environments)
+
+    def described(
+        environments: Environments = None,
+        report: Annotated[
+            Path | None, typer.Option(help="Also write the figures to this file, as Markdown.")
+        ] = None,
+        as_json: JsonOption = False,
+    ) -> None:
+        run_bench(name, as_json or current().is_json, report, environments=environments)
+
+    def filled(
+        megabytes: Annotated[int | None, typer.Option(help="Size of the file.", min=1)] = None,
+        as_json: JsonOption = False,
+    ) -> None:
+        run_bench(name, as_json or current().is_json, megabytes=megabytes)
+
+    commands: dict[str | None, Callable[..., None]]
+    commands = {
+        None: plain,
+        "seconds": timed,
+        "largest": sized,
+        "attack": attacked,
+        "rows": accompanied,
+        "megabytes": filled,
+        "data": _train,
+    }
+    return described if BENCHES[name].has_page else commands[BENCHES[name].takes]
+
+
+bench_app.command()(bucketing)
+for _name, _bench in BENCHES.items():
+    _help = f"{_bench.measures[0].upper()}{_bench.measures[1:]}."
+    bench_app.command(_name, help=_help)(_command_of(_name))

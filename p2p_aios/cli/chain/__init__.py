@@ -1,1 +1,0 @@
-"""The commands `aios account`, `tx`, `block` and `events`."""

@@ -1,0 +1,322 @@
+"""`aios model list`, `show`, `export`, `predict` and `import`.
+
+Numpy and Arrow are imported where they are used, because `aios model --help` loads this file.
+"""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final, TypeVar
+
+import typer
+
+from p2p_aios.cli.blob.files import open_output
+from p2p_aios.cli.shell.display import emit_fields, warn
+from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.progress import open_progress
+from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.cli.shell.signing import Signing, deliver
+from p2p_aios.cli.shell.table_files import open_table, refuse_overwriting, warn_of_unknown
+from p2p_aios.cli.shell.table_options import FormulasOption, TableReading
+from p2p_aios.cli.storage.access import Owning
+from p2p_aios.errors import AiosError, Unavailable
+
+if TYPE_CHECKING:
+    from compute.export.model import TrainedModel
+    from p2p_aios.cli.model.saving import ChainModel, ModelRequest
+    from p2p_aios.sdk import Client
+
+T = TypeVar("T")
+_ON_CHAIN: Final = "a name (income, income@2, OWNER/income), a number, or the id of a task."
+ModelArgument = Annotated[str, typer.Argument(metavar="MODEL", help=f"A model folder, {_ON_CHAIN}")]
+DaysOption = Annotated[
+    float | None,
+    typer.Option(
+        min=0.001,
+        help="Also pay storage providers to keep the folder for so long, encrypted for your key.",
+    ),
+]
+
+NOT_CSV: Final = frozenset(
+    {".xlsx", ".xls", ".ods", ".parquet", ".json", ".jsonl", ".tsv", ".npz", ".gz", ".zip", ".zst"}
+)
+"""Endings that promise another format."""
+
+app = typer.Typer(
+    help="Save trained models, and predict with them.", no_args_is_help=True, add_completion=False
+)
+
+
+@dataclass(frozen=True, slots=True)
+class ModelFlags:
+    """What the chain does not know about a model."""
+
+    features: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="A features.json, if the chain names none for the model. Nothing proves it.",
+        ),
+    ] = None
+    modules: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--allow-module",
+            metavar="PATH",
+            help="Let the code of this PyTorch module run on your machine, e.g. nets.small:Net.",
+        ),
+    ] = None
+
+    @property
+    def allowed(self) -> frozenset[str]:
+        return frozenset(self.modules or ())
+
+    def folder_of(self, model: str) -> Path | None:
+        """None if MODEL is no model folder."""
+        from compute.export.manifest import is_model_folder
+
+        if not is_model_folder(model):
+            return None
+        if self.features is not None:
+            raise typer.BadParameter("a folder has its own features; leave out --features")
+        return Path(model)
+
+    def ask_about(self, model: str, act: "Callable[[Client, ModelRequest], Awaitable[T]]") -> T:
+        """Run `act` for the model of the chain that MODEL means."""
+        from compute.features.document import read_features
+        from p2p_aios.cli.model.naming import find_source
+        from p2p_aios.cli.model.saving import ModelRequest
+
+        features = None if self.features is None else read_features(self.features)
+
+        async def run(client: "Client") -> T:
+            try:
+                source = await find_source(client, model)
+            except Unavailable as fault:
+                fault.message = f"MODEL is no model folder here, and {fault.message}"
+                raise
+            return await act(client, ModelRequest(source, features, self.allowed))
+
+        return ask(run)
+
+
+@app.command("list")
+def list_all(
+    before: Annotated[
+        int | None,
+        typer.Option(min=1, max=2**64 - 1, help="Start below this number, for the next page."),
+    ] = None,
+) -> None:
+    """List the models of the chain, the newest first, at most 100 at a time.
+
+    \b
+    aios model list
+    """
+    from p2p_aios.cli.model.naming import list_records
+    from p2p_aios.cli.model.showing import tell_records
+    from p2p_aios.types.views import PAGE_MAX
+
+    tell_records(ask(lambda client: list_records(client, PAGE_MAX, before)))
+
+
+@app.command()
+@spread
+def export(
+    model: Annotated[str, typer.Argument(metavar="MODEL", help=f"The model: {_ON_CHAIN}")],
+    flags: ModelFlags,
+    out: Annotated[
+        Path, typer.Option("--out", "-o", metavar="FOLDER", help="Folder to create.")
+    ] = Path("model"),
+    with_rounds: Annotated[
+        bool,
+        typer.Option(
+            "--with-rounds",
+            help="Also save all updates and test rows, so that `aios verify model` can repeat the "
+            "training.",
+        ),
+    ] = False,
+    may_replace: Annotated[
+        bool, typer.Option("--force", help="Replace a model folder with this name.")
+    ] = False,
+    days: DaysOption = None,
+    *,
+    owning: Owning,
+) -> None:
+    """Save a model as a folder that works without a node.
+
+    It has the weights as safetensors, an ONNX file, the features, a model card, and proofs.
+
+    \b
+    aios model export income -o model
+    aios model export 3f9c... -o model --with-rounds --days 30
+    """
+    from p2p_aios.cli.model.keeping import check_providers, store_model
+    from p2p_aios.cli.model.saving import save_model
+    from p2p_aios.cli.model.showing import tell_model
+
+    account = None if days is None else owning.unlock()
+
+    async def save(client: "Client", request: "ModelRequest") -> "ChainModel":
+        if account is not None:
+            await check_providers(client)
+        with open_progress("saving the model") as report:
+            return await save_model(
+                client,
+                request,
+                out,
+                with_rounds=with_rounds,
+                may_replace=may_replace,
+                report=report,
+            )
+
+    saved, place = flags.ask_about(model, save), {"folder": str(out)}
+    if account is not None and days is not None:
+        try:
+            place["stored"] = ask(lambda client: store_model(client, out, account, days))
+        except AiosError:
+            warn(f"the model is saved in {out}, but not stored; `aios storage put` can go on")
+            raise
+    tell_model(saved.manifest, saved.features, saved.family, place)
+
+
+@app.command()
+@spread
+def show(model: ModelArgument, flags: ModelFlags) -> None:
+    """Show a model: its scores, where it comes from, and the columns that it takes.
+
+    For a model on the chain, this also says until when the node and storage providers keep it.
+
+    \b
+    aios model show model
+    aios model show income@2 --json
+    """
+    from compute.export.manifest import read_manifest
+    from compute.export.model import open_family, read_folder_features
+    from p2p_aios.cli.model.showing import tell_columns, tell_model
+
+    async def read(
+        client: "Client", request: "ModelRequest"
+    ) -> "tuple[ChainModel, dict[str, str]]":
+        from p2p_aios.cli.model.keeping import describe_keeping
+        from p2p_aios.cli.model.saving import find_model
+
+        on_chain = await find_model(client, request)
+        return on_chain, await describe_keeping(client, on_chain.manifest)
+
+    if (folder := flags.folder_of(model)) is not None:
+        manifest = read_manifest(folder)
+        features = read_folder_features(folder, manifest)
+        tell_model(manifest, features, open_family(folder, manifest), {"folder": model})
+    else:
+        on_chain, place = flags.ask_about(model, read)
+        features = on_chain.features
+        tell_model(on_chain.manifest, features, on_chain.family, place)
+    tell_columns(features)
+
+
+@app.command()
+@spread
+def predict(
+    model: ModelArgument,
+    file: Annotated[
+        Path, typer.Argument(metavar="TABLE", help="The rows: CSV, Parquet, Excel, .npz and more.")
+    ],
+    flags: ModelFlags,
+    reading: TableReading,
+    out: Annotated[
+        Path | None,
+        typer.Option("--out", "-o", help="CSV file to write. Default: standard output."),
+    ] = None,
+    kept: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--keep", metavar="COLUMN", help="Copy this column to the result. Repeat it for more."
+        ),
+    ] = None,
+    last: Annotated[
+        bool, typer.Option("--last", help="Use the last weights instead of the best ones.")
+    ] = False,
+    escape_formulas: FormulasOption = True,
+) -> None:
+    """Predict the label of each row of a table, with the probability of each class, if any.
+
+    The result has one row for each row of the table, in the same order.
+
+    \b
+    aios model predict model new.csv -o predictions.csv
+    aios model predict income new.xlsx --keep id
+    """
+    from compute.export.predictions import write_predictions
+
+    if out is None and current().is_json:
+        raise typer.BadParameter("with --json, name a file for the predictions with --out")
+    if out is not None:
+        refuse_overwriting(out, file, flags.features, *_files_of(model))
+        if out.suffix.lower() in NOT_CSV:
+            raise typer.BadParameter(f"the predictions are CSV: name the file {out.stem}.csv")
+    trained = _load(model, flags, last)
+    with open_table(file, reading.options()) as loaded, open_output(out) as output:
+        notes = write_predictions(
+            trained, loaded.table, output, kept or (), escapes_formulas=escape_formulas
+        )
+    for note in notes:
+        warn(note)
+    warn_of_unknown(trained.features, loaded)
+    if out is not None:
+        emit_fields({"file": str(out), "rows": loaded.table.num_rows})
+
+
+@app.command("import")
+@spread
+def import_folder(
+    folder: Annotated[Path, typer.Argument(metavar="FOLDER", help="A model folder.")],
+    signing: Signing,
+    name: Annotated[
+        str | None, typer.Option(help="Name of the model. Default: the one that it had.")
+    ] = None,
+) -> None:
+    """Record the model of a folder on the chain, so that tasks can start from it.
+
+    Other tools may have changed its model.safetensors. Weights and features become public. Nobody
+    scores or checks them, and only the node that you ask keeps them.
+
+    \b
+    aios model import model --name income
+    """
+    from compute.export.importing import read_import
+    from p2p_aios.cli.model.showing import tell_import
+    from p2p_aios.sdk.client import require_success
+
+    action, blobs = read_import(folder, name)
+    key = signing.unlock()
+
+    async def send(client: "Client") -> None:
+        id = await deliver(client, key, action, signing.fee, blobs)
+        if signing.no_wait:
+            emit_fields({"id": id.hex()})
+        else:
+            status = await client.wait(id, signing.timeout_s)
+            require_success(status)
+            tell_import(status)
+
+    ask(send)
+
+
+def _files_of(model: str) -> list[Path]:
+    from compute.export.manifest import OWN_NAMES
+
+    return [Path(model, name) for name in OWN_NAMES]
+
+
+def _load(model: str, flags: ModelFlags, last: bool) -> "TrainedModel":
+    if (folder := flags.folder_of(model)) is not None:
+        from compute.export.model import load_model
+
+        return load_model(folder, last=last, allow_modules=flags.allowed)
+    from p2p_aios.cli.model.saving import find_model
+
+    async def fetch(client: "Client", request: "ModelRequest") -> "TrainedModel":
+        on_chain = await find_model(client, request)
+        return await on_chain.fetch(client, last=last)
+
+    return flags.ask_about(model, fetch)

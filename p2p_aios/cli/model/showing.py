@@ -1,0 +1,103 @@
+"""What `aios model` prints about models."""
+
+from collections.abc import Sequence
+
+from compute.export.descriptions import (
+    UNCHECKED,
+    describe_figures,
+    describe_protection,
+    full_name,
+    short_name,
+)
+from compute.export.families import AllowedFamily
+from compute.export.manifest import ModelManifest, RoundWeights
+from compute.features.document import FeaturesDocument, VectorFeature
+from compute.features.summary import describe_column
+from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table, warn
+from p2p_aios.cli.shell.session import current
+from p2p_aios.codec import schema
+from p2p_aios.codec.cid import format_cid
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.system.terminal import say
+from p2p_aios.types.model_records import ModelRecord, ModelRecorded
+from p2p_aios.types.views import TransactionStatus
+
+
+def tell_model(
+    manifest: ModelManifest,
+    features: FeaturesDocument,
+    family: AllowedFamily,
+    place: dict[str, str],
+) -> None:
+    """place: where the model is kept."""
+    if current().is_json:
+        emit_json({**place, **schema.to_json(manifest), "columns": schema.to_json(features)})
+        return
+    record, parent, task = manifest.record, manifest.parent, manifest.task
+    fields = {
+        "name": record and f"{short_name(record)}, number {record.number}",
+        "owner": record and format_address(record.owner),
+        **place,
+        "model": family.title,
+        "predicts": features.label.name,
+        "best": _describe_weights(manifest.best),
+        "last": task and _describe_weights(manifest.last),
+        "protection": task and describe_protection(manifest),
+        "started_from": parent and full_name(parent),
+        "task": task and task.hex(),
+        "best_weights": format_cid(manifest.best.cid),
+        "last_weights": task and format_cid(manifest.last.cid),
+        "features": format_cid(manifest.features),
+    }
+    emit_fields({name: text for name, text in fields.items() if text})
+    if not manifest.is_finished:
+        warn("this model is from a task that was not finished: later rounds may be better")
+    if not manifest.has_proven_features:
+        warn("the features are not proven, because the chain names none for this model")
+    elif task and isinstance(features.features[0], VectorFeature):
+        warn("it takes numbered columns; if its rows came from a features.json, give --features")
+
+
+def tell_columns(features: FeaturesDocument) -> None:
+    if not current().is_json:
+        say()
+        rows = [(c.name, *describe_column(c)) for c in (*features.features, features.label)]
+        print_table(("column", "kind", "values"), rows)
+
+
+def tell_records(records: Sequence[ModelRecord]) -> None:
+    # Imported here, because it needs the client, which a folder does not.
+    from p2p_aios.cli.model.naming import own_keys
+
+    if current().is_json:
+        emit_json([schema.to_json(record) for record in records])
+        return
+    keys = own_keys()
+    rows = [
+        (
+            str(record.number),
+            short_name(record),
+            keys.get(record.owner) or format_address(record.owner),
+            describe_figures(RoundWeights(record.best, record.round, record.score, record.metrics))
+            or UNCHECKED,
+        )
+        for record in records
+    ]
+    print_table(("number", "name", "owner", "results"), rows)
+
+
+def tell_import(status: TransactionStatus) -> None:
+    events = () if status.receipt is None else status.receipt.events
+    for event in events:
+        if isinstance(event, ModelRecorded) and current().is_json:
+            emit(event)
+        elif isinstance(event, ModelRecorded):
+            emit_fields({"name": full_name(event), "number": event.number, "results": UNCHECKED})
+
+
+def _describe_weights(weights: RoundWeights) -> str:
+    if weights.score is None:
+        return UNCHECKED
+    return (
+        f"round {weights.round}: {describe_figures(weights)}, on {weights.score.rows:,} test rows"
+    )

@@ -1,0 +1,269 @@
+"""`aios testnet`: a whole network on this machine, for development and demonstration.
+
+Heavy modules are imported where they are used: `aios --help` loads this file.
+"""
+
+import os
+import shlex
+import sys
+import time
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from p2p_aios.cli.shell.arguments import JsonOption
+from p2p_aios.cli.shell.display import emit_json
+from p2p_aios.cli.shell.session import current
+from p2p_aios.cli.testnet.demo import demo_app
+from p2p_aios.cli.testnet.processes import Folder, process_app
+from p2p_aios.cli.testnet.train import train_app
+from p2p_aios.params import PRESETS
+from p2p_aios.system.terminal import escape, say
+from testnet.folder.layout import DEFAULT_ROOT, layout_at
+
+if TYPE_CHECKING:
+    from testnet.ensemble.state import EnsembleState
+    from testnet.folder.layout import Layout
+
+PIPE_COLUMNS: Final = 160
+EXIT_DOWN: Final = 3
+"""Exit status of `status` where nothing runs."""
+
+testnet_app = typer.Typer(
+    name="testnet",
+    help="Run a whole AIOS network on this machine.",
+    no_args_is_help=True,
+    add_completion=False,
+)
+
+
+@testnet_app.command()
+def up(
+    nodes: Annotated[int | None, typer.Option(help="Number of validators. Default: 4.")] = None,
+    workers: Annotated[int | None, typer.Option(help="Number of contributors. Default: 3.")] = None,
+    preset: Annotated[
+        str | None, typer.Option(help=f"Parameters: {', '.join(PRESETS)}. Default: fast.")
+    ] = None,
+    root: Folder = DEFAULT_ROOT,
+    detach: Annotated[bool, typer.Option("--detach", "-d", help="Run in the background.")] = False,
+    no_ray: Annotated[
+        bool, typer.Option("--no-ray", help="Start only nodes, without Ray and contributors.")
+    ] = False,
+    bitcoin: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FOLDER",
+            help="Let the supply follow a small bitcoin chain: data folder of Bitcoin Core.",
+        ),
+    ] = None,
+    modules: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--allow-module",
+            metavar="PATH",
+            help="Nodes and contributors may run this PyTorch module. Repeat it for more.",
+        ),
+    ] = None,
+    fresh: Annotated[
+        bool, typer.Option("--fresh", help="Delete the old chain and its keys first.")
+    ] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Start nodes, a Ray cluster and contributors, until you press Ctrl-C.
+
+    The testnet is stored in a folder. If you start it again, it continues the same chain.
+
+    \b
+    aios testnet up
+    aios testnet up --nodes 7 --workers 2 --preset mainnet
+    aios testnet up --detach && aios testnet status
+    aios testnet up --bitcoin ~/.bitcoin/regtest
+    aios testnet up --allow-module nets.small:Net
+    """
+    import trio
+
+    from testnet.ensemble.control import take_down
+    from testnet.ensemble.state import is_supervised, running_refusal
+    from testnet.folder.creation import Asked, prepare, remove
+
+    layout = layout_at(root)
+    if is_supervised(layout):
+        raise running_refusal(layout)
+    if fresh and layout.plan_file.exists():
+        trio.run(take_down, layout)
+        remove(layout)
+    chain = None if bitcoin is None else str(bitcoin.absolute())
+    allowed = tuple(modules) if modules else None
+    has_ray = False if no_ray else None
+    prepare(layout, Asked(nodes, workers, preset, has_ray, bitcoin=chain, modules=allowed))
+    is_json = as_json or current().is_json
+    if detach:
+        _up_detached(layout, is_json)
+    else:
+        _up_attached(layout, is_json)
+
+
+@testnet_app.command()
+def down(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
+    """Stop the testnet. Processes that do not stop in time are killed.
+
+    \b
+    aios testnet down
+    """
+    import trio
+
+    from testnet.ensemble.control import take_down
+
+    begun_s = time.monotonic()
+    ended = trio.run(take_down, layout_at(root))
+    took_s = round(time.monotonic() - begun_s, 1)
+    if as_json or current().is_json:
+        emit_json({"was_running": ended.was_running, "ended": ended.ended, "took_s": took_s})
+    elif ended.ended:
+        say(f"stopped after {took_s} s; nothing is left running")
+    else:
+        say("nothing was running")
+
+
+@testnet_app.command()
+def status(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
+    """Show the nodes, the Ray cluster and the contributors. Status 3: nothing runs.
+
+    \b
+    aios testnet status
+    aios testnet status --json
+    """
+    import trio
+
+    from p2p_aios.cli.shell.console import TextConsole
+    from testnet.health.status import overview_json, overview_tables, survey
+
+    layout = layout_at(root)
+    overview = trio.run(survey, layout)
+    if as_json or current().is_json:
+        emit_json(overview_json(overview))
+    elif overview.is_up:
+        # Through a pipe nobody sees the edge: addresses must stay whole.
+        console = TextConsole(width=None if sys.stdout.isatty() else PIPE_COLUMNS)
+        for table in overview_tables(overview):
+            console.print(table)
+    elif overview.orphans:
+        say(
+            f"the supervisor in {layout.root} is gone but {overview.orphans} of its processes run; "
+            "`aios testnet down` ends them, `aios testnet up` starts anew"
+        )
+    else:
+        say(f"the testnet in {layout.root} is down; `aios testnet up` starts it")
+    if not overview.is_up:
+        raise typer.Exit(EXIT_DOWN)
+
+
+@testnet_app.command()
+def env(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
+    """Print shell variables with which the other commands use this testnet.
+
+    \b
+    eval "$(aios testnet env)"
+    aios node status
+    """
+    from testnet.folder.layout import read_plan, variables
+
+    found = variables(layout_at(root), read_plan(layout_at(root)))
+    if as_json or current().is_json:
+        emit_json(found)
+        return
+    for name, value in found.items():
+        say(f"export {name}={_quote(value)}")
+
+
+def _quote(value: str) -> str:
+    """For the shell. A folder whose name `say` would change is written byte by byte."""
+    if escape(value) == value:
+        return shlex.quote(value)
+    return "$'" + "".join(f"\\x{byte:02x}" for byte in os.fsencode(value)) + "'"
+
+
+@testnet_app.command()
+def upgrade(
+    root: Folder = DEFAULT_ROOT,
+    no_wait: Annotated[
+        bool, typer.Option("--no-wait", help="Only vote, and do not wait for the new rules.")
+    ] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Let a running testnet of an earlier version adopt the newest rules. Its chain stays.
+
+    Its validators vote for them. They begin one to two epochs later. Open tasks end under the rules
+    with which they began.
+
+    \b
+    aios testnet up --detach && aios testnet upgrade
+    """
+    from dataclasses import asdict
+    from functools import partial
+
+    import trio
+
+    from p2p_aios.cli.shell.console import TextConsole
+    from testnet.upgrade import upgrade_testnet
+
+    with TextConsole(stderr=True).status("asking the nodes") as shown:
+        upgrades = trio.run(
+            partial(upgrade_testnet, layout_at(root), shown.update, waits=not no_wait)
+        )
+    if as_json or current().is_json:
+        emit_json({"upgrades": [asdict(step) for step in upgrades]})
+        return
+    for step in upgrades:
+        change = "added in" if step.before is None else f"from version {step.before} to"
+        when = "from" if no_wait else "active since"
+        say(f"{step.chapter}: {change} version {step.after}, {when} epoch {step.epoch}")
+    if not upgrades:
+        say("the chain already follows the newest rules")
+
+
+testnet_app.add_typer(process_app)
+testnet_app.add_typer(demo_app)
+testnet_app.add_typer(train_app)
+
+
+def _up_attached(layout: "Layout", is_json: bool) -> None:
+    from functools import partial
+
+    import trio
+
+    from p2p_aios.cli.shell.console import TextConsole
+    from p2p_aios.cli.testnet.screen import choose_watch
+    from testnet.ensemble.readiness import until_ready
+    from testnet.ensemble.roster import stages_of
+    from testnet.ensemble.supervise import supervise
+
+    console = TextConsole(stderr=is_json)
+    watch = choose_watch(console, is_json)
+    trio.run(partial(supervise, layout, stages_of, until_ready, watch))
+    console.print("stopped; nothing is left running")
+
+
+def _up_detached(layout: "Layout", is_json: bool) -> None:
+    import trio
+
+    from p2p_aios.cli.shell.console import TextConsole
+    from p2p_aios.cli.testnet.screen import describe, invite
+    from testnet.ensemble.control import start_supervisor, wait_ready
+    from testnet.folder.layout import read_plan
+
+    supervisor = start_supervisor(layout)
+
+    async def wait() -> None:
+        with TextConsole(stderr=True).status("starting") as shown:
+
+            def tell(state: "EnsembleState") -> None:
+                shown.update(describe(state))
+
+            await wait_ready(layout, supervisor, tell)
+
+    trio.run(wait)
+    status(layout.root, is_json)
+    if not is_json:
+        say(invite(read_plan(layout)))

@@ -1,0 +1,121 @@
+"""`aios testnet train`."""
+
+import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from p2p_aios.cli.learn.options import TaskOptions
+from p2p_aios.cli.shell.arguments import JsonOption
+from p2p_aios.cli.shell.display import emit_json, warn
+from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.session import current
+from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.system.signals import ending_signals
+from p2p_aios.system.terminal import say
+from testnet.train.request import TrainingNews, TrainingRequest
+
+train_app = typer.Typer(add_completion=False)
+
+
+def _option(flag: str, text: str, **settings: Any) -> Any:
+    return typer.Option(flag, help=text, show_default=False, **settings)
+
+
+@dataclass(frozen=True, slots=True)
+class TrainOptions:
+    """The values of these options. They have the names of the fields of `TrainingRequest`."""
+
+    test: Annotated[
+        Path | None,
+        _option(
+            "--test", "Rows that score each round. Default: some are held back.", metavar="TABLE"
+        ),
+    ] = None
+    test_share: Annotated[
+        float | None, _option("--test-share", "Share to hold back. Default: 0.2.", metavar="X")
+    ] = None
+    contributors: Annotated[
+        int | None, _option("--contributors", "Divide a single table among so many.", metavar="N")
+    ] = None
+    out: Annotated[Path, typer.Option("--out", "-o", metavar="FOLDER", help="Model folder.")] = (
+        Path("model")
+    )
+    may_replace: Annotated[bool, _option("--force", "Replace a model in this folder.")] = False
+    with_rounds: Annotated[
+        bool, _option("--with-rounds", "Also save all updates, for `aios verify model`.")
+    ] = False
+    start_from: Annotated[
+        Path | None,
+        _option("--start-from", "Go on with the model of this folder.", metavar="FOLDER"),
+    ] = None
+    device: Annotated[
+        str, _option("--device", "Where a PyTorch module trains, such as cuda.", metavar="NAME")
+    ] = "cpu"
+    validators: Annotated[
+        int, _option("--validators", "Each checks every round. Default: 1.", metavar="N")
+    ] = 1
+    keep: Annotated[
+        Path | None,
+        _option("--keep", "Leave the network running, in this new folder.", metavar="FOLDER"),
+    ] = None
+
+
+@train_app.command()
+@spread
+def train(
+    tables: Annotated[
+        list[Path],
+        typer.Argument(metavar="TABLE...", help="CSV, Parquet, Excel and more: one a contributor."),
+    ],
+    label: Annotated[str, typer.Option(metavar="COLUMN", help="The column to predict.")],
+    options: TrainOptions,
+    task: TaskOptions,
+    reading: TableReading,
+    as_json: JsonOption = False,
+) -> None:
+    """Train a model from your own tables, on a network that runs only for that.
+
+    It prints what it has chosen, and each round. Then it writes the model folder, and stops all its
+    processes. After Ctrl-C, it saves the best model so far. The protection is none, unless you
+    choose one.
+
+    \b
+    aios testnet train site-a.csv site-b.csv site-c.csv --label income --test test.csv -o model
+    aios testnet train wine.csv --label quality --contributors 3 --protection epsilon=8
+    aios testnet train images.npz --label y --module nets:Net --rounds 5
+    """
+    is_json = as_json or current().is_json
+    wishes = task.wishes(missing=reading.missing or ())
+    request = TrainingRequest(
+        tuple(tables), label, wishes, reading=reading.options(), **asdict(options)
+    )
+    from testnet.train.background import train_blocking
+
+    def tell(news: TrainingNews) -> None:
+        if is_json:
+            emit_json({"event": news.event, "text": news.text, **news.figures})
+        elif news.event == "note":
+            warn(news.text)
+        else:
+            say(news.text)
+
+    with _ending_as_interrupt():
+        train_blocking(request, tell)
+
+
+@contextmanager
+def _ending_as_interrupt() -> Iterator[None]:
+    """Inside, `kill` and a closed terminal do what Ctrl-C does."""
+    before = {
+        number: signal.signal(number, signal.default_int_handler) for number in ending_signals()
+    }
+    try:
+        yield
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)

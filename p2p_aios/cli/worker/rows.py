@@ -1,0 +1,170 @@
+"""Secret test rows: `aios worker offer-rows`, `aios worker examine`, `aios worker withdraw-rows`.
+
+Numpy is imported where it is used, because `aios worker --help` loads this file.
+"""
+
+import os
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import trio
+import typer
+
+from p2p_aios.cli.shell.arguments import (
+    IdArgument,
+    KeyOption,
+    PassphraseOption,
+    checked,
+    unlock,
+)
+from p2p_aios.cli.shell.display import emit_fields
+from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.session import current
+from p2p_aios.cli.shell.signing import Signing, submit
+from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.cli.worker.data_options import DataOptions
+from p2p_aios.cli.worker.logs import log_to_stderr
+from p2p_aios.crypto.keys import KeyPair, format_address
+from p2p_aios.system.threads import ONE_THREAD
+from p2p_aios.types.model import Objective
+from p2p_aios.types.rows import SLICES_MAX, OfferRows, RowShape, WithdrawRows
+from p2p_aios.units import Hash, parse_amount
+
+if TYPE_CHECKING:
+    from compute.contributor.data.origin import DataOrigin
+    from compute.models.local_data import LocalData
+
+RowsFolder = Annotated[
+    Path | None,
+    typer.Option(
+        help="Folder with the offered rows. Do not delete it. Default: $AIOS_HOME/workers/ADDRESS."
+    ),
+]
+
+
+@spread
+def offer_rows(
+    data: Annotated[
+        Path,
+        typer.Argument(
+            metavar="DATA",
+            help="A table, a dataset, or an .npz file with x (rows × columns) and y (class "
+            "numbers).",
+        ),
+    ],
+    signing: Signing,
+    use: DataOptions,
+    reading: TableReading,
+    rows: Annotated[int, typer.Option(min=1, help="Rows of a slice. Each round needs one.")] = 60,
+    slices: Annotated[
+        int | None,
+        typer.Option(min=1, max=SLICES_MAX, help="Number of slices. Default: all rows."),
+    ] = None,
+    price: Annotated[
+        str, typer.Option(metavar="AIOS", help="Payment for each slice that is used.")
+    ] = "1",
+    bond: Annotated[
+        str,
+        typer.Option(
+            metavar="AIOS",
+            help="Coins to lock. You lose a part for each slice that is not revealed in time. "
+            "`aios worker withdraw-rows` returns the rest.",
+        ),
+    ] = "10",
+    folder: RowsFolder = None,
+    features: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="Make the rows with this features document. Only tasks with the same one can use "
+            "them.",
+        ),
+    ] = None,
+) -> None:
+    """Offer secret test rows, with which validators score the models of learning tasks.
+
+    The rows are divided into slices, which stay on this machine. When a task uses your offer, `aios
+    worker examine` reveals one slice in each round, after the contributors have committed to their
+    updates. Then these rows are public, so never offer them again. The id of the transaction is the
+    id of the offer.
+
+    \b
+    aios worker offer-rows secret.npz --rows 60 --price 1 --key carol
+    aios worker offer-rows secret.csv --features features.json --key carol
+    """
+    from compute.contributor.data.slices import OFFERED, SliceStore, divide_rows
+    from compute.contributor.enrolment import default_folder
+
+    paid, locked = checked(parse_amount)(price), checked(parse_amount)(bond)
+    key = signing.unlock()
+    known, shape = _read_rows(use.origin(data, reading), key, features, rows)
+    blobs = divide_rows(known, rows, slices)
+    # The rows must be safe before the chain expects them.
+    store = SliceStore((folder or default_folder(current().home, key.address)) / OFFERED)
+    action = OfferRows(store.save(blobs), len(blobs), shape, paid, locked)
+    submit(signing, action, key=key)
+
+
+def _read_rows(
+    origin: "DataOrigin", key: KeyPair, features: Path | None, rows: int
+) -> tuple["LocalData", RowShape]:
+    """All rows, and the shape of a slice with `rows` of them."""
+    from compute.contributor.data.own_rows import load_data, open_rows
+
+    if features is None:
+        known = trio.run(load_data, origin, key)
+        return known, RowShape(rows, known.x.shape[1], max(2, int(known.y.max()) + 1))
+    from compute.features.document import ClassLabel, read_features
+
+    document = read_features(features)
+    known = trio.run(open_rows, origin, key).for_document(document, is_protected=False)
+    label, width = document.label, document.width
+    if isinstance(label, ClassLabel):
+        return known, RowShape(rows, width, len(label.classes), features=document.cid)
+    return known, RowShape(rows, width, 2, Objective.REGRESSION, document.cid)
+
+
+def examine(
+    key: KeyOption = "default",
+    folder: RowsFolder = None,
+    fee_max: Annotated[str, typer.Option(help="Highest fee of one transaction, in AIOS.")] = "0.1",
+    passphrase_file: PassphraseOption = None,
+) -> None:
+    """Reveal your offered test rows when they are due, until you press Ctrl-C.
+
+    This needs only a node, and no Ray cluster. `aios worker join` does the same while it runs. A
+    slice is revealed only if the chain proves that the contributors have committed to their
+    updates.
+
+    \b
+    aios worker examine --key carol
+    """
+    # This must happen before the next line imports numpy.
+    os.environ.update(ONE_THREAD)
+    from compute.cluster.raylet import run_until_signalled
+    from compute.contributor import enrolment
+    from compute.contributor.examining import run_examiner
+    from compute.contributor.orders import ChainSource
+
+    limit, session = checked(parse_amount)(fee_max), current()
+    trusted = session.read_trusted()
+    keys = unlock(key, passphrase_file)
+    kept = folder or enrolment.default_folder(session.home, keys.address)
+    kept.mkdir(parents=True, exist_ok=True, mode=0o700)
+    chain = trio.run(enrolment.settle_chain, kept, None, session.rpc, session.token)
+    source = ChainSource(session.rpc, session.token, chain, kept, trusted)
+    name = format_address(keys.address)
+    emit_fields({"examiner": name, "chain": chain.hex(), "folder": str(kept)})
+    log_to_stderr()
+    trio.run(run_until_signalled, partial(run_examiner, keys, source, limit))
+
+
+@spread
+def withdraw_rows(id: IdArgument, signing: Signing) -> None:
+    """Withdraw an offer of test rows, and get its bond back. No open task may use it.
+
+    \b
+    aios worker withdraw-rows 3f9c... --key carol
+    """
+    submit(signing, WithdrawRows(Hash(id)))

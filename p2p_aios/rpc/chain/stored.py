@@ -1,0 +1,285 @@
+"""The backend of a real node: the finalized chain on disk, and the running node for the rest."""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from pathlib import Path
+from typing import BinaryIO, Final, TypeVar
+
+import trio
+
+from p2p_aios.codec import schema
+from p2p_aios.errors import Corrupt, Trait, Unavailable
+from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.compute.queries import JobView, view_job
+from p2p_aios.ledger.compute.records import JOBS, JobStatus
+from p2p_aios.ledger.query import Query
+from p2p_aios.ledger.rulebook import Rulebook
+from p2p_aios.rpc.accounts.histories import AccountHistories
+from p2p_aios.rpc.chain.history import prove_finality, prove_state, read_range
+from p2p_aios.rpc.chain.projection import decode_transaction
+from p2p_aios.rpc.chain.reading import note_reading
+from p2p_aios.rpc.chain.running import RunningNode, Submission
+from p2p_aios.rpc.chain.shared import SharedReads
+from p2p_aios.rpc.chain.submissions import Submissions
+from p2p_aios.store.snapshot import Snapshot
+from p2p_aios.store.states import FinalizedState, HistoricalState
+from p2p_aios.types.block import BLOCK_BYTES_MAX, Block, FinalizedBlock
+from p2p_aios.types.compute import JobId
+from p2p_aios.types.genesis import Genesis, chain_id
+from p2p_aios.types.history import AccountHistory, HistoryPlace
+from p2p_aios.types.proof import FinalityProof, StateProof, StateRange
+from p2p_aios.types.receipt import BlockOutcome
+from p2p_aios.types.retention import Retention
+from p2p_aios.types.views import NodeStatus, PeerView, TransactionState, TransactionStatus
+from p2p_aios.types.vote import Certificate
+from p2p_aios.units import Address, Cid, Hash, Height
+
+RANGE_READS_MAX: Final = 2
+"""Largest number of ranges of the state that are read at the same time. Each keeps a thread busy
+for a tenth of a second. The event loop that serves all clients has to share the interpreter with
+these threads."""
+STORED_BYTES_MAX: Final = 64 << 20
+"""Limit of the decoder for the genesis and the outcomes in our own store."""
+BLOCK_EASE: Final = 8
+"""Blocks are decoded about so many times faster than outcomes, because their transactions stay
+encoded."""
+DECODED_MAX: Final = 4
+"""Number of blocks, and of outcomes, that are kept in decoded form. Clients that wait for
+transactions ask for the latest ones."""
+
+P = TypeVar("P")
+V = TypeVar("V")
+Proof = TypeVar("Proof", FinalityProof, StateProof)
+
+
+class StoredBackend:
+    """`p2p_aios.rpc.chain.backend.Backend` over snapshots of a chain store and a running node."""
+
+    def __init__(
+        self,
+        snapshot: Callable[[], Snapshot],
+        node: RunningNode,
+        rulebook: Rulebook = RULEBOOK,
+        histories: AccountHistories | None = None,
+    ) -> None:
+        """histories: None if this node keeps no index of accounts."""
+        self._snapshot = snapshot
+        self._rulebook = rulebook
+        self._vocabulary = rulebook.vocabulary
+        self._node = node
+        self.histories = histories
+        self._genesis = _read_genesis(snapshot)
+        self._params = self._genesis.params
+        self._chain_id = chain_id(self._genesis)
+        self._blocks = SharedReads(self._read_block, DECODED_MAX)
+        self._outcomes = SharedReads(self._read_outcome, DECODED_MAX)
+        self._range_reads = trio.CapacityLimiter(RANGE_READS_MAX)
+        self._submissions = Submissions(snapshot, self._params, self._chain_id, rulebook, node)
+
+    @property
+    def chain_id(self) -> Hash:
+        return self._chain_id
+
+    @property
+    def uploads(self) -> Path:
+        return self._node.uploads
+
+    async def status(self) -> NodeStatus:
+        return await self._node.status()
+
+    async def peers(self) -> tuple[PeerView, ...]:
+        return await self._node.peers()
+
+    async def genesis(self) -> Genesis:
+        return self._genesis
+
+    async def height(self) -> Height:
+        with self._snapshot() as snapshot:
+            return _height_of(snapshot)
+
+    async def block_at(self, height: Height) -> FinalizedBlock | None:
+        block = await self._blocks.get(height)
+        if block is None:
+            return None
+        with self._snapshot() as snapshot:
+            certificate = snapshot.read_certificate(height)
+        decoded = None if certificate is None else schema.decode(Certificate, certificate)
+        return FinalizedBlock(block, decoded)
+
+    async def height_of(self, block: Hash) -> Height | None:
+        with self._snapshot() as snapshot:
+            return snapshot.find_block(block)
+
+    async def outcome_at(self, height: Height) -> BlockOutcome | None:
+        return await self._outcomes.get(height)
+
+    async def submit(self, raw: bytes, replaces: Hash | None = None) -> Hash:
+        return await self._submissions.submit(Submission(raw, replaces))
+
+    async def submit_ahead(self, submissions: tuple[Submission, ...]) -> None:
+        await self._submissions.submit_ahead(submissions)
+
+    async def check_ahead(self, raws: tuple[bytes, ...]) -> None:
+        await self._submissions.check_ahead(raws)
+
+    async def transaction(self, id: Hash) -> TransactionStatus | None:
+        found = await self._find_final(id)
+        if found is not None:
+            return found
+        undecided = await self._node.find_undecided(id)
+        if undecided is None:
+            # It may have become final in the meantime.
+            return await self._find_final(id)
+        state = TransactionState.VOID if undecided.is_void else TransactionState.PENDING
+        signed = decode_transaction(undecided.raw, self._vocabulary)
+        return TransactionStatus(id, state, signed, None, None, undecided.replaced_by)
+
+    async def read(self, query: Query[P, V], asked: P, height: Height | None = None) -> V | None:
+        query = self._rulebook.query(query)
+        if height is None:
+            with self._snapshot() as snapshot:
+                found = query.answer(FinalizedState(snapshot), self._params, asked)
+                if found is None:
+                    height = query.last_known(self._params, asked, _height_of(snapshot))
+            if height is None:
+                return found
+        # An earlier state is read from its trie, record by record. For a list, this takes some
+        # time.
+        return await trio.to_thread.run_sync(self._read_past, query, asked, height)
+
+    def _read_past(self, query: Query[P, V], asked: P, height: Height) -> V | None:
+        with self._snapshot() as snapshot:
+            return query.answer(HistoricalState(snapshot, height), self._params, asked)
+
+    def next_nonce(self, account: Address, nonce: int) -> int:
+        return self._node.next_nonce(account, nonce)
+
+    async def history(
+        self, account: Address, before: HistoryPlace | None, limit: int
+    ) -> AccountHistory:
+        if self.histories is None:
+            raise Unavailable(
+                "history_off",
+                "this node keeps no histories of accounts (rpc.history = false)",
+                Trait.ELSEWHERE,
+            )
+        return await self.histories.read(account, before, limit)
+
+    async def closed_jobs(self, after: JobId | None, limit: int) -> tuple[JobView, ...]:
+        return await trio.to_thread.run_sync(self._closed_jobs, after, limit)
+
+    async def prove_state(self, key: bytes, height: Height | None) -> StateProof:
+        return await trio.to_thread.run_sync(self._prove, partial(prove_state, key=key), height)
+
+    async def state_range(
+        self, height: Height, first: Hash | None, limit: int, contributions: bool = False
+    ) -> StateRange:
+        def read() -> StateRange:
+            with self._snapshot() as snapshot:
+                return read_range(snapshot, height, first, limit, contributions)
+
+        return await trio.to_thread.run_sync(read, limiter=self._range_reads)
+
+    async def prove_block(self, height: Height | None) -> FinalityProof:
+        return await trio.to_thread.run_sync(self._prove, prove_finality, height)
+
+    async def put_blob(self, draft: Path, cid: Cid) -> None:
+        await self._node.adopt_blob(draft, cid)
+
+    async def open_blob(self, cid: Cid, fetched_bytes_max: int = 0) -> BinaryIO | None:
+        path = await self._node.lend_blob(cid, fetched_bytes_max)
+        # Not cancelled if the client leaves, because we may have to remove the file.
+        with trio.CancelScope(shield=True):
+            return None if path is None else await trio.to_thread.run_sync(self._open, path)
+
+    async def has_blob(self, cid: Cid) -> bool:
+        return await self._node.has_blob(cid)
+
+    async def retention(self, cids: Sequence[Cid]) -> Retention:
+        return await self._node.retention(cids)
+
+    async def keep_blobs(self, owner: Cid, cids: Sequence[Cid]) -> Sequence[Cid]:
+        return await self._node.keep_blobs(owner, cids)
+
+    async def release_object(self, owner: Cid) -> bool:
+        return await self._node.release_object(owner)
+
+    async def list_objects(self, after: Cid | None, limit: int) -> Sequence[Cid]:
+        return await self._node.list_objects(after, limit)
+
+    def _closed_jobs(self, after: JobId | None, limit: int) -> tuple[JobView, ...]:
+        views: list[JobView] = []
+        first = JOBS.prefix if after is None else JOBS.prefix + after + b"\x00"
+        with self._snapshot() as snapshot:
+            # Open jobs are skipped. There are at most JOBS_OPEN_MAX of them.
+            for _, value in snapshot.state_items(JOBS.prefix, first):
+                job = JOBS.decode(value)
+                if job.status in (JobStatus.SETTLED, JobStatus.REFUNDED):
+                    views.append(view_job(job))
+                if len(views) == limit:
+                    break
+        return tuple(views)
+
+    def _prove(self, prover: Callable[..., Proof], height: Height | None) -> Proof:
+        with self._snapshot() as snapshot:
+            return prover(snapshot, height=_height_of(snapshot) if height is None else height)
+
+    def _read_block(self, height: Height) -> Block | None:
+        if height == 0:
+            return None
+        with self._snapshot() as snapshot:
+            stored = snapshot.read_block(height)
+        if stored is None:
+            return None
+        note_reading(len(stored) // BLOCK_EASE)
+        return schema.decode(Block, stored, BLOCK_BYTES_MAX)
+
+    def _read_outcome(self, height: Height) -> BlockOutcome | None:
+        if height == 0:
+            return None
+        with self._snapshot() as snapshot:
+            stored = snapshot.read_outcome(height)
+        if stored is None:
+            return None
+        note_reading(len(stored))
+        return schema.decode(BlockOutcome, stored, STORED_BYTES_MAX, self._vocabulary)
+
+    async def _find_final(self, id: Hash) -> TransactionStatus | None:
+        with self._snapshot() as snapshot:
+            place = snapshot.find_transaction(id)
+        if place is None:
+            return None
+        block = await self._blocks.get(place.height)
+        outcome = await self._outcomes.get(place.height)
+        if block is None or outcome is None:
+            return None
+        raw = block.transactions[place.index]
+        return TransactionStatus(
+            id,
+            TransactionState.FINALIZED,
+            decode_transaction(raw, self._vocabulary),
+            place.height,
+            outcome.receipts[place.index],
+        )
+
+    def _open(self, path: Path) -> BinaryIO | None:
+        try:
+            return path.open("rb")
+        except FileNotFoundError:  # it has just expired
+            return None
+        finally:
+            if path.parent == self._node.uploads:
+                path.unlink(missing_ok=True)
+
+
+def _height_of(snapshot: Snapshot) -> Height:
+    tip = snapshot.tip()
+    return Height(0) if tip is None else tip.height
+
+
+def _read_genesis(snapshot: Callable[[], Snapshot]) -> Genesis:
+    with snapshot() as opened:
+        stored = opened.read_block(0)
+    if stored is None:
+        raise Corrupt("store_damaged", "the chain has no genesis")
+    return schema.decode(Genesis, stored, STORED_BYTES_MAX)

@@ -1,0 +1,124 @@
+"""Checks the transactions of clients, so that the running node gets only admissible ones.
+
+The node checks them again, because a wrong transaction would make its next block invalid.
+"""
+
+from collections.abc import Callable, Sequence
+from typing import Final
+
+import trio
+
+from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.ledger.admission import check_admission
+from p2p_aios.ledger.rulebook import Rulebook
+from p2p_aios.mempool.checked import CheckedCache
+from p2p_aios.params import Params
+from p2p_aios.rpc.chain.running import RunningNode, Submission
+from p2p_aios.store.snapshot import Snapshot
+from p2p_aios.store.states import FinalizedState
+from p2p_aios.types.transaction import CheckedTransaction
+from p2p_aios.units import Hash, Height
+
+CHECKED_COUNT_MAX: Final = 8_192
+CHECKED_BYTES_MAX: Final = 4 << 20
+"""Limits for checked transactions that are kept until they are submitted."""
+CHECKS_AHEAD_MAX: Final = 2
+"""Largest number of messages whose transactions are checked at the same time."""
+EARLY_MAX: Final = 8_192
+"""Largest number of results that are kept until `submit` asks for them."""
+EARLY_S_MAX: Final = 30.0
+"""How long results are kept. Nobody asks for the results of a client that has left, and a refused
+transaction may be admissible later."""
+
+
+class Submissions:
+    """Checks transactions, and passes the good ones to the node."""
+
+    def __init__(
+        self,
+        snapshot: Callable[[], Snapshot],
+        params: Params,
+        chain_id: Hash,
+        rulebook: Rulebook,
+        node: RunningNode,
+    ) -> None:
+        self._rulebook = rulebook
+        self._snapshot = snapshot
+        self._params = params
+        self._node = node
+        self._checked = CheckedCache(
+            chain_id, rulebook.vocabulary, CHECKED_COUNT_MAX, CHECKED_BYTES_MAX
+        )
+        self._checks = trio.CapacityLimiter(CHECKS_AHEAD_MAX)
+        self._early: dict[Submission, tuple[float, Hash | AiosError]] = {}
+        """Time and result of the transactions that were passed to the node in advance, oldest
+        first."""
+
+    async def check_ahead(self, raws: Sequence[bytes]) -> None:
+        """Check transactions in one worker thread before they are submitted. Errors are raised
+        later."""
+        unknown = [raw for raw in dict.fromkeys(raws) if raw not in self._checked]
+        found = await trio.to_thread.run_sync(
+            self._checked.check_all, unknown, limiter=self._checks
+        )
+        self._checked.remember_all(unknown, found)
+
+    async def submit_ahead(self, submissions: Sequence[Submission]) -> None:
+        """Pass transactions to the node together, in order. `submit` then returns the result of
+        each."""
+        await self.check_ahead([each.raw for each in submissions])
+        admissible = [each for each in submissions if self._find_fault(each) is None]
+        results = await self._node.submit_all(admissible)
+        self._forget_early()
+        now_s = trio.current_time()
+        for submission, result in zip(admissible, results, strict=True):
+            self._early.pop(submission, None)
+            self._early[submission] = now_s, result
+
+    async def submit(self, submission: Submission) -> Hash:
+        """Submit a transaction and return its id.
+
+        Raises as `check_transaction`, `check_admission` and the node.
+        """
+        self._forget_early()
+        _, early = self._early.pop(submission, (0.0, None))
+        result = early or self._find_fault(submission)
+        if result is None:
+            (result,) = await self._node.submit_all([submission])
+        if not isinstance(result, AiosError):
+            return result
+        if result.has(Trait.PAST):
+            # A client may send a transaction again that is already final.
+            id = self._checked.check(submission.raw).id
+            if self._is_final(id):
+                return id
+        raise result
+
+    def _forget_early(self) -> None:
+        """Remove results that are too old, and the oldest ones if there are too many."""
+        latest_s = trio.current_time() - EARLY_S_MAX
+        while self._early:
+            oldest = next(iter(self._early))
+            if len(self._early) <= EARLY_MAX and self._early[oldest][0] > latest_s:
+                break
+            del self._early[oldest]
+
+    def _find_fault(self, submission: Submission) -> AiosError | None:
+        """The error with which the node would refuse it, as far as the finalized state shows
+        this."""
+        try:
+            self._require_admissible(self._checked.check(submission.raw))
+        except (Invalid, Unavailable) as fault:
+            return fault
+        return None
+
+    def _require_admissible(self, transaction: CheckedTransaction) -> None:
+        with self._snapshot() as snapshot:
+            tip = snapshot.tip()
+            height = Height(0) if tip is None else tip.height
+            state = FinalizedState(snapshot)
+            check_admission(self._rulebook, state, self._params, height, transaction)
+
+    def _is_final(self, id: Hash) -> bool:
+        with self._snapshot() as snapshot:
+            return snapshot.find_transaction(id) is not None

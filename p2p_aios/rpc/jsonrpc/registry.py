@@ -1,0 +1,149 @@
+"""A method of the RPC: a name, the types of its parameters and result, and a handler.
+
+    @method("blob.has", NameBlob, bool)
+    async def has_blob(service: Service, asked: NameBlob) -> bool:
+        \"\"\"Whether this node itself has a blob.\"\"\"
+        return await service.backend.has_blob(asked.cid)
+
+Queries of the state need no handler: see `ledger.query` and `rpc.jsonrpc.reads`.
+
+Parameters are a frozen dataclass, which is read from JSON by its schema. Fields with a default are
+optional. So the whole interface can be described from the registry alone.
+"""
+
+import re
+from collections.abc import Awaitable, Callable, Mapping, Sequence
+from dataclasses import MISSING, dataclass, field, fields, replace
+from typing import Any, Final, TypeVar
+
+from p2p_aios.codec import schema
+from p2p_aios.codec.versions import FIRST_SCHEMA, SCHEMA_VERSION, record_fields
+from p2p_aios.errors import Invalid
+from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.rulebook import Rulebook
+from p2p_aios.rpc.chain.backend import Backend
+from p2p_aios.rpc.chain.feed import Feed
+from p2p_aios.rpc.chain.fetches import Fetches
+
+P = TypeVar("P")
+R = TypeVar("R")
+
+
+@dataclass(frozen=True, slots=True)
+class Service:
+    """The objects that handlers use."""
+
+    backend: Backend
+    feed: Feed
+    rulebook: Rulebook = RULEBOOK
+    client: str = ""
+    """Address of the client that calls."""
+    is_exempt: bool = True
+    """Whether the client has no limits: a program on this machine, or one with the token."""
+    fetches: Fetches = field(default_factory=Fetches)
+    """Counts what the node fetches from its peers for clients."""
+    schema: int = FIRST_SCHEMA
+    """The schema version of the answers."""
+
+    def for_client(self, host: str, is_exempt: bool, schema: int = FIRST_SCHEMA) -> "Service":
+        """The same service, for the calls of one client."""
+        return replace(self, client=host, is_exempt=is_exempt, schema=schema)
+
+
+def read_schema(query: Mapping[str, str], default: int) -> int:
+    """The schema version for a client whose URL has this query: `?schema=2`, or `?schema=latest`.
+
+    Clients of AIOS 0.1 name none, and get `default`. Raises Invalid(`request_malformed`).
+    """
+    named = query.get("schema", str(default))
+    if named == "latest":
+        return SCHEMA_VERSION
+    if not re.fullmatch("0|[1-9][0-9]{0,8}", named):
+        raise Invalid("request_malformed", "schema must be a whole number, or latest")
+    return min(int(named), SCHEMA_VERSION)
+
+
+Handler = Callable[[Service, Any], Awaitable[Any]]
+Prepare = Callable[[Service, Sequence[Any]], Awaitable[None]]
+"""Does work for several calls at once, before they run. Gets the parameters of each."""
+JSON: Final = object()
+"""The result of a method that returns JSON itself, in a form that no annotation describes."""
+
+
+@dataclass(frozen=True, slots=True)
+class Method:
+    name: str
+    parameters: type
+    result: Any
+    """Annotation for `schema.converter`, or JSON."""
+    handle: Handler
+    needs_token: bool
+    """Whether a client needs the bearer token, if the node has one."""
+    summary: str
+    is_on_socket: bool = False
+    """Whether it needs a WebSocket."""
+    prepare: Prepare | None = None
+    """Runs once for all calls in a message whose methods share it. It never changes an answer, even
+    if it fails."""
+
+    def write(self, result: Any, version: int | None = None) -> Any:
+        """Convert the result of a handler to JSON, in the shape of a schema version."""
+        return result if self.result is JSON else schema.to_json(result, self.result, version)
+
+
+def method(
+    name: str,
+    parameters: type[P],
+    result: Any,
+    *,
+    needs_token: bool = False,
+    is_on_socket: bool = False,
+    prepare: Callable[[Service, Sequence[P]], Awaitable[None]] | None = None,
+) -> Callable[[Callable[[Service, P], Awaitable[Any]]], Method]:
+    """Make a method from a handler. The first line of its docstring is the summary."""
+
+    def build(handle: Callable[[Service, P], Awaitable[Any]]) -> Method:
+        summary = (handle.__doc__ or "").partition("\n")[0]
+        return Method(name, parameters, result, handle, needs_token, summary, is_on_socket, prepare)
+
+    return build
+
+
+def read_parameters(kind: type[P], value: Any) -> P:
+    """Read parameters by name (an object) or by position (an array). They may be missing.
+
+    Raises Invalid: `params_invalid`, or the code of a malformed address, CID or amount.
+    """
+    try:
+        return schema.from_json(kind, _with_defaults(kind, value))
+    except Invalid as error:
+        if error.code == "schema_mismatch":
+            raise Invalid("params_invalid", error.message) from None
+        raise
+    except UnicodeEncodeError:
+        raise Invalid("params_invalid", "a text contains half a surrogate pair") from None
+
+
+def _with_defaults(kind: type, value: Any) -> dict[str, Any]:
+    known = {field.name: field.default for field in fields(kind)}
+    added = {field.name for field in record_fields(kind) if field.is_added}
+    given = {} if value is None else value
+    if isinstance(given, list):
+        if len(given) > len(known):
+            raise Invalid("params_invalid", f"at most {len(known)} parameters: {_signature(known)}")
+        given = dict(zip(known, given, strict=False))
+    if not isinstance(given, dict):
+        raise Invalid("params_invalid", "params must be an object or an array, or missing")
+    unknown = [str(name)[:64] for name in given if name not in known]
+    missing = [name for name in known if name not in given and known[name] is MISSING]
+    if unknown or missing:
+        fault = f"unknown {unknown[0]!r}" if unknown else f"missing {missing[0]!r}"
+        raise Invalid("params_invalid", f"{fault}; the parameters are {_signature(known)}")
+    defaults = {name: list(d) if isinstance(d, tuple) else d for name, d in known.items()}
+    # The codec itself has the defaults of added fields.
+    return {name: d for name, d in defaults.items() if name not in added} | given
+
+
+def _signature(known: dict[str, Any]) -> str:
+    shown = [name if default is MISSING else f"{name}?" for name, default in known.items()]
+    return ", ".join(shown) or "none"

@@ -1,0 +1,192 @@
+"""Blobs as plain HTTP: `PUT /blob`, `PUT /blob/<cid>` and `GET /blob/<cid>`.
+
+They are copied between socket and disk in pieces, so that many transfers need little memory.
+Clients can ask for a part of a blob with the header `Range`.
+"""
+
+import os
+from collections.abc import AsyncIterator
+from contextlib import AbstractContextManager, ExitStack
+from typing import BinaryIO, Final
+
+import trio
+from starlette.requests import ClientDisconnect, Request
+from starlette.responses import Response, StreamingResponse
+from starlette.types import Receive, Scope, Send
+
+from p2p_aios.codec import schema
+from p2p_aios.codec.cid import format_cid, parse_cid
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.rpc.chain.reading import count_reading
+from p2p_aios.rpc.config import RpcLimits
+from p2p_aios.rpc.connection_limits import ConnectionLimits
+from p2p_aios.rpc.http.access import AccessControl, host_of, is_cross_site
+from p2p_aios.rpc.http.bodies import JSON_TYPE, refuse
+from p2p_aios.rpc.jsonrpc.dispatch import write_json
+from p2p_aios.rpc.jsonrpc.registry import Service, read_schema
+from p2p_aios.rpc.methods.blob import find_blob, outdone
+from p2p_aios.rpc.transfer.byterange import ByteRange, read_range
+from p2p_aios.rpc.transfer.drafts import open_draft
+from p2p_aios.types.request import BLOB_BYTES_MAX
+from p2p_aios.types.views import BlobView
+from p2p_aios.units import Cid
+
+BLOCK_BYTES_MAX: Final = 2 << 20
+"""Largest block that IPFS programs accept."""
+HEAD_BYTES_MAX: Final = BLOCK_BYTES_MAX
+"""To tell the size of a blob, the node fetches at most one block."""
+BLOB_S_MAX: Final = 120
+"""Time limit for finding a blob, and for receiving the smallest one."""
+TRANSFERS_MAX: Final = 32
+"""Largest number of transfers at the same time. Each upload needs space on the disk."""
+CLIENT_TRANSFERS_MAX: Final = 8
+"""The same for one client address."""
+BLOB_PIECE_BYTES: Final = 1 << 18
+BLOB_BYTES_PER_S_MIN: Final = 1 << 17
+"""Lowest speed of a transfer: one megabit per second, in both directions. Slower transfers are
+stopped, because others may need the place."""
+BLOB_GRACE_S: Final = 10
+"""Additional time for each download."""
+BLOB_BYTES_PER_CALL: Final = 1 << 14
+"""Number of bytes that count as one call."""
+
+
+class BlobRoutes:
+    """Handlers of the blob routes."""
+
+    def __init__(self, service: Service, gate: AccessControl, limits: RpcLimits) -> None:
+        self._service = service
+        self._gate = gate
+        self._bytes_max = limits.blob_bytes_max
+        self._places = ConnectionLimits(TRANSFERS_MAX, CLIENT_TRANSFERS_MAX)
+
+    async def put(self, request: Request) -> Response:
+        """`PUT /blob`: the body is the blob; the answer is a BlobView.
+
+        `PUT /blob/<cid>` refuses other bytes than those of the CID. Only so can a client store
+        blobs whose CID is not that of raw bytes.
+        """
+        try:
+            if not self._gate.is_authorized(request.headers):
+                raise Invalid("unauthorized", "PUT /blob needs the node's bearer token")
+            named = request.path_params.get("cid")
+            expected = None if named is None else parse_cid(named)
+            version = read_schema(request.query_params, self._service.schema)
+            self._gate.charge(request, 1)
+            view: BlobView | None = None
+            with self.hold(request):
+                view = await self._store(request, expected)
+            if view is None:
+                raise outdone()
+        except (Invalid, Unavailable) as fault:
+            return refuse(fault)
+        return Response(write_json(schema.to_json(view, version=version)), media_type=JSON_TYPE)
+
+    async def _store(self, request: Request, expected: Cid | None) -> BlobView:
+        backend = self._service.backend
+        size = int(request.headers.get("content-length", self._bytes_max))
+        if size > self._bytes_max:
+            raise Invalid("body_too_large", f"at most {self._bytes_max} bytes are accepted here")
+        seconds_max = BLOB_S_MAX + size / BLOB_BYTES_PER_S_MIN
+        with trio.move_on_after(seconds_max):
+            try:
+                async with open_draft(
+                    backend.uploads, request.stream(), self._bytes_max, expected
+                ) as draft:
+                    await backend.put_blob(draft.path, draft.cid)
+                    return BlobView(draft.cid, draft.size)
+            except ClientDisconnect:
+                raise Unavailable(
+                    "client_gone", "the connection closed before the end of the body"
+                ) from None
+        raise Unavailable("body_too_slow", f"the body did not arrive within {seconds_max:.0f} s")
+
+    async def get(self, request: Request) -> Response:
+        """`GET /blob/<cid>`: its bytes, or those in `Range`. `HEAD`: only their number."""
+        try:
+            cid = parse_cid(request.path_params["cid"])
+            self._gate.charge(request, 1)
+            return await self.answer(request, cid)
+        except (Invalid, Unavailable) as fault:
+            return refuse(fault)
+
+    async def answer(
+        self, request: Request, cid: Cid, fetched_bytes_max: int = BLOB_BYTES_MAX
+    ) -> Response:
+        """The blob, or the part that the request names. Raises as `find` and `read_range`."""
+        with ExitStack() as stack:
+            stack.enter_context(self.hold(request))
+            is_head = request.method == "HEAD"
+            bytes_max = HEAD_BYTES_MAX if is_head else fetched_bytes_max
+            with count_reading() as reading:
+                file = stack.enter_context(await self.find(request, cid, bytes_max))
+            size = file.seek(0, os.SEEK_END)
+            # A few bytes, or only the size, can cost a copy of the whole blob.
+            self._gate.charge_afterwards(request, reading.bytes // BLOB_BYTES_PER_CALL)
+            part = read_range(request.headers.get("range"), size)
+            if is_head:
+                return Response(headers=blob_headers(cid, size, part))
+            sent = (size if part is None else part.length) - reading.bytes
+            self._gate.charge_afterwards(request, sent // BLOB_BYTES_PER_CALL)
+            return _Sending(stack.pop_all(), cid, file, size, part)
+        raise outdone()
+
+    def hold(self, request: Request) -> AbstractContextManager[object]:
+        """A place for one transfer. See `ConnectionLimits.hold`."""
+        host = host_of(request)
+        return self._places.hold(
+            host, self._gate.is_own(host) and not is_cross_site(request.headers)
+        )
+
+    async def find(self, request: Request, cid: Cid, fetched_bytes_max: int) -> BinaryIO:
+        """Raises as `find_blob`, and Unavailable(`deadline_exceeded`)."""
+        host = host_of(request)
+        is_exempt = self._gate.is_exempt(host, request.headers)
+        with trio.move_on_after(BLOB_S_MAX):
+            service = self._service.for_client(host, is_exempt)
+            return await find_blob(service, cid, fetched_bytes_max)
+        raise Unavailable("deadline_exceeded", "the blob was not found in time; try later")
+
+
+def blob_headers(cid: Cid, size: int, part: ByteRange | None) -> dict[str, str]:
+    # The content of a CID never changes, so it can be cached. No browser may show it as a page of
+    # this node.
+    headers = {
+        "content-length": str(size if part is None else part.length),
+        "accept-ranges": "bytes",
+        "cache-control": "public, max-age=31536000, immutable",
+        "etag": f'"{format_cid(cid)}"',
+        "x-content-type-options": "nosniff",
+    }
+    if part is not None:
+        last = part.start + part.length - 1
+        headers["content-range"] = f"bytes {part.start}-{last}/{size}"
+    return headers
+
+
+class _Sending(StreamingResponse):
+    """Closes `stack`, with the file and the place, when all is written or the time is up."""
+
+    def __init__(
+        self, stack: ExitStack, cid: Cid, file: BinaryIO, size: int, part: ByteRange | None
+    ) -> None:
+        start, length = (0, size) if part is None else part
+        file.seek(start)
+        super().__init__(
+            _pieces(file, length),
+            200 if part is None else 206,
+            blob_headers(cid, size, part),
+            "application/octet-stream",
+        )
+        self._stack = stack
+        self._seconds_max = BLOB_GRACE_S + length / BLOB_BYTES_PER_S_MIN
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        with self._stack, trio.move_on_after(self._seconds_max):
+            await super().__call__(scope, receive, send)
+
+
+async def _pieces(file: BinaryIO, length: int) -> AsyncIterator[bytes]:
+    while piece := await trio.to_thread.run_sync(file.read, min(length, BLOB_PIECE_BYTES)):
+        length -= len(piece)
+        yield piece

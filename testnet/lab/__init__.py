@@ -1,0 +1,1 @@
+"""Experiments: benchmarks, attacks, the economy, and the simulator of consensus."""

@@ -1,0 +1,1 @@
+"""Benchmarks of the storage network, the data pump and the scan of bitcoin."""

@@ -1,0 +1,1 @@
+"""Benchmarks in one process: execution, tries, rewards, and what growth costs."""

@@ -1,0 +1,153 @@
+"""Measure the time between blocks while nodes get transactions that can never be included.
+
+190 accounts have a balance of one fee each. Each account signs 63 transactions, but does not send
+the one with the first nonce. So none of the 11,970 transactions can be included, and no fee is
+paid. First a client submits them to the RPC of every node. Then a peer gossips them repeatedly.
+Four validators run on this machine, without Ray. No comparable program is available as a package.
+"""
+
+import tempfile
+from collections.abc import Sequence
+from itertools import pairwise
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+
+from p2p_aios.codec import schema
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.crypto.keystore import generate_key, load_keystore
+from p2p_aios.network.config import NetworkConfig
+from p2p_aios.network.gossip import GossipMessage, Topic
+from p2p_aios.network.identity import address_of, peer_id_of
+from p2p_aios.network.node import open_network
+from p2p_aios.network.pubsub import ValidationResult
+from p2p_aios.node.identity import load_genesis
+from p2p_aios.sdk import Client, sign_action
+from p2p_aios.types.genesis import chain_id
+from p2p_aios.types.money import Transfer
+from p2p_aios.types.transaction import TransactionBatch
+from p2p_aios.units import Amount, Height
+from testnet.ensemble.control import open_testnet
+from testnet.folder.creation import Wish, create
+from testnet.folder.layout import Layout, NodePlan, Plan, layout_at
+from testnet.health.inspection import compare_nodes
+from testnet.lab.bench import Measured
+from testnet.lab.bench.usage import node_pids, usage_of
+from testnet.quantiles import median, quantile
+
+NAME: Final = "unpaid"
+
+NODES: Final = 4
+SECONDS: Final = 60.0
+ACCOUNTS: Final = 190
+EACH: Final = 63
+"""Transactions of each account, from nonce 1 on."""
+BALANCE: Final = Amount(125_000)
+"""0.00125 AIOS: one fee."""
+BATCH: Final = 100
+MESSAGE: Final = 300
+"""Transactions in one gossip message."""
+PAUSE_S: Final = 0.5
+"""Pause of the gossiping peer between two messages."""
+JOIN_S_MAX: Final = 30.0
+
+
+def measure(seconds: float = SECONDS) -> Measured:
+    """Returns (figures, peers): half of `seconds` after the client, half while the peer gossips."""
+    return trio.run(_measure, seconds)
+
+
+async def _measure(seconds: float) -> Measured:
+    senders = [generate_key() for _ in range(ACCOUNTS)]
+    funds = tuple((key.address, BALANCE) for key in senders)
+    with tempfile.TemporaryDirectory(prefix="aios-bench-") as folder:
+        layout = layout_at(Path(folder) / "net")
+        wish = Wish(nodes=NODES, workers=0, preset="testnet", has_ray=False, funds=funds)
+        plan = create(layout, wish)
+        raws = sign_unpaid(layout, senders)
+        async with open_testnet(layout) as state:
+            figures = await _run(plan, layout, raws, seconds / 2, node_pids(plan, state))
+            figures["forks"] = len(await compare_nodes(plan.nodes))
+    return {name: round(value, 2) for name, value in figures.items()}, {}
+
+
+def sign_unpaid(layout: Layout, senders: Sequence[KeyPair]) -> list[bytes]:
+    """All transactions, grouped by account."""
+    genesis = load_genesis(layout.genesis_file)
+    chain, params = chain_id(genesis), genesis.params
+    pay = Transfer(senders[0].address, Amount(1))
+    expires = Height(params.transaction_lifetime_blocks)
+    return [
+        sign_action(key, chain, params, pay, nonce=nonce, expires=expires).raw
+        for key in senders
+        for nonce in range(1, EACH + 1)
+    ]
+
+
+async def _run(
+    plan: Plan, layout: Layout, raws: list[bytes], seconds: float, pids: list[int]
+) -> dict[str, float]:
+    async with trio.open_nursery() as submitting:
+        for node in plan.nodes:
+            submitting.start_soon(_submit, node.url, raws)
+    figures = await _watch(plan, pids, seconds, "submitted")
+    async with trio.open_nursery() as gossiping:
+        await gossiping.start(_gossip, layout, plan, raws)
+        figures |= await _watch(plan, pids, seconds, "gossiped")
+        gossiping.cancel_scope.cancel()
+    return figures
+
+
+async def _submit(url: str, raws: list[bytes]) -> None:
+    async with Client(url) as client:
+        for low in range(0, len(raws), BATCH):
+            await client.submit_all(raws[low : low + BATCH])
+
+
+async def _gossip(
+    layout: Layout, plan: Plan, raws: list[bytes], task_status: Any = trio.TASK_STATUS_IGNORED
+) -> None:
+    """Run a peer that connects to every node and sends all transactions again and again."""
+    chain = chain_id(load_genesis(layout.genesis_file))
+    peers = tuple(_address(layout, node) for node in plan.nodes)
+    async with open_network(NetworkConfig(b"\x07" * 32, chain, peers=peers)) as network:
+        await network.gossip.join(Topic.TRANSACTIONS, _ignore)
+        with trio.fail_after(JOIN_S_MAX):
+            while not network.gossip.neighbours(Topic.TRANSACTIONS):
+                await trio.sleep(0.1)
+        task_status.started()
+        while True:
+            for low in range(0, len(raws), MESSAGE):
+                data = schema.encode_as(TransactionBatch, tuple(raws[low : low + MESSAGE]))
+                await network.gossip.publish(Topic.TRANSACTIONS, data)
+                await trio.sleep(PAUSE_S)
+
+
+async def _ignore(_: GossipMessage) -> ValidationResult:
+    return ValidationResult.IGNORE
+
+
+def _address(layout: Layout, node: NodePlan) -> str:
+    """The address at which other nodes reach this node."""
+    peer = load_keystore(layout.node(node.name) / "peer.pem", None)
+    return address_of(f"/ip4/127.0.0.1/tcp/{node.p2p_port}", peer_id_of(peer.secret))
+
+
+async def _watch(plan: Plan, pids: list[int], seconds: float, during: str) -> dict[str, float]:
+    """Block intervals, the nodes' processor time, and the transactions that wait at the end."""
+    before = usage_of(pids)
+    async with Client(plan.nodes[0].url) as client:
+        first = (await client.status()).height
+        await trio.sleep(seconds)
+        status = await client.status()
+        used_s = usage_of(pids).cpu_s - before.cpu_s
+        blocks = await client.blocks(first)
+    stamps = [each.header.timestamp_ms for each in blocks if each.header.height <= status.height]
+    intervals_ms = [float(later - earlier) for earlier, later in pairwise(stamps)]
+    return {
+        f"{during}_interval_p50_ms": median(intervals_ms) or 0.0,
+        f"{during}_interval_p99_ms": quantile(intervals_ms, 0.99) or 0.0,
+        f"{during}_node_cpu_percent": 100 * used_s / (NODES * seconds),
+        f"{during}_waiting": float(status.waiting),
+    }
