@@ -77,7 +77,7 @@ def train_with_torch(
     return flat.detach().numpy()
 
 
-@pytest.mark.parametrize("is_blurred", [False, True])
+@pytest.mark.parametrize("is_noised", [False, True])
 @pytest.mark.parametrize("spec", [CLASSIFIER, REGRESSOR], ids=["classes", "numbers"])
 @pytest.mark.parametrize("plan", PLANS.values(), ids=list(PLANS))
 def test_the_steps_are_those_of_pytorch(plan: TrainingPlan, spec: ModelSpec, is_noised) -> None:
