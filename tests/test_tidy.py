@@ -1,4 +1,4 @@
-"""The tree stays tidy: sizes, names, and what the sans-I/O core must not contain (STYLE rules).
+"""The tree stays tidy: sizes, names, and what the sans-I/O core must not contain.
 
 Imports between layers are import-linter's (`tests/test_layers.py`); this reads the source itself.
 """
@@ -391,6 +391,12 @@ def test_nothing_is_left_for_later() -> None:
     # Spelled apart, so that this file does not find itself.
     marks = re.compile(r"\b(" + "|".join(("TO" + "DO", "FIX" + "ME", "X" + "XX")) + r")\b")
     fail_with(lines_with(marks, "finish it, or open an issue"))
+
+
+def test_nothing_cites_a_document_that_readers_lack() -> None:
+    names = "|".join(("DES" + "IGN", "STY" + "LE", "REV" + "IEW", "FIND" + "INGS"))
+    cited = re.compile(rf"\b({names})( \u00a7|\.md| rules)|\b[Tt]he des[i]gn\b")
+    fail_with(lines_with(cited, "give the reason in place"))
 
 
 def test_no_stubs() -> None:

@@ -155,7 +155,7 @@ def _make_private(folder: Path) -> None:
 def _check_private(folder: Path) -> None:
     found = folder.lstat()
     if found.st_uid == os.getuid() and (folder / _CLAIM).exists():
-        # An earlier version of AIOS let Ray use this folder itself, and Ray changed its mode.
+        # A claim here means that Ray itself has used this folder, and Ray opens it to everybody.
         folder.chmod(0o700)
         found = folder.lstat()
     if not stat.S_ISDIR(found.st_mode) or found.st_uid != os.getuid() or found.st_mode & 0o077:

@@ -1,4 +1,4 @@
-"""The impact of each contributor of a round, in integers (DESIGN §9, "Impact").
+"""The impact of each contributor of a round, in integers.
 
 The value of a model is minus its mean loss on test rows. The impact of a contributor is its Shapley
 value (`shapley`): the mean amount by which its part of the settled model raises this value. What

@@ -5,8 +5,8 @@ participants can join (Shapley, 1953). Random orders estimate it (Castro et al.,
 is used together with its reverse (Mitchell et al., arXiv:2104.12199). One such pair is already
 exact if the value is a quadratic function of the joined parts. For small parts, it nearly is.
 
-Deviation from DESIGN §9: no order is cut short. Every part moves the model by a similar amount, so
-the last marginal contributions are as large as the first.
+Unlike in truncated Shapley, no order is cut short. Every part moves the model by a similar amount,
+so the last marginal contributions are as large as the first.
 """
 
 from collections.abc import Mapping, Sequence

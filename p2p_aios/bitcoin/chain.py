@@ -18,7 +18,7 @@ HEADER_BYTES: Final = 80
 YEAR_S: Final = 31_557_600
 """365.25 days."""
 WINDOW_S: Final = 5 * YEAR_S
-"""A coin is dormant if its address has spent nothing for this long (DESIGN §15)."""
+"""A coin is dormant if its address has spent nothing for this long."""
 MEDIAN_BLOCKS: Final = 11
 NO_HASH: Final = bytes(32)
 FIRST_BLOCKS: Final = {

@@ -1,7 +1,7 @@
 """Measures how much bitcoin is dormant after a block.
 
 A coin is dormant if it was created more than five years before the block, and its address has
-spent nothing since then (DESIGN §15). `scan_dormant` finds them in these steps:
+spent nothing since then. `scan_dormant` finds them in these steps:
 
 1. Find the chain of the block, and its last five years: the window.
 2. Read all coins of the snapshot, and keep those that were created before the window.

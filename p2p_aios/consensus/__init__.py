@@ -1,1 +1,1 @@
-"""Agreement on blocks: the Simplex protocol with weighted votes (DESIGN §6), without I/O."""
+"""Agreement on blocks: the Simplex protocol with weighted votes, without I/O."""

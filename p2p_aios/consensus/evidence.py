@@ -1,4 +1,4 @@
-"""Finds contradicting votes that are signed with the same key (DESIGN §6, "Evidence").
+"""Finds contradicting votes that are signed with the same key.
 
 Each validator sends its votes itself. So a dishonest one can send different votes to different
 members, and each member sees only one of them. But the other vote becomes visible in a certificate.

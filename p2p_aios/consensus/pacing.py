@@ -1,4 +1,4 @@
-"""The times of proposals, votes and time-outs (DESIGN §6, "Pacing").
+"""The times of proposals, votes and time-outs.
 
 Each step converts wall-clock times to monotonic ones. So if the clock is set, later decisions move,
 but nothing happens twice.

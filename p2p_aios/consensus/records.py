@@ -1,4 +1,4 @@
-"""The records of the journal: what a validator must not forget (DESIGN §6, "Durability")."""
+"""The records of the journal: what a validator must not forget."""
 
 from dataclasses import dataclass
 from typing import Annotated

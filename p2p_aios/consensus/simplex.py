@@ -1,7 +1,7 @@
 """The Simplex protocol with weighted votes, and the method `step` that runs it.
 
-Source: Chan & Pass, "Simplex Consensus" (eprint 2023/463), in the form that commonware made known;
-DESIGN §6. Faulty members have less than a third of the weight. A *quorum* has more than two thirds.
+Source: Chan & Pass, "Simplex Consensus" (eprint 2023/463), in the form that commonware made known.
+Faulty members have less than a third of the weight. A *quorum* has more than two thirds.
 The network is partially synchronous: safety does not depend on clocks or delays. Progress needs
 message delays below Δ, and Δ grows until this is true.
 
@@ -71,7 +71,7 @@ faster than one block per interval.
 
 # Deviations
 
-These differ from the paper and from DESIGN §6:
+These differ from the paper:
 
 - *Leaders take turns* by a smooth weighted round-robin with seeded phases (`committee.Roster`),
   instead of a draw for each view. The turns are still proportional to weight, and cost only a few

@@ -1,4 +1,4 @@
-"""The beacon chain of a validator: repeated sha256 of a secret, revealed backwards (DESIGN §6).
+"""The beacon chain of a validator: repeated sha256 of a secret, revealed backwards.
 
     x_0 = sha256("aios/beacon-chain/v1" || seed),  x_{i+1} = sha256(x_i),  anchor = x_length
 

@@ -165,8 +165,8 @@ def _parse_encrypted(envelope: bytes, passphrase: bytes) -> "PrivateKeyTypes | s
 def _spellings(passphrase: str) -> tuple[bytes, ...]:
     """The passphrase as bytes, in all its Unicode forms. New files use the first one.
 
-    Some keyboards write `é` as one character, others as two. Other programs, and older versions of
-    this one, encrypted files with the form that was typed.
+    Some keyboards write `é` as one character, others as two. A file from elsewhere may be encrypted
+    with any form.
     """
     forms = (unicodedata.normalize("NFC", passphrase), passphrase)
     each = (*forms, unicodedata.normalize("NFD", passphrase))

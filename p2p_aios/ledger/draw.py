@@ -1,6 +1,6 @@
 """Random selection with the beacon. Every node gets the same result.
 
-The seed must be a mix that became known after the list of candidates was fixed (DESIGN §6).
+The seed must be a mix that became known after the list of candidates was fixed.
 """
 
 from bisect import bisect_right, insort

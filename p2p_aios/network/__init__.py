@@ -8,7 +8,7 @@ This is the only package that imports libp2p. A node opens it once:
         network.requests.serve(answer)
         reply = await network.requests.request(peer, payload, deadline_s=5, bytes_max=1 << 20)
 
-There are three ways to send data (DESIGN §6, "The paths"):
+There are three ways to send data:
 
 - committee streams: votes and certificates, and on other streams proposals;
 - gossip: blocks for nodes outside the committee, batches of transactions, and announcements;

@@ -1,8 +1,8 @@
 """Replaces parts of py-libp2p 0.8.1: four to make it faster, three to set missing limits.
 
 Each function says what it replaces, and why. The replacements are installed once in each process.
-They work only with the pinned version: `tests/network/test_overrides.py` fails if a replaced name
-no longer exists.
+They work only with the pinned version: `tests/network/test_network_overrides.py` fails if a
+replaced name no longer exists.
 """
 
 import logging

@@ -28,8 +28,8 @@ from p2p_aios.types.vote import VoteKind
 from p2p_aios.units import Epoch, Hash, Millis
 
 TRUSTING_MS: Final = Millis(14 * 24 * 3600 * 1000)
-"""How long a committee is trusted (DESIGN §6, "Long range"). Validators that have left long ago
-have nothing to lose if they sign a false history."""
+"""How long a committee is trusted. Validators that have left long ago have nothing to lose
+if they sign a false history."""
 
 
 @dataclass(frozen=True, slots=True)

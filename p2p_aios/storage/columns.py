@@ -1,4 +1,4 @@
-"""The columns of files that this node stores for others (DESIGN §12).
+"""The columns of files that this node stores for others.
 
     <root>/<name>             the fragments of one column, one after the other
     <root>/<digest>.map       the map of a file (`types.storage.FragmentMap`)

@@ -1,4 +1,4 @@
-"""The finalized chain on disk (DESIGN §6 "Execution", §7).
+"""The finalized chain on disk.
 
 The store contains only final blocks. One transaction writes all newly final blocks and the new tip.
 So the store always contains the exact state after one block.

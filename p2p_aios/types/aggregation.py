@@ -1,4 +1,4 @@
-"""How a learning task combines the updates of a round (paper §4.1, eq. 7; DESIGN §9).
+"""How a learning task combines the updates of a round (paper §4.1, eq. 7).
 
 A *rule* calculates one update from all of them. *Preparations* change the updates before the rule
 sees them, one after the other. `compute.exact.aggregation` contains both, with their sources.

@@ -1,4 +1,4 @@
-"""Audits of finished jobs (DESIGN §9, "Jobs"): validators repeat some of them, chosen at random."""
+"""Audits of finished jobs: validators repeat some of them, chosen at random."""
 
 from dataclasses import dataclass
 

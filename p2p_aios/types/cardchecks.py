@@ -1,4 +1,4 @@
-"""Checks of data cards: drawn validators count the rows of a dataset again (DESIGN §11).
+"""Checks of data cards: drawn validators count the rows of a dataset again.
 
 The owner lets them read the data, by grants for its file. Without a check, a data card is only
 what the owner says.

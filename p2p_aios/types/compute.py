@@ -1,4 +1,4 @@
-"""Compute jobs on chain: workers, jobs, signed receipts (DESIGN §9, "Jobs")."""
+"""Compute jobs on chain: workers, jobs, signed receipts."""
 
 from collections.abc import Iterable, Sequence
 from dataclasses import dataclass

@@ -1,4 +1,4 @@
-"""Kinds of contribution, and the events about their rewards (paper §2.2, §2.3.2; DESIGN §8)."""
+"""Kinds of contribution, and the events about their rewards (paper §2.2, §2.3.2)."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass

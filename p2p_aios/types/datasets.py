@@ -1,4 +1,4 @@
-"""Records of where data comes from (paper §3.2, eq. 6; DESIGN §11).
+"""Records of where data comes from (paper §3.2, eq. 6).
 
     S_new = BlockchainTransaction(D, H(S), Timestamp, Metadata)
 

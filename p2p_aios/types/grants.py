@@ -1,4 +1,4 @@
-"""Grants: who may read a stored file, besides its owner (DESIGN §12).
+"""Grants: who may read a stored file, besides its owner.
 
 A grant contains the key of the file, encrypted for its reader. So everybody can see who may read
 a file, but nobody else can read it.

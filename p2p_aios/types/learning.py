@@ -1,4 +1,4 @@
-"""Learning tasks on chain (paper §4.1; DESIGN §9): submit, commit, reveal, inspect, seal and
+"""Learning tasks on chain (paper §4.1): submit, commit, reveal, inspect, seal and
 attest. `learning_events` contains their events.
 
 Models, updates and test shards are blobs. `compute` reads their content. Parameters and updates are
@@ -196,7 +196,7 @@ UNFIT: Final = Score(0, 0, 0)
 model, or cannot be fetched. Then the task ends. A real score has at least one row, so it is never
 equal to this one."""
 Impact = Annotated[int, Range(-(2**62), 2**62)]
-"""By how much an update reduced the mean loss of the model, with 32 fractional bits (DESIGN §9). It
+"""By how much an update reduced the mean loss of the model, with 32 fractional bits. It
 is negative if the update made the model worse."""
 
 

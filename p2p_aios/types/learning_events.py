@@ -1,4 +1,4 @@
-"""The events of learning tasks (paper §4.1; DESIGN §9): what happened in each phase of a round."""
+"""The events of learning tasks (paper §4.1): what happened in each phase of a round."""
 
 from collections.abc import Iterable
 from dataclasses import dataclass

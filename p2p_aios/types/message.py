@@ -1,4 +1,4 @@
-"""Messages that committee members send each other (DESIGN §6, "The paths")."""
+"""Messages that committee members send each other."""
 
 from dataclasses import dataclass
 from typing import Annotated, Final

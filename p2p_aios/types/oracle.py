@@ -1,4 +1,4 @@
-"""Reports of validators about dormant bitcoin (paper §7.1, eq. 10; DESIGN §15)."""
+"""Reports of validators about dormant bitcoin (paper §7.1, eq. 10)."""
 
 from dataclasses import dataclass
 from typing import Annotated

@@ -12,7 +12,7 @@ from p2p_aios.units import Address, Amount, Epoch, Hash, PublicKey, Signature
 
 @dataclass(frozen=True, slots=True)
 class SetBeaconAnchor(Action, tag=2):
-    """Register a fresh beacon chain for the sending validator (DESIGN §6, "Beacon")."""
+    """Register a fresh beacon chain for the sending validator."""
 
     anchor: Hash
     """Last element of a new sha256 chain. It replaces the chain in use two epochs later. Otherwise,
@@ -22,7 +22,7 @@ class SetBeaconAnchor(Action, tag=2):
 
 @dataclass(frozen=True, slots=True)
 class ReportEvidence(Action, tag=3):
-    """Two conflicting votes of one validator (DESIGN §6, "Evidence")."""
+    """Two conflicting votes of one validator."""
 
     first: Vote
     second: Vote
@@ -30,7 +30,7 @@ class ReportEvidence(Action, tag=3):
 
 @dataclass(frozen=True, slots=True)
 class RegisterValidator(Action, tag=5):
-    """Offer the sending key as a validator (DESIGN §6). It gets a seat when it has influence."""
+    """Offer the sending key as a validator. It gets a seat when it has influence."""
 
     public_key: PublicKey
     """The key that signs this transaction."""

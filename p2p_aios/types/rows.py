@@ -1,4 +1,4 @@
-"""Secret test rows (DESIGN §9, "Evaluate"): an examiner offers rows, and reveals them in slices.
+"""Secret test rows: an examiner offers rows, and reveals them in slices.
 
 The slices are blobs, like public test shards. The offer contains only the root of their CIDs. For
 each round of a task, the examiner reveals one slice, after the contributors have committed to their

@@ -1,4 +1,4 @@
-"""Actions and events of the storage network (paper §5.3; DESIGN §12).
+"""Actions and events of the storage network (paper §5.3).
 
 An owner orders room for a file. The file is erasure-coded into *columns*: any `needed` of them are
 enough to read it. Each column lies at another *provider*. The chain draws the providers, and asks

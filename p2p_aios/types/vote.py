@@ -1,4 +1,4 @@
-"""Consensus votes and certificates (DESIGN §6).
+"""Consensus votes and certificates.
 
 The signature of a vote covers chain, epoch and view. So the vote is not valid anywhere else.
 """
@@ -72,7 +72,7 @@ def is_conflict(first: Ballot, second: Ballot) -> bool:
 
     In one view, these contradict each other: notarize votes for two blocks, finalize votes for two
     blocks, and finalize together with nullify. An honest validator may sign notarize together with
-    nullify, or together with finalize for another block (DESIGN §6, "Evidence").
+    nullify, or together with finalize for another block.
     """
     if (first.epoch, first.view) != (second.epoch, second.view):
         return False

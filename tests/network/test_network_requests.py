@@ -49,7 +49,7 @@ async def test_silent_strangers_do_not_take_all_places() -> None:
 
 
 async def test_strangers_that_read_slowly_do_not_keep_out_others() -> None:
-    """Three of them once had all places. New nodes could not download the chain any more."""
+    """If three of them could take all places, new nodes could not download the chain."""
     served: list[bytes] = []
 
     async def nothing(*_: object) -> None:

@@ -197,7 +197,7 @@ async def ask_in_every_way(served: Served) -> list[str]:
 async def test_a_cheap_call_makes_the_node_fetch_little(
     monkeypatch: pytest.MonkeyPatch, is_stranger: bool
 ) -> None:
-    """Strangers once made it fetch 64 MiB with a request for the size, or for one byte."""
+    """Strangers must not make it fetch 64 MiB with a request for the size, or for one byte."""
     limits = RpcLimits(limits_loopback=is_stranger)
     async with serving(RpcConfig(port=0, limits=limits)) as served:
         fetched: list[int] = []
@@ -238,7 +238,7 @@ async def test_clients_without_the_token_share_the_bytes_that_are_fetched(
 async def test_a_copy_has_its_price_also_if_little_is_sent(
     monkeypatch: pytest.MonkeyPatch, way: str
 ) -> None:
-    """A provider copies what it stores for others. This once cost strangers almost nothing."""
+    """A provider copies what it stores for others. Strangers must not get this for free."""
     limits = RpcLimits(limits_loopback=True, calls_per_s=1, calls_burst=20)
     async with serving(RpcConfig(port=0, limits=limits)) as served:
         column = served.backend.uploads / "column"

@@ -90,7 +90,7 @@ def test_who_signs_nothing_false_leaves_no_proof(villainy: str) -> None:
 
 
 def test_the_pace_of_a_healthy_network() -> None:
-    """DESIGN §6: a block every half second; final about one round later."""
+    """A block every half second; final about one round later."""
     world = run_world(Conditions(duration_ms=20_000, heal_ms=10_000, epoch_blocks=15))
     figures = world_figures(world)
     assert 490 <= figures["block_interval_p50_ms"] <= 510

@@ -1,7 +1,7 @@
 """Weights of seats, and the share of them that a rule keeps.
 
 Rules count weight, not heads: f hostile seats of n are assumed to hold the fraction f/n of the
-weight (DESIGN §9). So nobody gains from dividing one identity into several. For exact fractions,
+weight. So nobody gains from dividing one identity into several. For exact fractions,
 rules multiply all weights by n. These products are called masses. With equal weights, every rule
 gives the result of its usual definition.
 """

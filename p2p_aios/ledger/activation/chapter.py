@@ -1,4 +1,4 @@
-"""How a chain changes its own rules (DESIGN §7): validators adopt an edition of a chapter.
+"""How a chain changes its own rules: validators adopt an edition of a chapter.
 
 An edition is a version of a chapter, with values for its parameters. It becomes active in the first
 block of an epoch, at least two epochs after its adoption. So operators have time to install a

@@ -1,4 +1,4 @@
-"""Audits of finished jobs (DESIGN §9, "Jobs"): a wrong output costs the worker its place and bond.
+"""Audits of finished jobs: a wrong output costs the worker its place and bond.
 
 After a job is paid, the next block decides at random whether it is audited. So a worker cannot know
 it in advance. Then the committee repeats the job (`ledger.compute.reports`). If members with more

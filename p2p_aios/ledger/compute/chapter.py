@@ -1,4 +1,4 @@
-"""Workers that offer computing power, and single jobs for them (DESIGN §9, "Jobs")."""
+"""Workers that offer computing power, and single jobs for them."""
 
 from dataclasses import replace
 from typing import Final

@@ -1,4 +1,4 @@
-"""Compute jobs (DESIGN §9, "Jobs"): escrow, assignment to a worker, signed receipt, payment.
+"""Compute jobs: escrow, assignment to a worker, signed receipt, payment.
 
 A job waits at least until the start of the next block. Then its worker is drawn with a mix that the
 submitter could not know. If the worker misses the deadline, another worker is drawn. After the last

@@ -1,4 +1,4 @@
-"""Standing work: small jobs that the chain itself gives to its workers (DESIGN §8, "Cold start").
+"""Standing work: small jobs that the chain itself gives to its workers.
 
 Each worker gets one in every epoch. So contributors earn rewards and influence from the beginning
 of a chain, also if nobody orders anything. This steady influence makes bought influence worth less
@@ -13,12 +13,12 @@ The reward is in proportion to the bond, because all workers do the same work. S
 among how many identities somebody divides the bond. It only counts if it was locked for a whole
 epoch: otherwise the same coins could earn for one identity after the other.
 
-Deviations from DESIGN §8: all workers get the work, instead of some that are drawn in proportion to
-their bond. Each of them earns the same on average, but without luck. The speed of a worker does not
-count: to measure it, the work would have to keep all workers busy, and validators would have to
-repeat it. Workers state their speed when they register, but this cannot count: who exaggerates
-would get more work, and lose nothing if it comes too late. But a worker that misses this work is
-drawn less often for ordered jobs and for rounds.
+All workers get the work, instead of some that are drawn in proportion to their bond. Each of them
+earns the same on average, but without luck. The speed of a worker does not count: to measure it,
+the work would have to keep all workers busy, and validators would have to repeat it. Workers state
+their speed when they register, but this cannot count: who exaggerates would get more work, and lose
+nothing if it comes too late. But a worker that misses this work is drawn less often for ordered
+jobs and for rounds.
 """
 
 from typing import Final

@@ -1,4 +1,4 @@
-"""Workers: contributors that offer computing power (DESIGN §9, "Jobs").
+"""Workers: contributors that offer computing power.
 
 A worker locks a bond for its place, and gets it back after it has left. The number of places is
 limited. If all are taken, a higher bond replaces the lowest one. So the first workers cannot keep

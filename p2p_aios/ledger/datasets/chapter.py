@@ -1,4 +1,4 @@
-"""Provenance: records of where data comes from (paper §3.2, eq. 6; DESIGN §11)."""
+"""Provenance: records of where data comes from (paper §3.2, eq. 6)."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Which results of panel members agree (DESIGN §9, "Evaluate").
+"""Which results of panel members agree.
 
 The result of a round is calculated in integers, so honest results are equal. Only PyTorch modules
 calculate in floating point, and their scores differ a little between machines. There, two results

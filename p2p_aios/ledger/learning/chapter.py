@@ -1,4 +1,4 @@
-"""Learning tasks: many contributors train one model in rounds (paper §4; DESIGN §9)."""
+"""Learning tasks: many contributors train one model in rounds (paper §4)."""
 
 from typing import Final
 

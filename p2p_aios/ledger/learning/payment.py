@@ -1,4 +1,4 @@
-"""Pays the contributors of a settled round for the measured value of their updates (DESIGN §9).
+"""Pays the contributors of a settled round for the measured value of their updates.
 
 Contributor i gets this part of the round's budget:
 

@@ -1,4 +1,4 @@
-"""Offers of secret test rows, and the slices that tasks use (DESIGN §9, "Evaluate").
+"""Offers of secret test rows, and the slices that tasks use.
 
 A task takes one slice of each of its examiners for each round. No slice is used twice.
 """

@@ -1,4 +1,4 @@
-"""Learning tasks (paper §4.1; DESIGN §9): checks a new task, opens its rounds, and ends it.
+"""Learning tasks (paper §4.1): checks a new task, opens its rounds, and ends it.
 
 A task has one round at a time. Voided rounds also count towards its number of rounds, so every task
 ends. Rounds open only at the start of a block. The seats are drawn with the mix of this block.

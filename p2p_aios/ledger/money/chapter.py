@@ -1,4 +1,4 @@
-"""Money: accounts, transfers, the supply, and the reward of each block (paper §7; DESIGN §15)."""
+"""Money: accounts, transfers, the supply, and the reward of each block (paper §7)."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Remembers how the supply has developed since the genesis, in a few records (DESIGN §15).
+"""Remembers how the supply has developed since the genesis, in a few records.
 
 Each block moves the same reward out of the reserve, until a new era or an update of dormant bitcoin
 sets it again. So the chain records the supply only then. Between two records, it has changed

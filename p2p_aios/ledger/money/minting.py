@@ -1,4 +1,4 @@
-"""Mints and burns, so that the supply follows the amount of dormant bitcoin (eq. 10; DESIGN §15).
+"""Mints and burns, so that the supply follows the amount of dormant bitcoin (eq. 10).
 
 Minted units go into the reserve, and burned ones come from it. So nobody's balance changes. At most
 half of the reserve is burned at once. The rest is a debt: later mints pay it first, and then half

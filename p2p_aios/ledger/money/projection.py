@@ -1,4 +1,4 @@
-"""Calculates how the supply will develop if dormant bitcoin stays the same (paper §7; DESIGN §15).
+"""Calculates how the supply will develop if dormant bitcoin stays the same (paper §7).
 
 The projection assumes that all rewards are paid. In fact, a part of them returns to the reserve,
 for example if no contributor has earned it. So the real supply grows more slowly.

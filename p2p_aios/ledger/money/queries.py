@@ -28,7 +28,7 @@ class AccountView:
 
 @dataclass(frozen=True, slots=True)
 class SupplyView:
-    """Where every unit is (DESIGN §15): circulating + reserve - burn_debt = target."""
+    """Where every unit is: circulating + reserve - burn_debt = target."""
 
     height: Height
     dormant_sat: Natural

@@ -30,7 +30,7 @@ class Held:
 
 @dataclass(frozen=True, slots=True)
 class Supply:
-    """Where all units are (§15): in the records of some tables, or in one of the pools below."""
+    """Where all units are: in the records of some tables, or in one of the pools below."""
 
     dormant_sat: Annotated[int, Range(0, 21 * 10**14)]
     reserve: Amount

@@ -1,4 +1,4 @@
-"""The pools of the supply, and the block reward (paper §7.1, eq. 10; DESIGN §15)."""
+"""The pools of the supply, and the block reward (paper §7.1, eq. 10)."""
 
 from dataclasses import replace
 from typing import Any, Literal
@@ -40,7 +40,7 @@ def _set(state: State, supply: Supply, pool: Pool, amount: int) -> None:
 
 
 def block_reward(reserve: int, params: Params, blocks_left: int) -> Amount:
-    """R = ⌊reserve / (blocks_left_in_era + era_blocks)⌋ (§15).
+    """R = ⌊reserve / (blocks_left_in_era + era_blocks)⌋.
 
     An era that begins with the reserve V pays V/2, and V/2 remains for the next one. So the reward
     halves from one era to the next.
@@ -78,7 +78,7 @@ def collect_fees(env: Environment) -> None:
 
 
 def count_supply(env: Environment) -> None:
-    """At the end of a block, update the totals from the written records, and check the sum of §15.
+    """At the end of a block, update the totals from the written records, and check their sum.
 
     No rule changes these totals itself. So if a rule creates or destroys units, this check fails.
     """

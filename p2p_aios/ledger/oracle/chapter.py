@@ -1,4 +1,4 @@
-"""The oracle of dormant bitcoin (paper §7.1, eq. 10; DESIGN §15).
+"""The oracle of dormant bitcoin (paper §7.1, eq. 10).
 
 A chain follows this chapter if its genesis names it, or if its validators adopt it. The parameters
 say when it asks. Bitcoin is the same for all validators, so honest reports are equal, and nobody

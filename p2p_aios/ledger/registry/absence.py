@@ -1,4 +1,4 @@
-"""Validators whose nodes are off lose their seats, until they return (DESIGN §6).
+"""Validators whose nodes are off lose their seats, until they return.
 
 Each member of a committee proposes blocks in its turns. If it has proposed none for an hour, its
 node is probably off. Its influence then does not count for new committees, so that the others reach

@@ -1,4 +1,4 @@
-"""Who votes with whose influence (DESIGN §6).
+"""Who votes with whose influence.
 
 A validator votes with its own influence and with that of its backers. Each influence counts once:
 an active validator counts for itself, and everybody else for the one validator that it backs.

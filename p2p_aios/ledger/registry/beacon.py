@@ -1,4 +1,4 @@
-"""The random beacon (DESIGN §6): each block reveals a secret, and the mix is hashed with it.
+"""The random beacon: each block reveals a secret, and the mix is hashed with it.
 
 Each validator has a hash chain of secrets, and registers its last element as the anchor. Each block
 reveals the preimage of the previous secret.

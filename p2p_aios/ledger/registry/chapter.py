@@ -1,4 +1,4 @@
-"""Validators: committees, the random beacon, and evidence (DESIGN §6)."""
+"""Validators: committees, the random beacon, and evidence."""
 
 from typing import Final
 

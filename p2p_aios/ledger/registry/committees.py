@@ -1,4 +1,4 @@
-"""The committee of each epoch (DESIGN §6).
+"""The committee of each epoch.
 
 The end of epoch e fixes the members of epoch e + 2. The end of epoch e + 1 fixes its seed.
 
@@ -68,7 +68,7 @@ def _without_absent(validators: Sequence[Validator]) -> list[Validator]:
 
 
 def cap_weights(influences: Sequence[int]) -> tuple[int, ...]:
-    """Voting weights from influences, in the same order (DESIGN §6, "Committee").
+    """Voting weights from influences, in the same order.
 
     With four or more seats, no seat gets more than 30 % of the total. The k largest influences are
     reduced to floor(3 * rest / (10 - 3k)), where rest is the sum of all others. k is the smallest

@@ -1,4 +1,4 @@
-"""Evidence of equivocation (DESIGN §6): two contradictory votes, signed with the same key."""
+"""Evidence of equivocation: two contradictory votes, signed with the same key."""
 
 from dataclasses import replace
 

@@ -1,4 +1,4 @@
-"""Proof of Contribution: who gets the rewards of each epoch (paper §2.2, §2.3.2; DESIGN §8)."""
+"""Proof of Contribution: who gets the rewards of each epoch (paper §2.2, §2.3.2)."""
 
 from typing import Final
 

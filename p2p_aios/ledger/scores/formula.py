@@ -18,7 +18,7 @@ validator with influence earns rewards for blocks for years. With this divisor, 
 never brings back what it has cost: at most 45 % in four years, if nobody else works at all. After
 each four years, blocks earn half as much (`docs/reference/reports/economy.md`).
 
-**Reputation** is the mean of a Beta posterior with exponential forgetting (DESIGN §8). Its counts
+**Reputation** is the mean of a Beta posterior with exponential forgetting. Its counts
 of good and bad work always add up to `MEMORY`: new work first removes the same part of both. For
 newcomers, one quarter of it is good. So the chain needs to store only the mean.
 

@@ -1,4 +1,4 @@
-"""Pays the rewards and fees of each epoch (paper §7.2; DESIGN §8, "Settlement").
+"""Pays the rewards and fees of each epoch (paper §7.2).
 
 The last block of an epoch fixes how much there is for each kind of contribution, and the sums of
 the Pash. From then on, everybody's reward is fixed. The next blocks pay it: each walks on through

@@ -1,4 +1,4 @@
-"""The growing units of influence (DESIGN §8).
+"""The growing units of influence.
 
 Influence is settled pay that is forgotten: it halves every four weeks. It would cost too much to
 change every participant in every epoch. So new pay counts more instead: one unit of pay in epoch e

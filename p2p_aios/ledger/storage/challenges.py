@@ -1,4 +1,4 @@
-"""Each epoch, every provider proves some random leaves of all that it stores (DESIGN §12).
+"""Each epoch, every provider proves some random leaves of all that it stores.
 
 Whoever has lost a part of its data is soon found out. With 5 leaves in each epoch, a provider that
 has lost 1 % of them is found within a day with a chance of 99.9 %.

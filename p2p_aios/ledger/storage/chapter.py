@@ -1,4 +1,4 @@
-"""The storage network (paper §5.3; DESIGN §12): who stores files for others, and is paid for it."""
+"""The storage network (paper §5.3): who stores files for others, and is paid for it."""
 
 from typing import Final
 

@@ -1,4 +1,4 @@
-"""Storage providers: their offers, their places, and how they leave (DESIGN §12).
+"""Storage providers: their offers, their places, and how they leave.
 
 A provider locks a bond that grows with the room that it offers. So nobody can attract many columns
 by offering room that does not exist. The number of places is limited. If all are taken, a higher

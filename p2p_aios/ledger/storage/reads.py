@@ -1,4 +1,4 @@
-"""Checks that files can be read (DESIGN §12).
+"""Checks that files can be read.
 
 A provider could answer all challenges and still refuse to give anybody the data. So in each epoch,
 the committee tries to read some random fragments. If members with more than 2/3 of the weight

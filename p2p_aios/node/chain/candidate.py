@@ -1,7 +1,7 @@
 """Candidates: blocks that are executed but not final yet. They are kept in memory.
 
 Each block is executed once. The result is a list of changed records, new trie nodes and a list of
-stale ones, on top of those of its parent (DESIGN §6, "Execution"). The functions here depend only
+stale ones, on top of those of its parent. The functions here depend only
 on their arguments, and run in a worker thread. `branches` keeps the tree of candidates.
 """
 

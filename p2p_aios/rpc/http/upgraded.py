@@ -39,7 +39,7 @@ def is_upgrade(request: h11.Request) -> bool:
 
 
 def fault_of(handshake: h11.Request) -> int | None:
-    """The HTTP status for an invalid handshake (§4.2.1, §4.4), or None if it is valid."""
+    """The HTTP status for an invalid handshake (RFC 6455 §4.2.1, §4.4); None if it is valid."""
     if _values(handshake.headers, b"sec-websocket-version") != [VERSION]:
         return 426
     return None if _is_key(_values(handshake.headers, b"sec-websocket-key")) else 400

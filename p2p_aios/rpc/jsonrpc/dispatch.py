@@ -178,7 +178,7 @@ class CallDispatcher:
 
     def _refuse(self, call: ParsedCall, fault: AiosError, seconds: float = 0.0) -> bytes | None:
         self.meter.note(OTHER if call.method is None else call.method.name, fault.code, seconds)
-        # A call without a readable id is also answered, with the id null (§5).
+        # A call without a readable id is also answered, with the id null (JSON-RPC §5).
         return None if call.id is _NOTIFICATION else write_json(error_response(fault, call.id))
 
     async def _run(self, method: Method, parameters: Any) -> Any:

@@ -1,4 +1,4 @@
-"""Workers and jobs (DESIGN §9, "Jobs"): offer, escrow, draw, receipt, deadline, refund."""
+"""Workers and jobs: offer, escrow, draw, receipt, deadline, refund."""
 
 from dataclasses import replace
 

@@ -1,4 +1,4 @@
-"""SEAL, ATTEST and settlement (DESIGN §9): quorums, payment by impact, and dissent."""
+"""SEAL, ATTEST and settlement: quorums, payment by impact, and dissent."""
 
 from dataclasses import replace
 

@@ -1,4 +1,4 @@
-"""Secret test rows (DESIGN §9): offers, slices, payment and lost bonds."""
+"""Secret test rows: offers, slices, payment and lost bonds."""
 
 from collections.abc import Sequence
 from dataclasses import replace

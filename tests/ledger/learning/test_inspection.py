@@ -1,4 +1,4 @@
-"""INSPECT (DESIGN §9): the panel decides which updates it uses, and bonds follow its decision."""
+"""INSPECT: the panel decides which updates it uses, and bonds follow its decision."""
 
 from dataclasses import replace
 

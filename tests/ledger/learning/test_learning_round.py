@@ -1,4 +1,4 @@
-"""COMMIT and REVEAL (DESIGN §9): seats, bonds, early closing, deadlines, and every refusal."""
+"""COMMIT and REVEAL: seats, bonds, early closing, deadlines, and every refusal."""
 
 from dataclasses import replace
 

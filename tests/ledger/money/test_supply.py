@@ -1,4 +1,4 @@
-"""Supply, block reward and settlement (paper §7; DESIGN §15)."""
+"""Supply, block reward and settlement (paper §7)."""
 
 import itertools
 from dataclasses import replace
@@ -37,7 +37,7 @@ def test_equation_10_fixes_the_supply_at_1000_per_dormant_bitcoin() -> None:
 
 
 def test_section_15_the_first_reward_of_mainnet_is_about_13_aios() -> None:
-    """DESIGN §15: 6.55 M dormant BTC give R₀ ≈ 13 AIOS a block."""
+    """6.55 M dormant BTC give R₀ ≈ 13 AIOS a block."""
     era_blocks = MAINNET.era_epochs * MAINNET.epoch_blocks
     reward = block_reward(6_550_000 * AIOS * 1000, MAINNET, era_blocks)
     assert reward == 6_550_000 * AIOS * 1000 // (2 * era_blocks)

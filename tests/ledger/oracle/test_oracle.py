@@ -1,4 +1,4 @@
-"""Validators report dormant bitcoin, and the supply follows (paper eq. 10; DESIGN §15)."""
+"""Validators report dormant bitcoin, and the supply follows (paper eq. 10)."""
 
 from typing import Any
 

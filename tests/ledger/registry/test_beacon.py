@@ -1,4 +1,4 @@
-"""Beacon chains and the mix (DESIGN §6, "Beacon")."""
+"""Beacon chains and the mix."""
 
 import hashlib
 

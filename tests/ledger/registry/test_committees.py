@@ -1,4 +1,4 @@
-"""Committees by epoch and evidence against their members (DESIGN §6)."""
+"""Committees by epoch and evidence against their members."""
 
 from dataclasses import replace
 

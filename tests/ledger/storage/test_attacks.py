@@ -290,7 +290,7 @@ def test_deals_that_end_early_take_no_places_from_others(monkeypatch: pytest.Mon
 
 
 def test_nobody_keeps_the_files_of_others_from_ending(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Deals that were extended, and then ended, once blocked the queue of their first end. Whatever
+    """Deals that were extended, and then ended, must not block their first end's queue. Whatever
     came after them stayed forever, and its providers were paid with the money of others."""
     monkeypatch.setattr("p2p_aios.ledger.storage.deals.ENDINGS_PER_BLOCK", 8)
     cloud = start()

@@ -239,7 +239,7 @@ def test_a_file_leads_to_all_deals_that_have_providers(monkeypatch: pytest.Monke
 def test_wrong_columns_of_a_few_providers_do_not_hide_a_file(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
-    """Some deals, each with few columns at a liar's providers, once took all places."""
+    """Some deals, each with few columns at a liar's providers, must not take all places."""
     monkeypatch.setattr("p2p_aios.ledger.storage.files.COPIES_MAX", 2)
     cloud, file = start(), FILES.prefix + cid("map of a")
     liars = OWNERS[:2]

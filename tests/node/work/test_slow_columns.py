@@ -46,7 +46,7 @@ async def test_files_that_come_too_slowly_free_their_places(
 
 
 async def test_files_that_come_slowly_do_not_delay_others(tmp_path: Path) -> None:
-    """Two columns of a hostile owner once took all places, also those for repairs."""
+    """Two columns of a hostile owner must not take all places, least of all those for repairs."""
     network, filler = Network(), ColumnFiller(ColumnStore(tmp_path))
     slow, quick = (
         State(network.world.state).require(DEALS, network.order(file_of(*sizes)))
