@@ -1,4 +1,4 @@
-"""What the guide shows of the SDK runs as it stands, but for where nodes and keys are."""
+"""What the manual shows of the SDK runs as it stands, but for where nodes and keys are."""
 
 import json
 import re
@@ -23,7 +23,7 @@ from tests.node.founders import ALICE, BOB, Founders
 from tests.releases.old_program import unpack_release
 from tests.rpc.serving import serving
 
-GUIDE = Path(__file__).parent.parent.parent / "docs" / "guide.md"
+GUIDE = Path(__file__).parent.parent.parent / "docs" / "how-to" / "sdk.md"
 FOUNDERS = Founders(timestamp_ms=int(time.time() * 1000))
 SNIPPET_S_MAX = 20
 
@@ -109,5 +109,5 @@ async def test_snippet_runs(
             assert shown in code
             code = code.replace(f"http://{shown}", real)
         with trio.fail_after(SNIPPET_S_MAX):
-            await trio.to_thread.run_sync(exec, compile(code, "guide.md", "exec"), {})
+            await trio.to_thread.run_sync(exec, compile(code, "sdk.md", "exec"), {})
     assert re.search(said, capsys.readouterr().out)
