@@ -31,6 +31,6 @@ def test_links_lead_somewhere(path: Path) -> None:
 
 
 def test_the_check_sees_broken_links() -> None:
-    text = "[a](LICENSE) [b](nowhere.md) [c](docs/guide.md#no-such-heading) [d](https://x.org)"
+    text = "[a](LICENSE) [b](nowhere.md) [c](README.md#no-such-heading) [d](https://x.org)"
     found = broken_links(ROOT / "README.md", text)
-    assert found == ["nowhere.md#", "docs/guide.md#no-such-heading"]
+    assert found == ["nowhere.md#", "README.md#no-such-heading"]

@@ -32,7 +32,7 @@ from tests.cli.conftest import Node, Run
 from tests.compute.lesson import CAST, KEYS, Lesson, giant, honest, hostile, open_lesson, teach
 from tests.rpc.world import ALICE, BOB, TASK, WORKER
 
-GUIDE = Path(__file__).parent.parent.parent / "docs" / "guide.md"
+REWARDS = Path(__file__).parents[2] / "docs/concepts/rewards.md"
 
 
 @pytest.fixture
@@ -122,7 +122,9 @@ def test_every_reason_is_explained() -> None:
     }
     assert set(REASONS) == codes
     assert Cause.TOO_FEW in codes
-    section = GUIDE.read_text().split("### Why a contributor was paid, or not\n")[1].split("\n#")[0]
+    section = (
+        REWARDS.read_text().split("## Why a contributor was paid, or not\n")[1].split("\n#")[0]
+    )
     table = [line for line in section.splitlines() if line.startswith("| `")]
     assert {code for line in table for code in re.findall(r"`(\w+)`", line.split("|")[1])} == codes
 

@@ -227,7 +227,7 @@ def test_variables_are_those_that_are_read() -> None:
 
 
 @pytest.mark.parametrize(
-    "name", ["docs/guide.md", "docs/how-to/bitcoin.md", "docs/reference/errors.md"]
+    "name", ["docs/how-to/node.md", "docs/how-to/bitcoin.md", "docs/reference/errors.md"]
 )
 def test_documented_configuration_is_known(name: str) -> None:
     """Blocks of TOML, and keys such as `rpc.token` in the prose."""

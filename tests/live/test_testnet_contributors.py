@@ -1,4 +1,4 @@
-"""Contributors join a running network by the commands of the guide, and leave it again.
+"""Contributors join a running network by the commands of the manual, and leave it again.
 
 One leaves in the middle of a round, and comes back. Others attack, or deliver wrong outputs.
 """

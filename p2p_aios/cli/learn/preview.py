@@ -40,7 +40,7 @@ async def require_version_2(client: "Client", what: str) -> None:
         raise Invalid(
             "unknown_action",
             f"{what} needs version 2 of learning, which this chain has not adopted. On a testnet, "
-            'run `aios testnet upgrade`; otherwise see "Adopt new rules" in the guide',
+            "run `aios testnet upgrade`; otherwise see docs/how-to/validators.md",
         )
 
 

@@ -181,7 +181,7 @@ def join(
 
     The key and the data stay in this process, outside Ray. It accepts only the kinds of job and the
     accounts that you allow. Send the account some AIOS first, for small fees and for bonds.
-    Updates are public, and can reveal something about your data: see the guide.
+    Updates are public, and can reveal something about your data: see docs/concepts/privacy.md.
 
     \b
     aios worker join --address 192.168.1.5:6379 --token-file ray.token \\

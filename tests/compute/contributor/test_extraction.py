@@ -2,7 +2,7 @@
 
 Each attack is tried three times: on plain training, where it must succeed or it would prove
 nothing; on blurred training alone; and on the trainer, which looks at base and plan first. The
-counts stand in docs/guide.md.
+counts stand in docs/reference/benchmarks.md.
 """
 
 from collections.abc import Callable
