@@ -97,6 +97,13 @@ def start_log(formatter: logging.Formatter, level: int | str = logging.INFO) -> 
     logging.basicConfig(level=level, handlers=[handler])
 
 
+def log_to_stderr() -> None:
+    """Start the log of a contributor or examiner."""
+    start_log(PlainFormatter("%(asctime)s %(name)s %(message)s"))
+    # Otherwise there would be one line for each request to a node.
+    logging.getLogger("httpx").setLevel(logging.WARNING)
+
+
 def escape_python_reports() -> None:
     """Escape what Python prints by itself: tracebacks, warnings, and a log without a handler."""
     sys.excepthook = _report_crash

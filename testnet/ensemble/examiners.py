@@ -13,9 +13,9 @@ import trio
 from compute.cluster.raylet import run_until_signalled
 from compute.contributor.examining import run_examiner
 from compute.contributor.orders import ChainSource
-from p2p_aios.cli.worker.logs import log_to_stderr
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.node.identity import load_genesis
+from p2p_aios.system.terminal import log_to_stderr
 from p2p_aios.types.genesis import chain_id
 from p2p_aios.units import AIOS, Amount
 from testnet.folder.layout import EXAMINERS, Layout, layout_at, read_plan

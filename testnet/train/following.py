@@ -7,12 +7,12 @@ from typing import Final
 
 from compute.contributor.refusals import LOGGED, NEUTRAL
 from compute.planning.progress import (
+    REASONS,
     closed_rounds,
     ending_text,
     metrics_text,
     refusal_text,
 )
-from p2p_aios.cli.learn.reasons import REASONS
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.learning.queries import RoundView, SeatView
 from p2p_aios.sdk import Client

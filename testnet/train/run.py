@@ -15,7 +15,7 @@ import trio
 
 from compute.export.model import TrainedModel
 from compute.planning.progress import metrics_text
-from p2p_aios.cli.model.saving import ChainModel, ModelRequest, find_model, save_model
+from compute.sdk.models import ChainModel, ModelRequest, find_model, save_model
 from p2p_aios.cli.testnet.screen import invite, page_of
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import load_keystore

@@ -8,7 +8,7 @@ import trio
 
 from compute.features.document import encode_features, format_features
 from compute.features.fit import fit_features
-from p2p_aios.cli.model.saving import ModelRequest, save_model
+from compute.sdk.models import ModelRequest, save_model
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.explorer.files import explorer_routes

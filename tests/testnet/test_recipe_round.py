@@ -18,10 +18,10 @@ from compute.planning.plan import make_base, plan_task
 from compute.planning.wishes import TaskWishes
 from compute.privacy.budget import PrivacyBudget
 from compute.privacy.consent import Consent
+from compute.sdk.models import ModelRequest, save_model
 from compute.training.trainer import TaskDemands, Trainer
 from compute.verify.folder import verify_folder
 from compute.verify.panel import judge_round
-from p2p_aios.cli.model.saving import ModelRequest, save_model
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.lookup import read_round, read_task
 from p2p_aios.node.work.panel import judge_request

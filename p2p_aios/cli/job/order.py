@@ -12,13 +12,13 @@ from p2p_aios.cli.job.result import fetch_output, tell_result, wait_for_receipt
 from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.model_options import parse_choice
 from p2p_aios.cli.shell.optiongroup import spread
-from p2p_aios.cli.shell.scales import PARAMETER_ONE, RATE_ONE, parse_scaled
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.cli.shell.signing import Signing, deliver, submit
 from p2p_aios.codec import schema
 from p2p_aios.ledger.compute.jobs import WAIT_BLOCKS_MAX
 from p2p_aios.ledger.compute.queries import JobView
 from p2p_aios.ledger.compute.records import REASSIGNMENTS_MAX
+from p2p_aios.scales import PARAMETER_ONE, RATE_ONE, parse_scaled
 from p2p_aios.system.terminal import warn
 from p2p_aios.types.aggregation import (
     DEFAULT_AGGREGATION,

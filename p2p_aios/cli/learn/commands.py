@@ -26,7 +26,6 @@ from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_id, signing_
 from p2p_aios.cli.shell.display import emit, emit_fields, print_table, warn
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import PluginGroup
-from p2p_aios.cli.shell.scales import PARAMETER_ONE, format_scaled
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.shell.streams import ends_with_reader
@@ -40,6 +39,7 @@ from p2p_aios.ledger.learning.queries import (
     TaskView,
     get_row_offer,
 )
+from p2p_aios.scales import PARAMETER_ONE, format_scaled
 from p2p_aios.system.terminal import say
 from p2p_aios.types.learning import CancelTask
 from p2p_aios.types.learning_events import TaskFinished
@@ -165,7 +165,7 @@ async def _find_parent(
 
 def _save(id: Hash, folder: Path, is_required: bool) -> None:
     """Save the model of a finished task. A failure is an error only if the user asked for it."""
-    from p2p_aios.cli.model.saving import ModelRequest, save_model
+    from compute.sdk.models import ModelRequest, save_model
 
     request = ModelRequest(id)
     try:

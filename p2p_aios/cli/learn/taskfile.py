@@ -13,7 +13,6 @@ from p2p_aios.aliases import UNSTATED
 from p2p_aios.cli.blob.files import read_blob_file
 from p2p_aios.cli.learn.tasktext import DEFAULTS, example_task
 from p2p_aios.cli.shell.display import warn
-from p2p_aios.cli.shell.scales import PARAMETER_ONE, RATE_ONE, to_scaled
 from p2p_aios.cli.shell.table_files import read_noted, warn_of_unknown
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.cid import cid_of, format_cid
@@ -27,6 +26,7 @@ from p2p_aios.documents import (
     read_file,
 )
 from p2p_aios.errors import Invalid
+from p2p_aios.scales import PARAMETER_ONE, RATE_ONE, to_scaled
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.types.blob_checks import check_parameters, check_shard
 from p2p_aios.types.learning import SubmitTask

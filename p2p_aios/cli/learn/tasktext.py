@@ -7,8 +7,8 @@ from decimal import Decimal
 from enum import IntEnum
 from typing import TYPE_CHECKING, Any, Final
 
-from p2p_aios.cli.shell.scales import PARAMETER_ONE, RATE_ONE
 from p2p_aios.codec import schema
+from p2p_aios.scales import PARAMETER_ONE, RATE_ONE
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION, AggregationRule, Preparation
 from p2p_aios.types.learning import SubmitTask

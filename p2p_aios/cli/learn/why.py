@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from p2p_aios.cli.learn.reasons import REASONS
+from compute.planning.progress import REASONS
 from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_owner
 from p2p_aios.cli.shell.display import emit_json, print_table
 from p2p_aios.cli.shell.session import ask, current

@@ -23,7 +23,7 @@ from p2p_aios.errors import AiosError, Unavailable
 
 if TYPE_CHECKING:
     from compute.export.model import TrainedModel
-    from p2p_aios.cli.model.saving import ChainModel, ModelRequest
+    from compute.sdk.models import ChainModel, ModelRequest
     from p2p_aios.sdk import Client
 
 T = TypeVar("T")
@@ -84,8 +84,8 @@ class ModelFlags:
     def ask_about(self, model: str, act: "Callable[[Client, ModelRequest], Awaitable[T]]") -> T:
         """Run `act` for the model of the chain that MODEL means."""
         from compute.features.document import read_features
+        from compute.sdk.models import ModelRequest
         from p2p_aios.cli.model.naming import find_source
-        from p2p_aios.cli.model.saving import ModelRequest
 
         features = None if self.features is None else read_features(self.features)
 
@@ -150,8 +150,8 @@ def export(
     aios model export income -o model
     aios model export 3f9c... -o model --with-rounds --days 30
     """
+    from compute.sdk.models import save_model
     from p2p_aios.cli.model.keeping import check_providers, store_model
-    from p2p_aios.cli.model.saving import save_model
     from p2p_aios.cli.model.showing import tell_model
 
     account = None if days is None else owning.unlock()
@@ -197,8 +197,8 @@ def show(model: ModelArgument, flags: ModelFlags) -> None:
     async def read(
         client: "Client", request: "ModelRequest"
     ) -> "tuple[ChainModel, dict[str, str]]":
+        from compute.sdk.models import find_model
         from p2p_aios.cli.model.keeping import describe_keeping
-        from p2p_aios.cli.model.saving import find_model
 
         on_chain = await find_model(client, request)
         return on_chain, await describe_keeping(client, on_chain.manifest)
@@ -313,7 +313,7 @@ def _load(model: str, flags: ModelFlags, last: bool) -> "TrainedModel":
         from compute.export.model import load_model
 
         return load_model(folder, last=last, allow_modules=flags.allowed)
-    from p2p_aios.cli.model.saving import find_model
+    from compute.sdk.models import find_model
 
     async def fetch(client: "Client", request: "ModelRequest") -> "TrainedModel":
         on_chain = await find_model(client, request)

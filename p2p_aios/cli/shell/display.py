@@ -13,13 +13,13 @@ from itertools import takewhile
 from typing import Annotated, Any, Final, NewType, get_args, get_origin
 
 from p2p_aios.aliases import FORMER_SCHEMA
-from p2p_aios.cli.shell.scales import PARAMETER_ONE, RATE_ONE, format_scaled
 from p2p_aios.cli.shell.session import current
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.codec.tagged import is_family
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import invariant
+from p2p_aios.scales import PARAMETER_ONE, RATE_ONE, format_scaled
 from p2p_aios.system.terminal import escape, json_line, say
 from p2p_aios.system.terminal import warn as warn
 from p2p_aios.types.learning import Score

@@ -18,11 +18,10 @@ from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.worker.consent_options import ConsentOptions
 from p2p_aios.cli.worker.data_options import DataOption, DataOptions, parse_data
 from p2p_aios.cli.worker.listing import list_all, protection_text, retire
-from p2p_aios.cli.worker.logs import log_to_stderr
 from p2p_aios.cli.worker.rows import examine, offer_rows, withdraw_rows
 from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.errors import Invalid
-from p2p_aios.system.terminal import join_lines, say
+from p2p_aios.system.terminal import join_lines, log_to_stderr, say
 from p2p_aios.system.threads import ONE_THREAD
 from p2p_aios.types.compute import JobKind
 from p2p_aios.units import Amount, format_amount, parse_amount

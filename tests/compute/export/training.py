@@ -14,8 +14,8 @@ from compute.features.fit import fit_features
 from compute.features.transform import transform_labelled
 from compute.models.initial import initial_parameters
 from compute.models.local_data import LocalData
+from compute.sdk.models import ModelRequest, save_model
 from compute.training.local import train_update
-from p2p_aios.cli.model.saving import ModelRequest, save_model
 from p2p_aios.ledger.lookup import read_task
 from p2p_aios.sdk import Client
 from p2p_aios.solo.rounds import open_round
