@@ -1,4 +1,16 @@
-"""A whole AIOS network on one machine: real processes, faults on demand, the demo, benchmarks."""
+"""A whole AIOS network on one machine, made of real processes.
+
+Read in this order:
+
+- `folder`: the files of a testnet, and how they are created.
+- `ensemble`: the supervisor, which starts, restarts and stops its processes.
+- `health` and `faults`: whether it works, and how to break it on purpose.
+- `demo` and `train`: a testnet trains a model, with digits or with the user's tables.
+- `upgrade` and `migration`: a testnet moves to newer rules.
+- `lab`: benchmarks, attacks and simulations.
+
+`data`, `bitcoin` and `traffic` make its training data, bitcoin snapshots and transfers.
+"""
 
 from p2p_aios.system.support import require_support
 

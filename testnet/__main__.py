@@ -1,6 +1,6 @@
-"""`python -m testnet DIR [--leash]`: the supervisor of a folder's testnet, in the background.
+"""`python -m testnet DIR [--watch-parent]`: the supervisor of a folder's testnet.
 
-`aios testnet up --detach`, the demo and the benchmarks start this program.
+`aios testnet up --detach`, the demo and the benchmarks start this program in the background.
 """
 
 import argparse
@@ -23,7 +23,7 @@ from testnet.folder.layout import layout_at
 def main() -> int:
     parser = argparse.ArgumentParser(prog="python -m testnet")
     parser.add_argument("folder", type=Path)
-    parser.add_argument("--leash", action="store_true", help="go down when stdin closes")
+    parser.add_argument("--watch-parent", action="store_true", help="go down when stdin closes")
     arguments = parser.parse_args()
     start_log(PlainFormatter("%(asctime)s %(message)s"))
     # Otherwise each request to a node's RPC would be a line of the log.
@@ -34,7 +34,7 @@ def main() -> int:
         layout,
         stages_of,
         until_ready,
-        leash=sys.stdin.fileno() if arguments.leash else None,
+        parent_pipe=sys.stdin.fileno() if arguments.watch_parent else None,
     )
     try:
         trio.run(run)

@@ -1,1 +1,7 @@
-"""`aios testnet demo`: a real network trains a real model, and its claims are checked."""
+"""`aios testnet demo`: a real network trains a real model, and its claims are checked.
+
+Read `story` first. Its steps are `network`, `training` with `submission`, and `checks` with
+`central`. `progress` follows the chain, `view` shows it, and `figures` has the result.
+
+`data_story` is the demo with `--data`. Its `owner` runs `aios` commands through `programs`.
+"""

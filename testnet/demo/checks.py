@@ -16,8 +16,7 @@ from p2p_aios.types.learning import TaskId
 from testnet.demo.programs import run_program
 from testnet.demo.progress import SettledRound
 from testnet.folder.layout import NodePlan, Plan
-from testnet.health.inspection import compare_nodes
-from testnet.health.invariants import Differences
+from testnet.health.inspection import Differences, compare_nodes
 
 
 @dataclass(frozen=True, slots=True)

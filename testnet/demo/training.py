@@ -8,8 +8,7 @@ from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.sdk import Client
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.units import Amount, format_amount
-from testnet.demo.follow import follow
-from testnet.demo.progress import Progress
+from testnet.demo.progress import Progress, follow
 from testnet.demo.submission import offer_digits, submit_digits
 from testnet.demo.view import DemoView
 from testnet.folder.digits import SLICE_PRICE, digits_task

@@ -56,10 +56,10 @@ class Ended:
 
 def start_supervisor(
     layout: Layout,
-    leash: int | None = None,
+    parent_pipe: int | None = None,
     program: Sequence[str] = PROGRAM,
 ) -> "subprocess.Popen[bytes]":
-    """Start `python -m testnet` in its own session. `leash` becomes its standard input.
+    """Start `python -m testnet` in its own session. `parent_pipe` becomes its standard input.
 
     Raises Unavailable(`testnet_running`) if the folder's testnet already runs.
     """
@@ -69,8 +69,8 @@ def start_supervisor(
     command = [*PYTHON, *program, str(layout.root)]
     with open(layout.log("supervisor"), "ab") as log:
         return subprocess.Popen(
-            [*command, *(["--leash"] if leash is not None else [])],
-            stdin=subprocess.DEVNULL if leash is None else leash,
+            [*command, *(["--watch-parent"] if parent_pipe is not None else [])],
+            stdin=subprocess.DEVNULL if parent_pipe is None else parent_pipe,
             stdout=log,
             stderr=log,
             env=child_environment(),
@@ -126,18 +126,18 @@ async def open_testnet(
 
     Raises the errors of `start_supervisor` and `wait_ready`.
     """
-    reader, leash = os.pipe()
+    reader, writer = os.pipe()
     try:
         supervisor = start_supervisor(layout, reader, program)
     except BaseException:
-        os.close(leash)
+        os.close(writer)
         raise
     finally:
         os.close(reader)
     try:
         yield await wait_ready(layout, supervisor, on_progress)
     finally:
-        os.close(leash)
+        os.close(writer)
         with trio.CancelScope(shield=True):
             await take_down(layout)
             await trio.to_thread.run_sync(supervisor.wait)

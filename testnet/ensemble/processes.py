@@ -63,7 +63,7 @@ class ProcessRow:
 def read_process(pid: int) -> ProcessRow | None:
     """None if there is no such process, or if the system hides it from this user."""
     try:
-        stat = (_PROC / str(pid) / "stat").read_text(errors="replace")
+        stat = _read(pid, "stat").decode(errors="replace")
     except (FileNotFoundError, ProcessLookupError, PermissionError):
         return None
     # The command is in parentheses, and may contain spaces and parentheses.
@@ -92,7 +92,7 @@ def children_of(pid: int) -> tuple[int, ...]:
 def command_of(pid: int) -> tuple[str, ...]:
     """Command line of a process; empty if the process ended or belongs to another user."""
     try:
-        raw = (_PROC / str(pid) / "cmdline").read_bytes()
+        raw = _read(pid, "cmdline")
     except OSError:
         return ()
     return tuple(part.decode(errors="replace") for part in raw.split(b"\0") if part)
@@ -179,6 +179,12 @@ def marked_environment(testnet: str, service: str, base: Mapping[str, str]) -> d
     return {**base, TESTNET_MARK: testnet, SERVICE_MARK: service}
 
 
+def _read(pid: int, name: str) -> bytes:
+    """Without pathlib, which would take most of the time of a search."""
+    with open(f"/proc/{pid}/{name}", "rb", buffering=0) as file:
+        return file.read()
+
+
 def _all_rows() -> Iterable[ProcessRow]:
     for entry in os.listdir(_PROC):
         if entry.isdecimal() and (row := read_process(int(entry))) is not None:
@@ -187,7 +193,7 @@ def _all_rows() -> Iterable[ProcessRow]:
 
 def _is_marked(pid: int, testnet: str, service: str | None) -> bool:
     try:
-        environment = (_PROC / str(pid) / "environ").read_bytes().split(b"\0")
+        environment = _read(pid, "environ").split(b"\0")
     except OSError:  # the process ended, or belongs to another user
         return False
     if f"{TESTNET_MARK}={testnet}".encode() not in environment:

@@ -1,7 +1,7 @@
-"""Run the supervisor of a folder's testnet until a signal, or until its leash closes.
+"""Run the supervisor of a folder's testnet until a signal, or until its parent ends.
 
-The leash is a pipe that the starting process holds. When that process ends, even by SIGKILL, the
-pipe closes and the supervisor stops the testnet.
+The supervisor can watch a pipe that the starting process holds. When that process ends, even by
+SIGKILL, the pipe closes and the supervisor stops the testnet.
 """
 
 import logging
@@ -34,12 +34,12 @@ async def supervise(
     compose: Callable[[Layout, Plan], Stages],
     until_ready: Companion,
     watch: Companion | None = None,
-    leash: int | None = None,
+    parent_pipe: int | None = None,
 ) -> None:
-    """Run the testnet of a folder until a signal, the leash or a failed start ends it.
+    """Run the testnet of a folder until a signal, the parent's end or a failed start ends it.
 
     `compose` returns the services, `until_ready` returns when they all work, and `watch` runs at
-    the same time (a live view). `leash` is a file descriptor: its end of file stops the testnet.
+    the same time (a live view). The end of file of `parent_pipe` stops the testnet.
     Raises the errors of `read_plan`, `hold_lock`, `require_free` and `until_ready`.
     """
     plan = read_plan(layout)
@@ -53,8 +53,8 @@ async def supervise(
         shutil.rmtree(runtime, ignore_errors=True)
         runtime.mkdir(mode=0o700)
         enders: list[Ender] = [partial(_await_signal, signals)]
-        if leash is not None:
-            enders.append(partial(_await_end, leash))
+        if parent_pipe is not None:
+            enders.append(partial(_await_end, parent_pipe))
         try:
             await _run_until(enders, ensemble, partial(until_ready, ensemble), watch)
         finally:
@@ -97,4 +97,4 @@ async def _await_end(descriptor: int) -> None:
     async with trio.lowlevel.FdStream(os.dup(descriptor)) as stream:
         while await stream.receive_some(PIPE_READ_BYTES):
             pass
-    LOG.info("the leash closed: stopping the testnet")
+    LOG.info("the parent's pipe closed: stopping the testnet")

@@ -1,7 +1,7 @@
-"""Read from the nodes what `testnet.health.invariants` compares."""
+"""Read the chains of the nodes, and check what must always hold. A check returns its violations."""
 
-from collections.abc import Sequence
-from typing import Final
+from collections.abc import Mapping, Sequence
+from itertools import pairwise
 
 import trio
 
@@ -10,12 +10,10 @@ from p2p_aios.sdk import Client
 from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.units import Hash, Height
 from testnet.folder.layout import NodePlan
-from testnet.health.invariants import Differences, check_same_blocks
 
-SNAPSHOT_ATTEMPTS_MAX: Final = 40
-"""Attempts to read the supply and all accounts before the next block arrives."""
-READERS_MAX: Final = 8
-"""Concurrent requests."""
+Differences = tuple[str, ...]
+BlockHashes = Mapping[int, Hash]
+"""Block hash at each finalized height."""
 
 
 async def fetch_chain(client: Client, first: int = 1, last: int | None = None) -> dict[int, Hash]:
@@ -63,4 +61,34 @@ async def wait_height(client: Client, height: int, limit_s: float) -> int:
             await trio.sleep(0.1)
     raise Unavailable(
         "testnet_slow", f"height is {reached} after {limit_s:.0f} s; expected {height}"
+    )
+
+
+def check_same_blocks(chains: Mapping[str, BlockHashes]) -> Differences:
+    """Nodes must not have different blocks at the same height. Keys are names of nodes."""
+    found: list[str] = []
+    for height in sorted({height for chain in chains.values() for height in chain}):
+        blocks = {name: chain[height] for name, chain in chains.items() if height in chain}
+        if len(set(blocks.values())) > 1:
+            told = ", ".join(f"{name} {block.hex()[:12]}" for name, block in blocks.items())
+            found.append(f"different blocks at height {height}: {told}")
+    return tuple(found)
+
+
+def check_nothing_lost(before: BlockHashes, after: BlockHashes) -> Differences:
+    """Blocks that a node finalized before a fault must be the same after it."""
+    return tuple(
+        f"height {height}: {block.hex()[:12]} before, "
+        f"{after[height].hex()[:12] if height in after else 'nothing'} after"
+        for height, block in sorted(before.items())
+        if after.get(height) != block
+    )
+
+
+def check_intervals(timestamps_ms: Sequence[int], least_ms: int) -> Differences:
+    """The timestamps of consecutive blocks must differ by at least `least_ms`."""
+    return tuple(
+        f"block {index} only {later - earlier} ms after its parent"
+        for index, (earlier, later) in enumerate(pairwise(timestamps_ms))
+        if later - earlier < least_ms
     )

@@ -1,6 +1,6 @@
 """`python -m testnet`, but the last node is `lying_node.py`.
 
-python lying_testnet.py DIR [--leash]
+python lying_testnet.py DIR [--watch-parent]
 """
 
 import logging
@@ -35,5 +35,5 @@ def lying(spec: ServiceSpec) -> ServiceSpec:
 
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO)
-    leash = sys.stdin.fileno() if "--leash" in sys.argv else None
-    trio.run(partial(supervise, layout_at(Path(sys.argv[1])), compose, until_ready, leash=leash))
+    pipe = sys.stdin.fileno() if "--watch-parent" in sys.argv else None
+    trio.run(partial(supervise, layout_at(Path(sys.argv[1])), compose, until_ready, None, pipe))

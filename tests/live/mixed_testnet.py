@@ -1,7 +1,7 @@
 """Release 023ca4c creates a testnet and supervises it, but each service may be another program.
 
-    python -m tests.live.mixed_testnet DIR            # create it
-    python -m tests.live.mixed_testnet DIR --leash    # run it
+    python -m tests.live.mixed_testnet DIR                   # create it
+    python -m tests.live.mixed_testnet DIR --watch-parent    # run it
 
 The link DIR/programs/NAME leads to the source that the service NAME imports when it starts. This
 file is only run with the source of that release.
@@ -41,9 +41,9 @@ def linked(layout, spec):
 
 if __name__ == "__main__":
     layout = layout_at(Path(sys.argv[1]))
-    if "--leash" in sys.argv:
+    if "--watch-parent" in sys.argv:
         logging.basicConfig(level=logging.INFO)
         logging.getLogger("httpx").setLevel(logging.WARNING)
-        trio.run(partial(supervise, layout, compose, until_ready, leash=sys.stdin.fileno()))
+        trio.run(partial(supervise, layout, compose, until_ready, None, sys.stdin.fileno()))
     else:
         create(layout, Wish(nodes=4, workers=2))

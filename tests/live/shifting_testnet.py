@@ -1,6 +1,6 @@
 """`python -m testnet`, but every node is `shifting_node.py`.
 
-python shifting_testnet.py DIR [--leash]
+python shifting_testnet.py DIR [--watch-parent]
 """
 
 import logging
@@ -32,5 +32,5 @@ def compose(layout: Layout, plan: Plan) -> Stages:
 
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO)
-    leash = sys.stdin.fileno() if "--leash" in sys.argv else None
-    trio.run(partial(supervise, layout_at(Path(sys.argv[1])), compose, until_ready, leash=leash))
+    pipe = sys.stdin.fileno() if "--watch-parent" in sys.argv else None
+    trio.run(partial(supervise, layout_at(Path(sys.argv[1])), compose, until_ready, None, pipe))

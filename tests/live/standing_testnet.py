@@ -19,8 +19,7 @@ from testnet.ensemble.processes import find_processes
 from testnet.ensemble.state import read_state
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import Layout, Plan, layout_at
-from testnet.health.inspection import compare_nodes, fetch_chain, wait_height
-from testnet.health.invariants import check_nothing_lost
+from testnet.health.inspection import check_nothing_lost, compare_nodes, fetch_chain, wait_height
 
 CHAIN_S_MAX = 40.0
 GAP_MS_MAX = 2_500
@@ -74,7 +73,7 @@ def standing_testnet(
     layout = layout_at(root)
     plan = create(layout, wish)
     prepare(layout)
-    reader, leash = os.pipe()
+    reader, writer = os.pipe()
     supervisor: subprocess.Popen[bytes] | None = None
     try:
         supervisor = start_supervisor(layout, reader, program)
@@ -82,7 +81,7 @@ def standing_testnet(
         trio.run(wait_ready, layout, supervisor)
         yield Standing(layout, plan)
     finally:
-        os.close(leash)
+        os.close(writer)
         trio.run(take_down, layout)
         if supervisor is not None:
             supervisor.wait(30)

@@ -75,7 +75,7 @@ def mixed(tmp_path_factory):
     mixed = Mixed(layout, read_plan(layout), old)
     for service in mixed.plan.service_names():
         mixed.link(service, TODAY if service in NEW_SERVICES else old)
-    reader, leash = os.pipe()
+    reader, writer = os.pipe()
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYTHONPATH", old.variables["PYTHONPATH"])
         supervisor = start_supervisor(layout, reader, SUPERVISOR)
@@ -84,7 +84,7 @@ def mixed(tmp_path_factory):
         trio.run(wait_ready, layout, supervisor)
         yield mixed
     finally:
-        os.close(leash)
+        os.close(writer)
         trio.run(take_down, layout)
         supervisor.wait(30)
     assert find_processes(mixed.plan.id) == ()

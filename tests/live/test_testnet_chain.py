@@ -19,8 +19,13 @@ from testnet import faults
 from testnet.ensemble.control import open_testnet, take_down
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import Layout, Plan, layout_at, read_plan
-from testnet.health.inspection import compare_nodes, fetch_chain, wait_height
-from testnet.health.invariants import check_intervals, check_nothing_lost
+from testnet.health.inspection import (
+    check_intervals,
+    check_nothing_lost,
+    compare_nodes,
+    fetch_chain,
+    wait_height,
+)
 from tests.live.standing_testnet import GAP_MS_MAX, longest_gap_ms, standing_testnet
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]

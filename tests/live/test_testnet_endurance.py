@@ -28,8 +28,7 @@ from p2p_aios.units import Amount
 from testnet import faults
 from testnet.folder.creation import Wish
 from testnet.folder.layout import Layout
-from testnet.health.inspection import compare_nodes, fetch_chain, wait_height
-from testnet.health.invariants import check_nothing_lost
+from testnet.health.inspection import check_nothing_lost, compare_nodes, fetch_chain, wait_height
 from tests.live.shifting_node import CLOCK
 from tests.live.standing_testnet import Standing, standing_testnet
 

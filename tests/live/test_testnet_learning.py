@@ -17,8 +17,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Client
 from p2p_aios.types.views import GatewayState
 from testnet import faults
-from testnet.demo.follow import follow
-from testnet.demo.progress import Progress
+from testnet.demo.progress import Progress, follow
 from testnet.demo.submission import offer_digits, submit_digits
 from testnet.ensemble.control import open_testnet
 from testnet.ensemble.processes import find_processes

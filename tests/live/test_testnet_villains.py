@@ -43,7 +43,7 @@ from p2p_aios.types.model import count_parameters
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.workload import update_bytes_max
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Cid, Hash, Height
-from testnet.demo.follow import events_of
+from testnet.demo.progress import events_of
 from testnet.demo.submission import submit_digits
 from testnet.folder.creation import Wish
 from testnet.folder.digits import MODEL, UPDATE_LIMIT, digits_task

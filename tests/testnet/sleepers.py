@@ -1,4 +1,4 @@
-"""Supervise children that only sleep: `python sleepers.py DIR [--leash]`.
+"""Supervise children that only sleep: `python sleepers.py DIR [--watch-parent]`.
 
 Each starts a grandchild in the same session that wipes its environment, as Ray's workers do.
 """
@@ -47,10 +47,12 @@ async def until_running(ensemble: Ensemble) -> None:
 
 if __name__ == "__main__":
     logging.basicConfig(level=logging.INFO)
-    leash = sys.stdin.fileno() if "--leash" in sys.argv else None
+    pipe = sys.stdin.fileno() if "--watch-parent" in sys.argv else None
     try:
         trio.run(
-            partial(supervise, layout_at(Path(sys.argv[1])), compose, until_running, leash=leash)
+            partial(
+                supervise, layout_at(Path(sys.argv[1])), compose, until_running, parent_pipe=pipe
+            )
         )
     except AiosError as error:
         sys.exit(str(error))

@@ -1,7 +1,7 @@
 """Each check finds what it is for, and is silent when all is well."""
 
 from p2p_aios.units import Hash
-from testnet.health.invariants import (
+from testnet.health.inspection import (
     check_intervals,
     check_nothing_lost,
     check_same_blocks,

@@ -175,12 +175,12 @@ async def test_down_right_after_up_finds_the_supervisor(layout: Layout) -> None:
     assert everyone(layout) == ()
 
 
-async def test_everything_ends_when_the_leash_breaks(layout: Layout) -> None:
-    reader, leash = os.pipe()
+async def test_everything_ends_when_the_parent_closes_its_pipe(layout: Layout) -> None:
+    reader, writer = os.pipe()
     supervisor = start_supervisor(layout, reader, SLEEPERS)
     os.close(reader)
     await wait_ready(layout, supervisor, limit_s=60)
-    os.close(leash)
+    os.close(writer)
     assert await trio.to_thread.run_sync(supervisor.wait) == 0
     assert everyone(layout) == ()
 

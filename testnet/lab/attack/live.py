@@ -19,8 +19,7 @@ from p2p_aios.sdk.client import Client
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, Amount
-from testnet.demo.follow import follow
-from testnet.demo.progress import Progress
+from testnet.demo.progress import Progress, follow
 from testnet.demo.submission import submit_digits
 from testnet.ensemble.guests import Guest, joined
 from testnet.ensemble.roster import worker_service

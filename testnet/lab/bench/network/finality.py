@@ -14,8 +14,7 @@ import trio
 
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.sdk import Client
-from testnet.demo.follow import follow
-from testnet.demo.progress import Progress
+from testnet.demo.progress import Progress, follow
 from testnet.ensemble.control import open_testnet
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import WALLETS, Layout, Plan, layout_at
