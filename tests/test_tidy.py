@@ -15,6 +15,12 @@ from tests.sources import PACKAGES, ROOT, python_files, shown, tree
 
 pytestmark = pytest.mark.xdist_group("sources")
 ARCHITECTURE = ROOT / "ARCHITECTURE.md"
+MAP_PAGES = (
+    ARCHITECTURE,
+    ROOT / "docs/concepts/internals.md",
+    ROOT / "docs/concepts/decisions.md",
+    ROOT / "docs/how-to/extending.md",
+)
 MODULE_LINES_MAX = 500
 MODULE_LINES_NOTED = 300
 FUNCTION_LINES_MAX = 70
@@ -303,11 +309,12 @@ def test_the_core_check_lets_pass(source: str) -> None:
     assert not any(core_problem(node) for node in ast.walk(ast.parse(source)))
 
 
-def test_the_map_names_what_there_is() -> None:
-    """Dotted names in ARCHITECTURE.md are modules, or something a module defines."""
-    named = re.findall(r"`([a-z_]+(?:\.[a-zA-Z_]+)+)`", ARCHITECTURE.read_text())
-    assert len(named) > 30
-    fail_with([f"ARCHITECTURE.md: there is no {name}" for name in named if not is_there(name)])
+@pytest.mark.parametrize("page", MAP_PAGES, ids=shown)
+def test_the_map_names_what_there_is(page: Path) -> None:
+    """Dotted names are modules, or something a module defines."""
+    named = re.findall(r"`([a-z][a-z0-9_]*(?:\.[a-zA-Z0-9_]+)+)`", page.read_text())
+    assert len(named) > 20
+    fail_with([f"{shown(page)}: there is no {name}" for name in named if not is_there(name)])
 
 
 def test_each_equation_that_is_built_has_a_test_that_names_it() -> None:

@@ -9,8 +9,7 @@
     )
 
 Execution, admission, mempool, genesis, the audit of the supply, RPC and SDK use these definitions.
-ARCHITECTURE.md has the sections "Add a chapter" and "Change a chapter". All functions are
-deterministic.
+docs/how-to/extending.md says how to add or change a chapter. All functions are deterministic.
 """
 
 from collections.abc import Callable

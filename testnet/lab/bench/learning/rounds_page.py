@@ -17,8 +17,8 @@ BAR_CHARACTERS: Final = 40
 _PAGE: Final = """\
 # How fast AIOS learns
 
-`aios bench learning` has written this page on {day}, on {cpu} with {cores} cores. While it ran,
-{load} processes wanted to run at the same time.
+`aios bench learning` has written this page on {day}, on {cpu} with {cores} cores. The load
+average of the machine was {load}.
 
 ## What was done
 
