@@ -21,6 +21,9 @@ demo *arguments: setup
 test *arguments: setup
     {{ bin }}/uv run --extra test pytest -n logical --maxprocesses 4 --dist loadgroup {{ arguments }}
 
+# The README's tests: the core, the SDK, and one testnet that trains
+test-quick *arguments: (test '--part quick' arguments)
+
 # The tests that are not marked slow
 test-fast *arguments: (test '-m "not slow"' arguments)
 
@@ -47,6 +50,6 @@ lock-release commit="HEAD": setup
     mv "$source/lock" "tests/releases/surface-$name.txt"
     echo "wrote tests/releases/surface-$name.txt"
 
-# What CI runs: the README's line in a clean copy of the last commit
+# What CI runs: the README's tests and then the rest, in a clean copy of the last commit
 ci:
     .ci/run

@@ -34,6 +34,12 @@ hypothesis.settings.register_profile("full", deadline=None, print_blob=True, max
 hypothesis.settings.register_profile("fast", deadline=None, print_blob=True, max_examples=FAST)
 
 
+def pytest_addoption(parser: pytest.Parser) -> None:
+    parser.addoption(
+        "--part", choices=("quick", "rest"), help="run one of the two parts of the tests"
+    )
+
+
 def pytest_configure(config: pytest.Config) -> None:
     """Set what must be known before the tests are imported.
 

@@ -30,6 +30,16 @@ CALCULATIONS = {
 }
 """Their slow tests only calculate, and wait for nothing. They run beside the large ones."""
 CALCULATION_S_MAX = 1800
+QUICK = (
+    *("codec", "crypto", "types", "trie", "ledger", "consensus", "mempool", "sync", "transcripts"),
+    *("store", "storage", "tables", "sdk", "compute/exact", "compute/aggregation"),
+    "live/test_first_training.py",
+)
+"""The part `quick`: it needs nothing but a clone. All else is the part `rest`."""
+
+
+def part_of(file: Path) -> str:
+    return "quick" if any(file.is_relative_to(TESTS / name) for name in QUICK) else "rest"
 
 
 def group_of(item: pytest.Item) -> str | None:
@@ -58,6 +68,11 @@ class Schedule:
         if hasattr(config, "workerinput"):
             self._busy = os.open(Path(config.option.basetemp).parent, os.O_RDONLY)
             fcntl.flock(self._busy, fcntl.LOCK_SH)
+
+    def pytest_ignore_collect(self, collection_path: Path, config: pytest.Config) -> bool | None:
+        part = config.getoption("part")
+        is_other = part and collection_path.is_file() and part_of(collection_path) != part
+        return True if is_other else None
 
     @pytest.hookimpl(tryfirst=True)  # before xdist reads the groups
     def pytest_collection_modifyitems(self, items: list[pytest.Item]) -> None:

@@ -8,6 +8,8 @@ from pathlib import Path
 
 import pytest
 
+from tests.schedule import QUICK
+
 ROOT = Path(__file__).parent.parent
 STEPS = ("python", "torch", "helia", "conda", "compiler", "programs", "wheel")
 README = """# A project
@@ -94,6 +96,17 @@ def test_its_status_is_ours(checkout: Path) -> None:
     assert copies(checkout) == []
 
 
+@pytest.mark.parametrize(("failing", "status"), [("quick", 1), ("rest", 1), ("neither", 0)])
+def test_the_rest_runs_after_the_quick_part(checkout: Path, failing: str, status: int) -> None:
+    commit(checkout, README.format(f"set -- --part quick; echo $2; [ $2 != {failing} ] # pytest"))
+    done = ci(checkout)
+    assert (done.returncode, done.stdout.split()) == (status, ["quick", "rest"])
+
+
+def test_the_quick_part_names_what_exists() -> None:
+    assert [name for name in QUICK if not (ROOT / "tests" / name).exists()] == []
+
+
 def test_a_failing_first_line_of_several_is_not_passed_over(checkout: Path) -> None:
     commit(checkout, README.format("false\ntrue # pytest"))
     assert ci(checkout).returncode == 1
@@ -148,9 +161,10 @@ def with_installer(checkout: Path, failing: str = "", failures: int = 0) -> Path
 @pytest.mark.parametrize("step", STEPS)
 def test_an_installation_is_tried_twice_and_then_fails_the_run(checkout: Path, step: str) -> None:
     calls = with_installer(checkout, step, failures=2)
-    commit(checkout, README.format("echo tested # pytest"))
+    commit(checkout, README.format("echo --part quick # pytest"))
     done = ci(checkout, installs=True)
-    assert (done.returncode, done.stdout) == (2, "")
+    assert done.returncode == 2
+    assert "--part rest" not in done.stdout
     assert f"the second try to install {step} failed" in done.stderr
     assert calls.read_text().split().count(step) == 2
     assert copies(checkout) == []
@@ -158,9 +172,10 @@ def test_an_installation_is_tried_twice_and_then_fails_the_run(checkout: Path, s
 
 def test_the_tests_get_what_was_installed_at_the_second_try(checkout: Path) -> None:
     calls = with_installer(checkout, "helia", failures=1)
-    commit(checkout, README.format("basename -a ${PATH%%:*} $AIOS_HELIA $AIOS_WHEEL # pytest"))
+    line = "basename -a ${PATH%%:*} ${AIOS_HELIA-} ${AIOS_WHEEL-} # pytest --part quick"
+    commit(checkout, README.format(line))
     done = ci(checkout, installs=True)
-    assert (done.returncode, done.stdout.split()) == (0, ["bin", "helia", "wheel"])
+    assert (done.returncode, done.stdout.split()) == (0, ["bin", "bin", "helia", "wheel"])
     assert sorted(calls.read_text().split()) == sorted([*STEPS, "helia"])
 
 
@@ -210,7 +225,8 @@ def test_our_own_readme_has_both_lines() -> None:
     assert one_liners[0].endswith("aios testnet demo")
     command = one_liners[1].partition(" --extra test ")[2]
     assert command.startswith("pytest ")
-    assert command in (ROOT / "justfile").read_text()
+    assert command.endswith(" --part quick")
+    assert command.removesuffix(" --part quick") in (ROOT / "justfile").read_text()
     assert text.index("## Test it\n") < text.index(one_liners[1])
 
 
