@@ -69,7 +69,7 @@ ByteQueue = queue.Queue[bytes]
 def main(
     arguments: list[str], more: "Mapping[type[WorkRequest], ClusterHandler] | None" = None
 ) -> None:
-    """Serve until an end; never returns. `more`: handlers besides the usual ones."""
+    """Serve until an end; never returns. `more`: handlers besides the default ones."""
     begun = time.monotonic()
     frames_out = os.dup(1)
     os.dup2(2, 1)

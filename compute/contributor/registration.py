@@ -1,12 +1,17 @@
-"""Registers a contributor as a worker on the chain. Its agent signs the transaction."""
+"""Registers a contributor as a worker on the chain, with its speed. Its agent signs."""
 
 import logging
+import time
 from dataclasses import dataclass, replace
 from typing import Final
 
+import numpy as np
 import trio
 
 from compute.contributor.agent import Agent
+from compute.exact.shard import Shard
+from compute.models.evaluate import evaluate
+from compute.models.initial import initial_parameters
 from p2p_aios.errors import AiosError, Invalid, Trait
 from p2p_aios.ledger.activation.queries import list_chapters
 from p2p_aios.ledger.compute.chapter import COMPUTE_2
@@ -15,7 +20,9 @@ from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.signing import choose_terms
 from p2p_aios.sdk.client import Client, require_success
 from p2p_aios.types.compute import RegisterWorker
+from p2p_aios.types.model import Activation, ModelKind, ModelSpec
 from p2p_aios.types.views import GatewayState
+from p2p_aios.types.workload import evaluation_work
 from p2p_aios.units import Address, Amount
 
 RETRY_S: Final = 3.0
@@ -26,6 +33,9 @@ PASSING: Final = (Trait.LATER, Trait.OUTRUN, Trait.PAST)
 first coins."""
 
 log = logging.getLogger(__name__)
+MEASURE_S: Final = 0.3
+_MODEL: Final = ModelSpec(ModelKind.MLP, (64, 64, 10), Activation.RELU)
+_ROWS: Final = 2000
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,3 +152,20 @@ async def _submit(agent: Agent, client: Client, offer: RegisterWorker) -> None:
     terms = choose_terms(chain_id, genesis.params, account.height, account.next_nonce, action=offer)
     raw = agent.sign_offer(terms, offer).raw
     require_success(await client.wait(await client.submit(raw)))
+
+
+def measure_speed() -> int:
+    """Millions of multiplications per second, rounded down to one digit.
+
+    So small differences between two starts do not change the registration.
+    """
+    parameters = initial_parameters(_MODEL, b"speed")
+    rows = Shard(np.zeros((_ROWS, _MODEL.layers[0]), np.int32), np.zeros(_ROWS, np.int64))
+    evaluate(_MODEL, parameters, rows)  # prepares tables
+    started_s, count = time.perf_counter(), 0
+    while (passed_s := time.perf_counter() - started_s) < MEASURE_S:
+        evaluate(_MODEL, parameters, rows)
+        count += 1
+    speed = int(count * evaluation_work(_MODEL, _ROWS) / passed_s / 1e6)
+    digit: int = 10 ** (len(str(speed)) - 1)
+    return int(speed // digit * digit)

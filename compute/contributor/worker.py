@@ -34,9 +34,8 @@ from compute.contributor.agent_socket import open_agent_socket
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.own_rows import OwnRows, open_rows
 from compute.contributor.orders import ChainSource, ProvenOrders
-from compute.contributor.registration import WorkerOffer, register, watch_place
+from compute.contributor.registration import WorkerOffer, measure_speed, register, watch_place
 from compute.contributor.requests import default_answers
-from compute.contributor.speed import measure_speed
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import AiosError, Invalid, Trait
 from p2p_aios.sdk.client import Client

@@ -1,1 +1,5 @@
-"""Integer arithmetic for models. It gives the same result on every machine."""
+"""Integer arithmetic for models. It gives the same result on every machine.
+
+Read in this order: `quantize` (fixed point), `arithmetic` and `products`, the formats `parameters`
+and `shard`, `layout`, the `forward` pass with `logistic`, and `aggregation`.
+"""

@@ -10,6 +10,7 @@ logarithm, both on int64. The tables come from `decimal`, whose `exp` and `ln` r
 
 from decimal import ROUND_HALF_EVEN, Context, Decimal
 from functools import cache
+from itertools import accumulate
 from typing import Final
 
 import numpy as np
@@ -133,16 +134,17 @@ def ln(x: Int64s) -> Int64s:
 @cache
 def _exp_tables() -> tuple[Int64s, Int64s, Int64s]:
     scales = (1 << (2 * _TABLE_BITS), 1 << _TABLE_BITS, 1)
-    coarse, middle, fine = (
-        np.array([_exp_entry(scale * index) for index in range(_TABLE_SIZE)], np.int64)
-        for scale in scales
-    )
+    coarse, middle, fine = map(_exp_table, scales)
     return coarse, middle, fine
 
 
-def _exp_entry(x: int) -> int:
-    value = _CONTEXT.exp(_CONTEXT.divide(Decimal(-x), Decimal(ONE)))
-    return int(_CONTEXT.multiply(value, Decimal(1 << _EXP_BITS)).to_integral_value(ROUND_HALF_EVEN))
+def _exp_table(step: int) -> Int64s:
+    """e^-x for the multiples of `step`. With 40 digits, powers round as `exp` of each would."""
+    factor = _CONTEXT.exp(_CONTEXT.divide(Decimal(-step), Decimal(ONE)))
+    powers = accumulate(
+        [factor] * (_TABLE_SIZE - 1), _CONTEXT.multiply, initial=Decimal(1 << _EXP_BITS)
+    )
+    return np.array([int(power.to_integral_value(ROUND_HALF_EVEN)) for power in powers], np.int64)
 
 
 @cache

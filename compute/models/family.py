@@ -13,6 +13,7 @@ from compute.exact.quantize import Float32s, Int32s
 from compute.exact.shard import Shard
 from compute.models.dense import DenseFamily
 from compute.models.local_data import Labels, LocalData
+from compute.models.recipe import open_recipe
 from compute.models.torch_module import ModuleFamily
 from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.types.learning import Score
@@ -83,18 +84,10 @@ def family_of(spec: ModelSpec) -> ModelFamily:
     return _FAMILIES[spec.kind](spec)
 
 
-def _open_recipe(spec: ModelSpec) -> ModelFamily:
-    # Imported here, because the families of recipes build on this module.
-    from compute.models.recipe import open_recipe
-
-    family: ModelFamily = open_recipe(spec)
-    return family
-
-
 _FAMILIES: Final[dict[ModelKind, Callable[[ModelSpec], ModelFamily]]] = {
     ModelKind.LINEAR: DenseFamily,
     ModelKind.MLP: DenseFamily,
     ModelKind.LOGISTIC: DenseFamily,
     ModelKind.TORCH: ModuleFamily,
-    ModelKind.RECIPE: _open_recipe,
+    ModelKind.RECIPE: open_recipe,
 }

@@ -1,21 +1,30 @@
-"""Reads a contributor's data from an .npz file."""
+"""Rows with labels, in memory and in an .npz file.
 
+The file can name the features document with which its rows were made. Its array `features` then
+holds the bytes of the CID. Such rows serve no other document.
+"""
+
+from collections.abc import Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final
+from typing import IO, Any, Final
 
 import numpy as np
 import numpy.typing as npt
 
 from compute.exact.quantize import Float32s
 from compute.exact.shard import LABEL_MAX
+from p2p_aios.codec.cid import is_cid
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.tables.archive import read_arrays
+from p2p_aios.units import Cid
 
 FEATURE_MAX: Final = float(np.finfo(np.float32).max)
 Labels = npt.NDArray[Any]
 """Class numbers from 0 as int64. For a regression, the scaled numbers as float32."""
+STAMP: Final = "features"
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,9 +46,16 @@ def load_local_data(path: Path) -> LocalData:
 
     Raises Invalid(`data_malformed`), Unavailable: `data_missing`, `data_unreadable`.
     """
+    with _reading(path) as (x, y):
+        return checked_data(x, y)
+
+
+@contextmanager
+def _reading(path: Path) -> Iterator[tuple[npt.NDArray[Any], npt.NDArray[Any]]]:
+    """`x` and `y` of a file. Faults of the file get their codes, also those found in the block."""
     try:
         arrays = read_arrays(path, ("x", "y"))
-        return checked_data(arrays["x"], arrays["y"])
+        yield arrays["x"], arrays["y"]
     except FileMissing as fault:
         raise Unavailable("data_missing", str(fault)) from None
     except FileUnreadable as fault:
@@ -87,3 +103,30 @@ def save_local_data(path: Path, data: LocalData) -> None:
     """Write a file for `load_local_data`."""
     with path.open("wb") as file:
         np.savez(file, x=data.x, y=data.y)
+
+
+def write_prepared(file: IO[bytes], data: LocalData, features: Cid) -> None:
+    np.savez(file, x=data.x, y=data.y, features=np.frombuffer(features, np.uint8))
+
+
+def read_prepared(path: Path) -> tuple[Float32s, npt.NDArray[Any], Cid | None]:
+    """`x`, `y`, and the document if the file names one. `y` may hold any numbers.
+
+    Raises Invalid(`data_malformed`), Unavailable: `data_missing`, `data_unreadable`.
+    """
+    with _reading(path) as (x, y):
+        is_numbers = y.dtype.kind == "f" and y.shape == x.shape[:1] and np.isfinite(y).all()
+        data = checked_data(x, np.zeros(y.shape, np.int64) if is_numbers else y)
+    features = _read_stamp(path)
+    if not is_numbers:
+        return data.x, data.y, features
+    return data.x, y.astype(np.float64 if features is None else np.float32), features
+
+
+def _read_stamp(path: Path) -> Cid | None:
+    """People also keep other things under this name, such as the names of columns."""
+    try:
+        stamp = read_arrays(path, (STAMP,))[STAMP].tobytes()
+    except FileMalformed:
+        return None
+    return Cid(stamp) if is_cid(stamp) else None

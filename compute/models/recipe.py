@@ -13,7 +13,6 @@ from math import prod
 from typing import Annotated, Final
 
 from compute.models import permission
-from compute.models.family import ModelFamily
 from compute.models.pytorch.family import RecipeModuleFamily
 from compute.models.pytorch.running import import_allowed, import_extra
 from compute.models.pytorch.state import TENSORS_MAX, ModuleRecipe, TensorRole
@@ -47,7 +46,7 @@ class RecipeDocument:
     content: Annotated[bytes, Size(1, DOCUMENT_BYTES_MAX)]
 
 
-def open_recipe(spec: ModelSpec) -> ModelFamily:
+def open_recipe(spec: ModelSpec) -> RecipeModuleFamily:
     """The family of a model of the kind RECIPE. Call it inside `permission.allowing`.
 
     Raises Invalid: `recipe_misfit`, and as `decode_recipe`; Unavailable(`blob_unavailable`).

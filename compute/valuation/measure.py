@@ -44,11 +44,14 @@ from compute.valuation.values import (
     median,
     values_of,
 )
+from p2p_aios.types.learning import Reason
 from p2p_aios.types.model import ModelSpec
 from p2p_aios.types.workload import ORDER_PAIRS
 
 REFERENCE_SHIFT: Final = 6
 """The reference is the loss of the best earlier model / 2^6."""
+COPY_NEWS_MAX: Final = 10
+"""An update with less new work than this, in thousandths, counts as a copy."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -162,3 +165,20 @@ def _limit(impacts: Sequence[int], gain: int) -> tuple[int, ...]:
     if total <= gain:
         return tuple(impacts)
     return tuple(impact * gain // total if impact > 0 else impact for impact in impacts)
+
+
+def reason_of(valuation: Valuation, seat: int) -> Reason:
+    """The reason for the income of an accepted update. seat: its index in `valuation.impacts`.
+
+    A copy is called so, even if the small rest of it earned something.
+    """
+    impact, news = valuation.impacts[seat], valuation.news[seat]
+    if news is None:
+        return Reason.NO_CHANGE
+    if news < COPY_NEWS_MAX:
+        return Reason.REPEATS_EARLIER_WORK
+    if impact > 0:
+        return Reason.EARNED
+    if impact < 0:
+        return Reason.HARMFUL
+    return Reason.MODEL_NOT_BETTER if valuation.gain <= 0 else Reason.NO_GAIN

@@ -19,9 +19,8 @@ from compute.exact.shard import Shard, read_shard
 from compute.features.document import ClassLabel, decode_features
 from compute.models.evaluate import evaluate
 from compute.models.metrics import add_scores, score_model
-from compute.valuation.measure import measure
+from compute.valuation.measure import measure, reason_of
 from compute.valuation.noise import noise_margin
-from compute.valuation.reasons import reason_of
 from compute.valuation.screening import RoundUpdates, combine_updates
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.errors import Invalid, Trait, marking

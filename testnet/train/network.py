@@ -13,10 +13,9 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import trio
 
-from compute.contributor.data.prepared_rows import write_prepared
 from compute.features.document import VectorFeature
 from compute.features.transform import transform_labelled
-from compute.models.local_data import LocalData
+from compute.models.local_data import LocalData, write_prepared
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Unavailable
 from p2p_aios.params import PRESETS, Params

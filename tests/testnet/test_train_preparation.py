@@ -7,8 +7,8 @@ import pyarrow as pa
 import pyarrow.csv
 import pytest
 
-from compute.contributor.data.prepared_rows import read_prepared
 from compute.features.document import numbered_features
+from compute.models.local_data import read_prepared
 from compute.planning.wishes import TaskWishes
 from p2p_aios.errors import Invalid
 from testnet.folder.layout import layout_at

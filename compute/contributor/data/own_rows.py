@@ -20,11 +20,10 @@ from compute.contributor.data.origin import (
     read_with_features,
     shorten_names,
 )
-from compute.contributor.data.prepared_rows import read_prepared
 from compute.contributor.data.row_memory import bytes_of
 from compute.contributor.data.tables import TableUse
 from compute.exact.quantize import Float32s
-from compute.models.local_data import LocalData, checked_data
+from compute.models.local_data import LocalData, checked_data, read_prepared
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.documents import FileMalformed

@@ -29,7 +29,7 @@ if TYPE_CHECKING:
 
 BATCH_ROWS: Final = 8192
 NOTES_MAX: Final = 16
-FEATURE_USUAL: Final = 10.0
+FEATURE_SCALED_MAX: Final = 10.0
 """Features should be between -1 and 1. With much larger ones, the training diverges."""
 _NUMBERS: Final = re.compile(r"u?int\d+|halffloat|float|double|decimal\d+\(.*|bool")
 """Arrow's names of types that are numbers."""
@@ -115,7 +115,7 @@ def read_batches(
 def find_unscaled(data: LocalData, features: Sequence[str]) -> list[str]:
     """Features with large values. Models learn badly from them."""
     sizes = np.maximum(data.x.max(axis=0), -data.x.min(axis=0))
-    return [name for name, size in zip(features, sizes, strict=True) if size > FEATURE_USUAL]
+    return [name for name, size in zip(features, sizes, strict=True) if size > FEATURE_SCALED_MAX]
 
 
 def choose_table(dataset: Dataset, name: str) -> DataTable:

@@ -1,7 +1,9 @@
 """Aggregation: the updates of a round become one, with the same bytes on every machine.
 
-`aggregate` is the entrance. Each rule and each preparation has a module of its own. All calculate
-in integers, with a fixed number of steps. `blend` explains what they have in common.
+All rules calculate in integers, with a fixed number of steps. Read in this order: `aggregate` (the
+entrance), `blend` (what the rules have in common), `weights`; the rules `centered`, `trimmed`,
+`meamed`, `krum` and `geometric`; the preparations `clipping`, `bucketing` and `mixing`, which give
+`prepared` rows. They build on `combination`, `ranking`, `distances` and `content`.
 
 These rules of the literature are left out:
 

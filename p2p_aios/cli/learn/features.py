@@ -96,8 +96,8 @@ def rows(
     \b
     aios learn rows mine.csv --features features.json -o mine.npz
     """
-    from compute.contributor.data.prepared_rows import write_prepared
     from compute.features.document import read_features
+    from compute.models.local_data import write_prepared
 
     refuse_overwriting(out, table, document)
     chosen = read_features(document)

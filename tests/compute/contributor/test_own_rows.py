@@ -10,7 +10,6 @@ import trio
 
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.own_rows import KEPT_MAX, open_rows
-from compute.contributor.data.prepared_rows import write_prepared
 from compute.contributor.data.tables import TableUse
 from compute.contributor.data.task_rows import apply_features
 from compute.features.document import (
@@ -24,7 +23,7 @@ from compute.features.document import (
     numbered_features,
 )
 from compute.features.transform import transform, transform_labelled
-from compute.models.local_data import LocalData
+from compute.models.local_data import LocalData, write_prepared
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.tables.reader import read_table
 from tests.compute.contributor.test_data_origin import OWNER

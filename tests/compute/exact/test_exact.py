@@ -1,6 +1,7 @@
 """Integer products, exp, ln and σ against Python's big integers and `math`."""
 
 import math
+from decimal import Context
 
 import numpy as np
 import pytest
@@ -8,6 +9,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from compute.exact import arithmetic as exact
+from compute.exact.arithmetic import _exp_tables
 from compute.exact.quantize import FRACTION_BITS, INT32_MAX, INT32_MIN, ONE
 
 int32s = st.integers(INT32_MIN, INT32_MAX)
@@ -77,3 +79,10 @@ def test_tables_are_what_they_were() -> None:
 
 EXP_SUM = 289_951_538
 LN_SUM = 58_342_356_467
+
+
+def test_each_entry_of_the_tables_of_exp_is_correctly_rounded() -> None:
+    context = Context(prec=60)
+    for step, table in zip((1 << 20, 1 << 10, 1), _exp_tables(), strict=True):
+        exact = (context.exp(context.divide(-step * index, ONE)) for index in range(1024))
+        assert table.tolist() == [round(context.multiply(value, 1 << 30)) for value in exact]

@@ -15,9 +15,8 @@ from threadpoolctl import threadpool_limits
 from compute.exact.quantize import INT32_MAX, INT32_MIN, Int32s, saturate
 from compute.exact.shard import Shard, make_shard
 from compute.models.evaluate import evaluate
-from compute.valuation.measure import Valuation, measure
+from compute.valuation.measure import Valuation, measure, reason_of
 from compute.valuation.novelty import remove_known
-from compute.valuation.reasons import reason_of
 from compute.valuation.shapley import draw_orders, shapley_values
 from compute.valuation.values import VALUE_BITS
 from p2p_aios.types.learning import Reason
