@@ -27,53 +27,54 @@ from p2p_aios.system.refusal import fault_of, reason
 from p2p_aios.system.terminal import escape_python_reports, join_lines, say, warn
 from p2p_aios.system.threads import use_one_thread
 
-GROUPS: Final = {
-    "init": ("p2p_aios.cli.init.commands:app", "Create a key and a profile."),
-    "doctor": ("p2p_aios.cli.doctor.commands:app", "Find problems, and say how to solve them."),
-    "key": ("p2p_aios.cli.key.commands:app", "Create, import, list and show keys."),
-    "profile": (
-        "p2p_aios.cli.profile.commands:app",
-        "Saved settings: a node, its token, and a key.",
-    ),
-    "account": ("p2p_aios.cli.account.commands:app", "Show balances, histories and the supply."),
-    "supply": (
-        "p2p_aios.cli.supply.commands:app",
-        "Show the token supply of the past and of the next years.",
-    ),
-    "tx": ("p2p_aios.cli.tx.commands:app", "Send coins, and look at transactions."),
-    "block": ("p2p_aios.cli.block.commands:app", "Show finalized blocks."),
-    "chapter": (
-        "p2p_aios.cli.chapter.commands:app",
-        "Show the rules of the chain, and vote for new ones.",
-    ),
-    "events": ("p2p_aios.cli.events.commands:app", "Follow the events of new blocks."),
-    "explorer": ("p2p_aios.cli.explorer.commands:app", "Show the network in a browser."),
-    "learn": ("p2p_aios.cli.learn.commands:app", "Train a model together with others."),
-    "model": ("p2p_aios.cli.model.commands:app", "Save trained models, and predict with them."),
-    "job": ("p2p_aios.cli.job.commands:app", "Pay for a single calculation."),
-    "blob": ("p2p_aios.cli.blob.commands:app", "Store and fetch files by their CID."),
-    "storage": (
-        "p2p_aios.cli.storage.commands:app",
-        "Store files on the network: encrypted, and safe if nodes are lost.",
-    ),
-    "worker": ("p2p_aios.cli.worker.commands:app", "Contribute data and computing power."),
-    "node": ("p2p_aios.cli.node.commands:app", "Run a node, and show its status."),
-    "btc": ("p2p_aios.cli.btc.commands:app", "Measure how much bitcoin is dormant."),
-    "pump": ("p2p_aios.cli.pump.commands:app", "Copy data from databases and files, and back."),
-    "data": (
-        "p2p_aios.cli.data.commands:app",
-        "Register datasets, and see where they come from.",
-    ),
-    "pash": ("p2p_aios.cli.pash.commands:app", "Show contributions and their rewards."),
-    "verify": (
-        "p2p_aios.cli.verify.commands:verify_app",
-        "Repeat calculations of the chain, and compare the results.",
-    ),
-    "validator": ("p2p_aios.cli.validator.commands:app", "Vote on blocks, or choose who does."),
-    "provider": ("p2p_aios.cli.provider.commands:app", "Store files for others, and earn coins."),
-    "db": ("p2p_aios.cli.db.migrate:app", "Check, replay, compact and migrate a chain."),
+HEADINGS: Final = {
+    "Training": {
+        "testnet": "Run a whole AIOS network on this machine.",
+        "learn": "Train a model together with others.",
+        "model": "Save trained models, and predict with them.",
+        "worker": "Contribute data and computing power.",
+        "job": "Pay for a single calculation.",
+        "verify": "Repeat calculations of the chain, and compare the results.",
+    },
+    "Data": {
+        "pump": "Copy data from databases and files, and back.",
+        "data": "Register datasets, and see where they come from.",
+        "storage": "Store files on the network: encrypted, and safe if nodes are lost.",
+        "blob": "Store and fetch files by their CID.",
+    },
+    "Keys and settings": {
+        "init": "Create a key and a profile.",
+        "key": "Create, import, list and show keys.",
+        "profile": "Saved settings: a node, its token, and a key.",
+        "doctor": "Find problems, and say how to solve them.",
+    },
+    "Coins and the chain": {
+        "account": "Show balances, histories and the supply.",
+        "tx": "Send coins, and look at transactions.",
+        "pash": "Show contributions and their rewards.",
+        "supply": "Show the token supply of the past and of the next years.",
+        "block": "Show finalized blocks.",
+        "events": "Follow the events of new blocks.",
+        "explorer": "Show the network in a browser.",
+        "btc": "Measure how much bitcoin is dormant.",
+    },
+    "Running a node": {
+        "node": "Run a node, and show its status.",
+        "validator": "Vote on blocks, or choose who does.",
+        "provider": "Store files for others, and earn coins.",
+        "chapter": "Show the rules of the chain, and vote for new ones.",
+        "db": "Check, replay, compact and migrate a chain.",
+    },
+    "Experiments": {
+        "bench": "Measure AIOS on this machine, and compare it with others.",
+        "attack": "Attack learning tasks, and show the accuracy and the income of the attackers.",
+        "econ": "Simulate an economy of honest and dishonest participants.",
+    },
 }
-"""Name of each group, its module, and its line in `aios --help`, which loads no module."""
+"""The groups as `aios --help` lists them. Their lines stand here, so that it loads no group."""
+GROUPS: Final = {name: line for lines in HEADINGS.values() for name, line in lines.items()}
+WITH_OWN_OPTIONS: Final = ("testnet", "bench", "attack", "econ")
+"""Groups whose commands have a --json of their own. Other global options go before the group."""
 GLOBAL: Final = ("--rpc", "--profile", "--checkpoint")
 """Global options that take a value, and can stand anywhere."""
 REFUSED: Final = 1
@@ -83,14 +84,15 @@ CORRUPT: Final = 4
 INTERRUPTED: Final = 130
 NO_MEMORY: Final = OSError(errno.ENOMEM, None)
 
-RootGroup.built_in = GROUPS
+RootGroup.headings = HEADINGS
 
 app = typer.Typer(
     cls=RootGroup,
     no_args_is_help=True,
     rich_markup_mode=None,
     help="AIOS: train models together, on a blockchain that anyone can check.",
-    epilog="Start with: aios testnet demo. You can write --rpc and --json anywhere in a command. "
+    epilog="Start with: aios testnet train --help, or watch: aios testnet demo. "
+    "You can write --rpc and --json anywhere in a command. "
     "Exit codes: 1 refused, 2 wrong usage, 3 unavailable.",
 )
 
@@ -182,9 +184,10 @@ def _run(given: list[str], is_json: bool) -> int:
 def hoist(arguments: list[str]) -> list[str]:
     """Move the global options to the front, so that they can stand anywhere.
 
-    Commands of other packages parse these options themselves.
+    Commands of other packages, and those of WITH_OWN_OPTIONS, parse their options themselves.
     """
-    if _group(arguments) not in GROUPS:
+    group = _group(arguments)
+    if group not in GROUPS or group in WITH_OWN_OPTIONS:
         return arguments
     front: list[str] = []
     rest: list[str] = []

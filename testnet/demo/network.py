@@ -7,7 +7,6 @@ from pathlib import Path
 import trio
 from rich.console import Console
 
-from p2p_aios.cli.testnet.screen import invite
 from testnet.demo.view import DemoView
 from testnet.ensemble.control import (
     StateListener,
@@ -18,7 +17,7 @@ from testnet.ensemble.control import (
 )
 from testnet.ensemble.state import EnsembleState
 from testnet.ensemble.temporary import temporary_layout
-from testnet.folder.layout import DEFAULT_ROOT, Layout, Plan, layout_at
+from testnet.folder.layout import DEFAULT_ROOT, Layout, Plan, invite, layout_at
 
 
 @contextmanager

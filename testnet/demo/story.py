@@ -12,7 +12,6 @@ from pathlib import Path
 import trio
 from rich.console import Console
 
-from p2p_aios.cli.testnet.screen import invite, page_of
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Unavailable
 from p2p_aios.units import Address
@@ -27,6 +26,8 @@ from testnet.folder.layout import (
     Layout,
     Plan,
     WorkerPlan,
+    invite,
+    page_of,
 )
 
 

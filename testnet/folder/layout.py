@@ -203,6 +203,16 @@ def runtime_folder(plan: Plan) -> Path:
     return SHORT_TEMPORARY / f"aios-{plan.id}"
 
 
+def invite(plan: Plan) -> str:
+    """Where people can look at the network."""
+    return f"open {page_of(plan)} in a browser to see the network"
+
+
+def page_of(plan: Plan) -> str:
+    """Address of the explorer that the first node serves."""
+    return f"{plan.nodes[0].url}/"
+
+
 def variables(layout: Layout, plan: Plan) -> dict[str, str]:
     """Environment variables for `aios`: this testnet's first node, alice's wallet, and the options
     that `aios worker join` needs."""

@@ -1,12 +1,11 @@
 """All steps of a migration, and its report."""
 
-from collections.abc import Iterator
-from contextlib import ExitStack
+from collections.abc import Callable, Iterator
+from contextlib import AbstractContextManager, ExitStack, nullcontext
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Annotated, Final
 
-from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.keys import format_address
@@ -29,6 +28,10 @@ OWED_FILE: Final = Path(MIGRATED, "owed.csv")
 REPORT_FILE: Final = Path(MIGRATED, "report.json")
 ReportedName = Annotated[str, Size(1, 4096)]
 ReportedNames = Annotated[tuple[ReportedName, ...], Size(0, 2**32)]
+
+
+OpenProgress = Callable[[str], AbstractContextManager[Callable[[float], None]]]
+"""For the name of a step: a function that is told which share of it is done."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,7 +69,11 @@ class MigrationReport:
 
 
 def migrate_folder(
-    source: Path, new: Path, height: int | None = None, payer: Address | None = None
+    source: Path,
+    new: Path,
+    height: int | None = None,
+    payer: Address | None = None,
+    open_progress: OpenProgress = lambda _: nullcontext(lambda _: None),
 ) -> MigrationReport:
     """Make the folder `new` from the node or testnet in `source`.
 
@@ -80,7 +87,7 @@ def migrate_folder(
         with open_progress("state") as show:
             state = chain.state_at(chain.height if height is None else height, show)
         start = derive_genesis(state, payer)
-        later = _write_archive(draft, chain, state, start)
+        later = _write_archive(draft, chain, state, start, open_progress)
         outside = sorted({str(path) for path in _write_nodes(old, draft, state, start.genesis)})
         with open_progress("blobs") as show:
             blobs, damaged = folders.copy_blobs(old.nodes, draft, show)
@@ -131,7 +138,9 @@ def _open_longest(old: OldFolder, stack: ExitStack) -> OldChain:
     return max(chains, key=lambda chain: chain.height)
 
 
-def _write_archive(draft: Path, chain: OldChain, state: OldState, start: NewStart) -> int:
+def _write_archive(
+    draft: Path, chain: OldChain, state: OldState, start: NewStart, open_progress: OpenProgress
+) -> int:
     """Returns the number of transactions after the state."""
     (draft / ARCHIVE).mkdir(parents=True)
     archive_state(draft / ARCHIVE, state, start.refunds)

@@ -16,7 +16,6 @@ import trio
 from compute.export.model import TrainedModel
 from compute.planning.progress import metrics_text
 from compute.sdk.models import ChainModel, ModelRequest, find_model, save_model
-from p2p_aios.cli.testnet.screen import invite, page_of
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import AiosError
@@ -25,7 +24,7 @@ from p2p_aios.system.terminal import join_lines
 from p2p_aios.types.learning import CancelTask, TaskId
 from testnet.demo.network import open_network
 from testnet.ensemble.temporary import temporary_layout
-from testnet.folder.layout import Layout, Plan, layout_at
+from testnet.folder.layout import Layout, Plan, invite, layout_at, page_of
 from testnet.train.following import TrainingFollower, metrics_of
 from testnet.train.network import addresses_of, create_network, local_task, watch_processes
 from testnet.train.preparation import PreparedTraining

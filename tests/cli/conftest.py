@@ -3,7 +3,6 @@
 import json
 import os
 import threading
-import tomllib
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
@@ -62,18 +61,6 @@ def run(home: Path, capsys: pytest.CaptureFixture[str]) -> Run:
         return Ran(code, captured.out, captured.err)
 
     return run_once
-
-
-@pytest.fixture
-def plugins(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
-    """This checkout's commands; an installation keeps those of the day it was made."""
-    declared = tomllib.loads((ROOT / "pyproject.toml").read_text())["project"]["entry-points"]
-    info = tmp_path / "checkout" / "checkout-1.0.dist-info"
-    info.mkdir(parents=True)
-    (info / "METADATA").write_text("Metadata-Version: 2.1\nName: checkout\nVersion: 1.0\n")
-    lines = [f"{name} = {place}" for name, place in declared["aios.commands"].items()]
-    (info / "entry_points.txt").write_text("[aios.commands]\n" + "\n".join(lines) + "\n")
-    monkeypatch.syspath_prepend(str(info.parent))
 
 
 @pytest.fixture

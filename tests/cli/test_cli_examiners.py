@@ -30,7 +30,7 @@ def rows(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
     return tmp_path / "secret.npz"
 
 
-@pytest.mark.usefixtures("plugins", "keys")
+@pytest.mark.usefixtures("keys")
 def test_rows_are_offered_used_and_withdrawn(run: Run, node: Node, rows: Path) -> None:
     node.call(register_worker, node.backend)
     add_key("carol", CAROL, None)
@@ -65,7 +65,7 @@ def test_rows_are_offered_used_and_withdrawn(run: Run, node: Node, rows: Path) -
     assert run("learn", "offer", unused["id"], "--json").json["error"]["code"] == "unknown_offer"
 
 
-@pytest.mark.usefixtures("plugins", "keys", "node")
+@pytest.mark.usefixtures("keys", "node")
 def test_rows_of_a_table_are_offered(run: Run, tmp_path: Path) -> None:
     lines = (f"0,{number:02};x;{('no', 'yes')[number % 2]}\n" for number in range(32))
     (tmp_path / "secret.csv").write_text("Dose;Name;Cured\n" + "".join(lines))

@@ -166,7 +166,7 @@ def test_a_lost_public_half(run: Run, home: Path, monkeypatch: pytest.MonkeyPatc
         assert made["address"] in run("key", "show", name).out
 
 
-@pytest.mark.usefixtures("plugins", "keys")
+@pytest.mark.usefixtures("keys")
 @pytest.mark.parametrize(
     ("arguments", "code", "text"),
     [
@@ -236,7 +236,6 @@ def test_no_command_at_all_shows_the_help(run: Run, group: tuple[str, ...]) -> N
     assert (error.code, error.json["error"]["code"]) == (2, "usage")
 
 
-@pytest.mark.usefixtures("plugins")
 def test_a_typo_is_answered_with_a_guess(run: Run) -> None:
     assert "Did you mean 'send'? See" in run("tx", "sedn").err
 
@@ -248,7 +247,6 @@ def test_amount_must_be_one(run: Run, keys: object) -> None:
         assert (ran.code, ran.json["error"]["code"]) == (2, "amount_malformed")
 
 
-@pytest.mark.usefixtures("plugins")
 def test_every_help_teaches_by_example(run: Run) -> None:
     for group, commands in {
         "key": ("new", "import", "list", "show", "export-public"),

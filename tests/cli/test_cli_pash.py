@@ -64,7 +64,7 @@ def test_what_an_epoch_pays(run: Run) -> None:
     assert "[unknown_rewards]" in run("pash", "epoch", "99").err
 
 
-@pytest.mark.usefixtures("after_an_epoch", "plugins")
+@pytest.mark.usefixtures("after_an_epoch")
 def test_the_rewards_of_an_epoch_are_calculated_again(
     run: Run, monkeypatch: pytest.MonkeyPatch
 ) -> None:

@@ -1,5 +1,6 @@
 """Commands that other installed packages bring, whole and broken."""
 
+import re
 import subprocess
 import sys
 from collections.abc import Callable
@@ -67,7 +68,18 @@ def test_group_from_an_app_and_from_a_callable(run: Run, install: Install) -> No
     assert run("whole", "up").out == "up False\n"
     assert run("made", "up", "--json").out == "up True\n"
     assert run("--json", "made", "up").out == "up True\n"
-    assert "Pluggable things" in run("--help").out
+    assert "From other packages:\n  made       Pluggable things." in run("--help").out
+
+
+def test_the_help_begins_with_training_and_loads_no_group() -> None:
+    program = "from p2p_aios.cli.main import main, sys; main(['--help']); print(*sys.modules)"
+    shown = subprocess.check_output([sys.executable, "-c", program], cwd=ROOT, text=True)
+    assert re.findall(r"^(\w+):\n  (\S+)", shown, re.M)[1] == ("Training", "testnet")
+    assert re.findall(r"p2p_aios\.cli\.\w+\.commands", shown) == []
+
+
+def test_each_folder_with_commands_is_a_group() -> None:
+    assert {file.parent.name for file in ROOT.glob("p2p_aios/cli/*/commands.py")} == set(GROUPS)
 
 
 def test_errors_of_plugins_are_told_like_ours(run: Run, install: Install) -> None:
@@ -126,6 +138,8 @@ sys.exit(f"loaded {heavy}" if heavy else code)
     [
         (("--help",), {}),
         (("tx", "--help"), {}),
+        (("testnet", "--help"), {}),
+        (("bench", "--help"), {}),
         (("learn", "submit", "--help"), {}),
         ((), {"_AIOS_COMPLETE": "complete_bash", "COMP_WORDS": "aios t", "COMP_CWORD": "1"}),
     ],
@@ -144,7 +158,6 @@ def test_help_and_completion_load_nothing_heavy(
     assert {"tx", "submit", "--help"} & set(done.stdout.split())
 
 
-@pytest.mark.usefixtures("plugins")
 @pytest.mark.parametrize("name", ["tx", "worker", "bench", "testnet", "verify"])
 def test_a_bare_group_is_a_usage_error_that_shows_its_help(run: Run, name: str) -> None:
     bare = run(name)
@@ -155,7 +168,7 @@ def test_a_bare_group_is_a_usage_error_that_shows_its_help(run: Run, name: str) 
 def test_summaries_are_those_of_the_commands() -> None:
     root = typer.main.get_command(app)
     context = typer.Context(root, info_name="aios")
-    for name, (_, summary) in GROUPS.items():
+    for name, summary in GROUPS.items():
         own = root.get_command(context, name).get_short_help_str(200)
         assert own.rstrip(".") == summary.rstrip("."), name
 

@@ -46,7 +46,6 @@ def task(node: Node) -> Iterator[Hash]:
         yield task
 
 
-@pytest.mark.usefixtures("plugins")
 def test_why_each_contributor_earned_what_it_did(run: Run, task: Hash) -> None:
     found = run("learn", "why", task.hex(), "--round", "0", "--recompute", "--json").json
     assert (found["phase"], found["verified"], found["differences"]) == ("settled", True, [])
@@ -65,7 +64,6 @@ def test_why_each_contributor_earned_what_it_did(run: Run, task: Hash) -> None:
     assert "1 lost" in text
 
 
-@pytest.mark.usefixtures("plugins")
 def test_why_one_contributor_earned_what_it_did(run: Run, task: Hash) -> None:
     owner = format_address(KEYS[0].address)
     (seat,) = run("learn", "why", task.hex(), owner, "--round", "0", "--json").json["seats"]
@@ -97,7 +95,6 @@ async def settle_regression(solo) -> Hash:
     return task
 
 
-@pytest.mark.usefixtures("plugins")
 def test_a_regression_with_stated_rows_and_a_declined_seat(run: Run, node: Node) -> None:
     with node.paused():
         task = node.call(settle_regression, node.backend)
@@ -129,7 +126,6 @@ def test_every_reason_is_explained() -> None:
     assert {code for line in table for code in re.findall(r"`(\w+)`", line.split("|")[1])} == codes
 
 
-@pytest.mark.usefixtures("plugins")
 def test_the_course_of_a_task_as_a_picture(run: Run, task: Hash, tmp_path: Path) -> None:
     file = tmp_path / "curve.svg"
     drawn = run("learn", "plot", task.hex(), "-o", str(file), "--json").json
@@ -138,7 +134,6 @@ def test_the_course_of_a_task_as_a_picture(run: Run, task: Hash, tmp_path: Path)
     assert run("learn", "plot", task.hex(), "-o", "curve.gif").code == 2
 
 
-@pytest.mark.usefixtures("plugins")
 def test_no_picture_without_a_closed_round(run: Run, node: Node) -> None:
     with node.paused():
         task = node.call(open_lesson, node.backend)

@@ -57,9 +57,8 @@ def files(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Path:
 
 
 @pytest.fixture
-def blobs(run: Run, plugins: None, files: Path) -> Path:
+def blobs(run: Run, files: Path) -> Path:
     """`base.bin` and `test.bin` beside the rows."""
-    assert plugins is None
     assert run("learn", "base", "--layers", "4,3,2").code == 0
     assert run("learn", "shard", "rows.npz").code == 0
     return files
@@ -132,7 +131,6 @@ def test_blobs_go_and_come_back(run: Run, node: Node, files: Path) -> None:
     assert (unwritable.code, unwritable.json["error"]["code"]) == (3, "file_unwritable")
 
 
-@pytest.mark.usefixtures("plugins")
 def test_base_and_shard(run: Run, files: Path) -> None:
     made = run("learn", "base", "--layers", "4,3,2", "--seed", "s", "--json").json
     blob = (files / "base.bin").read_bytes()

@@ -138,7 +138,6 @@ def too_many(command: Any, positional: list[str]) -> str | None:
     return None
 
 
-@pytest.mark.usefixtures("plugins")
 @pytest.mark.parametrize("name", DOCUMENTS)
 def test_documented_commands_exist(name: str) -> None:
     text = (ROOT / name).read_text()
@@ -170,7 +169,7 @@ def _value_of(found: re.Match[str]) -> str:
     }[found[1]]
 
 
-@pytest.mark.usefixtures("plugins", "home")
+@pytest.mark.usefixtures("home")
 def test_the_commands_on_the_explorers_pages_can_be_typed() -> None:
     """The program's own parser reads each, without running it."""
     commands = [(path, words) for path, text in pages_commands() for words in commands_in(text)]
@@ -195,7 +194,6 @@ def helps(command: Any, context: Any) -> Iterator[tuple[str, str]]:
         yield from helps(found, typer.Context(found, info_name=name, parent=context))
 
 
-@pytest.mark.usefixtures("plugins")
 @pytest.mark.parametrize("name", DOCUMENTS)
 def test_documented_options_exist(name: str) -> None:
     """Those that stand alone in the prose, as in: `--json` makes every command print JSON."""
@@ -277,7 +275,6 @@ CONFIGURATION = dict(keys_of(NodeConfig))
 SECTIONS = {path[0] for path in CONFIGURATION}
 
 
-@pytest.mark.usefixtures("plugins")
 def test_examples_in_help_texts_exist() -> None:
     root = typer.main.get_command(app)
     faults, seen = {}, 0
@@ -293,7 +290,6 @@ def test_examples_in_help_texts_exist() -> None:
     assert seen > 40
 
 
-@pytest.mark.usefixtures("plugins")
 @pytest.mark.parametrize(
     ("line", "fault"),
     [
@@ -310,7 +306,6 @@ def test_the_check_sees_what_is_missing(line: str, fault: str | None) -> None:
     assert fault_in(words, is_whole=True) == fault
 
 
-@pytest.mark.usefixtures("plugins")
 @pytest.mark.parametrize(
     ("line", "fault"),
     [

@@ -28,7 +28,6 @@ def parameters(command: Any, context: Any) -> list[Any]:
     return found
 
 
-@pytest.mark.usefixtures("plugins")
 def test_every_variable_that_names_a_path_is_known() -> None:
     root = typer.main.get_command(app)
     named = {

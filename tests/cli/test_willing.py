@@ -4,7 +4,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2p_aios.cli.shell.willing import is_willing
+from p2p_aios.cli.shell.signing import is_willing
 from p2p_aios.codec import cbor
 from p2p_aios.ledger.compute.queries import view_worker
 from p2p_aios.ledger.compute.records import Worker

@@ -5,7 +5,7 @@ import pytest
 
 from compute.models.local_data import LocalData
 from compute.planning.plan import fit_sample
-from p2p_aios.cli.bench.commands import TrainWork
+from testnet.lab.bench import TrainWork
 from testnet.lab.bench.learning.train import blamed_percent
 from testnet.lab.bench.learning.train_scores import score_baseline
 from testnet.lab.bench.learning.train_tables import load_work

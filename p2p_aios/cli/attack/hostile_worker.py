@@ -8,7 +8,6 @@ program of honest contributors. So it commits, reveals and is judged like everyb
 
 import sys
 from dataclasses import replace
-from typing import Final
 
 import numpy as np
 
@@ -22,9 +21,6 @@ from p2p_aios.cli.main import main
 from p2p_aios.types.model import ModelSpec, TrainingPlan
 from testnet.lab.strategies.catalogue import ATTACKS
 from testnet.lab.strategies.view import AttackerView, PublishedRound
-
-LIVE: Final = ("sign-flip", "label-flip", "lazy", "noise", "half-time", "heal", "heal-later")
-"""Attacks that need only the attacker's own rows and earlier updates."""
 
 
 class HostileTrainer(Trainer):

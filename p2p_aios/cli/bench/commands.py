@@ -2,7 +2,6 @@
 
 from collections.abc import Callable
 from dataclasses import dataclass
-from enum import StrEnum
 from functools import partial
 from importlib import import_module
 from pathlib import Path
@@ -11,16 +10,19 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from p2p_aios.cli.attack.bucketing import bucketing
+from p2p_aios.cli.bench.bucketing import bucketing
 from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.session import current
+from testnet.lab.bench import TrainWork
 
 
 @dataclass(frozen=True, slots=True)
 class Bench:
     """Description of a benchmark. It is here so that the help need not import the benchmark."""
 
+    module: str
+    """Its name in `testnet.lab.bench`."""
     measures: str
     takes: str | None = None
     """Option of its function `measure`: `seconds`, `largest`, `environments`, `megabytes`, `rows`
@@ -29,68 +31,82 @@ class Bench:
     """Whether its function `write_page` makes a page in Markdown from the figures."""
 
 
-class TrainWork(StrEnum):
-    """What `aios bench train` can measure."""
-
-    ADULT = "adult"
-    WINE = "wine"
-    PENGUINS = "penguins"
-    MNIST = "mnist"
-    MNIST_NOISE = "mnist-noise"
-    UPDATE = "update"
-    CNN = "cnn"
-
-
 BENCHES: Final = {
     "finality": Bench(
-        "time between blocks, and until a transfer is final (four validators)", "seconds"
+        "network.finality",
+        "time between blocks, and until a transfer is final (four validators)",
+        "seconds",
     ),
-    "tx": Bench("transfers per second (four validators, batches of 100)", "seconds"),
-    "execute": Bench("time for the parts of a block: signatures, execution, trie and disk"),
-    "node": Bench("memory and processor time of idle nodes (four validators)", "seconds"),
+    "tx": Bench("network.tx", "transfers per second (four validators, batches of 100)", "seconds"),
+    "execute": Bench(
+        "ledger.execute", "time for the parts of a block: signatures, execution, trie and disk"
+    ),
+    "node": Bench(
+        "network.node", "memory and processor time of idle nodes (four validators)", "seconds"
+    ),
     "unpaid": Bench(
-        "effect of 12,000 transactions that cannot be included (four validators)", "seconds"
+        "network.unpaid",
+        "effect of 12,000 transactions that cannot be included (four validators)",
+        "seconds",
     ),
-    "rpc": Bench("requests per second, and the cost of 200 subscribers (one validator)", "seconds"),
+    "rpc": Bench(
+        "network.rpc",
+        "requests per second, and the cost of 200 subscribers (one validator)",
+        "seconds",
+    ),
     "explorer": Bench(
-        "cost of 50 open web pages for a node, and times of a page in a browser", "seconds"
+        "network.explorer",
+        "cost of 50 open web pages for a node, and times of a page in a browser",
+        "seconds",
     ),
-    "hostile": Bench("effect of attacks on the RPC on blocks and on other clients", "attack"),
+    "hostile": Bench(
+        "network.hostile", "effect of attacks on the RPC on blocks and on other clients", "attack"
+    ),
     "learning": Bench(
-        "rounds of federated learning, beside Flower and pfl", "environments", has_page=True
+        "learning.rounds",
+        "rounds of federated learning, beside Flower and pfl",
+        "environments",
+        has_page=True,
     ),
-    "train": Bench("models from published tables, beside a training in one place", "data"),
-    "aggregate": Bench("time to combine 100 updates with a million parameters, for each rule"),
-    "scan": Bench("reading the files of Bitcoin Core, to find dormant bitcoin"),
+    "train": Bench(
+        "learning.train", "models from published tables, beside a training in one place", "data"
+    ),
+    "aggregate": Bench(
+        "learning.aggregate", "time to combine 100 updates with a million parameters, for each rule"
+    ),
+    "scan": Bench("data.scan", "reading the files of Bitcoin Core, to find dormant bitcoin"),
     "pump": Bench(
+        "data.pump",
         "reading tables of PostgreSQL and SQLite into a dataset, beside other programs",
         "rows",
     ),
     "storage": Bench(
-        "encrypting, storing and reading objects, also after losses, and the memory", "megabytes"
+        "data.storage",
+        "encrypting, storing and reading objects, also after losses, and the memory",
+        "megabytes",
     ),
     "repair": Bench(
-        "time to replace the lost part of a large file (five storage providers)", "megabytes"
+        "data.repair",
+        "time to replace the lost part of a large file (five storage providers)",
+        "megabytes",
     ),
-    "trie": Bench("updates, proofs and reads of the state trie"),
-    "pash": Bench("updates, proofs and draws with a million participants"),
-    "settle": Bench("time to pay the rewards of an epoch to 100,000 contributors"),
-    "state": Bench("cost of a block with 5,000 updates as the number of accounts grows", "largest"),
-    "chain": Bench("cost of a block with 20 transfers as the chain grows", "largest"),
-    "history": Bench("cost of the index of accounts as the chain grows", "largest"),
-    "committee": Bench("cost of a block for each validator as the committee grows", "largest"),
-}
-
-MODULES: Final = {
-    **{
-        n: f"network.{n}"
-        for n in ("finality", "tx", "node", "unpaid", "rpc", "explorer", "hostile")
-    },
-    **{n: f"ledger.{n}" for n in ("execute", "trie", "pash", "settle", "state", "chain")},
-    **{n: f"ledger.{n}" for n in ("history", "committee")},
-    **{n: f"data.{n}" for n in ("scan", "pump", "storage", "repair")},
-    **{n: f"learning.{n}" for n in ("train", "aggregate")},
-    "learning": "learning.rounds",
+    "trie": Bench("ledger.trie", "updates, proofs and reads of the state trie"),
+    "pash": Bench("ledger.pash", "updates, proofs and draws with a million participants"),
+    "settle": Bench("ledger.settle", "time to pay the rewards of an epoch to 100,000 contributors"),
+    "state": Bench(
+        "ledger.state",
+        "cost of a block with 5,000 updates as the number of accounts grows",
+        "largest",
+    ),
+    "chain": Bench(
+        "ledger.chain", "cost of a block with 20 transfers as the chain grows", "largest"
+    ),
+    "history": Bench(
+        "ledger.history", "cost of the index of accounts as the chain grows", "largest"
+    ),
+    "committee": Bench(
+        "ledger.committee", "cost of a block for each validator as the committee grows", "largest"
+    ),
 }
 
 Environments = Annotated[
@@ -101,8 +117,7 @@ Environments = Annotated[
     ),
 ]
 
-bench_app = typer.Typer(
-    name="bench",
+app = typer.Typer(
     help="Measure AIOS on this machine, and compare it with others.",
     no_args_is_help=True,
     add_completion=False,
@@ -111,7 +126,7 @@ bench_app = typer.Typer(
 
 def load_bench(name: str) -> ModuleType:
     """Import a benchmark when it is needed, because it uses large libraries."""
-    return import_module(f"testnet.lab.bench.{MODULES[name]}")
+    return import_module(f"testnet.lab.bench.{BENCHES[name].module}")
 
 
 def run_bench(
@@ -121,7 +136,7 @@ def run_bench(
 
     page: a file for the result as Markdown.
     """
-    # Imported here: `aios --help` loads this file.
+    # Imported here: `aios bench --help` loads this file.
     from p2p_aios.cli.bench.table import attack_line, attacks_table, figures_table, growth_table
     from p2p_aios.cli.shell.console import TextConsole
     from testnet.lab.bench.machine import describe_machine
@@ -228,7 +243,7 @@ def _command_of(name: str) -> Callable[..., None]:
     return described if BENCHES[name].has_page else commands[BENCHES[name].takes]
 
 
-bench_app.command()(bucketing)
+app.command()(bucketing)
 for _name, _bench in BENCHES.items():
     _help = f"{_bench.measures[0].upper()}{_bench.measures[1:]}."
-    bench_app.command(_name, help=_help)(_command_of(_name))
+    app.command(_name, help=_help)(_command_of(_name))

@@ -4,25 +4,32 @@ from dataclasses import asdict
 from datetime import UTC, datetime
 from pathlib import Path
 from tempfile import TemporaryDirectory
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
 from p2p_aios.bitcoin.activity import Activity
 from p2p_aios.cli.blob.files import write_file
-from p2p_aios.cli.btc.oracle import in_bitcoin, read_oracle, show_oracle
 from p2p_aios.cli.shell.clusters import RayTokenOption, require_token
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table
 from p2p_aios.cli.shell.pictures import picture_format
 from p2p_aios.cli.shell.progress import open_progress
-from p2p_aios.cli.shell.session import current
+from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.codec import schema
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Unavailable
+from p2p_aios.ledger.oracle.queries import OracleView, get_oracle
+from p2p_aios.ledger.oracle.records import OraclePhase, Reporter
+from p2p_aios.ledger.query import NoParameters
 from p2p_aios.system.terminal import say, warn
+from p2p_aios.types.oracle import DormantReport
 
 if TYPE_CHECKING:
     from p2p_aios.bitcoin.pool import StepPool
     from p2p_aios.bitcoin.scan import DormantBitcoin
 
+SATOSHIS: Final = 100_000_000
+"""In a bitcoin."""
 
 app = typer.Typer(
     help="Measure how much bitcoin is dormant.", no_args_is_help=True, add_completion=False
@@ -33,8 +40,6 @@ app = typer.Typer(
 def group() -> None:
     """Measure how much bitcoin is dormant. The token supply follows this amount."""
 
-
-app.command("oracle")(show_oracle)
 
 BlocksOption = Annotated[
     Path | None,
@@ -53,6 +58,38 @@ RayOption = Annotated[
     ),
 ]
 JobsOption = Annotated[int, typer.Option(min=1, max=64, help="Processes that read files.")]
+
+
+@app.command()
+def oracle() -> None:
+    """Show when the chain asks for dormant bitcoin, and what validators have reported.
+
+    The date counts in the time of bitcoin blocks. `aios btc height` finds its block.
+
+    \b
+    aios btc oracle
+    """
+    found = _read_oracle()
+    if current().is_json:
+        emit_json(schema.to_json(found, OracleView))
+        return
+    asks = found.phase in (OraclePhase.SEALING, OraclePhase.REPORTING)
+    emit_fields(
+        {
+            "next date (UTC)": _date(found.date_s),
+            "validators are asked": _date(found.asks_s),
+            "phase": found.phase.name.lower(),
+            "until height": found.deadline if asks else "-",
+            "supply follows": "the genesis" if found.followed is None else _told(found.followed),
+        }
+    )
+    if found.reporters:
+        say()
+        rows = [
+            [format_address(each.validator), str(each.weight), _state(each)]
+            for each in found.reporters
+        ]
+        print_table(("validator", "weight", "last report"), rows)
 
 
 @app.command()
@@ -82,7 +119,7 @@ def height(
     from p2p_aios.bitcoin.scan import list_all_blocks
 
     source = _source(blocks, core)
-    start = read_oracle().date_s if date is None else int(_parse_day(date).timestamp())
+    start = _read_oracle().date_s if date is None else int(_parse_day(date).timestamp())
     with TemporaryDirectory() as folder, open_progress("Reading headers") as report:
         known = list_all_blocks(source, Path(folder), local_pool(jobs), report)
     chain = find_chain(known, find_tip(known))
@@ -191,7 +228,7 @@ def _show(found: "DormantBitcoin") -> None:
         {
             "height": found.height,
             "block hash": found.block_hash,
-            "dormant": in_bitcoin(found.dormant_sat),
+            "dormant": _in_bitcoin(found.dormant_sat),
             "coins": found.coins,
             "addresses": found.addresses,
             "network": found.network,
@@ -200,7 +237,31 @@ def _show(found: "DormantBitcoin") -> None:
     for title, parts in (("age", found.ages), ("script", found.types)):
         say()
         rows = [
-            [each.name, in_bitcoin(each.dormant_sat), str(each.coins), str(each.addresses)]
+            [each.name, _in_bitcoin(each.dormant_sat), str(each.coins), str(each.addresses)]
             for each in parts
         ]
         print_table([title, "dormant", "coins", "addresses"], rows)
+
+
+def _read_oracle() -> OracleView:
+    """Raises Invalid(`oracle_absent`), and as `ask`."""
+    return ask(lambda client: client.read(get_oracle, NoParameters()))
+
+
+def _date(seconds: int) -> str:
+    return datetime.fromtimestamp(seconds, UTC).strftime("%Y-%m-%d %H:%M")
+
+
+def _told(report: DormantReport) -> str:
+    return f"{_in_bitcoin(report.dormant_sat)} after bitcoin block {report.height}"
+
+
+def _state(reporter: Reporter) -> str:
+    if reporter.report is not None:
+        return _told(reporter.report) + " (late)" * reporter.is_late
+    return "none" if reporter.seal is None else "sealed"
+
+
+def _in_bitcoin(satoshis: int) -> str:
+    """An amount for people, with all its digits."""
+    return f"{satoshis // SATOSHIS:,}.{satoshis % SATOSHIS:08} BTC"

@@ -20,20 +20,19 @@ if TYPE_CHECKING:
 OWNERS: Final = (1, 10)
 PAYMENTS_AIOS: Final = (0.5, 20.0)
 
-econ_app = typer.Typer(
-    name="econ",
+app = typer.Typer(
     help="Simulate an economy of honest and dishonest participants.",
     no_args_is_help=True,
     add_completion=False,
 )
 
 
-@econ_app.callback()
+@app.callback()
 def econ() -> None:
     """Simulate an economy of honest and dishonest participants."""
 
 
-@econ_app.command()
+@app.command()
 def sim(
     strategy: Annotated[
         list[str] | None, typer.Option(help="Run only this strategy. Repeat it for several.")

@@ -5,7 +5,6 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from p2p_aios.cli.pash.history import history
-from p2p_aios.cli.pash.reasons import NOTHING_PAID, REASONS
 from p2p_aios.cli.shell.arguments import (
     KEY_DEFAULT,
     OwnerArgument,
@@ -26,6 +25,19 @@ if TYPE_CHECKING:
 
 REWARD_COLUMNS: Final = ("kind", "value C", "Pash P", "all Pash", "pool", "reward", "reason")
 STANDING_COLUMNS: Final = ("kind", "reputation", "value C", "Pash P")
+NOTHING_PAID: Final = "The chain has not paid its first epoch yet."
+REASONS: Final = {
+    "paid": "It was paid for its work in epoch {epoch}.",
+    "no_work": "It did no work that counts in epoch {epoch}. This costs nothing.",
+    "never_contributed": "It has never done any work that counts.",
+    "no_pash": "Its work had no value: the measured impact was zero, or its reputation is.",
+    "share_of_pool": "It got its part of the pool, in proportion to the Pash.",
+    "half_of_pash": "Ordered work earns at most half of what was burned for it.",
+    "part_of_bond": "Standing work earns at most 1 % of P, and P is at most the worker's bond.",
+    "too_little": "Its part was less than the smallest unit.",
+    "forgotten": "The chain keeps the pools of the last 144 epochs.",
+}
+"""What the reason codes of rewards mean (`ledger.scores.queries`), in one sentence each."""
 
 app = typer.Typer(
     help="Show contributions and their rewards.", no_args_is_help=True, add_completion=False

@@ -1,8 +1,10 @@
 """Loads command groups when they are used, also those of other packages.
 
+Our group NAME is `app` in `p2p_aios.cli.NAME.commands`.
+
 An entry point of the group `aios.commands` is a Typer app, or a callable that returns one. Its name
-is the name of the command: `testnet` adds a new group. If `aios` already has a group with this
-name, the app's commands are added to the group. `worker.join` adds one command to `worker`.
+is the name of the command: `audit` adds a new group. The groups `learn` and `worker` can be
+extended: `worker` adds all commands of the app to that group, and `worker.greet` adds one.
 """
 
 from importlib import import_module
@@ -18,6 +20,9 @@ if TYPE_CHECKING:
     from importlib.metadata import EntryPoint
 
 ENTRY_POINT_GROUP: Final = "aios.commands"
+NAME_COLUMNS: Final = 9
+"""Width of the longest name of a group, so that the help is aligned across its headings."""
+SUMMARY_CHARS_MAX: Final = 65
 
 
 class PluginGroup(TyperGroup):
@@ -54,38 +59,46 @@ class PluginGroup(TyperGroup):
 class RootGroup(TyperGroup):
     """The command `aios` itself. It imports the module of a group when the group is used."""
 
-    built_in: ClassVar[dict[str, tuple[str, str]]] = {}
-    """For each command name: `module:attribute`, and its line in the help."""
+    headings: ClassVar[dict[str, dict[str, str]]] = {}
+    """For each heading of the help: the names of our groups, each with its line in the help."""
 
-    def format_commands(self, ctx: Any, formatter: Any) -> None:
-        self._summaries().format_commands(ctx, formatter)
+    def format_commands(self, _ctx: Any, formatter: Any) -> None:
+        for heading, lines in self._summaries().items():
+            if lines:
+                with formatter.section(heading):
+                    formatter.write_dl([(name.ljust(NAME_COLUMNS), lines[name]) for name in lines])
 
     def shell_complete(self, ctx: Any, incomplete: str) -> Any:
-        shown = self._summaries()
+        commands: dict[str, Any] = {
+            name: TyperCommand(name, help=line)
+            for lines in self._summaries().values()
+            for name, line in lines.items()
+        }
+        shown = TyperGroup(name=self.name, params=self.params, commands=commands)
         return shown.shell_complete(typer.Context(shown, parent=ctx.parent), incomplete)
 
-    def _summaries(self) -> TyperGroup:
-        """A copy of this group for the list of commands, which loads no module of ours."""
-        commands: dict[str, Any] = {}
-        for name in self.list_commands(None):
-            own = self.built_in.get(name)
-            commands[name] = (
-                TyperCommand(name, help=own[1]) if own else self.get_command(None, name)
-            )
-        return TyperGroup(name=self.name, params=self.params, commands=commands)
-
     def list_commands(self, _ctx: Any) -> list[str]:
-        plugged = [name for name in plugin_names() if "." not in name]
-        return [*self.built_in, *(name for name in plugged if name not in self.built_in)]
+        return [*self._own(), *self._plugged()]
 
     def get_command(self, _ctx: Any, cmd_name: str) -> Any:
-        if cmd_name in self.built_in:
-            module, _, attribute = self.built_in[cmd_name][0].partition(":")
-            return _command(getattr(import_module(module), attribute), cmd_name)
+        if cmd_name in self._own():
+            return _command(import_module(f"p2p_aios.cli.{cmd_name}.commands").app, cmd_name)
         plugin = find_plugin(cmd_name)
         if plugin is None or "." in cmd_name:
             return None
         return load_or_explain(plugin)
+
+    def _summaries(self) -> dict[str, dict[str, str]]:
+        """`headings`, and one more for the plugins. It loads no module of ours."""
+        plugged = (self.get_command(None, name) for name in self._plugged())
+        lines = {c.name: c.get_short_help_str(SUMMARY_CHARS_MAX) for c in plugged if not c.hidden}
+        return {**self.headings, "From other packages": lines}
+
+    def _own(self) -> list[str]:
+        return [name for lines in self.headings.values() for name in lines]
+
+    def _plugged(self) -> list[str]:
+        return [name for name in plugin_names() if "." not in name and name not in self._own()]
 
 
 def plugin_names() -> list[str]:

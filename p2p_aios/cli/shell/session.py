@@ -115,7 +115,7 @@ def _url(place: str) -> str:
 
 
 def reopen_session(rpc: str | None, as_json: bool) -> None:
-    """Add options that stand after the name of another package's command."""
+    """Add options that a command has parsed itself, as those of other packages do."""
     open_session(rpc or current().rpc, as_json or current().is_json)
 
 

@@ -9,7 +9,7 @@ import matplotlib as mpl
 from matplotlib.dates import AutoDateLocator, ConciseDateFormatter
 from matplotlib.figure import Figure
 
-from p2p_aios.cli.supply.commands import DatedPoint
+from p2p_aios.cli.supply.curve import DatedPoint
 from p2p_aios.units import AIOS
 
 INK, COINS, RESERVE = "#1a1a1a", "#0b3c5d", "#c25100"

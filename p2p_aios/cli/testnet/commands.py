@@ -1,6 +1,6 @@
 """`aios testnet`: a whole network on this machine, for development and demonstration.
 
-Heavy modules are imported where they are used: `aios --help` loads this file.
+Heavy modules are imported where they are used: `aios testnet --help` loads this file.
 """
 
 import os
@@ -15,9 +15,9 @@ import typer
 from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.session import current
-from p2p_aios.cli.testnet.demo import demo_app
-from p2p_aios.cli.testnet.processes import Folder, process_app
-from p2p_aios.cli.testnet.train import train_app
+from p2p_aios.cli.testnet.demo import demo
+from p2p_aios.cli.testnet.processes import Folder, kill, logs
+from p2p_aios.cli.testnet.train import train
 from p2p_aios.params import PRESETS
 from p2p_aios.system.terminal import escape, say
 from testnet.folder.layout import DEFAULT_ROOT, layout_at
@@ -30,15 +30,14 @@ PIPE_COLUMNS: Final = 160
 EXIT_DOWN: Final = 3
 """Exit status of `status` where nothing runs."""
 
-testnet_app = typer.Typer(
-    name="testnet",
+app = typer.Typer(
     help="Run a whole AIOS network on this machine.",
     no_args_is_help=True,
     add_completion=False,
 )
 
 
-@testnet_app.command()
+@app.command()
 def up(
     nodes: Annotated[int | None, typer.Option(help="Number of validators. Default: 4.")] = None,
     workers: Annotated[int | None, typer.Option(help="Number of contributors. Default: 3.")] = None,
@@ -104,7 +103,7 @@ def up(
         _up_attached(layout, is_json)
 
 
-@testnet_app.command()
+@app.command()
 def down(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
     """Stop the testnet. Processes that do not stop in time are killed.
 
@@ -126,7 +125,7 @@ def down(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
         say("nothing was running")
 
 
-@testnet_app.command()
+@app.command()
 def status(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
     """Show the nodes, the Ray cluster and the contributors. Status 3: nothing runs.
 
@@ -159,7 +158,7 @@ def status(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
         raise typer.Exit(EXIT_DOWN)
 
 
-@testnet_app.command()
+@app.command()
 def env(root: Folder = DEFAULT_ROOT, as_json: JsonOption = False) -> None:
     """Print shell variables with which the other commands use this testnet.
 
@@ -184,7 +183,7 @@ def _quote(value: str) -> str:
     return "$'" + "".join(f"\\x{byte:02x}" for byte in os.fsencode(value)) + "'"
 
 
-@testnet_app.command()
+@app.command()
 def upgrade(
     root: Folder = DEFAULT_ROOT,
     no_wait: Annotated[
@@ -223,9 +222,8 @@ def upgrade(
         say("the chain already follows the newest rules")
 
 
-testnet_app.add_typer(process_app)
-testnet_app.add_typer(demo_app)
-testnet_app.add_typer(train_app)
+for command in (logs, kill, demo, train):
+    app.command()(command)
 
 
 def _up_attached(layout: "Layout", is_json: bool) -> None:
@@ -249,9 +247,9 @@ def _up_detached(layout: "Layout", is_json: bool) -> None:
     import trio
 
     from p2p_aios.cli.shell.console import TextConsole
-    from p2p_aios.cli.testnet.screen import describe, invite
+    from p2p_aios.cli.testnet.screen import describe
     from testnet.ensemble.control import start_supervisor, wait_ready
-    from testnet.folder.layout import read_plan
+    from testnet.folder.layout import invite, read_plan
 
     supervisor = start_supervisor(layout)
 

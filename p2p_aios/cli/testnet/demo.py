@@ -14,10 +14,7 @@ from p2p_aios.params import PRESETS
 EXIT_SHORT: Final = 1
 """Exit status of a demo that did not reach what it shows."""
 
-demo_app = typer.Typer(add_completion=False)
 
-
-@demo_app.command()
 def demo(
     rounds: Annotated[int, typer.Option(min=1, help="Training rounds.")] = 6,
     nodes: Annotated[int, typer.Option(min=1, help="Validators.")] = 4,

@@ -22,11 +22,9 @@ FAULT_SIGNALS: Final = {
     "CONT": signal.SIGCONT,
 }
 
-process_app = typer.Typer(add_completion=False)
 Folder = Annotated[Path, typer.Option("--dir", help="Folder of the testnet.")]
 
 
-@process_app.command()
 def logs(
     name: Annotated[str, typer.Argument(help="node-0, ray-head, worker-0, supervisor, …")],
     root: Folder = DEFAULT_ROOT,
@@ -61,7 +59,6 @@ def logs(
         _follow_log(layout.log(name), end)
 
 
-@process_app.command()
 def kill(
     name: Annotated[str, typer.Argument(help="node-0, gateway-0, ray-head, worker-0, …")],
     signal_name: Annotated[

@@ -13,7 +13,7 @@ from p2p_aios.cli.shell.display import emit_json
 from testnet.ensemble.ensemble import Ensemble
 from testnet.ensemble.service import ServicePhase
 from testnet.ensemble.state import EnsembleState
-from testnet.folder.layout import Plan
+from testnet.folder.layout import invite
 from testnet.health.status import Clients, open_clients, overview_json, overview_tables, survey_of
 
 VIEW_S: Final = 1.0
@@ -29,16 +29,6 @@ def choose_watch(console: Console, as_json: bool) -> EnsembleView:
     if console.is_terminal:
         return lambda ensemble: _show_live(console, ensemble)
     return lambda ensemble: _print_changes(console, ensemble)
-
-
-def invite(plan: Plan) -> str:
-    """Where people can look at the network."""
-    return f"open {page_of(plan)} in a browser to see the network"
-
-
-def page_of(plan: Plan) -> str:
-    """Address of the explorer that the first node serves."""
-    return f"{plan.nodes[0].url}/"
 
 
 def describe(state: EnsembleState) -> str:

@@ -19,8 +19,6 @@ from p2p_aios.system.signals import ending_signals
 from p2p_aios.system.terminal import say
 from testnet.train.request import TrainingNews, TrainingRequest
 
-train_app = typer.Typer(add_completion=False)
-
 
 def _option(flag: str, text: str, **settings: Any) -> Any:
     return typer.Option(flag, help=text, show_default=False, **settings)
@@ -65,7 +63,6 @@ class TrainOptions:
     ] = None
 
 
-@train_app.command()
 @spread
 def train(
     tables: Annotated[

@@ -18,7 +18,7 @@ if TYPE_CHECKING:
 EXIT_DIFFERENT: Final = 1
 """Exit status if the results differ."""
 
-verify_app = typer.Typer(
+app = typer.Typer(
     name="verify",
     help="Repeat calculations of the chain, and compare the results.",
     no_args_is_help=True,
@@ -26,7 +26,7 @@ verify_app = typer.Typer(
 )
 
 
-@verify_app.command("round")
+@app.command("round")
 def verify_round(
     task: Annotated[
         bytes, typer.Option(parser=checked(parse_id), metavar="ID", help="Id of the learning task.")
@@ -59,7 +59,7 @@ def verify_round(
     _tell(result, f"round {number}: {found.confirmed}", found.differences)
 
 
-@verify_app.command("model")
+@app.command("model")
 def verify_model(
     folder: Annotated[
         Path | None,
@@ -126,7 +126,7 @@ def _verify_folder(folder: Path) -> None:
         warn("the features are not proven: the chain names none for this model")
 
 
-@verify_app.command("supply")
+@app.command("supply")
 def verify_supply() -> None:
     """Count all coins in the state at one height. Status 1 means that the sum is wrong.
 
@@ -157,7 +157,7 @@ def verify_supply() -> None:
     _tell(result, good, found.differences)
 
 
-@verify_app.command("epoch")
+@app.command("epoch")
 def verify_epoch(
     number: Annotated[int, typer.Argument(metavar="EPOCH", min=0)],
 ) -> None:

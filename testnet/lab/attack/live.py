@@ -12,7 +12,6 @@ from typing import Final
 
 import trio
 
-from p2p_aios.cli.attack.hostile_worker import LIVE
 from p2p_aios.crypto.keystore import generate_key, load_keystore, save_keystore
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.sdk.client import Client
@@ -29,6 +28,8 @@ from testnet.folder.creation import place_worker
 from testnet.folder.digits import digits_task, score_model
 from testnet.folder.layout import Layout, Plan, RayPlan, read_plan
 
+LIVE: Final = ("sign-flip", "label-flip", "lazy", "noise", "half-time", "heal", "heal-later")
+"""Attacks that need only the attacker's own rows and earlier updates."""
 FUNDS: Final = Amount(100 * AIOS)
 """For bonds and fees of one attacker."""
 ROUND_S_MAX: Final = 40.0

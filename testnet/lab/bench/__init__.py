@@ -2,9 +2,23 @@
 
 A module with the constant NAME is a benchmark. Its function `measure` returns (figures, peers):
 the medians of AIOS and those of the other program. A figure's name ends with its unit.
-`command.BENCHES` lists the options that `measure` accepts. A benchmark with the option `largest`
-measures growth; `growth` explains the names of its figures.
+`p2p_aios.cli.bench.commands.BENCHES` lists the options that `measure` accepts. A benchmark with the
+option `largest` measures growth; `growth` explains the names of its figures.
 """
+
+from enum import StrEnum
 
 Measured = tuple[dict[str, float], dict[str, float]]
 """(figures, peers): what a benchmark measured of AIOS, and of each peer."""
+
+
+class TrainWork(StrEnum):
+    """What `aios bench train` can measure."""
+
+    ADULT = "adult"
+    WINE = "wine"
+    PENGUINS = "penguins"
+    MNIST = "mnist"
+    MNIST_NOISE = "mnist-noise"
+    UPDATE = "update"
+    CNN = "cnn"

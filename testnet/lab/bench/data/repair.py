@@ -21,8 +21,8 @@ from typing import Final
 
 import trio
 
-from p2p_aios.cli.shell.arguments import unlock
 from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Unavailable
 from p2p_aios.ledger.storage.deals import least_surcharge
 from p2p_aios.ledger.storage.queries import (
@@ -86,7 +86,7 @@ async def _measure(megabytes: int) -> Measured:
     with tempfile.TemporaryDirectory(prefix="aios-bench-") as folder:
         layout = layout_at(Path(folder) / "net")
         plan = create(layout, Wish(nodes=NODES, workers=0, has_ray=False))
-        account = unlock(str(layout.wallet("alice")), None)
+        account = load_keystore(layout.wallet("alice"), None)
         async with open_testnet(layout) as state, Client(plan.nodes[0].url) as client:
             steps = Steps(layout, client)
             encoder = ObjectEncoder(OwnerKeys(account), CODE)

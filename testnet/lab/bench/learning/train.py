@@ -14,8 +14,7 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from compute.export.model import load_model
-from p2p_aios.cli.bench.commands import TrainWork
-from testnet.lab.bench import Measured
+from testnet.lab.bench import Measured, TrainWork
 from testnet.lab.bench.learning.train_scores import onnx_agreement, score_baseline, score_model
 from testnet.lab.bench.learning.train_tables import BenchTable, load_work
 from testnet.lab.bench.learning.train_update import CONTRIBUTORS, measure_update

@@ -9,9 +9,9 @@ import pyarrow as pa
 
 from compute.models.local_data import LocalData
 from compute.planning.wishes import TaskWishes
-from p2p_aios.cli.bench.commands import TrainWork
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import load_table
+from testnet.lab.bench import TrainWork
 from testnet.lab.bench.learning.train_update import HIDDEN, ROUNDS
 from testnet.lab.mnist import INK_DEVIATION, INK_MEAN, load_mnist
 
