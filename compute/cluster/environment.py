@@ -16,8 +16,8 @@ from p2p_aios.documents import shown
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.children import SECRET_VARIABLES
 from p2p_aios.system.files import write_new
+from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.system.refusal import reason
-from p2p_aios.system.threads import ONE_THREAD
 
 NAMESPACE: Final = "aios"
 """Ray namespace of all drivers and actors of AIOS."""

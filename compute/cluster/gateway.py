@@ -25,8 +25,8 @@ from compute.cluster.raylog import find_mismatch
 from p2p_aios.codec import schema
 from p2p_aios.codec.frames import LENGTH_BYTES, encode_frame
 from p2p_aios.errors import AiosError, Invalid, Unavailable
+from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.system.terminal import PlainFormatter, start_log
-from p2p_aios.system.threads import ONE_THREAD
 from p2p_aios.types.gateway import (
     BLOB_BYTES_MAX,
     BLOBS_PER_ANSWER_MAX,

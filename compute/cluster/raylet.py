@@ -28,7 +28,7 @@ from compute.cluster.leftovers import end_leftovers
 from compute.cluster.raylog import find_mismatch, last_words, read_since, size_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.children import child_environment, python_command
-from p2p_aios.system.signals import ending_signals
+from p2p_aios.system.process import ending_signals
 
 OBJECT_STORE_BYTES: Final = 80_000_000
 """Near the minimum of Ray, which is about 75 MiB. Ray writes larger objects to disk."""

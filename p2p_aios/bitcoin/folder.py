@@ -9,10 +9,9 @@ from typing import Final
 
 import numpy as np
 
-from p2p_aios.bitcoin.blockfiles import BlockFile
+from p2p_aios.bitcoin.blockfiles import BlockFile, read_key
 from p2p_aios.bitcoin.chain import Blocks
 from p2p_aios.bitcoin.integers import Data
-from p2p_aios.bitcoin.obfuscation import read_key
 from p2p_aios.bitcoin.scripts import Scripts, find_raw
 from p2p_aios.bitcoin.transactions import Part, find_parts
 from p2p_aios.bitcoin.undo import find_spent, read_undo

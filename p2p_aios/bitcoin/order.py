@@ -1,9 +1,20 @@
-"""What a node and the process that measures dormant bitcoin tell each other, as JSON.
+"""What a scan is asked for, and its result. A node and its reporter exchange them as JSON.
 
 This module loads no large library, so that the node stays small.
 """
 
 from dataclasses import dataclass
+from enum import StrEnum
+
+
+class Activity(StrEnum):
+    """Two ways to read "not active for five years"."""
+
+    SPEND = "spend"
+    """Only spending counts. This is the rule of AIOS: otherwise, anybody could end the dormancy of
+    old coins by sending a little bitcoin to their addresses."""
+    ANY = "any"
+    """Receiving counts too."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -22,8 +22,8 @@ from typing import Any, TypeAlias
 from p2p_aios.bitcoin.steps import STEPS, Step, has_table, save_table
 from p2p_aios.errors import AiosError, Trait, Unavailable
 from p2p_aios.system.children import public_environment, python_command
+from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.system.refusal import read_refusal, tell_refusal
-from p2p_aios.system.threads import ONE_THREAD
 
 StepOrder: TypeAlias = tuple[str, str, dict[str, Any]]
 """Name of the table, kind of the step, and its fields: a step for another process."""

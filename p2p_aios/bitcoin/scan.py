@@ -26,7 +26,6 @@ from typing import TYPE_CHECKING, Final, TypeAlias
 
 import numpy as np
 
-from p2p_aios.bitcoin.activity import Activity
 from p2p_aios.bitcoin.chain import (
     YEAR_S,
     BitcoinChain,
@@ -38,6 +37,7 @@ from p2p_aios.bitcoin.chain import (
 from p2p_aios.bitcoin.folder import BlockFolder
 from p2p_aios.bitcoin.holdings import AGES, AddressFilter, Sums, Table, sum_dormant
 from p2p_aios.bitcoin.integers import Ints
+from p2p_aios.bitcoin.order import Activity
 from p2p_aios.bitcoin.pool import StepPool, local_pool, run_steps
 from p2p_aios.bitcoin.scripts import ScriptType
 from p2p_aios.bitcoin.snapshot import CoinSnapshot, find_boundary, open_snapshot

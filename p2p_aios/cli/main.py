@@ -23,9 +23,9 @@ from p2p_aios.cli.shell.streams import READER_GONE, drop_output, hold_streams, o
 from p2p_aios.documents import NAME_CHARS_MAX
 from p2p_aios.errors import AiosError, Corrupt, Unavailable, invariant
 from p2p_aios.system.paths import expand_home, expand_variables
+from p2p_aios.system.process import use_one_thread
 from p2p_aios.system.refusal import fault_of, reason
 from p2p_aios.system.terminal import escape_python_reports, join_lines, say, warn
-from p2p_aios.system.threads import use_one_thread
 
 HEADINGS: Final = {
     "Training": {

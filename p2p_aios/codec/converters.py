@@ -6,14 +6,17 @@
 from collections.abc import Callable
 from typing import Any, Final, NamedTuple
 
-from p2p_aios.codec import scalars
+from p2p_aios.codec.cid import format_cid, parse_cid
 from p2p_aios.codec.limits import WIDE_BYTES, Range, Size
 from p2p_aios.codec.versions import member_for
+from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.errors import Invalid
 
 Convert = Callable[[Any], Any]
 
 UINT64: Final = Range(0, 2**64 - 1)
+_DIGITS_MAX: Final = 39
+"""Number of digits of the largest 128-bit integer."""
 
 
 class Converter(NamedTuple):
@@ -59,7 +62,7 @@ def integer(bounds: Range, alias: str | None) -> Converter:
             raise mismatch(f"an integer in {least}..{most}", value)
         return value
 
-    form = scalars.JSON_FORMS.get(alias or "")
+    form = JSON_FORMS.get(alias or "")
     return Converter(unchanged, check, *(form or (unchanged, unchanged)))
 
 
@@ -75,9 +78,9 @@ def _wide_integer(bounds: Range) -> Converter:
         return check(int.from_bytes(value, "big"))
 
     def from_json(value: Any) -> bytes:
-        return scalars.wide_to_bytes(check(scalars.integer_from_text(value)))
+        return wide_to_bytes(check(integer_from_text(value)))
 
-    return Converter(scalars.wide_to_bytes, from_plain, str, from_json)
+    return Converter(wide_to_bytes, from_plain, str, from_json)
 
 
 def octets(size: Size, alias: str | None) -> Converter:
@@ -88,7 +91,7 @@ def octets(size: Size, alias: str | None) -> Converter:
             raise mismatch(f"{least}..{most} bytes", value)
         return value
 
-    form = scalars.JSON_FORMS.get(alias or "", (bytes.hex, scalars.bytes_from_hex))
+    form = JSON_FORMS.get(alias or "", (bytes.hex, bytes_from_hex))
     return Converter(unchanged, check, *form)
 
 
@@ -125,3 +128,43 @@ def enumeration(kind: type, version: int | None = None) -> Converter:
 
     words = {member: member_for(member, version).name.lower() for member in members.values()}
     return Converter(int, from_plain, words.__getitem__, from_json)
+
+
+def bytes_from_hex(value: Any) -> bytes:
+    """Raises Invalid(`schema_mismatch`)."""
+    try:
+        octets = bytes.fromhex(value)
+        if octets.hex() != value:  # upper case, or spaces between the digits
+            raise ValueError
+        return octets
+    except (ValueError, TypeError):
+        raise Invalid("schema_mismatch", "expected hexadecimal digits in lower case") from None
+
+
+def wide_to_bytes(value: int) -> bytes:
+    return value.to_bytes(WIDE_BYTES, "big")
+
+
+def integer_from_text(value: Any) -> int:
+    """Raises Invalid(`schema_mismatch`)."""
+    is_digits = isinstance(value, str) and value.isascii() and value.isdigit()
+    if not is_digits or len(value) > _DIGITS_MAX:
+        raise Invalid("schema_mismatch", "expected a whole number as text, in decimal digits")
+    return int(value)
+
+
+def _text(parse: Callable[[str], bytes]) -> Callable[[Any], bytes]:
+    def convert(value: Any) -> bytes:
+        if not isinstance(value, str):
+            raise Invalid("schema_mismatch", "expected text")
+        return parse(value)
+
+    return convert
+
+
+JSON_FORMS: Final[dict[str, tuple[Callable[[Any], Any], Callable[[Any], Any]]]] = {
+    "Amount": (str, integer_from_text),
+    "Address": (format_address, _text(parse_address)),
+    "Cid": (format_cid, _text(parse_cid)),
+}
+"""(to_json, from_json) by the name of the NewType."""

@@ -12,9 +12,8 @@ from functools import cache
 from typing import Annotated, Any, NamedTuple, NewType, Union, get_args, get_origin
 
 from p2p_aios.codec import schema
-from p2p_aios.codec.converters import Convert
+from p2p_aios.codec.converters import Convert, wide_to_bytes
 from p2p_aios.codec.limits import Range, Variants
-from p2p_aios.codec.scalars import wide_to_bytes
 from p2p_aios.codec.versions import field_reader, record_fields
 
 

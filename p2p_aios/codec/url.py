@@ -1,4 +1,4 @@
-"""Reads and writes the URLs of nodes."""
+"""How the RPC of a node is reached: its URL, and its bearer token."""
 
 import re
 from ipaddress import ip_address
@@ -52,3 +52,24 @@ def _is_host(name: str) -> bool:
         ip_address(name)
         return True
     return _NAME.fullmatch(name) is not None
+
+
+def check_token(token: str, place: str) -> str:
+    """The token without spaces and line ends around it. Raises Invalid(`token_malformed`).
+
+    The HTTP libraries also refuse a malformed token, but they print it. place: where the token
+    comes from, for the message.
+    """
+    bare = token.strip()
+    if not bare or not bare.isprintable():
+        raise Invalid(
+            "token_malformed",
+            f"{place} is empty, or has characters that are not allowed in an HTTP header; make "
+            "a new one from letters and digits",
+        )
+    return bare
+
+
+def bearer_header(token: str) -> bytes:
+    """Value of the header `authorization`. Raises Invalid(`token_malformed`)."""
+    return f"Bearer {check_token(token, 'the token of the node')}".encode()

@@ -6,9 +6,9 @@ member is ahead, we catch up. Nothing is checked at this point, so there are lim
 second.
 """
 
+from collections import deque
 from typing import Final, assert_never
 
-from p2p_aios.consensus.early import EarlyMessages
 from p2p_aios.consensus.events import CatchUp, Now
 from p2p_aios.consensus.fetching import answer_blocks, answer_certificates, receive_backfill
 from p2p_aios.consensus.inquiries import Allowance
@@ -35,6 +35,12 @@ STALE_VIEWS: Final = 2
 stuck."""
 
 MessageOfEpoch = Proposal | Vote | Certificate | RequestCertificates | Listening
+EARLY_MESSAGES_MAX: Final = 16
+"""Messages per peer. The newest ones are kept."""
+EARLY_PROPOSALS_MAX: Final = 1
+"""Proposals per peer. The oldest one is kept, because the epoch begins with it."""
+EARLY_PEERS_MAX: Final = 128
+"""Number of peers: the members of two committees."""
 
 
 class Reception:
@@ -152,3 +158,29 @@ def _epoch_of(message: MessageOfEpoch) -> Epoch:
             return ballot.epoch
         case RequestCertificates(epoch=epoch) | Listening(epoch=epoch):
             return epoch
+
+
+class EarlyMessages:
+    """A bounded store of unchecked messages.
+
+    Some members finish an epoch a little earlier than others. Their messages are kept for the first
+    views of the next epoch. The messages are not checked yet, so their number is limited.
+    """
+
+    def __init__(self) -> None:
+        self._by_peer: dict[Address, deque[CommitteeMessage]] = {}
+
+    def put(self, peer: Address, message: CommitteeMessage) -> None:
+        if peer not in self._by_peer and len(self._by_peer) >= EARLY_PEERS_MAX:
+            return
+        kept = self._by_peer.setdefault(peer, deque(maxlen=EARLY_MESSAGES_MAX))
+        is_large = isinstance(message, Proposal)
+        if is_large and sum(isinstance(m, Proposal) for m in kept) >= EARLY_PROPOSALS_MAX:
+            return
+        kept.append(message)
+
+    def take_all(self) -> list[tuple[Address, CommitteeMessage]]:
+        """Remove and return all messages. Those of one peer keep their order."""
+        taken = [(peer, m) for peer, kept in self._by_peer.items() for m in kept]
+        self._by_peer.clear()
+        return taken

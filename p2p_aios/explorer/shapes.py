@@ -37,7 +37,7 @@ MESSAGES: Final = (Header, Certificate, CommitteePair, Genesis, Transaction, Blo
 """Types outside the state that the page encodes in order to hash them."""
 _SCALARS: Final = {int: "int", bool: "bool", str: "text", bytes: "hex"}
 _TEXT_FORMS: Final = {"Amount": "amount", "Address": "address", "Cid": "cid"}
-"""NewTypes with a form of their own in JSON, as in `codec.scalars`."""
+"""NewTypes with a form of their own in JSON, as in `codec.converters`."""
 
 
 def describe_shapes(rulebook: Rulebook) -> dict[str, Any]:

@@ -4,8 +4,7 @@ from collections.abc import Mapping
 
 from p2p_aios.errors import Unavailable
 from p2p_aios.mempool.lanes import Lane, is_free
-from p2p_aios.mempool.queue import Queue
-from p2p_aios.mempool.ranking import Ranking
+from p2p_aios.mempool.queue import Queue, Ranking
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Address
 

@@ -35,8 +35,7 @@ from p2p_aios.mempool.entrance import (
 )
 from p2p_aios.mempool.eviction import cheapest, last_of_greediest
 from p2p_aios.mempool.lanes import Lane, Limits, Priority, is_free, price_weight
-from p2p_aios.mempool.queue import Entry, Queue, choose
-from p2p_aios.mempool.ranking import Rank, Ranking
+from p2p_aios.mempool.queue import Entry, Queue, Rank, Ranking, choose
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Address, Hash, Height
 

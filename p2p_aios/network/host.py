@@ -22,15 +22,13 @@ from multiaddr import Multiaddr
 
 from p2p_aios.codec.hosts import place_of
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.network.admission import Admission, ConnectionInfo
+from p2p_aios.network.admission import Admission, ConnectionInfo, StrangersShare
 from p2p_aios.network.config import NetworkConfig
 from p2p_aios.network.identity import PeerAddress, address_of, format_peer, lib_key_pair
 from p2p_aios.network.lifetime import open_shielded
-from p2p_aios.network.listening import require_free
 from p2p_aios.network.overrides import install_overrides
 from p2p_aios.network.penalties import CROWDING, GARBAGE, NUISANCE, Penalties
-from p2p_aios.network.strangers import StrangersShare
-from p2p_aios.network.swarm import UPGRADE_S_MAX, GuardedSwarm
+from p2p_aios.network.swarm import UPGRADE_S_MAX, GuardedSwarm, require_free
 from p2p_aios.network.wire import Stream
 
 INBOUND_STREAMS_MAX: Final = 64

@@ -1,6 +1,8 @@
 """The connections of libp2p, with our rules for accepting and opening them."""
 
-from collections.abc import Callable
+from collections import Counter
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from typing import Any, Final
 
 import trio
@@ -14,16 +16,21 @@ from libp2p.security.noise.transport import Transport as NoiseTransport
 from libp2p.stream_muxer.yamux.yamux import PROTOCOL_ID as YAMUX_PROTOCOL
 from libp2p.stream_muxer.yamux.yamux import Yamux
 from libp2p.transport.tcp.tcp import TCP
+from multiaddr import Multiaddr
 
 from p2p_aios.codec.hosts import place_of
+from p2p_aios.errors import Unavailable
 from p2p_aios.network.connection import Upgrader
-from p2p_aios.network.handshakes import HANDSHAKES_MAX, Handshakes
 
 UPGRADE_S_MAX: Final = 5.0
 """Time limit for a handshake, and for choosing the protocol of a stream."""
 
 Admit = Callable[[Any], str | None]
 """(connection) -> None to accept it, or the reason for refusing it."""
+HANDSHAKES_MAX: Final = 256
+"""Largest number of unfinished handshakes."""
+ARRIVALS_PER_S_MAX: Final = 64
+"""Largest number of new connections per second from one address."""
 
 
 class GuardedSwarm(Swarm):
@@ -117,3 +124,74 @@ def _connection_config(connections_max: int) -> ConnectionConfig:
         outbound_stream_protocol_negotiation_timeout=UPGRADE_S_MAX,
         inbound_stream_protocol_negotiation_timeout=UPGRADE_S_MAX,
     )
+
+
+class Handshakes:
+    """The unfinished handshakes. Each belongs to one task.
+
+    Anybody can open many sockets and then send nothing. Therefore a new connection is always
+    accepted. If there are too many, the oldest one is closed that comes from the address with the
+    most connections. An honest handshake takes milliseconds, so it is finished before that.
+    """
+
+    def __init__(self, most: int = HANDSHAKES_MAX) -> None:
+        self._most = most
+        self._open: dict[trio.lowlevel.Task, tuple[str, trio.CancelScope]] = {}
+        self._second = 0
+        self._arrivals: Counter[str] = Counter()
+
+    def __len__(self) -> int:
+        return len(self._open)
+
+    def is_welcome(self, place: str, now_s: float) -> bool:
+        """Whether to accept a new connection from an address now. If so, it is counted."""
+        if int(now_s) != self._second:
+            self._second = int(now_s)
+            self._arrivals.clear()
+        self._arrivals[place] += 1
+        return self._arrivals[place] <= ARRIVALS_PER_S_MAX
+
+    @contextmanager
+    def take_part(self, place: str) -> Iterator[trio.CancelScope]:
+        """Register the handshake of the current task. Its scope may be cancelled to make space."""
+        task = trio.lowlevel.current_task()
+        with trio.CancelScope() as scope:
+            self._open[task] = place, scope
+            if len(self._open) > self._most:
+                self._make_room()
+            try:
+                yield scope
+            finally:
+                self.finish()
+
+    def finish(self) -> None:
+        """End the handshake of the current task, if it has one."""
+        self._open.pop(trio.lowlevel.current_task(), None)
+
+    def _make_room(self) -> None:
+        crowds = Counter(place for place, _ in self._open.values())
+        (crowded, _), *_ = crowds.most_common(1)
+        oldest = next(task for task, (place, _) in self._open.items() if place == crowded)
+        self._open.pop(oldest)[1].cancel()
+
+
+async def require_free(address: str) -> None:
+    """Check that an address is free.
+
+    libp2p listens with SO_REUSEPORT. So a second node on the same port would start without an error
+    and get half of the connections.
+
+    Raises Unavailable(`listen_failed`).
+    """
+    try:
+        names = {protocol.name: value for protocol, value in Multiaddr(address).items()}
+        family = trio.socket.AF_INET6 if "ip6" in names else trio.socket.AF_INET
+        with trio.socket.socket(family, trio.socket.SOCK_STREAM) as probe:
+            probe.setsockopt(trio.socket.SOL_SOCKET, trio.socket.SO_REUSEADDR, 1)
+            await probe.bind((names.get("ip4") or names["ip6"], int(names["tcp"])))
+    except (OSError, LookupError, ValueError) as error:
+        raise Unavailable(
+            "listen_failed",
+            f"cannot listen on {address} ({error}); use an address like /ip4/0.0.0.0/tcp/4001, with"
+            " a port that no other program uses",
+        ) from None

@@ -20,12 +20,11 @@ from p2p_aios.node.chain.local_chain import Chain, open_chain
 from p2p_aios.node.config import NodeConfig
 from p2p_aios.node.identity import NodeKeys
 from p2p_aios.node.parts import Parts
-from p2p_aios.node.peers.announcing import Announcements
 from p2p_aios.node.peers.answering import Answering
 from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.node.peers.catchup import SyncDriver
 from p2p_aios.node.peers.introductions import Introductions
-from p2p_aios.node.peers.neighbours import PublicBlocks
+from p2p_aios.node.peers.ipfs import Announcements, PublicBlocks
 from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.program import PROGRAM, NodeProgram
 from p2p_aios.node.voting.beacon import Beacon
@@ -38,7 +37,7 @@ from p2p_aios.node.work.dispatcher import Dispatcher
 from p2p_aios.node.work.dormant import BitcoinWork
 from p2p_aios.node.work.gateway import Gateway, GatewayConfig, open_gateway
 from p2p_aios.node.work.kinds import Kinds, make_tools
-from p2p_aios.node.work.waiting_reveals import WaitingReveals
+from p2p_aios.node.work.revealed import WaitingReveals
 from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.storage.columns import ColumnStore
 from p2p_aios.storage.retention import describe_period

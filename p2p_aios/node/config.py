@@ -55,8 +55,8 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Annotated, Any, Final, NewType, TypeVar
 
-from p2p_aios.codec.bearer import check_token
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.url import check_token
 from p2p_aios.crypto.keys import parse_address
 from p2p_aios.documents import (
     FileMalformed,

@@ -6,10 +6,10 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.network.node import Network
 from p2p_aios.node.chain.finality import Finality
 from p2p_aios.node.chain.local_chain import Chain
-from p2p_aios.node.peers.announcing import Announcements
 from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.node.peers.catchup import SyncDriver
 from p2p_aios.node.peers.introductions import Introductions
+from p2p_aios.node.peers.ipfs import Announcements
 from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.voting.beacon import Beacon
 from p2p_aios.node.voting.committee_map import CommitteeMap
@@ -18,7 +18,7 @@ from p2p_aios.node.work.calculator import Calculator
 from p2p_aios.node.work.columns import StorageWork
 from p2p_aios.node.work.dispatcher import Dispatcher
 from p2p_aios.node.work.gateway import Gateway
-from p2p_aios.node.work.waiting_reveals import WaitingReveals
+from p2p_aios.node.work.revealed import WaitingReveals
 
 
 @dataclass(frozen=True, slots=True)

@@ -17,14 +17,13 @@ from p2p_aios.network.gossip import Topic
 from p2p_aios.node.assembly import open_parts
 from p2p_aios.node.chain.candidate import Candidate
 from p2p_aios.node.config import NodeConfig, load_config
-from p2p_aios.node.garbage import spare_collector
 from p2p_aios.node.identity import NodeKeys, load_genesis, load_identity
 from p2p_aios.node.logs import configure_logging
 from p2p_aios.node.metrics import Metrics
 from p2p_aios.node.parts import Parts
 from p2p_aios.node.program import PROGRAM, NodeProgram
 from p2p_aios.node.serving.process import open_rpc_process
-from p2p_aios.system.signals import ending_signals
+from p2p_aios.system.process import ending_signals, spare_collector
 from p2p_aios.types.block import FinalizedBlock
 from p2p_aios.types.genesis import Genesis
 from p2p_aios.types.vote import Certificate

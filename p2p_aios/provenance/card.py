@@ -13,7 +13,7 @@ from typing import TYPE_CHECKING, Annotated, BinaryIO, Final
 
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.dataset import DataTable, DataText
+from p2p_aios.tables.dataset import DataTable, DataText
 from p2p_aios.units import Cid
 
 if TYPE_CHECKING:

@@ -22,7 +22,6 @@ from p2p_aios.provenance.documents import read_document
 from p2p_aios.provenance.order import CardReading, CheckingOrder
 from p2p_aios.provenance.recount import compare_cards
 from p2p_aios.provenance.trail import ReadingTrail
-from p2p_aios.pump.dataset import Dataset
 from p2p_aios.pump.packed import open_packed
 from p2p_aios.pump.source import require_libraries
 from p2p_aios.sdk.client import Client
@@ -31,6 +30,7 @@ from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.storage.objects.transfer import fetch_map, open_object
 from p2p_aios.system.refusal import tell_refusal
 from p2p_aios.system.sandbox.inside import ProcessLimits, limit_process
+from p2p_aios.tables.dataset import Dataset
 from p2p_aios.types.cardchecks import CardFinding
 from p2p_aios.units import ZERO_HASH
 

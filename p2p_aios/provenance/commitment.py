@@ -3,8 +3,8 @@
 import hashlib
 
 from p2p_aios.codec import schema
-from p2p_aios.pump.dataset import Dataset, DataTables
 from p2p_aios.storage.objects.keys import OwnerKeys, commitment_of
+from p2p_aios.tables.dataset import Dataset, DataTables
 from p2p_aios.units import Hash
 
 

@@ -13,8 +13,8 @@ from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.provenance.card import DataCard, make_card
 from p2p_aios.pump.arrow_threads import start_arrow
-from p2p_aios.pump.dataset import DataTables
 from p2p_aios.system.sandbox.inside import ProcessLimits, ReadPiece, serve
+from p2p_aios.tables.dataset import DataTables
 from p2p_aios.types.cardchecks import CardFinding
 
 LIMITS: Final = ProcessLimits(memory_bytes=4 << 30, processor_s=300)

@@ -18,8 +18,8 @@ from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.provenance.card import DataCard
 from p2p_aios.provenance.licences import forbids_commerce
-from p2p_aios.pump.dataset import Dataset, DataTable
 from p2p_aios.system.terminal import json_line
+from p2p_aios.tables.dataset import Dataset, DataTable
 from p2p_aios.types.datasets import METADATA_BYTES_MAX, Use, UseTerms
 from p2p_aios.units import Address, Cid, Hash
 

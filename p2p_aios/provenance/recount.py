@@ -6,9 +6,9 @@ from typing import Final
 from p2p_aios.codec import schema
 from p2p_aios.provenance.card import DataCard
 from p2p_aios.provenance.counting import CountingOrder
-from p2p_aios.pump.dataset import Dataset
 from p2p_aios.pump.packed import ReadChunk
 from p2p_aios.system.sandbox.outside import SendPiece, ask_sandboxed
+from p2p_aios.tables.dataset import Dataset
 from p2p_aios.types.cardchecks import CardFinding
 
 COUNTER: Final = "p2p_aios.provenance.counting"

@@ -5,8 +5,8 @@ nobody knew before. So a validator cannot guess what the others will find.
 """
 
 from p2p_aios.crypto.hashing import sha256
-from p2p_aios.pump.dataset import Dataset
 from p2p_aios.pump.packed import ReadChunk
+from p2p_aios.tables.dataset import Dataset
 from p2p_aios.units import Cid, Hash
 
 

@@ -16,7 +16,13 @@ from typing import TYPE_CHECKING, Final, cast
 from p2p_aios.codec.cid import cid_of_digest
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.pump.chunk_store import ChunkStore, FolderStore
-from p2p_aios.pump.dataset import (
+from p2p_aios.pump.growth import GrowingSource, join_datasets
+from p2p_aios.pump.journal import PumpJournal
+from p2p_aios.pump.parts import DatasetPart, PartReader, RowFile, files_of
+from p2p_aios.pump.source import DataSource
+from p2p_aios.system.files import sync_folder
+from p2p_aios.tables.dataset import (
+    CHUNKS,
     MANIFEST,
     VERSION,
     Consistency,
@@ -25,12 +31,6 @@ from p2p_aios.pump.dataset import (
     read_manifest,
     write_manifest,
 )
-from p2p_aios.pump.growth import GrowingSource, join_datasets
-from p2p_aios.pump.journal import PumpJournal
-from p2p_aios.pump.parts import DatasetPart, PartReader, RowFile, files_of
-from p2p_aios.pump.source import DataSource
-from p2p_aios.system.files import sync_folder
-from p2p_aios.tables.dataset import CHUNKS
 from p2p_aios.tables.names import quoted
 from p2p_aios.units import Millis
 

@@ -8,18 +8,16 @@ newest.
 
 from collections.abc import Iterator, Sequence
 from dataclasses import replace
-from typing import TYPE_CHECKING, Final, Protocol
+from typing import TYPE_CHECKING, Protocol
 
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.dataset import Consistency, Dataset, DataTable, Omission
 from p2p_aios.pump.ranges import NULL
+from p2p_aios.tables.dataset import Consistency, Dataset, DataTable, Omission
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
     from p2p_aios.pump.reading.sql import SqlLink, SqlTable
-
-LITERAL: Final = "aios_literal"
 
 
 class GrowingSource(Protocol):

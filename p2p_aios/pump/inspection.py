@@ -1,19 +1,23 @@
-"""Looks at datasets: how far a pump is, and whether all chunks are what the manifest says."""
+"""Looks without copying: how far a pump is, whether the chunks of a dataset are what its manifest
+says, and how large a dataset would be."""
 
 import hashlib
 import time
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
+from p2p_aios.pump.addresses import DataAddress
 from p2p_aios.pump.chunk_store import ChunkStore, FolderStore
-from p2p_aios.pump.copying import STOP, describe
-from p2p_aios.pump.dataset import DataChunk, Dataset, read_manifest
+from p2p_aios.pump.copying import STOP, describe, rows_per_part
 from p2p_aios.pump.intake import is_busy
 from p2p_aios.pump.journal import JOURNAL, open_journal
-from p2p_aios.tables.dataset import CHUNKS
+from p2p_aios.pump.order import PumpOrder
+from p2p_aios.pump.parts import encode_rows
+from p2p_aios.pump.source import DataSource, open_source
+from p2p_aios.tables.dataset import CHUNKS, DataChunk, Dataset, read_manifest
 
 STOP_POLL_S: Final = 0.1
 STOP_S_MAX: Final = 600.0
@@ -90,3 +94,39 @@ def _check(chunk_store: ChunkStore, chunk: DataChunk, names: list[str]) -> None:
     found = pq.read_metadata(path)
     if found.num_rows != chunk.rows or found.schema.to_arrow_schema().names != names:
         raise Corrupt("chunk_damaged", f"{path} does not hold the rows that the manifest says")
+
+
+@dataclass(frozen=True, slots=True)
+class PumpEstimate:
+    """What a pump would find in a table."""
+
+    table: str
+    rows: int
+    bytes: int
+    """Size of the compressed files."""
+    seconds: float
+    """With one reader."""
+
+
+def estimate_pump(place: DataAddress, order: PumpOrder) -> Iterator[PumpEstimate]:
+    """Read the first part of each table, and conclude from it. Raises as `open_source`."""
+    source = open_source(place, order, 1)
+    try:
+        for number in range(len(source.tables)):
+            yield _estimate(source, number, order.part_rows)
+    finally:
+        source.close()
+
+
+def _estimate(source: DataSource, number: int, part_rows: int) -> PumpEstimate:
+    rows = source.guess_rows(number)
+    end = source.next_bound(number, None, part_rows or rows_per_part(source.sample(number)))
+    start = time.perf_counter()
+    known = size = 0
+    for piece in source.read(number, None, end):
+        known, size = known + piece.num_rows, size + len(encode_rows(piece))
+    seconds = time.perf_counter() - start
+    if end is None:
+        rows = known
+    share = rows / max(1, known)
+    return PumpEstimate(source.tables[number].title, rows, round(size * share), seconds * share)

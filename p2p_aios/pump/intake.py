@@ -25,19 +25,19 @@ from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.pump.addresses import DataAddress
 from p2p_aios.pump.chunk_store import ChunkStore
 from p2p_aios.pump.copying import STOP, RowReport, copy_parts
-from p2p_aios.pump.dataset import (
+from p2p_aios.pump.growth import next_window, same_window
+from p2p_aios.pump.journal import JOURNAL, PumpPlan, create_journal, open_journal
+from p2p_aios.pump.order import PumpOrder
+from p2p_aios.pump.parts import PartReader, read_part
+from p2p_aios.pump.redaction import open_redacted_source
+from p2p_aios.system.files import try_lock
+from p2p_aios.tables.dataset import (
+    CHUNKS,
     MANIFEST,
     Dataset,
     DataTable,
     read_manifest,
 )
-from p2p_aios.pump.growth import next_window, same_window
-from p2p_aios.pump.journal import JOURNAL, PumpPlan, create_journal, open_journal
-from p2p_aios.pump.parts import PartReader, read_part
-from p2p_aios.pump.redaction import open_redacted_source
-from p2p_aios.pump.source import PumpOrder
-from p2p_aios.system.locks import try_lock
-from p2p_aios.tables.dataset import CHUNKS
 from p2p_aios.tables.names import listed
 
 UNFINISHED: Final = "unfinished"

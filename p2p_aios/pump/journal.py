@@ -23,10 +23,10 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
 from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.dataset import DataChunk, DataTable, DataText, Omissions, damaged
+from p2p_aios.pump.order import PumpOrder
 from p2p_aios.pump.ranges import Bound
-from p2p_aios.pump.source import PumpOrder
 from p2p_aios.system.files import sync_folder
+from p2p_aios.tables.dataset import DataChunk, DataTable, DataText, Omissions, damaged
 
 JOURNAL: Final = "journal.jsonl"
 

@@ -20,8 +20,9 @@ import pyarrow.parquet as pq
 from numpy.typing import NDArray
 
 from p2p_aios.pump.chunk_store import ChunkStore
-from p2p_aios.pump.dataset import DataChunk
-from p2p_aios.pump.growth import LITERAL, GrowingSource
+from p2p_aios.pump.growth import GrowingSource
+from p2p_aios.pump.reading.sql import LITERAL
+from p2p_aios.tables.dataset import DataChunk
 
 LITERALS_MAX: Final = 1000
 """With more late values, all earlier rows are compared."""

@@ -15,7 +15,7 @@ from typing import Final, Protocol
 from p2p_aios.codec.cid import format_cid, parse_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.chunk_store import SUFFIX
-from p2p_aios.pump.dataset import damaged
+from p2p_aios.tables.dataset import damaged
 from p2p_aios.units import Cid
 
 OBJECTS: Final = "objects.jsonl"

@@ -22,13 +22,12 @@ from typing import TYPE_CHECKING, Final
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.addresses import DataAddress
 from p2p_aios.pump.chunk_store import ChunkStore, FolderStore
-from p2p_aios.pump.dataset import DataChunk, Dataset, DataTable, Omission, read_manifest
 from p2p_aios.pump.source import FILES, choose_tables, require_libraries
 from p2p_aios.pump.writing.constraints import kind_of, list_constraints, title_of
 from p2p_aios.pump.writing.marks import ChunkMarks
 from p2p_aios.pump.writing.renaming import NewNames, name_jobs
 from p2p_aios.pump.writing.target import DataTarget, TableJob, TableStep
-from p2p_aios.tables.dataset import CHUNKS
+from p2p_aios.tables.dataset import CHUNKS, DataChunk, Dataset, DataTable, Omission, read_manifest
 from p2p_aios.tables.formats import FILE_NUMBER
 from p2p_aios.tables.names import listed
 
@@ -244,7 +243,7 @@ def _write_file(
     """Returns the table without the rows that newer ones outdate, and a note on those."""
     from p2p_aios.pump.reading.casting import arrow_schema
     from p2p_aios.pump.writing.files import write_table_file
-    from p2p_aios.pump.writing.newest import NewestRows
+    from p2p_aios.pump.writing.loading import NewestRows
 
     path = place.path or Path()
     if len(tables) != 1:

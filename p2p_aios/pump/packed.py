@@ -7,9 +7,8 @@ from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.documents import FileMalformed
 from p2p_aios.errors import Corrupt, Invalid
 from p2p_aios.pump.chunk_store import SUFFIX
-from p2p_aios.pump.dataset import MANIFEST, Dataset, parse_manifest
 from p2p_aios.storage.objects.transfer import StoredObject
-from p2p_aios.tables.dataset import CHUNKS
+from p2p_aios.tables.dataset import CHUNKS, MANIFEST, Dataset, parse_manifest
 from p2p_aios.units import Cid
 
 FILE_BYTES_MAX: Final = 256 << 20

@@ -13,10 +13,11 @@ from dataclasses import replace
 from typing import TYPE_CHECKING, Final, cast
 
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.dataset import DataColumn, DataTable
 from p2p_aios.pump.growth import GrowingSource
+from p2p_aios.pump.order import PumpOrder
 from p2p_aios.pump.ranges import Bound
-from p2p_aios.pump.source import DataSource, PumpOrder, check_columns, open_source
+from p2p_aios.pump.source import DataSource, check_columns, open_source
+from p2p_aios.tables.dataset import DataColumn, DataTable
 
 if TYPE_CHECKING:
     import pyarrow as pa

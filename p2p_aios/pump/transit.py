@@ -12,12 +12,12 @@ from p2p_aios.codec.versions import version_of
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.addresses import DataAddress
 from p2p_aios.pump.copying import RowReport
-from p2p_aios.pump.dataset import MANIFEST, Dataset
 from p2p_aios.pump.intake import SourceChanged, resume_intake, start_intake
 from p2p_aios.pump.journal import JOURNAL
+from p2p_aios.pump.order import PumpOrder
 from p2p_aios.pump.outlet import OutletOrder, write_out
-from p2p_aios.pump.source import PumpOrder
 from p2p_aios.system.terminal import warn
+from p2p_aios.tables.dataset import MANIFEST, Dataset
 
 RowProgress = Callable[[str], AbstractContextManager[RowReport]]
 """Opens a bar with a title."""

@@ -23,8 +23,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.http.access import AccessControl, SameSite, host_of
 from p2p_aios.rpc.http.bodies import JSON_TYPE, CountedResponse, Unsent, read_body, refuse, take
-from p2p_aios.rpc.jsonrpc.dispatch import CallDispatcher
-from p2p_aios.rpc.jsonrpc.meter import CallMeter
+from p2p_aios.rpc.jsonrpc.dispatch import CallDispatcher, CallMeter
 from p2p_aios.rpc.jsonrpc.registry import Service, read_schema
 from p2p_aios.rpc.methods import make_methods
 from p2p_aios.rpc.transfer.blobs import BlobRoutes

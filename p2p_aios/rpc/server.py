@@ -16,12 +16,12 @@ from p2p_aios.rpc.app import make_app
 from p2p_aios.rpc.chain.backend import Backend
 from p2p_aios.rpc.chain.feed import Feed
 from p2p_aios.rpc.chain.fetches import Fetches
+from p2p_aios.rpc.client_limits import ConnectionLimits
 from p2p_aios.rpc.config import RpcConfig
-from p2p_aios.rpc.connection_limits import ConnectionLimits
 from p2p_aios.rpc.http.access import AccessControl
 from p2p_aios.rpc.http.connection import Connection
 from p2p_aios.rpc.http.listening import open_listeners, url_of
-from p2p_aios.rpc.jsonrpc.meter import CallMeter
+from p2p_aios.rpc.jsonrpc.dispatch import CallMeter
 from p2p_aios.rpc.jsonrpc.registry import Service
 
 DEAD_S: Final = 60

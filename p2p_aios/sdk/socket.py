@@ -16,7 +16,7 @@ from trio_websocket import (
     open_websocket_url,
 )
 
-from p2p_aios.codec.bearer import bearer_header
+from p2p_aios.codec.url import bearer_header
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.sdk.failover import TRIES, hint_s
 from p2p_aios.sdk.transport import ANSWER_S_MAX, SCHEMA_QUERY, fault_of

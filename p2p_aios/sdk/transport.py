@@ -14,7 +14,7 @@ import httpcore
 import trio
 
 from p2p_aios import aliases
-from p2p_aios.codec.bearer import bearer_header
+from p2p_aios.codec.url import bearer_header
 from p2p_aios.codec.versions import SCHEMA_VERSION
 from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable

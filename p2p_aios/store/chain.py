@@ -18,13 +18,6 @@ from p2p_aios.codec import schema
 from p2p_aios.errors import Corrupt, invariant
 from p2p_aios.store.lmdb import MAP_BYTES_FIRST, LmdbEnvironment, Upgrades, open_environment
 from p2p_aios.store.pruning import prune
-from p2p_aios.store.records import (
-    BlockRecord,
-    FinalizedBatch,
-    StoredTip,
-    StoreFigures,
-    TransactionPosition,
-)
 from p2p_aios.store.snapshot import (
     BLOCKS,
     CERTIFICATES,
@@ -39,7 +32,12 @@ from p2p_aios.store.snapshot import (
     TABLES,
     TIP,
     TRANSACTIONS,
+    BlockRecord,
+    FinalizedBatch,
     Snapshot,
+    StoredTip,
+    StoreFigures,
+    TransactionPosition,
     height_key,
     read_tip,
 )

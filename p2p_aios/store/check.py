@@ -22,8 +22,7 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Corrupt, Invalid
 from p2p_aios.store.chain import ChainStore
-from p2p_aios.store.records import StoredTip
-from p2p_aios.store.snapshot import BLOCKS, NODES, STATE, Snapshot
+from p2p_aios.store.snapshot import BLOCKS, NODES, STATE, Snapshot, StoredTip
 from p2p_aios.trie.codec import PASH_CODEC, STATE_CODEC, NodeCodec, state_path
 from p2p_aios.trie.lookup import lookup, walk
 from p2p_aios.trie.nodes import Branch, Leaf, bytes_of

@@ -26,7 +26,7 @@ from p2p_aios.store.segment import (
     read_records,
     read_segment,
 )
-from p2p_aios.system.locks import try_lock
+from p2p_aios.system.files import try_lock
 from p2p_aios.system.refusal import reason
 
 SEGMENT_BYTES_MAX: Final = 16 << 20

@@ -32,7 +32,7 @@ from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.store.formats import MIGRATED_FORMAT, check_format, migration_due
 from p2p_aios.store.remap_lock import ReaderGate
 from p2p_aios.store.transaction import Reader, Writer, fault
-from p2p_aios.system.locks import try_lock
+from p2p_aios.system.files import try_lock
 from p2p_aios.system.refusal import reason
 
 MAP_BYTES_FIRST: Final = 1 << 30

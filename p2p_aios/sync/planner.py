@@ -24,7 +24,6 @@ from dataclasses import dataclass
 from typing import Final, assert_never
 
 from p2p_aios.errors import Invalid
-from p2p_aios.sync.answers import check_answer
 from p2p_aios.sync.events import (
     Ask,
     BlocksReceived,
@@ -41,7 +40,7 @@ from p2p_aios.sync.events import (
     TipFinalized,
 )
 from p2p_aios.sync.peers import SyncPeers
-from p2p_aios.sync.window import Blame, Window
+from p2p_aios.sync.window import Blame, Window, check_answer
 from p2p_aios.types.request import RANGE_BLOCKS_MAX, RESPONSE_BYTES_MAX, GetBlocks
 from p2p_aios.types.vote import Certificate
 from p2p_aios.units import Hash, Height, Millis

@@ -1,4 +1,4 @@
-"""Keeps received blocks until they can be delivered.
+"""Checks received blocks against their request, and keeps them until they can be delivered.
 
 The *edge* is the last delivered block, or at first our latest block. A *run* consists of the blocks
 that follow the edge without a gap, linked by their parent hashes, within one epoch. Its committee
@@ -6,12 +6,15 @@ is known when the edge has been executed. The certificate of the last block conf
 because each block contains the hash of its parent.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass
+from itertools import pairwise
 
+from p2p_aios.errors import Invalid
 from p2p_aios.sync.events import Peer, Penalize
-from p2p_aios.types.block import FinalizedBlock, held_bytes
-from p2p_aios.types.vote import Certificate
+from p2p_aios.types.block import FinalizedBlock, block_hash, held_bytes, transactions_root
+from p2p_aios.types.request import GetBlocks
+from p2p_aios.types.vote import Certificate, VoteKind
 from p2p_aios.units import Hash, Height
 
 _SEAT_BYTES = 128
@@ -158,3 +161,51 @@ class Window:
 def _size_of(block: FinalizedBlock) -> int:
     seats = len(block.certificate.seats) if block.certificate else 0
     return held_bytes(block.block) + seats * _SEAT_BYTES
+
+
+def check_answer(asked: GetBlocks, blocks: Sequence[FinalizedBlock]) -> tuple[Hash, ...]:
+    """Check heights, parents and bodies of the blocks in an answer. Returns their hashes.
+
+    This checks that each certificate belongs to its block. Its signatures are checked later.
+    Raises Invalid: `range_too_long`, `range_heights`, `range_unlinked`, `range_body`,
+    `range_certificate`.
+    """
+    if len(blocks) > asked.count:
+        raise Invalid(
+            "range_too_long",
+            f"the answer has {len(blocks)} blocks, but {asked.count} were requested",
+        )
+    hashes = []
+    for height, each in enumerate(blocks, start=asked.start):
+        header = each.block.header
+        if header.height != height:
+            raise Invalid(
+                "range_heights", f"the answer has height {header.height} instead of {height}"
+            )
+        if header.tx_root != transactions_root(each.block.transactions):
+            raise Invalid("range_body", f"the body of block {height} does not match its header")
+        digest = block_hash(header)
+        _check_certificate_form(each, digest)
+        hashes.append(digest)
+    for (parent, _), (digest, child) in pairwise(zip(hashes, blocks, strict=True)):
+        if child.block.header.parent != parent:
+            raise Invalid("range_unlinked", f"block {digest.hex()[:16]} has another parent")
+    return tuple(hashes)
+
+
+def _check_certificate_form(block: FinalizedBlock, digest: Hash) -> None:
+    """The certificate must finalize this block in the same epoch, and not in an earlier view."""
+    if block.certificate is None:
+        return
+    ballot, header = block.certificate.ballot, block.block.header
+    fits = (
+        ballot.kind == VoteKind.FINALIZE
+        and ballot.block == digest
+        and ballot.epoch == header.epoch
+        and ballot.view >= header.view
+    )
+    if not fits:
+        raise Invalid(
+            "range_certificate",
+            f"the certificate at height {header.height} belongs to another block",
+        )

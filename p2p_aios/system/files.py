@@ -1,11 +1,15 @@
-"""Writes files so that they are complete or absent after a power failure."""
+"""Writes files so that they are complete or absent after a power failure, and locks them."""
 
 import errno
+import fcntl
 import os
 import secrets
 from collections.abc import Callable
 from pathlib import Path
 from typing import Final
+
+from p2p_aios.errors import Unavailable
+from p2p_aios.system.refusal import reason
 
 _UNLINKABLE: Final = (errno.EPERM, errno.ENOTSUP, errno.ENOSYS, errno.EMLINK, errno.EINVAL)
 """Errors of disks without hard links: FAT, and some disks of networks and containers."""
@@ -67,3 +71,19 @@ def _name(draft: Path, path: Path, mode: int) -> None:
         # Without hard links: create an empty file with this name, then replace it by the draft.
         os.close(os.open(path, os.O_WRONLY | os.O_CREAT | os.O_EXCL, mode))
         os.replace(draft, path)
+
+
+def try_lock(handle: int, place: object, *, is_shared: bool = False) -> bool:
+    """Lock an open file. Returns False if another process has locked it.
+
+    Raises Unavailable(`locks_missing`) if the disk does not support locks. Two processes could
+    otherwise write to the same files.
+    """
+    kind = fcntl.LOCK_SH if is_shared else fcntl.LOCK_EX
+    try:
+        fcntl.flock(handle, kind | fcntl.LOCK_NB)
+    except BlockingIOError:
+        return False
+    except OSError as error:
+        raise Unavailable("locks_missing", f"cannot lock {place}: {reason(error)}") from None
+    return True

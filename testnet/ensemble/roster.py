@@ -12,7 +12,7 @@ from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.node.identity import load_genesis
 from p2p_aios.system.children import child_environment, python_command
-from p2p_aios.system.threads import ONE_THREAD
+from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.types.compute import SUBMITTERS_MAX
 from p2p_aios.types.genesis import chain_id
 from p2p_aios.units import Hash

@@ -9,7 +9,7 @@ from dataclasses import asdict, dataclass
 from typing import Any, Final
 
 from p2p_aios.errors import Unavailable
-from p2p_aios.system.locks import try_lock
+from p2p_aios.system.files import try_lock
 from testnet.ensemble.processes import ProcessId, boot_id, read_process
 from testnet.ensemble.service import ServicePhase
 from testnet.folder.layout import Layout, write_json

@@ -15,7 +15,7 @@ from typing import Final
 import trio
 
 from p2p_aios.errors import AiosError
-from p2p_aios.system.signals import ending_signals
+from p2p_aios.system.process import ending_signals
 from testnet.ensemble.ensemble import Ensemble, Stages
 from testnet.ensemble.state import hold_lock
 from testnet.folder.layout import Layout, Plan, read_plan, runtime_folder

@@ -28,7 +28,7 @@ from p2p_aios.store.lmdb import (
 )
 from p2p_aios.store.snapshot import STATE, TABLES, Snapshot
 from p2p_aios.store.transaction import Reader, fault
-from p2p_aios.system.locks import try_lock
+from p2p_aios.system.files import try_lock
 from p2p_aios.trie.codec import STATE_CODEC
 from p2p_aios.trie.lookup import walk
 from p2p_aios.trie.nodes import Leaf, bytes_of, root_hash

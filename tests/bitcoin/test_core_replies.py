@@ -4,8 +4,7 @@ import json
 
 import pytest
 
-from p2p_aios.bitcoin import core_http
-from p2p_aios.bitcoin.core import Core, write_snapshot
+from p2p_aios.bitcoin.core import RESTS_S, Core, write_snapshot
 from p2p_aios.errors import Invalid, Unavailable
 from tests.bitcoin.core_server import PASSWORD, serve_core
 
@@ -26,7 +25,7 @@ def url(regtest):
 @pytest.fixture
 def core(url, tmp_path, monkeypatch):
     REPLIES.clear()
-    monkeypatch.setattr(core_http, "sleep", lambda _: None)
+    monkeypatch.setattr("p2p_aios.bitcoin.core.sleep", lambda _: None)
     (tmp_path / ".cookie").write_bytes(PASSWORD)
     return Core.open(url, tmp_path / ".cookie")
 
@@ -65,6 +64,6 @@ def test_a_busy_core_is_asked_again_but_not_for_ever(core) -> None:
     blocks = core.headers()
     assert len(blocks) == 481
     assert len(core.spent(blocks[-20:])[1].at) > 0
-    REPLIES["headers"] = [STARTING] * (len(core_http.RESTS_S) + 1)
+    REPLIES["headers"] = [STARTING] * (len(RESTS_S) + 1)
     with pytest.raises(Unavailable, match=r"bitcoin_core_busy.*Loading block index"):
         core.headers()

@@ -10,9 +10,8 @@ import numpy as np
 import pytest
 
 from p2p_aios.bitcoin import scan, snapshot
-from p2p_aios.bitcoin.activity import Activity
-from p2p_aios.bitcoin.blockfiles import SEARCH_BYTES
-from p2p_aios.bitcoin.obfuscation import remove_key
+from p2p_aios.bitcoin.blockfiles import SEARCH_BYTES, remove_key
+from p2p_aios.bitcoin.order import Activity
 from p2p_aios.bitcoin.scan import BitcoinScan, scan_dormant
 from p2p_aios.bitcoin.snapshot import open_snapshot
 from p2p_aios.bitcoin.steps import FindActive, ReadOldCoins

@@ -16,7 +16,7 @@ from p2p_aios.pump.addresses import parse_place
 from p2p_aios.pump.inspection import verify_dataset
 from p2p_aios.pump.intake import start_intake
 from p2p_aios.pump.network_store import OBJECTS
-from p2p_aios.pump.source import PumpOrder
+from p2p_aios.pump.order import PumpOrder
 from tests.cli.conftest import Node, Run
 from tests.cli.test_storage_deals import BLOCK_S, open_market
 from tests.pump.datasets import silent

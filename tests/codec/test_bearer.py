@@ -2,7 +2,7 @@
 
 import pytest
 
-from p2p_aios.codec.bearer import bearer_header, check_token
+from p2p_aios.codec.url import bearer_header, check_token
 from p2p_aios.errors import Invalid
 
 

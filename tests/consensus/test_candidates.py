@@ -6,9 +6,9 @@ import pytest
 
 from p2p_aios.consensus import candidates as module
 from p2p_aios.consensus.candidates import Candidates, Standing
-from p2p_aios.consensus.early import EARLY_MESSAGES_MAX, EARLY_PEERS_MAX, EarlyMessages
 from p2p_aios.consensus.events import Anchor, Build
 from p2p_aios.consensus.inquiries import INQUIRIES_MAX, RETRY_MS, Allowance, Inquiries
+from p2p_aios.consensus.reception import EARLY_MESSAGES_MAX, EARLY_PEERS_MAX, EarlyMessages
 from p2p_aios.types.block import Block, Proposal, block_hash
 from p2p_aios.types.vote import Ballot, Certificate, Vote, VoteKind
 from p2p_aios.units import ZERO_HASH, Address, Epoch, Hash, Height, Millis, Signature, View

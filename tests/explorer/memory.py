@@ -10,8 +10,8 @@ from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.storage.queries import list_recent_deals
 from p2p_aios.provenance.card import BalanceCard, ColumnCard, DataCard, ValueCount
 from p2p_aios.provenance.croissant import Description, write_croissant
-from p2p_aios.pump.dataset import Consistency, Dataset
 from p2p_aios.solo.chain import Solo
+from p2p_aios.tables.dataset import Consistency, Dataset
 from p2p_aios.types.datasets import DataUse, Purpose, RegisterDataset, Use, UseTerms
 from p2p_aios.types.storage import ConfirmColumn, OfferStorage, OrderStorage
 from p2p_aios.units import AIOS, Amount, Hash

@@ -26,7 +26,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.network import bitswap
 from p2p_aios.network.bitswap import BLOCK_BYTES_MAX, PROTOCOL, WANTS_MAX, Bitswap
 from p2p_aios.network.node import Network, open_network
-from p2p_aios.node.peers.neighbours import fetch_block
+from p2p_aios.node.peers.ipfs import fetch_block
 from p2p_aios.sdk import Client
 from p2p_aios.storage.objects.car import read_blocks, write_car
 from p2p_aios.storage.objects.unixfs import read_file

@@ -22,8 +22,8 @@ from libp2p.utils import encode_varint_prefixed
 from p2p_aios.codec.frames import encode_frame
 from p2p_aios.errors import Unavailable
 from p2p_aios.network import swarm
+from p2p_aios.network.admission import MS_BURST, MS_PER_S, STREAM_MS
 from p2p_aios.network.gossip import GossipMessage, Topic
-from p2p_aios.network.handshakes import Handshakes
 from p2p_aios.network.host import Host, open_host
 from p2p_aios.network.identity import parse_address
 from p2p_aios.network.node import Network, open_network
@@ -41,7 +41,7 @@ from p2p_aios.network.requests import (
     ASKING_PER_PEER_MAX,
 )
 from p2p_aios.network.router import IDS_PER_RPC_MAX
-from p2p_aios.network.strangers import MS_BURST, MS_PER_S, STREAM_MS
+from p2p_aios.network.swarm import Handshakes
 from p2p_aios.network.wire import Stream
 
 MESHSUB = "/meshsub/1.1.0"

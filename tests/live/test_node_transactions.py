@@ -12,7 +12,7 @@ from p2p_aios.codec import schema
 from p2p_aios.errors import Unavailable
 from p2p_aios.ledger.lookup import list_tasks, read_round
 from p2p_aios.mempool.lanes import Limits
-from p2p_aios.mempool.renewals import RENEW_BLOCKS
+from p2p_aios.mempool.outcomes import RENEW_BLOCKS
 from p2p_aios.network.config import NetworkConfig
 from p2p_aios.network.gossip import GossipMessage, Topic
 from p2p_aios.network.node import Network, open_network

@@ -10,8 +10,8 @@ from pathlib import Path
 import psycopg
 import pytest
 
-from p2p_aios.pump.dataset import read_manifest
 from p2p_aios.system.children import child_environment
+from p2p_aios.tables.dataset import read_manifest
 from testnet.lab.bench.data.databases import serve_postgres
 from tests.live.raylets import TwoMachines, two_machines
 from tests.pump.conftest import serve

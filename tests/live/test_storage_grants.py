@@ -17,10 +17,10 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import load_keystore, save_keystore
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.learning.records import RoundPhase
-from p2p_aios.pump.dataset import MANIFEST
 from p2p_aios.sdk import Client
 from p2p_aios.storage.objects.access import open_readable
 from p2p_aios.storage.objects.node_store import NodeStore
+from p2p_aios.tables.dataset import MANIFEST
 from p2p_aios.types.cardchecks import CardFinding
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, Address, Amount, Cid

@@ -1,7 +1,6 @@
 """What became of a transaction, and when it is told of again."""
 
-from p2p_aios.mempool.outcomes import Outcomes
-from p2p_aios.mempool.renewals import RENEW_BLOCKS, Renewals
+from p2p_aios.mempool.outcomes import RENEW_BLOCKS, Outcomes, Renewals
 from p2p_aios.units import Height
 from tests.mempool.pool_world import BYTES, transaction
 

@@ -2,7 +2,7 @@
 
 import trio
 
-from p2p_aios.network.handshakes import ARRIVALS_PER_S_MAX, Handshakes
+from p2p_aios.network.swarm import ARRIVALS_PER_S_MAX, Handshakes
 
 
 async def test_the_most_crowded_address_makes_room() -> None:

@@ -6,7 +6,7 @@ These tests use no sockets, because a real peer also opens streams of its own, s
 import trio
 import trio.testing
 
-from p2p_aios.network.strangers import WAITING_MAX, StrangersShare
+from p2p_aios.network.admission import WAITING_MAX, StrangersShare
 
 FLOODER, OTHER, FRIEND = b"flooder", b"other", b"friend"
 

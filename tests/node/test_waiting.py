@@ -9,7 +9,7 @@ import trio
 
 from p2p_aios.codec import schema
 from p2p_aios.rpc.chain import stored
-from p2p_aios.rpc.chain.shared import SharedReads
+from p2p_aios.rpc.chain.stored import SharedReads
 from p2p_aios.rpc.jsonrpc.registry import Service
 from p2p_aios.rpc.methods.transaction import WaitTransaction, wait
 from p2p_aios.types.block import Block

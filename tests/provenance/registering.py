@@ -7,7 +7,6 @@ from p2p_aios.provenance.card import DataCard, make_card
 from p2p_aios.provenance.commitment import commit_dataset
 from p2p_aios.provenance.croissant import Description, write_croissant
 from p2p_aios.pump.chunk_store import FolderStore
-from p2p_aios.pump.dataset import read_manifest
 from p2p_aios.sdk import Client
 from p2p_aios.solo.chain import Solo
 from p2p_aios.storage.objects.encoding import EncodedObject, ObjectEncoder
@@ -16,7 +15,7 @@ from p2p_aios.storage.objects.keys import OwnerKeys
 from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.storage.objects.packing import PackedFolder
 from p2p_aios.storage.objects.transfer import put_object
-from p2p_aios.tables.dataset import CHUNKS
+from p2p_aios.tables.dataset import CHUNKS, read_manifest
 from p2p_aios.types.datasets import (
     DatasetId,
     DatasetRegistered,

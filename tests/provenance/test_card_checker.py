@@ -18,7 +18,11 @@ from p2p_aios.provenance.commitment import commit_dataset
 from p2p_aios.provenance.counting import CountingOrder, count_again
 from p2p_aios.provenance.order import CheckingOrder
 from p2p_aios.provenance.recount import compare_cards
-from p2p_aios.pump.dataset import (
+from p2p_aios.sdk import Client
+from p2p_aios.storage.objects.decoding import read_label
+from p2p_aios.storage.objects.keys import OwnerKeys
+from p2p_aios.tables.dataset import (
+    CHUNKS,
     Consistency,
     DataChunk,
     DataColumn,
@@ -27,10 +31,6 @@ from p2p_aios.pump.dataset import (
     read_manifest,
     write_manifest,
 )
-from p2p_aios.sdk import Client
-from p2p_aios.storage.objects.decoding import read_label
-from p2p_aios.storage.objects.keys import OwnerKeys
-from p2p_aios.tables.dataset import CHUNKS
 from p2p_aios.types.cardchecks import CardFinding
 from p2p_aios.types.datasets import DatasetId
 from p2p_aios.units import ZERO_HASH, Cid, Hash

@@ -21,9 +21,8 @@ from p2p_aios.provenance.croissant import Description, read_cards, read_licence,
 from p2p_aios.provenance.licences import find_contradiction
 from p2p_aios.provenance.lineage import draw_lineage, write_lineage
 from p2p_aios.pump.chunk_store import FolderStore
-from p2p_aios.pump.dataset import Dataset
 from p2p_aios.storage.objects.keys import OwnerKeys
-from p2p_aios.tables.dataset import CHUNKS
+from p2p_aios.tables.dataset import CHUNKS, Dataset
 from p2p_aios.types.datasets import Use, UseTerms
 from p2p_aios.units import ZERO_HASH, Address, Epoch, Hash, Height, Millis
 from tests.pump.datasets import pump

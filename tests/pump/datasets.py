@@ -12,12 +12,11 @@ import pytest
 
 from p2p_aios.cli.pump.secrets import open_place
 from p2p_aios.pump.chunk_store import FolderStore
-from p2p_aios.pump.dataset import Dataset
 from p2p_aios.pump.inspection import verify_dataset
 from p2p_aios.pump.intake import resume_intake, start_intake
 from p2p_aios.pump.journal import JOURNAL, open_journal
-from p2p_aios.pump.source import PumpOrder
-from p2p_aios.tables.dataset import CHUNKS
+from p2p_aios.pump.order import PumpOrder
+from p2p_aios.tables.dataset import CHUNKS, Dataset
 
 PASSWORD = "correct/horse@battery:%41ä#?"
 """Of the databases."""

@@ -12,8 +12,8 @@ import pytest
 
 from p2p_aios.cli.pump.secrets import open_place
 from p2p_aios.pump import copying
-from p2p_aios.pump.dataset import Dataset
 from p2p_aios.pump.reading.mysql import connect_mysql
+from p2p_aios.tables.dataset import Dataset
 
 
 def session(address: str) -> Any:

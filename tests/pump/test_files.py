@@ -17,12 +17,13 @@ from hypothesis import strategies as st
 from p2p_aios.errors import Invalid
 from p2p_aios.pump import copying
 from p2p_aios.pump.addresses import parse_place
-from p2p_aios.pump.dataset import Consistency
+from p2p_aios.pump.order import PumpOrder
 from p2p_aios.pump.outlet import IfExists, OutletOrder, write_out
 from p2p_aios.pump.parts import encode_rows
-from p2p_aios.pump.source import PumpOrder, open_source
+from p2p_aios.pump.source import open_source
 from p2p_aios.tables import lines as reading
 from p2p_aios.tables.csv_format import CsvFormat
+from p2p_aios.tables.dataset import Consistency
 from tests.pump.datasets import pump, rows_of, silent
 
 CSV = '''\ufeffid,zip,price,big,word,day,at,none

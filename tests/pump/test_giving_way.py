@@ -9,8 +9,8 @@ import pytest
 
 from p2p_aios.cli.main import main
 from p2p_aios.errors import Unavailable
-from p2p_aios.pump.dataset import Consistency
 from p2p_aios.pump.reading import lookout, mysql, postgres
+from p2p_aios.tables.dataset import Consistency
 from tests.pump.datasets import PASSWORD, pump, resume, rows_of
 from tests.pump.sources import address_of, before_part, execute, session
 

@@ -9,7 +9,7 @@ import pytest
 
 from p2p_aios.errors import Invalid
 from p2p_aios.pump import copying
-from p2p_aios.pump.dataset import Consistency
+from p2p_aios.tables.dataset import Consistency
 from tests.pump.datasets import crash_points, pump, resume, rows_of, verify
 
 

@@ -12,10 +12,9 @@ from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.pump import copying, intake
 from p2p_aios.pump.addresses import parse_place
 from p2p_aios.pump.copying import STOP
-from p2p_aios.pump.dataset import MANIFEST, Consistency, read_manifest
 from p2p_aios.pump.inspection import look_at, verify_dataset
 from p2p_aios.pump.journal import JOURNAL
-from p2p_aios.tables.dataset import CHUNKS
+from p2p_aios.tables.dataset import CHUNKS, MANIFEST, Consistency, read_manifest
 from tests.pump.datasets import crash_points, pump, resume, rows_of, silent
 
 ROWS = 40

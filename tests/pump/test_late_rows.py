@@ -8,8 +8,8 @@ import pytest
 from p2p_aios.pump import late_rows
 from p2p_aios.pump.addresses import parse_place
 from p2p_aios.pump.intake import start_intake
+from p2p_aios.pump.order import PumpOrder
 from p2p_aios.pump.redaction import mark_of
-from p2p_aios.pump.source import PumpOrder
 from tests.pump.datasets import crash_points, pump, resume, rows_of, silent
 from tests.pump.sources import address_of, execute, left_out
 

@@ -11,9 +11,9 @@ import pytest
 from p2p_aios.cli.pump.secrets import open_place
 from p2p_aios.errors import Invalid
 from p2p_aios.pump import copying
-from p2p_aios.pump.dataset import Consistency
 from p2p_aios.pump.outlet import IfExists, OutletOrder, write_out
 from p2p_aios.pump.reading.mysql import connect_mysql
+from p2p_aios.tables.dataset import Consistency
 from tests.pump.datasets import pump, rows_of, silent
 
 pytestmark = pytest.mark.slow

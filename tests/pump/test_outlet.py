@@ -14,10 +14,10 @@ from p2p_aios.cli.pump.secrets import open_place
 from p2p_aios.errors import Invalid
 from p2p_aios.pump import copying, outlet
 from p2p_aios.pump.addresses import parse_place
-from p2p_aios.pump.estimation import estimate_pump
+from p2p_aios.pump.inspection import estimate_pump
+from p2p_aios.pump.order import PumpOrder
 from p2p_aios.pump.outlet import IfExists, OutletOrder, open_target, write_out
 from p2p_aios.pump.reading.lookout import gave_way
-from p2p_aios.pump.source import PumpOrder
 from tests.pump.datasets import pump, rows_of, silent
 
 ROWS = [(number, f"é'{number}", number / 3, bytes([number]), None) for number in range(30)]

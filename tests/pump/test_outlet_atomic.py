@@ -15,9 +15,9 @@ from p2p_aios.cli.pump.secrets import open_place
 from p2p_aios.codec import schema
 from p2p_aios.codec.cbor import encode
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.dataset import Dataset, read_manifest
 from p2p_aios.pump.outlet import IfExists, OutletOrder, write_out
 from p2p_aios.pump.writing.renaming import NewNames
+from p2p_aios.tables.dataset import Dataset, read_manifest
 from tests.pump.datasets import pump
 from tests.pump.targets import KINDS, dataset_of, left_out, open_database
 

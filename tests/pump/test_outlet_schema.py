@@ -9,9 +9,9 @@ import psycopg
 import pytest
 
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.dataset import Definition, read_manifest, write_manifest
 from p2p_aios.pump.expressions import SqlGuard, SqlRefused
 from p2p_aios.pump.writing.renaming import NewNames
+from p2p_aios.tables.dataset import Definition, read_manifest, write_manifest
 from tests.pump.targets import KINDS, dataset_of, left_out, open_database
 
 SCHEMA = """CREATE SCHEMA "Odd one";

@@ -15,7 +15,7 @@ import pyarrow as pa
 import pytest
 
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.dataset import read_manifest
+from p2p_aios.tables.dataset import read_manifest
 from tests.pump.datasets import pump, rows_of
 from tests.pump.targets import KINDS, SERVERS, Database, dataset_of, open_database
 

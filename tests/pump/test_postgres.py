@@ -18,11 +18,11 @@ from p2p_aios.cli.pump.secrets import open_place
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.pump import copying
 from p2p_aios.pump.addresses import DataAddress, parse_place
-from p2p_aios.pump.dataset import Consistency, DataColumn, write_manifest
+from p2p_aios.pump.order import PumpOrder
 from p2p_aios.pump.outlet import IfExists, OutletOrder, write_out
 from p2p_aios.pump.redaction import open_redacted_source
-from p2p_aios.pump.source import PumpOrder
 from p2p_aios.pump.writing.renaming import NewNames
+from p2p_aios.tables.dataset import Consistency, DataColumn, write_manifest
 from tests.pump.datasets import PASSWORD, pump, resume, rows_of, silent
 from tests.secrecy import everything_told, leak_in, spellings_of_text
 

@@ -11,7 +11,7 @@ import psycopg
 import pytest
 
 from p2p_aios.cli.main import main
-from p2p_aios.pump.dataset import Consistency
+from p2p_aios.tables.dataset import Consistency
 from tests.pump.datasets import PASSWORD, rows_of, verify
 from tests.pump.test_postgres import busy_bank
 from tests.secrecy import leak_in, spellings_of_text

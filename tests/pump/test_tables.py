@@ -21,7 +21,8 @@ from p2p_aios.pump import copying
 from p2p_aios.pump.addresses import parse_source
 from p2p_aios.pump.chunk_store import FolderStore
 from p2p_aios.pump.journal import JOURNAL, PumpPlan
-from p2p_aios.pump.source import PumpOrder, open_source
+from p2p_aios.pump.order import PumpOrder
+from p2p_aios.pump.source import open_source
 from p2p_aios.tables import lines
 from p2p_aios.tables.dataset import CHUNKS
 from p2p_aios.tables.options import TableOptions

@@ -10,10 +10,10 @@ import pytest
 from p2p_aios.cli.main import main
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.addresses import parse_place
-from p2p_aios.pump.dataset import read_manifest
 from p2p_aios.pump.intake import start_intake
+from p2p_aios.pump.order import PumpOrder
 from p2p_aios.pump.redaction import mark_of
-from p2p_aios.pump.source import PumpOrder
+from p2p_aios.tables.dataset import read_manifest
 from tests.pump.datasets import pump, rows_of, silent
 
 KEY = "a-long-key-for-hashes"

@@ -10,8 +10,8 @@ import pytest
 from p2p_aios.cli.main import main
 from p2p_aios.errors import Invalid
 from p2p_aios.pump import ranges
-from p2p_aios.pump.dataset import MANIFEST
 from p2p_aios.pump.reading import sql
+from p2p_aios.tables.dataset import MANIFEST
 from tests.pump.datasets import PASSWORD, pump, resume, rows_of
 from tests.pump.sources import address_of, execute, left_out
 

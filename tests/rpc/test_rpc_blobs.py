@@ -18,7 +18,7 @@ from p2p_aios.rpc.chain.fetches import BURST_BYTES, CLIENT_PULLS_MAX
 from p2p_aios.rpc.config import RpcConfig, RpcLimits
 from p2p_aios.rpc.methods.blob import SMALL_BLOB_BYTES_MAX
 from p2p_aios.rpc.transfer.blobs import BLOCK_BYTES_MAX as BLOCK
-from p2p_aios.rpc.transfer.byterange import read_range
+from p2p_aios.rpc.transfer.blobs import read_range
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.transport import Transport
 from p2p_aios.storage.objects.car import read_blocks, write_car

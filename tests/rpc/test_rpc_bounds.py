@@ -12,11 +12,11 @@ import trio
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc import server
+from p2p_aios.rpc.client_limits import Rates
 from p2p_aios.rpc.config import RpcConfig, RpcLimits
 from p2p_aios.rpc.http import bodies, connection, upgraded, wire
 from p2p_aios.rpc.http.bodies import Unsent
 from p2p_aios.rpc.jsonrpc import dispatch
-from p2p_aios.rpc.rates import Rates
 from p2p_aios.rpc.transfer import blobs
 from p2p_aios.solo.chain import Solo
 from p2p_aios.units import Cid

@@ -15,12 +15,13 @@ from p2p_aios.ledger.query import NoParameters
 from p2p_aios.rpc.chain.running import Submission
 from p2p_aios.rpc.jsonrpc.dispatch import (
     MESSAGE_S_MAX,
+    OTHER,
     RATE_LIMITED_S,
+    SUCCESS,
     TURN_S_MAX,
     CallDispatcher,
     write_json,
 )
-from p2p_aios.rpc.jsonrpc.meter import OTHER, SUCCESS
 from p2p_aios.rpc.jsonrpc.registry import Service, method
 from p2p_aios.rpc.methods import METHODS
 from p2p_aios.rpc.methods.transaction import SubmitTransaction

@@ -15,10 +15,16 @@ import trio
 import trio.testing
 from wsproto.frame_protocol import FrameDecoder
 
+from p2p_aios.rpc.client_limits import Rates
 from p2p_aios.rpc.config import RpcConfig, RpcLimits
-from p2p_aios.rpc.http.fair_queue import CREDIT, FairQueue
-from p2p_aios.rpc.http.throttle import STEPS_PER_CALL, STEPS_PER_TURN, ByteThrottle, Visitor
-from p2p_aios.rpc.rates import Rates
+from p2p_aios.rpc.http.throttle import (
+    CREDIT,
+    STEPS_PER_CALL,
+    STEPS_PER_TURN,
+    ByteThrottle,
+    FairQueue,
+    Visitor,
+)
 from testnet.lab.bench.network.attacks import ATTACKS, UPGRADE, Attack
 from tests.rpc.serving import serving
 

@@ -9,8 +9,8 @@ import trio
 import trio.testing
 
 from p2p_aios.errors import Unavailable
+from p2p_aios.rpc.client_limits import ConnectionLimits
 from p2p_aios.rpc.config import RpcLimits
-from p2p_aios.rpc.connection_limits import ConnectionLimits
 
 
 def _places(**limits: int) -> tuple[int, int]:

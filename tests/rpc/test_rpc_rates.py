@@ -7,8 +7,8 @@ import pytest
 from trio_websocket import open_websocket_url
 
 from p2p_aios.errors import Unavailable
+from p2p_aios.rpc.client_limits import CLIENTS_MAX, Rates
 from p2p_aios.rpc.config import RpcConfig, RpcLimits
-from p2p_aios.rpc.rates import CLIENTS_MAX, Rates
 from p2p_aios.sdk import Client
 from tests.rpc.serving import serving
 from tests.rpc.world import make_blocks

@@ -12,8 +12,7 @@ from p2p_aios.errors import Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.learning.queries import TaskView
 from p2p_aios.rpc.chain.finalized import Finalized
-from p2p_aios.rpc.jsonrpc.reads import with_height
-from p2p_aios.rpc.jsonrpc.registry import read_parameters
+from p2p_aios.rpc.jsonrpc.registry import read_parameters, with_height
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.answers import read_answer
 from p2p_aios.types.event import Event

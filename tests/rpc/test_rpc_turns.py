@@ -6,8 +6,8 @@ from contextlib import asynccontextmanager
 import pytest
 import trio
 
-from p2p_aios.rpc.http import fair_queue as turns
-from p2p_aios.rpc.http.fair_queue import CREDIT, FairQueue
+from p2p_aios.rpc.http import throttle
+from p2p_aios.rpc.http.throttle import CREDIT, FairQueue
 
 
 class Passes(trio.abc.Instrument):
@@ -105,7 +105,7 @@ async def test_who_was_served_while_nobody_waited_is_not_behind_newcomers() -> N
 
 
 async def test_memory_of_clients_is_bounded(monkeypatch: pytest.MonkeyPatch) -> None:
-    monkeypatch.setattr(turns, "CLIENTS_MAX", 20)
+    monkeypatch.setattr(throttle, "CLIENTS_MAX", 20)
     async with taking() as (shared, nursery, had):
         for number in range(50):
             nursery.start_soon(flood, shared, str(number), had)

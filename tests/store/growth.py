@@ -13,7 +13,7 @@ from pathlib import Path
 import cbor2
 
 from p2p_aios.store.chain import ChainStore
-from p2p_aios.store.records import BlockRecord, FinalizedBatch
+from p2p_aios.store.snapshot import BlockRecord, FinalizedBatch
 from p2p_aios.trie.codec import PASH_CODEC, ROOT_KEY, STATE_CODEC, state_path
 from p2p_aios.trie.lookup import items, walk
 from p2p_aios.trie.roots import NO_ROOTS, codec_of, update_state

@@ -14,8 +14,7 @@ import pytest
 from p2p_aios.errors import Corrupt, InvariantBroken
 from p2p_aios.store import pruning
 from p2p_aios.store.chain import ChainStore
-from p2p_aios.store.records import FinalizedBatch
-from p2p_aios.store.snapshot import NODES
+from p2p_aios.store.snapshot import NODES, FinalizedBatch
 from p2p_aios.trie.codec import PASH_CODEC, STATE_CODEC
 from p2p_aios.trie.roots import Roots
 from p2p_aios.units import Hash

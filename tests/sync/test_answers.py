@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 
 from p2p_aios.errors import Invalid
-from p2p_aios.sync.answers import check_answer
+from p2p_aios.sync.window import check_answer
 from p2p_aios.types.block import Block, FinalizedBlock, block_hash
 from p2p_aios.types.request import GetBlocks
 from p2p_aios.types.vote import Ballot, VoteKind

@@ -10,8 +10,7 @@ import pytest
 
 from p2p_aios.errors import Unavailable
 from p2p_aios.system import files
-from p2p_aios.system.files import replace_file, write_new
-from p2p_aios.system.locks import try_lock
+from p2p_aios.system.files import replace_file, try_lock, write_new
 from p2p_aios.system.refusal import REASONS, fault_of, reason
 
 

@@ -10,9 +10,8 @@ from p2p_aios.ledger.activation.chapter import ACTIVATION
 from p2p_aios.ledger.chapters import CHAPTERS
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.ledger.state import State, StateReader
-from p2p_aios.node.program import NodeProgram
+from p2p_aios.node.program import WORK, NodeProgram
 from p2p_aios.node.run import run_node
-from p2p_aios.node.work.defaults import WORK
 from p2p_aios.node.work.kinds import DutyKind, Seen, Source, Tools
 from p2p_aios.units import Address, Amount, Hash
 from tests.toy.greetings import GREETINGS, OPEN, TOY, AnswerGreeting, Greeting

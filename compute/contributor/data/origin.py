@@ -21,7 +21,6 @@ from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.documents import FileMalformed
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.pump.dataset import DataText, DataTexts
 from p2p_aios.pump.network_store import OBJECTS, read_objects
 from p2p_aios.sdk.client import Client
 from p2p_aios.storage.objects.access import find_key
@@ -31,8 +30,9 @@ from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.storage.objects.transfer import fetch_map
 from p2p_aios.system.children import public_environment, python_command
 from p2p_aios.system.memory_file import open_memory_file
+from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.system.refusal import read_refusal
-from p2p_aios.system.threads import ONE_THREAD
+from p2p_aios.tables.dataset import DataText, DataTexts
 from p2p_aios.tables.formats import zip_format
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.units import Cid, Hash

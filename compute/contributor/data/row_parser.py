@@ -27,8 +27,8 @@ from compute.contributor.data.tables import (
 from compute.models.local_data import LocalData
 from p2p_aios.codec import schema
 from p2p_aios.pump.arrow_threads import start_arrow
-from p2p_aios.pump.dataset import DataTable
 from p2p_aios.system.sandbox.inside import ProcessLimits, ReadPiece, serve
+from p2p_aios.tables.dataset import DataTable
 
 PARSER_BYTES: Final = 2 << 30
 """For Python, its libraries, and the chunk that is parsed."""

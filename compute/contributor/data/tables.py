@@ -19,7 +19,7 @@ from compute.exact.shard import LABEL_MAX
 from compute.models.local_data import LocalData
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Corrupt, Invalid
-from p2p_aios.pump.dataset import DataChunk, Dataset, DataTable, DataText, DataTexts
+from p2p_aios.tables.dataset import DataChunk, Dataset, DataTable, DataText, DataTexts
 from p2p_aios.tables.formats import NUMBER_TEXT
 from p2p_aios.tables.names import column_key
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX

@@ -8,7 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from p2p_aios.bitcoin.activity import Activity
+from p2p_aios.bitcoin.order import Activity
 from p2p_aios.cli.blob.files import write_file
 from p2p_aios.cli.shell.clusters import RayTokenOption, require_token
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table

@@ -11,10 +11,10 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Corrupt, Invalid
 from p2p_aios.provenance.card import DataCard, make_card
 from p2p_aios.provenance.recount import compare_cards
-from p2p_aios.pump.dataset import Dataset
 from p2p_aios.pump.packed import checked_chunk
 from p2p_aios.pump.source import require_libraries
 from p2p_aios.system.terminal import say
+from p2p_aios.tables.dataset import Dataset
 from p2p_aios.tables.names import listed
 from p2p_aios.types.cardchecks import CardFinding
 from p2p_aios.units import Cid

@@ -42,9 +42,9 @@ from p2p_aios.provenance.croissant import (
 from p2p_aios.provenance.documents import read_document, read_names
 from p2p_aios.provenance.licences import find_contradiction
 from p2p_aios.provenance.lineage import draw_lineage, write_lineage
-from p2p_aios.pump.dataset import Dataset, read_manifest
 from p2p_aios.storage.objects.keys import OwnerKeys, commitment_of
 from p2p_aios.system.terminal import say, warn
+from p2p_aios.tables.dataset import Dataset, read_manifest
 from p2p_aios.types.datasets import DatasetId, DatasetRegistered, RegisterDataset, Use, UseTerms
 from p2p_aios.units import Address, Amount, Cid, Epoch, Hash, parse_amount
 

@@ -20,8 +20,7 @@ from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.storage.access import Owning
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.pump.estimation import estimate_pump
-from p2p_aios.pump.inspection import look_at, stop_pump, verify_dataset
+from p2p_aios.pump.inspection import estimate_pump, look_at, stop_pump, verify_dataset
 from p2p_aios.pump.intake import UNFINISHED, resume_intake, start_intake
 from p2p_aios.pump.journal import open_journal
 from p2p_aios.pump.outlet import write_out
@@ -32,8 +31,8 @@ from p2p_aios.tables.names import quoted
 
 if TYPE_CHECKING:
     from p2p_aios.pump.addresses import DataAddress
-    from p2p_aios.pump.dataset import Dataset
-    from p2p_aios.pump.source import PumpOrder
+    from p2p_aios.pump.order import PumpOrder
+    from p2p_aios.tables.dataset import Dataset
 
 GUESSED: Final = ("csv", "jsonl", "excel")
 """Formats in which the reader chooses the types."""

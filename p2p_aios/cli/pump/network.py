@@ -7,7 +7,7 @@ from pathlib import Path
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.pump.chunk_store import ChunkStore, FolderStore
 from p2p_aios.pump.network_store import OBJECTS, NetworkStore
-from p2p_aios.pump.source import PumpOrder
+from p2p_aios.pump.order import PumpOrder
 from p2p_aios.tables.dataset import CHUNKS
 
 

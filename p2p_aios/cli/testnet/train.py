@@ -15,7 +15,7 @@ from p2p_aios.cli.shell.display import emit_json, warn
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.table_options import TableReading
-from p2p_aios.system.signals import ending_signals
+from p2p_aios.system.process import ending_signals
 from p2p_aios.system.terminal import say
 from testnet.train.request import TrainingNews, TrainingRequest
 

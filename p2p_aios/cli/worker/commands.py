@@ -21,8 +21,8 @@ from p2p_aios.cli.worker.listing import list_all, protection_text, retire
 from p2p_aios.cli.worker.rows import examine, offer_rows, withdraw_rows
 from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.errors import Invalid
+from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.system.terminal import join_lines, log_to_stderr, say
-from p2p_aios.system.threads import ONE_THREAD
 from p2p_aios.types.compute import JobKind
 from p2p_aios.units import Amount, format_amount, parse_amount
 

@@ -25,8 +25,8 @@ from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.worker.data_options import DataOptions
 from p2p_aios.crypto.keys import KeyPair, format_address
+from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.system.terminal import log_to_stderr
-from p2p_aios.system.threads import ONE_THREAD
 from p2p_aios.types.model import Objective
 from p2p_aios.types.rows import SLICES_MAX, OfferRows, RowShape, WithdrawRows
 from p2p_aios.units import Hash, parse_amount

@@ -33,7 +33,7 @@ from p2p_aios.ledger.registry.records import CHAIN, COMMITTEES, epoch_key
 from p2p_aios.ledger.schedule import Due, least_offer, overdue, with_due, without_due
 from p2p_aios.ledger.scores.scoring import credit_work
 from p2p_aios.ledger.state import State
-from p2p_aios.ledger.storage.owners import open_deal
+from p2p_aios.ledger.storage.directory import open_deal
 from p2p_aios.ledger.table import Count, table
 from p2p_aios.params import Params
 from p2p_aios.types.cardchecks import (

@@ -1,15 +1,21 @@
 """Offers of secret test rows, and the slices that tasks use.
 
 A task takes one slice of each of its examiners for each round. No slice is used twice.
+
+A task reserves one slice for each round, side by side. If it ends early, the others are still
+secret, and the next tasks can use them. Otherwise, somebody could use up the rows of all examiners
+with tasks that never start.
 """
 
 from collections.abc import Sequence
 from dataclasses import replace
+from typing import Final
 
 from p2p_aios.crypto.merkle import is_in_merkle
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.learning.records import (
+    RETURNED_MAX,
     ROW_OFFERS,
     LearningRound,
     LearningTask,
@@ -17,9 +23,9 @@ from p2p_aios.ledger.learning.records import (
     RowOffer,
     RowSeat,
     RowShare,
+    SliceRange,
     TaskStatus,
 )
-from p2p_aios.ledger.learning.slices import find_slices, return_slices, take_slices
 from p2p_aios.ledger.money.accounts import credit, debit
 from p2p_aios.ledger.money.supply import add
 from p2p_aios.ledger.state import State
@@ -199,3 +205,41 @@ def row_seats(task: LearningTask) -> tuple[RowSeat, ...]:
 def examined_by(task: LearningTask) -> frozenset[Address]:
     """Owners of the test rows. They cannot have a seat in the task."""
     return frozenset(share.owner for share in task.rows)
+
+
+def find_slices(offer: RowOffer, count: int) -> int | None:
+    """The first of so many free slices side by side. None if there are too few."""
+    fitting = (each.first for each in offer.returned if each.count >= count)
+    fresh = offer.used if offer.terms.slices - offer.used >= count else None
+    return next(fitting, fresh)
+
+
+def take_slices(offer: RowOffer, first: int, count: int) -> RowOffer:
+    """Reserve the slices that `find_slices` has found."""
+    if first == offer.used:
+        return replace(offer, used=offer.used + count)
+    left = tuple(
+        SliceRange(first + count, each.count - count) if each.first == first else each
+        for each in offer.returned
+    )
+    return replace(offer, returned=tuple(each for each in left if each.count))
+
+
+def return_slices(offer: RowOffer, first: int, count: int) -> RowOffer:
+    """Slices that no round has used are free again."""
+    if not count:
+        return offer
+    merged: list[SliceRange] = []
+    for each in sorted((*offer.returned, SliceRange(first, count)), key=_first):
+        if merged and merged[-1].first + merged[-1].count == each.first:
+            each = SliceRange(merged[-1].first, merged.pop().count + each.count)
+        merged.append(each)
+    used = offer.used
+    if merged[-1].first + merged[-1].count == used:
+        used = merged.pop().first
+    largest: Final = sorted(merged, key=lambda each: (-each.count, each.first))[:RETURNED_MAX]
+    return replace(offer, used=used, returned=tuple(sorted(largest, key=_first)))
+
+
+def _first(slices: SliceRange) -> int:
+    return slices.first

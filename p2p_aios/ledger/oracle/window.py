@@ -8,7 +8,7 @@ from dataclasses import replace
 
 from p2p_aios.ledger.activation.records import read_parameters
 from p2p_aios.ledger.environment import Environment, is_epoch_start
-from p2p_aios.ledger.money.minting import follow_dormant
+from p2p_aios.ledger.money.supply import follow_dormant
 from p2p_aios.ledger.oracle.records import (
     NAME,
     ORACLE,

@@ -25,7 +25,7 @@ from p2p_aios.ledger.scores.scoring import credit_work
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.storage.columns import lose_column
 from p2p_aios.ledger.storage.deals import spend
-from p2p_aios.ledger.storage.files import show_deal
+from p2p_aios.ledger.storage.directory import show_deal
 from p2p_aios.ledger.storage.holdings import find_holding, total_weight
 from p2p_aios.ledger.storage.placement import is_lost, is_open
 from p2p_aios.ledger.storage.providers import (

@@ -18,7 +18,7 @@ from typing import Final
 
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.money.supply import add
-from p2p_aios.ledger.storage.files import show_deal
+from p2p_aios.ledger.storage.directory import show_deal
 from p2p_aios.ledger.storage.holdings import append_holding, remove_holding
 from p2p_aios.ledger.storage.providers import keep_bond, keep_provider
 from p2p_aios.ledger.storage.records import PROVIDERS, Deal, Holding, Provider, StoredColumn

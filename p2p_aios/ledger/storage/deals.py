@@ -17,9 +17,14 @@ from p2p_aios.ledger.money.supply import add
 from p2p_aios.ledger.registry.records import epoch_key
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.storage.columns import dismiss_heir, release_column
-from p2p_aios.ledger.storage.files import hide_deal
+from p2p_aios.ledger.storage.directory import (
+    find_deal_of,
+    hide_deal,
+    list_deal,
+    open_deal,
+    unlist_deal,
+)
 from p2p_aios.ledger.storage.grants import GRANTS
-from p2p_aios.ledger.storage.owners import find_deal_of, list_deal, open_deal, unlist_deal
 from p2p_aios.ledger.storage.queues import (
     dequeue,
     enqueue,

@@ -18,7 +18,7 @@ from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.learning.records import ROUNDS, TASKS, RoundPhase, round_key
 from p2p_aios.ledger.query import query
 from p2p_aios.ledger.state import State
-from p2p_aios.ledger.storage.owners import find_deal_of, open_deal
+from p2p_aios.ledger.storage.directory import find_deal_of, open_deal
 from p2p_aios.ledger.storage.records import Deal
 from p2p_aios.ledger.table import table
 from p2p_aios.params import Params

@@ -9,7 +9,7 @@ from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.query import NoParameters, page, query
 from p2p_aios.ledger.state import State
-from p2p_aios.ledger.storage.owners import deals_of, find_deal_of
+from p2p_aios.ledger.storage.directory import deals_of, find_deal_of
 from p2p_aios.ledger.storage.queues import list_searching_deals
 from p2p_aios.ledger.storage.records import (
     DEALS,

@@ -165,7 +165,7 @@ class Deal:
 
 @dataclass(frozen=True, slots=True)
 class StoredFile:
-    """Where a file is, for those who know only its CID: see `ledger.storage.files`."""
+    """Where a file is, for those who know only its CID: see `ledger.storage.directory`."""
 
     deals: Annotated[tuple[DealId, ...], Size(1, COPIES_MAX)]
     """Open deals for it, the oldest first."""

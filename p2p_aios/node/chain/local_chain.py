@@ -31,8 +31,7 @@ from p2p_aios.node.chain.candidate import (
     execute_candidate,
 )
 from p2p_aios.store.chain import ChainStore
-from p2p_aios.store.records import BlockRecord, FinalizedBatch
-from p2p_aios.store.snapshot import Snapshot
+from p2p_aios.store.snapshot import BlockRecord, FinalizedBatch, Snapshot
 from p2p_aios.store.states import FinalizedState
 from p2p_aios.store.writer import SerialWriter
 from p2p_aios.trie.roots import NO_ROOTS, Roots, update_state

@@ -22,8 +22,7 @@ from p2p_aios.node.chain.candidate import Candidate, Ground, first_difference, r
 from p2p_aios.node.chain.local_chain import block_record, genesis_batch
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.check import OUTCOME_BYTES_MAX
-from p2p_aios.store.records import FinalizedBatch, StoredTip
-from p2p_aios.store.snapshot import Snapshot
+from p2p_aios.store.snapshot import FinalizedBatch, Snapshot, StoredTip
 from p2p_aios.store.states import HistoricalState
 from p2p_aios.types.block import BLOCK_BYTES_MAX, Block, block_hash
 from p2p_aios.types.genesis import Genesis, chain_id

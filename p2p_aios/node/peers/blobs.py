@@ -16,10 +16,9 @@ from p2p_aios.network.node import Network
 from p2p_aios.node.archivist import Archivist
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.keyed_locks import KeyedLocks
-from p2p_aios.node.peers.gathering import Gatherer
 from p2p_aios.node.peers.holders import Holders
-from p2p_aios.node.peers.neighbours import fetch_block
-from p2p_aios.node.peers.pulling import Puller
+from p2p_aios.node.peers.ipfs import fetch_block
+from p2p_aios.node.peers.pulling import Gatherer, Puller
 from p2p_aios.rpc.chain.running import PULLS_MAX
 from p2p_aios.storage.blob_files import flush
 from p2p_aios.storage.blobs import BlobStore

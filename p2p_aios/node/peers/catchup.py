@@ -27,7 +27,6 @@ from p2p_aios.network.pubsub import ValidationResult
 from p2p_aios.node.chain.finality import Finality
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.pool.transactions import TransactionPool
-from p2p_aios.sync.answers import check_answer
 from p2p_aios.sync.events import (
     Ask,
     BlocksReceived,
@@ -41,6 +40,7 @@ from p2p_aios.sync.events import (
     TipFinalized,
 )
 from p2p_aios.sync.planner import REQUEST_TIMEOUT_MS, SyncPlanner
+from p2p_aios.sync.window import check_answer
 from p2p_aios.types.block import BLOCK_BYTES_MAX, FinalizedBlock, block_hash
 from p2p_aios.types.request import (
     RESPONSE_BYTES_MAX,

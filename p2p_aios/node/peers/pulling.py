@@ -1,4 +1,4 @@
-"""Fetches blobs from peers in chunks.
+"""Fetches blobs from peers: a large one in chunks, and many small ones with one request.
 
 A dishonest peer can say that it has a blob, and then send it slowly until the window of a round is
 over. Four rules protect the node against this:
@@ -9,11 +9,14 @@ over. Four rules protect the node against this:
 - Each transfer has a time limit, which depends on the size of the blob.
 
 `searching` implements the first three.
+
+The updates of a learning round are at the homes of their contributors. If each came with its own
+request, the panel would often miss the next block.
 """
 
 import logging
 import math
-from collections.abc import Collection, Sequence
+from collections.abc import Collection, Mapping, Sequence
 from typing import BinaryIO, Final
 
 import trio
@@ -22,8 +25,12 @@ from p2p_aios.codec.cid import digest_of, format_cid, hasher_of
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.network.node import Network
 from p2p_aios.network.penalties import GARBAGE
+from p2p_aios.node.keyed_locks import KeyedLocks
+from p2p_aios.node.peers.holders import Holders
 from p2p_aios.node.peers.searching import Search, Speeds
+from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.types.request import (
+    BLOBS_TOGETHER_MAX,
     CHUNK_BYTES_MAX,
     RESPONSE_BYTES_MAX,
     BlobChunk,
@@ -34,7 +41,7 @@ from p2p_aios.types.request import (
     decode_response,
     encode_request,
 )
-from p2p_aios.units import Cid
+from p2p_aios.units import Address, Cid
 
 CHUNK_S_MAX: Final = 6.0
 """Time limit for the first chunk. It is half of the usual time for attestations in a learning
@@ -44,6 +51,10 @@ BYTES_PER_S_MIN: Final = 1 << 20
 PAUSE_S: Final = 0.3
 """Pause before all peers are asked again. A blob may reach its home node a moment after the
 transaction that reveals it."""
+
+ASKED_MAX: Final = 8
+"""Largest number of nodes that are asked for a blob if nobody knows its home."""
+
 
 log = logging.getLogger(__name__)
 
@@ -185,3 +196,63 @@ def _is_next(chunk: BlobChunk, offset: int) -> bool:
     """Whether it is the complete chunk at `offset`. Smaller ones could delay the transfer."""
     expected = min(CHUNK_BYTES_MAX, chunk.size - offset)
     return chunk.offset == offset and len(chunk.data) == expected
+
+
+class Gatherer:
+    """Stores what it fetches as copies (`BlobStore.put`)."""
+
+    def __init__(self, store: BlobStore, puller: Puller, holders: Holders) -> None:
+        self._store = store
+        self._puller = puller
+        self._holders = holders
+        self._asking: KeyedLocks[bytes] = KeyedLocks()
+        """By peer. Whoever needs the same blobs waits for the first request."""
+
+    async def gather(self, homes: Mapping[Cid, Address | None], needed_max: int) -> None:
+        """Fetch the blobs that this node lacks, as long as it needs fewer bytes than this.
+
+        homes: the validators whose nodes should have them. None: unknown, so several nodes are
+        asked. Large blobs and those that no node sends are missing after this.
+        """
+        wanted: dict[bytes, list[Cid]] = {}
+        for cid, home in homes.items():
+            if self._store.has(cid):
+                continue
+            if home is None:
+                peers = self._puller.known_peers(ASKED_MAX)
+            else:
+                peers = [self._holders.node_of(home)]
+            for peer in peers:
+                wanted.setdefault(peer, []).append(cid)
+
+        async def fetch(peer: bytes, cids: Sequence[Cid]) -> None:
+            await self._fetch(peer, cids, needed_max)
+            if all(map(self._store.has, homes)):
+                nursery.cancel_scope.cancel()  # nobody has to wait for the other peers
+
+        async with trio.open_nursery() as nursery:
+            for peer, cids in wanted.items():
+                nursery.start_soon(fetch, peer, cids)
+
+    async def _fetch(self, peer: bytes, cids: Sequence[Cid], needed_max: int) -> None:
+        async with self._asking.take(peer):
+            missing = [cid for cid in cids if not self._store.has(cid)]
+            for start in range(0, len(missing), BLOBS_TOGETHER_MAX):
+                part = missing[start : start + BLOBS_TOGETHER_MAX]
+                found = await self._puller.pull_together(peer, part)
+                if self._store.bytes_needed + sum(map(len, found.values())) > needed_max:
+                    return
+                await self._keep(peer, found)
+
+    async def _keep(self, peer: bytes, blobs: Mapping[Cid, bytes]) -> None:
+        def put() -> None:
+            for cid, data in blobs.items():
+                self._store.put(data, expected=cid, is_copy=True)
+
+        try:
+            await trio.to_thread.run_sync(put)
+        except Invalid as error:
+            self._puller.blame(peer, error.code, error.message)
+        except Unavailable as error:
+            # They can be fetched again when they are needed.
+            log.warning("%d blobs are not stored: %s", len(blobs), error)

@@ -27,8 +27,7 @@ from p2p_aios.ledger.signing import expiry, sign_action
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.mempool.checked import is_sound_unread
 from p2p_aios.mempool.mempool import AddStatus, Mempool
-from p2p_aios.mempool.outcomes import Outcomes
-from p2p_aios.mempool.renewals import Renewals
+from p2p_aios.mempool.outcomes import Outcomes, Renewals
 from p2p_aios.network.gossip import MESSAGE_BYTES_TARGET, Gossip, GossipMessage, Topic
 from p2p_aios.network.pubsub import ValidationResult
 from p2p_aios.node.chain.candidate import Candidate

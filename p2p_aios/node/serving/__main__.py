@@ -18,12 +18,12 @@ from p2p_aios.codec.frames import LENGTH_BYTES
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.node.config import LogSection
-from p2p_aios.node.garbage import spare_collector
 from p2p_aios.node.logs import configure_logging
 from p2p_aios.node.serving.messages import FRAME_BYTES_MAX, Begin, NodeFrame
 from p2p_aios.node.serving.node_link import NodeLink
 from p2p_aios.rpc.hosting import host_rpc
 from p2p_aios.store.reading import open_reading
+from p2p_aios.system.process import spare_collector
 
 NICENESS: Final = 10
 """Lower priority than the node, because votes are more important. If all cores are busy, the node

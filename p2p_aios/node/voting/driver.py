@@ -14,6 +14,7 @@ from typing import Final, assert_never
 
 import trio
 
+from p2p_aios.codec import schema
 from p2p_aios.consensus.events import (
     Anchor,
     Build,
@@ -40,8 +41,8 @@ from p2p_aios.consensus.instance import Identity
 from p2p_aios.consensus.simplex import Simplex
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import AiosError, Corrupt, Invalid, Unavailable
-from p2p_aios.ledger.environment import is_epoch_end
-from p2p_aios.ledger.lookup import read_beacon_position
+from p2p_aios.ledger.environment import epoch_of, is_epoch_end
+from p2p_aios.ledger.lookup import read_beacon_position, read_committee
 from p2p_aios.network.penalties import NUISANCE
 from p2p_aios.node.chain.candidate import Candidate, Slot
 from p2p_aios.node.chain.finality import Finality
@@ -50,15 +51,15 @@ from p2p_aios.node.peers.catchup import SyncDriver
 from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.voting.beacon import Beacon
 from p2p_aios.node.voting.committee_map import CommitteeMap, StreamEvent
-from p2p_aios.node.voting.epoch_start import anchor_of, committee_after
 from p2p_aios.node.voting.throttle import Throttle
 from p2p_aios.node.voting.watch import Watch
 from p2p_aios.store.journal import Journal
 from p2p_aios.types.block import Proposal
+from p2p_aios.types.committee import Committee
 from p2p_aios.types.message import Backfill, encode_message
 from p2p_aios.types.registry import ReportEvidence
 from p2p_aios.types.vote import Certificate
-from p2p_aios.units import Hash
+from p2p_aios.units import Hash, Height
 
 EVENTS_MAX: Final = 1024
 """Largest number of events that wait for the core."""
@@ -286,3 +287,25 @@ def _ms_since(begun_s: float) -> float:
 
 def _now() -> Now:
     return Now(time.monotonic_ns() // 1_000_000, time.time_ns() // 1_000_000)
+
+
+def anchor_of(chain: Chain) -> Anchor:
+    """The last final block with its certificate. Raises Corrupt if the certificate is missing."""
+    tip = chain.tip
+    certificate = None
+    if tip.height > 0:
+        stored = chain.store.read_certificate(tip.height)
+        if stored is None:
+            raise Corrupt("store_damaged", f"the tip's certificate {tip.height} is missing")
+        certificate = schema.decode(Certificate, stored)
+    return Anchor(tip.hash, tip.height, tip.timestamp_ms, certificate)
+
+
+def committee_after(chain: Chain, height: Height) -> Committee:
+    """The committee for the block after `height`. The block at `height` must be final."""
+    epoch = epoch_of(height + 1, chain.params)
+    with chain.state() as state:
+        committee = read_committee(state, epoch)
+    if committee is None:
+        raise Corrupt("state_missing", f"no committee for epoch {epoch}")
+    return committee

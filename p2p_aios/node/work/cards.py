@@ -19,13 +19,12 @@ from p2p_aios.ledger.storage.grants import GRANTS
 from p2p_aios.ledger.storage.records import DEALS, Deal
 from p2p_aios.node.config import RpcSection
 from p2p_aios.node.work.fair_queue import FairSlots
-from p2p_aios.node.work.kinds import DutyKind, Kinds, Seen, Source, Tools
-from p2p_aios.node.work.results import SealedResults, seal_salt
+from p2p_aios.node.work.kinds import DutyKind, Kinds, SealedResults, Seen, Source, Tools, seal_salt
 from p2p_aios.provenance.order import CardReading, CheckingOrder
 from p2p_aios.storage.objects.keys import open_for_readers, unwrap
 from p2p_aios.system.children import public_environment, python_command
+from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.system.refusal import read_refusal
-from p2p_aios.system.threads import ONE_THREAD
 from p2p_aios.types.cardchecks import ReportCard, SealCard, card_seal
 from p2p_aios.types.datasets import DatasetId
 from p2p_aios.types.workload import BYTE_WORK

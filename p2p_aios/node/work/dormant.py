@@ -27,8 +27,8 @@ from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.node.config import BitcoinSection
 from p2p_aios.node.work.kinds import DutyKind, Kinds, Seen, Source, Tools
 from p2p_aios.system.children import public_environment, python_command
+from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.system.refusal import read_refusal
-from p2p_aios.system.threads import ONE_THREAD
 from p2p_aios.types.oracle import DormantReport, ReportDormant, SealDormant, dormant_seal
 from p2p_aios.units import Amount, Epoch, Hash
 

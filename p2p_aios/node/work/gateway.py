@@ -26,8 +26,7 @@ import trio
 
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.node.supervision import Supervisor
-from p2p_aios.node.work.gateway_child import Child, exchange, start_child
-from p2p_aios.node.work.gateway_pipes import encode_call
+from p2p_aios.node.work.gateway_child import Child, encode_call, exchange, start_child
 from p2p_aios.system.children import python_command
 from p2p_aios.types.gateway import (
     Answer,

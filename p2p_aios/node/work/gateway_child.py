@@ -8,16 +8,29 @@ from typing import Final
 
 import trio
 
+from p2p_aios.codec import schema
+from p2p_aios.codec.frames import encode_frame
 from p2p_aios.errors import Invalid
 from p2p_aios.node.streams import FrameReader
-from p2p_aios.node.work.gateway_pipes import decode_frame, write_frames
 from p2p_aios.system.children import public_environment
-from p2p_aios.types.gateway import FRAME_BYTES_MAX, Answer, Failure, Up
+from p2p_aios.types.gateway import (
+    FRAME_BYTES_MAX,
+    Answer,
+    Call,
+    Failure,
+    GatewayCall,
+    GatewayFrame,
+    StoreBlobs,
+    Up,
+)
 from p2p_aios.units import Cid
 
 QUEUE_FRAMES_MAX: Final = 64
 STORED_MAX: Final = 4096
 """Blobs remembered as stored in the child; forgetting one only means sending it again."""
+
+INLINE_BYTES_MAX: Final = 1 << 17
+"""Larger frames are encoded and decoded in a worker thread."""
 
 log = logging.getLogger(__name__)
 
@@ -100,3 +113,37 @@ async def _read_frames(process: trio.Process, child: Child, on_up: Callable[[Chi
                 on_up(child)
             case Answer() | Failure() as reply:
                 child.answer(reply)
+
+
+async def encode_call(call: Call | StoreBlobs) -> bytes:
+    """The call as a frame with its length."""
+
+    def encode() -> bytes:
+        return encode_frame(schema.encode_as(GatewayCall, call))
+
+    is_large = (
+        isinstance(call, StoreBlobs)
+        and sum(len(each.data) for each in call.blobs) > INLINE_BYTES_MAX
+    )
+    return await trio.to_thread.run_sync(encode) if is_large else encode()
+
+
+async def decode_frame(frame: bytes) -> Up | Answer | Failure:
+    """What the child says; raises Invalid for anything else."""
+
+    def decode() -> Up | Answer | Failure:
+        found: Up | Answer | Failure = schema.decode_as(GatewayFrame, frame, FRAME_BYTES_MAX)
+        return found
+
+    return decode() if len(frame) <= INLINE_BYTES_MAX else await trio.to_thread.run_sync(decode)
+
+
+async def write_frames(process: trio.Process, queued: "trio.MemoryReceiveChannel[bytes]") -> None:
+    """The only writer: a cancelled caller must not leave half a frame in the pipe."""
+    assert process.stdin is not None
+    async with queued:
+        async for frame in queued:
+            try:
+                await process.stdin.send_all(frame)
+            except (trio.BrokenResourceError, trio.ClosedResourceError):
+                return

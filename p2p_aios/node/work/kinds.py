@@ -2,7 +2,7 @@
 
 A duty is work that follows from the finalized state: train for a round, attest it, run a job. To
 add a kind, write its duty and its `DutyKind`, and give the node a tuple of kinds with it (the usual
-ones are `node.work.defaults.WORK`):
+ones are `node.program.WORK`):
 
     @dataclass(frozen=True, slots=True)
     class GreetDuty:
@@ -18,10 +18,12 @@ ones are `node.work.defaults.WORK`):
     GREET = DutyKind(GreetDuty, "greet", GUESTS_HERE, find, perform)
 """
 
+from collections import OrderedDict
 from collections.abc import Awaitable, Callable, Iterable
 from dataclasses import dataclass, fields
-from typing import Any, Generic, Protocol, TypeVar
+from typing import Any, Final, Generic, Protocol, TypeVar
 
+from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.ledger.state import StateReader
 from p2p_aios.ledger.table import Table
@@ -32,13 +34,37 @@ from p2p_aios.node.work.calculator import Calculator
 from p2p_aios.node.work.contributors import Contributors
 from p2p_aios.node.work.fair_queue import FairSlots
 from p2p_aios.node.work.gateway import Gateway
-from p2p_aios.node.work.results import SealedResults
 from p2p_aios.types.audit import ReportOutput
 from p2p_aios.types.compute import JobId
 from p2p_aios.types.learning import Round, RoundResult, TaskId
 from p2p_aios.units import Address, Hash
 
+RESULTS_MAX: Final = 1024
+"""Number of results to keep. A lost one is calculated again."""
+
+Subject = TypeVar("Subject")
+Result = TypeVar("Result")
 R = TypeVar("R")
+
+
+class SealedResults(Generic[Subject, Result]):
+    """Results by what they are about, in memory."""
+
+    def __init__(self) -> None:
+        self._results: OrderedDict[Subject, Result] = OrderedDict()
+
+    def keep(self, subject: Subject, result: Result) -> None:
+        self._results[subject] = result
+        if len(self._results) > RESULTS_MAX:
+            self._results.popitem(last=False)
+
+    def find(self, subject: Subject) -> Result | None:
+        return self._results.get(subject)
+
+
+def seal_salt(key: KeyPair, chain_id: Hash, subject: bytes) -> Hash:
+    """The salt of a seal. Only this validator can know it, and it is the same after a restart."""
+    return signing_digest("seal-salt", chain_id, key.secret + subject)
 
 
 class Duty(Protocol):

@@ -16,9 +16,8 @@ from p2p_aios.ledger.learning.records import (
 from p2p_aios.ledger.lookup import read_round
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.node.work.gateway import Inputs
-from p2p_aios.node.work.kinds import DutyKind, Seen, Tools
+from p2p_aios.node.work.kinds import DutyKind, Seen, Tools, seal_salt
 from p2p_aios.node.work.learning import OPEN_ROUNDS, read_both
-from p2p_aios.node.work.results import seal_salt
 from p2p_aios.node.work.revealed import fetch_revealed, find_blob, find_blobs
 from p2p_aios.types.learning import (
     UNFIT,

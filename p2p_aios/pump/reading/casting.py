@@ -9,7 +9,7 @@ from typing import Final
 import pyarrow as pa
 
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.dataset import DataColumn, DataTable
+from p2p_aios.tables.dataset import DataColumn, DataTable
 
 HEADER_BYTES: Final = 100
 _DECIMAL: Final = re.compile(r"decimal128\((\d+), (\d+)\)")

@@ -7,9 +7,9 @@ from pathlib import Path
 import pyarrow as pa
 
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.dataset import DataTable
 from p2p_aios.pump.ranges import Bound
 from p2p_aios.pump.reading.casting import file_table, fingerprint
+from p2p_aios.tables.dataset import DataTable
 from p2p_aios.tables.formats import unpacked_name
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.parts import open_parts

@@ -17,13 +17,13 @@ from pymysql.converters import encoders
 
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.pump.addresses import DataAddress
-from p2p_aios.pump.dataset import DataColumn, Omission
 from p2p_aios.pump.reading import mysql_catalog as catalog
 from p2p_aios.pump.reading.casting import fit_table, no_text
 from p2p_aios.pump.reading.lookout import LOCK_S_MAX, Lookout, gave_way, locked_out
 from p2p_aios.pump.reading.mysql_catalog import SHAPES, is_binary, make_column, type_word
 from p2p_aios.pump.reading.sql import PIECE_BYTES, Relation, SqlTable, naming, query_table
 from p2p_aios.pump.sql_quoting import quote_mysql_name, quote_query, refuse_rows
+from p2p_aios.tables.dataset import DataColumn, Omission
 
 CONNECT_S_MAX: Final = 15
 READ_S_MAX: Final = 3600

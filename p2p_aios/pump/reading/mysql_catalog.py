@@ -9,10 +9,10 @@ from typing import Any, Final
 
 from pymysql.constants import FIELD_TYPE, FLAG
 
-from p2p_aios.pump.dataset import DataColumn, DataTable, Omission
 from p2p_aios.pump.ranges import TableKey
 from p2p_aios.pump.reading.sql import BY_QUERY, AskSql, Relation, SqlTable
 from p2p_aios.pump.sql_quoting import quote_mysql_name
+from p2p_aios.tables.dataset import DataColumn, DataTable, Omission
 
 SHAPES: Final = (
     *("geometry", "point", "linestring", "polygon", "multipoint", "multilinestring"),

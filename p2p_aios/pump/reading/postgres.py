@@ -19,13 +19,13 @@ from psycopg.conninfo import make_conninfo
 
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.pump.addresses import DataAddress
-from p2p_aios.pump.dataset import DataColumn
 from p2p_aios.pump.reading import postgres_catalog as catalog
 from p2p_aios.pump.reading.casting import fit_table
 from p2p_aios.pump.reading.lookout import LOCK_S_MAX, Lookout, gave_way, locked_out
 from p2p_aios.pump.reading.postgres_catalog import DIRECT
 from p2p_aios.pump.reading.sql import PIECE_BYTES, Relation, SqlTable, query_table
 from p2p_aios.pump.sql_quoting import quote_name, quote_query, refuse_rows
+from p2p_aios.tables.dataset import DataColumn
 
 CONNECT_S_MAX: Final = 15
 CASTS: Final = {

@@ -5,10 +5,10 @@ from collections.abc import Sequence
 from typing import Any, Final
 
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.pump.dataset import DataColumn, DataTable, Omission
 from p2p_aios.pump.ranges import TableKey
 from p2p_aios.pump.reading.sql import BY_QUERY, AskSql, Relation, SqlTable, naming
 from p2p_aios.pump.sql_quoting import quote_name
+from p2p_aios.tables.dataset import DataColumn, DataTable, Omission
 from p2p_aios.tables.names import quoted
 
 DIRECT: Final = {

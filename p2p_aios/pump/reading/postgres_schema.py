@@ -5,9 +5,9 @@ from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any, Final
 
-from p2p_aios.pump.dataset import DataTable, Definition, Omission
 from p2p_aios.pump.expressions import QualifiedName, qualified_names
 from p2p_aios.pump.sql_quoting import quote_name, quote_text
+from p2p_aios.tables.dataset import DataTable, Definition, Omission
 
 SqlAsk = Callable[[str], list[tuple[Any, ...]]]
 """Runs a statement, and returns its rows."""

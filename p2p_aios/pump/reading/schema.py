@@ -3,16 +3,14 @@
 import logging
 import re
 from collections.abc import Iterator, Sequence
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
-from p2p_aios.pump.dataset import DataTable, Definition, Omission
+from p2p_aios.pump.order import PumpOrder
 from p2p_aios.pump.reading.postgres_schema import NOT_KEPT, SqlAsk, read_postgres_schema
+from p2p_aios.pump.reading.sql import SqlLink
 from p2p_aios.pump.sql_quoting import quote_text
+from p2p_aios.tables.dataset import DataTable, Definition, Omission
 from p2p_aios.tables.names import listed, quoted
-
-if TYPE_CHECKING:
-    from p2p_aios.pump.reading.sql import SqlLink
-    from p2p_aios.pump.source import PumpOrder
 
 log = logging.getLogger(__name__)
 
@@ -68,7 +66,7 @@ _QUOTED: Final = re.compile(r"""'[^']*'|"[^"]*"|`[^`]*`|\[[^\]]*\]|--[^\n]*|/\*.
 
 
 def read_schema(
-    link: "SqlLink", tables: Sequence[DataTable], order: "PumpOrder", left_out: Sequence[Omission]
+    link: SqlLink, tables: Sequence[DataTable], order: PumpOrder, left_out: Sequence[Omission]
 ) -> tuple[tuple[Definition, ...], tuple[Omission, ...]]:
     """Definitions for these tables, and all that is left out. left_out: what is known of that."""
     redacted = {*order.drop, *order.hashed, *order.masked}
@@ -97,7 +95,7 @@ def read_schema(
     return tuple(definitions), (*(o for o in left_out if (o.kind, o.name) not in kept), *more)
 
 
-def _warn_of_generated(link: "SqlLink", hidden: set[tuple[str, str]]) -> None:
+def _warn_of_generated(link: SqlLink, hidden: set[tuple[str, str]]) -> None:
     """hidden: titles of tables, with columns whose values are hidden."""
     for title, column in link.ask(_GENERATED[link.dialect]):
         beside = sorted(name for table, name in hidden if table == title)

@@ -10,10 +10,9 @@ from itertools import pairwise
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from p2p_aios.errors import AiosError
-from p2p_aios.pump.dataset import DataColumn, DataTable, Definition, Omission
-from p2p_aios.pump.growth import LITERAL
 from p2p_aios.pump.ranges import Bound, TableKey, condition
 from p2p_aios.pump.sql_quoting import quote_query
+from p2p_aios.tables.dataset import DataColumn, DataTable, Definition, Omission
 from p2p_aios.tables.names import quoted
 
 if TYPE_CHECKING:
@@ -26,6 +25,8 @@ BOUND_SAMPLES: Final = 2000
 """Rows of a sample for each part. So the parts differ by a few percent."""
 PIECE_BYTES: Final = 64 << 20
 """A part that is larger in memory, as of a table without a key, comes in pieces of this size."""
+LITERAL: Final = "aios_literal"
+"""The column that `SqlSource.read_earlier` adds."""
 BY_QUERY: Final = "read it with --query"
 
 

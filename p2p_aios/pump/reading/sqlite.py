@@ -23,12 +23,12 @@ from adbc_driver_sqlite import dbapi
 
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.pump.addresses import DataAddress
-from p2p_aios.pump.dataset import DataColumn, DataTable, Omission
 from p2p_aios.pump.ranges import TableKey
 from p2p_aios.pump.reading.casting import fingerprint, fit_table, no_text, unfit
 from p2p_aios.pump.reading.lookout import LOCK_S_MAX
 from p2p_aios.pump.reading.sql import BY_QUERY, PIECE_BYTES, Relation, SqlTable, naming, query_table
 from p2p_aios.pump.sql_quoting import quote_name, quote_query, quote_text
+from p2p_aios.tables.dataset import DataColumn, DataTable, Omission
 
 BATCH_ROWS: Final = 1 << 16
 EXAMPLES: Final = {"int64": "0", "double": "0.5", "string": "''", "binary": "x''"}

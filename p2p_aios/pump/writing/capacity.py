@@ -3,6 +3,10 @@
 Databases round digits that a column has no room for, and drop the time from a date and the offset
 from a time. SQLite turns the text `007` into the number 7. What they refuse by themselves, such as
 a text that is too long, is left to them.
+
+PostgreSQL and MySQL also guess what a value of another type than its column means. They would read
+`03.04.2024` as a day in March or in the year 2003, `12,50` as 1250, and 2 as the second member of
+an ENUM. So only spellings that have one meaning are sent.
 """
 
 import re
@@ -13,17 +17,11 @@ import pyarrow as pa
 import pyarrow.compute as pc
 from pyarrow import types
 
-from p2p_aios.pump.writing.guesses import (
-    LEADING_ZERO,
-    NUMBER,
-    OTHER_TYPE,
-    check_numbers,
-    fit_members,
-    fit_times,
-)
 from p2p_aios.pump.writing.values import DIGITS, ValueUnfit, as_text, has_match, is_text
 
+OTHER_TYPE: Final = "give the column another type in the target"
 AS_TEXT: Final = f"{OTHER_TYPE}, or use --as-text for a new table"
+NUMBER: Final = r"[+-]?(\d+\.?\d*|\.\d+)([eE][+-]?\d{1,4})?"
 _DECLARED: Final = re.compile(r"([\w.]*)(?:\((?:(\d+)|\d+, ?(-?\d+))\))?")
 """The first word of a type, with its one number or the second of two."""
 _NUMBER: Final = rf"^\s*{NUMBER}\s*$"
@@ -32,6 +30,19 @@ _FRACTIONS: Final = ("numeric", "decimal", "real", "float", "double", "money")
 _TIMES: Final = ("time", "timestamp", "datetime")
 _TEXTS: Final = ("char", "clob", "text")
 _INT64: Final = range(-(2**63), 2**63)
+LEADING_ZERO: Final = r"^\s*[+-]?0\d"
+_NOT_FINITE: Final = r"[+-]?(nan|inf|infinity)"
+_DOLLARS: Final = r"-?\$\d{1,3}(,?\d{3})*(\.\d\d)?"
+"""As PostgreSQL writes `money`."""
+_DAY: Final = (
+    r"(\d{4,6}[-/.]\d\d?[-/.]\d\d?|\d{8}|(\d\d?[- ][a-z]{3,9}[- ]|[a-z]{3,9} \d\d?,? )\d{4})"
+)
+"""The year comes first, or the month has its name."""
+_CLOCK: Final = r"\d{1,3}:\d\d(:\d\d(\.\d+)?)?( ?[ap]m)?"
+_MOMENT: Final = rf"{_DAY}([T ]({_CLOCK}|\d\d)|T?\d{{6}})?"
+_OFFSET: Final = r"z|utc|gmt|[+-]\d\d?(:?\d\d){0,2}"
+_ZONE: Final = rf"{_OFFSET}|[a-z]{{3,}}[a-z/_]*"
+_MEMBER: Final = re.compile(r"'((?:[^']|'')*)'")
 
 
 def fit_values(values: pa.ChunkedArray, declared: str, dialect: str) -> pa.ChunkedArray:
@@ -43,7 +54,7 @@ def fit_values(values: pa.ChunkedArray, declared: str, dialect: str) -> pa.Chunk
     elif declared == "bytea":
         return as_text(values).cast(pa.large_binary())  # Backslashes in a text would be codes.
     elif dialect == "mysql" and declared.startswith(("enum(", "set(")):
-        return fit_members(values, declared)
+        return _fit_members(values, declared)
     elif any(mark in declared for mark in _TEXTS):
         return as_text(values) if types.is_floating(values.type) else values
     elif dialect == "sqlite":
@@ -59,7 +70,7 @@ def _fit_declared(values: pa.ChunkedArray, declared: str, *, is_postgres: bool) 
     word, length, scale = parts.groups()
     is_array = declared.endswith("]")
     if word in (*_WHOLE, *_FRACTIONS) and not is_array:
-        check_numbers(values, declared)
+        _check_numbers(values, declared)
     if word in _WHOLE or word == "money":
         _check_scale(values, 2 if word == "money" else 0)
     elif word in ("real", "float", "double"):
@@ -79,7 +90,7 @@ def _fit_declared(values: pa.ChunkedArray, declared: str, *, is_postgres: bool) 
     if is_cut and has_match(as_text(values), r"\d[ T][0:.]*[1-9]"):
         raise ValueUnfit(f"a time of day, which a date would drop: {AS_TEXT}")
     if word in ("date", *_TIMES) and not is_array:
-        return fit_times(values, has_day=word != "time", has_zone="with time zone" in declared)
+        return _fit_times(values, has_day=word != "time", has_zone="with time zone" in declared)
     return values
 
 
@@ -142,3 +153,59 @@ def _is_digits(text: str) -> bool:
 
 def _numbers(texts: pa.ChunkedArray) -> pa.ChunkedArray:
     return texts.filter(pc.match_substring_regex(texts, _NUMBER))
+
+
+def _check_numbers(values: pa.ChunkedArray, declared: str) -> None:
+    """For a column of numbers. Raises ValueUnfit."""
+    if declared.startswith("year") and has_match(as_text(values), r"^\s*[1-9]\d?(\.0*)?\s*$"):
+        raise ValueUnfit(f"a year without its century, which the target would guess: {OTHER_TYPE}")
+    if not is_text(values):
+        return
+    if not _all_match(values, f"{NUMBER}|{_DOLLARS if declared == 'money' else _NOT_FINITE}"):
+        raise ValueUnfit(
+            "a text that is no plain number: for numbers such as 12,50 in a file, say "
+            f"`--decimal ,` at `pump in`; or {OTHER_TYPE}"
+        )
+    if "zerofill" not in declared and has_match(values, LEADING_ZERO):
+        raise ValueUnfit(f"a text such as 007, which would lose its zeros: {OTHER_TYPE}")
+
+
+def _fit_times(values: pa.ChunkedArray, *, has_day: bool, has_zone: bool) -> pa.ChunkedArray:
+    """For a column of dates or times. If only the column has a zone, the values get that of UTC.
+
+    Raises ValueUnfit.
+    """
+    kind = values.type
+    is_alike = types.is_date(kind) or types.is_timestamp(kind) if has_day else types.is_time(kind)
+    if is_alike and (not has_zone or getattr(kind, "tz", None)):
+        return values
+    texts, local = as_text(values), _MOMENT if has_day else f"-?{_CLOCK}"
+    zone = _ZONE if has_zone else _OFFSET
+    if not _all_match(texts, f"{local}( ?({zone}))?( bc)?|-?infinity"):
+        if has_day:
+            raise ValueUnfit(
+                "a value that is no date such as 2024-12-31: for dates such as 31.12.2024 in a "
+                f"file, say --day-first or --month-first at `pump in`; or {OTHER_TYPE}"
+            )
+        raise ValueUnfit(f"a value that is no time such as 23:59:00: {OTHER_TYPE}")
+    if not has_zone:
+        return values
+    # Not by the zone of the session, on which the defaults and triggers of the target depend.
+    return pc.replace_substring_regex(texts, rf"(?i)^\s*({local}( bc)?)\s*$", r"\1 UTC")
+
+
+def _fit_members(values: pa.ChunkedArray, declared: str) -> pa.ChunkedArray:
+    """For ENUM and SET of MySQL. Even as text, a number that is no member counts as a position.
+
+    Raises ValueUnfit.
+    """
+    texts = as_text(values)
+    numbers = texts.filter(pc.match_substring_regex(texts, r"^\s*[+-]?\d+\s*$"))
+    if set(pc.unique(numbers).to_pylist()) - set(_MEMBER.findall(declared)):
+        raise ValueUnfit(f"a number that is no member of its ENUM or SET: {OTHER_TYPE}")
+    return texts
+
+
+def _all_match(texts: pa.ChunkedArray, pattern: str) -> bool:
+    fits = pc.match_substring_regex(texts, rf"(?i)^\s*({pattern})\s*$")
+    return pc.all(fits).as_py() is not False

@@ -3,7 +3,7 @@
 from collections.abc import Iterable
 from typing import Final
 
-from p2p_aios.pump.dataset import DataTable, Definition
+from p2p_aios.tables.dataset import DataTable, Definition
 
 KINDS: Final = {
     "INDEX ": "index",

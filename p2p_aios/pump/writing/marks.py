@@ -12,8 +12,8 @@ from typing import Final
 from p2p_aios.codec import schema
 from p2p_aios.codec.cbor import encode
 from p2p_aios.errors import AiosError
-from p2p_aios.pump.dataset import Dataset, DataTable
 from p2p_aios.pump.writing.target import DataTarget, TableJob, TableStep
+from p2p_aios.tables.dataset import Dataset, DataTable
 
 MARKS: Final = DataTable("", "aios_pump", "", (), (), (), ())
 

@@ -18,7 +18,6 @@ import pymysql
 
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.pump.addresses import DataAddress
-from p2p_aios.pump.dataset import DataColumn, DataTable, Omission
 from p2p_aios.pump.reading.mysql import connect_mysql, fault_of_mysql
 from p2p_aios.pump.sql_quoting import REASONS, quote_mysql_name, refuse_rows
 from p2p_aios.pump.writing.mysql_references import ForeignKey, has_circle, list_foreign_keys
@@ -36,6 +35,7 @@ from p2p_aios.pump.writing.target import (
     while_writing,
 )
 from p2p_aios.pump.writing.values import ValueUnfit, as_text
+from p2p_aios.tables.dataset import DataColumn, DataTable, Omission
 
 TYPES: Final = {
     "int8": "tinyint",

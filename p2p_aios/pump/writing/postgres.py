@@ -10,7 +10,6 @@ import pyarrow.csv
 
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.addresses import DataAddress
-from p2p_aios.pump.dataset import DataTable
 from p2p_aios.pump.expressions import NAME_BYTES_MAX
 from p2p_aios.pump.reading.postgres_schema import qualify
 from p2p_aios.pump.sql_quoting import quote_name, quote_text
@@ -18,6 +17,7 @@ from p2p_aios.pump.writing.postgres_schema import SchemaBuilder, SchemaOrder
 from p2p_aios.pump.writing.postgres_session import PostgresSession
 from p2p_aios.pump.writing.target import TableJob, TableStep, TargetColumn, between, while_writing
 from p2p_aios.pump.writing.values import ValueUnfit, has_match, is_text, map_texts
+from p2p_aios.tables.dataset import DataTable
 from p2p_aios.tables.names import quoted
 
 _SCHEMA: Final = """

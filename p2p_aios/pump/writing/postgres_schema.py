@@ -10,7 +10,6 @@ from graphlib import CycleError, TopologicalSorter
 from typing import Final
 
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.dataset import Definition
 from p2p_aios.pump.expressions import (
     UNSAFE_FUNCTIONS,
     QualifiedName,
@@ -39,6 +38,7 @@ from p2p_aios.pump.writing.target import (
     in_use,
     while_writing,
 )
+from p2p_aios.tables.dataset import Definition
 
 CREATE_TYPE: Final = {
     "enum": "CREATE TYPE {} AS ENUM ({})",

@@ -9,11 +9,11 @@ import psycopg
 
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.pump.addresses import DataAddress
-from p2p_aios.pump.dataset import Omission
 from p2p_aios.pump.expressions import SqlRefused
 from p2p_aios.pump.reading.postgres import connect, fault_of_postgres
 from p2p_aios.pump.sql_quoting import quote_text, refuse_rows
 from p2p_aios.pump.writing.target import LOCK_S_MAX, in_use, table_busy
+from p2p_aios.tables.dataset import Omission
 
 SETTINGS: Final = {
     "standard_conforming_strings": "on",

@@ -3,7 +3,6 @@
 from collections.abc import Sequence
 from typing import Final
 
-from p2p_aios.pump.dataset import DataColumn, Definition, Omission
 from p2p_aios.pump.expressions import (
     QualifiedName,
     SqlGuard,
@@ -26,6 +25,7 @@ from p2p_aios.pump.writing.target import (
     define_table,
     other_type,
 )
+from p2p_aios.tables.dataset import DataColumn, Definition, Omission
 
 TYPES: Final = {
     **{kind: origin for origin, kind in DIRECT.items()},

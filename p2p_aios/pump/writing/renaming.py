@@ -5,9 +5,9 @@ from dataclasses import dataclass, field, replace
 from typing import Final
 
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.dataset import DataTable, Omission
 from p2p_aios.pump.source import check_columns
 from p2p_aios.pump.writing.target import DataTarget, TableJob
+from p2p_aios.tables.dataset import DataTable, Omission
 from p2p_aios.tables.names import default_name, quoted
 
 NAME_MAX: Final = {"postgresql": 63, "mysql": 64}

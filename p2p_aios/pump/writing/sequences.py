@@ -4,12 +4,12 @@ import re
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from p2p_aios.pump.dataset import Definition, Omission
 from p2p_aios.pump.expressions import NAME_BYTES_MAX, SqlRefused, qualified_names
 from p2p_aios.pump.reading.postgres_schema import qualify
 from p2p_aios.pump.sql_quoting import quote_name, quote_text
 from p2p_aios.pump.writing.postgres_session import PostgresSession
 from p2p_aios.pump.writing.target import TableJob, TableStep
+from p2p_aios.tables.dataset import Definition, Omission
 
 _OPTIONS: Final = re.compile(
     r"(AS (smallint|integer|bigint) )?INCREMENT -?\d+ MINVALUE -?\d+ MAXVALUE -?\d+ START -?\d+ "

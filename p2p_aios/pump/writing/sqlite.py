@@ -12,7 +12,6 @@ import pyarrow.compute as pc
 from adbc_driver_sqlite import dbapi
 
 from p2p_aios.pump.addresses import DataAddress
-from p2p_aios.pump.dataset import DataColumn, DataTable, Omission
 from p2p_aios.pump.reading.sqlite import fault_of_sqlite
 from p2p_aios.pump.sql_quoting import quote_name, quote_text
 from p2p_aios.pump.writing.target import (
@@ -29,6 +28,7 @@ from p2p_aios.pump.writing.target import (
     while_writing,
 )
 from p2p_aios.pump.writing.values import ValueUnfit, as_text
+from p2p_aios.tables.dataset import DataColumn, DataTable, Omission
 from p2p_aios.tables.formats import FILE_NUMBER
 
 WHOLE: Final = ("int", "uint", "bool")

@@ -8,8 +8,8 @@ from enum import Enum, auto
 from typing import TYPE_CHECKING, Any, Final, Protocol
 
 from p2p_aios.errors import AiosError, Invalid, Unavailable
-from p2p_aios.pump.dataset import DataColumn, DataTable, Omission
 from p2p_aios.pump.reading.sql import naming
+from p2p_aios.tables.dataset import DataColumn, DataTable, Omission
 from p2p_aios.tables.names import SHOWN_NAMES_MAX
 
 if TYPE_CHECKING:

@@ -11,8 +11,7 @@ import trio
 
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.rpc.chain.running import PULLS_MAX
-from p2p_aios.rpc.connection_limits import ConnectionLimits
-from p2p_aios.rpc.rates import Rates
+from p2p_aios.rpc.client_limits import ConnectionLimits, Rates
 
 CLIENT_PULLS_MAX: Final = 4
 """Largest number of blobs that the node fetches from its peers at the same time for one client

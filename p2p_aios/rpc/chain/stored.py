@@ -1,9 +1,11 @@
 """The backend of a real node: the finalized chain on disk, and the running node for the rest."""
 
+from collections import OrderedDict
 from collections.abc import Callable, Sequence
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import BinaryIO, Final, TypeVar
+from typing import BinaryIO, Final, Generic, TypeVar
 
 import trio
 
@@ -19,7 +21,6 @@ from p2p_aios.rpc.chain.history import prove_finality, prove_state, read_range
 from p2p_aios.rpc.chain.projection import decode_transaction
 from p2p_aios.rpc.chain.reading import note_reading
 from p2p_aios.rpc.chain.running import RunningNode, Submission
-from p2p_aios.rpc.chain.shared import SharedReads
 from p2p_aios.rpc.chain.submissions import Submissions
 from p2p_aios.store.snapshot import Snapshot
 from p2p_aios.store.states import FinalizedState, HistoricalState
@@ -50,6 +51,7 @@ transactions ask for the latest ones."""
 P = TypeVar("P")
 V = TypeVar("V")
 Proof = TypeVar("Proof", FinalityProof, StateProof)
+K = TypeVar("K")
 
 
 class StoredBackend:
@@ -283,3 +285,29 @@ def _read_genesis(snapshot: Callable[[], Snapshot]) -> Genesis:
     if stored is None:
         raise Corrupt("store_damaged", "the chain has no genesis")
     return schema.decode(Genesis, stored, STORED_BYTES_MAX)
+
+
+@dataclass(slots=True)
+class _Reading(Generic[V]):
+    turn: trio.Lock = field(default_factory=trio.Lock)
+    value: V | None = None
+
+
+class SharedReads(Generic[K, V]):
+    """Keeps the last results of `read`, for things that never change."""
+
+    def __init__(self, read: Callable[[K], V | None], count_max: int) -> None:
+        """`read` runs in a worker thread. If it finds nothing, the next call reads again."""
+        self._read = read
+        self._count_max = count_max
+        self._readings: OrderedDict[K, _Reading[V]] = OrderedDict()
+
+    async def get(self, key: K) -> V | None:
+        reading = self._readings.setdefault(key, _Reading())
+        self._readings.move_to_end(key)
+        if len(self._readings) > self._count_max:
+            self._readings.popitem(last=False)
+        async with reading.turn:
+            if reading.value is None:
+                reading.value = await trio.to_thread.run_sync(self._read, key)
+        return reading.value

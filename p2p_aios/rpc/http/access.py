@@ -11,10 +11,10 @@ from starlette.websockets import WebSocket
 
 from p2p_aios.codec.url import is_loopback
 from p2p_aios.errors import Invalid
+from p2p_aios.rpc.client_limits import Rates
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.http.bodies import refuse
 from p2p_aios.rpc.http.throttle import ByteThrottle
-from p2p_aios.rpc.rates import Rates
 
 PAUSE_S_MAX: Final = 20.0
 """Longest pause of a transfer whose client has used too much. Transfers have time limits."""

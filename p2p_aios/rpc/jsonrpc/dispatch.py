@@ -18,9 +18,12 @@ import trio
 from p2p_aios.errors import AiosError, Corrupt, Invalid, Trait, Unavailable
 from p2p_aios.rpc.chain.reading import count_reading
 from p2p_aios.rpc.jsonrpc.faults import error_response
-from p2p_aios.rpc.jsonrpc.meter import OTHER, SUCCESS, CallMeter
 from p2p_aios.rpc.jsonrpc.registry import Method, Prepare, Service, read_parameters
 
+SUCCESS: Final = "ok"
+OTHER: Final = "other"
+"""Used instead of a method's name for unknown methods, and for messages that are refused as a
+whole."""
 BATCH_MAX: Final = 100
 """Largest number of calls in one message."""
 VALUES_PER_CALL_MAX: Final = 64
@@ -44,6 +47,22 @@ _NOTIFICATION: Final = object()
 _ENCODER: Final = json.JSONEncoder(separators=(",", ":"), default=str)
 
 log = logging.getLogger(__name__)
+
+
+class CallMeter:
+    """Figures since the node started. Only known methods and codes are counted, so their number is
+    limited."""
+
+    def __init__(self) -> None:
+        self.calls: dict[tuple[str, str], int] = {}
+        """Number of calls for each method and result (SUCCESS or an error code)."""
+        self.seconds: dict[str, float] = {}
+        """Total duration of all calls for each method, including waits."""
+
+    def note(self, method: str, code: str, seconds: float = 0.0) -> None:
+        """Count a call that has ended."""
+        self.calls[method, code] = self.calls.get((method, code), 0) + 1
+        self.seconds[method] = self.seconds.get(method, 0.0) + seconds
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,7 +36,7 @@ _TEXT_FORMS: Final[dict[str, Schema]] = {
     },
     "Cid": {"type": "string", "pattern": "^b[a-z2-7]+$", "description": "CIDv1 in base32."},
 }
-"""NewTypes for which `codec.scalars` has a special form."""
+"""NewTypes for which `codec.converters` has a special form."""
 
 
 class Schemas:

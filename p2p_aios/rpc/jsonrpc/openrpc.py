@@ -4,8 +4,9 @@ Nothing in it is written by hand, so it always agrees with the node. Source: Ope
 1.3.2 (spec.open-rpc.org).
 """
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Mapping
 from dataclasses import MISSING
+from functools import cache
 from typing import Any, Final
 
 import p2p_aios
@@ -13,9 +14,10 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.tagged import Vocabulary
 from p2p_aios.codec.versions import SCHEMA_VERSION, record_fields
 from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.query import NoParameters
 from p2p_aios.rpc.jsonrpc.faults import REFUSED, UNAVAILABLE
 from p2p_aios.rpc.jsonrpc.jsonschema import Schemas
-from p2p_aios.rpc.jsonrpc.registry import JSON, Method
+from p2p_aios.rpc.jsonrpc.registry import JSON, Method, Service, method
 
 VERSION: Final = "1.3.2"
 _SCHEMAS_AT: Final = "#/components/schemas/"
@@ -30,6 +32,21 @@ _ERRORS: Final = {
         "message": "Try later or elsewhere; data.code is stable and data.kind is 'unavailable'.",
     },
 }
+
+
+def make_discovery(methods: Mapping[str, Method], vocabulary: Vocabulary) -> Method:
+    """The method that describes `methods`. These may still change until the first call."""
+
+    @cache
+    def document(version: int) -> dict[str, Any]:
+        return describe_interface(methods.values(), vocabulary, version)
+
+    @method("rpc.discover", NoParameters, JSON)
+    async def discover(service: Service, _: NoParameters) -> dict[str, Any]:
+        """Every method, parameter and result of this node, as an OpenRPC document."""
+        return document(service.schema)
+
+    return discover
 
 
 def describe_interface(

@@ -5,7 +5,7 @@
         \"\"\"Whether this node itself has a blob.\"\"\"
         return await service.backend.has_blob(asked.cid)
 
-Queries of the state need no handler: see `ledger.query` and `rpc.jsonrpc.reads`.
+Queries of the state need no handler: see `ledger.query` and `answer_query`.
 
 Parameters are a frozen dataclass, which is read from JSON by its schema. Fields with a default are
 optional. So the whole interface can be described from the registry alone.
@@ -13,20 +13,23 @@ optional. So the whole interface can be described from the registry alone.
 
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
-from dataclasses import MISSING, dataclass, field, fields, replace
-from typing import Any, Final, TypeVar
+from dataclasses import MISSING, dataclass, field, fields, make_dataclass, replace
+from typing import Annotated, Any, Final, TypeVar, cast
 
 from p2p_aios.codec import schema
-from p2p_aios.codec.versions import FIRST_SCHEMA, SCHEMA_VERSION, record_fields
+from p2p_aios.codec.versions import FIRST_SCHEMA, SCHEMA_VERSION, Since, record_fields
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.query import Query
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.rpc.chain.backend import Backend
 from p2p_aios.rpc.chain.feed import Feed
 from p2p_aios.rpc.chain.fetches import Fetches
+from p2p_aios.units import Height
 
 P = TypeVar("P")
 R = TypeVar("R")
+V = TypeVar("V")
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,3 +150,35 @@ def _with_defaults(kind: type, value: Any) -> dict[str, Any]:
 def _signature(known: dict[str, Any]) -> str:
     shown = [name if default is MISSING else f"{name}?" for name, default in known.items()]
     return ", ".join(shown) or "none"
+
+
+def answer_query(query: Query[P, V]) -> Method:
+    """The method that answers a query. It has the parameters of the query, and `height`."""
+
+    names = [field.name for field in fields(cast(type, query.parameters))]
+
+    async def handle(service: Service, given: Any) -> V:
+        asked = query.parameters(**{name: getattr(given, name) for name in names})
+        view = await service.backend.read(query, asked, given.height)
+        return query.require(view, asked)
+
+    parameters = with_height(query.parameters)
+    return Method(query.name, parameters, query.view, handle, False, query.summary)
+
+
+def with_height(parameters: type) -> type:
+    """The same parameters and `height`, which selects the state after this block. None: the latest.
+
+    Added parameters follow `height`, because clients may give parameters by position.
+    """
+    released: list[Any] = []
+    added: list[Any] = []
+    for given in record_fields(parameters):
+        if given.is_added:
+            added.append(
+                (given.name, Annotated[given.annotation, Since(given.since)], given.default)
+            )
+        else:
+            released.append((given.name, given.annotation, given.default))
+    height = ("height", Height | None, None)
+    return make_dataclass(parameters.__name__, [*released, height, *added], frozen=True, slots=True)

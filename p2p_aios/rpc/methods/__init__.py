@@ -5,37 +5,11 @@ from typing import Final
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.rpc import topics
-from p2p_aios.rpc.jsonrpc.reads import answer_query
-from p2p_aios.rpc.jsonrpc.registry import Method
-from p2p_aios.rpc.methods import (
-    blob,
-    chain,
-    compute,
-    history,
-    learning,
-    node,
-    objects,
-    proof,
-    ranges,
-    retention,
-    transaction,
-)
-from p2p_aios.rpc.methods.discovery import make_discovery
+from p2p_aios.rpc.jsonrpc.openrpc import make_discovery
+from p2p_aios.rpc.jsonrpc.registry import Method, answer_query
+from p2p_aios.rpc.methods import blob, chain, compute, node, objects, proof, transaction
 
-_FAMILIES: Final = (
-    node,
-    chain,
-    history,
-    transaction,
-    compute,
-    learning,
-    blob,
-    retention,
-    objects,
-    proof,
-    ranges,
-    topics,
-)
+_FAMILIES: Final = (node, chain, transaction, compute, blob, objects, proof, topics)
 
 
 def make_methods(rulebook: Rulebook) -> dict[str, Method]:

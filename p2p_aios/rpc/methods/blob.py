@@ -1,4 +1,7 @@
-"""`blob.*`: small blobs inside JSON. Use `PUT /blob` and `GET /blob/<cid>` for larger ones."""
+"""`blob.*`: small blobs inside JSON, and for how long this node keeps blobs.
+
+Use `PUT /blob` and `GET /blob/<cid>` for larger ones.
+"""
 
 import base64
 import binascii
@@ -13,6 +16,7 @@ from p2p_aios.rpc.chain.reading import note_reading
 from p2p_aios.rpc.jsonrpc.registry import Service, method
 from p2p_aios.rpc.transfer.drafts import open_draft
 from p2p_aios.storage.retention import describe_retention
+from p2p_aios.types.retention import AskedCids, Retention
 from p2p_aios.units import Cid
 
 SMALL_BLOB_BYTES_MAX: Final = 512 * 1024
@@ -130,4 +134,15 @@ async def _whole(data: bytes) -> AsyncIterator[bytes]:
     yield data
 
 
-METHODS: Final = (put_blob, get_blob, has_blob)
+@dataclass(frozen=True, slots=True)
+class GetRetention:
+    cids: AskedCids = ()
+
+
+@method("blob.retention", GetRetention, Retention)
+async def get_retention(service: Service, asked: GetRetention) -> Retention:
+    """Until when this node keeps these blobs, and how full its store is."""
+    return await service.backend.retention(asked.cids)
+
+
+METHODS: Final = (put_blob, get_blob, has_blob, get_retention)

@@ -1,5 +1,4 @@
-"""`chain.*`, `block.*` and `account.get`. For other methods that read the state, see
-`ledger.*.queries`."""
+"""`chain.*`, `block.*` and `account.*`. Other methods that read the state: `ledger.*.queries`."""
 
 from dataclasses import dataclass, replace
 from typing import Annotated, Any, Final
@@ -9,12 +8,12 @@ from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.money.queries import AccountView, get_account
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.rpc.chain.projection import summarize, view_block
-from p2p_aios.rpc.jsonrpc.reads import answer_query
-from p2p_aios.rpc.jsonrpc.registry import Service, method
+from p2p_aios.rpc.jsonrpc.registry import Service, answer_query, method
 from p2p_aios.types.block import FinalizedBlock
 from p2p_aios.types.genesis import Genesis
+from p2p_aios.types.history import AccountHistory, HistoryPlace
 from p2p_aios.types.views import PAGE_MAX, BlockSummaries, BlockSummary, BlockView
-from p2p_aios.units import Hash, Height
+from p2p_aios.units import Address, Hash, Height
 
 
 @dataclass(frozen=True, slots=True)
@@ -96,4 +95,18 @@ async def _block(service: Service, height: Height) -> FinalizedBlock:
     return finalized
 
 
-METHODS: Final = (genesis, get_block, get_blocks, account)
+@dataclass(frozen=True, slots=True)
+class ReadHistory:
+    address: Address
+    before: HistoryPlace | None = None
+    """Place of the last entry of the previous page. None: begin with the newest entry."""
+    limit: Annotated[int, Range(1, PAGE_MAX)] = PAGE_MAX
+
+
+@method("account.history", ReadHistory, AccountHistory)
+async def read_history(service: Service, asked: ReadHistory) -> AccountHistory:
+    """Final transactions and payments that concern an account, newest first."""
+    return await service.backend.history(asked.address, asked.before, asked.limit)
+
+
+METHODS: Final = (genesis, get_block, get_blocks, account, read_history)

@@ -1,4 +1,4 @@
-"""`job.submit`, and `job.list` with open and closed jobs.
+"""`job.submit`, `learn.submit`, and `job.list` with open and closed jobs.
 
 Other methods for workers and jobs are in `ledger.compute.queries`.
 """
@@ -9,10 +9,10 @@ from typing import Annotated, Final
 from p2p_aios.codec.limits import Range
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.queries import Jobs, JobView, list_jobs
-from p2p_aios.rpc.jsonrpc.reads import answer_query
-from p2p_aios.rpc.jsonrpc.registry import Service, method
+from p2p_aios.rpc.jsonrpc.registry import Service, answer_query, method
 from p2p_aios.rpc.methods.transaction import submission_of
 from p2p_aios.types.compute import JobId, SubmitJob
+from p2p_aios.types.learning import SubmitTask, TaskId
 from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.units import Height
 
@@ -49,4 +49,7 @@ async def list_all_jobs(service: Service, asked: ListAllJobs) -> tuple[JobView, 
     return await service.backend.closed_jobs(asked.after, asked.limit)
 
 
-METHODS: Final = (submit_job, list_all_jobs)
+submit_task = submission_of("learn.submit", SubmitTask, TaskId)
+
+
+METHODS: Final = (submit_job, list_all_jobs, submit_task)

@@ -1,15 +1,21 @@
-"""`state.proof` and `block.proof`: proofs that a client can check with a committee."""
+"""`state.proof`, `block.proof` and `state.range`: what a client can check with a committee.
+
+Programs use this to copy the state, or to add it up. Each range shows where the next one begins. So
+the node remembers nothing between two calls, and a program can stop and continue later, also with
+another node.
+"""
 
 from dataclasses import dataclass
-from typing import Final
+from typing import Annotated, Final
 
+from p2p_aios.codec.limits import Range
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.learning.records import ROUNDS, TASKS, round_key
 from p2p_aios.ledger.money.records import ACCOUNTS
 from p2p_aios.rpc.jsonrpc.registry import Service, method
 from p2p_aios.types.learning import Round, TaskId
-from p2p_aios.types.proof import FinalityProof, StateKey, StateProof
-from p2p_aios.units import Address, Height
+from p2p_aios.types.proof import RANGE_RECORDS_MAX, FinalityProof, StateKey, StateProof, StateRange
+from p2p_aios.units import Address, Hash, Height
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,4 +62,24 @@ def _key(asked: ProveState) -> bytes:
     return ROUNDS.prefix + round_key(asked.task, asked.round)
 
 
-METHODS: Final = (prove_state, prove_block)
+@dataclass(frozen=True, slots=True)
+class ReadRange:
+    height: Height
+    """Reads the state after this block. Use the same height for all ranges."""
+    first: Hash | None = None
+    """Lowest path (the hash of a key) that may be in the range. None: from the beginning."""
+    limit: Annotated[int, Range(1, RANGE_RECORDS_MAX)] = RANGE_RECORDS_MAX
+    """Largest number of records. If they are large, the range has fewer."""
+    contributions: bool = False
+    """Reads the contributions. They have a trie of their own."""
+
+
+@method("state.range", ReadRange, StateRange)
+async def read_range(service: Service, asked: ReadRange) -> StateRange:
+    """Consecutive records of the state at a height, with the proof that none is missing."""
+    return await service.backend.state_range(
+        asked.height, asked.first, asked.limit, asked.contributions
+    )
+
+
+METHODS: Final = (prove_state, prove_block, read_range)

@@ -5,9 +5,10 @@ Clients can ask for a part of a blob with the header `Range`.
 """
 
 import os
+import re
 from collections.abc import AsyncIterator
 from contextlib import AbstractContextManager, ExitStack
-from typing import BinaryIO, Final
+from typing import BinaryIO, Final, NamedTuple
 
 import trio
 from starlette.requests import ClientDisconnect, Request
@@ -18,14 +19,13 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid, parse_cid
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.chain.reading import count_reading
+from p2p_aios.rpc.client_limits import ConnectionLimits
 from p2p_aios.rpc.config import RpcLimits
-from p2p_aios.rpc.connection_limits import ConnectionLimits
 from p2p_aios.rpc.http.access import AccessControl, host_of, is_cross_site
 from p2p_aios.rpc.http.bodies import JSON_TYPE, refuse
 from p2p_aios.rpc.jsonrpc.dispatch import write_json
 from p2p_aios.rpc.jsonrpc.registry import Service, read_schema
 from p2p_aios.rpc.methods.blob import find_blob, outdone
-from p2p_aios.rpc.transfer.byterange import ByteRange, read_range
 from p2p_aios.rpc.transfer.drafts import open_draft
 from p2p_aios.types.request import BLOB_BYTES_MAX
 from p2p_aios.types.views import BlobView
@@ -49,6 +49,12 @@ BLOB_GRACE_S: Final = 10
 """Additional time for each download."""
 BLOB_BYTES_PER_CALL: Final = 1 << 14
 """Number of bytes that count as one call."""
+_RANGE: Final = re.compile(r"bytes=([0-9]{0,15})-([0-9]{0,15})", re.ASCII | re.IGNORECASE)
+
+
+class ByteRange(NamedTuple):
+    start: int
+    length: int
 
 
 class BlobRoutes:
@@ -190,3 +196,22 @@ async def _pieces(file: BinaryIO, length: int) -> AsyncIterator[bytes]:
     while piece := await trio.to_thread.run_sync(file.read, min(length, BLOB_PIECE_BYTES)):
         length -= len(piece)
         yield piece
+
+
+def read_range(header: str | None, size: int) -> ByteRange | None:
+    """The part of a blob of `size` bytes that a client asks for, or None for the whole blob.
+
+    Several ranges at once and other units are ignored, which the standard permits.
+    Raises Invalid(`range_wrong`) if there is no such part.
+    """
+    asked = _RANGE.fullmatch((header or "").replace(" ", ""))
+    if asked is None or asked[1] == asked[2] == "":
+        return None
+    first, last = asked[1], asked[2]
+    start = int(first) if first else max(0, size - int(last))
+    end = min(size, int(last) + 1) if first and last else size
+    if first and last and int(last) < int(first):
+        return None  # malformed, so it is ignored
+    if start >= size:
+        raise Invalid("range_wrong", f"the blob has only {size} bytes", bytes=size)
+    return ByteRange(start, end - start)

@@ -32,8 +32,8 @@ from p2p_aios.rpc.transfer.blobs import (
     BLOCK_BYTES_MAX,
     BlobRoutes,
     blob_headers,
+    read_range,
 )
-from p2p_aios.rpc.transfer.byterange import read_range
 from p2p_aios.rpc.transfer.negotiation import (
     ARCHIVE_TYPE,
     BLOCK_TYPE,

@@ -18,9 +18,9 @@ from trio.abc import ReceiveStream, SendStream
 
 from p2p_aios.errors import Unavailable
 from p2p_aios.system.children import bare_environment, python_command
+from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.system.refusal import KINDS, read_refusal
 from p2p_aios.system.sandbox.inside import SIZE_BYTES
-from p2p_aios.system.threads import ONE_THREAD
 
 ANSWER_BYTES_MAX: Final = 1 << 20
 MESSAGE_CHARS_MAX: Final = 1000

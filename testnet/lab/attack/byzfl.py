@@ -14,7 +14,7 @@ import numpy as np
 from compute.exact.quantize import ONE, Float64s, Int32s, quantize
 from p2p_aios.errors import Unavailable
 from p2p_aios.system.children import child_environment
-from p2p_aios.system.threads import ONE_THREAD
+from p2p_aios.system.process import ONE_THREAD
 from testnet.lab.bench import peers
 
 # Without its dependencies: they are for its own training and its plots.

@@ -14,7 +14,7 @@ import trio
 
 from p2p_aios.errors import Invalid, invariant
 from p2p_aios.system.children import child_environment, python_command
-from p2p_aios.system.threads import ONE_THREAD
+from p2p_aios.system.process import ONE_THREAD
 from testnet.lab.attack.play import play
 from testnet.lab.attack.trial import Trial, TrialResult
 

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from p2p_aios.errors import Unavailable
 from p2p_aios.system.children import PYTHON, child_environment
-from p2p_aios.system.threads import ONE_THREAD
+from p2p_aios.system.process import ONE_THREAD
 from testnet.lab.bench.usage import FamilyUsage, family_usage
 
 INSTALL_S_MAX: Final = 900.0

@@ -17,7 +17,7 @@ from compute.cluster.environment import parse_host_port
 from compute.cluster.raylet import STARTS_MAX, Raylet, RayletConfig, supervise_raylet
 from compute.cluster.raylog import find_mismatch, last_words
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.system.signals import ending_signals
+from p2p_aios.system.process import ending_signals
 
 
 class EnoughError(Exception):

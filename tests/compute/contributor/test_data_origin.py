@@ -19,7 +19,6 @@ from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Corrupt, Invalid, Trait
 from p2p_aios.pump.chunk_store import FolderStore
-from p2p_aios.pump.dataset import read_manifest, write_manifest
 from p2p_aios.pump.network_store import OBJECTS
 from p2p_aios.sdk import Client
 from p2p_aios.storage.objects.decoding import read_label
@@ -29,7 +28,7 @@ from p2p_aios.storage.objects.keys import OwnerKeys, wrap
 from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.storage.objects.packing import PackedFolder
 from p2p_aios.storage.objects.transfer import put_object
-from p2p_aios.tables.dataset import CHUNKS
+from p2p_aios.tables.dataset import CHUNKS, read_manifest, write_manifest
 from p2p_aios.types.grants import Grant, GrantFile
 from tests.pump.datasets import pump
 from tests.rpc.serving import serving

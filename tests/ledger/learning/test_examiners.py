@@ -14,7 +14,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.admission import check_admission
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.learning.records import ROW_OFFERS, RoundPhase, RowOffer
-from p2p_aios.ledger.learning.slices import find_slices, return_slices, take_slices
+from p2p_aios.ledger.learning.rows import find_slices, return_slices, take_slices
 from p2p_aios.ledger.lookup import read_task
 from p2p_aios.types.learning import Verdict
 from p2p_aios.types.learning_events import RoundSettled, RoundVoided, TaskFinished

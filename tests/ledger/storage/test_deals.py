@@ -11,13 +11,13 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.storage.chapter import STORAGE
 from p2p_aios.ledger.storage.columns import LOSS_EPOCHS
+from p2p_aios.ledger.storage.directory import deals_of
 from p2p_aios.ledger.storage.holdings import (
     append_holding,
     find_holding,
     remove_holding,
     total_weight,
 )
-from p2p_aios.ledger.storage.owners import deals_of
 from p2p_aios.ledger.storage.queries import FindDeal, find_deal
 from p2p_aios.ledger.storage.queues import pledge_of
 from p2p_aios.ledger.storage.reads import READ_CHECK
@@ -215,7 +215,7 @@ def test_an_owner_can_end_or_extend_a_deal() -> None:
 
 def test_a_file_leads_to_all_deals_that_have_providers(monkeypatch: pytest.MonkeyPatch) -> None:
     """Else somebody could order the same file first, and hide it from its readers."""
-    monkeypatch.setattr("p2p_aios.ledger.storage.files.COPIES_MAX", 2)
+    monkeypatch.setattr("p2p_aios.ledger.storage.directory.COPIES_MAX", 2)
     cloud, file = start(), FILES.prefix + cid("map of a")
     empty = cloud.order(BOB, "a", is_real=False)
     assert file not in cloud.world.state
@@ -240,7 +240,7 @@ def test_wrong_columns_of_a_few_providers_do_not_hide_a_file(
     monkeypatch: pytest.MonkeyPatch,
 ) -> None:
     """Some deals, each with few columns at a liar's providers, must not take all places."""
-    monkeypatch.setattr("p2p_aios.ledger.storage.files.COPIES_MAX", 2)
+    monkeypatch.setattr("p2p_aios.ledger.storage.directory.COPIES_MAX", 2)
     cloud, file = start(), FILES.prefix + cid("map of a")
     liars = OWNERS[:2]
     cloud.world.fund(*liars)

@@ -10,7 +10,7 @@ from p2p_aios.errors import Corrupt
 from p2p_aios.node.chain.candidate import Candidate
 from p2p_aios.node.chain.finality import Finality
 from p2p_aios.node.chain.local_chain import Chain
-from p2p_aios.node.voting.epoch_start import anchor_of, committee_after
+from p2p_aios.node.voting.driver import anchor_of, committee_after
 from p2p_aios.units import Height
 from tests.node.founders import Founders
 

@@ -7,7 +7,7 @@ import trio
 import trio.testing
 
 from p2p_aios.codec.cid import DAG_PB, cid_of, fragment_cid
-from p2p_aios.node.peers.announcing import AGAIN_S, Announcements
+from p2p_aios.node.peers.ipfs import AGAIN_S, Announcements
 from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.units import Cid, Hash, Height
 

@@ -13,7 +13,7 @@ from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.peers.answering import Answering
 from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.storage.columns import ColumnStore
-from p2p_aios.sync.answers import check_answer
+from p2p_aios.sync.window import check_answer
 from p2p_aios.types.request import (
     CHUNK_BYTES_MAX,
     RANGE_BLOCKS_MAX,

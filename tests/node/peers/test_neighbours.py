@@ -8,7 +8,7 @@ import trio
 
 from p2p_aios.codec.cid import DAG_CBOR, DAG_PB, RAW, cid_of, fragment_cid
 from p2p_aios.network.bitswap import PROTOCOL
-from p2p_aios.node.peers.neighbours import fetch_block
+from p2p_aios.node.peers.ipfs import fetch_block
 from p2p_aios.units import Cid, Hash
 
 

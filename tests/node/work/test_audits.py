@@ -16,7 +16,7 @@ from p2p_aios.ledger.compute.jobs import open_jobs
 from p2p_aios.ledger.state import State
 from p2p_aios.node.work.audits import AUDIT, REPORT, AuditDuty, ReportDuty
 from p2p_aios.node.work.fair_queue import FairSlots
-from p2p_aios.node.work.results import SealedResults
+from p2p_aios.node.work.kinds import SealedResults
 from p2p_aios.types.audit import AuditPassed, ReportsOpened
 from p2p_aios.types.gateway import Answered
 from p2p_aios.types.job_work import RepeatJob

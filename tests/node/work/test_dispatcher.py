@@ -21,7 +21,7 @@ from p2p_aios.ledger.learning.records import LearningRound, RoundPhase
 from p2p_aios.ledger.lookup import list_tasks, read_job, read_round
 from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.node.pool.transactions import TransactionPool
-from p2p_aios.node.work.defaults import WORK
+from p2p_aios.node.program import WORK
 from p2p_aios.node.work.dispatcher import SHOWN_BLOCKS_MAX, Dispatcher
 from p2p_aios.node.work.gateway import GatewayConfig, open_gateway
 from p2p_aios.node.work.kinds import Kinds, Tools, make_tools

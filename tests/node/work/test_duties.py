@@ -9,8 +9,8 @@ from p2p_aios.codec import cbor
 from p2p_aios.crypto.merkle import merkle_root
 from p2p_aios.ledger.execute import Execution
 from p2p_aios.ledger.lookup import read_job
+from p2p_aios.node.program import WORK
 from p2p_aios.node.work.audits import AuditDuty, ReportDuty
-from p2p_aios.node.work.defaults import WORK
 from p2p_aios.node.work.duties import DutyBook
 from p2p_aios.node.work.jobs import JobDuty
 from p2p_aios.node.work.kinds import Duty

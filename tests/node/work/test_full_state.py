@@ -11,7 +11,7 @@ from types import FrameType
 from typing import Any
 
 from p2p_aios.ledger.execute import Execution
-from p2p_aios.node.work.defaults import WORK
+from p2p_aios.node.program import WORK
 from p2p_aios.node.work.duties import DutyBook
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import Amount

@@ -20,7 +20,7 @@ from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.node import supervision
 from p2p_aios.node.work import gateway as module
 from p2p_aios.node.work.gateway import Gateway, GatewayConfig, Inputs, LoadBlob, open_gateway
-from p2p_aios.node.work.gateway_pipes import INLINE_BYTES_MAX
+from p2p_aios.node.work.gateway_child import INLINE_BYTES_MAX
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.gateway import Answered, Done, Ping, Signed, Terms
 from p2p_aios.types.job_work import RunJob

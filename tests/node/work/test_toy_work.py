@@ -14,7 +14,7 @@ import trio
 from p2p_aios.ledger.lookup import read_account
 from p2p_aios.ledger.money.records import ACCOUNTS, Account
 from p2p_aios.ledger.state import State, StateReader
-from p2p_aios.node.work.defaults import WORK
+from p2p_aios.node.program import WORK
 from p2p_aios.node.work.dispatcher import Dispatcher
 from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.kinds import DutyKind, Seen, Source, Tools, make_tools

@@ -6,7 +6,7 @@ import trio
 
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.ledger.learning.records import RoundPhase
-from p2p_aios.node.work.waiting_reveals import WaitingReveals
+from p2p_aios.node.work.revealed import WaitingReveals
 from tests.node.founders import ALICE, BOB
 from tests.node.scripted_gateway import update_of
 from tests.node.work.test_dispatcher import open_workshop

@@ -28,7 +28,8 @@ import testnet.lab.bench.peers
 from p2p_aios.errors import Unavailable
 from p2p_aios.pump.addresses import DataAddress, parse_place
 from p2p_aios.pump.intake import start_intake
-from p2p_aios.pump.source import PumpOrder, require_libraries
+from p2p_aios.pump.order import PumpOrder
+from p2p_aios.pump.source import require_libraries
 from p2p_aios.system.children import child_environment
 from testnet.lab.bench import Measured
 from testnet.lab.bench.data.databases import find_postgres, serve_postgres

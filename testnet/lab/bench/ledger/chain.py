@@ -26,8 +26,17 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import invariant
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.pruning import PRUNE_LISTS_MAX
-from p2p_aios.store.records import BlockRecord, FinalizedBatch, StoredTip
-from p2p_aios.store.snapshot import HEIGHTS, NODES, STALE, STATE, TABLES, TRANSACTIONS
+from p2p_aios.store.snapshot import (
+    HEIGHTS,
+    NODES,
+    STALE,
+    STATE,
+    TABLES,
+    TRANSACTIONS,
+    BlockRecord,
+    FinalizedBatch,
+    StoredTip,
+)
 from p2p_aios.types.block import Block, Header, transactions_root
 from p2p_aios.types.money import Transfer, Transferred
 from p2p_aios.types.receipt import SUCCESS, Receipt, encode_outcome

@@ -16,7 +16,7 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import invariant
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.pruning import PRUNE_ROUND_LISTS_MAX
-from p2p_aios.store.records import BlockRecord, FinalizedBatch
+from p2p_aios.store.snapshot import BlockRecord, FinalizedBatch
 from p2p_aios.trie.codec import STATE_CODEC, state_path
 from p2p_aios.trie.nodes import root_hash
 from p2p_aios.trie.proof import Proof, prove, verify_proof

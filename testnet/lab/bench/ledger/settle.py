@@ -22,9 +22,9 @@ from p2p_aios.ledger.scores.settlement import pay_rewards
 from p2p_aios.ledger.shares.records import CONTRIBUTIONS, Contribution, KindScore
 from p2p_aios.ledger.shares.view import Shares
 from p2p_aios.ledger.state import State
-from p2p_aios.node.garbage import spare_collector
 from p2p_aios.node.genesis import make_genesis, make_validator_keys
 from p2p_aios.params import MAINNET
+from p2p_aios.system.process import spare_collector
 from p2p_aios.trie.roots import NO_ROOTS, Roots, StateChange, update_state
 from p2p_aios.types.contribution import Kind, KindPool
 from p2p_aios.types.receipt import encode_outcome

@@ -1,4 +1,7 @@
-"""The deals of each owner, as a list. So owners find their files again with nothing but their key.
+"""Leads to deals: from their owner, and from the name of their file.
+
+The deals of each owner are a list. So owners find their files again with nothing but their key.
+
 
 Slots are numbered from 1. If a deal leaves the list, the last one takes its slot.
 """
@@ -8,14 +11,17 @@ from dataclasses import replace
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.storage.records import (
+    COPIES_MAX,
     DEAL_COUNTS,
     DEALS,
     FILE_DEALS,
+    FILES,
     OWNED_DEALS,
     Deal,
     DealCount,
     FileDeal,
     OwnedDeal,
+    StoredFile,
     file_key,
     place_key,
 )
@@ -68,3 +74,35 @@ def open_deal(state: State, id: DealId) -> Deal:
     if deal is None or deal.is_closing:
         raise Invalid("unknown_deal", "there is no such deal, or it has ended")
     return deal
+
+
+def show_deal(state: State, deal: Deal) -> None:
+    """Lead readers to a deal with a stored column, too, if there is a place.
+
+    Anybody can order storage for a file of others, also with wrong columns, and end it at any time.
+    So the name leads to several deals of which a provider has stored a column. If there are more,
+    those with the most stored columns count: only providers who help a liar store wrong ones. A
+    deal gets its place when its next proof is asked for.
+    """
+    found = state.get(FILES, deal.map)
+    deals = () if found is None else found.deals
+    if deal.is_closing or deal.id in deals:
+        return
+    if len(deals) >= COPIES_MAX:
+        least = min(deals, key=lambda id: _count_stored(state.require(DEALS, id)))
+        if _count_stored(state.require(DEALS, least)) >= _count_stored(deal):
+            return
+        deals = tuple(id for id in deals if id != least)
+    state.put(FILES, deal.map, StoredFile((*deals, deal.id)))
+
+
+def _count_stored(deal: Deal) -> int:
+    return sum(column.holder is not None for column in deal.columns)
+
+
+def hide_deal(state: State, deal: Deal) -> None:
+    """Lead nobody to this deal any more."""
+    found = state.get(FILES, deal.map)
+    if found is not None and deal.id in found.deals:
+        left = tuple(id for id in found.deals if id != deal.id)
+        state.put(FILES, deal.map, StoredFile(left) if left else None)
