@@ -9,8 +9,9 @@ import dataclasses
 from collections.abc import Callable, Mapping
 from functools import partial, wraps
 from importlib import import_module
-from typing import Any, Final, NamedTuple
+from typing import Any, Final, NamedTuple, TypeVar
 
+T = TypeVar("T")
 FORMER_SCHEMA: Final = 0
 """The schema version of a59466b. Its JSON is that of version 1, with the FIELDS."""
 EVENTS: Final = {"EpochClosed": "EpochSettled"}
@@ -19,6 +20,7 @@ UNSTATED: Final = -1
 """In a field that a program of a59466b cannot know. `sdk.inputs` fills it in."""
 
 _MOVED: Final = {
+    "codec.tagged": {"codec.tagged": "Sealed=Opaque"},
     "crypto.keystore": {"crypto.pkcs8": "PBKDF2_ROUNDS PBKDF2_ROUNDS_MAX"},
     "sdk.asking": {"sdk.client": "Asking=Client"},
     "sdk.blobs": {"sdk.client": "BlobCalls=Client"},
@@ -229,6 +231,16 @@ _CALLS: Final[Mapping[str, _Adapter]] = {
     "read_answer": _with_vocabulary(2),
 }
 """Classes and functions that programs call, and whose parameters have changed."""
+
+
+def released_as(name: str) -> Callable[[type[T]], type[T]]:
+    """For a record that was renamed: JSON, the explorer and messages keep its released name."""
+
+    def rename(record: type[T]) -> type[T]:
+        record.__name__ = name
+        return record
+
+    return rename
 
 
 def attach(namespace: dict[str, Any]) -> None:

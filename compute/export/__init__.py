@@ -2,5 +2,5 @@
 
 Read in this order: `manifest` and `folder` (what is in it), `families` (what differs between kinds
 of model), `weights`, `model` (`load_model`, and predictions), `graph` (ONNX), `card` with `curve`
-and `wording`, `proofs`, `importing`.
+and `descriptions`, `proofs`, `importing`.
 """

@@ -63,7 +63,7 @@ class Trainer:
         return len((source if isinstance(source, LocalData) else source.plain()).y)
 
     def rows_for(self, spec: ModelSpec, demands: TaskDemands | None) -> LocalData:
-        """Raises Invalid: `features_differ`, `inputs_differ`, and as `Consent.blur_for` and the
+        """Raises Invalid: `features_differ`, `inputs_differ`, and as `Consent.dp_sgd_for` and the
         `RowSource`. Raises Unavailable(`data_awaited`)."""
         source = self._source()
         if demands is not None and demands.features is not None:

@@ -9,7 +9,7 @@ IPV6_PREFIX_BITS: Final = 64
 
 
 @lru_cache(4096)
-def place_of(host: str) -> str:
+def address_group(host: str) -> str:
     """The host, or its prefix for IPv6: this counts as one address."""
     address = parse_host(host)
     if isinstance(address, IPv6Address):

@@ -36,7 +36,7 @@ from p2p_aios.codec.converters import (
     unchanged,
 )
 from p2p_aios.codec.limits import Range, Size, Variants
-from p2p_aios.codec.tagged import Sealed, Tagged, Vocabulary, is_family
+from p2p_aios.codec.tagged import Opaque, Tagged, Vocabulary, is_family
 from p2p_aios.codec.versions import FIRST_SCHEMA, field_reader, record_fields, version_of
 from p2p_aios.errors import Invalid
 
@@ -71,7 +71,7 @@ def decode(
 ) -> T:
     """Decode an instance of `kind`. `data` must be its canonical encoding.
 
-    Members of a family that are not in `vocabulary` are returned as `Sealed`.
+    Members of a family that are not in `vocabulary` are returned as `Opaque`.
     Raises Invalid: `too_large`, `cbor_malformed`, `schema_mismatch`, `cbor_not_canonical`.
     """
     convert = converter(kind, vocabulary)
@@ -104,7 +104,7 @@ def to_json(value: Any, annotation: Any = None, version: int | None = None) -> A
     Amounts become decimal strings of units, because JavaScript cannot hold them exactly.
 
     version: the schema version of the reader. Newer fields are left out. A member of a family that
-    needs a newer version is `Sealed`, so that the reader can still calculate its hash. Version 0
+    needs a newer version is `Opaque`, so that the reader can still calculate its hash. Version 0
     is version 1 with the fields of `aliases`.
     """
     return converter(annotation or type(value), version=version).to_json(value)
@@ -327,7 +327,7 @@ def _family(family: type[Tagged], dialect: Dialect) -> Converter:
     writing = Dialect(None, version, False, dialect.has_aliases)
 
     def to_plain(value: Any) -> list[Any]:
-        if type(value) is Sealed:
+        if type(value) is Opaque:
             return [value.tag, value.data]
         return [value.TAG, encode(value)]
 
@@ -335,15 +335,15 @@ def _family(family: type[Tagged], dialect: Dialect) -> Converter:
         tag, data = value if type(value) is list and len(value) == 2 else (None, None)
         member = known.find(family, tag) if known and type(tag) is int else None
         if member is None or type(data) is not bytes:
-            return converter(Sealed).from_plain(value)
+            return converter(Opaque).from_plain(value)
         # Lenient: `decode` compares the bytes of the whole message with its canonical encoding.
         plain = cbor.decode_lenient(data, len(data))
-        # Members inside a member stay sealed. Otherwise the sender decides how deep we descend.
+        # Members inside a member stay opaque. Otherwise the sender decides how deep we descend.
         return converter(member).from_plain(plain)
 
     def to_json(value: Any) -> dict[str, Any]:
         if version is not None and version_of(value) > version:
-            value = Sealed(*to_plain(value))
+            value = Opaque(*to_plain(value))
         member: Any = type(value)
         name = member.__name__
         return {
@@ -358,14 +358,14 @@ def _family(family: type[Tagged], dialect: Dialect) -> Converter:
             raise mismatch(f"an object whose type is that of an {family.__name__}", value)
         rest = {name: item for name, item in value.items() if name != "type"}
         plain = _compile(member, dialect).from_json(rest)
-        return plain if member is Sealed else [member.TAG, cbor.encode(plain)]
+        return plain if member is Opaque else [member.TAG, cbor.encode(plain)]
 
     return Converter(to_plain, from_plain, to_json, from_json)
 
 
 def _find_named(known: Vocabulary | None, family: type[Tagged], name: Any) -> Any:
-    if name == Sealed.__name__:
-        return Sealed
+    if name == Opaque.__name__:
+        return Opaque
     return known.find_named(family, name) if known and isinstance(name, str) else None
 
 

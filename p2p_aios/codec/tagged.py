@@ -12,15 +12,16 @@
 
 A closed union (`Variants`) lists all its members where it is declared. A family does not: its
 members are listed in a `Vocabulary`, which the caller passes to the decoder. A member that is not
-in the vocabulary is decoded as `Sealed`, and encoded again without a change.
-Members inside another member stay `Sealed`, too: otherwise a sender would decide how deep a decoder
-descends.
+in the vocabulary is decoded as `Opaque`, and encoded again without a change.
+Members inside another member stay `Opaque`, too: otherwise a sender would decide how deep a decoder
+descends. In JSON, the type of an opaque member is "Sealed".
 """
 
 from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Annotated, ClassVar, Final
 
+from p2p_aios import aliases
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import invariant
 
@@ -46,8 +47,9 @@ class Tagged:
             cls.SINCE = since
 
 
+@aliases.released_as("Sealed")
 @dataclass(frozen=True, slots=True)
-class Sealed:
+class Opaque:
     """A member of a family that is not in the vocabulary."""
 
     tag: Annotated[int, Range(0, TAG_MAX)]
@@ -88,3 +90,6 @@ def is_family(kind: object) -> bool:
 
 def family_of(member: type[Tagged]) -> type[Tagged]:
     return next(base for base in member.__mro__ if Tagged in base.__bases__)
+
+
+aliases.attach(globals())

@@ -87,9 +87,9 @@ def encrypt_pem(key: KeyPair, passphrase: str) -> bytes:
     derived = hashlib.pbkdf2_hmac("sha256", _spellings(passphrase)[0], salt, PBKDF2_ROUNDS)
     padder = PKCS7(128).padder()
     plain = padder.update(_private_key_info(key)) + padder.finalize()
-    sealer = Cipher(algorithms.AES256(derived), modes.CBC(start)).encryptor()
-    sealed = sealer.update(plain) + sealer.finalize()
-    envelope = der.encode_sequence(_algorithm(salt, start), der.encode_octet_string(sealed))
+    encryptor = Cipher(algorithms.AES256(derived), modes.CBC(start)).encryptor()
+    ciphertext = encryptor.update(plain) + encryptor.finalize()
+    envelope = der.encode_sequence(_algorithm(salt, start), der.encode_octet_string(ciphertext))
     return write_pem(bytes(envelope), ENCRYPTED).encode()
 
 
@@ -213,8 +213,8 @@ def _derivation_of(envelope: bytes) -> tuple[bool, int] | None:
     """Whether an encrypted key uses PBES2 with PBKDF2, and its rounds. None if it is damaged."""
     try:
         outside, rest = der.remove_sequence(envelope)
-        algorithm, sealed = der.remove_sequence(outside)
-        if rest or der.remove_octet_string(sealed)[1]:
+        algorithm, ciphertext = der.remove_sequence(outside)
+        if rest or der.remove_octet_string(ciphertext)[1]:
             return None
         scheme, parameters = der.remove_object(algorithm)
         if scheme != _OID_PBES2:

@@ -23,7 +23,7 @@ from typing import Annotated, Any, Final, NewType, Union, cast, get_args, get_or
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Variants
-from p2p_aios.codec.tagged import Sealed, Vocabulary, is_family
+from p2p_aios.codec.tagged import Opaque, Vocabulary, is_family
 from p2p_aios.codec.versions import RecordField, record_fields
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.types.block import Header
@@ -33,7 +33,7 @@ from p2p_aios.types.receipt import BlockOutcome
 from p2p_aios.types.transaction import Transaction
 from p2p_aios.types.vote import Certificate
 
-MESSAGES: Final = (Header, Certificate, CommitteePair, Genesis, Transaction, BlockOutcome, Sealed)
+MESSAGES: Final = (Header, Certificate, CommitteePair, Genesis, Transaction, BlockOutcome, Opaque)
 """Types outside the state that the page encodes in order to hash them."""
 _SCALARS: Final = {int: "int", bool: "bool", str: "text", bytes: "hex"}
 _TEXT_FORMS: Final = {"Amount": "amount", "Address": "address", "Cid": "cid"}

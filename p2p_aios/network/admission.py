@@ -11,7 +11,7 @@ from typing import Final
 
 import trio
 
-from p2p_aios.codec.hosts import parse_host, place_of
+from p2p_aios.codec.hosts import address_group, parse_host
 from p2p_aios.network.rate_limit import FairRateLimit
 
 CONNECTIONS_PER_PEER_MAX: Final = 2
@@ -68,8 +68,10 @@ class Admission:
             return "no room for peers that we do not know"
         if _is_here(new.host):
             return None
-        place = place_of(new.host)
-        there = sum(place_of(link.host) == place and not self.is_known(link.peer) for link in held)
+        group = address_group(new.host)
+        there = sum(
+            address_group(link.host) == group and not self.is_known(link.peer) for link in held
+        )
         return "its address has its connections" if there >= STRANGERS_PER_ADDRESS_MAX else None
 
 
@@ -89,12 +91,12 @@ class StrangersShare:
     """
 
     def __init__(
-        self, is_known: Callable[[bytes], bool], find_place: Callable[[bytes], str]
+        self, is_known: Callable[[bytes], bool], find_group: Callable[[bytes], str]
     ) -> None:
-        """find_place: returns the address of a peer, or what counts as one address."""
+        """find_group: returns the address of a peer, or what counts as one address."""
         self._is_known = is_known
-        self._find_place = find_place
-        self._pace = FairRateLimit(MS_PER_S, MS_BURST)
+        self._find_group = find_group
+        self._limiter = FairRateLimit(MS_PER_S, MS_BURST)
         self._waiting: Counter[bytes] = Counter()
 
     async def admits(self, peer: bytes) -> bool:
@@ -102,12 +104,12 @@ class StrangersShare:
         them wait already, or if it takes too long."""
         if self._is_known(peer):
             return True
-        place, now_s = self._find_place(peer), trio.current_time()
-        if self.is_flooded_by(peer) or self._pace.wait_s(place, now_s) > WAIT_S_MAX:
+        group, now_s = self._find_group(peer), trio.current_time()
+        if self.is_flooded_by(peer) or self._limiter.wait_s(group, now_s) > WAIT_S_MAX:
             return False
         self._waiting[peer] += 1
         try:
-            await trio.sleep(self._pace.spend(place, STREAM_MS, now_s))
+            await trio.sleep(self._limiter.spend(group, STREAM_MS, now_s))
         finally:
             self._waiting[peer] -= 1
             if not self._waiting[peer]:
@@ -122,4 +124,4 @@ class StrangersShare:
         """Wait until there is time to send so many bytes to this peer."""
         if not self._is_known(peer):
             ms = MIB_MS * size / (1 << 20)
-            await trio.sleep(self._pace.spend(self._find_place(peer), ms, trio.current_time()))
+            await trio.sleep(self._limiter.spend(self._find_group(peer), ms, trio.current_time()))

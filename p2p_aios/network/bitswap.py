@@ -116,7 +116,7 @@ class Bitswap:
         self._reading: Counter[bytes] = Counter()
         """Number of streams that are read, by peer."""
         self._sending = trio.Semaphore(SENDING_MAX)
-        self._pace = RateLimiter(UNITS_PER_S, UNITS_BURST)
+        self._limiter = RateLimiter(UNITS_PER_S, UNITS_BURST)
         self.blocks_sent = 0
         """Number of blocks that this node has sent."""
         host.serve(PROTOCOL, self._receive)
@@ -192,9 +192,9 @@ class Bitswap:
 
     async def _work(self, units: float) -> None:
         """Wait until there is time for so much work. Raises Unavailable(`busy`)."""
-        if self._pace.spend(0, trio.current_time()) > WAIT_S_MAX:
+        if self._limiter.spend(0, trio.current_time()) > WAIT_S_MAX:
             raise Unavailable("busy", "too many blocks are wanted; try later", Trait.AGAIN)
-        await trio.sleep(self._pace.spend(units, trio.current_time()))
+        await trio.sleep(self._limiter.spend(units, trio.current_time()))
 
     async def _handle(self, peer: bytes, frame: bytes) -> None:
         await self._work(1 + len(frame) / UNIT_BYTES)

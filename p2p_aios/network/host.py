@@ -20,7 +20,7 @@ from libp2p.peer.id import ID
 from libp2p.tools.anyio_service.exceptions import LifecycleError
 from multiaddr import Multiaddr
 
-from p2p_aios.codec.hosts import place_of
+from p2p_aios.codec.hosts import address_group
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.network.admission import Admission, ConnectionInfo, StrangersShare
 from p2p_aios.network.config import NetworkConfig
@@ -74,7 +74,7 @@ class Host:
         self.lib.remove_stream_handler(ID_PUSH)
         self._swarm.set_stream_handler(self._serve_stream)
         self._swarm.register_notifee(_Notifee(self))
-        self.strangers = StrangersShare(self.is_known, self._place_of)
+        self.strangers = StrangersShare(self.is_known, self._group_of)
         self._inbound_streams: dict[bytes, int] = {}
         self._arrivals: dict[bytes, trio.Event] = {}
         self._departures: dict[bytes, trio.Event] = {}
@@ -180,10 +180,10 @@ class Host:
     def is_banned(self, peer: bytes) -> bool:
         return self.penalties.is_banned(peer, trio.current_time())
 
-    def _place_of(self, peer: bytes) -> str:
+    def _group_of(self, peer: bytes) -> str:
         """What counts as the address of a peer. Empty if it has left."""
         links = [_link(each.muxed_conn) for each in self._swarm.get_connections(ID(peer))]
-        return place_of(links[0].host) if links else ""
+        return address_group(links[0].host) if links else ""
 
     def _admit(self, connection: Any) -> str | None:
         if self.is_banned(connection.peer_id.to_bytes()):

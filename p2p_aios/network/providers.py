@@ -72,9 +72,9 @@ class _Search:
 
     def closest(self) -> list[bytes]:
         """The servers that are closest to the key, of those that answer or were not asked."""
-        target = _place_of(self.key)
+        target = _position_of(self.key)
         alive = [each for each in self.servers if each in self.answered or each not in self.asked]
-        return sorted(alive, key=lambda peer: _place_of(peer) ^ target)[:CLOSEST]
+        return sorted(alive, key=lambda peer: _position_of(peer) ^ target)[:CLOSEST]
 
 
 class ProviderRecords:
@@ -218,8 +218,8 @@ class ProviderRecords:
         return [Multiaddr(each).to_bytes() for each in listening]
 
 
-def _place_of(name: bytes) -> int:
-    """Place of a peer or key in the DHT. The distance of two places is their exclusive or."""
+def _position_of(name: bytes) -> int:
+    """Position of a peer or key in the DHT. The distance of two positions is their exclusive or."""
     return int.from_bytes(hashlib.sha256(name).digest(), "big")
 
 

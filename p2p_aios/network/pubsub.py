@@ -90,7 +90,7 @@ class GuardedPubsub(Pubsub):
         self._judge = judge
         self._blame, self._is_known = host.penalize, host.is_known
         self._readers: Counter[Any] = Counter()
-        self._paces: dict[Any, RateLimiter] = {}
+        self._limiters: dict[Any, RateLimiter] = {}
         self._writing: weakref.WeakKeyDictionary[Any, trio.Lock] = weakref.WeakKeyDictionary()
         # libp2p starts with the time in seconds and adds one for each message. A node that sends
         # more than one per second would use the same numbers again after a restart, and be ignored.
@@ -116,7 +116,7 @@ class GuardedPubsub(Pubsub):
                 buffer.feed(data)
                 while (frame := buffer.next_frame()) is not None:
                     rpc = _parse_rpc(frame)
-                    await self._pace(peer_id, rpc)
+                    await self._throttle(peer_id, rpc)
                     await self._handle_rpc(peer_id, rpc)
         except Invalid as error:
             self._blame(reader.peer, GARBAGE, error.code)
@@ -128,7 +128,7 @@ class GuardedPubsub(Pubsub):
             self._readers[peer_id] -= 1
             if not self._readers[peer_id]:
                 del self._readers[peer_id]
-                self._paces.pop(peer_id, None)
+                self._limiters.pop(peer_id, None)
                 self._forget_all_subscriptions(peer_id)
 
     async def write_msg(self, stream: Any, rpc_msg: Any) -> bool:
@@ -146,10 +146,10 @@ class GuardedPubsub(Pubsub):
                 self._handle_dead_peer(stream.muxed_conn.peer_id)
                 return False
 
-    async def _pace(self, peer_id: Any, rpc: Any) -> None:
-        pace = self._paces.setdefault(peer_id, RateLimiter(UNITS_PER_S, UNITS_BURST))
+    async def _throttle(self, peer_id: Any, rpc: Any) -> None:
+        limiter = self._limiters.setdefault(peer_id, RateLimiter(UNITS_PER_S, UNITS_BURST))
         units = max(1, len(rpc.publish) + _count_control(rpc))
-        await trio.sleep(pace.spend(units, trio.current_time()))
+        await trio.sleep(limiter.spend(units, trio.current_time()))
 
     def _forget_all_subscriptions(self, peer_id: Any) -> None:
         """Forget the subscriptions of a peer when its stream to us ends.

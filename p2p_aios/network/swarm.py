@@ -18,7 +18,7 @@ from libp2p.stream_muxer.yamux.yamux import Yamux
 from libp2p.transport.tcp.tcp import TCP
 from multiaddr import Multiaddr
 
-from p2p_aios.codec.hosts import place_of
+from p2p_aios.codec.hosts import address_group
 from p2p_aios.errors import Unavailable
 from p2p_aios.network.connection import Upgrader
 
@@ -85,7 +85,7 @@ class GuardedSwarm(Swarm):
 
     async def _handle_inbound_connection(self, read_write_closer: Any, maddr: Any) -> None:
         """Close connections from an address that opens too many of them."""
-        if self._handshakes.is_welcome(_place_of(read_write_closer), trio.current_time()):
+        if self._handshakes.is_welcome(_group_of(read_write_closer), trio.current_time()):
             await super()._handle_inbound_connection(read_write_closer, maddr)
         else:
             await read_write_closer.close()
@@ -96,7 +96,7 @@ class GuardedSwarm(Swarm):
         libp2p keeps it for ever, so that a node would at some time accept no more connections.
         """
         muxed_conn = None
-        with self._handshakes.take_part(_place_of(raw_conn)):
+        with self._handshakes.take_part(_group_of(raw_conn)):
             muxed_conn = await super().upgrade_inbound_raw_conn(raw_conn, maddr)
         if muxed_conn is None:
             raise SwarmException("the handshake made room for others")
@@ -104,9 +104,9 @@ class GuardedSwarm(Swarm):
         raise SwarmException("the connection ended")
 
 
-def _place_of(connection: Any) -> str:
+def _group_of(connection: Any) -> str:
     remote = connection.get_remote_address()
-    return place_of(remote[0]) if remote else ""
+    return address_group(remote[0]) if remote else ""
 
 
 def _connection_config(connections_max: int) -> ConnectionConfig:
@@ -143,20 +143,20 @@ class Handshakes:
     def __len__(self) -> int:
         return len(self._open)
 
-    def is_welcome(self, place: str, now_s: float) -> bool:
+    def is_welcome(self, group: str, now_s: float) -> bool:
         """Whether to accept a new connection from an address now. If so, it is counted."""
         if int(now_s) != self._second:
             self._second = int(now_s)
             self._arrivals.clear()
-        self._arrivals[place] += 1
-        return self._arrivals[place] <= ARRIVALS_PER_S_MAX
+        self._arrivals[group] += 1
+        return self._arrivals[group] <= ARRIVALS_PER_S_MAX
 
     @contextmanager
-    def take_part(self, place: str) -> Iterator[trio.CancelScope]:
+    def take_part(self, group: str) -> Iterator[trio.CancelScope]:
         """Register the handshake of the current task. Its scope may be cancelled to make space."""
         task = trio.lowlevel.current_task()
         with trio.CancelScope() as scope:
-            self._open[task] = place, scope
+            self._open[task] = group, scope
             if len(self._open) > self._most:
                 self._make_room()
             try:
@@ -169,9 +169,9 @@ class Handshakes:
         self._open.pop(trio.lowlevel.current_task(), None)
 
     def _make_room(self) -> None:
-        crowds = Counter(place for place, _ in self._open.values())
+        crowds = Counter(group for group, _ in self._open.values())
         (crowded, _), *_ = crowds.most_common(1)
-        oldest = next(task for task, (place, _) in self._open.items() if place == crowded)
+        oldest = next(task for task, (group, _) in self._open.items() if group == crowded)
         self._open.pop(oldest)[1].cancel()
 
 

@@ -102,7 +102,7 @@ async def open_parts(
             calculator = await _open_calculator(stack, config, gateway)
             tools = make_tools(key, chain, transactions, blobs, gateway, allowed, calculator)
             reveals = WaitingReveals(tools)
-            storage = StorageWork(columns, config.provider, _place_of(config, network))
+            storage = StorageWork(columns, config.provider, _provider_address(config, network))
             dispatcher = Dispatcher(tools, _choose_work(config, program) + storage.kinds())
         _log_identity(chain, network, identity)
         yield Parts(
@@ -149,7 +149,7 @@ def _open_files(
     return blobs, columns
 
 
-def _place_of(config: NodeConfig, network: Network) -> str:
+def _provider_address(config: NodeConfig, network: Network) -> str:
     """The address that a storage provider tells its readers. Empty if it is not known."""
     if config.provider is not None and config.provider.node:
         return config.provider.node

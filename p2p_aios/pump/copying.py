@@ -202,7 +202,7 @@ def rows_per_part(sample: "pa.Table") -> int:
 def _take_part(
     source: DataSource, read: PartReader, chunk_store: ChunkStore, folder: Path, part: DatasetPart
 ) -> Chunks:
-    """Read a part, and put its rows on the shelf."""
+    """Read a part, and put its rows into the chunk store."""
     chunks = []
     # In a loop: after an error, a comprehension would keep the reader open, and its connection.
     for file in read(source, part):

@@ -60,7 +60,8 @@ def read_late_rows(
     chunks: Sequence[DataChunk],
     chunk_store: ChunkStore,
 ) -> Iterator[pa.Table]:
-    """The earlier rows of a table that these chunks lack. Raises as the source and the shelf."""
+    """The earlier rows of a table that these chunks lack. Raises as the source and the chunk
+    store."""
     table = source.tables[number]
     marks = list(dict.fromkeys([*table.key, column]))
     held, values, is_newest = _survey(chunks, chunk_store, table.key, marks, column)

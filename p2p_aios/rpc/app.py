@@ -42,12 +42,12 @@ class RpcApp:
     """The handlers of JSON-RPC. `make_app` connects them with their routes."""
 
     def __init__(
-        self, service: Service, config: RpcConfig, gate: AccessControl, meter: CallMeter
+        self, service: Service, config: RpcConfig, access: AccessControl, meter: CallMeter
     ) -> None:
         self._service = service
         self._methods = make_methods(service.rulebook)
         self._limits = config.limits
-        self._gate = gate
+        self._access = access
         self._meter = meter
         self._requests = trio.CapacityLimiter(REQUESTS_MAX)
         self._unsent = Unsent()
@@ -82,32 +82,32 @@ class RpcApp:
 
     def _dispatcher(self, caller: HTTPConnection) -> CallDispatcher:
         host = host_of(caller)
-        is_exempt = self._gate.is_exempt(host, caller.headers)
+        is_exempt = self._access.is_exempt(host, caller.headers)
         version = read_schema(caller.query_params, self._service.schema)
         return CallDispatcher(
             self._service.for_client(host, is_exempt, version),
             self._methods,
-            self._gate.is_authorized(caller.headers),
+            self._access.is_authorized(caller.headers),
             self._limits.batch_max,
-            partial(self._gate.charge, caller),
-            partial(self._gate.charge_afterwards, caller),
+            partial(self._access.charge, caller),
+            partial(self._access.charge_afterwards, caller),
             self._meter,
-            partial(self._gate.take_turn, caller),
-            self._gate.pace.is_awaited,
+            partial(self._access.take_turn, caller),
+            self._access.throttle.is_awaited,
         )
 
 
 def make_app(
     service: Service,
     config: RpcConfig,
-    gate: AccessControl,
+    access: AccessControl,
     meter: CallMeter,
     routes: Sequence[BaseRoute] = (),
 ) -> ASGIApp:
     """The application. `routes` (an explorer, metrics) come before its own routes."""
-    rpc = RpcApp(service, config, gate, meter)
-    blobs = BlobRoutes(service, gate, config.limits)
-    gateway = IpfsGateway(service, gate, blobs)
+    rpc = RpcApp(service, config, access, meter)
+    blobs = BlobRoutes(service, access, config.limits)
+    gateway = IpfsGateway(service, access, blobs)
     own = [
         Route("/", rpc.call, methods=["POST"]),
         Route("/blob", blobs.put, methods=["PUT"]),

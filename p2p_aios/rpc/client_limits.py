@@ -6,7 +6,7 @@ from typing import Final
 
 import trio
 
-from p2p_aios.codec.hosts import place_of
+from p2p_aios.codec.hosts import address_group
 from p2p_aios.errors import Trait, Unavailable
 
 CLIENTS_MAX: Final = 4096
@@ -64,11 +64,11 @@ class Rates:
         return max(0.0, -left / self._calls_per_s)
 
     def _left(self, client: str, now_s: float) -> float:
-        left, since_s = self._buckets.get(place_of(client), (float(self._burst), now_s))
+        left, since_s = self._buckets.get(address_group(client), (float(self._burst), now_s))
         return min(self._burst, left + (now_s - since_s) * self._calls_per_s)
 
     def _keep(self, client: str, left: float, now_s: float) -> None:
-        key = place_of(client)
+        key = address_group(client)
         self._buckets.pop(key, None)
         self._buckets[key] = (left, now_s)
         if len(self._buckets) > CLIENTS_MAX:
@@ -76,34 +76,34 @@ class Rates:
 
 
 class ConnectionLimits:
-    """A limited number of places that clients can take."""
+    """A limited number of slots that clients can take."""
 
-    def __init__(self, places_max: int, client_places_max: int) -> None:
-        self._places_max = places_max
-        self._client_places_max = client_places_max
+    def __init__(self, slots_max: int, client_slots_max: int) -> None:
+        self._slots_max = slots_max
+        self._client_slots_max = client_slots_max
         self._held: dict[str, list[trio.CancelScope]] = {}
-        """The places of each client, oldest first."""
+        """The slots of each client, oldest first."""
 
     @contextmanager
     def hold(self, host: str, is_own: bool) -> Iterator[trio.CancelScope]:
-        """Take a place while the context is open.
+        """Take a slot while the context is open.
 
-        If all places are taken, the client with the most places loses its oldest one to a client
-        with fewer. The context of the lost place is cancelled, and ends without an error. The value
+        If all slots are taken, the client with the most slots loses its oldest one to a client
+        with fewer. The context of the lost slot is cancelled, and ends without an error. The value
         of the context tells whether this happened. Programs on this machine (`is_own`) never lose
-        a place.
+        a slot.
 
         Raises Unavailable(`overloaded`).
         """
-        client = "" if is_own else place_of(host)
+        client = "" if is_own else address_group(host)
         held = self._held.get(client, [])
-        if not is_own and len(held) >= self._client_places_max:
+        if not is_own and len(held) >= self._client_slots_max:
             raise Unavailable(
                 "overloaded",
                 "too many connections or transfers from your address; try again soon",
                 Trait.AGAIN,
             )
-        if sum(map(len, self._held.values())) >= self._places_max:
+        if sum(map(len, self._held.values())) >= self._slots_max:
             self._make_room(0 if is_own else len(held) + 1)
         with trio.CancelScope() as scope:
             self._held.setdefault(client, []).append(scope)
@@ -113,7 +113,7 @@ class ConnectionLimits:
                 self._leave(client, scope)
 
     def _make_room(self, spared: int) -> None:
-        """Free a place of the client with the most places, if it has more than `spared`."""
+        """Free a slot of the client with the most slots, if it has more than `spared`."""
         others = [client for client in self._held if client]
         greediest = max(others, key=lambda client: len(self._held[client]), default="")
         if not greediest or len(self._held[greediest]) <= spared:

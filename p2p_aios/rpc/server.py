@@ -48,28 +48,28 @@ async def serve_rpc(
     result of `open_listeners`, if the caller has already opened them. Raises as `open_listeners`,
     and Corrupt (in a group).
     """
-    gate = AccessControl(config)
+    access = AccessControl(config)
     fetches = Fetches(config.limits.fetched_bytes_per_s)
     service = Service(backend, feed, rulebook, fetches=fetches, schema=config.default_schema)
-    app = make_app(service, config, gate, meter or CallMeter(), routes)
-    await serve_app(app, gate, config, listeners, task_status=task_status)
+    app = make_app(service, config, access, meter or CallMeter(), routes)
+    await serve_app(app, access, config, listeners, task_status=task_status)
 
 
 async def serve_app(
     app: ASGIApp,
-    gate: AccessControl,
+    access: AccessControl,
     config: RpcConfig,
     listeners: Sequence[trio.SocketListener] | None = None,
     *,
     task_status: Any = trio.TASK_STATUS_IGNORED,
 ) -> None:
-    """Serve any web application within the limits of `gate`. Arguments, start value and errors as
+    """Serve any web application within the limits of `access`. Arguments, start value and errors as
     in `serve_rpc`."""
     if listeners is None:
         listeners = await open_listeners(config)
     async with trio.open_nursery() as connections:
-        connections.start_soon(gate.pace.run)
-        acceptor = Acceptor(app, gate)
+        connections.start_soon(access.throttle.run)
+        acceptor = Acceptor(app, access)
         task_status.started(url_of(config, listeners))
         await trio.serve_listeners(acceptor.accept, listeners, handler_nursery=connections)
 
@@ -77,11 +77,11 @@ async def serve_app(
 class Acceptor:
     """Serves new connections, up to the limits."""
 
-    def __init__(self, app: ASGIApp, gate: AccessControl) -> None:
+    def __init__(self, app: ASGIApp, access: AccessControl) -> None:
         self._app = app
-        self._gate = gate
-        self._places = ConnectionLimits(
-            gate.limits.connections_max, gate.limits.client_connections_max
+        self._access = access
+        self._slots = ConnectionLimits(
+            access.limits.connections_max, access.limits.client_connections_max
         )
 
     async def accept(self, stream: trio.SocketStream) -> None:
@@ -92,9 +92,9 @@ class Acceptor:
             await trio.aclose_forcefully(stream)
             return
         try:
-            with self._places.hold(client[0], self._gate.is_own(client[0])):
+            with self._slots.hold(client[0], self._access.is_own(client[0])):
                 _give_up_on_the_dead(stream)
-                await Connection(self._app, self._gate, stream, client).run()
+                await Connection(self._app, self._access, stream, client).run()
         except Unavailable:
             await _turn_away(stream)
 

@@ -92,8 +92,8 @@ class Solo(StoredBackend):
     @property
     def waiting(self) -> tuple[CheckedTransaction, ...]:
         """What the next block will include, in this order."""
-        footing = self.chain.footing(self.chain.tip.hash)
-        return self.transactions.select(footing, self.chain.params.block_transactions_max)
+        ancestry = self.chain.ancestry(self.chain.tip.hash)
+        return self.transactions.select(ancestry, self.chain.params.block_transactions_max)
 
     async def finalize(self, others: Sequence[CheckedTransaction] = ()) -> FinalizedBlock:
         """Make the next block of all that waits, and make it final.
@@ -102,9 +102,9 @@ class Solo(StoredBackend):
         """
         async with self._building:
             chain = self.chain
-            footing = chain.footing(chain.tip.hash)
+            ancestry = chain.ancestry(chain.tip.hash)
             candidate, rejected = await chain.build(
-                footing, self._next_slot(), (*others, *self.waiting)
+                ancestry, self._next_slot(), (*others, *self.waiting)
             )
             self.transactions.drop(rejected)
             certificate = self._certify(candidate)

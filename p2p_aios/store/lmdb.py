@@ -4,7 +4,8 @@ LMDB is a memory-mapped B+ tree. It has one writer, and any number of readers th
 the writer. This module takes care of its rules:
 
 - A write transaction begins and ends inside one call of `write`.
-- The memory map grows when it is full. This needs a moment without open transactions (`gate`).
+- The memory map grows when it is full. This needs a moment without open transactions
+(`remap_lock`).
 - Readers should be short. LMDB cannot use the pages of an open reader again.
 - One process owns a folder, with a lock that ends with the process. Other processes may only read
   (`reading`).
@@ -30,7 +31,7 @@ from lmdb.verify import verify as verify_pages
 from p2p_aios.codec import cbor
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.store.formats import MIGRATED_FORMAT, check_format, migration_due
-from p2p_aios.store.remap_lock import ReaderGate
+from p2p_aios.store.remap_lock import RemapLock
 from p2p_aios.store.transaction import Reader, Writer, fault
 from p2p_aios.system.files import try_lock
 from p2p_aios.system.refusal import reason
@@ -66,18 +67,18 @@ class LmdbEnvironment:
         self._lock = lock
         self._tables: dict[str, Any] = {}
         self._write_lock = threading.Lock()
-        self._gate = ReaderGate()
+        self._remap_lock = RemapLock()
 
     def read(self) -> Reader:
         """Open a reader of the current state. Use it as a context manager, for a short time.
 
         Raises Unavailable(`store_failed`), Corrupt(`store_damaged`), as all its methods do.
         """
-        self._gate.enter()
+        self._remap_lock.enter()
         try:
-            return Reader(self._tables, self._env.begin(), self._gate.leave)
+            return Reader(self._tables, self._env.begin(), self._remap_lock.leave)
         except lmdb.Error as error:
-            self._gate.leave()
+            self._remap_lock.leave()
             raise fault(error, self.folder) from error
 
     def write(self, change: Callable[[Writer], T]) -> T:
@@ -107,7 +108,7 @@ class LmdbEnvironment:
                 "store_full", f"{self.folder} has reached its limit of {MAP_BYTES_MAX} bytes"
             )
         try:
-            grew = self._gate.run_alone(lambda: self._env.set_mapsize(size), GROW_WAIT_S_MAX)
+            grew = self._remap_lock.run_alone(lambda: self._env.set_mapsize(size), GROW_WAIT_S_MAX)
         except lmdb.Error as error:
             raise fault(error, self.folder) from error
         if not grew:

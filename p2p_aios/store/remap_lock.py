@@ -3,7 +3,7 @@
 The map can grow only while no transaction is open. With many readers, such a moment may never come
 by itself. If all new readers had to wait for the slowest one, everybody would stop. Therefore new
 readers wait only for a short time, in which most open readers end. If one does not end, new readers
-may continue for a while, and then the gate tries again.
+may continue for a while, and then the lock tries again.
 """
 
 import threading
@@ -17,7 +17,7 @@ PAUSE_S: Final = 0.8
 """Time between two such waits."""
 
 
-class ReaderGate:
+class RemapLock:
     """Counts open readers, and runs work while there are none."""
 
     def __init__(self) -> None:

@@ -19,7 +19,7 @@ from p2p_aios import aliases
 from p2p_aios.codec import schema
 from p2p_aios.codec.frames import check_length
 from p2p_aios.codec.limits import Range, Size, Variants
-from p2p_aios.codec.tagged import Sealed, Tagged
+from p2p_aios.codec.tagged import Opaque, Tagged
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, invariant
 from p2p_aios.types.compute import JobKinds
 from p2p_aios.types.transaction import RawTransaction
@@ -204,14 +204,14 @@ class Handlers(Generic[H]):
 
         Raises Invalid: `unknown_request`, codes of `schema.decode` for one of another version.
         """
-        sealed = _sealed(request)
-        if sealed.tag not in self._by_tag:
+        opaque = _opaque(request)
+        if opaque.tag not in self._by_tag:
             raise Invalid(
                 "unknown_request",
-                f"request {sealed.tag} is unknown here: gateway or agent are of another version",
+                f"request {opaque.tag} is unknown here: gateway or agent are of another version",
             )
-        kind, handler = self._by_tag[sealed.tag]
-        return schema.decode(kind, sealed.data), handler
+        kind, handler = self._by_tag[opaque.tag]
+        return schema.decode(kind, opaque.data), handler
 
 
 def open_answer(answer: WorkAnswer, expected: type[A]) -> A:
@@ -220,16 +220,16 @@ def open_answer(answer: WorkAnswer, expected: type[A]) -> A:
     Raises Unavailable(`compute_failed`) where it is another one.
     """
     try:
-        if _sealed(answer).tag == expected.TAG:
-            return schema.decode(expected, _sealed(answer).data)
+        if _opaque(answer).tag == expected.TAG:
+            return schema.decode(expected, _opaque(answer).data)
     except Invalid:
         pass
     raise Unavailable("compute_failed", "the answer is not one to the question")
 
 
-def _sealed(carried: object) -> Sealed:
+def _opaque(carried: object) -> Opaque:
     """Frames are decoded without a vocabulary, so they hold what they carry unopened."""
-    assert isinstance(carried, Sealed)
+    assert isinstance(carried, Opaque)
     return carried
 
 

@@ -41,7 +41,7 @@ def derive_genesis(state: OldState, payer: Address | None = None) -> NewStart:
         balances[parse_address(account["address"])] += int(account["balance"])
     for refund in refunds:
         balances[parse_address(refund["owner"])] += int(refund["amount"])
-    if balances.total() != sum(int(supply[purse]) for purse in ("accounts", "escrow", "bonds")):
+    if balances.total() != sum(int(supply[pool]) for pool in ("accounts", "escrow", "bonds")):
         raise source_damaged("the old state", "its coins do not add up to its supply")
     accounts, owed = fit_accounts(+balances, payer)
     genesis = Genesis(

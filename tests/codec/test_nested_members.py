@@ -3,7 +3,7 @@
 from dataclasses import dataclass
 
 from p2p_aios.codec import schema
-from p2p_aios.codec.tagged import Sealed, Tagged, Vocabulary
+from p2p_aios.codec.tagged import Opaque, Tagged, Vocabulary
 
 
 class Parcel(Tagged):
@@ -20,12 +20,12 @@ class Label:
     parcel: Parcel
 
 
-def test_members_inside_a_member_stay_sealed_however_deep() -> None:
+def test_members_inside_a_member_stay_opaque_however_deep() -> None:
     data = b""
     for _ in range(5000):
-        data = schema.encode(Box(Sealed(1, data)))  # type: ignore[arg-type]
-    raw = schema.encode(Label(Sealed(1, data)))  # type: ignore[arg-type]
+        data = schema.encode(Box(Opaque(1, data)))  # type: ignore[arg-type]
+    raw = schema.encode(Label(Opaque(1, data)))  # type: ignore[arg-type]
     label = schema.decode(Label, raw, vocabulary=Vocabulary((Box,)))
     assert type(label.parcel) is Box
-    assert type(label.parcel.inside) is Sealed
+    assert type(label.parcel.inside) is Opaque
     assert schema.encode(label) == raw

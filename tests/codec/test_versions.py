@@ -11,7 +11,7 @@ from hypothesis import strategies as st
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.finding import finder
 from p2p_aios.codec.limits import Size, Variants
-from p2p_aios.codec.tagged import Sealed, Tagged, Vocabulary
+from p2p_aios.codec.tagged import Opaque, Tagged, Vocabulary
 from p2p_aios.codec.trusted import passage
 from p2p_aios.codec.versions import Since, members_since, record_fields, version_of
 from p2p_aios.errors import Invalid
@@ -123,7 +123,7 @@ def test_a_value_still_has_one_encoding(plain: list, code: str) -> None:
         (Postcard(), 2),
         (Box(Grown(1, ())), 1),
         (Box(Postcard()), 2),
-        (Box(Sealed(9, b"")), 1),
+        (Box(Opaque(9, b"")), 1),
     ],
 )
 def test_a_value_needs_the_version_of_its_newest_part(value: object, version: int) -> None:

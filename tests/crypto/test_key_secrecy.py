@@ -21,13 +21,13 @@ PLAIN = pkcs8.encode_pem(KEY)
 INSIDE = der.unpem(PLAIN)
 
 
-def sealed() -> bytes:
+def encrypted() -> bytes:
     with pytest.MonkeyPatch.context() as patch:
         patch.setattr(pkcs8, "PBKDF2_ROUNDS", 1)
         return pkcs8.encrypt_pem(KEY, PASSPHRASE)
 
 
-SEALED = sealed()
+ENCRYPTED = encrypted()
 
 
 def reworked(pem: bytes) -> Iterator[bytes]:
@@ -64,14 +64,14 @@ def refusal_of(pem: bytes) -> str:
     return ""
 
 
-@pytest.mark.parametrize("pem", [PLAIN, SEALED], ids=["plain", "encrypted"])
+@pytest.mark.parametrize("pem", [PLAIN, ENCRYPTED], ids=["plain", "encrypted"])
 def test_no_rework_tells_the_key(pem: bytes) -> None:
     told = [refusal_of(each) for each in reworked(pem)]
     assert sum(map(bool, told)) > 15
     assert [run for each in told if (run := leak_in(each, SPELLINGS))] == []
 
 
-@given(st.sampled_from([PLAIN, SEALED]), st.data())
+@given(st.sampled_from([PLAIN, ENCRYPTED]), st.data())
 def test_no_damage_tells_the_key(pem: bytes, data: st.DataObject) -> None:
     """Cuts, flipped bits and pieces given twice, of the text and of what is inside."""
     is_inside = data.draw(st.booleans())
@@ -86,7 +86,7 @@ def test_no_damage_tells_the_key(pem: bytes, data: st.DataObject) -> None:
                 damaged[start:start] = damaged[start:end]
             case _:
                 damaged[start] ^= 1 << data.draw(st.integers(0, 7))
-    name = "ENCRYPTED PRIVATE KEY" if pem is SEALED else "PRIVATE KEY"
+    name = "ENCRYPTED PRIVATE KEY" if pem is ENCRYPTED else "PRIVATE KEY"
     told = refusal_of(der.topem(bytes(damaged), name) if is_inside else bytes(damaged))
     assert leak_in(told, SPELLINGS) is None
 

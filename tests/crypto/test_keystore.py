@@ -108,11 +108,11 @@ def test_a_wrong_passphrase_that_fits_the_padding_is_still_just_wrong(
 ) -> None:
     """One in 256 does; the file must not be called broken for it."""
     monkeypatch.setattr(pkcs8, "PBKDF2_ROUNDS", 1)
-    sealed = pkcs8.encrypt_pem(KEY, PASSPHRASE)
+    encrypted = pkcs8.encrypt_pem(KEY, PASSPHRASE)
     codes = set()
     for number in range(2000):
         with pytest.raises(Invalid) as caught:
-            pkcs8.decrypt_pem(sealed, f"wrong {number}")
+            pkcs8.decrypt_pem(encrypted, f"wrong {number}")
         codes.add(caught.value.code)
     assert codes == {"passphrase_wrong"}
 
@@ -145,10 +145,10 @@ def test_a_file_that_asks_for_endless_work_is_refused_at_once(
 def test_other_derivations_are_refused(monkeypatch: pytest.MonkeyPatch) -> None:
     """What bounds their work is not known here; scrypt asks for memory besides."""
     monkeypatch.setattr(pkcs8, "_OID_PBKDF2", (1, 3, 6, 1, 4, 1, 11591, 4, 11))
-    sealed = pkcs8.encrypt_pem(KEY, PASSPHRASE)
+    encrypted = pkcs8.encrypt_pem(KEY, PASSPHRASE)
     monkeypatch.undo()
     with pytest.raises(Invalid, match=r"keystore_malformed.*PBKDF2"):
-        pkcs8.decrypt_pem(sealed, PASSPHRASE)
+        pkcs8.decrypt_pem(encrypted, PASSPHRASE)
 
 
 @pytest.mark.parametrize("mode", [0o640, 0o604, 0o660, 0o644, 0o777])

@@ -11,7 +11,7 @@ import trio
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
-from p2p_aios.codec.tagged import Sealed
+from p2p_aios.codec.tagged import Opaque
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.explorer.shapes import Shapes
 from p2p_aios.node.chain.local_chain import Chain
@@ -169,7 +169,7 @@ async def test_no_honest_answer_is_called_wrong_while_the_chain_grows(
 
 async def test_the_page_encodes_added_fields_as_the_node_does(chain: Chain, tmp_path: Path) -> None:
     shapes = Shapes(KNOWN)
-    shapes.of(Box), shapes.of(Sealed)
+    shapes.of(Box), shapes.of(Opaque)
     letters = [Grown(1, (Colour.RED,)), Grown(1, (), Stamp(2)), Grown(1, (), copy_to=OTHER)]
     boxes = [Box(letter, weight) for letter in (*letters, Postcard()) for weight in (0, 3)]
     pairs = [(box, None) for box in boxes] + [(Box(letter), 1) for letter in letters]

@@ -1,4 +1,4 @@
-"""Bookkeeping from the outside: what every account and purse must hold, told by receipts alone.
+"""Bookkeeping from the outside: what every account and pool must hold, told by receipts alone.
 
 Nothing here reads a record or calls a rule of the ledger: orders, fees and events must explain
 every unit that moved, or an explorer that follows the chain would show wrong balances.
@@ -84,7 +84,7 @@ class Books:
         """What each offer of test rows has locked."""
         self.places: dict[Address, int] = {}
         """What each worker has locked."""
-        self.purse = 0
+        self.storage_escrow = 0
         """What owners have paid in advance for the storage of their files."""
         self.rooms: dict[Address, int] = {}
         """What each storage provider has locked."""
@@ -123,7 +123,7 @@ class Books:
         bonds = sum(sum(each.values()) for each in locked)
         held = (
             sum(self.balances.values()),
-            sum(self.escrow.values()) + self.purse + self.checks,
+            sum(self.escrow.values()) + self.storage_escrow + self.checks,
             bonds,
         )
         held = (*held, sum(self.pools.values()))
@@ -280,18 +280,18 @@ class Books:
                 self.reserve += lost
             case DealOpened(owner=payer, escrow=escrow) | DealExtended(payer=payer, escrow=escrow):
                 self.balances[payer] -= escrow
-                self.purse += escrow
+                self.storage_escrow += escrow
             case StorageProven(owner=owner, paid=paid, surcharge=surcharge):
                 self.balances[owner] += paid
                 self.reserve += surcharge
-                self.purse -= paid + surcharge
+                self.storage_escrow -= paid + surcharge
             case ChallengeMissed(forfeited=forfeited):
                 self.reserve += forfeited
-                self.purse -= forfeited
+                self.storage_escrow -= forfeited
             case DealEnded(owner=owner, refunded=refunded, wasted=wasted):
                 self.balances[owner] += refunded
                 self.reserve += wasted
-                self.purse -= refunded + wasted
+                self.storage_escrow -= refunded + wasted
 
     def _enter_settled(self, event: RoundSettled) -> None:
         assert self._return_bonds(event.task, event.round) == []

@@ -25,7 +25,7 @@ from p2p_aios.ledger.registry.records import VALIDATORS as PLEDGES
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.ledger.scores.records import EPOCH_POOLS
 from p2p_aios.ledger.state import State
-from p2p_aios.ledger.storage.records import PROVIDERS, PURSE
+from p2p_aios.ledger.storage.records import PROVIDERS, STORAGE_ESCROW
 from p2p_aios.params import MAINNET, Params
 from p2p_aios.types.action import Action
 from p2p_aios.types.aggregation import Aggregation, AggregationRule
@@ -257,7 +257,7 @@ class World:
     @property
     def escrow(self) -> int:
         """What jobs, tasks, checks and the owners of stored files have paid in advance."""
-        return self.supply.held_by(JOBS, TASKS, PURSE, CHECKS)
+        return self.supply.held_by(JOBS, TASKS, STORAGE_ESCROW, CHECKS)
 
     @property
     def bonds(self) -> int:

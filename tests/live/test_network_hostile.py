@@ -389,7 +389,7 @@ async def test_tiny_requests_of_strangers_use_only_their_share(loopback):
     async with AsyncExitStack() as stack:
         enter = stack.enter_async_context
         victim = await enter(open_network(loopback.config(0)))
-        victim.host.strangers._pace = FairRateLimit(MS_PER_S / 10, 10 * STREAM_MS)
+        victim.host.strangers._limiter = FairRateLimit(MS_PER_S / 10, 10 * STREAM_MS)
         answers = Counter[bytes]()
 
         async def answer(peer: bytes, question: bytes) -> bytes:
@@ -427,7 +427,7 @@ async def test_who_goes_on_opening_refused_streams_is_banned(loopback, accept_al
     """To refuse a stream costs more than to open it."""
     async with attacked(loopback, accept_all) as (victim, attacker):
         strangers = victim.host.strangers
-        strangers._pace = FairRateLimit(4 * STREAM_MS, STREAM_MS)
+        strangers._limiter = FairRateLimit(4 * STREAM_MS, STREAM_MS)
         (connection,) = attacker.lib.get_network().get_connections()
         for number in range(1001, 1801, 2):
             opening = struct.pack(YAMUX_HEADER_FORMAT, 0, TYPE_WINDOW_UPDATE, FLAG_SYN, number, 0)
@@ -435,7 +435,7 @@ async def test_who_goes_on_opening_refused_streams_is_banned(loopback, accept_al
                 await connection.muxed_conn.secured_conn.write(opening)
                 await trio.sleep(0.005)
         await loopback.until(lambda: victim.host.is_banned(attacker.peer))
-        strangers._pace = FairRateLimit(MS_PER_S, MS_BURST)
+        strangers._limiter = FairRateLimit(MS_PER_S, MS_BURST)
 
 
 async def test_known_peers_can_open_a_second_gossip_stream_in_a_crowd(loopback, accept_all):

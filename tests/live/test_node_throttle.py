@@ -41,9 +41,9 @@ async def test_blocks_that_take_too_long_to_build_do_not_stop_the_chain(
 ) -> None:
     slow_ms, build = SLOW_MS, Chain.build
 
-    async def build_slowly(chain: Chain, footing: Any, slot: Any, waiting: Any) -> Any:
+    async def build_slowly(chain: Chain, ancestry: Any, slot: Any, waiting: Any) -> Any:
         await trio.sleep(len(waiting) * slow_ms / 1000)
-        return await build(chain, footing, slot, waiting)
+        return await build(chain, ancestry, slot, waiting)
 
     monkeypatch.setattr(Chain, "build", build_slowly)
     sizes, fitting = [0], work_ms_max(QUICK.delta_ms) / SLOW_MS

@@ -111,13 +111,13 @@ class Founders:
 
     def slot(self, chain: Chain, parent: Hash, view: int, seat: int | None = None) -> Slot:
         """The next one of a validator, by default in turns."""
-        footing = chain.footing(parent)
-        height = footing.height + 1
+        ancestry = chain.ancestry(parent)
+        height = ancestry.height + 1
         seat = height % self.count if seat is None else seat
         address = self.validators[seat].address
         epoch = epoch_of(height, self.params)
         with chain.snapshot() as snapshot:
-            position = read_beacon_position(chain.ground(footing, snapshot), address, epoch)
+            position = read_beacon_position(chain.pre_state(ancestry, snapshot), address, epoch)
         assert position is not None
         reveal = self.beacons[seat].reveal(position.reveals)
         now = Millis(height * self.params.block_interval_ms + self.timestamp_ms)
@@ -133,7 +133,7 @@ class Founders:
     ) -> Candidate:
         """A candidate with all of `waiting` in it."""
         slot = self.slot(chain, parent, view, seat)
-        candidate, rejected = await chain.build(chain.footing(parent), slot, waiting)
+        candidate, rejected = await chain.build(chain.ancestry(parent), slot, waiting)
         assert rejected == ()
         return candidate
 

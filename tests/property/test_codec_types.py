@@ -21,7 +21,7 @@ import p2p_aios.types
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.cid import DAG_CBOR, RAW, cid_of
 from p2p_aios.codec.limits import Range, Size
-from p2p_aios.codec.tagged import Sealed, Tagged, Vocabulary, is_family
+from p2p_aios.codec.tagged import Opaque, Tagged, Vocabulary, is_family
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid
 from p2p_aios.params import Params
@@ -130,7 +130,7 @@ def test_every_action_is_tagged_and_read_back(action: Any) -> None:
 def test_an_unknown_action_stays_sealed_and_is_written_unchanged(transaction: Any) -> None:
     data = schema.encode(transaction)
     unknown = schema.decode(Transaction, data)
-    assert type(unknown.body.action) is Sealed
+    assert type(unknown.body.action) is Opaque
     assert unknown.body.action.data == schema.encode(transaction.body.action)
     assert schema.encode(unknown) == data
     written = schema.to_json(unknown)

@@ -13,18 +13,18 @@ CHAIN_ID = Hash(sha256(b"chain"))
 EPOCH_BLOCKS = 40
 
 
-def seal(ballot: Ballot) -> Signature:
+def sign(ballot: Ballot) -> Signature:
     """Stands in for a quorum's signatures: only who knows this function can make them."""
     return Signature(sha256(b"quorum" + ballot_digest(CHAIN_ID, ballot)) * 2)
 
 
-def is_sealed(certificate: Certificate) -> bool:
-    return certificate.signatures == (seal(certificate.ballot),)
+def is_signed(certificate: Certificate) -> bool:
+    return certificate.signatures == (sign(certificate.ballot),)
 
 
-def certificate_of(header: Header, sealed: bool = True) -> Certificate:
+def certificate_of(header: Header, signed: bool = True) -> Certificate:
     ballot = Ballot(VoteKind.FINALIZE, header.epoch, header.view, block_hash(header))
-    return Certificate(ballot, (0,), (seal(ballot) if sealed else Signature(bytes(64)),))
+    return Certificate(ballot, (0,), (sign(ballot) if signed else Signature(bytes(64)),))
 
 
 def child_of(
@@ -59,14 +59,14 @@ def chain(
     certified: Callable[[int], bool] = lambda _: True,
     body: tuple[bytes, ...] = (),
     mark: bytes = b"",
-    sealed: bool = True,
+    signed: bool = True,
 ) -> list[FinalizedBlock]:
     """Blocks 1..length; an epoch's last block always has its certificate, as in the protocol."""
     blocks, parent = [], CHAIN_ID
     for height in range(1, length + 1):
         block = child_of(parent, height, body, mark)
         is_last = height in (length,) or height % EPOCH_BLOCKS == 0
-        certificate = certificate_of(block.header, sealed) if certified(height) or is_last else None
+        certificate = certificate_of(block.header, signed) if certified(height) or is_last else None
         blocks.append(FinalizedBlock(block, certificate))
         parent = block_hash(block.header)
     return blocks

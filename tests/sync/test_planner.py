@@ -29,7 +29,7 @@ from p2p_aios.sync.planner import (
 from p2p_aios.types.block import FinalizedBlock
 from p2p_aios.types.request import RANGE_BLOCKS_MAX, GetBlocks
 from p2p_aios.units import Height, Millis
-from tests.sync.chain_world import CHAIN_ID, certificate_of, chain, hash_at, is_sealed
+from tests.sync.chain_world import CHAIN_ID, certificate_of, chain, hash_at, is_signed
 
 CHAIN = chain(300)
 
@@ -40,7 +40,7 @@ class Desk:
     def __init__(self, height: int = 0, blocks: list[FinalizedBlock] = CHAIN) -> None:
         self.blocks, self.now_ms = blocks, 0
         self.planner = SyncPlanner(
-            Height(height), hash_at(blocks, height), is_sealed, Millis(self.now_ms)
+            Height(height), hash_at(blocks, height), is_signed, Millis(self.now_ms)
         )
 
     def step(self, event: SyncEvent) -> tuple[SyncOutput, ...]:
@@ -236,10 +236,10 @@ def test_a_malformed_range_is_penalized_and_asked_elsewhere() -> None:
     assert again.peer == b"b"
 
 
-@pytest.mark.parametrize("sealed", [True, False])
-def test_a_fork_of_our_finalized_block_is_its_senders_fault(sealed: bool) -> None:
+@pytest.mark.parametrize("signed", [True, False])
+def test_a_fork_of_our_finalized_block_is_its_senders_fault(signed: bool) -> None:
     desk = Desk(height=10)
-    fork = chain(60, mark=b"fork", sealed=sealed)
+    fork = chain(60, mark=b"fork", signed=signed)
     penalty, _ = desk.answer(only_ask(desk.announce(b"a", 60)), fork[10:])
     assert isinstance(penalty, Penalize)
     assert (penalty.peer, penalty.code) == (b"a", "range_unlinked")
@@ -248,7 +248,7 @@ def test_a_fork_of_our_finalized_block_is_its_senders_fault(sealed: bool) -> Non
 def test_a_certificate_that_does_not_verify_is_its_senders_fault() -> None:
     desk = Desk()
     ask = only_ask(desk.announce(b"a", 40))
-    fork = chain(40, mark=b"fork", sealed=False)
+    fork = chain(40, mark=b"fork", signed=False)
     penalty, again = desk.answer(ask, fork)
     assert isinstance(penalty, Penalize)
     assert (penalty.peer, penalty.code) == (b"a", "certificate_invalid")
@@ -287,7 +287,7 @@ def test_what_contradicts_an_open_end_is_dropped_with_it() -> None:
     """Else a liar after the gap could hold back for ever what honest peers can prove."""
     desk = Desk(blocks=chain(80, certified=lambda height: height > 64))
     first, second = (only_ask(desk.announce(name, 80)) for name in (b"a", b"b"))
-    fork = chain(80, mark=b"fork", sealed=False)
+    fork = chain(80, mark=b"fork", signed=False)
     assert desk.answer(second, fork[64:]) == ()
     (deliver,) = desk.answer(first)
     assert heights(deliver) == list(range(1, 41))
@@ -309,6 +309,6 @@ def test_a_forged_epoch_change_is_not_delivered() -> None:
     assert not any(isinstance(output, Deliver | Penalize) for output in outputs)
 
 
-def test_certificate_helper_seals_what_the_planner_accepts() -> None:
-    assert is_sealed(certificate_of(CHAIN[0].block.header))
-    assert not is_sealed(certificate_of(CHAIN[0].block.header, sealed=False))
+def test_certificate_helper_signs_what_the_planner_accepts() -> None:
+    assert is_signed(certificate_of(CHAIN[0].block.header))
+    assert not is_signed(certificate_of(CHAIN[0].block.header, signed=False))

@@ -35,7 +35,7 @@ from tests.sync.chain_world import (
     chain,
     child_of,
     honest,
-    is_sealed,
+    is_signed,
     without_certificates,
 )
 
@@ -45,7 +45,7 @@ TRUTH = {
     "one in seven certified": chain(LENGTH, lambda height: height % 7 == 0),
     "ends of epochs only": chain(LENGTH, lambda _: False),
 }
-FORK = chain(2 * LENGTH, mark=b"fork", sealed=False)
+FORK = chain(2 * LENGTH, mark=b"fork", signed=False)
 
 
 def forger(asked: GetBlocks) -> tuple[FinalizedBlock, ...]:
@@ -94,7 +94,7 @@ class World:
         self.sequence, self.now_ms, self.open = 0, 0, 0
         self.delivered: list[FinalizedBlock] = []
         self.penalized: set[bytes] = set()
-        self.planner = SyncPlanner(Height(0), CHAIN_ID, is_sealed, Millis(0))
+        self.planner = SyncPlanner(Height(0), CHAIN_ID, is_signed, Millis(0))
 
     def later(self, delay_ms: int, event: SyncEvent) -> None:
         self.sequence += 1
@@ -128,7 +128,7 @@ class World:
             self.delivered += output.blocks
             certificate = output.blocks[-1].certificate
             assert certificate is not None
-            assert is_sealed(certificate)
+            assert is_signed(certificate)
             tip = output.blocks[-1].block.header
             self.later(self.random.randrange(200), TipFinalized(tip.height, block_hash(tip)))
         elif isinstance(output, Penalize):

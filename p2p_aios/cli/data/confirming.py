@@ -25,7 +25,7 @@ from p2p_aios.pump.packed import open_packed
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.client import require_success
 from p2p_aios.storage.objects.access import open_readable
-from p2p_aios.storage.objects.keys import OwnerKeys, commitment_of, seal_for_readers, wrap
+from p2p_aios.storage.objects.keys import OwnerKeys, commitment_of, encrypt_for_readers, wrap
 from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.system.terminal import join_lines
 from p2p_aios.types.cardchecks import CardFinding, OrderCheck
@@ -62,7 +62,7 @@ async def confirm_card(
     salt = OwnerKeys(owner).salt(content)
     if commitment_of(salt, content) != (await client.read(get_dataset, GetDataset(id))).content:
         raise Invalid("content_mismatch", "the object does not hold the registered data")
-    sealed = seal_for_readers(stored.key, id, salt)
+    sealed = encrypt_for_readers(stored.key, id, salt)
     price = surcharge or price_of_check(deal.leaves, deal.needed)
     ordered_at = 0
     if not await _is_open(client, id, deal.id):

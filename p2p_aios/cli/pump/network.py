@@ -15,7 +15,7 @@ from p2p_aios.tables.dataset import CHUNKS
 def open_chunk_store(
     folder: Path, unlock: Callable[[], KeyPair], order: PumpOrder | None = None
 ) -> Iterator[ChunkStore]:
-    """The shelf of a dataset.
+    """The chunk store of a dataset.
 
     unlock: gives the owner's key if the chunks are on the network. order: what is read into the
     dataset. When this is done, its earlier chunks are kept as long as the new ones.

@@ -50,13 +50,13 @@ from p2p_aios.ledger.storage.records import (
     OWNED_DEALS,
     PROVIDER_INDEX,
     PROVIDERS,
-    PURSE,
     QUEUES,
     RECENT_DEALS,
+    STORAGE_ESCROW,
     WAITING,
     WEIGHT_SUMS,
     ProviderIndex,
-    Purse,
+    StorageEscrow,
 )
 from p2p_aios.params import Params
 from p2p_aios.types.grants import FileGranted, GrantRevoked
@@ -95,7 +95,7 @@ def _fee_bytes(_: Params, order: OrderStorage) -> int:
 
 
 def _first_records(state: State) -> None:
-    state.put(PURSE, b"", Purse(Amount(0)))
+    state.put(STORAGE_ESCROW, b"", StorageEscrow(Amount(0)))
     state.put(PROVIDER_INDEX, b"", ProviderIndex((), (), ()))
 
 
@@ -225,7 +225,7 @@ STORAGE: Final = Chapter(
         GrantRevoked,
     ),
     tables=(
-        PURSE,
+        STORAGE_ESCROW,
         PROVIDERS,
         PROVIDER_INDEX,
         FAILED_BEFORE,

@@ -36,13 +36,13 @@ from p2p_aios.ledger.storage.queues import (
 from p2p_aios.ledger.storage.records import (
     CLOSING,
     DEALS,
-    PURSE,
     QUEUES,
     RECENT_DEALS,
     RECENT_MAX,
+    STORAGE_ESCROW,
     Deal,
-    Purse,
     RecentDeals,
+    StorageEscrow,
     StoredColumn,
 )
 from p2p_aios.params import Params
@@ -230,15 +230,15 @@ def end_deal(env: Environment, deal: Deal) -> None:
 
 
 def spend(state: State, amount: int) -> None:
-    """Take units from the purse. The caller must put them somewhere else in the same block."""
-    purse = state.require(PURSE)
-    state.put(PURSE, b"", Purse(Amount(purse.amount - amount)))
+    """Take units from the escrow. The caller must put them somewhere else in the same block."""
+    escrow = state.require(STORAGE_ESCROW)
+    state.put(STORAGE_ESCROW, b"", StorageEscrow(Amount(escrow.amount - amount)))
 
 
 def _pay(state: State, sender: Address, cost: int) -> None:
     debit(state, sender, cost)
-    purse = state.require(PURSE)
-    state.put(PURSE, b"", Purse(Amount(purse.amount + cost)))
+    escrow = state.require(STORAGE_ESCROW)
+    state.put(STORAGE_ESCROW, b"", StorageEscrow(Amount(escrow.amount + cost)))
 
 
 def _forget(state: State, deal: Deal) -> None:

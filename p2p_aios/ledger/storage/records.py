@@ -3,6 +3,7 @@
 from dataclasses import dataclass
 from typing import Annotated, Final
 
+from p2p_aios import aliases
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.ledger.marks import Marks
 from p2p_aios.ledger.rotation import LastTurn
@@ -235,14 +236,15 @@ class OwnedDeal:
     deal: DealId
 
 
+@aliases.released_as("Purse")
 @dataclass(frozen=True, slots=True)
-class Purse:
+class StorageEscrow:
     """What the owners of all files have paid in advance."""
 
     amount: Amount
 
 
-PURSE: Final = table(b"\x20", Purse, holds=lambda purse: purse.amount)
+STORAGE_ESCROW: Final = table(b"\x20", StorageEscrow, holds=lambda escrow: escrow.amount)
 PROVIDERS: Final = table(
     b"\x21",
     Provider,

@@ -40,7 +40,7 @@ class Candidate:
 
 
 @dataclass(frozen=True, slots=True)
-class Ground:
+class PreState:
     """The state after a block's parent. The block is executed on it."""
 
     rulebook: Rulebook
@@ -88,17 +88,19 @@ class Slot:
 
 
 def build_candidate(
-    ground: Ground, slot: Slot, waiting: Sequence[CheckedTransaction], next_id: int
+    pre_state: PreState, slot: Slot, waiting: Sequence[CheckedTransaction], next_id: int
 ) -> tuple[Candidate, tuple[tuple[CheckedTransaction, Invalid], ...]]:
     """Build and execute a block from waiting transactions.
 
     Also returns the transactions that it could not include, with the reasons.
     """
-    built = build_block(ground.rulebook, ground, _context(ground, slot), waiting, ground.shares())
+    built = build_block(
+        pre_state.rulebook, pre_state, _context(pre_state, slot), waiting, pre_state.shares()
+    )
     body = tuple(transaction.raw for transaction in built.transactions)
-    change = _change(ground, built.execution, next_id)
+    change = _change(pre_state, built.execution, next_id)
     outcome = encode_outcome(built.execution.receipts, built.execution.events)
-    header = _header(ground, slot, body, outcome, change)
+    header = _header(pre_state, slot, body, outcome, change)
     candidate = Candidate(
         Block(header, body),
         block_hash(header),
@@ -111,7 +113,7 @@ def build_candidate(
 
 
 def execute_candidate(
-    ground: Ground,
+    pre_state: PreState,
     block: Block,
     digest: Hash,
     transactions: tuple[CheckedTransaction, ...],
@@ -122,14 +124,14 @@ def execute_candidate(
     Raises Invalid: `wrong_chain`, the codes of `execute_block`, and `<field>_wrong` for the first
     header field that differs from the result of the execution.
     """
-    expected, candidate = recalculate(ground, block, digest, transactions, next_id)
+    expected, candidate = recalculate(pre_state, block, digest, transactions, next_id)
     if (name := first_difference(block.header, expected)) is not None:
         raise Invalid(f"{name}_wrong", f"{name} in the header differs from the result")
     return candidate
 
 
 def recalculate(
-    ground: Ground,
+    pre_state: PreState,
     block: Block,
     digest: Hash,
     transactions: tuple[CheckedTransaction, ...],
@@ -140,14 +142,16 @@ def recalculate(
     Raises Invalid: `wrong_chain`, and the codes of `execute_block`.
     """
     given = block.header
-    if given.chain_id != ground.chain_id:
+    if given.chain_id != pre_state.chain_id:
         raise Invalid("wrong_chain", "the block belongs to another chain")
     slot = Slot(given.epoch, given.view, given.timestamp_ms, given.proposer, given.reveal)
-    context = _context(ground, slot, given.height)
-    execution = execute_block(ground.rulebook, ground, context, transactions, ground.shares())
-    change = _change(ground, execution, next_id)
+    context = _context(pre_state, slot, given.height)
+    execution = execute_block(
+        pre_state.rulebook, pre_state, context, transactions, pre_state.shares()
+    )
+    change = _change(pre_state, execution, next_id)
     outcome = encode_outcome(execution.receipts, execution.events)
-    expected = _header(ground, slot, block.transactions, outcome, change)
+    expected = _header(pre_state, slot, block.transactions, outcome, change)
     return expected, Candidate(block, digest, transactions, execution, change, outcome)
 
 
@@ -158,11 +162,11 @@ def first_difference(given: Header, expected: Header) -> str | None:
     return next(n for n in Header.__slots__ if getattr(expected, n) != getattr(given, n))
 
 
-def _context(ground: Ground, slot: Slot, height: Height | None = None) -> BlockContext:
+def _context(pre_state: PreState, slot: Slot, height: Height | None = None) -> BlockContext:
     return BlockContext(
-        chain_id=ground.chain_id,
-        params=ground.params,
-        height=Height(ground.height + 1) if height is None else height,
+        chain_id=pre_state.chain_id,
+        params=pre_state.params,
+        height=Height(pre_state.height + 1) if height is None else height,
         epoch=slot.epoch,
         timestamp_ms=slot.timestamp_ms,
         proposer=slot.proposer,
@@ -170,12 +174,12 @@ def _context(ground: Ground, slot: Slot, height: Height | None = None) -> BlockC
     )
 
 
-def _change(ground: Ground, execution: Execution, next_id: int) -> StateChange:
-    return update_state(ground.node, ground.roots, execution.writes, next_id)
+def _change(pre_state: PreState, execution: Execution, next_id: int) -> StateChange:
+    return update_state(pre_state.node, pre_state.roots, execution.writes, next_id)
 
 
 def _header(
-    ground: Ground,
+    pre_state: PreState,
     slot: Slot,
     body: tuple[bytes, ...],
     outcome: EncodedOutcome,
@@ -183,11 +187,11 @@ def _header(
 ) -> Header:
     state_root, pash_root = change.roots.hashes()
     return Header(
-        chain_id=ground.chain_id,
-        height=Height(ground.height + 1),
+        chain_id=pre_state.chain_id,
+        height=Height(pre_state.height + 1),
         epoch=slot.epoch,
         view=slot.view,
-        parent=ground.parent,
+        parent=pre_state.parent,
         timestamp_ms=slot.timestamp_ms,
         proposer=slot.proposer,
         reveal=slot.reveal,
@@ -195,5 +199,5 @@ def _header(
         receipts_root=outcome.root(),
         state_root=state_root,
         pash_root=pash_root,
-        committee_hash=header_committee_hash(ground, slot.epoch),
+        committee_hash=header_committee_hash(pre_state, slot.epoch),
     )

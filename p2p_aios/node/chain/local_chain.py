@@ -25,7 +25,7 @@ from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.node.chain.branches import Branches
 from p2p_aios.node.chain.candidate import (
     Candidate,
-    Ground,
+    PreState,
     Slot,
     build_candidate,
     execute_candidate,
@@ -57,7 +57,7 @@ class Tip:
 
 
 @dataclass(frozen=True, slots=True)
-class Footing:
+class Ancestry:
     """An executed block, and the candidates between it and the state on disk."""
 
     parent: Hash
@@ -107,8 +107,8 @@ class Chain:
         with self.store.snapshot() as snapshot:
             yield FinalizedState(snapshot)
 
-    def footing(self, parent: Hash) -> Footing:
-        """The footing for a child of `parent`.
+    def ancestry(self, parent: Hash) -> Ancestry:
+        """The ancestry for a child of `parent`.
 
         Raises Unavailable(`unknown_parent`) if `parent` is neither the tip nor a candidate.
         """
@@ -116,45 +116,45 @@ class Chain:
         layers = self._branches.way(tip.hash, parent)
         height = layers[0].block.header.height if layers else tip.height
         roots = layers[0].change.roots if layers else tip.roots
-        return Footing(parent, height, roots, layers, tip.hash)
+        return Ancestry(parent, height, roots, layers, tip.hash)
 
-    def ground(self, footing: Footing, snapshot: Snapshot) -> Ground:
-        """Combine a footing with a snapshot of the disk.
+    def pre_state(self, ancestry: Ancestry, snapshot: Snapshot) -> PreState:
+        """Combine an ancestry with a snapshot of the disk.
 
-        The snapshot must be taken after the footing. If a block becomes final between the two, it
+        The snapshot must be taken after the ancestry. If a block becomes final between the two, it
         is then in both of them, and not missing in both.
 
         Raises Unavailable(`unknown_parent`) if a block of another branch became final in between.
         """
         tip = snapshot.tip()
-        below = (footing.base, *(layer.hash for layer in footing.layers))
+        below = (ancestry.base, *(layer.hash for layer in ancestry.layers))
         if tip is None or tip.block_hash not in below:
-            raise Unavailable("unknown_parent", f"{footing.parent.hex()[:16]} cannot be final")
-        return Ground(
+            raise Unavailable("unknown_parent", f"{ancestry.parent.hex()[:16]} cannot be final")
+        return PreState(
             self.rulebook,
             self.params,
             self.chain_id,
-            footing.parent,
-            footing.height,
-            footing.roots,
-            footing.layers,
+            ancestry.parent,
+            ancestry.height,
+            ancestry.roots,
+            ancestry.layers,
             snapshot.read_state,
             snapshot.read_node,
         )
 
     async def build(
-        self, footing: Footing, slot: Slot, waiting: Sequence[CheckedTransaction]
+        self, ancestry: Ancestry, slot: Slot, waiting: Sequence[CheckedTransaction]
     ) -> tuple[Candidate, tuple[tuple[CheckedTransaction, Invalid], ...]]:
         """Build and execute a block of this node.
 
         Also returns the transactions that cannot be included, with the reasons. Raises Invalid if
-        the slot is invalid, and Unavailable as `ground`.
+        the slot is invalid, and Unavailable as `pre_state`.
         """
 
         def work() -> tuple[Candidate, tuple[tuple[CheckedTransaction, Invalid], ...]]:
             with self.store.snapshot() as snapshot:
-                ground = self.ground(footing, snapshot)
-                built = build_candidate(ground, slot, waiting, self._next_id)
+                pre_state = self.pre_state(ancestry, snapshot)
+                built = build_candidate(pre_state, slot, waiting, self._next_id)
             self._next_id = built[0].change.next_id
             return built
 
@@ -177,12 +177,14 @@ class Chain:
             known = self._branches.get(digest)
             if known is not None:
                 return known
-            footing = self.footing(block.header.parent)
+            ancestry = self.ancestry(block.header.parent)
 
             def work() -> Candidate:
                 with self.store.snapshot() as snapshot:
-                    ground = self.ground(footing, snapshot)
-                    executed = execute_candidate(ground, block, digest, transactions, self._next_id)
+                    pre_state = self.pre_state(ancestry, snapshot)
+                    executed = execute_candidate(
+                        pre_state, block, digest, transactions, self._next_id
+                    )
                 self._next_id = executed.change.next_id
                 return executed
 

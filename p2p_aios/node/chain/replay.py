@@ -18,7 +18,7 @@ from p2p_aios.consensus.committee import verify_certificate
 from p2p_aios.errors import Corrupt, Invalid
 from p2p_aios.ledger.lookup import read_committee
 from p2p_aios.ledger.rulebook import Rulebook
-from p2p_aios.node.chain.candidate import Candidate, Ground, first_difference, recalculate
+from p2p_aios.node.chain.candidate import Candidate, PreState, first_difference, recalculate
 from p2p_aios.node.chain.local_chain import block_record, genesis_batch
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.check import OUTCOME_BYTES_MAX
@@ -78,8 +78,8 @@ def replay_chain(
                 assert tip is not None
                 before = (tip.block_hash, tip.height, tip.roots, ())
                 reads = (replayed.read_state, replayed.read_node)
-                ground = Ground(rulebook, genesis.params, id, *before, *reads)
-                candidate = _replay_block(stored, ground, tip.next_id)
+                pre_state = PreState(rulebook, genesis.params, id, *before, *reads)
+                candidate = _replay_block(stored, pre_state, tip.next_id)
             record = replace(block_record(candidate, None), block=b"", outcome=b"", transactions=())
             store.commit(FinalizedBatch([record], candidate.change.next_id))
             transactions += len(candidate.transactions)
@@ -105,8 +105,8 @@ def _check_genesis(stored: Snapshot, first: FinalizedBatch, id: Hash) -> StoredT
     return tip
 
 
-def _replay_block(stored: Snapshot, ground: Ground, next_id: int) -> Candidate:
-    height, vocabulary = Height(ground.height + 1), ground.rulebook.vocabulary
+def _replay_block(stored: Snapshot, pre_state: PreState, next_id: int) -> Candidate:
+    height, vocabulary = Height(pre_state.height + 1), pre_state.rulebook.vocabulary
     encoded = stored.read_block(height)
     if encoded is None:
         raise Corrupt("store_damaged", f"block {height} is missing")
@@ -116,17 +116,17 @@ def _replay_block(stored: Snapshot, ground: Ground, next_id: int) -> Candidate:
         checked = []
         for number, raw in enumerate(block.transactions):
             field = f"transactions[{number}]"
-            checked.append(check_transaction(raw, ground.chain_id, vocabulary))
+            checked.append(check_transaction(raw, pre_state.chain_id, vocabulary))
         field, digest = "block", block_hash(block.header)
-        header, candidate = recalculate(ground, block, digest, tuple(checked), next_id)
-        difference = _compare_outcome(stored, ground.rulebook, candidate)
+        header, candidate = recalculate(pre_state, block, digest, tuple(checked), next_id)
+        difference = _compare_outcome(stored, pre_state.rulebook, candidate)
         if difference is None and (name := first_difference(block.header, header)):
             values = (getattr(block.header, name), getattr(header, name))
             difference = _Difference(f"header.{name}", *values)
         if difference is not None:
-            raise _differs(height, difference, _differing_record(stored, ground, candidate))
+            raise _differs(height, difference, _differing_record(stored, pre_state, candidate))
         field = "certificate"
-        _check_certificate(stored.read_certificate(height), ground, candidate)
+        _check_certificate(stored.read_certificate(height), pre_state, candidate)
     except Invalid as error:
         raise _differs(height, _Difference(field, "valid", error)) from None
     return candidate
@@ -159,7 +159,7 @@ def _differences(path: str, stored: Any, replayed: Any) -> Iterator[_Difference]
         yield _Difference(path, stored, replayed)
 
 
-def _differing_record(stored: Snapshot, ground: Ground, candidate: Candidate) -> str | None:
+def _differing_record(stored: Snapshot, pre_state: PreState, candidate: Candidate) -> str | None:
     """Names a record that the block has now written differently, if its state is still stored."""
     height = candidate.block.header.height
     if stored.read_roots(height) is None:
@@ -167,21 +167,21 @@ def _differing_record(stored: Snapshot, ground: Ground, candidate: Candidate) ->
     state = HistoricalState(stored, height)
     for key, value in sorted(candidate.execution.writes.items()):
         if state.get(key) != value:
-            table = ground.rulebook.tables.get(key[:1])
+            table = pre_state.rulebook.tables.get(key[:1])
             return f"{table.name if table else 'key'} {key.hex()}"
     return None
 
 
-def _check_certificate(encoded: bytes | None, ground: Ground, candidate: Candidate) -> None:
+def _check_certificate(encoded: bytes | None, pre_state: PreState, candidate: Candidate) -> None:
     """A block without one is final through a later block. Raises Invalid."""
     if encoded is None:
         return
     header, certificate = candidate.block.header, schema.decode(Certificate, encoded)
-    committee = read_committee(ground, header.epoch)
+    committee = read_committee(pre_state, header.epoch)
     assert committee is not None
     if certificate.ballot != Ballot(VoteKind.FINALIZE, header.epoch, header.view, candidate.hash):
         raise Invalid("ballot_malformed", "it does not finalize this block")
-    verify_certificate(committee, ground.chain_id, certificate)
+    verify_certificate(committee, pre_state.chain_id, certificate)
 
 
 def _differs(height: int, difference: _Difference, record: str | None = None) -> Corrupt:

@@ -31,7 +31,7 @@ from p2p_aios.mempool.outcomes import Outcomes, Renewals
 from p2p_aios.network.gossip import MESSAGE_BYTES_TARGET, Gossip, GossipMessage, Topic
 from p2p_aios.network.pubsub import ValidationResult
 from p2p_aios.node.chain.candidate import Candidate
-from p2p_aios.node.chain.local_chain import Chain, Footing
+from p2p_aios.node.chain.local_chain import Ancestry, Chain
 from p2p_aios.node.pool.checks import SharedChecks
 from p2p_aios.node.pool.early import EARLY_BLOCKS, EarlyTransactions
 from p2p_aios.params import Params
@@ -146,10 +146,10 @@ class TransactionPool:
         """
         await self._checks.check_ahead(raws, self._client_checks)
 
-    def select(self, footing: Footing, count_max: int) -> tuple[CheckedTransaction, ...]:
-        """Select transactions for a block on `footing`, those with the highest price first."""
+    def select(self, ancestry: Ancestry, count_max: int) -> tuple[CheckedTransaction, ...]:
+        """Select transactions for a block on `ancestry`, those with the highest price first."""
         # The oldest block comes first, so that newer ones replace its nonces.
-        ahead = _nonces_after(reversed(footing.layers))
+        ahead = _nonces_after(reversed(ancestry.layers))
         return self.mempool.select(self._chain.params.block_bytes_max, count_max, ahead)
 
     def next_nonce(self, address: Address) -> int:

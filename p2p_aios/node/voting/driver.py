@@ -196,7 +196,7 @@ class Voting:
 
     async def _build_block(self, order: Build) -> Candidate:
         """Raises Invalid, Unavailable."""
-        footing = self._chain.footing(order.parent)
+        ancestry = self._chain.ancestry(order.parent)
         slot = Slot(
             order.epoch,
             order.view,
@@ -207,8 +207,8 @@ class Voting:
         if not order.is_empty:
             try:
                 begun_s = trio.current_time()
-                waiting = self._transactions.select(footing, self.block_transactions_max())
-                candidate, rejected = await self._chain.build(footing, slot, waiting)
+                waiting = self._transactions.select(ancestry, self.block_transactions_max())
+                candidate, rejected = await self._chain.build(ancestry, slot, waiting)
                 self._throttle.note(len(waiting), _ms_since(begun_s))
                 self._transactions.drop(rejected)
                 return candidate
@@ -216,14 +216,14 @@ class Voting:
                 raise
             except Exception:  # a bug with one transaction must not stop the chain
                 log.exception("height=%d cannot build; the block will be empty", order.height)
-        candidate, _ = await self._chain.build(footing, slot, ())
+        candidate, _ = await self._chain.build(ancestry, slot, ())
         return candidate
 
     def _next_reveal(self, order: Build) -> Hash:
-        footing = self._chain.footing(order.parent)
+        ancestry = self._chain.ancestry(order.parent)
         with self._chain.snapshot() as snapshot:
-            ground = self._chain.ground(footing, snapshot)
-            position = read_beacon_position(ground, self._key.address, order.epoch)
+            pre_state = self._chain.pre_state(ancestry, snapshot)
+            position = read_beacon_position(pre_state, self._key.address, order.epoch)
         if position is None:
             raise Unavailable("unknown_beacon", "this key is not a registered validator")
         return self._beacon.reveal(position)

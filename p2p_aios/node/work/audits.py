@@ -90,7 +90,7 @@ async def _repeat(tools: Tools, id: JobId) -> JobRepeated | None:
         size += await tools.blobs.hold(cid, INPUT_BYTES_MAX - size, JOBS_QUARTERS)
     request = RepeatJob(order.kind, order.inputs, order.arguments)
     try:
-        async with tools.turns.take(job.submitter, BYTE_WORK * size):
+        async with tools.slots.take(job.submitter, BYTE_WORK * size):
             inputs = Inputs(order.inputs, tools.blobs.fetch)
             repeated = await tools.calculator.ask(request, JobRepeated, inputs)
     except Invalid:

@@ -21,7 +21,7 @@ from p2p_aios.node.config import RpcSection
 from p2p_aios.node.work.fair_queue import FairSlots
 from p2p_aios.node.work.kinds import DutyKind, Kinds, SealedResults, Seen, Source, Tools, seal_salt
 from p2p_aios.provenance.order import CardReading, CheckingOrder
-from p2p_aios.storage.objects.keys import open_for_readers, unwrap
+from p2p_aios.storage.objects.keys import decrypt_for_readers, unwrap
 from p2p_aios.system.children import public_environment, python_command
 from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.system.refusal import read_refusal
@@ -82,7 +82,7 @@ class CardWork:
     """Checks data cards. The rows are read by another process, through this node's own RPC."""
 
     rpc: RpcSection
-    turns: FairSlots = field(default_factory=lambda: FairSlots(CHECKS_AT_ONCE))
+    slots: FairSlots = field(default_factory=lambda: FairSlots(CHECKS_AT_ONCE))
     """Not those of learning rounds: a small file of a stranger can keep a check busy to its time
     limit, and rounds have no time to wait."""
 
@@ -125,7 +125,7 @@ class CardWork:
         with tools.chain.state() as reader:
             order, deal = self._order(tools, State(reader), id)
         work = BYTE_WORK * LEAF_BYTES * deal.leaves * deal.needed
-        async with self.turns.take(deal.owner, work):
+        async with self.slots.take(deal.owner, work):
             found = await _run(order)
         salt = seal_salt(tools.key, tools.chain.chain_id, id + order.seed)
         return ReportCard(id, found.finding, found.trail, salt)
@@ -140,7 +140,7 @@ class CardWork:
         if deal is None or own is None:
             raise Unavailable("not_granted", "the owner has not granted the data", Trait.EARLY)
         key = Hash(unwrap(own.key, tools.key))
-        salt = Hash(open_for_readers(key, id, check.salt))
+        salt = Hash(decrypt_for_readers(key, id, check.salt))
         host, port = self.rpc.address
         url = f"http://{'127.0.0.1' if host in ('0.0.0.0', '::') else host}:{port}"
         return CheckingOrder(id, deal.map, key, salt, check.seed, url, self.rpc.token), deal

@@ -30,7 +30,7 @@ FRAGMENTS_PER_COLUMN: Final = 4
 """Fragments of one column that a provider fetches or calculates at the same time."""
 FURTHER_FRAGMENTS_MAX: Final = 6
 """The same for all columns together, without the first one of each. Each may need the memory of a
-whole segment. The first one needs no place, because hostile owners can keep places for long."""
+whole segment. The first one needs no slot, because hostile owners can keep slots for long."""
 TRIES: Final = 2
 """How many times all peers are asked for a fragment before it is calculated from others."""
 
@@ -40,7 +40,7 @@ class ColumnFiller:
 
     def __init__(self, columns: ColumnStore) -> None:
         self._columns = columns
-        self._places = trio.Semaphore(FURTHER_FRAGMENTS_MAX)
+        self._slots = trio.Semaphore(FURTHER_FRAGMENTS_MAX)
 
     async def fill(
         self, tools: Tools, deal: Deal, column: int, wanted: Collection[int] | None = None
@@ -75,20 +75,20 @@ class ColumnFiller:
         """Store the fragments with these numbers, several at the same time."""
         unfinished = set(left)
 
-        async def store_some(place: AbstractAsyncContextManager[None]) -> None:
+        async def store_some(slot: AbstractAsyncContextManager[None]) -> None:
             while left:
-                async with place:
+                async with slot:
                     if left:
                         number = left.pop()
                         await store(number)
                         unfinished.discard(number)
             if not unfinished:
-                nursery.cancel_scope.cancel()  # others may still wait for a place
+                nursery.cancel_scope.cancel()  # others may still wait for a slot
 
         async with first_error(), trio.open_nursery() as nursery:
             nursery.start_soon(store_some, nullcontext())
             for _ in range(FRAGMENTS_PER_COLUMN - 1):
-                nursery.start_soon(store_some, self._places)
+                nursery.start_soon(store_some, self._slots)
 
 
 @dataclass(slots=True)
@@ -142,7 +142,7 @@ class _Source:
             raise Unavailable(
                 "file_lost", f"{fault.message}; more providers must come back", Trait.AGAIN
             ) from None
-        found = {others[place]: fragment for place, fragment in fragments.items()}
+        found = {others[index]: fragment for index, fragment in fragments.items()}
         code = ErasureCode(self.deal.needed, len(row))
         restored = await trio.to_thread.run_sync(code.restore_one, found, self.column)
         # The owner may have made columns that do not belong together.

@@ -129,7 +129,7 @@ class StorageWork:
         node: multiaddress under which readers can reach this node. Empty if it is unknown.
         """
         self.columns, self.section, self.node = columns, section, node
-        self._turns = FairSlots(COLUMNS_AT_ONCE)
+        self._slots = FairSlots(COLUMNS_AT_ONCE)
         """Of the owners whose columns the node must fetch."""
         self._filler = ColumnFiller(columns)
         self._prover = ColumnProver(columns, self._filler)
@@ -213,7 +213,7 @@ class StorageWork:
     async def _store(self, tools: Tools, duty: StoreColumnDuty) -> Hash:
         deal = read_deal(tools, duty.deal)
         # Strangers decide how many columns a provider is drawn for at once.
-        async with self._turns.take(deal.owner, SEARCH_BYTES + deal.leaves * LEAF_BYTES):
+        async with self._slots.take(deal.owner, SEARCH_BYTES + deal.leaves * LEAF_BYTES):
             deal = read_deal(tools, duty.deal)
             blocks = max(0, deal.columns[duty.column].deadline - tools.chain.tip.height)
             seconds = SPARE_S + blocks * tools.chain.params.block_interval_ms / 1000

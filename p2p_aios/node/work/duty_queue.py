@@ -2,7 +2,7 @@
 
 Strangers decide how many duties a node has. They can open tasks for its contributors, or name it as
 the home of workers that it cannot reach. So the queue looks at a limited number of duties after
-each block, and workers that have never finished a duty here share a part of the places.
+each block, and workers that have never finished a duty here share a part of the slots.
 """
 
 from collections import Counter, OrderedDict
@@ -41,7 +41,7 @@ class DutyQueue:
         self._due = due
         self._waiting: OrderedDict[Duty, None] = OrderedDict()
         self._under_way: set[Duty] = set()
-        self._places: Counter[type[Duty] | None] = Counter()
+        self._slots: Counter[type[Duty] | None] = Counter()
         """How many are under way: the validator's own by kind, those of contributors at None."""
         self._failures: dict[Duty, _Failure] = {}
         self._known: set[Address] = set()
@@ -65,7 +65,7 @@ class DutyQueue:
                 self._waiting[duty] = None
             else:
                 self._under_way.add(duty)
-                self._places[_place_of(duty)] += 1
+                self._slots[_slot_of(duty)] += 1
                 yield duty
 
     def finish(self, duty: Duty) -> None:
@@ -77,7 +77,7 @@ class DutyQueue:
 
     def fail(self, duty: Duty, now_s: float, rest_s_max: float) -> None:
         """Let it rest, longer after each failure: some duties always fail, and an attempt may cost
-        seconds of work. Meanwhile others have its place."""
+        seconds of work. Meanwhile others have its slot."""
         known = self._failures.get(duty)
         rest_s = RETRY_S if known is None else min(2 * known.rest_s, rest_s_max)
         self._failures[duty] = _Failure(rest_s, now_s + rest_s)
@@ -85,7 +85,7 @@ class DutyQueue:
 
     def _leave(self, duty: Duty) -> None:
         self._under_way.discard(duty)
-        self._places[_place_of(duty)] -= 1
+        self._slots[_slot_of(duty)] -= 1
         # Where it is still due, because a transaction was lost or work failed, it is begun again.
         self._waiting[duty] = None
 
@@ -95,10 +95,10 @@ class DutyQueue:
 
     def _has_room(self, duty: Duty) -> bool:
         if duty.worker is None:
-            return self._places[_place_of(duty)] < OWN_MAX
+            return self._slots[_slot_of(duty)] < OWN_MAX
         limit = DUTIES_MAX if duty.worker in self._known else min(STRANGERS_MAX, DUTIES_MAX)
-        return self._places[None] < limit
+        return self._slots[None] < limit
 
 
-def _place_of(duty: Duty) -> type[Duty] | None:
+def _slot_of(duty: Duty) -> type[Duty] | None:
     return type(duty) if duty.worker is None else None

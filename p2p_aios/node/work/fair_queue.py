@@ -2,8 +2,8 @@
 
 Anybody may submit tasks, and judging a round may take from milliseconds to half a minute. In the
 order of arrival, a few heavy computations would make all others miss their deadlines. So submitters
-share the machine fairly, and heavy computations never take all places. All kinds of duty that
-compute on the node's own machine share these places.
+share the machine fairly, and heavy computations never take all slots. All kinds of duty that
+compute on the node's own machine share these slots.
 
 Start-time fair queueing (Goyal, Vin and Cheng, 1996): each computation has a start tag, the later
 of the queue's virtual time and the end of its submitter's last computation, and ends after its
@@ -22,12 +22,12 @@ from p2p_aios.units import Address
 
 COMPUTED_AT_ONCE: Final = 2
 HEAVY_WORK: Final = 1 << 30
-"""Steps (`types.workload`) from which on a computation is heavy: about two seconds. One place is
+"""Steps (`types.workload`) from which on a computation is heavy: about two seconds. One slot is
 kept free of those."""
 
 
 @dataclass(slots=True, eq=False)
-class _Waiting:
+class _Ticket:
     start: int
     end: int
     work: int
@@ -39,8 +39,8 @@ class FairSlots:
 
     def __init__(self, at_once: int = COMPUTED_AT_ONCE) -> None:
         self._at_once = at_once
-        self._waiting: list[_Waiting] = []
-        self._running: list[_Waiting] = []
+        self._waiting: list[_Ticket] = []
+        self._running: list[_Ticket] = []
         self._now = 0
         """Virtual time: the greatest start tag of those begun."""
         self._ends: dict[Address, int] = {}
@@ -50,31 +50,31 @@ class FairSlots:
     async def take(self, submitter: Address, work: int) -> AsyncIterator[None]:
         """Wait for the turn of a computation of `work` steps; it ends with the block."""
         start = max(self._now, self._ends.get(submitter, 0))
-        place = _Waiting(start, start + work, work, trio.Event())
-        self._ends[submitter] = place.end
-        self._waiting.append(place)
+        ticket = _Ticket(start, start + work, work, trio.Event())
+        self._ends[submitter] = ticket.end
+        self._waiting.append(ticket)
         self._begin()
         try:
-            await place.turn.wait()
+            await ticket.turn.wait()
             yield
         finally:
             # Whoever is cancelled may wait still, or have begun.
-            for places in (self._waiting, self._running):
-                if place in places:
-                    places.remove(place)
+            for tickets in (self._waiting, self._running):
+                if ticket in tickets:
+                    tickets.remove(ticket)
             self._begin()
 
     def _begin(self) -> None:
-        """Give free places to those whose turn it is."""
-        for place in sorted(self._waiting, key=lambda place: place.end):
-            is_heavy = place.work >= HEAVY_WORK
+        """Give free slots to those whose turn it is."""
+        for ticket in sorted(self._waiting, key=lambda ticket: ticket.end):
+            is_heavy = ticket.work >= HEAVY_WORK
             heavy = sum(other.work >= HEAVY_WORK for other in self._running)
             if len(self._running) == self._at_once:
                 break
             if is_heavy and heavy == self._at_once - 1:
                 continue
-            self._waiting.remove(place)
-            self._running.append(place)
-            self._now = max(self._now, place.start)
-            place.turn.set()
+            self._waiting.remove(ticket)
+            self._running.append(ticket)
+            self._now = max(self._now, ticket.start)
+            ticket.turn.set()
         self._ends = {who: end for who, end in self._ends.items() if end > self._now}

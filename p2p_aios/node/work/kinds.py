@@ -111,7 +111,7 @@ class Tools:
     transactions: TransactionPool
     blobs: BlobService
     contributors: Contributors
-    turns: FairSlots
+    slots: FairSlots
     """For computations on the node's own machine that others ordered."""
     gateway: Gateway
     """The one with Ray, which reaches the contributors."""

@@ -124,7 +124,7 @@ async def _inspect(tools: Tools, duty: InspectDuty) -> Hash:
     sizes = [seat.size for seat in round_.shown_rows]
     slices = tuple(map(RowSlice, rows, sizes))
     request = InspectRound(spec.model, spec.update_limit, tuple(updates), slices)
-    async with tools.turns.take(task.submitter, inspection_work(spec)):
+    async with tools.slots.take(task.submitter, inspection_work(spec)):
         inputs = Inputs(inspected_blobs(request), tools.blobs.fetch)
         inspected = await tools.calculator.ask(request, Inspected, inputs)
     action = InspectUpdates(duty.task, duty.round, inspected.answer.verdicts)
@@ -189,7 +189,7 @@ async def _judge(tools: Tools, duty: SealDuty | AttestDuty) -> RoundResult:
     models = [cid for cid in judged_blobs(request) if cid not in (*request.shards, *documents)]
     await tools.blobs.keep(models, limit)
     try:
-        async with tools.turns.take(task.submitter, round_work(spec)):
+        async with tools.slots.take(task.submitter, round_work(spec)):
             inputs = Inputs(judged_blobs(request), tools.blobs.fetch)
             judged = await tools.calculator.ask(request, Judged, inputs)
     except Invalid as fault:

@@ -52,10 +52,10 @@ async def find_blobs(
     """As `find_blob`, for several blobs at the same time, each with the limit of its size."""
     found: list[Cid | None] = [None] * len(wanted)
     faults: list[Unavailable] = []
-    places = trio.CapacityLimiter(FETCHED_AT_ONCE)
+    slots = trio.CapacityLimiter(FETCHED_AT_ONCE)
 
     async def find(number: int, cid: Cid, limit: int) -> None:
-        async with places:
+        async with slots:
             try:
                 found[number] = await find_blob(tools, cid, limit, gives_up_at)
             except Unavailable as fault:

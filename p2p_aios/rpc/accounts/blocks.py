@@ -13,7 +13,7 @@ from typing import Any, TypeVar
 
 from p2p_aios.codec import cbor, trusted
 from p2p_aios.codec.finding import finder
-from p2p_aios.codec.tagged import Sealed, Tagged, Vocabulary
+from p2p_aios.codec.tagged import Opaque, Tagged, Vocabulary
 from p2p_aios.crypto.keys import address_of
 from p2p_aios.types.action import Action
 from p2p_aios.types.block import Header, block_hash
@@ -55,7 +55,7 @@ class StoredBlock:
         """The entry of an account at one of its places in this block."""
         time = _read(Header, self._header).timestamp_ms
         if place.index >= BLOCK_EVENTS_FIRST:
-            event = self._open(Event, Sealed(*self._events[place.index - BLOCK_EVENTS_FIRST]))
+            event = self._open(Event, Opaque(*self._events[place.index - BLOCK_EVENTS_FIRST]))
             received, spent, other = _balance([event], account)
             return HistoryEntry(
                 place, time, type(event).__name__, None, SUCCESS, received, spent, Amount(0), other
@@ -85,7 +85,7 @@ class StoredBlock:
         its action or its events name.
         """
         if index >= BLOCK_EVENTS_FIRST:
-            yield from self._named(Event, Sealed(*self._events[index - BLOCK_EVENTS_FIRST]))
+            yield from self._named(Event, Opaque(*self._events[index - BLOCK_EVENTS_FIRST]))
             return
         body, receipt = self._body(index), self._receipt(index)
         yield address_of(body.sender)
@@ -101,15 +101,15 @@ class StoredBlock:
         # A copy, because reading changes the list.
         return _read(Receipt, list(self._receipts[index]))
 
-    def _named(self, family: type[Tagged], sealed: Any) -> Iterator[Address]:
+    def _named(self, family: type[Tagged], opaque: Any) -> Iterator[Address]:
         """Accounts in the fields of an action or event."""
-        member: Any = self._vocabulary.find(family, sealed.tag)
+        member: Any = self._vocabulary.find(family, opaque.tag)
         find = None if member is None else finder(member, Address)
-        return iter(()) if find is None else find(_decode(sealed.data))
+        return iter(()) if find is None else find(_decode(opaque.data))
 
-    def _open(self, family: type[Tagged], sealed: Any) -> Any:
-        member = self._vocabulary.find(family, sealed.tag)
-        return sealed if member is None else _read(member, _decode(sealed.data))
+    def _open(self, family: type[Tagged], opaque: Any) -> Any:
+        member = self._vocabulary.find(family, opaque.tag)
+        return opaque if member is None else _read(member, _decode(opaque.data))
 
 
 def _balance(events: list[Any], account: Address) -> tuple[Amount, Amount, Address | None]:

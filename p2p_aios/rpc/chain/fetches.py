@@ -32,7 +32,7 @@ class Fetches:
     def __init__(self, bytes_per_s: int = 0) -> None:
         self.is_allowed = bytes_per_s > 0
         """Whether the node fetches anything for clients without the token."""
-        self.places = ConnectionLimits(PULLS_MAX, CLIENT_PULLS_MAX)
+        self.slots = ConnectionLimits(PULLS_MAX, CLIENT_PULLS_MAX)
         self._all = Rates(max(1, bytes_per_s), BURST_BYTES)
         self._each = Rates(max(1, bytes_per_s // CLIENT_SHARE), BURST_BYTES)
 

@@ -59,7 +59,7 @@ def view_block(
 def decode_transaction(raw: bytes, vocabulary: Vocabulary | None) -> Transaction:
     """Raises Invalid with the codes of `schema.decode`.
 
-    Without a vocabulary, the action stays `Sealed`.
+    Without a vocabulary, the action stays `Opaque`.
     """
     return schema.decode(Transaction, raw, TRANSACTION_BYTES_MAX, vocabulary)
 

@@ -28,7 +28,7 @@ class AccessControl:
         self._token = config.token
         self.limits = config.limits
         self._rates = Rates(config.limits.calls_per_s, config.limits.calls_burst)
-        self.pace = ByteThrottle(config.limits)
+        self.throttle = ByteThrottle(config.limits)
 
     def is_authorized(self, headers: Headers) -> bool:
         """Whether this client may change the state."""
@@ -68,7 +68,7 @@ class AccessControl:
 
     async def take_turn(self, caller: HTTPConnection) -> None:
         """Let others run, then continue when it is this client's turn."""
-        await self.pace.take_turn(host_of(caller))
+        await self.throttle.take_turn(host_of(caller))
 
 
 class SameSite:

@@ -38,16 +38,20 @@ class Connection:
     """Serves one stream."""
 
     def __init__(
-        self, app: ASGIApp, gate: AccessControl, stream: trio.SocketStream, client: tuple[str, int]
+        self,
+        app: ASGIApp,
+        access: AccessControl,
+        stream: trio.SocketStream,
+        client: tuple[str, int],
     ) -> None:
         self._app = app
-        self._gate = gate
+        self._access = access
         self._stream = stream
         self._client = client
         self._server = stream.socket.getsockname()[:2]
         self._wire = Wire(stream)
-        self._visitor = Visitor(gate.pace, client[0])
-        self._visitor.is_exempt = gate.is_own(client[0])
+        self._visitor = Visitor(access.throttle, client[0])
+        self._visitor.is_exempt = access.is_own(client[0])
 
     async def run(self) -> None:
         """Serve until either side closes. Raises only Corrupt (in a group)."""
@@ -100,7 +104,7 @@ class Connection:
 
     async def _answer(self, http: h11.Connection, request: h11.Request) -> bool:
         scope = self._scope(request)
-        self._visitor.is_exempt = self._gate.is_exempt(self._client[0], Headers(scope=scope))
+        self._visitor.is_exempt = self._access.is_exempt(self._client[0], Headers(scope=scope))
         if not is_upgrade(request):
             return await Exchange(http, self._wire, self._visitor).run(self._app, scope)
         status = fault_of(request)
@@ -108,7 +112,7 @@ class Connection:
             await self._wire.write(refusal(http, status or 400))
             return False
         scope.update(type="websocket", scheme="ws", subprotocols=[])
-        frames = Frames(http, self._wire, self._visitor, self._gate.limits.body_bytes_max)
+        frames = Frames(http, self._wire, self._visitor, self._access.limits.body_bytes_max)
         await frames.run(self._app, scope)
         return False
 

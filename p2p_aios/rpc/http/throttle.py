@@ -11,7 +11,7 @@ from typing import Final
 
 import trio
 
-from p2p_aios.codec.hosts import place_of
+from p2p_aios.codec.hosts import address_group
 from p2p_aios.rpc.client_limits import Rates
 from p2p_aios.rpc.config import RpcLimits
 
@@ -40,19 +40,19 @@ class ByteThrottle:
         self._rates = Rates(
             limits.calls_per_s * STEPS_PER_CALL, limits.calls_burst * STEPS_PER_CALL
         )
-        self._turns = FairQueue()
+        self._queue = FairQueue()
 
     async def run(self) -> None:
         """Must run while clients take turns."""
-        await self._turns.run()
+        await self._queue.run()
 
     def is_awaited(self) -> bool:
         """Whether a client waits for its turn."""
-        return self._turns.waiting > 0
+        return self._queue.waiting > 0
 
     async def take_turn(self, client: str, steps: int = ANSWER_STEPS) -> None:
         """Let others run, then continue when it is the turn of `client`."""
-        await self._turns.take(place_of(client), steps)
+        await self._queue.take(address_group(client), steps)
 
     def charge(self, client: str, steps: int) -> float:
         """Count steps. Returns the number of seconds that the client has to wait."""
@@ -62,8 +62,8 @@ class ByteThrottle:
 class Visitor:
     """The client of one connection."""
 
-    def __init__(self, pace: ByteThrottle, host: str) -> None:
-        self._pace = pace
+    def __init__(self, throttle: ByteThrottle, host: str) -> None:
+        self._throttle = throttle
         self._host = host
         self._steps = 0
         """Steps since its last turn."""
@@ -80,14 +80,14 @@ class Visitor:
         """Count all steps since the last turn and `steps` more, and wait for the next turn."""
         steps, self._steps = self._steps + steps, 0
         if steps and not self.is_exempt:
-            await trio.sleep(self._pace.charge(self._host, steps))
-        await self._pace.take_turn(self._host, steps)
+            await trio.sleep(self._throttle.charge(self._host, steps))
+        await self._throttle.take_turn(self._host, steps)
 
     def leave(self) -> None:
         """Count the remaining steps. The next connection from the same address may have to wait for
         them."""
         if not self.is_exempt:
-            self._pace.charge(self._host, self._steps)
+            self._throttle.charge(self._host, self._steps)
 
 
 class FairQueue:

@@ -16,7 +16,7 @@ from typing import Annotated, Any, Final, NewType, Union, get_args, get_origin
 
 from p2p_aios import aliases
 from p2p_aios.codec.limits import Range, Size, Variants
-from p2p_aios.codec.tagged import Sealed, Vocabulary, is_family
+from p2p_aios.codec.tagged import Opaque, Vocabulary, is_family
 from p2p_aios.codec.versions import FIRST_SCHEMA, SCHEMA_VERSION, record_fields
 from p2p_aios.errors import invariant
 from p2p_aios.units import UINT64_MAX
@@ -98,7 +98,7 @@ class Schemas:
             return _TEXT_FORMS.get(name) or self.of(owner.__supertype__)
         if is_family(owner):
             known = self._vocabulary.members(owner)
-            members = (*(kind for kind in known if self._version >= kind.SINCE), Sealed)
+            members = (*(kind for kind in known if self._version >= kind.SINCE), Opaque)
             return {"oneOf": [self.record(kind, kind.__name__) for kind in members]}
         if is_dataclass(owner):
             return self.record(typing.cast(type, owner))

@@ -80,9 +80,9 @@ async def find_blob(service: Service, cid: Cid, fetched_bytes_max: int) -> Binar
     if await service.backend.has_blob(cid):
         file = await service.backend.open_blob(cid)
     else:
-        with service.fetches.places.hold(service.client, service.is_exempt) as place:
+        with service.fetches.slots.hold(service.client, service.is_exempt) as slot:
             file = await _fetch(service, cid, fetched_bytes_max)
-        if place.cancelled_caught:
+        if slot.cancelled_caught:
             raise outdone()
     if file is None:
         raise Unavailable("blob_unavailable", await _why_absent(service, cid), Trait.UNSERVED)
@@ -122,7 +122,7 @@ async def _why_absent(service: Service, cid: Cid) -> str:
 
 
 def outdone() -> Unavailable:
-    """The error of a client that has lost its place to another one."""
+    """The error of a client that has lost its slot to another one."""
     return Unavailable(
         "overloaded",
         "the transfer was stopped, because others need its place; try again soon",

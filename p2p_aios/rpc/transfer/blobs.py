@@ -44,7 +44,7 @@ CLIENT_TRANSFERS_MAX: Final = 8
 BLOB_PIECE_BYTES: Final = 1 << 18
 BLOB_BYTES_PER_S_MIN: Final = 1 << 17
 """Lowest speed of a transfer: one megabit per second, in both directions. Slower transfers are
-stopped, because others may need the place."""
+stopped, because others may need the slot."""
 BLOB_GRACE_S: Final = 10
 """Additional time for each download."""
 BLOB_BYTES_PER_CALL: Final = 1 << 14
@@ -60,11 +60,11 @@ class ByteRange(NamedTuple):
 class BlobRoutes:
     """Handlers of the blob routes."""
 
-    def __init__(self, service: Service, gate: AccessControl, limits: RpcLimits) -> None:
+    def __init__(self, service: Service, access: AccessControl, limits: RpcLimits) -> None:
         self._service = service
-        self._gate = gate
+        self._access = access
         self._bytes_max = limits.blob_bytes_max
-        self._places = ConnectionLimits(TRANSFERS_MAX, CLIENT_TRANSFERS_MAX)
+        self._slots = ConnectionLimits(TRANSFERS_MAX, CLIENT_TRANSFERS_MAX)
 
     async def put(self, request: Request) -> Response:
         """`PUT /blob`: the body is the blob; the answer is a BlobView.
@@ -73,12 +73,12 @@ class BlobRoutes:
         blobs whose CID is not that of raw bytes.
         """
         try:
-            if not self._gate.is_authorized(request.headers):
+            if not self._access.is_authorized(request.headers):
                 raise Invalid("unauthorized", "PUT /blob needs the node's bearer token")
             named = request.path_params.get("cid")
             expected = None if named is None else parse_cid(named)
             version = read_schema(request.query_params, self._service.schema)
-            self._gate.charge(request, 1)
+            self._access.charge(request, 1)
             view: BlobView | None = None
             with self.hold(request):
                 view = await self._store(request, expected)
@@ -111,7 +111,7 @@ class BlobRoutes:
         """`GET /blob/<cid>`: its bytes, or those in `Range`. `HEAD`: only their number."""
         try:
             cid = parse_cid(request.path_params["cid"])
-            self._gate.charge(request, 1)
+            self._access.charge(request, 1)
             return await self.answer(request, cid)
         except (Invalid, Unavailable) as fault:
             return refuse(fault)
@@ -128,26 +128,26 @@ class BlobRoutes:
                 file = stack.enter_context(await self.find(request, cid, bytes_max))
             size = file.seek(0, os.SEEK_END)
             # A few bytes, or only the size, can cost a copy of the whole blob.
-            self._gate.charge_afterwards(request, reading.bytes // BLOB_BYTES_PER_CALL)
+            self._access.charge_afterwards(request, reading.bytes // BLOB_BYTES_PER_CALL)
             part = read_range(request.headers.get("range"), size)
             if is_head:
                 return Response(headers=blob_headers(cid, size, part))
             sent = (size if part is None else part.length) - reading.bytes
-            self._gate.charge_afterwards(request, sent // BLOB_BYTES_PER_CALL)
+            self._access.charge_afterwards(request, sent // BLOB_BYTES_PER_CALL)
             return _Sending(stack.pop_all(), cid, file, size, part)
         raise outdone()
 
     def hold(self, request: Request) -> AbstractContextManager[object]:
-        """A place for one transfer. See `ConnectionLimits.hold`."""
+        """A slot for one transfer. See `ConnectionLimits.hold`."""
         host = host_of(request)
-        return self._places.hold(
-            host, self._gate.is_own(host) and not is_cross_site(request.headers)
+        return self._slots.hold(
+            host, self._access.is_own(host) and not is_cross_site(request.headers)
         )
 
     async def find(self, request: Request, cid: Cid, fetched_bytes_max: int) -> BinaryIO:
         """Raises as `find_blob`, and Unavailable(`deadline_exceeded`)."""
         host = host_of(request)
-        is_exempt = self._gate.is_exempt(host, request.headers)
+        is_exempt = self._access.is_exempt(host, request.headers)
         with trio.move_on_after(BLOB_S_MAX):
             service = self._service.for_client(host, is_exempt)
             return await find_blob(service, cid, fetched_bytes_max)
@@ -171,7 +171,7 @@ def blob_headers(cid: Cid, size: int, part: ByteRange | None) -> dict[str, str]:
 
 
 class _Sending(StreamingResponse):
-    """Closes `stack`, with the file and the place, when all is written or the time is up."""
+    """Closes `stack`, with the file and the slot, when all is written or the time is up."""
 
     def __init__(
         self, stack: ExitStack, cid: Cid, file: BinaryIO, size: int, part: ByteRange | None

@@ -70,15 +70,15 @@ _PREFLIGHT: Final = {
 class IpfsGateway:
     """Handler of the routes under `/ipfs/`."""
 
-    def __init__(self, service: Service, gate: AccessControl, blobs: BlobRoutes) -> None:
+    def __init__(self, service: Service, access: AccessControl, blobs: BlobRoutes) -> None:
         self._service = service
-        self._gate = gate
+        self._access = access
         self._blobs = blobs
 
     async def get(self, request: Request) -> Response:
         """`GET`, `HEAD`, and the `OPTIONS` with which a browser asks whether it may."""
         try:
-            self._gate.charge(request, 1)
+            self._access.charge(request, 1)
             if request.method == "OPTIONS":
                 return Response(None, 204, _ALWAYS | _PREFLIGHT)
             kind = choose_type(request.query_params, _accepted(request))
@@ -133,7 +133,7 @@ class IpfsGateway:
         if len(block) > BLOCK_BYTES_MAX:
             raise Invalid("not_a_file", "the block is larger than IPFS allows: use GET /blob/<cid>")
         # A small file may name the same tiny block a million times.
-        await self._gate.slow_down(request, 1 + len(block) // BLOB_BYTES_PER_CALL)
+        await self._access.slow_down(request, 1 + len(block) // BLOB_BYTES_PER_CALL)
         return bytes(block)
 
     async def _wait_for_place(self, request: Request, cid: Cid) -> Response:

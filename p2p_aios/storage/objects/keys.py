@@ -72,10 +72,10 @@ def encrypt(key: bytes, text: bytes) -> bytes:
     return ChaCha20Poly1305(key).encrypt(_NONCE, text, None)
 
 
-def decrypt(key: bytes, sealed: bytes) -> bytes:
+def decrypt(key: bytes, ciphertext: bytes) -> bytes:
     """Raises Invalid(`object_locked`) if it was not encrypted with this key."""
     try:
-        return ChaCha20Poly1305(key).decrypt(_NONCE, sealed, None)
+        return ChaCha20Poly1305(key).decrypt(_NONCE, ciphertext, None)
     except InvalidTag:
         raise _locked() from None
 
@@ -85,24 +85,24 @@ def encrypt_in_place(key: bytes, room: memoryview) -> None:
     ChaCha20Poly1305(key).encrypt_into(_NONCE, room[:-TAG_BYTES], None, room)
 
 
-def decrypt_in_place(key: bytes, sealed: memoryview) -> memoryview:
-    """As `decrypt`, without a copy. Returns the part of `sealed` that now has the text."""
-    text = sealed[:-TAG_BYTES]
+def decrypt_in_place(key: bytes, ciphertext: memoryview) -> memoryview:
+    """As `decrypt`, without a copy. Returns the part of `ciphertext` that now has the text."""
+    text = ciphertext[:-TAG_BYTES]
     try:
-        ChaCha20Poly1305(key).decrypt_into(_NONCE, sealed, None, text)
+        ChaCha20Poly1305(key).decrypt_into(_NONCE, ciphertext, None, text)
     except InvalidTag:
         raise _locked() from None
     return text
 
 
-def seal_for_readers(key: bytes, purpose: bytes, text: bytes) -> bytes:
+def encrypt_for_readers(key: bytes, purpose: bytes, text: bytes) -> bytes:
     """Encrypt a short text for all who have the key of an object. One text for each purpose."""
     return encrypt(_stretch(key, b"aios/readers/v1" + purpose), text)
 
 
-def open_for_readers(key: bytes, purpose: bytes, sealed: bytes) -> bytes:
+def decrypt_for_readers(key: bytes, purpose: bytes, ciphertext: bytes) -> bytes:
     """Raises Invalid(`object_locked`)."""
-    return decrypt(_stretch(key, b"aios/readers/v1" + purpose), sealed)
+    return decrypt(_stretch(key, b"aios/readers/v1" + purpose), ciphertext)
 
 
 def wrap(key: bytes, reader: PublicKey) -> bytes:

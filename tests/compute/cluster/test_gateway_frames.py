@@ -6,7 +6,7 @@ import pytest
 
 from compute.cluster.gateway import encode_answer
 from p2p_aios.codec import schema
-from p2p_aios.codec.tagged import Sealed
+from p2p_aios.codec.tagged import Opaque
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.gateway import (
     BLOB_BYTES_MAX,
@@ -33,9 +33,9 @@ def read(frame: bytes) -> Answer:
 
 def test_an_answer_passes_unopened() -> None:
     """The gateway need not know what an agent answers."""
-    sealed: Any = Sealed(60_000, b"of another version")
-    answer = read(encode_answer(7, Answered(sealed, (b"its blob",))))
-    assert (answer.id, answer.answer, answer.blobs) == (7, sealed, (b"its blob",))
+    opaque: Any = Opaque(60_000, b"of another version")
+    answer = read(encode_answer(7, Answered(opaque, (b"its blob",))))
+    assert (answer.id, answer.answer, answer.blobs) == (7, opaque, (b"its blob",))
 
 
 @pytest.mark.parametrize(
@@ -56,7 +56,7 @@ def test_what_no_frame_takes_is_refused(blobs: Any) -> None:
 
 def carried(request: Any) -> Any:
     """As a frame carries it."""
-    return Sealed(request.TAG, schema.encode(request))
+    return Opaque(request.TAG, schema.encode(request))
 
 
 def test_handlers_are_found_by_the_requests_type() -> None:
@@ -64,14 +64,14 @@ def test_handlers_are_found_by_the_requests_type() -> None:
     assert handlers.find(carried(Ping())) == (Ping(), "pong")
     with pytest.raises(Invalid, match="unknown_request"):
         handlers.find(carried(ListContributors()))
-    other_version: Any = Sealed(JudgeRound.TAG, b"\x80")
+    other_version: Any = Opaque(JudgeRound.TAG, b"\x80")
     with pytest.raises(Invalid, match="schema_mismatch"):
         handlers.find(other_version)
 
 
 def test_an_answer_is_of_the_expected_type_or_none() -> None:
     assert open_answer(carried(Signed(b"raw")), Signed) == Signed(b"raw")
-    malformed: Any = Sealed(Signed.TAG, b"\x80")
+    malformed: Any = Opaque(Signed.TAG, b"\x80")
     for answer in (carried(Done()), malformed):
         with pytest.raises(Unavailable, match="compute_failed"):
             open_answer(answer, Signed)

@@ -35,7 +35,7 @@ from compute.standing import ROWS, score_standing
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.codec.frames import encode_frame
-from p2p_aios.codec.tagged import Sealed
+from p2p_aios.codec.tagged import Opaque
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
@@ -395,7 +395,7 @@ async def test_the_socket_leads_a_contributor_to_no_other_home(
         for tag in range(64):
             for forged in (offer, with_terms):
                 with pytest.raises(Invalid) as caught:
-                    await call_agent(path, Sealed(tag, forged))
+                    await call_agent(path, Opaque(tag, forged))
                 assert caught.value.code in ("unknown_request", "schema_mismatch")
 
 
@@ -404,7 +404,7 @@ async def test_a_request_of_a_later_version_is_refused(
 ) -> None:
     async with open_agent(tmp_path, tiny_data) as path:
         with pytest.raises(Invalid) as caught:
-            await call_agent(path, Sealed(60_000, b"\x80"), (b"its blob",))
+            await call_agent(path, Opaque(60_000, b"\x80"), (b"its blob",))
         assert caught.value.code == "unknown_request"
 
 

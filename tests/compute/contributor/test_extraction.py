@@ -1,7 +1,7 @@
 """Reading a contributor's rows off its public updates: how many come out, and what stops it.
 
 Each attack is tried three times: on plain training, where it must succeed or it would prove
-nothing; on blurred training alone; and on the trainer, which looks at base and plan first. The
+nothing; on DP-SGD alone; and on the trainer, which looks at base and plan first. The
 counts stand in docs/reference/benchmarks.md.
 """
 
@@ -117,7 +117,7 @@ def test_no_row_is_read(
     trap = make()
     plain, _ = attack(trap, plainly(rows, None), rows)
     noised, known = attack(trap, plainly(rows, DpSgd()), rows)
-    print(f"read {plain} of {len(rows.y)}; blurred {noised}, known again {known}")
+    print(f"read {plain} of {len(rows.y)}; with DP-SGD {noised}, known again {known}")
     assert plain >= least
     # By luck, the noise may leave a row that one would know.
     lucky = len(rows.y) // 100

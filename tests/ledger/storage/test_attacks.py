@@ -13,7 +13,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.ledger.storage.columns import LOSS_EPOCHS
 from p2p_aios.ledger.storage.providers import check_storage_offer
 from p2p_aios.ledger.storage.queues import list_searching_deals, pledge_of
-from p2p_aios.ledger.storage.records import DEALS, PROVIDER_INDEX, PROVIDERS, PURSE
+from p2p_aios.ledger.storage.records import DEALS, PROVIDER_INDEX, PROVIDERS, STORAGE_ESCROW
 from p2p_aios.types.action import Action
 from p2p_aios.types.event import Event
 from p2p_aios.types.storage import (
@@ -340,4 +340,6 @@ def test_no_block_ends_many_deals(monkeypatch: pytest.MonkeyPatch) -> None:
         ended.append(len(cloud.world.found(DealEnded)))
     assert max(ended) == 1
     assert sum(ended) == places // 4 + len(others)
-    assert State(cloud.world.state).require(PURSE).amount == 0, "no epoch was paid too much"
+    assert State(cloud.world.state).require(STORAGE_ESCROW).amount == 0, (
+        "no epoch was paid too much"
+    )

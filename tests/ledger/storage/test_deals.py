@@ -27,8 +27,8 @@ from p2p_aios.ledger.storage.records import (
     FILES,
     PROVIDER_INDEX,
     PROVIDERS,
-    PURSE,
     RECENT_DEALS,
+    STORAGE_ESCROW,
     Deal,
     Holding,
 )
@@ -58,7 +58,7 @@ EPOCH = PARAMS.epoch_blocks
 TABLES = {
     table.prefix: table
     for table in STORAGE.tables
-    if table not in (PURSE, PROVIDER_INDEX, RECENT_DEALS, CHALLENGED)
+    if table not in (STORAGE_ESCROW, PROVIDER_INDEX, RECENT_DEALS, CHALLENGED)
 }
 """Those with a record for each deal, column or provider."""
 RATE = 7 * GIB_PRICE // (1 << 20)
@@ -92,7 +92,7 @@ def test_a_file_lies_at_different_owners_who_are_paid_for_each_epoch() -> None:
             break
     assert set(paid.values()) == {3 * RATE}, "one payment for each epoch"
     assert cloud.world.found(DealEnded) == [DealEnded(deal, ALICE.address, pledge_of(4), Amount(0))]
-    assert State(cloud.world.state).require(PURSE).amount == 0
+    assert State(cloud.world.state).require(STORAGE_ESCROW).amount == 0
 
 
 def test_nobody_pays_twice_for_a_file_by_mistake() -> None:
@@ -317,7 +317,7 @@ def test_sums_over_columns_find_every_point() -> None:
 
 
 def test_money_adds_up_in_random_economies(monkeypatch: pytest.MonkeyPatch) -> None:
-    """Whatever owners and providers do, the purse holds exactly what is still to be paid."""
+    """Whatever owners and providers do, the escrow holds exactly what is still to be paid."""
     monkeypatch.setattr("p2p_aios.ledger.storage.columns.FETCH_BLOCKS", 12)
     monkeypatch.setattr("p2p_aios.ledger.storage.providers.NOTICE_EPOCHS", 1)
     for seed in range(3):
@@ -345,7 +345,7 @@ def test_money_adds_up_in_random_economies(monkeypatch: pytest.MonkeyPatch) -> N
             elif roll < 0.4:
                 lose_everything(cloud, rng.choice(cloud.keys))
             cloud.live(1, silent=rng.sample(list(cloud.keys), rng.randrange(3)))
-            check_purse(cloud)
+            check_escrow(cloud)
             check_lists(cloud)
         assert cloud.world.balance(ALICE.address) < FUNDS
     cloud.world.blocks(8 * EPOCH)
@@ -376,7 +376,7 @@ def lose_everything(cloud: Cloud, key: KeyPair) -> None:
         assert cloud.world.do((key, ProveStorage(provider.challenge.epoch, lost))) == ("ok",)
 
 
-def check_purse(cloud: Cloud) -> None:
+def check_escrow(cloud: Cloud) -> None:
     state = State(cloud.world.state)
     providers = {each.address: cloud.provider(each) for each in cloud.keys}
     owed = 0
@@ -394,4 +394,4 @@ def check_purse(cloud: Cloud) -> None:
     for provider in providers.values():
         if provider is not None and provider.challenge is not None:
             owed += provider.challenge.due + provider.challenge.surcharge
-    assert state.require(PURSE).amount == owed
+    assert state.require(STORAGE_ESCROW).amount == owed

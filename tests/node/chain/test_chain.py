@@ -98,11 +98,11 @@ async def test_candidates_stand_on_candidates_and_become_final_together(chain: C
     again = FOUNDERS.transaction(chain, ALICE, PAY, nonce=1)
     second = await FOUNDERS.build(chain, first.hash, again, view=2)
     third = await FOUNDERS.build(chain, second.hash, view=3)
-    footing = chain.footing(third.hash)
-    assert footing.layers == (third, second, first)
+    ancestry = chain.ancestry(third.hash)
+    assert ancestry.layers == (third, second, first)
     with chain.snapshot() as snapshot:
-        ground = chain.ground(footing, snapshot)
-        assert read_account(ground, BOB.address).balance == FUNDS + 14
+        pre_state = chain.pre_state(ancestry, snapshot)
+        assert read_account(pre_state, BOB.address).balance == FUNDS + 14
     final = await chain.finalize(
         [first.hash, second.hash, third.hash], FOUNDERS.certify(chain, third)
     )
@@ -122,7 +122,7 @@ async def test_siblings_and_what_stands_on_them_are_dropped(chain: Chain) -> Non
     assert chain.candidate(loser.hash) is None
     assert chain.candidate(orphan.hash) is None
     with pytest.raises(Unavailable, match="unknown_parent"):
-        chain.footing(loser.hash)
+        chain.ancestry(loser.hash)
 
 
 async def test_a_restart_finds_the_tip_and_goes_on(tmp_path: Path, other: Chain) -> None:
@@ -183,11 +183,11 @@ async def test_a_block_that_is_final_by_now_is_no_invalid_one(chain: Chain, othe
 
 
 async def test_a_footing_that_finality_passed_by_is_refused(chain: Chain) -> None:
-    footing = chain.footing(chain.tip.hash)
+    ancestry = chain.ancestry(chain.tip.hash)
     slot = FOUNDERS.slot(chain, chain.tip.hash, view=2)
     await FOUNDERS.extend(chain)
     with pytest.raises(Unavailable, match="unknown_parent"):
-        await chain.build(footing, slot, ())
+        await chain.build(ancestry, slot, ())
 
 
 async def test_blocks_are_executed_while_others_become_final(chain: Chain, other: Chain) -> None:

@@ -10,7 +10,7 @@ import trio
 import trio.testing
 
 from p2p_aios.codec import schema
-from p2p_aios.codec.tagged import Sealed
+from p2p_aios.codec.tagged import Opaque
 from p2p_aios.network.gossip import Gossip, GossipMessage, Topic, Validate
 from p2p_aios.network.pubsub import ValidationResult
 from p2p_aios.node.pool.transactions import TransactionPool
@@ -55,7 +55,7 @@ async def test_a_peer_is_not_blamed_for_an_action_that_it_need_not_know(
     async with FOUNDERS.open_chain(tmp_path / "chain") as chain, trio.open_nursery() as nursery:
         nursery.start_soon(TransactionPool(chain, cast(Gossip, gossip)).run)
         await trio.testing.wait_all_tasks_blocked()
-        action = Sealed(Transfer.TAG, data or b"")
+        action = Opaque(Transfer.TAG, data or b"")
         raw = FOUNDERS.transaction(chain, ALICE, cast(Any, action)).raw
         batch = schema.encode_as(TransactionBatch, (raw if data else raw[:-1] + b"\x00",))
         message = GossipMessage(Topic.TRANSACTIONS, b"peer", b"origin", batch)

@@ -61,10 +61,10 @@ async def test_what_is_submitted_is_selected_once_and_forgotten_when_final(
     assert await pool.submit(pay.raw) == pay.id
     assert await pool.submit(pay.raw) == pay.id, "twice is no fault"
     assert pool.next_nonce(ALICE.address) == 1
-    (chosen,) = pool.select(chain.footing(chain.tip.hash), MANY)
+    (chosen,) = pool.select(chain.ancestry(chain.tip.hash), MANY)
     assert chosen == pay
     candidate = await FOUNDERS.build(chain, chain.tip.hash, pay)
-    assert pool.select(chain.footing(candidate.hash), MANY) == (), "it is in the block built upon"
+    assert pool.select(chain.ancestry(candidate.hash), MANY) == (), "it is in the block built upon"
     assert len(pool.mempool) == 1, "which may still lose"
     pool.forget_finalized(
         await chain.finalize([candidate.hash], FOUNDERS.certify(chain, candidate))
@@ -131,7 +131,7 @@ async def test_our_own_take_consecutive_nonces_whoever_asks_at_once(
     async with trio.open_nursery() as nursery:
         for _ in range(5):
             nursery.start_soon(pay)
-    chosen = pool.select(chain.footing(chain.tip.hash), MANY)
+    chosen = pool.select(chain.ancestry(chain.tip.hash), MANY)
     assert [transaction.body.nonce for transaction in chosen] == [0, 1, 2, 3, 4]
     assert {transaction.body.expires for transaction in chosen} == {LIFETIME_BLOCKS}
     await include(chain, pool, *chosen)
@@ -145,7 +145,7 @@ async def test_our_own_leave_alone_what_came_first(
     rival = FOUNDERS.transaction(chain, ALICE, PAY, fee=Amount(AIOS // 100))
     monkeypatch.setattr(pool, "check", coming_first(pool, rival))
     own = await pool.submit_own(ALICE, PAY, Amount(AIOS))
-    chosen = pool.select(chain.footing(chain.tip.hash), MANY)
+    chosen = pool.select(chain.ancestry(chain.tip.hash), MANY)
     assert [(each.id, each.body.nonce) for each in chosen] == [(rival.id, 0), (own, 1)]
 
 
@@ -155,7 +155,7 @@ async def test_the_same_fee_counts_less_for_more_work(chain: Chain, pool: Transa
     assert len(heavy.raw) < len(light.raw)
     for each in (heavy, light):
         await pool.submit(each.raw)
-    assert pool.select(chain.footing(chain.tip.hash), MANY) == (light, heavy)
+    assert pool.select(chain.ancestry(chain.tip.hash), MANY) == (light, heavy)
 
 
 def contributors_that(
@@ -236,7 +236,7 @@ async def test_a_validator_without_funds_registers_its_beacon(
 ) -> None:
     validator = FOUNDERS.validators[0]
     await pool.submit_own(validator, SetBeaconAnchor(ZERO_HASH), Amount(0))
-    candidate = await include(chain, pool, *pool.select(chain.footing(chain.tip.hash), MANY))
+    candidate = await include(chain, pool, *pool.select(chain.ancestry(chain.tip.hash), MANY))
     assert [receipt.code for receipt in candidate.execution.receipts] == ["ok"]
 
 
@@ -247,7 +247,7 @@ async def test_only_what_a_block_can_never_take_is_dropped(
     for each in (first, later):
         await pool.submit(each.raw)
     slot = FOUNDERS.slot(chain, chain.tip.hash, 1)
-    _, rejected = await chain.build(chain.footing(chain.tip.hash), slot, (later,))
+    _, rejected = await chain.build(chain.ancestry(chain.tip.hash), slot, (later,))
     assert [error.code for _, error in rejected] == ["nonce_too_high"]
     pool.drop(rejected)
     assert len(pool.mempool) == 2
@@ -292,6 +292,6 @@ async def test_our_own_keep_to_the_lifetime_of_a_chain(tmp_path: Path) -> None:
 
         await pool.submit_own(ALICE, PAY)
         await contributors_that(sign, chain, pool).sign(BOB.address, as_request)
-        chosen = pool.select(chain.footing(chain.tip.hash), MANY)
+        chosen = pool.select(chain.ancestry(chain.tip.hash), MANY)
         assert {transaction.body.expires for transaction in chosen} == {20}
         assert len(chosen) == 2

@@ -51,9 +51,9 @@ class Proposer:
         assert position is not None
         reveal = self.beacon.reveal(position)
         slot = Slot(epoch, View(1), Millis(height * 500), KEY.address, reveal)
-        footing = chain.footing(chain.tip.hash)
-        waiting = self.transactions.select(footing, chain.params.block_transactions_max)
-        candidate, _ = await chain.build(footing, slot, waiting)
+        ancestry = chain.ancestry(chain.tip.hash)
+        waiting = self.transactions.select(ancestry, chain.params.block_transactions_max)
+        candidate, _ = await chain.build(ancestry, slot, waiting)
         certificate = FOUNDERS.certify(chain, candidate)
         final = await chain.finalize([candidate.hash], certificate)
         self.transactions.forget_finalized(final)

@@ -36,7 +36,7 @@ class Node:
             calculator=self,
             transactions=self,
             key=key,
-            turns=FairSlots(),
+            slots=FairSlots(),
             reports=SealedResults(),
             blobs=SimpleNamespace(fetch=None),
         )

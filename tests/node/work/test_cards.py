@@ -64,14 +64,14 @@ async def test_a_check_that_takes_long_delays_no_round(monkeypatch: pytest.Monke
     deal = SimpleNamespace(owner=ALICE.address, leaves=1, needed=1)
     monkeypatch.setattr(CardWork, "_order", lambda *_: (None, deal))
     monkeypatch.setattr(cards, "_run", lambda _: trio.sleep_forever())
-    tools: Any = SimpleNamespace(turns=FairSlots(), chain=SimpleNamespace(state=nullcontext))
+    tools: Any = SimpleNamespace(slots=FairSlots(), chain=SimpleNamespace(state=nullcontext))
     kind, _ = CardWork(RpcSection()).kinds()
     async with trio.open_nursery() as nursery:
         for _ in range(4):
             nursery.start_soon(kind.perform, tools, CheckCardDuty(DatasetId(bytes(32))))
         await trio.testing.wait_all_tasks_blocked()
         with trio.fail_after(20):
-            async with tools.turns.take(VALIDATOR.address, HEAVY_WORK):
+            async with tools.slots.take(VALIDATOR.address, HEAVY_WORK):
                 nursery.cancel_scope.cancel()
 
 

@@ -57,8 +57,8 @@ class Workshop:
 
     async def block(self, *, is_full: bool = False) -> None:
         """One with everything that waits, or with no room for it."""
-        footing = self.chain.footing(self.chain.tip.hash)
-        waiting = self.pool.select(footing, self.chain.params.block_transactions_max)
+        ancestry = self.chain.ancestry(self.chain.tip.hash)
+        waiting = self.pool.select(ancestry, self.chain.params.block_transactions_max)
         waiting = () if is_full else waiting
         candidate = await self.founders.build(self.chain, self.chain.tip.hash, *waiting)
         certificate = self.founders.certify(self.chain, candidate)

@@ -124,8 +124,8 @@ class ScriptedStage(Stage):
         """One block. Each sender has at most one action in it."""
         chain = self.chain
         transactions = [self._sign(sender, action, fee) for sender, action in signed]
-        footing = chain.footing(chain.tip.hash)
-        candidate, rejected = await chain.build(footing, self._next_slot(), transactions)
+        ancestry = chain.ancestry(chain.tip.hash)
+        candidate, rejected = await chain.build(ancestry, self._next_slot(), transactions)
         assert not rejected, [(sent.body.action, error) for sent, error in rejected]
         await chain.finalize([candidate.hash], self._certify(candidate))
         self.note([candidate])

@@ -14,7 +14,7 @@ from p2p_aios.ledger.storage.queues import list_searching_deals
 from p2p_aios.ledger.storage.reads import READ_CHECK
 from p2p_aios.ledger.storage.records import DEALS, PROVIDERS
 from p2p_aios.storage.objects.erasure import ErasureCode
-from p2p_aios.storage.objects.keys import seal_for_readers, wrap
+from p2p_aios.storage.objects.keys import encrypt_for_readers, wrap
 from p2p_aios.types.cardchecks import CardFinding, OrderCheck, ReportCard, SealCard, card_seal
 from p2p_aios.types.datasets import DatasetRegistered, RegisterDataset, Use, UseTerms
 from p2p_aios.types.grants import Grant, GrantFile, PassKey, RevokeGrants
@@ -121,7 +121,7 @@ async def share_file(stage: Stage, deal: bytes, job: bytes, worker: KeyPair) -> 
 
 
 async def check_card(stage: Stage, dataset: bytes, deal: bytes) -> None:
-    salt = seal_for_readers(FILE_KEY, dataset, ZERO_HASH)
+    salt = encrypt_for_readers(FILE_KEY, dataset, ZERO_HASH)
     await stage.do((ALICE, OrderCheck(dataset, deal, salt, CHECK_PRICE)))
     await provide(stage, STORING, lambda: stage.state.require(CHECKS, dataset).drawn)
     drawn = [BY_ADDRESS[seat.validator] for seat in stage.state.require(CHECKS, dataset).drawn]

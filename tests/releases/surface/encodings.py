@@ -26,7 +26,7 @@ PIPED = {
     *("ParsingOrder", "ReadingOrder", "RowsForm", "ModelTrace", "AppliedCounts"),
 }
 """What only a program and its own child process exchange. Both are always of one release."""
-INDIRECT = {"Roots", "Sealed", "StoredTip"}
+INDIRECT = {"Opaque", "Roots", "StoredTip"}
 """Encoded types that no call of the codec names."""
 NAMED_TYPES = ("record", "enum", "union", "scalar")
 

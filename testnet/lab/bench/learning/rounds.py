@@ -124,7 +124,7 @@ def _install_peers(
         except Unavailable as error:
             report(f"without {name}: {error.message}")
             continue
-        # The leash ends what the program leaves behind. AIOS runs its own cluster under one, too.
+        # The parent watch ends what the program leaves behind. AIOS has one for its cluster, too.
         command = python_command(
             "compute.cluster.parent_watch", "", "--", python, "-m", "peers", name
         )

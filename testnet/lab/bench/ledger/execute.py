@@ -135,19 +135,19 @@ def _transfers(
 async def _build(
     world: BenchChain, chain: Chain, transfers: Sequence[CheckedTransaction]
 ) -> Candidate:
-    footing = chain.footing(chain.tip.hash)
+    ancestry = chain.ancestry(chain.tip.hash)
     with chain.state() as state:
         position = read_beacon_position(state, world.validator.address, Epoch(0))
     invariant(position is not None, "the founder is registered")
     assert position is not None
     slot = Slot(
         Epoch(0),
-        View(footing.height + 1),
+        View(ancestry.height + 1),
         Millis(chain.tip.timestamp_ms + chain.params.block_interval_ms),
         world.validator.address,
         world.beacon.reveal(position.reveals),
     )
-    candidate, rejected = await chain.build(footing, slot, transfers)
+    candidate, rejected = await chain.build(ancestry, slot, transfers)
     invariant(not rejected, "every transfer can be included")
     return candidate
 

@@ -15,7 +15,7 @@ class Bench:
     """Rounds that are judged as long as the test lets them."""
 
     def __init__(self, nursery: trio.Nursery) -> None:
-        self.turns = FairSlots()
+        self.slots = FairSlots()
         self.begun: list[str] = []
         self._ends: dict[str, trio.Event] = {}
         self._nursery = nursery
@@ -26,7 +26,7 @@ class Bench:
         await wait_all_tasks_blocked()
 
     async def _judge(self, name: str, submitter: Address, work: int) -> None:
-        async with self.turns.take(submitter, work):
+        async with self.slots.take(submitter, work):
             self.begun.append(name)
             await self._ends[name].wait()
 
@@ -85,7 +85,7 @@ async def test_a_cancelled_round_leaves_its_place() -> None:
         await bench.ask("a", 1, LIGHT)
         await bench.ask("b", 2, LIGHT)
         with trio.move_on_after(0) as waiting:
-            async with bench.turns.take(Address(bytes(20)), LIGHT):
+            async with bench.slots.take(Address(bytes(20)), LIGHT):
                 raise AssertionError("there is no place")
         assert waiting.cancelled_caught
         await bench.ask("c", 3, LIGHT)

@@ -13,7 +13,7 @@ from p2p_aios.rpc.client_limits import ConnectionLimits
 from p2p_aios.rpc.config import RpcLimits
 
 
-def _places(**limits: int) -> tuple[int, int]:
+def _slots(**limits: int) -> tuple[int, int]:
     chosen = RpcLimits(**limits)
     return chosen.connections_max, chosen.client_connections_max
 
@@ -23,7 +23,7 @@ class Door:
 
     def __init__(self, nursery: trio.Nursery, **limits: int) -> None:
         self._nursery = nursery
-        self._places = ConnectionLimits(*_places(**limits))
+        self._slots = ConnectionLimits(*_slots(**limits))
         self.held: Counter[str] = Counter()
 
     async def come(self, client: str, count: int = 1) -> None:
@@ -34,7 +34,7 @@ class Door:
 
     async def _hold(self, client: str, task_status: trio.TaskStatus[None]) -> None:
         try:
-            with self._places.hold(client or "127.0.0.1", not client):
+            with self._slots.hold(client or "127.0.0.1", not client):
                 self.held[client] += 1
                 task_status.started()
                 try:
@@ -64,13 +64,13 @@ async def test_who_holds_most_makes_room() -> None:
         assert max(full.held.values()) <= 2
 
 
-async def test_places_are_given_back() -> None:
-    places = ConnectionLimits(*_places(connections_max=1))
+async def test_slots_are_given_back() -> None:
+    slots = ConnectionLimits(*_slots(connections_max=1))
     for _ in range(3):
         with (
-            places.hold("192.0.2.1", False),
+            slots.hold("192.0.2.1", False),
             pytest.raises(Unavailable, match="overloaded"),
-            places.hold("192.0.2.2", False),
+            slots.hold("192.0.2.2", False),
         ):
             pass
 

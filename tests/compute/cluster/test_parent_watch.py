@@ -1,4 +1,4 @@
-"""The leash ends everything below it, however its owner, its command or itself goes."""
+"""The parent watch ends everything below it, however its owner, its command or itself goes."""
 
 import os
 import signal
@@ -56,41 +56,41 @@ def is_gone(folder: Path) -> bool:
 
 
 def test_the_owner_gone_ends_all(folder: Path) -> None:
-    leash = start(folder, 600)
+    watch = start(folder, 600)
     assert len(processes_of(folder)) == 3
-    assert leash.stdin is not None
-    leash.stdin.close()
-    assert leash.wait(15) == 0
+    assert watch.stdin is not None
+    watch.stdin.close()
+    assert watch.wait(15) == 0
     assert is_gone(folder)
 
 
 @pytest.mark.parametrize("number", [signal.SIGTERM, signal.SIGINT])
 def test_a_signal_ends_all(folder: Path, number: signal.Signals) -> None:
-    leash = start(folder, 600)
-    leash.send_signal(number)
-    assert leash.wait(15) == 128 + number
+    watch = start(folder, 600)
+    watch.send_signal(number)
+    assert watch.wait(15) == 128 + number
     assert is_gone(folder)
 
 
 def test_the_end_of_the_command_ends_its_orphans(folder: Path) -> None:
-    leash = start(folder, 0.2)
-    assert leash.wait(15) == 5
+    watch = start(folder, 0.2)
+    assert watch.wait(15) == 5
     assert is_gone(folder)
 
 
 def test_a_watched_server_gone_ends_all(folder: Path) -> None:
-    leash = start(folder, 600, watched=Path(os.path.realpath(sys.executable)).name[:15])
+    watch = start(folder, 600, watched=Path(os.path.realpath(sys.executable)).name[:15])
     time.sleep(1)
-    for pid in processes_of(folder) - {leash.pid}:
+    for pid in processes_of(folder) - {watch.pid}:
         os.kill(pid, signal.SIGKILL)
-    assert leash.wait(15) in (1, 128 + signal.SIGKILL)
+    assert watch.wait(15) in (1, 128 + signal.SIGKILL)
     assert is_gone(folder)
 
 
-def test_leftovers_of_a_killed_leash_are_found_by_their_folder(folder: Path) -> None:
-    leash = start(folder, 600)
-    leash.kill()
-    leash.wait()
+def test_leftovers_of_a_killed_watch_are_found_by_their_folder(folder: Path) -> None:
+    watch = start(folder, 600)
+    watch.kill()
+    watch.wait()
     assert len(processes_of(folder)) == 2
     assert processes_of(folder / "other") == set()
     assert end_leftovers(folder) == 2

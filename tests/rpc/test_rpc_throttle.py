@@ -121,15 +121,15 @@ async def test_every_frame_is_charged_to_its_sender(monkeypatch: pytest.MonkeyPa
 def test_who_does_more_than_is_fair_waits_until_it_is_paid() -> None:
     async def step() -> list[float]:
         """Seconds that thirty calls' steps take, then those of a neighbour and of the exempt."""
-        pace = ByteThrottle(RpcLimits(calls_per_s=10, calls_burst=10))
-        exempt = Visitor(pace, "192.0.2.1")
+        throttle = ByteThrottle(RpcLimits(calls_per_s=10, calls_burst=10))
+        exempt = Visitor(throttle, "192.0.2.1")
         exempt.is_exempt = True
         times = [trio.current_time()]
         async with trio.open_nursery() as nursery:
-            nursery.start_soon(pace.run)
+            nursery.start_soon(throttle.run)
             for visitor, calls in (
-                (Visitor(pace, "192.0.2.1"), 30),
-                (Visitor(pace, "192.0.2.2"), 10),
+                (Visitor(throttle, "192.0.2.1"), 30),
+                (Visitor(throttle, "192.0.2.2"), 10),
                 (exempt, 100),
             ):
                 for _ in range(calls * STEPS_PER_CALL):
