@@ -1,0 +1,65 @@
+"""The manual's first training, followed word for word: from tables through a testnet to a model."""
+
+import csv
+import re
+from pathlib import Path
+from random import Random
+
+import pytest
+
+from tests.live.manual import first_missing, follow, steps_of
+from tests.sources import ROOT
+
+PAGE = "start/train.md"
+ROWS = {"site-a": 200, "site-b": 200, "site-c": 200, "test": 200, "new": 100}
+
+
+def write_tables(folder: Path) -> None:
+    chance = Random(0)
+    for name, rows in ROWS.items():
+        lines = ["age,hours,job,income"]
+        for _ in range(rows):
+            age, hours = chance.randint(18, 70), chance.randint(10, 60)
+            job = chance.choice(["clerk", "doctor", "farmer"])
+            income = "high" if age + hours + 30 * (job == "doctor") > 90 else "low"
+            lines.append(f"{age},{hours},{job},{income}")
+        (folder / f"{name}.csv").write_text("\n".join(lines) + "\n")
+
+
+def column(file: Path, name: str) -> list[str]:
+    return [row[name] for row in csv.DictReader(file.read_text().splitlines())]
+
+
+@pytest.mark.timeout(400)
+def test_a_reader_trains_a_model_from_tables_and_predicts(tmp_path: Path) -> None:
+    write_tables(tmp_path)
+    printed = follow(tmp_path, *steps_of(PAGE))
+    assert "contributors: 3, with 200 + 200 + 200 rows" in printed
+    assert re.findall(r"^round (\d+): accuracy", printed, re.M) == ["0", "1", "2"]
+    truth = column(tmp_path / "new.csv", "income")
+    predicted = column(tmp_path / "predictions.csv", "prediction")
+    assert sum(one == other for one, other in zip(truth, predicted, strict=True)) >= 85
+    files = {file.name for file in (tmp_path / "model").iterdir()}
+    assert {"model.safetensors", "model.onnx", "README.md", "proofs.cbor"} <= files
+
+
+def test_the_readme_has_the_same_commands() -> None:
+    section = (ROOT / "README.md").read_text().split("\n## Train on your own tables\n")[1]
+    commands = re.findall(r"^aios .*\n", section.split("\n## ")[0], re.M)
+    followed = "".join(step.commands for step in steps_of(PAGE)).replace(" --rounds 3", "")
+    assert len(commands) == 2
+    assert all(command in followed for command in commands)
+
+
+@pytest.mark.parametrize(
+    ("shown", "missing"),
+    [
+        ("fee  0.5 AIOS\n…\nstate final", None),
+        ("fee …\nstate fi…", None),
+        ("state final\nfee 0.5 AIOS", "fee 0.5 AIOS"),
+        ("state lost", "state lost"),
+        ("fee 0.5", "fee 0.5"),
+    ],
+)
+def test_the_check_sees_other_output(shown: str, missing: str | None) -> None:
+    assert first_missing(shown, "fee 0.25 AIOS\nheight 7\nstate   final\n") == missing
