@@ -28,8 +28,8 @@ from p2p_aios.ledger.datasets.records import DatasetRecord
 from p2p_aios.ledger.learning.models import GetModel, get_model
 from p2p_aios.ledger.learning.queries import RoundView, TaskView
 from p2p_aios.ledger.learning.records import RoundPhase
-from p2p_aios.provenance.documents import name_in, read_document
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.datasets.documents import name_in, read_document
 from p2p_aios.system.terminal import escape
 from p2p_aios.types.datasets import DatasetId, dataset_id
 from p2p_aios.types.learning import TaskId

@@ -1,6 +1,6 @@
 """`python -m p2p_aios.provenance.counting`: counts the rows of a dataset again, in a sandbox.
 
-`provenance.checker` starts it, and sends the order and then all chunks.
+`sdk.datasets.checker` starts it, and sends the order and then all chunks.
 """
 
 import json

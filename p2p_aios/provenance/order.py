@@ -1,4 +1,4 @@
-"""What a node and the process that checks a data card tell each other (`provenance.checker`)."""
+"""What a node and the process that checks a data card tell each other (`sdk.datasets.checker`)."""
 
 from dataclasses import dataclass, field
 from typing import Annotated

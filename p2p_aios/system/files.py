@@ -4,9 +4,13 @@ import errno
 import fcntl
 import os
 import secrets
-from collections.abc import Callable
+import shutil
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager, suppress
+from functools import partial
 from pathlib import Path
-from typing import Final
+from tempfile import TemporaryFile, gettempdir
+from typing import BinaryIO, Final
 
 from p2p_aios.errors import Unavailable
 from p2p_aios.system.refusal import reason
@@ -87,3 +91,59 @@ def try_lock(handle: int, place: object, *, is_shared: bool = False) -> bool:
     except OSError as error:
         raise Unavailable("locks_missing", f"cannot lock {place}: {reason(error)}") from None
     return True
+
+
+@contextmanager
+def open_result(out: Path, *, is_private: bool = False) -> Iterator[BinaryIO]:
+    """A file for a result, open for reading and writing. It can become large.
+
+    When the context ends without an error, it becomes `out`. So nobody takes half a result for a
+    whole one. Until then, only the user can read it. Then it has the mode of the file that it
+    replaces, or that of a new file.
+
+    is_private: it stays private. Raises Unavailable(`file_unwritable`).
+    """
+    try:
+        # A rename would put a file in place of a pipe or a device, such as /dev/null.
+        is_stream = out.exists() and not out.is_file() and not out.is_dir()
+        with _spool_into(out) if is_stream else _replace_whole(out, is_private) as file:
+            yield file
+    except OSError as error:
+        raise Unavailable("file_unwritable", f"cannot write {out}: {reason(error)}") from None
+
+
+@contextmanager
+def _spool_into(stream: Path) -> Iterator[BinaryIO]:
+    with TemporaryFile() as spool:
+        yield spool
+        spool.seek(0)
+        with stream.open("wb") as target:
+            shutil.copyfileobj(spool, target)
+
+
+@contextmanager
+def _replace_whole(out: Path, is_private: bool) -> Iterator[BinaryIO]:
+    draft = out.with_name(f".{out.name}.{secrets.token_hex(8)}")
+    try:
+        with open(draft, "x+b", opener=partial(os.open, mode=0o600)) as file:
+            yield file
+        if not is_private:
+            mode = out.stat().st_mode & 0o777 if out.is_file() else 0o666 & ~read_umask()
+            with suppress(OSError):  # a disk without modes
+                draft.chmod(mode)
+        draft.replace(out)
+    finally:
+        with suppress(OSError):
+            draft.unlink(missing_ok=True)
+
+
+@contextmanager
+def open_spool() -> Iterator[BinaryIO]:
+    """A temporary file without a name. Raises Unavailable(`file_unwritable`)."""
+    try:
+        with TemporaryFile() as spool:
+            yield spool
+    except OSError as error:
+        raise Unavailable(
+            "file_unwritable", f"cannot write a copy in {gettempdir()}: {reason(error)}"
+        ) from None

@@ -10,13 +10,13 @@ import pytest
 import trio
 
 from p2p_aios.cli.pump.network import open_chunk_store
-from p2p_aios.cli.storage import deals
-from p2p_aios.cli.storage.deals import find_deals
 from p2p_aios.pump.addresses import parse_place
 from p2p_aios.pump.inspection import verify_dataset
 from p2p_aios.pump.intake import start_intake
 from p2p_aios.pump.network_store import OBJECTS
 from p2p_aios.pump.order import PumpOrder
+from p2p_aios.sdk.storage import deals
+from p2p_aios.sdk.storage.deals import find_deals
 from tests.cli.conftest import Node, Run
 from tests.cli.test_storage_deals import BLOCK_S, open_market
 from tests.pump.datasets import silent

@@ -11,10 +11,10 @@ from unittest.mock import AsyncMock, Mock
 import httpx
 import pytest
 
-from p2p_aios.cli.storage.publishing import fetch_file
 from p2p_aios.codec.cid import DAG_PB, cid_of, format_cid, fragment_cid, parse_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Unavailable
+from p2p_aios.sdk.storage import StorageClient
 from p2p_aios.storage.objects.car import read_blocks
 from p2p_aios.storage.objects.decoding import read_map
 from tests.cli.conftest import Node, Run
@@ -163,7 +163,7 @@ def test_a_published_file_is_served_to_everybody(run: Run, node: Node, folder: P
 async def test_a_file_of_strangers_must_fit_on_the_disk(tmp_path: Path) -> None:
     """A few blocks can make a file of any size."""
     root = node(cid_of(b"x"), size=1 << 60)
-    store: Any = SimpleNamespace(get=AsyncMock(return_value=root))
+    client: Any = SimpleNamespace(blobs=SimpleNamespace(find=AsyncMock(return_value=root)))
     with pytest.raises(Unavailable, match="disk_too_full"):
-        await fetch_file(store, cid_of(root, DAG_PB), tmp_path / "file")
+        await StorageClient(client).get(cid_of(root, DAG_PB), tmp_path / "file")
     assert [*tmp_path.iterdir()] == []

@@ -6,16 +6,16 @@ from typing import Any
 import pytest
 import trio
 
-from p2p_aios.cli.storage import delegation
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.storage.grants import list_drawn
+from p2p_aios.sdk.storage import grants
 from p2p_aios.storage.objects.keys import unwrap, wrap
 from p2p_aios.types.grants import Grant, PassKey
 from p2p_aios.units import Address, Hash, PublicKey
 from tests.ledger.world import cid, key
 
-DELEGATE, STRANGE, USUAL = key("delegate"), key("strange"), key("usual")
+DELEGATE, STRANGE, HONEST = key("delegate"), key("strange"), key("honest")
 
 
 async def test_others_get_the_key_if_one_worker_has_none(monkeypatch: pytest.MonkeyPatch) -> None:
@@ -28,24 +28,23 @@ async def test_others_get_the_key_if_one_worker_has_none(monkeypatch: pytest.Mon
     async def read(query: Any, _: object) -> Any:
         await trio.lowlevel.checkpoint()
         if query is list_drawn:
-            return [STRANGE.address, USUAL.address]
+            return [STRANGE.address, HONEST.address]
         return SimpleNamespace(deal=work, given=[own], passed=[])
 
     async def find(_: object, address: Address) -> PublicKey:
         await trio.lowlevel.checkpoint()
         if address == STRANGE.address:
             raise Invalid("unknown_public_key", "no")
-        return USUAL.public_key
+        return HONEST.public_key
 
-    async def act(_: object, __: KeyPair, action: PassKey) -> None:
+    async def send(_: KeyPair, action: PassKey) -> None:
         await trio.lowlevel.checkpoint()
         sent.append(action)
 
-    monkeypatch.setattr(delegation, "find_public_key", find)
-    monkeypatch.setattr(delegation, "act", act)
-    client: Any = SimpleNamespace(read=read)
+    monkeypatch.setattr(grants, "find_public_key", find)
+    client: Any = SimpleNamespace(read=read, send_and_wait=send)
     with pytest.raises(Invalid, match="unknown_public_key"):
-        await delegation.pass_keys(client, cid("file"), key("owner").address, DELEGATE, told.append)
-    assert told == [USUAL.address]
+        await grants.pass_keys(client, cid("file"), key("owner").address, DELEGATE, told.append)
+    assert told == [HONEST.address]
     ((grant,),) = (action.grants for action in sent)
-    assert unwrap(grant.key, USUAL) == secret
+    assert unwrap(grant.key, HONEST) == secret

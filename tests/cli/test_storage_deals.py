@@ -11,28 +11,23 @@ import pytest
 import trio
 
 from p2p_aios.cli.shell.session import open_session
-from p2p_aios.cli.storage import deals
-from p2p_aios.cli.storage.deals import choose_code, find_deals
-from p2p_aios.cli.storage.delegation import serve_workers
-from p2p_aios.cli.storage.listing import list_owned
-from p2p_aios.cli.storage.renewal import renew
-from p2p_aios.cli.storage.sending import send
-from p2p_aios.codec.cid import parse_cid
+from p2p_aios.cli.storage.commands import _object_row
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.storage.queries import ListSearching, list_searching
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.storage import StorageClient, deals
+from p2p_aios.sdk.storage.deals import choose_code, find_deals
+from p2p_aios.sdk.storage.node_store import NodeStore, open_readable
 from p2p_aios.solo.chain import Solo
-from p2p_aios.storage.objects.access import open_readable
 from p2p_aios.storage.objects.encoding import ObjectEncoder
 from p2p_aios.storage.objects.keys import OwnerKeys, wrap
-from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.storage.objects.transfer import put_object
 from p2p_aios.types.compute import JobKind, RegisterWorker
 from p2p_aios.types.grants import Grant, GrantFile
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.storage import PRICED_LEAVES, ConfirmColumn, OfferStorage
-from p2p_aios.units import AIOS, Address, Amount, Cid, Hash
+from p2p_aios.units import AIOS, Address, Amount, Cid
 from tests.rpc.serving import serving
 from tests.rpc.world import (
     ALICE,
@@ -87,16 +82,16 @@ async def test_a_file_is_paid_for_once(tmp_path: Path, monkeypatch: pytest.Monke
     (tmp_path / "a.txt").write_bytes(b"content")
     async with open_market(tmp_path / "index") as store:
         with trio.fail_after(120):
-            told = await send(store, tmp_path / "a.txt", ALICE, days=0.01)
+            told = await StorageClient(store.client, ALICE).put(tmp_path / "a.txt", days=0.01)
             (deal,) = await find_deals(store.client, ALICE.address)
             assert (deal.stored, len(deal.columns), deal.needed) == (4, 4, 2)
-            assert deal.id.hex() == told["deal"]
+            assert deal.id == told.deal
             assert await store.list_objects() == [], "the providers have it now"
-            again = await send(store, tmp_path / "a.txt", ALICE, days=0.02)
-            assert again["deal"] == told["deal"], "the same deal, for longer"
+            again = await StorageClient(store.client, ALICE).put(tmp_path / "a.txt", days=0.02)
+            assert again.deal == told.deal, "the same deal, for longer"
             (longer,) = await find_deals(store.client, ALICE.address)
             assert longer.end > deal.end
-            (listed,) = await list_owned(store, ALICE)
+            (listed,) = map(_object_row, await StorageClient(store.client, ALICE).objects())
             assert (listed["name"], listed["state"]) == ("a.txt", "4 of 4 columns")
             assert 0.01 < listed["days_left"] < 0.03
 
@@ -112,7 +107,11 @@ async def test_an_order_that_is_repeated_at_once_is_paid_once(
         found = []
 
         async def order() -> None:
-            found.append(await deals.order_deal(store.client, ALICE, stored.cid, stored.map, 2))
+            found.append(
+                await deals.order_deal(
+                    store.client, ALICE, stored.cid, stored.map, 2, lambda *_: None
+                )
+            )
 
         with trio.fail_after(120):
             async with trio.open_nursery() as nursery:
@@ -129,16 +128,16 @@ async def test_a_revoked_reader_loses_the_file_and_others_keep_it(
     (tmp_path / "a.txt").write_bytes(b"content")
     async with open_market(tmp_path / "index") as store:
         with trio.fail_after(120):
-            told = await send(store, tmp_path / "a.txt", ALICE, days=0.01)
-            cid, deal = parse_cid(told["object"]), Hash(bytes.fromhex(told["deal"]))
+            told = await StorageClient(store.client, ALICE).put(tmp_path / "a.txt", days=0.01)
+            cid, deal = told.cid, told.deal
             key = (await open_readable(store, cid, ALICE)).key
             grants = tuple(
                 Grant(reader.public_key, wrap(key, reader.public_key)) for reader in (BOB, WORKER)
             )
-            await deals.act(store.client, ALICE, GrantFile(deal, grants))
+            await store.client.send_and_wait(ALICE, GrantFile(deal, grants))
             assert await (await open_readable(store, cid, BOB)).read(0, 9) == b"content"
 
-            renewed = await renew(store, cid, ALICE, [BOB.address])
+            renewed = await StorageClient(store.client, ALICE).revoke(cid, [BOB.address])
             (left,) = await find_deals(store.client, ALICE.address)
             assert (left.map, left.id != deal) == (renewed, True)
             assert await (await open_readable(store, renewed, WORKER)).read(0, 9) == b"content"
@@ -155,23 +154,23 @@ async def test_a_delegate_gives_the_key_to_drawn_workers_only(
     (tmp_path / "a.txt").write_bytes(b"content")
     async with open_market(tmp_path / "index") as store, trio.open_nursery() as nursery:
         with trio.fail_after(120):
-            told = await send(store, tmp_path / "a.txt", ALICE, days=0.01)
-            cid, deal = parse_cid(told["object"]), Hash(bytes.fromhex(told["deal"]))
+            told = await StorageClient(store.client, ALICE).put(tmp_path / "a.txt", days=0.01)
+            cid, deal = told.cid, told.deal
             key = (await open_readable(store, cid, ALICE)).key
             bond = GENESIS.params.worker_bond_min
             offer = RegisterWorker(VALIDATOR.address, 2, (JobKind.TRAIN,), bond, (ALICE.address,))
-            await deals.act(store.client, WORKER, offer)
+            await store.client.send_and_wait(WORKER, offer)
             slow = replace(TASK, commit_blocks=1000)
             task = await store.client.sender(ALICE).send(slow)
             await store.client.wait(task)
             own = Grant(delegate.public_key, wrap(key, delegate.public_key), task)
-            await deals.act(store.client, ALICE, GrantFile(deal, (own,)))
+            await store.client.send_and_wait(ALICE, GrantFile(deal, (own,)))
             with pytest.raises(Invalid, match="object_locked"):
                 await open_readable(store, cid, WORKER)
 
             served, seen = trio.open_memory_channel[Address](9)
             tell = partial(tell_worker, served)
-            nursery.start_soon(serve_workers, store, [cid], delegate, tell)
+            nursery.start_soon(StorageClient(store.client, delegate).delegate, [cid], tell)
             assert await seen.receive() == WORKER.address
             assert await (await open_readable(store, cid, WORKER)).read(0, 9) == b"content"
             with pytest.raises(Invalid, match="object_locked"):
@@ -193,7 +192,7 @@ async def test_a_file_is_kept_longer_if_too_many_others_end_at_the_same_time(
         monkeypatch.setattr("p2p_aios.ledger.storage.deals.ENDINGS_PER_BLOCK", places)
         for name in ("a", "b"):
             (tmp_path / name).write_text(name)
-            await send(store, tmp_path / name, ALICE, days=0.1)
+            await StorageClient(store.client, ALICE).put(tmp_path / name, days=0.1)
         first, second = await find_deals(store.client, ALICE.address)
     assert first.end < second.end
 

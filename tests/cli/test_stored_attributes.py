@@ -8,10 +8,10 @@ from pathlib import Path
 import pytest
 
 from p2p_aios.cli.blob import files as blob_files
-from p2p_aios.cli.storage import receiving
 from p2p_aios.codec.cid import parse_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.sdk.storage import files as storage_files
 from p2p_aios.storage.objects import attributes
 from p2p_aios.storage.objects.transfer import ContentReader
 from p2p_aios.system import steady
@@ -95,7 +95,7 @@ def test_nobody_else_can_read_what_is_not_complete(run, tree, monkeypatch):
     assert mode_of(tree / "run") == MODES["run"]
     Path("trap").symlink_to(tree / "run")
     with pytest.raises(Invalid, match="file_exists"):
-        receiving._open_private(Path("trap"))
+        storage_files._open_private(Path("trap"))
 
 
 def test_a_reader_gets_no_dangerous_modes_and_is_revoked_by_address(run, node, tree, monkeypatch):

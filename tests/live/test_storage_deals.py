@@ -8,12 +8,10 @@ import trio
 
 from p2p_aios.cli.shell.arguments import unlock
 from p2p_aios.cli.shell.session import open_session
-from p2p_aios.cli.storage.deals import find_deals
-from p2p_aios.cli.storage.sending import send
-from p2p_aios.codec.cid import parse_cid
 from p2p_aios.sdk import Client
-from p2p_aios.storage.objects.access import open_readable
-from p2p_aios.storage.objects.node_store import NodeStore
+from p2p_aios.sdk.storage import StorageClient
+from p2p_aios.sdk.storage.deals import find_deals
+from p2p_aios.sdk.storage.node_store import NodeStore, open_readable
 from testnet.ensemble.control import open_testnet
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import layout_at
@@ -32,7 +30,7 @@ async def test_a_file_outlives_half_of_its_providers(tmp_path: Path) -> None:
     async with open_testnet(layout):
         async with Client(plan.nodes[0].url) as client:
             with trio.fail_after(120):
-                told = await send(NodeStore(client), tmp_path / "data.bin", account, DAYS)
+                told = await StorageClient(client, account).put(tmp_path / "data.bin", days=DAYS)
             (deal,) = await find_deals(client, account.address)
             assert deal.stored == len(deal.columns) == 4
         for name in ("node-0", "node-1"):
@@ -44,6 +42,5 @@ async def test_a_file_outlives_half_of_its_providers(tmp_path: Path) -> None:
                 damaged = path.read_bytes()
                 path.write_bytes(damaged[:-1] + bytes([damaged[-1] ^ 1]))
         async with Client(plan.nodes[3].url) as client:
-            cid = parse_cid(told["object"])
-            stored = await open_readable(NodeStore(client), cid, account)
+            stored = await open_readable(NodeStore(client), told.cid, account)
             assert await stored.read(0, len(DATA)) == DATA

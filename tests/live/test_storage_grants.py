@@ -11,15 +11,14 @@ import pytest
 import trio
 
 from p2p_aios.cli.data.confirming import confirm_card
-from p2p_aios.cli.storage.delegation import serve_workers
 from p2p_aios.codec.cid import parse_cid
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import load_keystore, save_keystore
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.sdk import Client
-from p2p_aios.storage.objects.access import open_readable
-from p2p_aios.storage.objects.node_store import NodeStore
+from p2p_aios.sdk.storage import StorageClient
+from p2p_aios.sdk.storage.node_store import NodeStore, open_readable
 from p2p_aios.tables.dataset import MANIFEST
 from p2p_aios.types.cardchecks import CardFinding
 from p2p_aios.types.money import Transfer
@@ -60,9 +59,8 @@ async def test_a_drawn_worker_reads_what_nobody_else_can(tmp_path: Path) -> None
             served: list[Address] = []
             with trio.fail_after(WAIT_S_MAX):
                 async with trio.open_nursery() as nursery:
-                    store = NodeStore(client)
                     tell = lambda _, worker: served.append(worker)  # noqa: E731
-                    nursery.start_soon(serve_workers, store, [cid], DELEGATE, tell)
+                    nursery.start_soon(StorageClient(client, DELEGATE).delegate, [cid], tell)
                     while (await client.round(id, 0)).phase is not RoundPhase.SETTLED:
                         await trio.sleep(0.5)
                     nursery.cancel_scope.cancel()
@@ -72,7 +70,7 @@ async def test_a_drawn_worker_reads_what_nobody_else_can(tmp_path: Path) -> None
         await check_locked(client, cid, STRANGER)
         (dataset,) = await owner.register(url, [folder], [text])
         alice = load_keystore(owner.key, None)
-        found = await confirm_card(NodeStore(client), dataset, cid, alice)
+        found = await confirm_card(client, dataset, cid, alice)
         assert [each.finding for each in found] == [CardFinding.RIGHT] * 3
     assert MARK in (folder / MANIFEST).read_bytes()
     assert find_readable(layout, plan) == []

@@ -11,19 +11,19 @@ from contextlib import contextmanager, suppress
 from io import BytesIO
 from pathlib import Path
 from types import SimpleNamespace
+from unittest.mock import Mock
 
 import pytest
 import trio
 from libp2p.bitswap.pb.bitswap_pb2 import Message
 from libp2p.utils import encode_varint_prefixed
 
-from p2p_aios.cli.shell.session import open_session
-from p2p_aios.cli.storage.receiving import receive
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import DAG_PB, cid_of, format_cid, is_cid, parse_cid, version_0_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.network.bitswap import Bitswap, _Hope
 from p2p_aios.rpc.transfer.negotiation import choose_type, read_archive_wish
+from p2p_aios.sdk.storage.files import receive
 from p2p_aios.storage.objects.attributes import Appendix, Attributes, Subfolder
 from p2p_aios.storage.objects.car import encode_block, encode_header, read_blocks
 from p2p_aios.storage.objects.decoding import ObjectDecoder, read_map
@@ -160,12 +160,6 @@ def object_of(manifest):
     return StoredObject(None, ObjectDecoder(map_, ZERO_HASH, last), ZERO_HASH)
 
 
-@pytest.fixture
-def session():
-    open_session(None, False)
-
-
-@pytest.mark.usefixtures("session")
 async def test_a_folder_of_a_stranger_stays_in_its_place(tmp_path):
     mode, content, codes = Attributes(0o4777, 1), b"onetwo", set()
     appendix = Appendix(mode, (mode, mode), (Subfolder("a", mode), Subfolder("b/.x", mode)))
@@ -178,7 +172,7 @@ async def test_a_folder_of_a_stranger_stays_in_its_place(tmp_path):
             stored = object_of(data)
             around.mkdir()
             with bounded(data, codes):
-                await receive(stored, cid_of(data), around / "out", is_own=False)
+                await receive(stored, cid_of(data), around / "out", Mock(), Mock(), is_own=False)
             assert all(path.name.startswith("out") for path in around.iterdir()), data
             written = [path.lstat() for path in around.rglob("*") if path.is_file()]
             assert sum(status.st_size for status in written) <= stored.manifest.size, data
@@ -187,7 +181,6 @@ async def test_a_folder_of_a_stranger_stays_in_its_place(tmp_path):
     assert all(path.name.isdecimal() for path in tmp_path.iterdir())
 
 
-@pytest.mark.usefixtures("session")
 @pytest.mark.parametrize("seed", range(5))
 async def test_any_folder_comes_back_as_it_was(tmp_path, seed):
     rng, folders = random.Random(seed), [tmp_path / "in"]
@@ -204,7 +197,14 @@ async def test_any_folder_comes_back_as_it_was(tmp_path, seed):
     content = b"".join(iter(lambda: packed.read(7), b""))
     rest = content + schema.encode(packed.appendix)
     manifest = Manifest("in", len(content), ZERO_HASH, ZERO_HASH, packed.files, (), rest)
-    await receive(object_of(schema.encode(manifest)), cid_of(b""), tmp_path / "out", is_own=True)
+    await receive(
+        object_of(schema.encode(manifest)),
+        cid_of(b""),
+        tmp_path / "out",
+        Mock(),
+        pytest.fail,
+        is_own=True,
+    )
     assert describe(tmp_path / "out") == describe(folders[0])
 
 

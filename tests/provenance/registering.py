@@ -8,11 +8,11 @@ from p2p_aios.provenance.commitment import commit_dataset
 from p2p_aios.provenance.croissant import Description, write_croissant
 from p2p_aios.pump.chunk_store import FolderStore
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.storage.node_store import NodeStore
 from p2p_aios.solo.chain import Solo
 from p2p_aios.storage.objects.encoding import EncodedObject, ObjectEncoder
 from p2p_aios.storage.objects.erasure import ErasureCode
 from p2p_aios.storage.objects.keys import OwnerKeys
-from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.storage.objects.packing import PackedFolder
 from p2p_aios.storage.objects.transfer import put_object
 from p2p_aios.tables.dataset import CHUNKS, read_manifest

@@ -13,12 +13,12 @@ import pytest
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.provenance.card import BalanceCard, make_card
-from p2p_aios.provenance.checker import check_card
 from p2p_aios.provenance.commitment import commit_dataset
 from p2p_aios.provenance.counting import CountingOrder, count_again
 from p2p_aios.provenance.order import CheckingOrder
 from p2p_aios.provenance.recount import compare_cards
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.datasets.checker import check_card
 from p2p_aios.storage.objects.decoding import read_label
 from p2p_aios.storage.objects.keys import OwnerKeys
 from p2p_aios.tables.dataset import (

@@ -31,7 +31,7 @@ from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.pump.chunk_store import FolderStore
 from p2p_aios.pump.packed import FILE_BYTES_MAX, ReadChunk, checked_chunk, open_packed
 from p2p_aios.sdk.client import Client
-from p2p_aios.storage.objects.node_store import NodeStore
+from p2p_aios.sdk.storage.node_store import NodeStore
 from p2p_aios.storage.objects.transfer import StoredObject, fetch_map, open_object
 from p2p_aios.system.refusal import tell_refusal
 from p2p_aios.system.sandbox.outside import SendPiece, ask_sandboxed

@@ -23,10 +23,9 @@ from p2p_aios.documents import FileMalformed
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.pump.network_store import OBJECTS, read_objects
 from p2p_aios.sdk.client import Client
-from p2p_aios.storage.objects.access import find_key
+from p2p_aios.sdk.storage.node_store import NodeStore, find_key
 from p2p_aios.storage.objects.decoding import read_label, read_map
 from p2p_aios.storage.objects.keys import OwnerKeys
-from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.storage.objects.transfer import fetch_map
 from p2p_aios.system.children import public_environment, python_command
 from p2p_aios.system.memory_file import open_memory_file

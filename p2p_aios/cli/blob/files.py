@@ -1,15 +1,13 @@
 """Blobs as users name them: by CID, or by a file."""
 
 import os
-import secrets
 import shutil
 import sys
 from collections.abc import Iterable, Iterator
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
-from tempfile import TemporaryFile, gettempdir
+from tempfile import TemporaryFile
 from typing import TYPE_CHECKING, BinaryIO, Final
 
 from p2p_aios.codec.cid import cid_of, parse_cid
@@ -21,7 +19,7 @@ from p2p_aios.documents import (
     read_file,
 )
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.system.files import read_umask
+from p2p_aios.system.files import open_result, open_spool
 from p2p_aios.system.refusal import reason
 from p2p_aios.system.steady import SteadyFile, changed
 from p2p_aios.system.terminal import say
@@ -87,14 +85,7 @@ def write_file(file: Path, data: bytes) -> None:
 
 @contextmanager
 def open_output(out: Path | None, *, is_private: bool = False) -> Iterator[BinaryIO]:
-    """A file for the result of a command, open for reading and writing. It can become large.
-
-    When the context ends without an error, it becomes `out` or goes to the standard output. So
-    nobody takes half a result for a whole one. Until then, only the user can read it. Then it has
-    the mode of the file that it replaces, or the usual one.
-
-    is_private: it stays private. Raises Unavailable(`file_unwritable`).
-    """
+    """As `open_result`. Without `out`, the result goes to the standard output when it is whole."""
     if out is None:
         with TemporaryFile() as spool:
             yield spool
@@ -105,50 +96,8 @@ def open_output(out: Path | None, *, is_private: bool = False) -> Iterator[Binar
             else:
                 shutil.copyfileobj(spool, sys.stdout.buffer)
         return
-    try:
-        # A rename would put a file in place of a pipe or a device, such as /dev/null.
-        is_stream = out.exists() and not out.is_file() and not out.is_dir()
-        with _spool_into(out) if is_stream else _replace_whole(out, is_private) as file:
-            yield file
-    except OSError as error:
-        raise Unavailable("file_unwritable", f"cannot write {out}: {reason(error)}") from None
-
-
-@contextmanager
-def _spool_into(stream: Path) -> Iterator[BinaryIO]:
-    with TemporaryFile() as spool:
-        yield spool
-        spool.seek(0)
-        with stream.open("wb") as target:
-            shutil.copyfileobj(spool, target)
-
-
-@contextmanager
-def _replace_whole(out: Path, is_private: bool) -> Iterator[BinaryIO]:
-    draft = out.with_name(f".{out.name}.{secrets.token_hex(8)}")
-    try:
-        with open(draft, "x+b", opener=partial(os.open, mode=0o600)) as file:
-            yield file
-        if not is_private:
-            mode = out.stat().st_mode & 0o777 if out.is_file() else 0o666 & ~read_umask()
-            with suppress(OSError):  # a disk without modes
-                draft.chmod(mode)
-        draft.replace(out)
-    finally:
-        with suppress(OSError):
-            draft.unlink(missing_ok=True)
-
-
-@contextmanager
-def open_spool() -> Iterator[BinaryIO]:
-    """A temporary file without a name. Raises Unavailable(`file_unwritable`)."""
-    try:
-        with TemporaryFile() as spool:
-            yield spool
-    except OSError as error:
-        raise Unavailable(
-            "file_unwritable", f"cannot write a copy in {gettempdir()}: {reason(error)}"
-        ) from None
+    with open_result(out, is_private=is_private) as file:
+        yield file
 
 
 @contextmanager

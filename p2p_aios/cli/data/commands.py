@@ -22,7 +22,7 @@ from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.pictures import picture_format
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, submit
-from p2p_aios.cli.storage.access import ObjectArgument, Owning, use_store
+from p2p_aios.cli.storage.access import ObjectArgument, Owning, use_storage
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import parse_cid
 from p2p_aios.crypto.keys import KeyPair
@@ -39,9 +39,9 @@ from p2p_aios.provenance.croissant import (
     read_licence,
     write_croissant,
 )
-from p2p_aios.provenance.documents import read_document, read_names
 from p2p_aios.provenance.licences import find_contradiction
 from p2p_aios.provenance.lineage import draw_lineage, write_lineage
+from p2p_aios.sdk.datasets.documents import read_document, read_names
 from p2p_aios.storage.objects.keys import OwnerKeys, commitment_of
 from p2p_aios.system.terminal import say, warn
 from p2p_aios.tables.dataset import Dataset, read_manifest
@@ -325,7 +325,9 @@ def confirm(
     """
     owner, dataset = owning.unlock(), DatasetId(id)
     price = None if surcharge is None else Amount(surcharge)
-    checkers = use_store(lambda store: confirm_card(store, dataset, Cid(object), owner, price))
+    checkers = use_storage(
+        lambda storage: confirm_card(storage.client, dataset, Cid(object), owner, price)
+    )
     if current().is_json:
         emit(checkers, CardCheckers)
     else:

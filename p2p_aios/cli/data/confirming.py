@@ -7,8 +7,6 @@ from typing import Final
 import trio
 
 from p2p_aios.cli.shell.progress import open_progress
-from p2p_aios.cli.storage.deals import act
-from p2p_aios.cli.storage.keeping import require_deal
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.datasets.checks import (
@@ -24,9 +22,9 @@ from p2p_aios.provenance.commitment import content_digest
 from p2p_aios.pump.packed import open_packed
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.client import require_success
-from p2p_aios.storage.objects.access import open_readable
+from p2p_aios.sdk.storage.deals import require_deal
+from p2p_aios.sdk.storage.node_store import NodeStore, open_readable
 from p2p_aios.storage.objects.keys import OwnerKeys, commitment_of, encrypt_for_readers, wrap
-from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.system.terminal import join_lines
 from p2p_aios.types.cardchecks import CardFinding, OrderCheck
 from p2p_aios.types.datasets import DatasetId
@@ -41,7 +39,7 @@ Checkers = Sequence[CardChecker]
 
 
 async def confirm_card(
-    store: NodeStore, id: DatasetId, cid: Cid, owner: KeyPair, surcharge: Amount | None = None
+    client: Client, id: DatasetId, cid: Cid, owner: KeyPair, surcharge: Amount | None = None
 ) -> Checkers:
     """Order a check, let the drawn validators read the data, and wait for them.
 
@@ -54,7 +52,7 @@ async def confirm_card(
     Raises Invalid(`content_mismatch`), Unavailable(`check_pending`), and as `require_deal`
     and `act`.
     """
-    client = store.client
+    store = NodeStore(client)
     deal = await require_deal(client, owner.address, cid)
     stored = await open_readable(store, cid, owner)
     dataset, _ = await open_packed(stored)
@@ -111,7 +109,7 @@ async def _grant(client: Client, check: CardCheck, key: bytes, owner: KeyPair) -
     readers = [each.public_key for each in await client.validators() if each.address in drawn]
     if readers:
         grants = tuple(Grant(reader, wrap(key, reader)) for reader in readers)
-        await act(client, owner, GrantFile(check.file, grants))
+        await client.send_and_wait(owner, GrantFile(check.file, grants))
 
 
 def tell_checkers(checkers: Checkers) -> str:

@@ -13,14 +13,16 @@ from typing import Final
 from compute.export.manifest import ModelManifest, read_manifest
 from p2p_aios.cli.shell.display import warn
 from p2p_aios.cli.shell.session import current
-from p2p_aios.cli.storage.deals import choose_code, offers_of, own_deal
+from p2p_aios.cli.storage.access import open_steps
 from p2p_aios.codec import schema
-from p2p_aios.codec.cid import format_cid, parse_cid
+from p2p_aios.codec.cid import format_cid
 from p2p_aios.consensus.committee import last_height
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.storage import StorageClient
+from p2p_aios.sdk.storage.deals import choose_code, offers_of, own_deal
 from p2p_aios.storage.retention import describe_retention
 from p2p_aios.system.files import replace_file
 from p2p_aios.units import Address, Cid
@@ -47,13 +49,12 @@ async def store_model(client: Client, folder: Path, account: KeyPair, days: floa
 
     Raises as `read_manifest`, and as `aios storage put`.
     """
-    from p2p_aios.cli.storage.sending import send
-    from p2p_aios.storage.objects.node_store import NodeStore
-
     note = _note_of(read_manifest(folder))
     # With its times, each export of the same model would be another object, and another deal.
-    told = await send(NodeStore(client), folder, account, days, is_content_only=True)
-    stored = StoredModel(account.address, parse_cid(told["object"]))
+    with open_steps() as show:
+        storage = StorageClient(client, account, on_progress=show)
+        uploaded = await storage.put(folder, days=days, is_content_only=True)
+    stored = StoredModel(account.address, uploaded.cid)
     if note is not None:
         try:
             note.parent.mkdir(parents=True, exist_ok=True)

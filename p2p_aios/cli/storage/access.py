@@ -1,18 +1,21 @@
-"""Shared by the commands of `aios storage`: names of objects, keys, and the node's store."""
+"""Shared by the commands of `aios storage`: names of objects, keys, and the SDK's client."""
 
-from collections.abc import Awaitable, Callable
+from collections.abc import Awaitable, Callable, Iterator
+from contextlib import ExitStack, contextmanager
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
 from p2p_aios.cli.shell.arguments import PassphraseOption, checked, unlock
+from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.codec.cid import parse_cid
 from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.system.terminal import warn
 
 if TYPE_CHECKING:
-    from p2p_aios.storage.objects.node_store import NodeStore
+    from p2p_aios.sdk.storage import StorageClient
 
 T = TypeVar("T")
 
@@ -38,9 +41,28 @@ ObjectArgument = Annotated[
 ]
 
 
-def use_store(act: "Callable[[NodeStore], Awaitable[T]]") -> T:
-    """Run `act` with the store of the session's node."""
+def use_storage(act: "Callable[[StorageClient], Awaitable[T]]", key: KeyPair | None = None) -> T:
+    """Run `act` at the session's node, and show its progress and its warnings."""
     # Imported here: the client needs a second of processor time, and `aios pump` rarely uses it.
-    from p2p_aios.storage.objects.node_store import NodeStore
+    from p2p_aios.sdk.storage import StorageClient
 
-    return ask(lambda client: act(NodeStore(client)))
+    with open_steps() as show:
+        return ask(
+            lambda client: act(StorageClient(client, key, on_progress=show, on_warning=warn))
+        )
+
+
+@contextmanager
+def open_steps() -> Iterator[Callable[[str, float], None]]:
+    """A bar for the step that the SDK has named last."""
+    shown: dict[str, Callable[[float], None]] = {}
+
+    def show(step: str, share: float) -> None:
+        if step not in shown:
+            bar.close()
+            shown.clear()
+            shown[step] = bar.enter_context(open_progress(step))
+        shown[step](share)
+
+    with ExitStack() as bar:
+        yield show

@@ -151,7 +151,7 @@ async def _run(order: CheckingOrder) -> CardReading:
     ended = None
     with trio.move_on_after(CHECK_S_MAX):
         ended = await trio.run_process(
-            python_command("p2p_aios.provenance.checker"),
+            python_command("p2p_aios.sdk.datasets.checker"),
             stdin=json.dumps(schema.to_json(order)).encode(),
             capture_stdout=True,
             check=False,

@@ -21,11 +21,11 @@ from p2p_aios.errors import Corrupt, Invalid, Trait
 from p2p_aios.pump.chunk_store import FolderStore
 from p2p_aios.pump.network_store import OBJECTS
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.storage.node_store import NodeStore
 from p2p_aios.storage.objects.decoding import read_label
 from p2p_aios.storage.objects.encoding import ObjectEncoder
 from p2p_aios.storage.objects.erasure import ErasureCode
 from p2p_aios.storage.objects.keys import OwnerKeys, wrap
-from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.storage.objects.packing import PackedFolder
 from p2p_aios.storage.objects.transfer import put_object
 from p2p_aios.tables.dataset import CHUNKS, read_manifest, write_manifest

@@ -25,7 +25,6 @@ from p2p_aios.node.work.fair_queue import HEAVY_WORK, FairSlots
 from p2p_aios.node.work.kinds import make_tools
 from p2p_aios.sdk import Client, light
 from p2p_aios.solo.chain import Solo
-from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.types.cardchecks import CardFinding
 from p2p_aios.types.datasets import DatasetId
 from tests.compute.contributor.test_data_origin import make_dataset
@@ -96,13 +95,13 @@ async def test_a_validator_counts_again_what_the_owner_grants(
         with trio.fail_after(300):
             # The first command is interrupted. The second one continues its check.
             async with trio.open_nursery() as interrupted:
-                interrupted.start_soon(confirm_card, NodeStore(client), dataset, cid, ALICE)
+                interrupted.start_soon(confirm_card, client, dataset, cid, ALICE)
                 while not is_drawn(solo, dataset):
                     await trio.sleep(0.01)
                 interrupted.cancel_scope.cancel()
             async with trio.open_nursery() as work:
                 work.start_soon(validate, solo, served.url, dataset)
-                found = await confirm_card(NodeStore(client), dataset, cid, ALICE)
+                found = await confirm_card(client, dataset, cid, ALICE)
         assert [*found] == [
             CardChecker(VALIDATOR.address, CardFinding.RIGHT, found[0].seal, found[0].trail)
         ]

@@ -16,6 +16,8 @@ from tests.releases.surface.lock import Entry, Section
 
 OFFERED = ("p2p_aios.sdk", "p2p_aios.types", "p2p_aios.errors")
 """All names that these packages define are public."""
+INNER = ("p2p_aios.sdk.storage.", "p2p_aios.sdk.datasets.")
+"""Except in these modules. Their packages say in `__all__` what they offer."""
 SPECIAL = ("__aenter__", "__aiter__", "__call__", "__enter__", "__iter__", "__len__")
 _IMPORT = re.compile(r"^ *from ((?:p2p_aios|compute|testnet)\S*) import (\([^)]*\)|.*)", re.M)
 
@@ -79,7 +81,7 @@ def _parameters(function) -> Section:
 
 def _offered() -> Iterator[str]:
     for name in source.modules():
-        if name.startswith(OFFERED):
+        if name.startswith(OFFERED) and not name.startswith(INNER):
             yield from _defined(name)
 
 

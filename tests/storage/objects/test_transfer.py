@@ -14,12 +14,12 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.storage.node_store import NodeStore
 from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.storage.objects.decoding import read_label
 from p2p_aios.storage.objects.encoding import EncodedObject, ObjectEncoder
 from p2p_aios.storage.objects.erasure import ErasureCode
 from p2p_aios.storage.objects.keys import OwnerKeys
-from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.storage.objects.transfer import StoredObject, fetch_map, open_object, put_object
 from p2p_aios.storage.pins import KEEP
 from p2p_aios.units import Cid, Height

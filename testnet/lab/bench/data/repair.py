@@ -33,12 +33,12 @@ from p2p_aios.ledger.storage.queries import (
     list_providers,
 )
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.storage.node_store import NodeStore
 from p2p_aios.storage.layout import path_of
 from p2p_aios.storage.objects.decoding import all_cids, columns_of
 from p2p_aios.storage.objects.encoding import EncodedObject, ObjectEncoder
 from p2p_aios.storage.objects.erasure import ErasureCode
 from p2p_aios.storage.objects.keys import OwnerKeys
-from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.storage.objects.transfer import put_object
 from p2p_aios.types.storage import OrderStorage
 from p2p_aios.units import AIOS, Amount, Hash

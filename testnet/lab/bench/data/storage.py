@@ -31,6 +31,7 @@ from p2p_aios.codec.cid import cid_of, fragment_cid
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import invariant
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.storage.node_store import NodeStore
 from p2p_aios.storage.layout import path_of
 from p2p_aios.storage.objects.decoding import Fragments, ObjectDecoder, bytes_stored, read_label
 from p2p_aios.storage.objects.encoding import (
@@ -41,7 +42,6 @@ from p2p_aios.storage.objects.encoding import (
 )
 from p2p_aios.storage.objects.erasure import ErasureCode, reserve_fragments
 from p2p_aios.storage.objects.keys import OwnerKeys
-from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.storage.objects.transfer import fetch_map, open_object, put_object
 from p2p_aios.system.children import child_environment, python_command
 from testnet.ensemble.control import open_testnet

@@ -1,12 +1,12 @@
 """Orders and finds the deals for stored objects (`ledger.storage`)."""
 
 import math
+from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
 import trio
 
-from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.storage.deals import least_surcharge
@@ -24,15 +24,12 @@ from p2p_aios.ledger.storage.queries import (
 )
 from p2p_aios.params import Params
 from p2p_aios.sdk import Client
-from p2p_aios.sdk.client import require_success
 from p2p_aios.storage.objects.decoding import columns_of
 from p2p_aios.storage.objects.encoding import TESTNET_CODE
 from p2p_aios.storage.objects.erasure import ErasureCode
-from p2p_aios.types.action import Action
 from p2p_aios.types.storage import ExtendStorage, FragmentMap, OrderStorage
 from p2p_aios.units import Address, Cid, Hash
 
-COLUMNS_USUAL: Final = TESTNET_CODE[1]
 PROVIDERS_LEAST: Final = 3
 SPARE_OFFERS: Final = 2
 """The price is enough for so many more providers than needed. They can take over lost columns."""
@@ -42,6 +39,8 @@ POLL_S: Final = 1.0
 STORED_S_MAX: Final = 1800.0
 """How long to wait for the providers."""
 DAY_MS: Final = 24 * 3600 * 1000
+OnProgress = Callable[[str, float], None]
+"""Gets the title of a step, and the share of it that is done, from 0 to 1."""
 
 
 async def offers_of(client: Client) -> list[ProviderView]:
@@ -62,7 +61,7 @@ def choose_code(providers: int) -> ErasureCode:
             f"there are {providers} storage providers, and a deal needs {PROVIDERS_LEAST}: store "
             "the file without --days",
         )
-    count = min(COLUMNS_USUAL, providers)
+    count = min(TESTNET_CODE[1], providers)
     return ErasureCode(max(2, count * TESTNET_CODE[0] // TESTNET_CODE[1]), count)
 
 
@@ -76,11 +75,16 @@ def days_per_epoch(params: Params) -> float:
 
 
 async def order_deal(
-    client: Client, account: KeyPair, cid: Cid, map_: FragmentMap, epochs: int
+    client: Client,
+    account: KeyPair,
+    cid: Cid,
+    map_: FragmentMap,
+    epochs: int,
+    on_progress: OnProgress,
 ) -> Hash:
     """Pay for the storage of an object, and wait until providers have it. Returns the deal's id.
 
-    If there is a deal for it already, from a command that was interrupted or from an earlier time,
+    If there is a deal for it already, from a call that was interrupted or from an earlier time,
     that one is made as long as needed.
 
     Raises Unavailable(`room_scarce`, `deal_pending`), and as `Client.send_and_wait`.
@@ -97,7 +101,7 @@ async def order_deal(
         deal = await client.read(find_deal, FindDeal(account.address, cid))
     if deal.end < end:
         await pay(client, account, ExtendStorage(deal.id, end - deal.end))
-    return await wait_until_stored(client, deal.id)
+    return await wait_until_stored(client, deal.id, on_progress)
 
 
 async def current_epoch(client: Client) -> int:
@@ -115,6 +119,18 @@ async def own_deal(client: Client, account: Address, cid: Cid) -> DealView | Non
         if not fault.has(Trait.ABSENT):
             raise
         return None
+
+
+async def require_deal(client: Client, account: Address, cid: Cid) -> DealView:
+    """The deal of this account for an object. Raises Invalid(`unknown_object`) if there is none."""
+    deal = await own_deal(client, account, cid)
+    if deal is None:
+        raise Invalid(
+            "unknown_object",
+            "no provider keeps this object for you: store the file with `aios storage put --days "
+            "30`, and use the CID that this prints",
+        )
+    return deal
 
 
 async def _make_order(client: Client, cid: Cid, map_: FragmentMap, epochs: int) -> OrderStorage:
@@ -139,39 +155,33 @@ async def _make_order(client: Client, cid: Cid, map_: FragmentMap, epochs: int) 
     )
 
 
-async def pay(client: Client, account: KeyPair, order: OrderStorage | ExtendStorage) -> Hash:
-    """Send an order, and wait until it is final. Returns the id of its transaction.
+async def pay(client: Client, account: KeyPair, order: OrderStorage | ExtendStorage) -> None:
+    """Send an order, and wait until it is final.
 
     If too many deals end in the same epoch, the file is kept a little longer.
 
-    Raises Unavailable(`epoch_full`) if the next epochs are full, too, and as `act`.
+    Raises Unavailable(`epoch_full`) if the next epochs are full, too, and as `send_and_wait`.
     """
     more = 0
     while True:
         try:
-            return await act(client, account, replace(order, epochs=order.epochs + more))
+            await client.send_and_wait(account, replace(order, epochs=order.epochs + more))
+            return
         except Unavailable as fault:
             if not fault.has(Trait.FULL) or more > order.epochs // LONGER_PART:
                 raise
         more = 2 * more + 1
 
 
-async def act(client: Client, account: KeyPair, action: Action) -> Hash:
-    """Send an action, and wait until it is final. Returns the id of its transaction."""
-    status = await client.send_and_wait(account, action)
-    require_success(status)
-    return status.id
-
-
-async def wait_until_stored(client: Client, id: Hash) -> Hash:
+async def wait_until_stored(client: Client, id: Hash, on_progress: OnProgress) -> Hash:
     """Wait until all columns have a provider. Returns the id of the deal.
 
     Raises Unavailable(`deal_pending`) after the time-out. The deal goes on.
     """
-    with open_progress("Waiting for providers") as show, trio.move_on_after(STORED_S_MAX):
+    with trio.move_on_after(STORED_S_MAX):
         while True:
             deal = await client.read(get_deal, GetDeal(id))
-            show(deal.stored / len(deal.columns))
+            on_progress("Waiting for providers", deal.stored / len(deal.columns))
             if deal.stored == len(deal.columns):
                 return id
             await trio.sleep(POLL_S)

@@ -1,4 +1,4 @@
-"""`python -m p2p_aios.provenance.checker < ORDER`: checks a data card for a validator.
+"""`python -m p2p_aios.sdk.datasets.checker < ORDER`: checks a data card for a validator.
 
 The data comes from strangers. So this is a process of its own, with limited memory and without any
 key of the node. If processor time or memory is scarce, the node goes first. It fetches and decrypts
@@ -18,15 +18,15 @@ from p2p_aios.ledger.datasets.queries import GetDataset, get_dataset
 from p2p_aios.provenance.card import DataCard
 from p2p_aios.provenance.commitment import content_digest
 from p2p_aios.provenance.croissant import read_cards
-from p2p_aios.provenance.documents import read_document
 from p2p_aios.provenance.order import CardReading, CheckingOrder
 from p2p_aios.provenance.recount import compare_cards
 from p2p_aios.provenance.trail import ReadingTrail
 from p2p_aios.pump.packed import open_packed
 from p2p_aios.pump.source import require_libraries
 from p2p_aios.sdk.client import Client
+from p2p_aios.sdk.datasets.documents import read_document
+from p2p_aios.sdk.storage.node_store import NodeStore
 from p2p_aios.storage.objects.keys import commitment_of
-from p2p_aios.storage.objects.node_store import NodeStore
 from p2p_aios.storage.objects.transfer import fetch_map, open_object
 from p2p_aios.system.refusal import tell_refusal
 from p2p_aios.system.sandbox.inside import ProcessLimits, limit_process

@@ -1,0 +1,1 @@
+"""Records of datasets on the chain, for programs."""
