@@ -34,6 +34,11 @@ lint: setup
     {{ bin }}/lint-imports --no-logo
     {{ bin }}/mypy
 
+# Build the manual as a site with search, in build/site
+docs: setup
+    NO_MKDOCS_2_WARNING=1 {{ bin }}/mkdocs build
+    @echo "To read and search it: {{ bin }}/python -m http.server --bind 127.0.0.1 --directory build/site"
+
 # A user-facing benchmark, e.g. `just bench finality --json`
 bench name *arguments: setup
     {{ bin }}/uv run aios bench {{ name }} {{ arguments }}

@@ -1,12 +1,12 @@
-"""Links between the Markdown documents lead somewhere."""
+"""Links between the Markdown documents lead somewhere, and the index leads to every page."""
 
 import re
 from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parent.parent
-DOCUMENTS = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
+from tests.sources import DOCUMENTS, ROOT, shown
+
 LINK = re.compile(r"\]\((?!https?://)([^)#\s]*)#?([^)\s]*)\)")
 
 
@@ -25,9 +25,22 @@ def broken_links(path: Path, text: str) -> list[str]:
     return broken
 
 
-@pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: str(path.relative_to(ROOT)))
+@pytest.mark.parametrize("path", DOCUMENTS, ids=shown)
 def test_links_lead_somewhere(path: Path) -> None:
     assert broken_links(path, path.read_text()) == []
+
+
+def linked_from(page: Path) -> set[Path]:
+    return {(page.parent / name).resolve() for name, _ in LINK.findall(page.read_text()) if name}
+
+
+def test_every_page_is_in_an_index() -> None:
+    """In docs/index.md, or, if it is in a folder NAME, in a page NAME.md which that lists."""
+    index = (ROOT / "docs" / "index.md").resolve()
+    listed = {index, *linked_from(index)}
+    for page in [page for page in listed if page.with_suffix("").is_dir()]:
+        listed |= {below for below in linked_from(page) if below.parent == page.with_suffix("")}
+    assert [shown(page) for page in ROOT.glob("docs/**/*.md") if page.resolve() not in listed] == []
 
 
 def test_the_check_sees_broken_links() -> None:

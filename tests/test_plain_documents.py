@@ -1,14 +1,16 @@
-"""The documents use short sentences, so that people whose first language is not English can read
-them."""
+"""The documents are short and use short sentences, so that people whose first language is not
+English can read them."""
 
 import re
 from pathlib import Path
 
 import pytest
 
-ROOT = Path(__file__).parent.parent
-DOCUMENTS = sorted([*ROOT.glob("*.md"), *(ROOT / "docs").rglob("*.md")])
+from tests.sources import DOCUMENTS, shown
+
 SENTENCE_WORDS_MAX = 40
+PAGE_LINES_MAX = 320
+"""A page should have at most 300 lines. A few more are no reason to split it."""
 
 
 def sentences(text: str) -> list[str]:
@@ -20,10 +22,15 @@ def sentences(text: str) -> list[str]:
     return [" ".join(part.split()) for part in parts if part.strip()]
 
 
-@pytest.mark.parametrize("path", DOCUMENTS, ids=lambda path: str(path.relative_to(ROOT)))
+@pytest.mark.parametrize("path", DOCUMENTS, ids=shown)
 def test_sentences_are_short(path: Path) -> None:
     long = [each for each in sentences(path.read_text()) if len(each.split()) > SENTENCE_WORDS_MAX]
     assert not long, "split these sentences"
+
+
+@pytest.mark.parametrize("path", DOCUMENTS, ids=shown)
+def test_pages_are_short(path: Path) -> None:
+    assert len(path.read_text().splitlines()) <= PAGE_LINES_MAX, "give each topic a page"
 
 
 def test_the_check_sees_a_long_sentence() -> None:

@@ -134,7 +134,7 @@ def scan_dormant(
     tell: gets a sentence if the scan will take very long.
     pool: what runs the steps. By default, these are `scan.processes` processes of this machine.
 
-    Raises Invalid with the codes of docs/reference/errors.md, "Bitcoin data"; Unavailable:
+    Raises Invalid with the codes of docs/reference/errors/bitcoin.md; Unavailable:
     `bitcoin_core_silent`, `bitcoin_core_busy`, `scan_process_ended`; and OSError.
     """
     snapshot = open_snapshot(scan.snapshot)

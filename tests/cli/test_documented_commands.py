@@ -1,10 +1,12 @@
 """What the documents and the help texts tell of commands, options, variables and keys is so."""
 
+import json
 import re
 import shlex
 import tomllib
 from collections.abc import Iterator
-from dataclasses import fields, is_dataclass
+from dataclasses import MISSING, fields, is_dataclass
+from functools import cache
 from pathlib import Path
 from typing import Any, get_args, get_type_hints
 
@@ -13,24 +15,23 @@ import typer
 
 from p2p_aios.cli.main import app, hoist
 from p2p_aios.cli.node.folder import NodeFolder, render_config
+from p2p_aios.cli.shell.settings import Profile
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.explorer.files import read_files
 from p2p_aios.node.config import NodeConfig
+from p2p_aios.rpc.methods import METHODS
 from tests.rpc.world import ALICE
+from tests.sources import DOCUMENTS, PACKAGES, ROOT, python_files, shown
 
-ROOT = Path(__file__).parent.parent.parent
-DOCUMENTS = (
-    *("README.md", "ARCHITECTURE.md", "CHANGELOG.md"),
-    *sorted(str(page.relative_to(ROOT)) for page in (ROOT / "docs").rglob("*.md")),
-)
-WITHOUT_COMMANDS = ("CHANGELOG.md", "docs/reference/glossary.md")
-"""Documents that may name no command."""
-PACKAGES = ("p2p_aios", "compute", "testnet")
+WITH_COMMANDS = ("README.md", "docs/start/", "docs/reference/commands/")
+"""Documents that must name commands. If none is found there, the search is broken."""
 VARIABLE = re.compile(r"(?<![A-Z_])AIOS_[A-Z_]*[A-Z]\b")
 INTERNAL = {"AIOS_TESTNET", "AIOS_TESTNET_SERVICE", "AIOS_AGENT_SOCKET", "AIOS_RAY_FOLDER"}
 """Variables by which our processes know their own children."""
-OF_TESTS = {"AIOS_RELEASES"}
-"""Variables that only the tests read."""
+OF_TESTS = {"AIOS_RELEASES", "--part"}
+"""Variables and options that only the tests read."""
+FORMER_PACKAGES = {("compute", "cli")}
+"""Names that look like keys of the configuration."""
 END = {"&&", "||", "|", ";", ">", "2>", "&"}
 """Words that end a command in a shell."""
 
@@ -68,15 +69,37 @@ def commands_in(line: str) -> Iterator[list[str]]:
         yield words
 
 
+@cache
+def command_at(*names: str) -> Any:
+    """The command `aios NAMES`, or None. To build one takes long."""
+    if not names:
+        return typer.main.get_command(app)
+    group = command_at(*names[:-1])
+    return group.get_command(typer.Context(group), names[-1])
+
+
+def all_commands(*names: str) -> Iterator[tuple[str, Any]]:
+    command = command_at(*names)
+    yield " ".join(("aios", *names)), command
+    for name in command.list_commands(None) if hasattr(command, "commands") else ():
+        yield from all_commands(*names, name)
+
+
+@cache
+def all_options() -> set[str]:
+    parameters = (given for _, command in all_commands() for given in command.params)
+    return {"--help", *(o for given in parameters for o in (*given.opts, *given.secondary_opts))}
+
+
 def fault_in(words: list[str], *, is_whole: bool = False) -> str | None:
     """What is wrong with a command line, if anything.
 
     is_whole: whether it is there to be typed, so that nothing may be missing.
     """
-    command: Any = typer.main.get_command(app)
-    context = typer.Context(command, info_name="aios")
+    names: list[str] = []
     rest = hoist(words)
     while True:
+        command = command_at(*names)
         positional, fault = split(command, rest)
         if fault is not None:
             return fault
@@ -86,11 +109,10 @@ def fault_in(words: list[str], *, is_whole: bool = False) -> str | None:
         if not positional:
             return None
         name = positional[0]
-        found = command.get_command(context, name)
-        if found is None:
+        names.append(name)
+        if command_at(*names) is None:
             return f"no command {name!r}"
         rest = rest[rest.index(name) + 1 :]
-        command, context = found, typer.Context(found, info_name=name, parent=context)
 
 
 def split(command: Any, words: list[str]) -> tuple[list[str], str | None]:
@@ -138,24 +160,26 @@ def too_many(command: Any, positional: list[str]) -> str | None:
     return None
 
 
-@pytest.mark.parametrize("name", DOCUMENTS)
-def test_documented_commands_exist(name: str) -> None:
-    text = (ROOT / name).read_text()
+@pytest.mark.parametrize("page", DOCUMENTS, ids=shown)
+def test_documented_commands_exist(page: Path) -> None:
+    text = page.read_text()
     lines = [words for line in code_in(text) for words in commands_in(line)]
-    faults = {" ".join(words): fault for words in lines if (fault := fault_in(words))}
+    found = ((" ".join(words), fault_in(words)) for words in lines)
+    # The prose may name an option without its value.
+    faults = {line: fault for line, fault in found if fault and not fault.startswith("no value")}
     for line in shell_in(text):
         for words in commands_in(line):
             if fault := fault_in(words, is_whole=True):
                 faults[" ".join(words)] = fault
     assert faults == {}
-    assert lines or name in WITHOUT_COMMANDS
+    assert lines or not shown(page).startswith(WITH_COMMANDS)
 
 
 def pages_commands() -> Iterator[tuple[str, str]]:
     """File and text of each command that the explorer's pages show, with values filled in."""
     for path, file in read_files().items():
-        shown = re.findall(r"text=(?:\"|\$\{`)(aios [^\"`]+)", file.content.decode())
-        yield from ((path, re.sub(r"\$\{(?:\w+\.)*(\w+)\}", _value_of, text)) for text in shown)
+        texts = re.findall(r"text=(?:\"|\$\{`)(aios [^\"`]+)", file.content.decode())
+        yield from ((path, re.sub(r"\$\{(?:\w+\.)*(\w+)\}", _value_of, text)) for text in texts)
 
 
 def _value_of(found: re.Match[str]) -> str:
@@ -186,57 +210,71 @@ def test_the_commands_on_the_explorers_pages_can_be_typed() -> None:
         assert fault_in(words, is_whole=True) is None, path
 
 
-def helps(command: Any, context: Any) -> Iterator[tuple[str, str]]:
-    """Path and help text of every command."""
-    yield context.command_path, command.help or ""
-    for name in command.list_commands(context) if hasattr(command, "commands") else ():
-        found = command.get_command(context, name)
-        yield from helps(found, typer.Context(found, info_name=name, parent=context))
-
-
-@pytest.mark.parametrize("name", DOCUMENTS)
-def test_documented_options_exist(name: str) -> None:
+@pytest.mark.parametrize("page", DOCUMENTS, ids=shown)
+def test_documented_options_exist(page: Path) -> None:
     """Those that stand alone in the prose, as in: `--json` makes every command print JSON."""
-    root = typer.main.get_command(app)
-    known = set(options_of(root, typer.Context(root, info_name="aios")))
-    text = (ROOT / name).read_text()
+    text = page.read_text()
     told = {word for span in spans_in(text) for word in span.split() if word.startswith("--")}
-    assert {option.partition("=")[0] for option in told} <= known
-    assert told or not name.startswith("docs/") or name in WITHOUT_COMMANDS
-
-
-def options_of(command: Any, context: Any) -> Iterator[str]:
-    for param in command.params:
-        yield from (*param.opts, *param.secondary_opts)
-    yield "--help"
-    for name in command.list_commands(context) if hasattr(command, "commands") else ():
-        found = command.get_command(context, name)
-        yield from options_of(found, typer.Context(found, info_name=name, parent=context))
+    assert {option.partition("=")[0] for option in told} - all_options() - OF_TESTS == set()
+    assert told or not shown(page).startswith("docs/reference/commands")
 
 
 def test_variables_are_those_that_are_read() -> None:
-    sources = [path for name in PACKAGES for path in (ROOT / name).rglob("*.py")]
-    read = {name for path in sources for name in VARIABLE.findall(path.read_text())}
-    told = {
-        name for document in DOCUMENTS for name in VARIABLE.findall((ROOT / document).read_text())
-    }
+    read = {name for path in python_files(*PACKAGES) for name in VARIABLE.findall(path.read_text())}
+    told = {name for page in DOCUMENTS for name in VARIABLE.findall(page.read_text())}
+    listed = {name for row in reference_rows("Environment variables") for name in spans_in(row[0])}
     assert told <= read | OF_TESTS, "nobody reads these"
-    assert read - told == INTERNAL, "the guide tells of every one that people may set"
+    assert read - listed == INTERNAL, "the reference lists every one that people may set"
 
 
-@pytest.mark.parametrize(
-    "name", ["docs/how-to/node.md", "docs/how-to/bitcoin.md", "docs/reference/errors.md"]
-)
-def test_documented_configuration_is_known(name: str) -> None:
-    """Blocks of TOML, and keys such as `rpc.token` in the prose."""
-    text = (ROOT / name).read_text()
-    blocks = re.findall(r"^```toml\n(.*?)^```$", text, re.M | re.S)
-    told = {path for block in blocks for path, _ in leaves(tomllib.loads(block))}
-    keys = {span.partition(" = ")[0] for span in spans_in(text)}
-    dotted = {tuple(key.split(".")) for key in keys if re.fullmatch(r"[a-z_]+(\.[a-z_]+)+", key)}
-    told |= {path for path in dotted if path[0] in SECTIONS and path[-1] != "toml"}
-    assert told - set(CONFIGURATION) == set()
-    assert told
+def keys_in(text: str) -> set[tuple[str, ...]]:
+    """Keys of a node in blocks of TOML, and such as `rpc.token` in the prose."""
+    blocks = map(tomllib.loads, re.findall(r"^```toml\n(.*?)^```$", text, re.M | re.S))
+    told = {path for block in blocks if block.keys() & SECTIONS for path, _ in leaves(block)}
+    spans = {span.partition(" = ")[0] for span in spans_in(text)} - METHODS.keys()
+    dotted = {tuple(key.split(".")) for key in spans if re.fullmatch(r"[a-z_]+(\.[a-z_]+)+", key)}
+    keys = (path for path in dotted if path[0] in SECTIONS and path[-1] != "toml")
+    return told | {path for path in keys if not is_in_module(path)}
+
+
+def is_in_module(path: tuple[str, ...]) -> bool:
+    """Packages have the names of sections: `node.archivist`, `compute.exact`."""
+    places = (ROOT / package / path[0] / path[1] for package in ("", "p2p_aios"))
+    exists = any(place.is_dir() or place.with_suffix(".py").exists() for place in places)
+    return exists and path not in CONFIGURATION
+
+
+@pytest.mark.parametrize("page", DOCUMENTS, ids=shown)
+def test_documented_configuration_is_known(page: Path) -> None:
+    tables = {path[:-1] for path in CONFIGURATION}
+    assert keys_in(page.read_text()) - CONFIGURATION.keys() - tables - FORMER_PACKAGES == set()
+
+
+def test_the_check_of_keys_sees() -> None:
+    text = "`rpc.tokn = 1`, `node.status`, `compute.exact`\n```toml\n[log]\nlevl = 1\n```\n"
+    assert keys_in(text) == {("rpc", "tokn"), ("log", "levl")}
+
+
+def reference_rows(heading: str) -> list[list[str]]:
+    """The cells of the table under a heading of the page on configuration."""
+    text = (ROOT / "docs/reference/configuration.md").read_text()
+    section = text.partition(f"# {heading}\n")[2].partition("\n#")[0]
+    return [row.split(" | ") for row in re.findall(r"^\| (`.*) \|$", section, re.M)]
+
+
+def test_the_reference_has_every_key_with_its_default() -> None:
+    told = {
+        (*table, key.strip("`")): default
+        for table in {path[:-1] for path in CONFIGURATION}
+        for key, default, _ in reference_rows(".".join(table))
+    }
+    words = {MISSING: "required", None: "none"}
+    assert told == {
+        path: words.get(default, "") or f"`{json.dumps(default)}`"
+        for path, default in CONFIGURATION.items()
+    }
+    keys = [key.strip("`") for key, _ in reference_rows("Profiles")]
+    assert keys == [field.name for field in fields(Profile)]
 
 
 def test_every_key_of_the_configuration_is_in_a_new_node_s_file() -> None:
@@ -276,10 +314,9 @@ SECTIONS = {path[0] for path in CONFIGURATION}
 
 
 def test_examples_in_help_texts_exist() -> None:
-    root = typer.main.get_command(app)
     faults, seen = {}, 0
-    for path, text in helps(root, typer.Context(root, info_name="aios")):
-        for line in text.replace("\\\n", " ").splitlines():
+    for path, command in all_commands():
+        for line in (command.help or "").replace("\\\n", " ").splitlines():
             if not line.strip().startswith("aios "):
                 continue
             for words in commands_in(line):

@@ -1,4 +1,4 @@
-"""docs/reference/errors.md names every code of the source, and none that the source has lost."""
+"""docs/reference/errors/ names every code of the source, and none that the source has lost."""
 
 import ast
 import re
@@ -101,18 +101,19 @@ def source_codes() -> frozenset[str]:
 
 @cache
 def documented_codes() -> Counter[str]:
-    rows = re.findall(r"^\|(.*?)\|.*\|.*\|$", (ROOT / "docs/reference/errors.md").read_text(), re.M)
+    text = "".join(page.read_text() for page in ROOT.glob("docs/reference/errors/*.md"))
+    rows = re.findall(r"^\|(.*?)\|.*\|.*\|$", text, re.M)
     return Counter(code for cell in rows for code in re.findall(r"`([^`]+)`", cell))
 
 
 def test_every_code_is_documented() -> None:
     missing = sorted(source_codes() - set(documented_codes()))
-    assert not missing, f"write into docs/reference/errors.md what these mean: {', '.join(missing)}"
+    assert not missing, f"write into docs/reference/errors/ what these mean: {', '.join(missing)}"
 
 
 def test_no_documented_code_is_stale() -> None:
     stale = sorted(set(documented_codes()) - source_codes())
-    assert not stale, f"docs/reference/errors.md names codes that nothing uses: {', '.join(stale)}"
+    assert not stale, f"docs/reference/errors/ names codes that nothing uses: {', '.join(stale)}"
 
 
 def test_every_code_is_documented_once() -> None:

@@ -73,7 +73,7 @@ def describe_interfaces(shapes: Shapes) -> dict[str, Section]:
     return {
         **{f"rpc {name}": describe_method(method, shapes) for name, method in METHODS.items()},
         "rpc topics of subscriptions": _names(TOPICS),
-        "http routes": _names(sorted(_routes())),
+        "http routes": _names(sorted(list_routes())),
         **dict(describe_command(typer.main.get_command(main.app), "aios")),
         **dict(describe_settings(NodeConfig, "settings of a node", shapes)),
         **dict(describe_settings(Profile, "settings of a profile", shapes)),
@@ -149,7 +149,7 @@ def _takes(parameter) -> str:
     return " ".join((count, *map(str, getattr(parameter.type, "choices", ()))))
 
 
-def _routes() -> Iterator[str]:
+def list_routes() -> Iterator[str]:
     for call in source.calls("Route"):
         methods = [ast.literal_eval(word.value) for word in call.keywords if word.arg == "methods"]
         for method in methods[0] if methods else ["GET"]:
