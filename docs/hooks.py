@@ -64,8 +64,9 @@ def _entries(folder: Path, index: Path) -> list[Any]:
     for page in dict.fromkeys([*linked, *sorted(folder.glob("*.md"))]):
         if page.parent == folder and page.suffix == ".md" and page.exists():
             name, below = str(page.relative_to(DOCS)), page.with_suffix("")
-            title = page.read_text().partition("\n")[0].lstrip("# ")
-            entries.append({title: [name, *_entries(below, page)]} if below.is_dir() else name)
+            title = re.findall(r"^# (.*)", page.read_text(), re.M)[0]
+            entry = [{"Overview": name}, *_entries(below, page)] if below.is_dir() else name
+            entries.append({title: entry})
     for below in sorted(folder.iterdir()):
         if any(below.glob("*.md")) and not below.with_suffix(".md").exists():
             entries.append({below.name.capitalize(): _entries(below, index)})

@@ -1,6 +1,7 @@
 """A page for each group of commands, from what `--help` shows."""
 
 import inspect
+import re
 from collections.abc import Iterator
 from dataclasses import fields
 from typing import Any
@@ -15,6 +16,8 @@ BACK = "[Commands](../commands.md) has the options that all commands share, such
 READING = {field.name for field in fields(TableReading)}
 """Options of every command that reads a table. They are listed once."""
 READS = "It also takes the [options for reading tables](../commands.md#options-for-reading-tables)."
+TOLD_DEFAULT = re.compile(r"Default: ((?:(?!\. ).)*)\.$")
+"""A default that only the last sentence of the help knows."""
 VALUES = {"<str>": "TEXT", "<int>": "N", "<int range>": "N", "<path>": "PATH"}
 VALUES |= {"<float>": "X", "<float range>": "X"}
 
@@ -85,7 +88,7 @@ def _name(given: Any, context: Any) -> str:
 
 
 def _meaning(given: Any) -> str:
-    notes = [inline(given.help or "")]
+    notes = [inline(TOLD_DEFAULT.sub("", given.help or ""))]
     least, most = getattr(given.type, "min", None), getattr(given.type, "max", None)
     if least is not None and most is not None:
         notes.append(f"From {least:,} to {most:,}.")
@@ -99,6 +102,8 @@ def _meaning(given: Any) -> str:
 def _default(given: Any) -> str:
     if given.required:
         return "required"
+    if told := TOLD_DEFAULT.search(given.help or ""):
+        return inline(told[1])
     if given.default is None or (given.default is False and not given.secondary_opts):
         return ""
     if isinstance(given.default, bool):

@@ -35,6 +35,8 @@ app = typer.Typer(
     no_args_is_help=True,
     add_completion=False,
 )
+app.command()(train)
+app.command()(demo)
 
 
 @app.command()
@@ -222,8 +224,8 @@ def upgrade(
         say("the chain already follows the newest rules")
 
 
-for command in (logs, kill, demo, train):
-    app.command()(command)
+app.command()(logs)
+app.command()(kill)
 
 
 def _up_attached(layout: "Layout", is_json: bool) -> None:
