@@ -8,7 +8,9 @@ decides by the kind of an error and by its traits, which are declared where it i
 from collections.abc import Iterator
 from contextlib import contextmanager
 from enum import IntEnum
-from typing import Any, ClassVar, Self
+from typing import Any, ClassVar, Self, TypeVar
+
+_T = TypeVar("_T")
 
 
 class Trait(IntEnum):
@@ -131,3 +133,10 @@ def invariant(condition: bool, why: str) -> None:
     """Stop if an impossible state occurs. Unlike `assert`, this also works with `python -O`."""
     if not condition:
         raise InvariantBroken(why)
+
+
+def require(value: _T | None, why: str) -> _T:
+    """The value, which cannot be None. Stops as `invariant` if it is."""
+    if value is None:
+        raise InvariantBroken(why)
+    return value

@@ -10,14 +10,7 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import is_signed
 from p2p_aios.errors import Invalid, invariant
 from p2p_aios.types.committee import Committee, Member, is_quorum
-from p2p_aios.types.vote import (
-    Ballot,
-    Certificate,
-    Seat,
-    Vote,
-    ballot_digest,
-    is_well_formed,
-)
+from p2p_aios.types.vote import Ballot, Certificate, Seat, Vote, ballot_digest, is_well_formed
 from p2p_aios.units import Address, Epoch, Hash, Height, View
 
 

@@ -11,7 +11,7 @@ from p2p_aios.consensus.memory import Memory
 from p2p_aios.consensus.pacing import delta_of, slot_of
 from p2p_aios.consensus.view import ViewState
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import invariant
+from p2p_aios.errors import invariant, require
 from p2p_aios.params import Params
 from p2p_aios.types.vote import Certificate, Seat, VoteKind
 from p2p_aios.units import Address, Epoch, Hash, View
@@ -170,8 +170,7 @@ class Instance:
         """The block of the newest certified view. Leaders build on it when all later views are
         nullified."""
         block = self.certified(self.certified_view)
-        invariant(block is not None, "the newest certified view has a certificate")
-        return block if block is not None else self.base
+        return require(block, "the newest certified view has a certificate")
 
     def is_last_of_epoch(self, block: Hash) -> bool:
         return self.candidates.height(block) == self.last_height

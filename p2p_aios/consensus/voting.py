@@ -9,14 +9,7 @@ from p2p_aios.consensus.pacing import REBROADCAST_MS
 from p2p_aios.consensus.records import Silenced
 from p2p_aios.consensus.view import ViewState
 from p2p_aios.errors import Invalid, invariant
-from p2p_aios.types.vote import (
-    Ballot,
-    Certificate,
-    Seat,
-    Vote,
-    VoteKind,
-    ballot_digest,
-)
+from p2p_aios.types.vote import Ballot, Certificate, Seat, Vote, VoteKind, ballot_digest
 from p2p_aios.units import ZERO_HASH, Address, Hash, View
 
 

@@ -8,9 +8,9 @@ behind the others, a transaction can be too early only for this node.
 from dataclasses import dataclass
 from typing import Final
 
-from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.ledger.chapter import Situation
-from p2p_aios.ledger.inclusion import check_fee, check_form, check_payable, least_fee
+from p2p_aios.ledger.inclusion import check_fee, check_form, check_payable, check_unused, least_fee
 from p2p_aios.ledger.money.accounts import account_of, check_funds
 from p2p_aios.ledger.money.records import Account
 from p2p_aios.ledger.rulebook import Rulebook
@@ -54,13 +54,7 @@ def check_admission(
     weight = rules.weigh(transaction)
     check_form(params, Height(height + 1), transaction, weight)
     account = account_of(state, sender)
-    if body.nonce < account.nonce:
-        raise Invalid(
-            "nonce_too_low",
-            f"the next nonce is {account.nonce}, not {body.nonce}",
-            Trait.OUTRUN,
-            Trait.PAST,
-        )
+    check_unused(body.nonce, account)
     if body.nonce > account.nonce + NONCES_AHEAD_MAX:
         raise Unavailable(
             "nonce_too_far",

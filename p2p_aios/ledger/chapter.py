@@ -38,6 +38,10 @@ class Situation:
     chain_id: Hash
 
 
+RuleCheck = Callable[[Situation, Address, A], object]
+"""Raises if the action may not be taken. Its result does not count."""
+
+
 def _nothing_to_check(_: Situation, __: Address, ___: Any) -> None:
     pass
 
@@ -62,7 +66,7 @@ class Rule(Generic[A]):
     apply: Callable[[Environment, Address, A], None]
     """Changes the state for a sender. If it raises Invalid or Unavailable, the changes are undone,
     but the fee is not returned. The receipt contains the code."""
-    check: Callable[[Situation, Address, A], None] = _nothing_to_check
+    check: RuleCheck[A] = _nothing_to_check
     """Called before the transaction enters the mempool. Raises Invalid if the action would
     certainly fail, and Unavailable if it is only too early."""
     spends: Callable[[Situation, Address, A], int] = _spends_nothing
@@ -83,6 +87,29 @@ class Rule(Generic[A]):
     """For an action that continues something, such as a task: the version of the chapter under
     which this began, or None if it does not exist. The rule of that version then decides, except
     for `stores`, `weight` and `priority`."""
+
+
+def on_state(check: Callable[[State, Address, A], object]) -> RuleCheck[A]:
+    """A check that needs only the state, as a rule takes it."""
+    return lambda here, sender, action: check(here.state, sender, action)
+
+
+def on_chain(check: Callable[[State, Hash, Address, A], object]) -> RuleCheck[A]:
+    """As `on_state`, for a check that also needs the chain id."""
+    return lambda here, sender, action: check(here.state, here.chain_id, sender, action)
+
+
+def free_if(check: RuleCheck[A]) -> Callable[[Situation, Address, A], bool]:
+    """`Rule.is_free` for an action that the chain needs whenever it passes `check`.
+
+    The check must let each sender pass only once for each thing that the chain asks for.
+    """
+
+    def is_free(here: Situation, sender: Address, action: A) -> bool:
+        check(here, sender, action)
+        return True
+
+    return is_free
 
 
 def keep_state(_: Environment) -> None:

@@ -28,7 +28,7 @@ from p2p_aios.ledger.environment import (
     is_epoch_end,
     is_epoch_start,
 )
-from p2p_aios.ledger.inclusion import check_form, check_payable
+from p2p_aios.ledger.inclusion import check_form, check_payable, check_unused
 from p2p_aios.ledger.money.accounts import account_of, take_fee_and_nonce
 from p2p_aios.ledger.money.supply import collect_fees, count_supply
 from p2p_aios.ledger.registry.records import CHAIN
@@ -187,13 +187,7 @@ def _include(
     rule = rules.find(body.action)
     check_form(context.params, context.height, transaction, weight)
     account = account_of(state, sender)
-    if body.nonce < account.nonce:
-        raise Invalid(
-            "nonce_too_low",
-            f"the next nonce is {account.nonce}, not {body.nonce}",
-            Trait.OUTRUN,
-            Trait.PAST,
-        )
+    check_unused(body.nonce, account)
     if body.nonce > account.nonce:
         raise Invalid(
             "nonce_too_high",

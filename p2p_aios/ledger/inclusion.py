@@ -1,4 +1,4 @@
-"""Checks that apply to every transaction in a block, whatever its action: form and fee.
+"""Checks that apply to every transaction in a block, whatever its action: form, nonce and fee.
 
 Some actions need no fee, because the chain itself needs them. The rule of the action decides this.
 So the key of a validator need not hold coins.
@@ -40,6 +40,13 @@ def check_form(
             f"it expires at height {expires}; the maximum at height {height} is "
             f"{height + params.transaction_lifetime_blocks}",
         )
+
+
+def check_unused(nonce: int, account: Account) -> None:
+    """Raises Invalid(`nonce_too_low`)."""
+    if nonce < account.nonce:
+        why = f"the next nonce is {account.nonce}, not {nonce}"
+        raise Invalid("nonce_too_low", why, Trait.OUTRUN, Trait.PAST)
 
 
 def check_payable(

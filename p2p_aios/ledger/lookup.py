@@ -15,12 +15,7 @@ from p2p_aios.ledger.learning.records import (
 from p2p_aios.ledger.money.accounts import account_of
 from p2p_aios.ledger.money.records import Account
 from p2p_aios.ledger.registry.beacon import BeaconPosition, beacon_position
-from p2p_aios.ledger.registry.records import (
-    COMMITTEES,
-    VALIDATORS,
-    Validator,
-    epoch_key,
-)
+from p2p_aios.ledger.registry.records import COMMITTEES, VALIDATORS, Validator, epoch_key
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.types.committee import Committee, committee_hash
 from p2p_aios.types.compute import JobId

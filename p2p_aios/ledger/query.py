@@ -18,7 +18,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, Protocol, TypeVar
 
-from p2p_aios.errors import Invalid, Trait, invariant
+from p2p_aios.errors import Invalid, Trait, require
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.params import Params
 from p2p_aios.units import Height
@@ -62,9 +62,7 @@ class Query(Generic[P, V]):
         """Return `found`. If it is None, raises the Invalid of this query."""
         if found is not None:
             return found
-        invariant(self.absent is not None, f"{self.name} always has an answer")
-        assert self.absent is not None
-        fault = self.absent(asked)
+        fault = require(self.absent, f"{self.name} always has an answer")(asked)
         raise Invalid(fault.code, fault.message, Trait.ABSENT, *fault.traits)
 
 

@@ -27,12 +27,7 @@ from enum import IntEnum
 from typing import Final
 
 from p2p_aios.errors import Invalid, Trait, Unavailable, invariant
-from p2p_aios.mempool.entrance import (
-    check_client_nonce,
-    check_gap,
-    check_means,
-    check_replacement,
-)
+from p2p_aios.mempool.entrance import check_client_nonce, check_gap, check_means, check_replacement
 from p2p_aios.mempool.eviction import cheapest, last_of_greediest
 from p2p_aios.mempool.lanes import Lane, Limits, Priority, is_free, price_weight
 from p2p_aios.mempool.queue import Entry, Queue, Rank, Ranking, choose

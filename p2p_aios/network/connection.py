@@ -19,12 +19,7 @@ from typing import Any, Final
 
 import trio
 from libp2p.protocol_muxer.exceptions import MultiselectClientError, MultiselectError
-from libp2p.stream_muxer.yamux.yamux import (
-    FLAG_SYN,
-    TYPE_PING,
-    YAMUX_HEADER_FORMAT,
-    Yamux,
-)
+from libp2p.stream_muxer.yamux.yamux import FLAG_SYN, TYPE_PING, YAMUX_HEADER_FORMAT, Yamux
 from libp2p.transport.exceptions import MuxerUpgradeFailure
 from libp2p.transport.upgrader import TransportUpgrader
 

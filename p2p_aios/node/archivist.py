@@ -13,13 +13,7 @@ from typing import Final
 
 from p2p_aios.codec.cid import is_cid
 from p2p_aios.ledger.learning.models import MODELS, model_key
-from p2p_aios.ledger.learning.records import (
-    TASK_INDEX,
-    TASKS,
-    LearningTask,
-    RoundPhase,
-    TaskStatus,
-)
+from p2p_aios.ledger.learning.records import TASK_INDEX, TASKS, LearningTask, RoundPhase, TaskStatus
 from p2p_aios.ledger.lookup import read_round, read_task
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.node.chain.local_chain import Chain

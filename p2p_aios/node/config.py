@@ -58,13 +58,7 @@ from typing import Annotated, Any, Final, NewType, TypeVar
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.url import check_token
 from p2p_aios.crypto.keys import parse_address
-from p2p_aios.documents import (
-    FileMalformed,
-    FileMissing,
-    FileUnreadable,
-    read_toml,
-    shown_name,
-)
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_toml, shown_name
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.config import DefaultSchema, RpcLimits
 from p2p_aios.system.paths import expand_home

@@ -8,7 +8,7 @@ from typing import Protocol
 
 from p2p_aios.codec.cid import format_cid, parse_cid
 from p2p_aios.errors import Invalid
-from p2p_aios.system.files import sync_folder
+from p2p_aios.system.files import flush_path, sync_folder
 from p2p_aios.tables.dataset import SUFFIX as SUFFIX
 from p2p_aios.units import Cid
 
@@ -45,8 +45,7 @@ class FolderStore:
         return self._path(cid).is_file()
 
     def take(self, cid: Cid, draft: Path) -> None:
-        with draft.open("rb") as file:
-            os.fsync(file.fileno())
+        flush_path(draft)
         os.replace(draft, self._path(cid))
         sync_folder(self.folder)
 

@@ -31,13 +31,7 @@ from p2p_aios.pump.order import PumpOrder
 from p2p_aios.pump.parts import PartReader, read_part
 from p2p_aios.pump.redaction import open_redacted_source
 from p2p_aios.system.files import try_lock
-from p2p_aios.tables.dataset import (
-    CHUNKS,
-    MANIFEST,
-    Dataset,
-    DataTable,
-    read_manifest,
-)
+from p2p_aios.tables.dataset import CHUNKS, MANIFEST, Dataset, DataTable, read_manifest
 from p2p_aios.tables.names import listed
 
 UNFINISHED: Final = "unfinished"

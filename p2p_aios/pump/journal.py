@@ -53,11 +53,6 @@ class TableProgress:
     """Chunks of each part that is done."""
 
     @property
-    def is_divided(self) -> bool:
-        """Whether all parts are known."""
-        return bool(self.bounds) and self.bounds[-1] is None
-
-    @property
     def chunks(self) -> tuple[DataChunk, ...]:
         return tuple(chunk for number in sorted(self.parts) for chunk in self.parts[number])
 

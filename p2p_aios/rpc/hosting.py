@@ -13,7 +13,7 @@ from starlette.requests import Request
 from starlette.responses import Response
 from starlette.routing import Route
 
-from p2p_aios.errors import Unavailable, invariant
+from p2p_aios.errors import Unavailable, require
 from p2p_aios.explorer.files import explorer_routes
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.rulebook import Rulebook
@@ -118,11 +118,8 @@ class Publisher:
                     await trio.sleep(FOLLOWERS_POLL_S)
 
     async def _publish(self, height: Height) -> None:
-        block = await self._backend.block_at(height)
-        outcome = await self._backend.outcome_at(height)
-        invariant(block is not None and outcome is not None, "a final block is on disk")
-        assert block is not None
-        assert outcome is not None
+        block = require(await self._backend.block_at(height), "a final block is on disk")
+        outcome = require(await self._backend.outcome_at(height), "so is its outcome")
         self._published = height
         self._feed.publish(block, outcome)
 

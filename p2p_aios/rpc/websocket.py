@@ -21,14 +21,7 @@ from p2p_aios.rpc.http.bodies import Unsent
 from p2p_aios.rpc.jsonrpc.dispatch import CallDispatcher, write_json
 from p2p_aios.rpc.jsonrpc.faults import error_response
 from p2p_aios.rpc.jsonrpc.registry import Method, Service
-from p2p_aios.rpc.topics import (
-    Subscribe,
-    Unsubscribe,
-    Wanted,
-    read_topic,
-    subscribe,
-    unsubscribe,
-)
+from p2p_aios.rpc.topics import Subscribe, Unsubscribe, Wanted, read_topic, subscribe, unsubscribe
 
 SUBSCRIPTIONS_MAX: Final = 16
 """Largest number of subscriptions per connection."""

@@ -18,7 +18,7 @@ import trio
 from p2p_aios.consensus.committee import Roster, assemble_certificate
 from p2p_aios.crypto.beacon import BeaconChain, beacon_chain, beacon_seed
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import invariant
+from p2p_aios.errors import require
 from p2p_aios.ledger.environment import epoch_of
 from p2p_aios.ledger.lookup import read_beacon_position, read_committee
 from p2p_aios.node.chain.candidate import Candidate, Slot
@@ -119,9 +119,7 @@ class Solo(StoredBackend):
         ids = [await self.transactions.submit_own(key, action) for key, action in signed]
         await self.finalize()
         for id in ids:
-            status = await self.transaction(id)
-            invariant(status is not None, "the node knows what it was sent")
-            assert status is not None
+            status = require(await self.transaction(id), "the node knows what it was sent")
             require_success(status)
         return ids
 
@@ -139,9 +137,9 @@ class Solo(StoredBackend):
         chain, tip, address = self.chain, self.chain.tip, self.key.address
         epoch = epoch_of(tip.height + 1, chain.params)
         with chain.state() as state:
-            position = read_beacon_position(state, address, epoch)
-        invariant(position is not None, "the only validator is registered")
-        assert position is not None
+            position = require(
+                read_beacon_position(state, address, epoch), "the only validator is registered"
+            )
         beacon = _beacon(self.key.secret, chain.genesis.network, chain.params.beacon_chain_length)
         now = Millis(tip.timestamp_ms + chain.params.block_interval_ms)
         # The view grows with the height: there is one block in each, and no view fails.
@@ -154,10 +152,10 @@ class Solo(StoredBackend):
             committee = read_committee(state, header.epoch)
         assert committee is not None
         signature = self.key.sign_digest(ballot_digest(self.chain.chain_id, ballot))
-        certificate = assemble_certificate(Roster(committee), [Vote(ballot, 0, signature)])
-        invariant(certificate is not None, "the only validator is the whole committee")
-        assert certificate is not None
-        return certificate
+        return require(
+            assemble_certificate(Roster(committee), [Vote(ballot, 0, signature)]),
+            "the only validator is the whole committee",
+        )
 
     def _publish(self, final: tuple[Candidate, ...], certificate: Certificate) -> None:
         for each in final:

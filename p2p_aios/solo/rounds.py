@@ -6,7 +6,7 @@ A round is `open_round`, `submit_updates`, `inspect_updates` and `attest_result`
 from collections.abc import Iterable, Mapping, Sequence
 
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import invariant
+from p2p_aios.errors import require
 from p2p_aios.ledger.learning.records import LearningRound
 from p2p_aios.ledger.lookup import read_round
 from p2p_aios.solo.chain import Solo
@@ -49,10 +49,7 @@ async def open_round(solo: Solo, task: TaskId, number: int) -> LearningRound:
     """The round, after its seats were drawn. A round opens at the start of a block."""
     if find_round(solo, task, number) is None:
         await solo.finalize()
-    opened = find_round(solo, task, number)
-    invariant(opened is not None, "enough workers are registered")
-    assert opened is not None
-    return opened
+    return require(find_round(solo, task, number), "enough workers are registered")
 
 
 async def submit_updates(solo: Solo, opened: LearningRound, updates: Mapping[KeyPair, Cid]) -> None:

@@ -17,7 +17,7 @@ from pathlib import Path
 from typing import Final
 
 from p2p_aios.consensus.records import Forgotten, JournalRecord, Position
-from p2p_aios.errors import Corrupt, Unavailable, invariant
+from p2p_aios.errors import Corrupt, Unavailable, require
 from p2p_aios.store.segment import (
     Segment,
     encode_frame,
@@ -26,7 +26,7 @@ from p2p_aios.store.segment import (
     read_records,
     read_segment,
 )
-from p2p_aios.system.files import try_lock
+from p2p_aios.system.files import flush_path, try_lock
 from p2p_aios.system.refusal import reason
 
 SEGMENT_BYTES_MAX: Final = 16 << 20
@@ -52,13 +52,12 @@ class Journal:
         """
         if not records:
             return
-        invariant(self._file is not None, "the journal is open")
-        assert self._file is not None
+        file = require(self._file, "the journal is open")
         segment = self._segments[-1]
         frame = encode_frame(segment, records)
         with self._closing_if_refused():
-            _write_all(self._file, frame)
-            os.fdatasync(self._file)
+            _write_all(file, frame)
+            os.fdatasync(file)
             segment.note(frame, records)
             if segment.size > self._segment_bytes_max:
                 self._begin_segment(segment.sequence + 1)
@@ -83,7 +82,7 @@ class Journal:
         with self._closing_if_refused():
             for segment in self._segments[:passed]:
                 segment.path.unlink()
-            _sync_folder(self._folder)
+            flush_path(self._folder)
         del self._segments[:passed]
 
     def close(self) -> None:
@@ -115,7 +114,7 @@ class Journal:
         self._file = os.open(path, flags, 0o600)
         _write_all(self._file, header)
         os.fsync(self._file)
-        _sync_folder(self._folder)
+        flush_path(self._folder)
         self._segments.append(Segment(path, sequence, salt, len(header)))
 
     def _reopen(self, paths: list[Path]) -> None:
@@ -130,7 +129,7 @@ class Journal:
             os.ftruncate(self._file, last.size)
         # The writer may have died before the data was on disk. Sync it before anyone relies on it.
         os.fsync(self._file)
-        _sync_folder(self._folder)
+        flush_path(self._folder)
 
 
 def open_journal(folder: Path, segment_bytes_max: int = SEGMENT_BYTES_MAX) -> Journal:
@@ -187,11 +186,3 @@ def _write_all(file: int, data: bytes) -> None:
     view = memoryview(data)
     while view:
         view = view[os.write(file, view) :]
-
-
-def _sync_folder(folder: Path) -> None:
-    handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-    try:
-        os.fsync(handle)
-    finally:
-        os.close(handle)

@@ -33,7 +33,7 @@ from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.store.formats import MIGRATED_FORMAT, check_format, migration_due
 from p2p_aios.store.remap_lock import RemapLock
 from p2p_aios.store.transaction import Reader, Writer, fault
-from p2p_aios.system.files import try_lock
+from p2p_aios.system.files import flush_path, try_lock
 from p2p_aios.system.refusal import reason
 
 MAP_BYTES_FIRST: Final = 1 << 30
@@ -271,15 +271,6 @@ def check_stored_format(
             f"and it converts the folder to format {version}",
         )
     return stored
-
-
-def flush_path(path: Path) -> None:
-    """Sync the content of a file, or the entries of a folder, to disk."""
-    handle = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
-    try:
-        os.fsync(handle)
-    finally:
-        os.close(handle)
 
 
 def _own(folder: Path) -> int:

@@ -31,14 +31,19 @@ def replace_file(path: Path, data: bytes, mode: int = 0o600) -> None:
     _write(path, data, mode, lambda draft: os.replace(draft, path))
 
 
+def flush_path(path: Path) -> None:
+    """Sync the content of a file, or the entries of a folder, to disk."""
+    handle = os.open(path, os.O_RDONLY | os.O_CLOEXEC)
+    try:
+        os.fsync(handle)
+    finally:
+        os.close(handle)
+
+
 def sync_folder(folder: Path) -> None:
     """Sync the entries of a folder to disk, if the disk supports it."""
     try:
-        handle = os.open(folder, os.O_RDONLY | os.O_DIRECTORY)
-        try:
-            os.fsync(handle)
-        finally:
-            os.close(handle)
+        flush_path(folder)
     except OSError as error:
         if error.errno not in _UNSYNCABLE:
             raise

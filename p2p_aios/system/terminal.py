@@ -86,8 +86,12 @@ class PlainFormatter(logging.Formatter):
         return escape(super().formatMessage(record))
 
     def format(self, record: logging.LogRecord) -> str:
-        first, *below = super().format(record).split("\n")
-        return join_lines(first, *(f"  {line}" for line in below))
+        return _indent_below(super().format(record))
+
+
+def _indent_below(text: str, breaks: str = "\n") -> EscapedLines:
+    """Indent all lines but the first, so that none of them can pass for a message of its own."""
+    return join_lines(*re.sub(breaks, "\n  ", text).split("\n"))
 
 
 def start_log(formatter: logging.Formatter, level: int | str = logging.INFO) -> None:
@@ -117,8 +121,7 @@ def _format_warning(
     message: Warning | str, category: type[Warning], filename: str, lineno: int, line: Any = None
 ) -> str:
     del line  # Python passes it by position, and others by name
-    first, *below = f"{filename}:{lineno}: {category.__name__}: {message}".split("\n")
-    return join_lines(first, *(f"  {more}" for more in below)) + "\n"
+    return _indent_below(f"{filename}:{lineno}: {category.__name__}: {message}") + "\n"
 
 
 def _report_thread_crash(crash: threading.ExceptHookArgs) -> None:
@@ -129,7 +132,6 @@ def _report_thread_crash(crash: threading.ExceptHookArgs) -> None:
 def _report_crash(
     kind: type[BaseException], error: BaseException | None, trace: TracebackType | None
 ) -> None:
-    parts = traceback.format_exception(kind, error, trace)
-    for part in parts:
-        first, *below = part.rstrip("\n").split("\n") if part.strip() else [""]
-        warn(first, *(line if line.startswith(" ") else f"  {line}" for line in below))
+    for part in traceback.format_exception(kind, error, trace):
+        # Python has indented the lines of code already.
+        warn(_indent_below(part.rstrip("\n") if part.strip() else "", breaks="\n(?! )"))

@@ -43,6 +43,10 @@ class CsvFormat:
         ends = _outside(ends, self._quotes_of(block)) if len(ends) else ends
         return int(ends[-1]) + 1 if len(ends) else 0
 
+    def width_of(self, begun: bytes) -> int:
+        """The cells of a record of which this is only the beginning."""
+        return int(self.survey(begun)[1][0])
+
     def parse(self, data: bytes) -> pa.Table:
         """Records as columns of text. Raises TableFault."""
         schema = pa.schema([(name, pa.string()) for name in self.names])

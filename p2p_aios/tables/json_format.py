@@ -63,6 +63,10 @@ class JsonLines:
     def end_of(self, block: bytes) -> int:
         return block.rfind(b"\n") + 1
 
+    def width_of(self, _begun: bytes) -> int:
+        """The beginning of a record does not tell it. `json_shape` counts the keys later."""
+        return 0
+
     def lines_of(self, data: bytes) -> Positions:
         """For each row that `parse` gives, the lines before it."""
         return np.flatnonzero([bool(line.strip()) for line in data.splitlines()])

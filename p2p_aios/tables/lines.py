@@ -36,7 +36,8 @@ TAIL_BYTES: Final = 4 << 20
 WIDE_BYTES: Final = 2 << 20
 _PREFACE: Final = re.compile(rb'(?:"?sep=([,;\t|])"?(?:\r\n|\r|\n))?[\r\n]*')
 """What may stand before the header: the line `sep=;` of Excel, and empty lines."""
-_LINES: Final = CsvFormat(quotes=False)
+_LINES: Final = CsvFormat("\n", quotes=False)
+"""For a file whose separator is not known yet: each line is one cell."""
 Form = TypeVar("Form", CsvFormat, JsonLines)
 
 
@@ -59,8 +60,7 @@ class LineFile(Generic[Form]):
             block = self.file.read(start, start + length)
             if end := self.form.end_of(block):
                 return start + end
-            if isinstance(self.form, CsvFormat) and self.form is not _LINES:
-                self.check_width(start, self.form, block)
+            self.check_width(start, self.form.width_of(block))
             if length >= RECORD_BYTES_MAX:
                 raise too_large(
                     place(self.file.path, self.file.line_at(start)),
@@ -70,9 +70,9 @@ class LineFile(Generic[Form]):
             length = min(2 * length, RECORD_BYTES_MAX)
         return self.end
 
-    def check_width(self, start: int, form: CsvFormat, block: bytes) -> None:
+    def check_width(self, start: int, cells: int) -> None:
         """Refuse a record by its beginning: each of its cells would cost time and memory."""
-        if form.survey(block)[1][0] > COLUMNS_MAX:
+        if cells > COLUMNS_MAX:
             where = place(self.file.path, self.file.line_at(start))
             raise too_large(where, f"it has more than the limit of {COLUMNS_MAX} columns")
 
@@ -152,7 +152,7 @@ def _check_long_header(lines: LineFile[CsvFormat], options: TableOptions) -> Non
     if len(start) < WIDE_BYTES or count_lines(start):
         return
     for separator in options.separator or SEPARATORS:
-        lines.check_width(lines.start, csv_format(separator, options), start)
+        lines.check_width(lines.start, csv_format(separator, options).width_of(start))
 
 
 def _has_bare_quotes(lines: LineFile[CsvFormat], form: CsvFormat) -> bool:

@@ -104,7 +104,7 @@ def _choose_sheet(file: PlainFile, book: CalamineWorkbook, wanted: str, notes: l
 
 
 def _check_size(file: PlainFile) -> None:
-    """By what the workbook says of itself, before it is read."""
+    """By what the workbook says of itself: the trial could only tell that memory ran out."""
     if not zipfile.is_zipfile(file.location):
         return
     with zipfile.ZipFile(file.location) as archive:
@@ -126,6 +126,7 @@ def _check_size(file: PlainFile) -> None:
 
 
 def _check_on_trial(file: PlainFile) -> None:
+    """By its real cells, because a workbook may understate its size."""
     cells = try_workbook(file.location)
     if cells is None:
         why = "the workbook is damaged, has a password, or needs too much memory: save it as CSV"

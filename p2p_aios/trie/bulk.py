@@ -14,23 +14,8 @@ from dataclasses import dataclass
 
 from p2p_aios.errors import Invalid
 from p2p_aios.trie.codec import NodeCodec, state_path
-from p2p_aios.trie.nodes import (
-    ID_BYTES,
-    PATH_BYTES_MAX,
-    Codec,
-    Read,
-    link_of,
-    load_id,
-    nibbles_of,
-)
-from p2p_aios.trie.restructuring import (
-    Entries,
-    Living,
-    Move,
-    Restructuring,
-    end_of_slot,
-    living,
-)
+from p2p_aios.trie.nodes import ID_BYTES, PATH_BYTES_MAX, Codec, Read, link_of, load_id, nibbles_of
+from p2p_aios.trie.restructuring import Entries, Living, Move, Restructuring, end_of_slot, living
 
 
 @dataclass(frozen=True, slots=True)

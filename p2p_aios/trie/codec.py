@@ -36,14 +36,7 @@ from p2p_aios.trie.nodes import (
     pack_path,
     unpack_path,
 )
-from p2p_aios.trie.sums import (
-    SUM_BYTES,
-    add_links,
-    each_sum,
-    pack_sums,
-    record_sums,
-    unpack_sums,
-)
+from p2p_aios.trie.sums import SUM_BYTES, add_links, each_sum, pack_sums, record_sums, unpack_sums
 from p2p_aios.units import Hash
 
 VALUE_BYTES_MAX: Final = 1 << 20
@@ -288,10 +281,6 @@ STATE_CODEC: Final = NodeCodec()
 """For the state trie, which has no sums."""
 PASH_CODEC: Final = NodeCodec(sums=2)
 """For the contribution trie. Its sums are pash and influence, the first items of each record."""
-EMPTY_STATE_ROOT: Final = STATE_CODEC.root_hash(None)
-"""sha256 of CBOR null."""
-EMPTY_PASH_ROOT: Final = PASH_CODEC.root_hash(None)
-"""Root hash of an empty trie whose sums are zero."""
 
 
 ROOT_KEY: Final = b"\xc1"

@@ -17,15 +17,7 @@ from p2p_aios.types.event import Event
 from p2p_aios.types.receipt import BlockOutcome, Receipt
 from p2p_aios.types.transaction import Transaction
 from p2p_aios.types.vote import Certificate
-from p2p_aios.units import (
-    Address,
-    Cid,
-    Epoch,
-    Hash,
-    Height,
-    Millis,
-    View,
-)
+from p2p_aios.units import Address, Cid, Epoch, Hash, Height, Millis, View
 
 PAGE_MAX: Final = 100
 """Largest number of entries in one page of a list. Use `after` or `first` to get the next page."""

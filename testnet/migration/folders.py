@@ -20,8 +20,7 @@ from p2p_aios.storage.blob_files import scan_blobs
 from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.storage.layout import path_of
 from p2p_aios.storage.pins import KEEP
-from p2p_aios.store.lmdb import flush_path
-from p2p_aios.system.files import sync_folder
+from p2p_aios.system.files import flush_path, sync_folder
 from p2p_aios.system.refusal import reason
 from p2p_aios.units import Address, Cid, Hash
 from testnet.ensemble.state import is_supervised

@@ -8,8 +8,6 @@ import pytest
 from p2p_aios.errors import Corrupt, Invalid
 from p2p_aios.trie.bulk import update
 from p2p_aios.trie.codec import (
-    EMPTY_PASH_ROOT,
-    EMPTY_STATE_ROOT,
     PASH_CODEC,
     STATE_CODEC,
     VALUE_BYTES_MAX,
@@ -32,10 +30,10 @@ def record(pash: int, influence: int) -> bytes:
 
 
 def test_empty_roots() -> None:
-    assert sha256(b"\xf6") == EMPTY_STATE_ROOT
-    assert sha256(b"\x82\x03\x58\x40" + sha256(b"\xf6") + bytes(32)) == EMPTY_PASH_ROOT
-    assert root_hash(STATE_CODEC, None) == EMPTY_STATE_ROOT
-    assert root_hash(PASH_CODEC, None) == EMPTY_PASH_ROOT
+    assert sha256(b"\xf6") == STATE_CODEC.root_hash(None)
+    assert sha256(b"\x82\x03\x58\x40" + sha256(b"\xf6") + bytes(32)) == PASH_CODEC.root_hash(None)
+    assert root_hash(STATE_CODEC, None) == STATE_CODEC.root_hash(None)
+    assert root_hash(PASH_CODEC, None) == PASH_CODEC.root_hash(None)
 
 
 def test_bytes_of_a_small_trie() -> None:

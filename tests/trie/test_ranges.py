@@ -12,7 +12,7 @@ from hypothesis import strategies as st
 from p2p_aios.errors import Corrupt, Invalid
 from p2p_aios.trie import bulk, ranges
 from p2p_aios.trie.bulk import update, update_records
-from p2p_aios.trie.codec import EMPTY_STATE_ROOT, PASH_CODEC, ROOT_KEY, STATE_CODEC, state_path
+from p2p_aios.trie.codec import PASH_CODEC, ROOT_KEY, STATE_CODEC, state_path
 from p2p_aios.trie.nodes import root_hash
 from p2p_aios.trie.ranges import FIRST_PATH, Record, prove_range, verify_range
 from p2p_aios.units import Hash
@@ -207,7 +207,7 @@ def test_a_range_is_of_one_root_and_one_place() -> None:
     assert end == ()
     assert verify_range(STATE_CODEC, model.root, LAST_PATH, end, proof) is None
     assert not claims(model, first, end, proof), "an empty range is the end of the trie"
-    assert verify_range(STATE_CODEC, EMPTY_STATE_ROOT, first, (), ()) is None
+    assert verify_range(STATE_CODEC, STATE_CODEC.root_hash(None), first, (), ()) is None
     with pytest.raises(Invalid) as caught:
         verify_range(STATE_CODEC, Hash(model.root), first, (), ())
     assert caught.value.code == "proof_incomplete"

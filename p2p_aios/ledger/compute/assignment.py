@@ -9,11 +9,7 @@ from dataclasses import replace
 from typing import Final
 
 from p2p_aios.ledger.compute.audits import cover_of, value_of
-from p2p_aios.ledger.compute.jobs import (
-    WAIT_BLOCKS_MAX,
-    await_worker,
-    refund_job,
-)
+from p2p_aios.ledger.compute.jobs import WAIT_BLOCKS_MAX, await_worker, refund_job
 from p2p_aios.ledger.compute.records import (
     JOB_INDEX,
     JOBS,

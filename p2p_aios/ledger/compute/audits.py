@@ -34,11 +34,7 @@ from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.ledger.schedule import Due, least_offer, overdue, with_due, without_due
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import table
-from p2p_aios.types.audit import (
-    AUDITED_KINDS,
-    AuditOpened,
-    ReportsOpened,
-)
+from p2p_aios.types.audit import AUDITED_KINDS, AuditOpened, ReportsOpened
 from p2p_aios.types.compute import JobId, JobKind, SubmitJob
 from p2p_aios.types.vote import SEATS_MAX
 from p2p_aios.units import ZERO_HASH, Address, Amount, Cid, Epoch, Hash, Height

@@ -5,14 +5,17 @@ from typing import Final
 
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger import weights
-from p2p_aios.ledger.chapter import Chapter, Rule, Situation, keep_state
-from p2p_aios.ledger.compute.assignment import advance_jobs
-from p2p_aios.ledger.compute.audits import (
-    AUDIT_INDEX,
-    AUDITS,
-    AuditIndex,
-    advance_audits,
+from p2p_aios.ledger.chapter import (
+    Chapter,
+    Rule,
+    Situation,
+    free_if,
+    keep_state,
+    on_chain,
+    on_state,
 )
+from p2p_aios.ledger.compute.assignment import advance_jobs
+from p2p_aios.ledger.compute.audits import AUDIT_INDEX, AUDITS, AuditIndex, advance_audits
 from p2p_aios.ledger.compute.jobs import (
     check_order,
     check_receipt,
@@ -110,26 +113,6 @@ def _check_receipt(here: Situation, sender: Address, action: SubmitReceipt) -> N
     check_receipt(job, sender, receipt)
 
 
-def _check_seal(here: Situation, sender: Address, action: SealOutput) -> None:
-    check_output_seal(here.state, sender, action)
-
-
-def _check_report(here: Situation, sender: Address, action: ReportOutput) -> None:
-    check_report(here.state, here.chain_id, sender, action)
-
-
-def _is_free_seal(here: Situation, sender: Address, action: SealOutput) -> bool:
-    """The chain needs it, and each member of the committee can do it once."""
-    _check_seal(here, sender, action)
-    return True
-
-
-def _is_free_report(here: Situation, sender: Address, action: ReportOutput) -> bool:
-    """As `_is_free_seal`."""
-    _check_report(here, sender, action)
-    return True
-
-
 COMPUTE: Final = Chapter(
     "compute",
     version=1,
@@ -160,15 +143,15 @@ COMPUTE: Final = Chapter(
         Rule(
             SealOutput,
             seal_output,
-            check=_check_seal,
-            is_free=_is_free_seal,
+            check=on_state(check_output_seal),
+            is_free=free_if(on_state(check_output_seal)),
             weight=weights.always(weights.RECORD),
         ),
         Rule(
             ReportOutput,
             report_output,
-            check=_check_report,
-            is_free=_is_free_report,
+            check=on_chain(check_report),
+            is_free=free_if(on_chain(check_report)),
             weight=weights.always(weights.RECORD),
         ),
     ),

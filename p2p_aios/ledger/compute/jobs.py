@@ -13,13 +13,7 @@ from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.cid import is_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.audits import await_audit
-from p2p_aios.ledger.compute.records import (
-    JOB_INDEX,
-    JOBS,
-    JOBS_OPEN_MAX,
-    ComputeJob,
-    JobStatus,
-)
+from p2p_aios.ledger.compute.records import JOB_INDEX, JOBS, JOBS_OPEN_MAX, ComputeJob, JobStatus
 from p2p_aios.ledger.compute.workers import change_duties, hire, note_presence
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.money.accounts import credit, debit

@@ -29,13 +29,7 @@ from p2p_aios.ledger.registry.records import COMMITTEES, epoch_key
 from p2p_aios.ledger.scores.formula import DEFAULT_WORK
 from p2p_aios.ledger.scores.scoring import credit_work, forfeit_reputation, judge_work
 from p2p_aios.ledger.state import State
-from p2p_aios.types.audit import (
-    AuditPassed,
-    ReportOutput,
-    SealOutput,
-    WorkerStruck,
-    output_seal,
-)
+from p2p_aios.types.audit import AuditPassed, ReportOutput, SealOutput, WorkerStruck, output_seal
 from p2p_aios.types.committee import is_quorum
 from p2p_aios.types.compute import JobId
 from p2p_aios.types.contribution import Kind

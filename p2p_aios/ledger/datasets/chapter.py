@@ -2,7 +2,7 @@
 
 from typing import Final
 
-from p2p_aios.ledger.chapter import Chapter, Rule, Situation
+from p2p_aios.ledger.chapter import Chapter, Rule, on_state
 from p2p_aios.ledger.datasets.checks import (
     CHECK_INDEX,
     CHECKS,
@@ -16,14 +16,9 @@ from p2p_aios.ledger.datasets.records import DATASETS, LATEST
 from p2p_aios.ledger.datasets.registration import check_dataset, register_dataset
 from p2p_aios.types.cardchecks import CardChecked, CheckEnded, CheckersDrawn, CheckOrdered
 from p2p_aios.types.datasets import DatasetRegistered, RegisterDataset
-from p2p_aios.units import Address
 
 RECORD_BYTES: Final = 512
 """Bytes in the fee for the record."""
-
-
-def _check_registration(here: Situation, sender: Address, action: RegisterDataset) -> None:
-    check_dataset(here.state, sender, action)
 
 
 PROVENANCE: Final = Chapter(
@@ -33,7 +28,7 @@ PROVENANCE: Final = Chapter(
         Rule(
             RegisterDataset,
             register_dataset,
-            check=_check_registration,
+            check=on_state(check_dataset),
             stores=lambda _, __: RECORD_BYTES,
         ),
         *CHECK_RULES,

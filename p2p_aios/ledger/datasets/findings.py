@@ -10,7 +10,7 @@ from typing import Final
 
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger import weights
-from p2p_aios.ledger.chapter import Rule, Situation
+from p2p_aios.ledger.chapter import Rule, free_if, on_chain, on_state
 from p2p_aios.ledger.datasets.checks import (
     CHECKS,
     CardCheck,
@@ -90,29 +90,15 @@ def _with(check: CardCheck, validator: Address, **changes: object) -> CardCheck:
     return replace(check, checkers=checkers)
 
 
-def _check_order(here: Situation, sender: Address, action: OrderCheck) -> None:
-    check_order(here.state, sender, action)
-
-
-def _seals_for_free(here: Situation, sender: Address, action: SealCard) -> bool:
-    check_card_seal(here.state, sender, action)
-    return True
-
-
-def _reports_for_free(here: Situation, sender: Address, action: ReportCard) -> bool:
-    check_report(here.state, here.chain_id, sender, action)
-    return True
-
-
 CHECK_RULES: Final = (
     Rule(
         OrderCheck,
         order_check,
-        check=_check_order,
+        check=on_state(check_order),
         spends=lambda here, _, order: order.surcharge + deposit_due(here.state, order.dataset),
         stores=lambda _, __: CHECK_BYTES,
         weight=weights.always(weights.INDEX + weights.RECORD),
     ),
-    Rule(SealCard, seal_card, is_free=_seals_for_free),
-    Rule(ReportCard, report_card, is_free=_reports_for_free),
+    Rule(SealCard, seal_card, is_free=free_if(on_state(check_card_seal))),
+    Rule(ReportCard, report_card, is_free=free_if(on_chain(check_report))),
 )

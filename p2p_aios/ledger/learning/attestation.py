@@ -21,12 +21,7 @@ from p2p_aios.ledger.learning.ending import (
 from p2p_aios.ledger.learning.panel import check_member, is_agreed, panel_weights, record_wrong
 from p2p_aios.ledger.learning.payment import pay_impacts
 from p2p_aios.ledger.learning.phases import Cause, change_phase
-from p2p_aios.ledger.learning.records import (
-    LearningRound,
-    LearningTask,
-    PanelMember,
-    RoundPhase,
-)
+from p2p_aios.ledger.learning.records import LearningRound, LearningTask, PanelMember, RoundPhase
 from p2p_aios.ledger.learning.tasks import end_round
 from p2p_aios.ledger.scores.scoring import credit_work
 from p2p_aios.ledger.state import State

@@ -4,7 +4,7 @@ from typing import Final
 
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger import weights
-from p2p_aios.ledger.chapter import Chapter, Rule, Situation
+from p2p_aios.ledger.chapter import Chapter, Rule, Situation, free_if, on_chain, on_state
 from p2p_aios.ledger.compute.records import WORKERS
 from p2p_aios.ledger.datasets.registration import check_use
 from p2p_aios.ledger.environment import epoch_of
@@ -12,9 +12,7 @@ from p2p_aios.ledger.learning.attestation import attest_round, check_attestation
 from p2p_aios.ledger.learning.deadlines import advance_tasks
 from p2p_aios.ledger.learning.debts import DEBTS
 from p2p_aios.ledger.learning.inspection import check_inspection, inspect_updates
-from p2p_aios.ledger.learning.models import (
-    check_parent,
-)
+from p2p_aios.ledger.learning.models import check_parent
 from p2p_aios.ledger.learning.pricing import task_escrow
 from p2p_aios.ledger.learning.queries import QUERIES
 from p2p_aios.ledger.learning.records import (
@@ -135,10 +133,6 @@ def _spent_on_task(here: Situation, _: Address, task: SubmitTask) -> int:
     return task_escrow(here.params, task) + rows_price(here.state, task)
 
 
-def _check_withdrawal(here: Situation, sender: Address, action: WithdrawRows) -> None:
-    check_withdraw_rows(here.state, sender, action)
-
-
 def _check_rows(here: Situation, sender: Address, action: RevealRows) -> None:
     require_reached(here.state, sender, action, RoundPhase.REVEAL)
     check_rows(here.state, sender, action)
@@ -167,24 +161,6 @@ def _check_seal(here: Situation, sender: Address, action: SealResult) -> None:
 def _check_attestation(here: Situation, sender: Address, action: AttestRound) -> None:
     require_reached(here.state, sender, action, RoundPhase.ATTEST)
     check_attestation(here.state, here.chain_id, sender, action)
-
-
-# The chain needs the work of the panel, so it is free. Each member can do each step only once.
-
-
-def _is_free_inspection(here: Situation, sender: Address, action: InspectUpdates) -> bool:
-    check_inspection(here.state, sender, action)
-    return True
-
-
-def _is_free_seal(here: Situation, sender: Address, action: SealResult) -> bool:
-    check_seal(here.state, sender, action)
-    return True
-
-
-def _is_free_attestation(here: Situation, sender: Address, action: AttestRound) -> bool:
-    check_attestation(here.state, here.chain_id, sender, action)
-    return True
 
 
 def require_reached(state: State, sender: Address, action: RoundStep, phase: RoundPhase) -> None:
@@ -241,11 +217,7 @@ LEARNING: Final = Chapter(
             spends=lambda _, __, offer: offer.bond,
             stores=lambda _, __: ROW_OFFER_BYTES,
         ),
-        Rule(
-            WithdrawRows,
-            withdraw_rows,
-            check=_check_withdrawal,
-        ),
+        Rule(WithdrawRows, withdraw_rows, check=on_state(check_withdraw_rows)),
         Rule(
             RevealRows,
             reveal_rows,
@@ -262,12 +234,13 @@ LEARNING: Final = Chapter(
             priority=256,
             weight=weights.always(weights.LARGE_RECORD),
         ),
+        # The chain needs the work of the panel, so it is free. A member can do each step once.
         Rule(
             InspectUpdates,
             inspect_updates,
             began=task_version,
             check=_check_inspection,
-            is_free=_is_free_inspection,
+            is_free=free_if(on_state(check_inspection)),
             weight=lambda action: weights.LARGE_RECORD + weights.SEAT * len(action.verdicts),
         ),
         Rule(
@@ -275,7 +248,7 @@ LEARNING: Final = Chapter(
             seal_result,
             began=task_version,
             check=_check_seal,
-            is_free=_is_free_seal,
+            is_free=free_if(on_state(check_seal)),
             weight=weights.always(weights.LARGE_RECORD),
         ),
         Rule(
@@ -283,7 +256,7 @@ LEARNING: Final = Chapter(
             attest_round,
             began=task_version,
             check=_check_attestation,
-            is_free=_is_free_attestation,
+            is_free=free_if(on_chain(check_attestation)),
             weight=lambda action: weights.LARGE_RECORD + weights.SEAT * len(action.result.impacts),
         ),
     ),

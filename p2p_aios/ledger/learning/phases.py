@@ -15,7 +15,7 @@ from dataclasses import replace
 from enum import StrEnum
 from typing import Any, Final
 
-from p2p_aios.errors import invariant
+from p2p_aios.errors import require
 from p2p_aios.ledger.learning.records import LearningRound, RoundPhase
 
 
@@ -71,8 +71,9 @@ TRANSITIONS: Final = {
 
 def change_phase(learning_round: LearningRound, cause: Cause, **changes: Any) -> LearningRound:
     """The round in its next phase, with other changes to its fields."""
-    following = TRANSITIONS.get((learning_round.phase, cause))
-    invariant(following is not None, f"{cause} cannot end {learning_round.phase.name}")
-    assert following is not None
+    following = require(
+        TRANSITIONS.get((learning_round.phase, cause)),
+        f"{cause} cannot end {learning_round.phase.name}",
+    )
     code = cause.value if following is RoundPhase.VOIDED else None
     return replace(learning_round, phase=following, code=code, **changes)

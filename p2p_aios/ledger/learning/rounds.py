@@ -19,12 +19,7 @@ from p2p_aios.ledger.learning.ending import (
     void_round,
 )
 from p2p_aios.ledger.learning.phases import Cause, change_phase
-from p2p_aios.ledger.learning.records import (
-    LearningRound,
-    LearningTask,
-    RoundPhase,
-    RoundSeat,
-)
+from p2p_aios.ledger.learning.records import LearningRound, LearningTask, RoundPhase, RoundSeat
 from p2p_aios.ledger.learning.rows import check_reveal_rows, refuse_rows
 from p2p_aios.ledger.money.accounts import debit
 from p2p_aios.ledger.registry.records import CHAIN

@@ -7,15 +7,10 @@ has to trust a single source.
 
 from typing import Final
 
-from p2p_aios.ledger.chapter import Chapter, Rule, Situation
+from p2p_aios.ledger.chapter import Chapter, Rule, free_if, on_chain, on_state
 from p2p_aios.ledger.oracle.queries import QUERIES
 from p2p_aios.ledger.oracle.records import NAME, ORACLE, OracleParameters
-from p2p_aios.ledger.oracle.reports import (
-    check_report,
-    check_seal,
-    report_dormant,
-    seal_dormant,
-)
+from p2p_aios.ledger.oracle.reports import check_report, check_seal, report_dormant, seal_dormant
 from p2p_aios.ledger.oracle.window import advance_oracle, first_records
 from p2p_aios.types.oracle import (
     DormantAgreed,
@@ -27,33 +22,23 @@ from p2p_aios.types.oracle import (
     SealDormant,
     SupplyFollowed,
 )
-from p2p_aios.units import Address
-
-
-def _check_seal(here: Situation, sender: Address, action: SealDormant) -> None:
-    check_seal(here.state, sender, action)
-
-
-def _check_report(here: Situation, sender: Address, action: ReportDormant) -> None:
-    check_report(here.state, here.chain_id, sender, action)
-
-
-def _seals_for_free(here: Situation, sender: Address, action: SealDormant) -> bool:
-    _check_seal(here, sender, action)
-    return True
-
-
-def _reports_for_free(here: Situation, sender: Address, action: ReportDormant) -> bool:
-    _check_report(here, sender, action)
-    return True
-
 
 ORACLE_CHAPTER: Final = Chapter(
     NAME,
     version=1,
     rules=(
-        Rule(SealDormant, seal_dormant, check=_check_seal, is_free=_seals_for_free),
-        Rule(ReportDormant, report_dormant, check=_check_report, is_free=_reports_for_free),
+        Rule(
+            SealDormant,
+            seal_dormant,
+            check=on_state(check_seal),
+            is_free=free_if(on_state(check_seal)),
+        ),
+        Rule(
+            ReportDormant,
+            report_dormant,
+            check=on_chain(check_report),
+            is_free=free_if(on_chain(check_report)),
+        ),
     ),
     events=(
         OracleOpened,

@@ -3,7 +3,7 @@
 from typing import Final
 
 from p2p_aios.ledger import weights
-from p2p_aios.ledger.chapter import Chapter, Rule, Situation
+from p2p_aios.ledger.chapter import Chapter, Rule, Situation, free_if, on_state
 from p2p_aios.ledger.environment import Environment, epoch_of
 from p2p_aios.ledger.registry.absence import check_return, note_absence, return_validator
 from p2p_aios.ledger.registry.backing import back_validator, check_backing, follow_rebase
@@ -53,12 +53,6 @@ def _check_anchor(here: Situation, sender: Address, _: SetBeaconAnchor) -> None:
     check_anchor(here.state, sender, epoch_of(here.state.require(CHAIN).height, here.params))
 
 
-def _is_free(here: Situation, sender: Address, action: SetBeaconAnchor) -> bool:
-    """Always, because a validator can register an anchor only once in two epochs."""
-    _check_anchor(here, sender, action)
-    return True
-
-
 def _check_registration(here: Situation, sender: Address, action: RegisterValidator) -> None:
     check_registration(here.state, here.params, here.chain_id, sender, action)
 
@@ -75,10 +69,6 @@ def _check_retirement(here: Situation, sender: Address, _: RetireValidator) -> N
     check_retirement(here.state, sender)
 
 
-def _check_backing(here: Situation, sender: Address, action: BackValidator) -> None:
-    check_backing(here.state, sender, action)
-
-
 def _begin_block(env: Environment) -> None:
     follow_rebase(env)
     apply_reveal(env)
@@ -86,12 +76,6 @@ def _begin_block(env: Environment) -> None:
 
 def _check_return(here: Situation, sender: Address, _: ReturnValidator) -> None:
     check_return(here.state, sender)
-
-
-def _is_free_return(here: Situation, sender: Address, _: ReturnValidator) -> bool:
-    """Always, because it takes an hour until a validator can do it again."""
-    check_return(here.state, sender)
-    return True
 
 
 def _end_epoch(env: Environment) -> None:
@@ -104,7 +88,10 @@ REGISTRY: Final = Chapter(
     "registry",
     version=1,
     rules=(
-        Rule(SetBeaconAnchor, set_beacon_anchor, check=_check_anchor, is_free=_is_free),
+        # A validator can register an anchor only once in two epochs.
+        Rule(
+            SetBeaconAnchor, set_beacon_anchor, check=_check_anchor, is_free=free_if(_check_anchor)
+        ),
         Rule(ReportEvidence, report_evidence, weight=weights.always(weights.RECORD)),
         Rule(
             RegisterValidator,
@@ -119,9 +106,9 @@ REGISTRY: Final = Chapter(
             ReturnValidator,
             return_validator,
             check=_check_return,
-            is_free=_is_free_return,
+            is_free=free_if(_check_return),  # it takes an hour until it can be done again
         ),
-        Rule(BackValidator, back_validator, check=_check_backing),
+        Rule(BackValidator, back_validator, check=on_state(check_backing)),
     ),
     events=(
         EvidenceRecorded,

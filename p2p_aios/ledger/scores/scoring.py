@@ -8,13 +8,7 @@ from dataclasses import replace
 
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.registry.backing import contribution_of
-from p2p_aios.ledger.scores.formula import (
-    NEWCOMER,
-    UNORDERED,
-    pash_of,
-    reputation_after,
-    value_of,
-)
+from p2p_aios.ledger.scores.formula import NEWCOMER, UNORDERED, pash_of, reputation_after, value_of
 from p2p_aios.ledger.scores.payday import pay_due
 from p2p_aios.ledger.scores.records import PROGRESS
 from p2p_aios.ledger.shares.records import (

@@ -28,12 +28,7 @@ from p2p_aios.ledger.storage.deals import spend
 from p2p_aios.ledger.storage.directory import show_deal
 from p2p_aios.ledger.storage.holdings import find_holding, total_weight
 from p2p_aios.ledger.storage.placement import is_lost, is_open
-from p2p_aios.ledger.storage.providers import (
-    begin_to_leave,
-    can_leave,
-    hand_again,
-    keep_provider,
-)
+from p2p_aios.ledger.storage.providers import begin_to_leave, can_leave, hand_again, keep_provider
 from p2p_aios.ledger.storage.queues import search
 from p2p_aios.ledger.storage.records import (
     CHALLENGED,

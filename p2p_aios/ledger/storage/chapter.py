@@ -3,7 +3,7 @@
 from typing import Final
 
 from p2p_aios.ledger import weights
-from p2p_aios.ledger.chapter import Chapter, Rule, Situation
+from p2p_aios.ledger.chapter import Chapter, Rule, Situation, free_if, on_state
 from p2p_aios.ledger.environment import Environment, epoch_of, is_epoch_start
 from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.ledger.state import State
@@ -33,12 +33,7 @@ from p2p_aios.ledger.storage.providers import (
     withdraw_storage,
 )
 from p2p_aios.ledger.storage.queries import QUERIES
-from p2p_aios.ledger.storage.reads import (
-    READ_CHECK,
-    check_read_report,
-    choose_reads,
-    report_reads,
-)
+from p2p_aios.ledger.storage.reads import READ_CHECK, check_read_report, choose_reads, report_reads
 from p2p_aios.ledger.storage.records import (
     CHALLENGED,
     DEAL_COUNTS,
@@ -131,29 +126,9 @@ def _check_extension(here: Situation, _: Address, action: ExtendStorage) -> None
     check_storage_extension(here.state, here.params, action)
 
 
-def _check_end(here: Situation, sender: Address, action: EndStorage) -> None:
-    check_storage_end(here.state, sender, action)
-
-
 def _extension_cost(here: Situation, _: Address, action: ExtendStorage) -> int:
     deal = here.state.get(DEALS, action.deal)
     return 0 if deal is None else extension_cost(deal, action.epochs)
-
-
-def _confirms_for_free(here: Situation, sender: Address, action: ConfirmColumn) -> bool:
-    check_confirmation(here.state, sender, action)
-    return True
-
-
-def _proves_for_free(here: Situation, sender: Address, action: ProveStorage) -> bool:
-    """The chain has asked for it, and each challenge can be answered once."""
-    check_proofs(here.state, sender, action)
-    return True
-
-
-def _reports_for_free(here: Situation, sender: Address, action: ReportReads) -> bool:
-    check_read_report(here.state, sender, action)
-    return True
 
 
 STORAGE: Final = Chapter(
@@ -191,22 +166,22 @@ STORAGE: Final = Chapter(
         Rule(
             EndStorage,
             end_storage,
-            check=_check_end,
+            check=on_state(check_storage_end),
             weight=weights.always(weights.RECORD),
         ),
         Rule(
             ConfirmColumn,
             confirm_column,
-            is_free=_confirms_for_free,
+            is_free=free_if(on_state(check_confirmation)),
             weight=weights.always(weights.RECORD),
         ),
         Rule(
             ProveStorage,
             prove_storage,
-            is_free=_proves_for_free,
+            is_free=free_if(on_state(check_proofs)),
             weight=lambda action: weights.RECORD * len(action.proofs),
         ),
-        Rule(ReportReads, report_reads, is_free=_reports_for_free),
+        Rule(ReportReads, report_reads, is_free=free_if(on_state(check_read_report))),
         *GRANT_RULES,
     ),
     events=(

@@ -19,12 +19,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.ledger.storage.challenges import draw_target, held_deal
 from p2p_aios.ledger.storage.columns import lose_column
 from p2p_aios.ledger.storage.queues import search
-from p2p_aios.ledger.storage.records import (
-    DEALS,
-    PROVIDER_INDEX,
-    PROVIDERS,
-    Target,
-)
+from p2p_aios.ledger.storage.records import DEALS, PROVIDER_INDEX, PROVIDERS, Target
 from p2p_aios.ledger.table import table
 from p2p_aios.types.committee import is_quorum
 from p2p_aios.types.storage import READS_MAX, MissingReads, ReportReads

@@ -8,13 +8,7 @@ from p2p_aios.codec.limits import Range, Size
 from p2p_aios.ledger.marks import Marks
 from p2p_aios.ledger.rotation import LastTurn
 from p2p_aios.ledger.table import Count, table
-from p2p_aios.types.storage import (
-    CHALLENGES_MAX,
-    COLUMNS_MAX,
-    ColumnNumber,
-    DealId,
-    OfferStorage,
-)
+from p2p_aios.types.storage import CHALLENGES_MAX, COLUMNS_MAX, ColumnNumber, DealId, OfferStorage
 from p2p_aios.units import Address, Amount, Cid, Epoch, Hash, Height
 
 PROVIDERS_MAX: Final = 1024

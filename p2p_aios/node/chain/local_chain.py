@@ -17,7 +17,7 @@ from dataclasses import dataclass
 import trio
 
 from p2p_aios.codec import schema
-from p2p_aios.errors import Corrupt, Invalid, Unavailable, invariant
+from p2p_aios.errors import Corrupt, Invalid, Unavailable, invariant, require
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.genesis import genesis_state
 from p2p_aios.ledger.rulebook import Rulebook
@@ -87,9 +87,7 @@ class Chain:
         self._thread = trio.CapacityLimiter(1)
         """Of its own. Requests of strangers may use all other threads, and wait for the disk."""
         self._branches = Branches()
-        tip = store.tip()
-        invariant(tip is not None, "an opened chain has its genesis")
-        assert tip is not None
+        tip = require(store.tip(), "an opened chain has its genesis")
         self._next_id = tip.next_id
         self.tip = self._read_tip(tip.height, tip.block_hash, tip.roots)
 

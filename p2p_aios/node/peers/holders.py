@@ -13,14 +13,7 @@ from p2p_aios.codec.cid import digest_of, is_fragment
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.lookup import read_validator
 from p2p_aios.ledger.state import State, StateReader
-from p2p_aios.ledger.storage.records import (
-    DEALS,
-    FILE_DEALS,
-    FILES,
-    PROVIDERS,
-    Deal,
-    file_key,
-)
+from p2p_aios.ledger.storage.records import DEALS, FILE_DEALS, FILES, PROVIDERS, Deal, file_key
 from p2p_aios.network.identity import PeerAddress, parse_address
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.types.possession import FRAGMENT_LEAVES

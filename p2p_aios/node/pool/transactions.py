@@ -36,10 +36,7 @@ from p2p_aios.node.pool.checks import SharedChecks
 from p2p_aios.node.pool.early import EARLY_BLOCKS, EarlyTransactions
 from p2p_aios.params import Params
 from p2p_aios.types.action import Action
-from p2p_aios.types.transaction import (
-    CheckedTransaction,
-    TransactionBatch,
-)
+from p2p_aios.types.transaction import CheckedTransaction, TransactionBatch
 from p2p_aios.units import Address, Amount, Hash, Height
 
 COALESCE_S: Final = 0.02

@@ -29,12 +29,7 @@ from p2p_aios.node.work.column_proving import ColumnProver
 from p2p_aios.node.work.fair_queue import FairSlots
 from p2p_aios.node.work.kinds import DutyKind, Kinds, Seen, Source, Tools
 from p2p_aios.storage.columns import ColumnStore
-from p2p_aios.types.storage import (
-    ConfirmColumn,
-    DealId,
-    OfferStorage,
-    ProveStorage,
-)
+from p2p_aios.types.storage import ConfirmColumn, DealId, OfferStorage, ProveStorage
 from p2p_aios.units import Address, Amount, Epoch, Hash
 
 FREE: Final = Amount(0)

@@ -21,11 +21,7 @@ from p2p_aios.node.work.kinds import DutyKind, Seen, Source, Tools
 from p2p_aios.rpc.chain.history import prove_state
 from p2p_aios.types.gateway import Terms
 from p2p_aios.types.learning import Round, TaskId, is_plain_training, task_documents
-from p2p_aios.types.learning_work import (
-    RevealRound,
-    RevealSlice,
-    TrainRound,
-)
+from p2p_aios.types.learning_work import RevealRound, RevealSlice, TrainRound
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX
 from p2p_aios.types.proof import StateProof
 from p2p_aios.types.workload import update_bytes_max

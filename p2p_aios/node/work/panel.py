@@ -8,11 +8,7 @@ import trio
 
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.learning.panel import panel_weights
-from p2p_aios.ledger.learning.records import (
-    LearningRound,
-    LearningTask,
-    RoundPhase,
-)
+from p2p_aios.ledger.learning.records import LearningRound, LearningTask, RoundPhase
 from p2p_aios.ledger.lookup import read_round
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.node.work.gateway import Inputs

@@ -31,13 +31,7 @@ from p2p_aios.pump.writing.constraints import kind_of, list_constraints, title_o
 from p2p_aios.pump.writing.postgres_session import PostgresSession
 from p2p_aios.pump.writing.postgres_tables import TableBuilder, path_of, renamed_columns
 from p2p_aios.pump.writing.sequences import follow_source, make_sequence, set_sequences
-from p2p_aios.pump.writing.target import (
-    TableJob,
-    TableStep,
-    dropped_along,
-    in_use,
-    while_writing,
-)
+from p2p_aios.pump.writing.target import TableJob, TableStep, dropped_along, in_use, while_writing
 from p2p_aios.tables.dataset import Definition
 
 CREATE_TYPE: Final = {

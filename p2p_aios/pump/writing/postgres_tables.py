@@ -12,19 +12,12 @@ from p2p_aios.pump.expressions import (
     split_tokens,
 )
 from p2p_aios.pump.reading.postgres_catalog import DIRECT
-from p2p_aios.pump.reading.postgres_schema import (
-    qualify,
-)
+from p2p_aios.pump.reading.postgres_schema import qualify
 from p2p_aios.pump.sql_quoting import quote_name, quote_text
 from p2p_aios.pump.writing.constraints import kind_of
 from p2p_aios.pump.writing.postgres_session import PostgresSession
 from p2p_aios.pump.writing.sequences import free_name, options_of
-from p2p_aios.pump.writing.target import (
-    TableJob,
-    basic_kind,
-    define_table,
-    other_type,
-)
+from p2p_aios.pump.writing.target import TableJob, basic_kind, define_table, other_type
 from p2p_aios.tables.dataset import DataColumn, Definition, Omission
 
 TYPES: Final = {

@@ -19,7 +19,7 @@ from typing import Final, NoReturn
 import trio
 
 from p2p_aios.codec.tagged import Vocabulary
-from p2p_aios.errors import Trait, Unavailable, invariant
+from p2p_aios.errors import Trait, Unavailable, require
 from p2p_aios.rpc.accounts.blocks import StoredBlock
 from p2p_aios.rpc.accounts.index import (
     NO_BLOCKS,
@@ -199,8 +199,7 @@ class AccountHistories:
                     # The node no longer has the blocks up to here. The history begins later.
                     first = height = next(snapshot.blocks(height))[0]
                     block = self._load(snapshot, height)
-                invariant(block is not None, "each stored block has an outcome")
-                assert block is not None
+                block = require(block, "each stored block has an outcome")
                 covered = Coverage(first, height, block.hash)
                 noted += [(each, HistoryPlace(height, index)) for each, index in block.concerned()]
         return Scan(noted, covered, covered.last >= last)

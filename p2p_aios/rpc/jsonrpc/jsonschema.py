@@ -18,7 +18,7 @@ from p2p_aios import aliases
 from p2p_aios.codec.limits import Range, Size, Variants
 from p2p_aios.codec.tagged import Opaque, Vocabulary, is_family
 from p2p_aios.codec.versions import FIRST_SCHEMA, SCHEMA_VERSION, record_fields
-from p2p_aios.errors import invariant
+from p2p_aios.errors import invariant, require
 from p2p_aios.units import UINT64_MAX
 
 Schema = dict[str, Any]
@@ -65,8 +65,7 @@ class Schemas:
         if annotation is int:
             return _integer(_first(bounds, Range))
         if annotation in (bytes, str):
-            size = _first(bounds, Size)
-            invariant(size is not None, "the codec wants a Size, too")
+            size = require(_first(bounds, Size), "the codec wants a Size, too")
             return _octets(size) if annotation is bytes else _text(size)
         if origin is tuple:
             return self._sequence(get_args(annotation), _first(bounds, Size))
@@ -126,8 +125,7 @@ class Schemas:
 
     def _sequence(self, args: tuple[Any, ...], size: Size | None) -> Schema:
         if len(args) == 2 and args[1] is Ellipsis:
-            invariant(size is not None, "the codec wants a Size, too")
-            assert size is not None
+            size = require(size, "the codec wants a Size, too")
             bounds = {"minItems": size.least, "maxItems": size.most}
             return {"type": "array", "items": self.of(args[0]), **bounds}
         parts = [self.of(arg) for arg in args]

@@ -28,7 +28,6 @@ from p2p_aios.rpc.chain.fetches import Fetches
 from p2p_aios.units import Height
 
 P = TypeVar("P")
-R = TypeVar("R")
 V = TypeVar("V")
 
 

@@ -25,7 +25,7 @@ from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.check import check_chain
 from p2p_aios.store.states import HistoricalState
 from p2p_aios.store.writer import SerialWriter
-from p2p_aios.trie.codec import EMPTY_PASH_ROOT
+from p2p_aios.trie.codec import PASH_CODEC
 from p2p_aios.units import ZERO_HASH, Address, Height, Sum
 from tests.node.founders import Founders
 
@@ -99,7 +99,7 @@ async def test_contributions_are_final_with_their_block(tmp_path: Path) -> None:
                 assert share.contribution == people.get(address)
                 assert share.influence_total == influence
                 with pytest.raises(Invalid, match="proof_"):
-                    check_value(replace(header, pash_root=EMPTY_PASH_ROOT), proof)
+                    check_value(replace(header, pash_root=PASH_CODEC.root_hash(None)), proof)
             earlier = State(HistoricalState(snapshot, Height(20)))
             assert earlier.get(CONTRIBUTIONS, person(19)) is not None
             assert earlier.get(CONTRIBUTIONS, person(21)) is None
@@ -110,6 +110,6 @@ async def test_a_wrong_pash_root_is_refused(tmp_path: Path) -> None:
         chain = await open_chain(FOUNDERS.genesis, store, SerialWriter(), BOOK)
         plain = await open_chain(FOUNDERS.genesis, further, SerialWriter())
         candidate = await FOUNDERS.build(chain, chain.tip.hash)
-        assert candidate.block.header.pash_root != EMPTY_PASH_ROOT
+        assert candidate.block.header.pash_root != PASH_CODEC.root_hash(None)
         with pytest.raises(Invalid, match="pash_root_wrong"):
             await plain.execute(candidate.block, candidate.transactions)
