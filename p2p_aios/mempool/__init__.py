@@ -1,1 +1,5 @@
-"""Keeps transactions until they are in a block."""
+"""Keeps transactions until they are in a block.
+
+Read in this order: `mempool`, `queue`, `entrance`, `lanes`, `eviction`. A node also uses `checked`
+and `outcomes`.
+"""

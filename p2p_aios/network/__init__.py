@@ -19,7 +19,9 @@ IPFS programs use neither of these. They exchange blocks by bitswap, and find th
 
 A peer is always named by its binary libp2p peer id.
 
-Modules from the lowest layer to the highest: identity, penalties, pace, admission, listening, wire;
-then overrides, connection and swarm, which make libp2p safer and faster; then host; then router,
-pubsub, gossip, streams, requests, peers, visits, providers and bitswap; then node.
+Read in this order: `node`, which opens the rest, and `config`. Then from the lowest layer up:
+`identity`, `scopes`, `penalties`, `rate_limit`, `admission`, `wire`, `lifetime`. `overrides`,
+`connection` and `swarm` make libp2p safer and faster for the `host`. On it run `streams` with
+`outbox`, `gossip` with `pubsub` and `router`, `requests`, `peers`, `visits`, `providers` and
+`bitswap`.
 """

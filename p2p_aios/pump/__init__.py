@@ -1,4 +1,9 @@
 """The data pump: copies tables from databases and files into datasets, and back (whitepaper §5.4).
 
-`intake` explains how a dataset is made, and `dataset` what it consists of.
+Read in this order: `intake` (how a dataset is made), `order`, `addresses`, `source` with `reading`,
+`ranges`, `copying` with `parts` and `journal`, `chunk_store` and `network_store`. On the way in are
+also `redaction`, and `growth` with `late_rows`. The way out is `outlet` with `writing`, and
+`transit` goes both ways. SQL is made safe by `sql_quoting` and `expressions`. `inspection` and
+`packed` look at datasets, and `arrow_threads` prepares a sandbox for that. `tables.dataset` has the
+manifest.
 """

@@ -1,4 +1,13 @@
 """The one reader of tables in files, for the pump, for training and for predictions.
 
-`reader` is the entrance. `options`, `names`, `formats` and `dataset` load without pyarrow.
+`reader` is the entrance, and `parts` the one for tables that do not fit into memory. Then follow a
+file:
+
+- `opening` finds its bytes, with `formats`, `unpacking` and `encodings`.
+- `loading` gets its cells: from `lines` of `csv_format` or `json_format` (with `json_shape`), from
+  a `workbook` (after `workbook_trial`), from `parquet`, an `archive`, or a `dataset`.
+- `layout`, `names` and `rows` find the table, and `columns` with `notations` its types.
+
+Users give `options` and get `faults`. The way back is `writer` with `texts`. `options`, `names`,
+`formats` and `dataset` load without pyarrow.
 """

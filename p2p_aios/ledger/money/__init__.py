@@ -1,1 +1,4 @@
-"""Accounts, fees, the supply, and the rewards of each epoch."""
+"""Accounts, fees, the supply, and the rewards of each epoch.
+
+Read in this order: `chapter`, `records`, `accounts`, `supply`, `history`, `queries`, `projection`.
+"""

@@ -1,1 +1,11 @@
-"""Work off the chain: duties read from the state, done through the compute gateway."""
+"""Work off the chain: duties read from the state, done through the compute gateway.
+
+Read in this order: `kinds` (what a duty is), `duties` (which are due), `dispatcher` with
+`duty_queue`. Duties use `contributors`, `calculator` and `fair_queue`, which lead to the `gateway`
+and its `gateway_child`. The kinds are:
+
+- learning rounds: `learning`, `panel`, `revealed`;
+- compute jobs: `jobs`, `audits`;
+- storage: `columns`, `column_filling`, `column_proving`, `reads`;
+- others of a validator: `cards`, `dormant`, `returning`.
+"""
