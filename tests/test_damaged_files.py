@@ -9,10 +9,9 @@ import pytest
 from compute.cluster.environment import check_token
 from compute.contributor.enrolment import PIN, settle_chain
 from compute.models.local_data import load_local_data
+from compute.planning.taskfile import read_task
 from compute.privacy.budget import PrivacyBudget
 from p2p_aios import documents
-from p2p_aios.cli.blob.files import read_blob_file
-from p2p_aios.cli.learn.taskfile import read_task
 from p2p_aios.cli.shell.arguments import read_passphrase
 from p2p_aios.cli.shell.settings import FILE, read_settings
 from p2p_aios.cli.tx.transferfile import read_transfers
@@ -21,6 +20,7 @@ from p2p_aios.crypto.publichalf import read_public_half
 from p2p_aios.errors import AiosError
 from p2p_aios.node.config import load_config
 from p2p_aios.node.identity import load_genesis
+from p2p_aios.sdk.blobs import read_blob_file
 from p2p_aios.sdk.checkpoint import read_checkpoint
 
 Load = Callable[[Path], object]

@@ -15,7 +15,7 @@ from tests.sources import PACKAGES, python_files, shown, tree
 
 pytestmark = pytest.mark.xdist_group("sources")
 BY_CODE = {
-    "p2p_aios/cli/learn/figure.py": "why an update was paid, or not",
+    "compute/export/figures.py": "why an update was paid, or not",
     "p2p_aios/cli/account/commands.py": "a receipt's code",
     "p2p_aios/cli/doctor/diagnosis.py": "names the remedy for a damaged file",
     "p2p_aios/cli/key/commands.py": "says which damage of a file it repairs",

@@ -4,8 +4,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, Protocol
 
 from compute.cluster.computing import Compute
-from compute.verify.panel import inspect_round, judge_round, warm_up
-from compute.verify.repeat import repeat_job
+from compute.verify.panel import inspect_round, judge_round, repeat_job, warm_up
 from p2p_aios.types.gateway import (
     Answered,
     Call,

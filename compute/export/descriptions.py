@@ -1,54 +1,138 @@
-"""Names, metrics and protection of a model in words, for its card and for commands."""
+"""Models, metrics and the course of a task in words, for the model card and for commands.
 
-from typing import Final
+It needs no numpy, because `aios learn --help` loads it.
+"""
 
-from compute.exact.quantize import ONE
-from compute.export.manifest import ModelManifest, RecordName, RoundWeights
+from typing import TYPE_CHECKING, Final
+
 from compute.privacy.budget import DELTA, epsilon_for, qualify_epsilon
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.types.learning import METRIC_ONE
+from p2p_aios.ledger.learning.queries import TaskView
+from p2p_aios.ledger.learning.records import Ending
+from p2p_aios.scales import PARAMETER_ONE
+from p2p_aios.system.terminal import escape
+from p2p_aios.types.learning import METRIC_ONE, ModelMetrics, Score, SeatRefusal
 from p2p_aios.types.model_records import ModelRecord, ModelRecorded
-from p2p_aios.units import FIXED_ONE
+from p2p_aios.units import FIXED_ONE, Address
+
+if TYPE_CHECKING:
+    from compute.export.manifest import ModelManifest, RecordName, RoundWeights
 
 METRIC_TITLES: Final = {"auc": "AUC", "f1": "F1", "rmse": "RMSE", "r2": "R²"}
 UNCHECKED: Final = "imported, so nobody has scored or checked it"
+_ENDINGS: Final[dict[str, str]] = {
+    Ending.CANCELLED: "its submitter has cancelled it",
+    Ending.STOPPED_EARLY: "the last rounds brought no better model",
+    Ending.NO_WORKERS: "too few contributors took part",
+    "task_unfit": "the validators cannot use its model or its test rows",
+    "task_displaced": "another task took its place",
+}
+REASONS: Final = {
+    "earned": "The model became better by the update.",
+    "harmful": "Without the update, the model would be better.",
+    "left_out": "The model is better without the update, so the update is not in it.",
+    "no_gain": "The update neither helped nor harmed.",
+    "no_change": "Nothing of the update is in the model: it was zero, the aggregation left it "
+    "out, or it did a little harm that may be chance.",
+    "repeats_earlier_work": "The update can be made from published updates and models, without any "
+    "data.",
+    "model_not_better": "The new model is not better than the best earlier one, so nobody earned "
+    "anything.",
+    "repays_earlier_harm": "The update was good, but the contributor has harmed the model before. "
+    "Its payment is used for this first.",
+    "not_seated": "The account was not drawn for this round.",
+    "seat_declined": "The contributor has said that it does not train in this round.",
+    "update_uncommitted": "The contributor did not commit to an update in time.",
+    "update_unrevealed": "The contributor committed to an update, but did not reveal it.",
+    "blocks_full": "The contributor could not reveal its update, because the blocks were full.",
+    "update_unavailable": "The validators could not fetch the update.",
+    "update_malformed": "The file is not an update.",
+    "update_misshapen": "The update has another number of parameters than the model.",
+    "update_non_finite": "The update contains NaN or infinity.",
+    "update_out_of_range": "A value in the update is beyond the limit of the task.",
+    "update_oversized": "The file is larger than any update of this model.",
+    "update_duplicate": "The update is equal to that of an earlier seat.",
+    "too_few_updates": "There were too few updates for a new model. Accepted ones are paid "
+    "equally.",
+    "no_test_rows": "None of the secret test rows could be used. Accepted updates are paid "
+    "equally.",
+    "no_quorum": "The validators did not agree in time, so the round has no result.",
+    "task_unfit": "The model or the test data of the task cannot be used. Accepted updates are "
+    "paid equally.",
+    "task_cancelled": "The submitter ended the task before any update was public.",
+    "task_displaced": "Another task took the place of this one. Updates that were already public "
+    "are paid equally.",
+}
+"""What the reason codes of seats mean (`ledger.learning.reasons`)."""
 
 
-def short_name(record: RecordName | ModelRecord | ModelRecorded) -> str:
+def short_name(record: "RecordName | ModelRecord | ModelRecorded") -> str:
     return f"{record.name}@{record.version}"
 
 
-def full_name(record: RecordName | ModelRecord | ModelRecorded) -> str:
+def full_name(record: "RecordName | ModelRecord | ModelRecorded") -> str:
     """It means the same model for everybody."""
     return f"{format_address(record.owner)}/{short_name(record)}"
 
 
-def metrics_of(weights: RoundWeights) -> dict[str, float]:
+def short_address(address: Address) -> str:
+    """Beginning and end of an address, where nobody has to copy it."""
+    text = format_address(address)
+    return f"{text[:10]}…{text[-4:]}"
+
+
+def metric_values(metrics: ModelMetrics) -> dict[str, float]:
+    return {metric.name: metric.value / METRIC_ONE for metric in metrics}
+
+
+def mean_loss(score: Score) -> float:
+    """Of a test row."""
+    return score.loss / PARAMETER_ONE / max(1, score.rows)
+
+
+def metrics_of(weights: "RoundWeights") -> dict[str, float]:
     """All metrics by their names, and the loss of a row. Empty for imported weights."""
     score = weights.score
     if score is None:
         return {}
-    rows = max(1, score.rows)
-    values = {metric.name: metric.value / METRIC_ONE for metric in weights.metrics}
+    values = metric_values(weights.metrics)
     if not values and score.correct:  # version 1 of `learning` has no metrics
-        values = {"accuracy": score.correct / rows}
-    return values | {"loss": score.loss / ONE / rows}
+        values = {"accuracy": score.correct / max(1, score.rows)}
+    return values | {"loss": mean_loss(score)}
 
 
 def title_of(metric: str) -> str:
     return METRIC_TITLES.get(metric, ascii(metric)[1:-1])
 
 
-def figures_of(weights: RoundWeights) -> dict[str, str]:
+def figures_of(weights: "RoundWeights") -> dict[str, str]:
     """`metrics_of`, for people."""
     return {title_of(name): _figure(name, value) for name, value in metrics_of(weights).items()}
 
 
-def describe_figures(weights: RoundWeights) -> str:
+def describe_figures(weights: "RoundWeights") -> str:
     return ", ".join(f"{title} {figure}" for title, figure in figures_of(weights).items())
 
 
-def describe_protection(manifest: ModelManifest) -> str:
+def metrics_text(metrics: ModelMetrics) -> str:
+    """Such as `accuracy 85.3 %, AUC 0.907, F1 0.662`. Empty for a task of version 1."""
+    return ", ".join(
+        f"{title_of(name)} {_figure(name, value, is_short=True)}"
+        for name, value in metric_values(metrics).items()
+    )
+
+
+def refusal_text(refusal: SeatRefusal) -> str:
+    """The cause that a contributor gave. Its words cannot steer a terminal."""
+    return escape(refusal.code + (f": {refusal.detail}" if refusal.detail else ""))
+
+
+def ending_text(task: TaskView) -> str:
+    """Why a task ends before its last round. Empty if it does not, or if the chain has no cause."""
+    return "" if task.ending is None else _ENDINGS.get(task.ending, task.ending)
+
+
+def describe_protection(manifest: "ModelManifest") -> str:
     """What the task asked for. The chain cannot see whether a contributor has applied it."""
     protection = manifest.protection
     if protection is None:
@@ -61,7 +145,9 @@ def describe_protection(manifest: ModelManifest) -> str:
     return f"clip {clip:g}, noise {noise:g}: ε = {epsilon:,.1f} (δ = {DELTA:g}) in this task{worth}"
 
 
-def _figure(name: str, value: float) -> str:
+def _figure(name: str, value: float, is_short: bool = False) -> str:
     if name == "accuracy":
         return f"{100 * value:.1f} %"
+    if is_short and name in ("auc", "f1", "r2"):
+        return f"{value:.3f}"
     return f"{value:,.0f}" if abs(value) >= 1000 else f"{value:.4g}"

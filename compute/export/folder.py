@@ -10,7 +10,7 @@ from typing import Final
 
 from compute.export import manifest as files
 from compute.export.card import write_card
-from compute.export.curve import draw_curve
+from compute.export.figures import draw_curve
 from compute.export.graph import encode_onnx
 from compute.export.manifest import ModelManifest, format_manifest, read_manifest
 from compute.export.model import TrainedModel

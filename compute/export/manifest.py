@@ -10,7 +10,7 @@ from compute.exact.layout import NamedShape as NamedShape
 from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel, numbered_features
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
-from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file, read_json
 from p2p_aios.errors import Invalid
 from p2p_aios.types.learning import ModelMetrics, ModelName, ModelNumber, Round, Score, TaskId
 from p2p_aios.types.model import ModelSpec, count_classes
@@ -126,6 +126,14 @@ def read_manifest(folder: Path) -> ModelManifest:
     if not manifest.source:
         raise damaged(path, "it names neither a task nor a record")
     return manifest
+
+
+def read_part(path: Path, bytes_max: int) -> bytes:
+    """A file of a model folder. Raises Invalid(`model_folder_damaged`)."""
+    try:
+        return read_file(path, bytes_max)
+    except (FileMissing, FileUnreadable, FileMalformed) as fault:
+        raise damaged(path, str(fault)) from None
 
 
 def damaged(path: Path, why: str) -> Invalid:

@@ -9,18 +9,19 @@ For the built-in families, all results are the same on every machine, to the bit
 
 import os
 import re
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final
+from typing import Any, BinaryIO, Final
 
 import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
 from compute.exact.arithmetic import exp_negative
+from compute.exact.layout import GraphNodes, NamedShape
 from compute.exact.quantize import ONE, Float64s, Int32s, quantize
-from compute.export.families import AllowedFamily
 from compute.export.manifest import (
     FEATURES_FILE,
     MANIFEST_FILE,
@@ -29,18 +30,63 @@ from compute.export.manifest import (
     check_features_fit,
     damaged,
     read_manifest,
+    read_part,
 )
 from compute.export.weights import WeightsLayout
+from compute.features.cells import read_texts
+from compute.features.columns import TableColumns
 from compute.features.document import ClassLabel, FeaturesDocument, read_features
-from compute.features.transform import transform
+from compute.features.transform import naming_cell, transform
+from compute.models.family import ModelFamily, family_of
+from compute.models.permission import allowing
+from compute.models.pytorch.state import ModuleRecipe
+from compute.models.recipe import decode_recipe
 from p2p_aios.codec.cid import matches
-from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
 from p2p_aios.errors import Invalid
-from p2p_aios.types.model import DOCUMENT_BYTES_MAX, check_model, count_parameters
+from p2p_aios.tables.writer import CsvWriter
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX, ModelSpec, check_model, count_parameters
 
 BATCH_CELLS_MAX: Final = 1 << 21
 """Largest number of inputs, or of outputs, in memory at once. It does not change the result."""
 _INTEGER: Final = re.compile(r"0|-?[1-9][0-9]{0,17}")
+
+
+@dataclass(frozen=True, slots=True)
+class AllowedFamily:
+    """A `ModelFamily` that keeps what its user has allowed: a model outlives every `allowing`."""
+
+    spec: ModelSpec
+    modules: frozenset[str] = frozenset()
+    """Import paths of the code that the user allows to run."""
+    documents: tuple[bytes, ...] = field(default=(), repr=False)
+    """The recipe, if the model has one."""
+
+    @property
+    def recipe(self) -> ModuleRecipe | None:
+        """Raises Invalid as `decode_recipe`."""
+        return decode_recipe(self.documents[0]) if self.documents else None
+
+    @property
+    def title(self) -> str:
+        with self._opened() as family:
+            return family.title
+
+    def tensors(self) -> tuple[NamedShape, ...]:
+        with self._opened() as family:
+            return family.tensors()
+
+    def outputs(self, parameters: Int32s, x: Int32s) -> Int32s:
+        with self._opened() as family:
+            return family.outputs(parameters, x)
+
+    def add_outputs(self, graph: GraphNodes, parameters: Int32s, x: str) -> str | None:
+        with self._opened() as family:
+            return family.add_outputs(graph, parameters, x)
+
+    @contextmanager
+    def _opened(self) -> Iterator[ModelFamily]:
+        with allowing(self.modules, self.documents):
+            yield family_of(self.spec)
 
 
 @dataclass(frozen=True, slots=True)
@@ -123,6 +169,42 @@ def load_model(
     return TrainedModel(features, family, parameters)
 
 
+def write_predictions(
+    model: TrainedModel,
+    table: pa.Table,
+    out: BinaryIO,
+    kept: Sequence[str] = (),
+    *,
+    escapes_formulas: bool = True,
+) -> list[str]:
+    """CSV with a row for each of `table`: the columns `kept`, `prediction`, and the probabilities.
+
+    Returns notes for the user. Raises Invalid: `column_missing`, `column_ambiguous`, `cell_unfit`.
+    """
+    columns = TableColumns(table).require(kept)
+    classes = model.classes.tolist()
+    names = [*kept, "prediction", *(f"probability_{value}" for value in classes)]
+    writer = CsvWriter(out, names, escapes_formulas=escapes_formulas)
+    start = 0
+    for batch in model.predict_batches(table):
+        values = batch.values.tolist()
+        cells = [
+            _kept_cells(name, column.slice(start, len(values)))
+            for name, column in zip(kept, columns, strict=True)
+        ]
+        cells.append(list(map(str, values)))
+        cells += [[f"{p:.6f}" for p in column] for column in batch.probabilities.T.tolist()]
+        writer.write(pa.table([pa.array(texts, pa.string()) for texts in cells], names))
+        start += len(values)
+    return writer.notes
+
+
+def _kept_cells(name: str, column: pa.ChunkedArray) -> list[str | None]:
+    with naming_cell(name):
+        distinct = read_texts(column)
+    return [distinct.texts[index] or None for index in distinct.indices.tolist()]
+
+
 def open_family(
     folder: Path, manifest: ModelManifest, modules: Iterable[str] = ()
 ) -> AllowedFamily:
@@ -130,10 +212,7 @@ def open_family(
     path, terms = folder / RECIPE_FILE, manifest.model.recipe
     if terms is None:
         return AllowedFamily(manifest.model, frozenset(modules))
-    try:
-        recipe = read_file(path, DOCUMENT_BYTES_MAX)
-    except (FileMissing, FileUnreadable, FileMalformed) as fault:
-        raise damaged(path, str(fault)) from None
+    recipe = read_part(path, DOCUMENT_BYTES_MAX)
     if not matches(terms.document, recipe):
         raise damaged(path, "it was changed after the export")
     return AllowedFamily(manifest.model, frozenset(modules), (recipe,))

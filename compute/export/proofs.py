@@ -23,11 +23,11 @@ from compute.export.manifest import (
     RoundWeights,
     damaged,
     plain_features,
+    read_part,
 )
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
 from p2p_aios.consensus.committee import last_height
-from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.learning.models import MODELS, GetModel, get_model, model_key
 from p2p_aios.ledger.learning.queries import RoundView, view_round
@@ -196,10 +196,9 @@ def name_of(record: ModelRecord) -> RecordName:
 def read_proofs(folder: Path) -> ModelProofs:
     """They are not checked yet. Raises Invalid(`model_folder_damaged`)."""
     path = folder / PROOFS_FILE
+    content = read_part(path, PROOFS_BYTES_MAX)
     try:
-        return schema.decode(ModelProofs, read_file(path, PROOFS_BYTES_MAX), PROOFS_BYTES_MAX)
-    except (FileMissing, FileUnreadable, FileMalformed) as fault:
-        raise damaged(path, str(fault)) from None
+        return schema.decode(ModelProofs, content, PROOFS_BYTES_MAX)
     except Invalid as fault:
         raise damaged(path, fault.message) from None
 

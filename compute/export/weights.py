@@ -17,11 +17,10 @@ import safetensors.numpy
 
 from compute.exact.parameters import write_parameters
 from compute.exact.quantize import ONE, Float64s, Int32s, quantize
-from compute.export.manifest import NamedShape, damaged
+from compute.export.manifest import NamedShape, damaged, read_part
 from compute.models.pytorch.state import ModuleRecipe, decode_state, encode_state
 from compute.models.recipe import NAMED_VALUES_MAX
 from p2p_aios.codec.cid import cid_of, format_cid
-from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
 from p2p_aios.errors import Invalid
 from p2p_aios.units import Cid
 
@@ -88,12 +87,10 @@ class WeightsLayout:
 
 
 def _read_tensors(path: Path, shapes: dict[str, tuple[int, ...]]) -> dict[str, Float64s]:
+    content = read_part(path, FILE_BYTES_MAX)
     try:
-        content = read_file(path, FILE_BYTES_MAX)
         # Not `safetensors.numpy.load`: it fails with KeyError for a type that numpy lacks.
         views = safetensors.deserialize(content)  # type: ignore[no-untyped-call]
-    except (FileMissing, FileUnreadable, FileMalformed) as fault:
-        raise damaged(path, str(fault)) from None
     except safetensors.SafetensorError:
         raise damaged(path, "it is not a safetensors file") from None
     tensors = {}

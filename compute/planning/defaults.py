@@ -1,6 +1,7 @@
 """The model, the training and the time limits of a task, where the user has no wish.
 
-The rules know only sizes and the protection. docs/how-to/tasks.md has what they reach.
+The rules know only sizes, the protection, and what the chain allows.
+docs/how-to/tasks.md has what they reach.
 """
 
 import math
@@ -8,18 +9,26 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
+from compute.exact.shard import ROWS_MAX, SHARD_BYTES_MAX
 from compute.features.document import ClassLabel, FeaturesDocument
+from compute.features.transform import CELLS_MAX
 from compute.planning.protection import ProtectionWish
 from compute.planning.wishes import TaskWishes, wrong_wish
 from compute.privacy.consent import PASSES_MAX, STEPS_MIN
+from p2p_aios.errors import Invalid
+from p2p_aios.params import MAINNET
+from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import (
+    PARAMETER_BYTES,
     ModelKind,
     ModelSpec,
     Objective,
     Optimizer,
     RateSchedule,
     TrainingPlan,
+    is_opaque,
 )
+from p2p_aios.types.workload import EVALUATION_WORK_MAX, HEADER_BYTES, evaluation_work, round_work
 from p2p_aios.units import FIXED_ONE
 
 ROUNDS: Final = 10
@@ -31,6 +40,10 @@ LAYER_WEIGHTS_MAX: Final = 160_000
 in each round, so a small one makes the rounds fast and cheap."""
 ROWS_PER_WEIGHT_MIN: Final = 2
 """With strong noise and fewer rows than this, a hidden layer would learn more noise than signal."""
+WORK_PER_BLOCK: Final = 1 << 27
+"""Multiplications that a slow and busy machine does in the time of a block."""
+STEP_WORK: Final = 1 << 19
+"""What a step of training costs besides its multiplications."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,11 +92,11 @@ def choose_model(
 def choose_plan(
     model: ModelSpec, rows: Sequence[int], protection: ProtectionWish, wishes: TaskWishes
 ) -> TrainingPlan:
-    """rows: of each contributor. Without wishes, it keeps to their usual limits."""
+    """rows: of each contributor. Without wishes, it keeps to their default limits."""
     regime = _regime_of(protection)
-    usual = min(max(regime.batch_min, max(rows) // 128), regime.batch_max)
+    size = min(max(regime.batch_min, max(rows) // 128), regime.batch_max)
     # The smallest contributor takes enough steps in a single pass.
-    batch = wishes.batch or max(1, min(1 << usual.bit_length() - 1, min(rows) // STEPS_MIN))
+    batch = wishes.batch or max(1, min(1 << size.bit_length() - 1, min(rows) // STEPS_MIN))
     passes = max(round(regime.steps * batch / max(rows)), STEPS_MIN / math.ceil(min(rows) / batch))
     optimizer = Optimizer[(wishes.optimizer or ("sgd" if wishes.momentum else "adam")).upper()]
     momentum = wishes.momentum or 0
@@ -99,6 +112,44 @@ def choose_plan(
         round((wishes.weight_decay or 0) * FIXED_ONE),
         RateSchedule[(wishes.schedule or "linear").upper()],
     )
+
+
+def check_rows(rows: Sequence[int], inputs: int) -> None:
+    """rows: of each contributor. Raises Invalid: `too_few_rows`, `too_many_rows`,
+    `contributors_malformed`."""
+    if not 0 < len(rows) <= MAINNET.task_seats_max:
+        raise Invalid(
+            "contributors_malformed", f"a task has 1 to {MAINNET.task_seats_max} contributors"
+        )
+    if min(rows) < 1:
+        raise Invalid("too_few_rows", "each contributor needs rows")
+    if max(rows) * inputs > CELLS_MAX:
+        raise Invalid(
+            "too_many_rows",
+            f"with {inputs:,} inputs, a contributor can have at most {CELLS_MAX // inputs:,} rows, "
+            f"not {max(rows):,}; divide them among more contributors, or leave columns out",
+        )
+
+
+def shard_rows_max(model: ModelSpec) -> int:
+    """Largest number of public test rows. At least 1: the chain refuses what is larger still."""
+    by_size = (SHARD_BYTES_MAX - HEADER_BYTES) // (PARAMETER_BYTES * (model.layers[0] + 1))
+    return max(1, min(ROWS_MAX, by_size, EVALUATION_WORK_MAX // evaluation_work(model, 1)))
+
+
+def commit_blocks(model: ModelSpec, plan: TrainingPlan, rows: int) -> int:
+    """Time for training on this number of rows. It costs nothing unless a contributor is silent,
+    because the window closes when all have answered."""
+    work = plan.epochs * (3 * evaluation_work(model, rows) + STEP_WORK * rows / plan.batch)
+    return _window(480 if is_opaque(model) else 120, work)
+
+
+def attest_blocks(task: SubmitTask) -> int:
+    return _window(120 if is_opaque(task.model) else 40, round_work(task))
+
+
+def _window(least: int, work: float) -> int:
+    return min(MAINNET.window_blocks_max, least + 20 * math.ceil(work / WORK_PER_BLOCK / 20))
 
 
 def _regime_of(protection: ProtectionWish) -> _Regime:

@@ -2,7 +2,8 @@
 
 import re
 import unicodedata
-from collections.abc import Sequence
+from collections import Counter
+from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, replace
 from typing import Final
 
@@ -21,24 +22,26 @@ from compute.features.fit import (
     LearningGoal,
     fit_features,
 )
+from compute.features.summary import describe_column, describe_revealed
 from compute.features.transform import transform_labelled
 from compute.models.initial import initial_parameters
 from compute.models.permission import allowing
-from compute.planning import defaults, limits
-from compute.planning.choices import describe_features, describe_task
-from compute.planning.protection import ProtectionWish, parse_protection
+from compute.planning import defaults
+from compute.planning.protection import ProtectionWish, describe_protection, parse_protection
 from compute.planning.split import locating, spread_over
 from compute.planning.wishes import TaskWishes
+from compute.privacy.consent import Consent
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.learning.tasks import check_task
 from p2p_aios.params import MAINNET
+from p2p_aios.tables.names import listed, quoted
 from p2p_aios.tables.reader import LoadedTable
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION, AggregationRule
 from p2p_aios.types.learning import SubmitTask
-from p2p_aios.types.model import ModelSpec, Objective, check_model
+from p2p_aios.types.model import ModelSpec, Objective, check_model, count_parameters
 from p2p_aios.types.model_records import check_name
-from p2p_aios.units import AIOS, Amount, parse_amount
+from p2p_aios.units import AIOS, FIXED_ONE, Amount, format_amount, parse_amount
 
 SEED: Final = b"aios"
 """Of the base model, as for `aios learn base`."""
@@ -47,6 +50,7 @@ OPEN_SEATS: Final = 16
 ROUND_BUDGET: Final = 10 * AIOS
 UPDATE_LIMIT: Final = 127 << FRACTION_BITS
 """It refuses no training that converges. The aggregation is what limits hostile updates."""
+_PLURALS: Final = {"category": "categories", "numbers": "arrays"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -78,7 +82,7 @@ def plan_task(
     """
     fitted = FittedFeatures(start.features, {}) if start else fit_sample(sample, label, wishes)
     features = fitted.document
-    limits.check_rows(rows, features.width)
+    defaults.check_rows(rows, features.width)
     protection = parse_protection(wishes.protection or "default")
     model, base, recipes = (
         (start.family.spec, write_parameters(start.parameters), start.family.documents)
@@ -102,7 +106,7 @@ def plan_task(
         rounds=rounds,
         seats=len(rows) if len(rows) > 1 else OPEN_SEATS,
         updates_min=1,
-        commit_blocks=limits.commit_blocks(model, plan, max(rows)),
+        commit_blocks=defaults.commit_blocks(model, plan, max(rows)),
         reveal_blocks=40,
         attest_blocks=40,
         budget=Amount(budget),
@@ -112,9 +116,9 @@ def plan_task(
         protection=protection.over(rounds * plan.epochs),
         patience=defaults.PATIENCE if wishes.patience is None else wishes.patience,
     )
-    task = replace(task, attest_blocks=limits.attest_blocks(task))
+    task = replace(task, attest_blocks=defaults.attest_blocks(task))
     check_task(MAINNET, task)
-    choices = (*describe_features(fitted), *test_notes, *describe_task(task, wishes, min(rows)))
+    choices = (*_describe_features(fitted), *test_notes, *_describe_task(task, wishes, min(rows)))
     return PlannedTask(task, (base, shard, encode_features(features), *recipes), features, choices)
 
 
@@ -141,7 +145,7 @@ def make_test_shard(
     """
     with locating(test, "the test rows") as cells:
         labelled = transform_labelled(features, cells)
-    x, y, most, notes = labelled.x, labelled.y, limits.shard_rows_max(model), []
+    x, y, most, notes = labelled.x, labelled.y, defaults.shard_rows_max(model), []
     if labelled.unlabelled:
         notes.append(f"test rows without a label are left out: {labelled.unlabelled:,}")
     if len(y) > most:
@@ -188,3 +192,47 @@ def _name_of(label: str) -> str:
     except Invalid:
         return "model"
     return name
+
+
+def _describe_features(fitted: FittedFeatures) -> Iterator[str]:
+    document = fitted.document
+    goal, values = describe_column(document.label)
+    yield f"goal: {goal} of {quoted(document.label.name)}: {values} (--goal)"
+    kinds = Counter(describe_column(column)[0] for column in document.features)
+    counted = ", ".join(
+        f"{count:,} {kind if count == 1 else _PLURALS.get(kind, kind + 's')}"
+        for kind, count in kinds.items()
+    )
+    counted = "an array" if "numbers" in kinds else counted
+    yield f"columns: {counted}, as {document.width:,} inputs (--kind COLUMN=KIND)"
+    for why in dict.fromkeys(fitted.left_out.values()):
+        names = [name for name, reason in fitted.left_out.items() if reason == why]
+        yield f"left out: {listed(names)}: {why} (--kind)"
+    yield f"public: the features reveal {describe_revealed(document)} (--category-rows)"
+
+
+def _describe_task(task: SubmitTask, wishes: TaskWishes, rows_min: int) -> Iterator[str]:
+    """Each line names the option that changes it. rows_min: of the smallest contributor."""
+    model, plan = task.model, task.plan
+    shape = f"{wishes.module or model.kind.name.lower()} {'-'.join(map(str, model.layers))}"
+    yield f"model: {shape}, {count_parameters(model):,} parameters (--model, --hidden, --module)"
+    extras = {"momentum": plan.momentum, "weight decay": plan.weight_decay}
+    more = "".join(f", {name} {value / FIXED_ONE:g}" for name, value in extras.items() if value)
+    yield (
+        f"optimizer: {plan.optimizer.name.lower()}, rate {plan.learning_rate / FIXED_ONE:g}{more}, "
+        f"{plan.schedule.name.lower()} schedule (--optimizer, --rate, --schedule)"
+    )
+    yield f"in a round: epochs {plan.epochs}, batch {plan.batch} (--epochs, --batch)"
+    is_early = 0 < task.patience < task.rounds - 1
+    early = f", or until {task.patience} in a row bring nothing" if is_early else ""
+    yield f"rounds: {task.rounds}{early} (--rounds, --patience)"
+    yield f"protection: {describe_protection(task)} (--protection)"
+    yield f"aggregation: {task.aggregation.rule.name.lower()} (--aggregation)"
+    yield f"budget: {format_amount(task.budget)} AIOS (--budget)"
+    yield f"name: {task.name} (--name)"
+    if task.protection is None or task.protection.clip:
+        try:
+            Consent().check_steps(plan, rows_min, is_protected=True)
+            Consent().check_passes(plan, is_protected=True)
+        except Invalid as fault:
+            yield f"warning: a contributor with the usual limits will say: {fault.message}"

@@ -1,34 +1,49 @@
-"""From the chain to a model in memory, or to a model folder."""
+"""Trained models: from the chain into memory or into a folder, and from a folder onto the chain.
 
-from collections.abc import Callable
+    record = await find_model(client, "income", alice.address)
+    model = await fetch_model(client, record.number)
+
+A `source` is the number of a model, or the id of a task, which may still run. `features` are for a
+model whose features the chain does not name, and are marked as unproven. `allow_modules` are the
+import paths of PyTorch modules whose code may run.
+"""
+
+import os
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from pathlib import Path
 
-from compute.exact.parameters import read_model
+from compute.exact.parameters import read_model, write_parameters
 from compute.export import manifest as files
-from compute.export.families import AllowedFamily
 from compute.export.manifest import ModelManifest, ModelSource, check_features_fit, plain_features
-from compute.export.model import TrainedModel
+from compute.export.model import AllowedFamily, TrainedModel, load_model, open_family
 from compute.export.proofs import ModelProofs, ProvenModel, check_proofs, fetch_proofs, manifest_of
-from compute.features.document import FeaturesDocument, decode_features
+from compute.export.weights import WeightsLayout
+from compute.features.document import (
+    FeaturesDocument,
+    decode_features,
+    encode_features,
+    read_features,
+)
+from compute.sdk.keeping import keep_model
+from compute.sdk.naming import find_model, list_models
 from p2p_aios.codec import schema
-from p2p_aios.codec.cid import format_cid
+from p2p_aios.codec.cid import cid_of, format_cid
+from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.learning.models import GetModel, check_import, get_model
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.sdk import Client
 from p2p_aios.system.files import write_new
-from p2p_aios.types.model import DOCUMENT_BYTES_MAX, model_documents
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX, count_parameters, model_documents
+from p2p_aios.types.model_records import ImportModel, ModelRecord, ModelRecorded
+from p2p_aios.types.views import TransactionStatus
+from p2p_aios.units import Amount
 
-
-@dataclass(frozen=True, slots=True)
-class ModelRequest:
-    """Which model, and what the chain does not know about it."""
-
-    source: ModelSource
-    features: FeaturesDocument | None = None
-    """For a model whose features the chain does not name. They are marked as unproven."""
-    modules: frozenset[str] = frozenset()
-    """PyTorch modules whose code may run."""
+__all__ = [
+    "export_model", "fetch_model", "find_model", "import_model", "keep_model", "list_models",
+    "load_model",
+]  # fmt: skip
 
 
 @dataclass(frozen=True, slots=True)
@@ -48,49 +63,40 @@ class ChainModel:
         return TrainedModel(self.features, self.family, parameters)
 
 
-async def find_model(
-    client: Client, request: ModelRequest, *, from_genesis: bool = False
-) -> ChainModel:
-    """Raises Invalid: `unknown_task`, `unknown_model`, `model_untrained`, `features_misfit`, and as
-    `decode_features`; Unavailable(`blob_unavailable`)."""
-    proofs = await fetch_proofs(client, request.source, from_genesis=from_genesis)
-    proven = check_proofs(proofs, request.source)
-    spec, features = proven.spec, request.features
-    if proven.features is None:
-        features = features or plain_features(spec)
-    elif features is None:
-        features = decode_features(await client.get_blob(proven.features, DOCUMENT_BYTES_MAX))
-    elif features.cid != proven.features:
-        raise Invalid(
-            "features_misfit", "the chain names other features for this model; leave out --features"
-        )
-    check_features_fit(features, spec)
-    documents = [await client.get_blob(cid, DOCUMENT_BYTES_MAX) for cid in model_documents(spec)]
-    family = AllowedFamily(spec, request.modules, tuple(documents))
-    manifest = manifest_of(proven, features.cid, family.tensors())
-    return ChainModel(manifest, features, family, proofs, proven)
-
-
-async def save_model(
+async def fetch_model(
     client: Client,
-    request: ModelRequest,
-    folder: Path,
+    source: ModelSource,
+    *,
+    last: bool = False,
+    features: FeaturesDocument | None = None,
+    allow_modules: Iterable[str] = (),
+) -> TrainedModel:
+    """The model with its best weights, or with its last ones. Raises as `prove_model`."""
+    model = await prove_model(client, source, features, allow_modules)
+    return await model.fetch(client, last=last)
+
+
+async def export_model(
+    client: Client,
+    source: ModelSource,
+    folder: str | os.PathLike[str],
     *,
     with_rounds: bool = False,
     may_replace: bool = False,
-    report: Callable[[float], None] = lambda _: None,
+    features: FeaturesDocument | None = None,
+    allow_modules: Iterable[str] = (),
+    on_progress: Callable[[float], None] = lambda _: None,
 ) -> ChainModel:
-    """Write a model folder. report: gets the finished share of the rounds.
+    """Write a model folder. on_progress: gets the share of the rounds that are saved.
 
-    Raises Invalid: `model_folder_taken`, and the codes of `find_model`; Unavailable:
-    `blob_unavailable`, `file_unwritable`.
+    Raises Invalid(`model_folder_taken`), Unavailable(`file_unwritable`), and as `prove_model`.
     """
-    model = await find_model(client, request, from_genesis=True)
+    model = await prove_model(client, source, features, allow_modules, from_genesis=True)
     # Imported here: matplotlib and onnx take more than a second, and predictions need neither.
     from compute.export.folder import FILE_MODE, open_folder, write_model
     from compute.verify.rounds import round_blobs
 
-    with open_folder(folder, may_replace=may_replace) as draft:
+    with open_folder(Path(folder), may_replace=may_replace) as draft:
         best, last = await model.fetch(client), await model.fetch(client, last=True)
         rounds = model.proven.rounds
         write_model(draft, model.manifest, best, last, model.proven)
@@ -102,5 +108,87 @@ async def save_model(
                     path = draft / files.ROUNDS_FOLDER / format_cid(cid)
                     if not path.exists():
                         write_new(path, await client.get_blob(cid), FILE_MODE)
-                report((view.round + 1) / len(rounds))
+                on_progress((view.round + 1) / len(rounds))
     return model
+
+
+async def import_model(
+    client: Client,
+    key: KeyPair,
+    folder: str | os.PathLike[str],
+    *,
+    name: str | None = None,
+    fee: Amount | None = None,
+    timeout_s: float = 30,
+) -> ModelRecord:
+    """Record the model of a folder, which other tools may have changed. It becomes public.
+
+    Raises as `read_import` and `Client.send_and_wait`.
+    """
+    action, blobs = read_import(Path(folder), name)
+    await client.blobs.put_missing(blobs)
+    status = await client.send_and_wait(key, action, fee=fee, timeout_s=timeout_s)
+    return await client.read(get_model, GetModel(recorded_by(status).number))
+
+
+async def prove_model(
+    client: Client,
+    source: ModelSource,
+    features: FeaturesDocument | None = None,
+    allow_modules: Iterable[str] = (),
+    *,
+    from_genesis: bool = False,
+) -> ChainModel:
+    """Raises Invalid: `unknown_task`, `unknown_model`, `model_untrained`, `features_misfit`, and as
+    `decode_features`; Unavailable(`blob_unavailable`)."""
+    proofs = await fetch_proofs(client, source, from_genesis=from_genesis)
+    proven = check_proofs(proofs, source)
+    spec = proven.spec
+    if proven.features is None:
+        features = features or plain_features(spec)
+    elif features is None:
+        features = decode_features(await client.get_blob(proven.features, DOCUMENT_BYTES_MAX))
+    elif features.cid != proven.features:
+        raise Invalid(
+            "features_misfit", "the chain names other features for this model; leave out --features"
+        )
+    check_features_fit(features, spec)
+    documents = [await client.get_blob(cid, DOCUMENT_BYTES_MAX) for cid in model_documents(spec)]
+    family = AllowedFamily(spec, frozenset(allow_modules), tuple(documents))
+    manifest = manifest_of(proven, features.cid, family.tensors())
+    return ChainModel(manifest, features, family, proofs, proven)
+
+
+def read_import(folder: Path, name: str | None) -> tuple[ImportModel, list[bytes]]:
+    """The action, and the blobs that it names. name: by default that of the folder's record.
+
+    Raises Invalid: `name_malformed`, `features_misfit`, and as `read_manifest`, `read_features` and
+    `WeightsLayout.read`.
+    """
+    manifest = files.read_manifest(folder)
+    if name is None and manifest.record is None:
+        raise Invalid("name_malformed", f"the model in {folder} has no name; give it --name")
+    features = read_features(folder / files.FEATURES_FILE)
+    check_features_fit(features, manifest.model)
+    family = open_family(folder, manifest)
+    layout = WeightsLayout(manifest.tensors, family.recipe)
+    parameters = layout.read_changed(folder / files.BEST_FILE)
+    if len(parameters) != count_parameters(manifest.model):
+        raise files.damaged(folder / files.MANIFEST_FILE, "its tensors are not those of its model")
+    weights = write_parameters(parameters)
+    document = None if features == plain_features(manifest.model) else encode_features(features)
+    action = ImportModel(
+        name=manifest.record.name if name is None and manifest.record else name or "",
+        model=manifest.model,
+        weights=cid_of(weights),
+        features=None if document is None else cid_of(document),
+    )
+    check_import(action)
+    blobs = (weights, document, *family.documents)
+    return action, [blob for blob in blobs if blob is not None]
+
+
+def recorded_by(status: TransactionStatus) -> ModelRecorded:
+    """The event of an import that has succeeded."""
+    events = status.receipt.events if status.receipt else ()
+    return next(event for event in events if isinstance(event, ModelRecorded))

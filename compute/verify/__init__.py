@@ -1,1 +1,5 @@
-"""Calculates the results of rounds again, for the panel and for `aios verify`."""
+"""Calculates again what the chain records: for validators, and for `compute.sdk.verify`.
+
+Read in this order: `judge` (the result of a round), `panel` (what a node asks its gateway for),
+`rounds`, `lineage` (all rounds of a model), `folder` (without a node), `epochs`, `supply`.
+"""

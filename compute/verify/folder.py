@@ -7,13 +7,12 @@
 The model card, its picture, and the names of a PyTorch module's tensors are not checked.
 """
 
-from collections.abc import Callable
+import os
+from collections.abc import Callable, Coroutine
 from contextlib import suppress
 from dataclasses import dataclass, fields
 from pathlib import Path
-from typing import Annotated
-
-import trio
+from typing import Annotated, Any, TypeVar, cast
 
 from compute.export import manifest as files
 from compute.export.descriptions import UNCHECKED, full_name
@@ -32,6 +31,8 @@ from p2p_aios.sdk import Trusted
 from p2p_aios.types.learning import TaskId
 from p2p_aios.types.request import BLOB_BYTES_MAX
 from p2p_aios.units import Cid, Hash
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -62,13 +63,16 @@ class FolderVerification:
 
 
 def verify_folder(
-    folder: Path, trusted: Trusted | None, report: Callable[[float], None] = lambda _: None
+    folder: str | os.PathLike[str],
+    trusted: Trusted | None = None,
+    on_progress: Callable[[float], None] = lambda _: None,
 ) -> FolderVerification:
-    """trusted: a committee that the user trusts. report: gets the finished share of the rounds.
+    """trusted: a committee that the user trusts. on_progress: gets the share of finished rounds.
 
     Raises Invalid: `unknown_model`, `model_folder_too_new`, and `model_folder_damaged` if the
     manifest cannot be read. All else that is wrong is a difference.
     """
+    folder = Path(folder)
     manifest = read_manifest(folder)
     differences: list[str] = []
     trusts, has_proven_features, rounds = "folder", False, 0
@@ -80,7 +84,7 @@ def verify_folder(
         has_proven_features = manifest.has_proven_features and not differences
         if proven.task is not None and (folder / files.ROUNDS_FOLDER).is_dir():
             source = _SavedRounds(folder / files.ROUNDS_FOLDER, proven.task, proven.rounds)
-            rounds, in_rounds = trio.run(repeat_rounds, source, source.view, report)
+            rounds, in_rounds = _finish(repeat_rounds(source, source.view, on_progress))
             differences += in_rounds
     except Invalid as fault:
         differences.append(fault.message)
@@ -94,6 +98,15 @@ def verify_folder(
         rounds,
         tuple(differences),
     )
+
+
+def _finish(work: Coroutine[Any, Any, T]) -> T:
+    """Run work that never waits. It needs no event loop, so the caller may be in one."""
+    try:
+        work.send(None)
+    except StopIteration as end:
+        return cast(T, end.value)
+    raise AssertionError("saved rounds are read without waiting")
 
 
 def _find_anchor(proven: ProvenModel, trusted: Trusted | None) -> str:

@@ -15,7 +15,7 @@ Only the owner, or somebody with the salt, can compare the content: `aios data v
 prove which rows a contributor really used.
 """
 
-from collections.abc import Callable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from fractions import Fraction
 from typing import TYPE_CHECKING, Annotated, Final
@@ -71,9 +71,9 @@ class ModelTrace:
 
 
 async def trace_model(
-    client: Client, task: TaskId, report: Callable[[float], None] = lambda _: None
+    client: Client, task: TaskId, on_progress: Callable[[float], None] = lambda _: None
 ) -> ModelTrace:
-    """Follow the latest model of a task. report: gets the finished share.
+    """Follow the latest model of a task. on_progress: gets the finished share.
 
     Raises as `verify_settled_round`; Corrupt(`metadata_mismatch`).
     """
@@ -82,7 +82,7 @@ async def trace_model(
     differences = []
     if transaction_id(sent) != task or sent.action != view.specification:
         differences.append("the task is not the one that its submitter has signed")
-    rounds, found = await repeat_rounds(client, view, report)
+    rounds, found = await repeat_rounds(client, view, on_progress)
     data = view.specification.data
     named = () if data is None else data.datasets
     datasets = await _read_datasets(client, named)
@@ -92,13 +92,15 @@ async def trace_model(
         views = [await client.round(task, number) for number in range(view.round + 1)]
         differences += compare_record(record, view, views)
     differences += [
-        f"{each.name}: the record is not the one of its id" for each in _forged(datasets)
+        f"{each.name}: the record is not the one of its id"
+        for each in datasets
+        if _id_of(each.record) != each.record.id
     ]
     return ModelTrace(task, view.model, rounds, named, datasets, tuple(differences))
 
 
 async def repeat_rounds(
-    client: RoundSource, view: TaskView, report: Callable[[float], None]
+    client: RoundSource, view: TaskView, on_progress: Callable[[float], None]
 ) -> tuple[int, list[str]]:
     """Calculate all settled rounds again. Returns their number, and what differs in them."""
     model, settled, differences = view.specification.base, 0, []
@@ -110,7 +112,7 @@ async def repeat_rounds(
             found = await verify_settled_round(client, view.id, number)
             differences += [f"round {number}: {each}" for each in found.differences]
             model, settled = round.aggregate, settled + 1
-        report((number + 1) / (view.round + 1))
+        on_progress((number + 1) / (view.round + 1))
     if model != view.model:
         differences.append(f"the rounds lead to {format_cid(model)}, not to the model")
     return settled, differences
@@ -159,20 +161,10 @@ async def _read_datasets(client: Client, named: tuple[DatasetId, ...]) -> tuple[
     return tuple(found.values())
 
 
-def _forged(datasets: tuple[TracedDataset, ...]) -> Iterator[TracedDataset]:
-    """Datasets whose id does not follow from their record, eq. (6)."""
-    for each in datasets:
-        record = each.record
-        id = dataset_id(
-            record.owner,
-            record.content,
-            record.previous,
-            record.sources,
-            record.timestamp_ms,
-            record.metadata,
-        )
-        if id != record.id:
-            yield each
+def _id_of(record: DatasetRecord) -> DatasetId:
+    """Eq. (6)."""
+    origin = record.owner, record.content, record.previous, record.sources
+    return dataset_id(*origin, record.timestamp_ms, record.metadata)
 
 
 def draw_trace(trace: ModelTrace, notes: Mapping[DatasetId, str]) -> "Tree":

@@ -1,15 +1,22 @@
-"""The work of a panel member: the gateway's answers to `InspectRound` and `JudgeRound`."""
+"""The work of a validator: the gateway's answers to `InspectRound`, `JudgeRound`, `RepeatJob`."""
 
+import hashlib
 from collections.abc import Sequence
 
 import numpy as np
 
+from compute.exact.quantize import Int32s
 from compute.exact.shard import Shard
+from compute.jobs import run_job
 from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
 from compute.models.permission import allowing
 from compute.verify.judge import inspect, judge
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.errors import Invalid
+from p2p_aios.types.audit import AUDITED_KINDS
 from p2p_aios.types.gateway import Answered
+from p2p_aios.types.job_work import JobRepeated, RepeatJob
 from p2p_aios.types.learning import task_documents
 from p2p_aios.types.learning_work import (
     Inspected,
@@ -20,6 +27,7 @@ from p2p_aios.types.learning_work import (
     judged_blobs,
 )
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec
+from p2p_aios.units import Hash
 
 
 def inspect_round(asked: InspectRound, inputs: Sequence[bytes]) -> Answered[Inspected]:
@@ -34,6 +42,19 @@ def judge_round(asked: JudgeRound, inputs: Sequence[bytes]) -> Answered[Judged]:
     with allowing(asked.modules, (blobs[cid] for cid in task_documents(asked.task))):
         found = judge(asked, blobs)
     return Answered(Judged(found.result), (found.model,))
+
+
+def repeat_job(asked: RepeatJob, inputs: Sequence[bytes]) -> Answered[JobRepeated]:
+    """Raises Invalid: `kind_not_repeatable`, and as `run_job` if the inputs do not fit."""
+    if asked.kind not in AUDITED_KINDS:
+        raise Invalid("kind_not_repeatable", f"{asked.kind.name} depends on the worker's own data")
+    trail = hashlib.sha256()
+
+    def watch(found: Int32s) -> None:
+        trail.update(found.astype("<i4").tobytes())
+
+    output = run_job(asked, inputs, None, watch)
+    return Answered(JobRepeated(cid_of(output.blob), Hash(trail.digest())))
 
 
 def warm_up() -> None:

@@ -20,7 +20,6 @@ from p2p_aios.ledger.money.queries import SupplyView
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.ranges import read_range
 from p2p_aios.trie.ranges import FIRST_PATH, Record
-from p2p_aios.types.block import Header
 from p2p_aios.types.genesis import Genesis
 
 HEIGHTS_MAX: Final = 3
@@ -28,8 +27,6 @@ HEIGHTS_MAX: Final = 3
 completely."""
 
 SupplyDifferences = tuple[str, ...]
-SupplyProgress = Callable[[float], None]
-"""Called with the share of the state that was read, from 0 to 1. A new block starts again at 0."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,51 +39,46 @@ class SupplyFindings:
     differences: SupplyDifferences
 
 
-async def audit_supply(client: Client, progress: SupplyProgress = lambda _: None) -> SupplyFindings:
+async def audit_supply(
+    client: Client, on_progress: Callable[[float], None] = lambda _: None
+) -> SupplyFindings:
     """Count the coins in the state after the last block. Only one range is in memory at a time.
+
+    on_progress: gets the share that was read. A new block starts again at 0.
 
     Raises Invalid as `read_range` if the node changes or hides records, and
     Unavailable(`height_pruned`) if it removes the states of HEIGHTS_MAX blocks too early.
     """
     for _ in range(HEIGHTS_MAX - 1):
         try:
-            return await _audit_last(client, progress)
+            return await _audit_last(client, on_progress)
         except Unavailable as fault:
             if not fault.has(Trait.GONE):
                 raise
-    return await _audit_last(client, progress)
+    return await _audit_last(client, on_progress)
 
 
-async def _audit_last(client: Client, progress: SupplyProgress) -> SupplyFindings:
+async def _audit_last(client: Client, progress: Callable[[float], None]) -> SupplyFindings:
     _, genesis = await client.chain()
     header = (await client.block()).header
     # Read this before the ranges, because the node may remove the state in the meantime.
     claimed: SupplyView = await client.request("supply.get", SupplyView, height=header.height)
     supply = await client.supply(header.height)
-    reading = _Reading(client, header, progress)
-    found = await trio.to_thread.run_sync(add_up, reading.records())
-    differences = (*compare_claim(claimed, supply), *compare_supply(genesis, found))
-    return SupplyFindings(supply, reading.count, differences)
+    count = 0
 
-
-class _Reading:
-    """Iterates over the state after a block. `records` must run in a worker thread."""
-
-    def __init__(self, client: Client, header: Header, progress: SupplyProgress) -> None:
-        self._client = client
-        self._header = header
-        self._progress = progress
-        self.count = 0
-
-    def records(self) -> Iterator[Record]:
+    def read_state() -> Iterator[Record]:
+        """It runs in a worker thread."""
+        nonlocal count
         following: bytes | None = FIRST_PATH
         while following is not None:
-            records, following = trio.from_thread.run(
-                read_range, self._client, self._header, following
-            )
+            records, following = trio.from_thread.run(read_range, client, header, following)
             yield from records
-            self.count += len(records)
-            self._progress(1.0 if following is None else share_of(following))
+            count += len(records)
+            progress(1.0 if following is None else share_of(following))
+
+    found = await trio.to_thread.run_sync(add_up, read_state())
+    differences = (*compare_claim(claimed, supply), *compare_supply(genesis, found))
+    return SupplyFindings(supply, count, differences)
 
 
 def share_of(path: bytes) -> float:

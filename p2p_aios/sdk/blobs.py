@@ -2,6 +2,7 @@
 
 import hashlib
 from collections.abc import Awaitable, Sequence
+from pathlib import Path
 from typing import BinaryIO, Final, TypeVar
 
 import trio
@@ -17,8 +18,10 @@ from p2p_aios.codec.cid import (
     matches,
 )
 from p2p_aios.crypto.leaves import Bytes
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.sdk.calls import Calls
+from p2p_aios.system.steady import changed
 from p2p_aios.types.retention import Retention
 from p2p_aios.types.views import BlobView
 from p2p_aios.units import Cid
@@ -40,6 +43,12 @@ class Blobs:
         Raises Invalid(`blob_mismatch`) if the node returns a wrong CID.
         """
         return await self._put(data, cid, cid_of(data) if cid is None else cid)
+
+    async def put_missing(self, blobs: Sequence[bytes]) -> None:
+        """Store those that the node does not have."""
+        for data in blobs:
+            if not await self.has(cid_of(data)):
+                await self.put(data)
 
     async def put_file(self, file: BinaryIO) -> Cid:
         """The same as `put`, for an open file. Only small parts of it are in memory."""
@@ -100,6 +109,19 @@ class Blobs:
         for a challenge window.
         """
         return await self._calls.ask(Retention, "blob.retention", cids=[*map(format_cid, cids)])
+
+
+def read_blob_file(file: Path) -> bytes:
+    """Raises Invalid: `blob_file_unreadable`, `blob_too_large`, `file_changed`."""
+    try:
+        data = read_file(file, BLOB_BYTES_MAX)
+        if file.is_file() and read_file(file, BLOB_BYTES_MAX) != data:
+            raise changed(file)
+        return data
+    except (FileMissing, FileUnreadable) as fault:
+        raise Invalid("blob_file_unreadable", str(fault)) from None
+    except FileMalformed:
+        raise Invalid("blob_too_large", f"{file} is larger than 64 MiB") from None
 
 
 async def _if_found(cid: Cid, fetching: Awaitable[B]) -> B | None:

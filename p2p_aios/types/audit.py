@@ -29,7 +29,7 @@ class ReportOutput(Action, tag=20):
     output: Cid | None
     """None if the job cannot be run with its inputs."""
     trail: Hash
-    """Digest of what the job calculates on its way to the output (`compute.verify.repeat`). The
+    """Digest of what the job calculates on its way to the output (`compute.verify.panel`). The
     worker does not publish it, so it shows that the sender has repeated the job. Without an output:
     0."""
     salt: Hash

@@ -8,10 +8,9 @@ from typing import Final
 from compute.exact.parameters import read_model
 from compute.export import manifest as files
 from compute.export.descriptions import describe_figures
-from compute.export.families import AllowedFamily
 from compute.export.graph import encode_onnx
 from compute.export.manifest import ModelManifest, RoundWeights, format_manifest, plain_features
-from compute.export.model import TrainedModel
+from compute.export.model import AllowedFamily, TrainedModel
 from compute.export.weights import WeightsLayout
 from compute.features.document import format_features
 from p2p_aios.codec.cid import parse_cid

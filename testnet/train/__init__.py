@@ -7,7 +7,7 @@
 
 Read in this order: `request` (what a user can say), `rows` (reads and divides the tables),
 `preparation` (checks all, and plans the task), `network`, `following` (the rounds), `run` (from the
-start of the network to the model), `background` (for callers without Trio), `library`, `command`.
+start of the network to the model), `background` (for callers without Trio), `library`.
 """
 
 from testnet.train.library import train, train_async

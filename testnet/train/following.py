@@ -6,18 +6,19 @@ from pathlib import Path
 from typing import Final
 
 from compute.contributor.refusals import LOGGED, NEUTRAL
-from compute.planning.progress import (
+from compute.export.descriptions import (
     REASONS,
-    closed_rounds,
     ending_text,
+    metric_values,
     metrics_text,
     refusal_text,
 )
+from compute.sdk.learning import closed_rounds
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.learning.queries import RoundView, SeatView
 from p2p_aios.sdk import Client
 from p2p_aios.system.terminal import escape, join_lines
-from p2p_aios.types.learning import METRIC_ONE, ModelMetrics, TaskId
+from p2p_aios.types.learning import TaskId
 from p2p_aios.units import Address
 from testnet.ensemble.logs import tail
 from testnet.train.request import NewsListener, TrainingNews, note
@@ -66,7 +67,7 @@ class TrainingFollower:
             }
             for seat in view.seats
         ]
-        figures = {"round": view.round, "metrics": metrics_of(view.metrics), "code": view.code}
+        figures = {"round": view.round, "metrics": metric_values(view.metrics), "code": view.code}
         return TrainingNews("round", text, {**figures, "seats": seats})
 
     def _causes(self, view: RoundView) -> list[str]:
@@ -84,10 +85,6 @@ class TrainingFollower:
             return None
         lines = [line for line in tail(self.logs[seat.worker], CAUSE_LINES) if LOGGED in line]
         return escape(lines[-1].partition(LOGGED)[2]) if lines else None
-
-
-def metrics_of(metrics: ModelMetrics) -> dict[str, float]:
-    return {metric.name: metric.value / METRIC_ONE for metric in metrics}
 
 
 def _fault_of(seat: SeatView) -> str | None:

@@ -117,10 +117,10 @@ async def watch_processes(layout: Layout) -> None:
 
 
 def _params_for(validators: int) -> Params:
-    usual = PRESETS["fast"]
+    preset = PRESETS["fast"]
     return replace(
-        usual,
-        block_interval_ms=Millis(min(usual.block_interval_ms, BLOCK_MS * validators)),
+        preset,
+        block_interval_ms=Millis(min(preset.block_interval_ms, BLOCK_MS * validators)),
         epoch_blocks=EPOCH_BLOCKS,
         window_blocks_max=TRAINING_BLOCKS,
     )

@@ -1,22 +1,18 @@
 """Reads the user's tables, holds test rows back, and gives each contributor its rows."""
 
-import os
 import re
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
-from pathlib import Path
 from typing import Any
 
 import pyarrow as pa
 
-from compute.export.model import as_table
 from compute.planning.split import TEST_SHARE, hold_back
+from compute.planning.tables import load_rows
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.loading import TableCells
 from p2p_aios.tables.names import column_key, listed, quoted
-from p2p_aios.tables.options import TableOptions
-from p2p_aios.tables.reader import LoadedTable, load_table, type_cells
+from p2p_aios.tables.reader import LoadedTable
 from testnet.train.request import NewsListener, TrainingRequest, note
 
 
@@ -36,7 +32,7 @@ def read_rows(request: TrainingRequest, tell: NewsListener) -> DividedRows:
     sources = {f"table {number}": table for number, table in enumerate(request.tables, start=1)}
     if request.test is not None:
         sources["the test table"] = request.test
-    tables = [_load(name, source, request.reading) for name, source in sources.items()]
+    tables = [load_rows(source, request.reading, name) for name, source in sources.items()]
     first = tables[0]
     known = {column_key(name) for name in first.table.column_names}
     for loaded in tables:
@@ -91,13 +87,6 @@ def locating_joined(tables: Sequence[LoadedTable]) -> Iterator[None]:
             row -= loaded.table.num_rows
         place = loaded.where(row, details["column"])
         raise Invalid(fault.code, f"{place}: {details['why']}") from None
-
-
-def _load(name: str, source: Any, options: TableOptions) -> LoadedTable:
-    """A table in memory is read like a Parquet file."""
-    if isinstance(source, str | os.PathLike):
-        return load_table(Path(source), options)
-    return type_cells(Path(name), TableCells(as_table(source)), options, [])
 
 
 def _rank_by_name(name: str) -> list[tuple[int, str]]:

@@ -6,17 +6,16 @@ Whatever ends it, the best model so far is saved, and then the network stops.
 import shlex
 import tempfile
 from contextlib import AsyncExitStack, suppress
-from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 import trio
 
+from compute.export.descriptions import metric_values, metrics_text
 from compute.export.model import TrainedModel
-from compute.planning.progress import metrics_text
-from compute.sdk.models import ChainModel, ModelRequest, find_model, save_model
-from p2p_aios.crypto.keys import KeyPair
+from compute.sdk.learning import TaskDraft, submit_task
+from compute.sdk.models import ChainModel, export_model, prove_model
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import AiosError
 from p2p_aios.sdk import Client
@@ -25,7 +24,7 @@ from p2p_aios.types.learning import CancelTask, TaskId
 from testnet.demo.network import open_network
 from testnet.ensemble.temporary import temporary_layout
 from testnet.folder.layout import Layout, Plan, invite, layout_at, page_of
-from testnet.train.following import TrainingFollower, metrics_of
+from testnet.train.following import TrainingFollower
 from testnet.train.network import addresses_of, create_network, local_task, watch_processes
 from testnet.train.preparation import PreparedTraining
 from testnet.train.request import NewsListener, TrainingNews, note
@@ -38,7 +37,7 @@ async def run_training(
 ) -> TrainedModel | None:
     """The best model. None only if `interruption` was cancelled before there was one.
 
-    Raises Invalid(`training_failed`), and as `create_network`, `open_testnet` and `save_model`.
+    Raises Invalid(`training_failed`), and as `create_network`, `open_testnet` and `export_model`.
     """
     keep, begun_s = prepared.request.keep, trio.current_time()
     async with AsyncExitStack() as stack:
@@ -48,7 +47,7 @@ async def run_training(
         tell(TrainingNews("choice", f"validators: {len(plan.nodes)} (--validators)"))
         tell(note("starting the network"))
         client = await stack.enter_async_context(Client(plan.nodes[0].url))
-        run = _TrainingRun.of(prepared, layout, plan, client, tell)
+        run = _TrainingRun(prepared, layout, plan, client, tell)
         with interruption:
             await stack.enter_async_context(open_network(layout, keep is not None, lambda _: None))
             ready_s = round(trio.current_time() - begun_s, 1)
@@ -71,41 +70,32 @@ async def run_training(
         return model
 
 
-@dataclass(slots=True)
 class _TrainingRun:
-    prepared: PreparedTraining
-    layout: Layout
-    client: Client
-    key: KeyPair
-    """Of the submitter: the account that `aios testnet env` names."""
-    follower: TrainingFollower
-    task: TaskId | None = None
-
-    @classmethod
-    def of(
-        cls,
+    def __init__(
+        self,
         prepared: PreparedTraining,
         layout: Layout,
         plan: Plan,
         client: Client,
         tell: NewsListener,
-    ) -> "_TrainingRun":
+    ) -> None:
+        self.prepared, self.layout, self.client = prepared, layout, client
+        self.key = load_keystore(layout.wallet("alice"), None)
+        """Of the submitter: the account that `aios testnet env` names."""
+        self.task: TaskId | None = None
         names = [str(part.path) for part in prepared.parts]
         if len(set(names)) < len(names):
             names = [f"{name} ({number})" for number, name in enumerate(names, start=1)]
         addresses = addresses_of(layout, plan)
         logs = (layout.log(worker.name) for worker in plan.workers)
-        follower = TrainingFollower(
+        self.follower = TrainingFollower(
             dict(zip(addresses, names, strict=True)), dict(zip(addresses, logs, strict=True)), tell
         )
-        return cls(prepared, layout, client, load_keystore(layout.wallet("alice"), None), follower)
 
     async def train(self) -> None:
         task = local_task(self.prepared, tuple(self.follower.names))
-        for blob in self.prepared.planned.uploads:
-            await self.client.put_blob(blob)
-        status = await self.client.send_and_wait(self.key, task, timeout_s=FINAL_S_MAX)
-        self.task = TaskId(status.id)
+        draft = TaskDraft(task, self.prepared.planned.uploads)
+        self.task = await submit_task(self.client, self.key, draft, timeout_s=FINAL_S_MAX)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(watch_processes, self.layout)
             await self.follower.follow(self.client, self.task)
@@ -116,11 +106,10 @@ class _TrainingRun:
         if self.task is None or not any(view.score for view in self.follower.rounds):
             return None
         request = self.prepared.request
-        wanted = ModelRequest(self.task, modules=frozenset(request.code))
         if request.out is None:
-            found = await find_model(self.client, wanted)
+            found = await prove_model(self.client, self.task, allow_modules=request.code)
         else:
-            found = await self._write(wanted, request.out)
+            found = await self._write(self.task, request.out)
         best = next(v for v in found.proven.rounds if v.round == found.manifest.best.round)
         where = "" if request.out is None else f"; saved in {request.out}"
         text = f"best model: round {best.round}, {metrics_text(best.metrics)}{where}"
@@ -129,15 +118,21 @@ class _TrainingRun:
             "task": self.task.hex(),
             "rounds": len(found.proven.rounds),
             "best_round": best.round,
-            "metrics": metrics_of(best.metrics),
+            "metrics": metric_values(best.metrics),
         }
         self.follower.tell(TrainingNews("model", text, figures))
         return await found.fetch(self.client)
 
-    async def _write(self, wanted: ModelRequest, folder: Path) -> ChainModel:
+    async def _write(self, task: TaskId, folder: Path) -> ChainModel:
         """The chain will be gone. So if the folder has become unusable, another one is taken."""
         request = self.prepared.request
-        save = partial(save_model, self.client, wanted, with_rounds=request.with_rounds)
+        save = partial(
+            export_model,
+            self.client,
+            task,
+            with_rounds=request.with_rounds,
+            allow_modules=request.code,
+        )
         try:
             return await save(folder, may_replace=request.may_replace)
         except AiosError:

@@ -12,7 +12,7 @@ import typer
 
 from compute.features.document import format_features, numbered_features
 from compute.models.local_data import save_local_data
-from p2p_aios.cli.learn.taskfile import example_task
+from compute.planning.tasktext import example_task
 from p2p_aios.cli.main import app
 from p2p_aios.cli.node.folder import NodeFolder, write_node_folder
 from p2p_aios.codec import schema

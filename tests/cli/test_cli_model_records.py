@@ -10,11 +10,13 @@ from safetensors.numpy import load_file, save_file
 
 from compute.export.manifest import read_manifest
 from compute.export.model import load_model
-from p2p_aios.cli.model.naming import find_record
+from compute.sdk.models import find_model
+from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.session import ask, open_session
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
+from p2p_aios.system.terminal import warn
 from p2p_aios.types.model_records import ImportModel
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS
@@ -35,7 +37,7 @@ def test_a_changed_folder_becomes_the_next_version_and_a_parent(run, node, tmp_p
     assert "providers_few" in error_of(run("model", "export", "plans", *days))
     assert "plans@1, number 1" in run("model", "export", "plans").out
     for name in ("model", task.hex(), "1", "alice/plans@1"):
-        assert ask(lambda client, name=name: find_record(client, name)).task == task
+        assert ask(lambda client, name=name: find_model(client, name, own_keys())).task == task
 
     shutil.copytree("model", "tuned")
     tensors = load_file("tuned/model.safetensors")
@@ -70,7 +72,7 @@ def test_the_model_of_somebody_else_never_stands_in_silently(run, node, capsys):
         node.call(node.backend.act, (key, ImportModel("income", SPEC, cid_of(b"weights"), None)))
 
     def number_of(text, owner=None):
-        return ask(lambda client: find_record(client, text, owner)).number
+        return ask(lambda client: find_model(client, text, own_keys(owner), on_warning=warn)).number
 
     with node.paused():
         node.call(node.backend.act, (ALICE, Transfer(BOB.address, 10 * AIOS)))

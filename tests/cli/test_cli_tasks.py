@@ -7,13 +7,13 @@ from pathlib import Path
 import pyarrow.csv
 import pytest
 
+from compute.export.descriptions import short_address
 from compute.features.document import read_features
 from compute.planning.plan import plan_task
 from compute.planning.split import hold_back
+from compute.planning.taskfile import read_task
 from compute.privacy.budget import epsilon_for
 from p2p_aios.cli.learn.options import TaskOptions
-from p2p_aios.cli.learn.taskfile import read_task
-from p2p_aios.cli.shell.display import short_address
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.reader import read_table

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from compute.planning.progress import REASONS
+from compute.export.descriptions import REASONS
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.learning.phases import TRANSITIONS, Cause

@@ -14,15 +14,16 @@ import trio
 
 from compute.exact.parameters import read_model
 from compute.exact.shard import make_shard, write_shard
+from compute.export.descriptions import short_address
 from compute.jobs import run_job
 from compute.models.initial import initial_parameters
 from compute.models.local_data import LocalData, save_local_data
+from compute.planning.taskfile import build_task
+from compute.planning.tasktext import DEFAULTS, example_task
 from compute.privacy.budget import PrivacyBudget
 from compute.privacy.consent import Consent
 from compute.receipts import make_receipt
 from compute.training.trainer import Trainer
-from p2p_aios.cli.learn.taskfile import DEFAULTS, build_task, example_task
-from p2p_aios.cli.shell.display import short_address
 from p2p_aios.codec.cid import cid_of, format_cid, parse_cid
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.ledger.compute.records import ComputeJob

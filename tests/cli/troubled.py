@@ -177,7 +177,7 @@ def _wait(pid: int) -> int | None:
 
 
 PRELOADED: Final = (
-    *("compute.sdk.models", "compute.export.predictions", "compute.features.fit"),
+    *("compute.sdk.models", "compute.export.model", "compute.features.fit"),
     *("compute.verify.folder", "p2p_aios.tables.reader", "p2p_aios.pump.intake", "pandas"),
 )
 """Modules that take a second to load, and that commands import only when they run."""

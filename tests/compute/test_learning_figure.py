@@ -5,8 +5,9 @@ from xml.etree import ElementTree
 
 import pytest
 
-from p2p_aios.cli.learn.figure import WORKERS_SHOWN, choose_rows, draw_task, mark_of
-from p2p_aios.cli.shell.display import score_text, short_address
+from compute.export.descriptions import short_address
+from compute.export.figures import WORKERS_SHOWN, choose_rows, draw_task, mark_of
+from p2p_aios.cli.shell.display import score_text
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.ledger.learning.queries import RoundView, SeatView
 from p2p_aios.ledger.learning.reasons import BondState

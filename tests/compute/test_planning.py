@@ -12,7 +12,7 @@ from compute.features.fit import fit_features
 from compute.features.transform import transform_labelled
 from compute.models.evaluate import evaluate
 from compute.models.local_data import LocalData
-from compute.planning import defaults, limits
+from compute.planning import defaults
 from compute.planning.plan import plan_task
 from compute.planning.protection import parse_protection
 from compute.planning.split import HELD_ROWS_MAX, hold_back
@@ -72,7 +72,7 @@ def test_usual_contributors_accept_the_plan(protection, rows):
     plan = defaults.choose_plan(model, rows, parse_protection(protection), TaskWishes())
     Consent().check_steps(plan, min(rows), is_protected=True)
     Consent().check_passes(plan, is_protected=True)
-    assert limits.commit_blocks(model, plan, max(rows)) >= 120
+    assert defaults.commit_blocks(model, plan, max(rows)) >= 120
 
 
 def test_held_rows_have_each_class_in_proportion():
@@ -98,7 +98,7 @@ def test_too_few_rows_to_hold_back():
 def test_test_rows_beyond_the_chains_limit_are_thinned():
     wishes = TaskWishes(hidden=(700, 700))
     planned = plan_task(customers(300), customers(40_000), "plan", [300], wishes)
-    assert planned.task.test_rows == limits.shard_rows_max(planned.task.model) < 40_000
+    assert planned.task.test_rows == defaults.shard_rows_max(planned.task.model) < 40_000
     assert any("of 40,000 test rows are used" in line for line in planned.choices)
 
 

@@ -7,7 +7,7 @@ from hashlib import sha256
 
 import pytest
 
-from compute.planning.progress import REASONS
+from compute.export.descriptions import REASONS
 from p2p_aios.explorer.files import FOLDER, explorer_routes, read_files
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.rpc.config import RpcConfig

@@ -8,7 +8,7 @@ import trio
 
 from compute.features.document import encode_features, format_features
 from compute.features.fit import fit_features
-from compute.sdk.models import ModelRequest, save_model
+from compute.sdk.models import export_model
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.explorer.files import explorer_routes
@@ -68,7 +68,7 @@ async def test_models_are_shown_found_and_downloaded(tmp_path):
     async with serving(routes=explorer_routes()) as served, browsing(tmp_path) as browser:
         trained, refused = await make_models(served.backend)
         async with Client(served.url) as client:
-            await save_model(client, ModelRequest(1), tmp_path / "model")
+            await export_model(client, 1, tmp_path / "model")
         await browser.send("Page.navigate", url=served.url)
         await browser.until("document.querySelector('.live.on')")
         for path, texts in {

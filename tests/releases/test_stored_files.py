@@ -9,8 +9,8 @@ from compute.contributor.agent import BUDGET
 from compute.contributor.data.slices import OFFERED, SliceStore
 from compute.contributor.enrolment import default_folder, settle_chain
 from compute.exact.shard import read_shard
+from compute.planning.taskfile import read_task
 from compute.privacy.budget import PrivacyBudget, epsilon_of
-from p2p_aios.cli.learn.taskfile import read_task
 from p2p_aios.cli.main import main
 from p2p_aios.cli.shell.settings import read_settings
 from p2p_aios.codec import schema

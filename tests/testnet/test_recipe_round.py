@@ -18,7 +18,7 @@ from compute.planning.plan import make_base, plan_task
 from compute.planning.wishes import TaskWishes
 from compute.privacy.budget import PrivacyBudget
 from compute.privacy.consent import Consent
-from compute.sdk.models import ModelRequest, save_model
+from compute.sdk.models import export_model
 from compute.training.trainer import TaskDemands, Trainer
 from compute.verify.folder import verify_folder
 from compute.verify.panel import judge_round
@@ -102,7 +102,7 @@ async def test_a_cnn_is_trained_judged_saved_and_opened_by_plain_pytorch(backend
     assert strict.impacts[liar] < lenient.impacts[liar] < 0
 
     async with serving(backend=backend) as served, Client(served.url) as client:
-        await save_model(client, ModelRequest(submitted[0]), folder, with_rounds=True)
+        await export_model(client, submitted[0], folder, with_rounds=True)
     tensors, module = load_file(folder / "model.safetensors"), cnn().eval()
     assert tensors["3.running_var"].max() > 128, "more than a parameter can be"
     frozen = ["1.factor", "1.limit", "1.order"]

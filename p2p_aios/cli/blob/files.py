@@ -3,30 +3,25 @@
 import os
 import shutil
 import sys
-from collections.abc import Iterable, Iterator
+from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryFile
-from typing import TYPE_CHECKING, BinaryIO, Final
+from typing import BinaryIO, Final
 
 from p2p_aios.codec.cid import cid_of, parse_cid
 from p2p_aios.documents import (
-    FileMalformed,
     FileMissing,
     FileUnreadable,
     open_regular,
-    read_file,
 )
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.files import open_result, open_spool
 from p2p_aios.system.refusal import reason
-from p2p_aios.system.steady import SteadyFile, changed
+from p2p_aios.system.steady import SteadyFile
 from p2p_aios.system.terminal import say
 from p2p_aios.units import Cid
-
-if TYPE_CHECKING:
-    from p2p_aios.sdk import Client
 
 BLOB_BYTES_MAX: Final = 64 << 20
 _PIECE_BYTES: Final = 1 << 18
@@ -53,6 +48,8 @@ def name_blob(text: str) -> NamedBlob:
         if named is None:
             raise Invalid("unknown_blob", f"{text!r} is neither a file nor a CID")
         return NamedBlob(named, None)
+    from p2p_aios.sdk.blobs import read_blob_file  # help needs no client
+
     data = read_blob_file(Path(text))
     if named is not None and cid_of(data) != named:
         raise Invalid(
@@ -60,19 +57,6 @@ def name_blob(text: str) -> NamedBlob:
             f"{text} is a CID, but the file with this name has other content: rename it",
         )
     return NamedBlob(cid_of(data), data)
-
-
-def read_blob_file(file: Path) -> bytes:
-    """Raises Invalid: `blob_file_unreadable`, `blob_too_large`, `file_changed`."""
-    try:
-        data = read_file(file, BLOB_BYTES_MAX)
-        if file.is_file() and read_file(file, BLOB_BYTES_MAX) != data:
-            raise changed(file)
-        return data
-    except (FileMissing, FileUnreadable) as fault:
-        raise Invalid("blob_file_unreadable", str(fault)) from None
-    except FileMalformed:
-        raise Invalid("blob_too_large", f"{file} is larger than 64 MiB") from None
 
 
 def write_file(file: Path, data: bytes) -> None:
@@ -115,10 +99,3 @@ def open_blob_file(file: Path) -> Iterator[BinaryIO]:
             yield copy
     except (FileMissing, FileUnreadable) as fault:
         raise Invalid("blob_file_unreadable", str(fault)) from None
-
-
-async def upload(client: "Client", blobs: Iterable[bytes]) -> None:
-    """Upload the blobs that the node does not have."""
-    for data in blobs:
-        if not await client.has_blob(cid_of(data)):
-            await client.put_blob(data)

@@ -1,1 +1,4 @@
-"""`aios learn`: learning tasks, their rounds, and the blobs that they name."""
+"""`aios learn`, over `compute.sdk.learning`.
+
+Read in this order: `commands`, `files` with `options`, `submitting`, `rounds`, `why`.
+"""

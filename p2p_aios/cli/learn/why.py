@@ -1,24 +1,24 @@
 """`aios learn why`: what each contributor of a round earned, and why."""
 
-from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from compute.planning.progress import REASONS
+from compute.export.descriptions import REASONS, refusal_text
+from p2p_aios.cli.learn.rounds import result_text
 from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_owner
 from p2p_aios.cli.shell.display import emit_json, print_table
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.ledger.learning.reasons import BondState
 from p2p_aios.system.terminal import join_lines, say
-from p2p_aios.units import AIOS, Address, Amount, Hash, format_amount
+from p2p_aios.units import AIOS, Amount, Hash, format_amount
 
 if TYPE_CHECKING:
     from compute.verify.rounds import Verification
     from p2p_aios.ledger.learning.income import RoundIncome, SeatIncome
     from p2p_aios.ledger.learning.queries import RoundView, TaskView
-    from p2p_aios.sdk import Client
 
 EXIT_DIFFERENT: Final = 1
 """Exit status if the new calculation gives another result."""
@@ -49,50 +49,28 @@ def why(
     aios learn why 3f9c... --round 7
     aios learn why 3f9c... --round 7 aios1q2w... --recompute
     """
-    from p2p_aios.ledger.learning.income import income_of_round
+    from compute.sdk.learning import explain_round
 
     owner = None if worker is None else checked(parse_owner)(worker)
     task = Hash(id)
     # Both questions start from the same committee: a newer one cannot prove earlier blocks.
     trusted = current().read_trusted()
-    view, round_ = ask(lambda client: _read_round(client, task, number), checked=trusted)
-    income = income_of_round(view.specification, round_)
+    told = ask(lambda client: explain_round(client, task, number, worker=owner), checked=trusted)
     found = None
     if is_recomputed:
         from compute.verify.rounds import verify_settled_round
 
         found = ask(
-            lambda client: verify_settled_round(client, task, income.round), checked=trusted
+            lambda client: verify_settled_round(client, task, told.round.round), checked=trusted
         )
-    _tell(income if owner is None else _only(income, owner), view, round_, found)
+    _tell(told.income, told.task, told.round, found)
     if found is not None and found.differences:
         raise typer.Exit(EXIT_DIFFERENT)
-
-
-async def _read_round(
-    client: "Client", id: Hash, number: int | None
-) -> "tuple[TaskView, RoundView]":
-    from p2p_aios.ledger.learning.records import RoundPhase
-
-    task = await client.task(id)
-    if number is None:
-        is_closed = task.phase in (RoundPhase.SETTLED, RoundPhase.VOIDED)
-        number = task.round if is_closed else max(0, task.round - 1)
-    return task, await client.round(id, number)
-
-
-def _only(income: "RoundIncome", worker: Address) -> "RoundIncome":
-    from p2p_aios.ledger.learning.income import unseated
-
-    seats = tuple(seat for seat in income.seats if seat.worker == worker)
-    return replace(income, seats=seats or (unseated(worker),))
 
 
 def _tell(
     income: "RoundIncome", task: "TaskView", round_: "RoundView", found: "Verification | None"
 ) -> None:
-    from compute.planning.progress import refusal_text
-
     has_rows = any(named.rows for named in task.specification.contributors)
     rows = {seat.worker: seat.weight // AIOS for seat in round_.seats if has_rows}
     refusals = {seat.worker: seat.refusal for seat in round_.seats if seat.refusal is not None}
@@ -136,8 +114,6 @@ def _tell(
 
 
 def _heading(task: "TaskView", round_: "RoundView") -> str:
-    from p2p_aios.cli.learn.following import result_text
-
     texts = [f"round {round_.round}: {round_.phase.name.lower()}"]
     if round_.score is not None:
         texts.append(result_text(round_, task.specification.model))
@@ -159,8 +135,6 @@ def _formula(income: "RoundIncome") -> str:
 
 
 def _row(seat: "SeatIncome", bond: Amount) -> tuple[str, ...]:
-    from p2p_aios.ledger.learning.reasons import BondState
-
     fate = seat.bond.name.lower()
     return (
         format_address(seat.worker),

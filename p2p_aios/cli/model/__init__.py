@@ -1,1 +1,1 @@
-"""`aios model`: saves trained models, shows them, and predicts with them."""
+"""`aios model`, over `compute.sdk.models`. Read in this order: `commands`, `owners`, `showing`."""

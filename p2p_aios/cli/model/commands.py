@@ -5,25 +5,29 @@ Numpy and Arrow are imported where they are used, because `aios model --help` lo
 
 from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
 
 import typer
 
+from compute.planning.tables import open_table, refuse_overwriting, warn_of_unknown
 from p2p_aios.cli.blob.files import open_output
+from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.display import emit_fields, warn
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, deliver
-from p2p_aios.cli.shell.table_files import open_table, refuse_overwriting, warn_of_unknown
 from p2p_aios.cli.shell.table_options import FormulasOption, TableReading
-from p2p_aios.cli.storage.access import Owning
+from p2p_aios.cli.storage.access import Owning, open_steps
 from p2p_aios.errors import AiosError, Unavailable
 
 if TYPE_CHECKING:
+    from compute.export.manifest import ModelSource
     from compute.export.model import TrainedModel
-    from compute.sdk.models import ChainModel, ModelRequest
+    from compute.sdk.models import ChainModel
+    from p2p_aios.crypto.keys import KeyPair
     from p2p_aios.sdk import Client
 
 T = TypeVar("T")
@@ -81,21 +85,20 @@ class ModelFlags:
             raise typer.BadParameter("a folder has its own features; leave out --features")
         return Path(model)
 
-    def ask_about(self, model: str, act: "Callable[[Client, ModelRequest], Awaitable[T]]") -> T:
-        """Run `act` for the model of the chain that MODEL means."""
+    def ask_about(self, model: str, act: Callable[..., Awaitable[T]]) -> T:
+        """Call `act` like `fetch_model`, for the model of the chain that MODEL means."""
         from compute.features.document import read_features
-        from compute.sdk.models import ModelRequest
-        from p2p_aios.cli.model.naming import find_source
+        from compute.sdk.naming import find_source
 
         features = None if self.features is None else read_features(self.features)
 
         async def run(client: "Client") -> T:
             try:
-                source = await find_source(client, model)
+                source = await find_source(client, model, own_keys(), warn)
             except Unavailable as fault:
                 fault.message = f"MODEL is no model folder here, and {fault.message}"
                 raise
-            return await act(client, ModelRequest(source, features, self.allowed))
+            return await act(client, source, features=features, allow_modules=self.allowed)
 
         return ask(run)
 
@@ -112,11 +115,10 @@ def list_all(
     \b
     aios model list
     """
-    from p2p_aios.cli.model.naming import list_records
+    from compute.sdk.naming import list_models
     from p2p_aios.cli.model.showing import tell_records
-    from p2p_aios.types.views import PAGE_MAX
 
-    tell_records(ask(lambda client: list_records(client, PAGE_MAX, before)))
+    tell_records(ask(lambda client: list_models(client, before=before)))
 
 
 @app.command()
@@ -150,29 +152,32 @@ def export(
     aios model export income -o model
     aios model export 3f9c... -o model --with-rounds --days 30
     """
-    from compute.sdk.models import save_model
-    from p2p_aios.cli.model.keeping import check_providers, store_model
+    from compute.sdk.keeping import check_providers, describe_deal, keep_model
+    from compute.sdk.models import export_model
     from p2p_aios.cli.model.showing import tell_model
 
     account = None if days is None else owning.unlock()
 
-    async def save(client: "Client", request: "ModelRequest") -> "ChainModel":
+    async def save(client: "Client", source: "ModelSource", **options: Any) -> "ChainModel":
         if account is not None:
             await check_providers(client)
         with open_progress("saving the model") as report:
-            return await save_model(
-                client,
-                request,
-                out,
-                with_rounds=with_rounds,
-                may_replace=may_replace,
-                report=report,
+            return await export_model(
+                client, source, out, with_rounds=with_rounds, may_replace=may_replace,
+                on_progress=report, **options,
+            )  # fmt: skip
+
+    async def keep(client: "Client", key: "KeyPair", days: float) -> str:
+        with open_steps() as show:
+            cid = await keep_model(
+                client, key, out, days, home=current().folder, on_progress=show, on_warning=warn
             )
+        return await describe_deal(client, key.address, cid)
 
     saved, place = flags.ask_about(model, save), {"folder": str(out)}
     if account is not None and days is not None:
         try:
-            place["stored"] = ask(lambda client: store_model(client, out, account, days))
+            place["stored"] = ask(lambda client: keep(client, account, days))
         except AiosError:
             warn(f"the model is saved in {out}, but not stored; `aios storage put` can go on")
             raise
@@ -195,13 +200,13 @@ def show(model: ModelArgument, flags: ModelFlags) -> None:
     from p2p_aios.cli.model.showing import tell_columns, tell_model
 
     async def read(
-        client: "Client", request: "ModelRequest"
+        client: "Client", source: "ModelSource", **options: Any
     ) -> "tuple[ChainModel, dict[str, str]]":
-        from compute.sdk.models import find_model
-        from p2p_aios.cli.model.keeping import describe_keeping
+        from compute.sdk.keeping import describe_keeping
+        from compute.sdk.models import prove_model
 
-        on_chain = await find_model(client, request)
-        return on_chain, await describe_keeping(client, on_chain.manifest)
+        on_chain = await prove_model(client, source, **options)
+        return on_chain, await describe_keeping(client, on_chain.manifest, current().folder)
 
     if (folder := flags.folder_of(model)) is not None:
         manifest = read_manifest(folder)
@@ -246,22 +251,23 @@ def predict(
     aios model predict model new.csv -o predictions.csv
     aios model predict income new.xlsx --keep id
     """
-    from compute.export.predictions import write_predictions
+    from compute.export.manifest import OWN_NAMES
+    from compute.export.model import write_predictions
 
     if out is None and current().is_json:
         raise typer.BadParameter("with --json, name a file for the predictions with --out")
     if out is not None:
-        refuse_overwriting(out, file, flags.features, *_files_of(model))
+        refuse_overwriting(out, file, flags.features, *(Path(model, name) for name in OWN_NAMES))
         if out.suffix.lower() in NOT_CSV:
             raise typer.BadParameter(f"the predictions are CSV: name the file {out.stem}.csv")
     trained = _load(model, flags, last)
-    with open_table(file, reading.options()) as loaded, open_output(out) as output:
+    with open_table(file, reading.options(), warn) as loaded, open_output(out) as output:
         notes = write_predictions(
             trained, loaded.table, output, kept or (), escapes_formulas=escape_formulas
         )
     for note in notes:
         warn(note)
-    warn_of_unknown(trained.features, loaded)
+    warn_of_unknown(trained.features, loaded, warn)
     if out is not None:
         emit_fields({"file": str(out), "rows": loaded.table.num_rows})
 
@@ -283,7 +289,7 @@ def import_folder(
     \b
     aios model import model --name income
     """
-    from compute.export.importing import read_import
+    from compute.sdk.models import read_import, recorded_by
     from p2p_aios.cli.model.showing import tell_import
     from p2p_aios.sdk.client import require_success
 
@@ -297,15 +303,9 @@ def import_folder(
         else:
             status = await client.wait(id, signing.timeout_s)
             require_success(status)
-            tell_import(status)
+            tell_import(recorded_by(status))
 
     ask(send)
-
-
-def _files_of(model: str) -> list[Path]:
-    from compute.export.manifest import OWN_NAMES
-
-    return [Path(model, name) for name in OWN_NAMES]
 
 
 def _load(model: str, flags: ModelFlags, last: bool) -> "TrainedModel":
@@ -313,10 +313,6 @@ def _load(model: str, flags: ModelFlags, last: bool) -> "TrainedModel":
         from compute.export.model import load_model
 
         return load_model(folder, last=last, allow_modules=flags.allowed)
-    from compute.sdk.models import find_model
+    from compute.sdk.models import fetch_model
 
-    async def fetch(client: "Client", request: "ModelRequest") -> "TrainedModel":
-        on_chain = await find_model(client, request)
-        return await on_chain.fetch(client, last=last)
-
-    return flags.ask_about(model, fetch)
+    return flags.ask_about(model, partial(fetch_model, last=last))

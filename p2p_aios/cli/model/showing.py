@@ -9,10 +9,11 @@ from compute.export.descriptions import (
     full_name,
     short_name,
 )
-from compute.export.families import AllowedFamily
 from compute.export.manifest import ModelManifest, RoundWeights
+from compute.export.model import AllowedFamily
 from compute.features.document import FeaturesDocument, VectorFeature
 from compute.features.summary import describe_column
+from p2p_aios.cli.model.owners import key_names
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table, warn
 from p2p_aios.cli.shell.session import current
 from p2p_aios.codec import schema
@@ -20,7 +21,6 @@ from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.system.terminal import say
 from p2p_aios.types.model_records import ModelRecord, ModelRecorded
-from p2p_aios.types.views import TransactionStatus
 
 
 def tell_model(
@@ -66,13 +66,10 @@ def tell_columns(features: FeaturesDocument) -> None:
 
 
 def tell_records(records: Sequence[ModelRecord]) -> None:
-    # Imported here, because it needs the client, which a folder does not.
-    from p2p_aios.cli.model.naming import own_keys
-
     if current().is_json:
         emit_json([schema.to_json(record) for record in records])
         return
-    keys = own_keys()
+    keys = key_names()
     rows = [
         (
             str(record.number),
@@ -86,13 +83,11 @@ def tell_records(records: Sequence[ModelRecord]) -> None:
     print_table(("number", "name", "owner", "results"), rows)
 
 
-def tell_import(status: TransactionStatus) -> None:
-    events = () if status.receipt is None else status.receipt.events
-    for event in events:
-        if isinstance(event, ModelRecorded) and current().is_json:
-            emit(event)
-        elif isinstance(event, ModelRecorded):
-            emit_fields({"name": full_name(event), "number": event.number, "results": UNCHECKED})
+def tell_import(event: ModelRecorded) -> None:
+    if current().is_json:
+        emit(event)
+    else:
+        emit_fields({"name": full_name(event), "number": event.number, "results": UNCHECKED})
 
 
 def _describe_weights(weights: RoundWeights) -> str:

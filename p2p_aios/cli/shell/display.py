@@ -23,7 +23,7 @@ from p2p_aios.scales import PARAMETER_ONE, RATE_ONE, format_scaled
 from p2p_aios.system.terminal import escape, json_line, say
 from p2p_aios.system.terminal import warn as warn
 from p2p_aios.types.learning import Score
-from p2p_aios.units import Address, format_amount
+from p2p_aios.units import format_amount
 
 COLUMN_GAP: Final = "   "
 INDENT: Final = "  "
@@ -139,12 +139,6 @@ def plain_text(value: Any) -> str:
     if isinstance(value, list):
         return ", ".join(map(plain_text, value)) or "none"
     return "-" if value is None else str(value)
-
-
-def short_address(address: Address) -> str:
-    """Beginning and end of an address, where nobody has to copy it."""
-    text = format_address(address)
-    return f"{text[:10]}…{text[-4:]}"
 
 
 def score_text(score: Score) -> str:

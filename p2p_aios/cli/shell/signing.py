@@ -6,7 +6,6 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p_aios.cli.blob.files import upload
 from p2p_aios.cli.shell.arguments import (
     FeeOption,
     KeyOption,
@@ -94,7 +93,7 @@ async def deliver(
     client: "Client", key: KeyPair, action: Action, fee: int | None, uploads: Sequence[bytes] = ()
 ) -> Hash:
     """Upload the blobs of an action, then send the action. Returns the id of the transaction."""
-    await upload(client, uploads)
+    await client.blobs.put_missing(uploads)
     await warn_if_nobody(client, key.address, action)
     return await client.send(key, action, fee=None if fee is None else Amount(fee))
 

@@ -9,11 +9,13 @@ from p2p_aios.cli.shell.arguments import checked, parse_id
 from p2p_aios.cli.shell.display import emit_json, warn
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.codec import schema
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.system.terminal import say
+from p2p_aios.units import Epoch, Hash, format_amount
 
 if TYPE_CHECKING:
     from p2p_aios.sdk import Trusted
-    from p2p_aios.units import Hash
 
 EXIT_DIFFERENT: Final = 1
 """Exit status if the results differ."""
@@ -41,12 +43,9 @@ def verify_round(
     aios verify round --task 5f0c… --round 7
     """
     from compute.verify.rounds import verify_settled_round
-    from p2p_aios.codec import schema
-    from p2p_aios.crypto.keys import format_address
 
-    id: Hash = parse_id(task.hex())
     trusted = _read_trusted()
-    found = ask(lambda client: verify_settled_round(client, id, number), checked=trusted)
+    found = ask(lambda client: verify_settled_round(client, Hash(task), number), checked=trusted)
     result = {
         "task": task.hex(),
         "round": number,
@@ -90,13 +89,11 @@ def verify_model(
         raise typer.BadParameter("give either a model folder or --task")
     from compute.verify.lineage import draw_trace, trace_model
     from p2p_aios.cli.shell.console import TextConsole
-    from p2p_aios.codec import schema
 
-    id: Hash = parse_id(task.hex())
     # The committee that the node names now cannot prove earlier blocks.
     trusted = current().read_trusted()
     with open_progress("calculating the rounds") as report:
-        found = ask(lambda client: trace_model(client, id, report), checked=trusted)
+        found = ask(lambda client: trace_model(client, Hash(task), report), checked=trusted)
     if not current().is_json:
         TextConsole().print(draw_trace(found, {}), soft_wrap=True)
     result = {"verified": not found.differences, **schema.to_json(found)}
@@ -105,7 +102,6 @@ def verify_model(
 
 def _verify_folder(folder: Path) -> None:
     from compute.verify.folder import verify_folder
-    from p2p_aios.codec import schema
 
     with open_progress("calculating the rounds") as report:
         outcome = verify_folder(folder, current().read_trusted(), report)
@@ -137,8 +133,6 @@ def verify_supply() -> None:
     aios verify supply --checkpoint checkpoint.json
     """
     from compute.verify.supply import audit_supply
-    from p2p_aios.codec import schema
-    from p2p_aios.units import format_amount
 
     trusted = _read_trusted()
     with open_progress("reading the state") as progress:
@@ -170,7 +164,6 @@ def verify_epoch(
     aios verify epoch 12 --checkpoint checkpoint.json
     """
     from compute.verify.epochs import verify_epoch
-    from p2p_aios.units import Epoch, format_amount
 
     # The committee that the node names now cannot prove earlier blocks.
     trusted = current().read_trusted()

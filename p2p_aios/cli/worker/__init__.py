@@ -1,1 +1,1 @@
-"""`aios worker`: contribute computing power, and see who does."""
+"""`aios worker`. Read in this order: `commands`, `options`, `rows` (for examiners)."""

@@ -1,34 +1,36 @@
-"""`aios worker`: runs a contributor, or the head of an operator's Ray cluster."""
+"""`aios worker`: lists and retires workers, and runs a contributor or the head of a Ray cluster."""
 
 import os
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final, get_type_hints
 
 import trio
 import typer
 
 from compute.cluster.environment import parse_host_port, short_folder
 from p2p_aios.cli.shell.arguments import JsonOption, KeyOption, PassphraseOption, checked, unlock
-from p2p_aios.cli.shell.display import emit_json
+from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table, text_of
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import PluginGroup
-from p2p_aios.cli.shell.session import current, reopen_session
+from p2p_aios.cli.shell.session import ask, current, reopen_session
+from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.shell.table_options import TableReading
-from p2p_aios.cli.worker.consent_options import ConsentOptions
-from p2p_aios.cli.worker.data_options import DataOption, DataOptions, parse_data
-from p2p_aios.cli.worker.listing import list_all, protection_text, retire
+from p2p_aios.cli.worker.options import ConsentOptions, DataOption, DataOptions, parse_data
 from p2p_aios.cli.worker.rows import examine, offer_rows, withdraw_rows
 from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.compute.queries import Workers, WorkerView
 from p2p_aios.system.process import ONE_THREAD
-from p2p_aios.system.terminal import join_lines, log_to_stderr, say
-from p2p_aios.types.compute import JobKind
-from p2p_aios.units import Amount, format_amount, parse_amount
+from p2p_aios.system.terminal import join_lines, log_to_stderr, say, warn
+from p2p_aios.types.compute import JobKind, RetireWorker, WorkerLeft
+from p2p_aios.types.protection import Protection
+from p2p_aios.units import FIXED_ONE, Amount, format_amount, parse_amount
 
 if TYPE_CHECKING:
     from compute.contributor.worker import WorkerConfig
     from p2p_aios.crypto.keys import KeyPair
+    from p2p_aios.sdk.client import Client
 
 app = typer.Typer(
     cls=PluginGroup,
@@ -36,11 +38,6 @@ app = typer.Typer(
     add_completion=False,
     help="Contribute data and computing power.",
 )
-app.command("list")(list_all)
-app.command()(retire)
-app.command()(offer_rows)
-app.command()(examine)
-app.command()(withdraw_rows)
 
 KINDS: Final = ",".join(kind.name.lower() for kind in JobKind)
 
@@ -112,6 +109,81 @@ CapacityOption = Annotated[
 LogFile = Annotated[
     Path | None, typer.Option(help="File for the output of Ray. Default: FOLDER/ray.log.")
 ]
+
+
+@app.command("list")
+def list_all() -> None:
+    """List all workers: their homes, kinds of job, bonds, and the least protection they accept.
+
+    \b
+    aios worker list
+    """
+    workers = ask(lambda client: client.workers())
+    columns = ("address", "home", "kinds", "submitters", "held", "capacity", "speed", "bond")
+    if current().is_json:
+        emit(workers, Workers)
+        return
+    hints = get_type_hints(WorkerView, include_extras=True)
+    rows = [
+        [
+            *(text_of(getattr(worker, column), hints[column]) for column in columns),
+            protection_text(worker.protection),
+        ]
+        for worker in workers
+    ]
+    print_table((*columns, "protection"), rows)
+
+
+def protection_text(least: Protection | None) -> str:
+    if least is None or not least.clip:
+        return "-" if least is None else "none"
+    return f"clip {least.clip / FIXED_ONE:g}, noise {least.noise / FIXED_ONE:g}"
+
+
+@app.command()
+@spread
+def retire(
+    signing: Signing,
+    is_drained: Annotated[
+        bool, typer.Option("--drain", help="Wait until the worker has finished its work.")
+    ] = False,
+) -> None:
+    """Retire a worker: it gets no new work, but must finish what it has.
+
+    The bond comes back when this is done: at once, or at the end of a round. Then stop `aios worker
+    join`. If you start it again, it registers again.
+
+    \b
+    aios worker retire --key alice --drain
+    """
+    if is_drained:
+        _drain(signing)
+    else:
+        submit(signing, RetireWorker())
+
+
+def _drain(signing: Signing) -> None:
+    if signing.no_wait:
+        raise typer.BadParameter("--drain and --no-wait contradict each other")
+    key = signing.unlock()
+    fee = None if signing.fee is None else Amount(signing.fee)
+
+    async def run(client: "Client") -> tuple[int, Amount]:
+        # Subscribe first: an idle worker leaves in the same block.
+        async with client.subscribe_events(["WorkerLeft"], format_address(key.address)) as found:
+            await client.send_and_wait(key, RetireWorker(), fee=fee, timeout_s=signing.timeout_s)
+            warn("retired; waiting until the worker has finished its work")
+            notice = await anext(found)
+        assert isinstance(notice.event, WorkerLeft)
+        return notice.height, notice.event.bond
+
+    height, bond = ask(run)
+    emit_fields({"left_at": f"height {height}", "bond": text_of(bond, Amount)})
+
+
+app.command()(offer_rows)
+app.command()(examine)
+app.command()(withdraw_rows)
 
 
 @app.command()

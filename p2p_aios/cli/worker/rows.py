@@ -23,7 +23,7 @@ from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.shell.table_options import TableReading
-from p2p_aios.cli.worker.data_options import DataOptions
+from p2p_aios.cli.worker.options import DataOptions
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.system.terminal import log_to_stderr

@@ -14,7 +14,7 @@ from compute.contributor.data.origin import DataOrigin, open_chunks
 from compute.contributor.data.own_rows import load_data
 from compute.contributor.data.tables import TableUse, choose_features, choose_table, read_rows
 from compute.models.local_data import LocalData
-from p2p_aios.cli.worker.data_options import parse_data
+from p2p_aios.cli.worker.options import parse_data
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Corrupt, Invalid, Trait

@@ -14,7 +14,6 @@ from compute.exact.parameters import write_parameters
 from compute.export.card import _plain, write_card
 from compute.export.descriptions import metrics_of
 from compute.export.folder import open_folder
-from compute.export.importing import read_import
 from compute.export.manifest import format_manifest, read_manifest
 from compute.export.model import load_model
 from compute.export.proofs import check_proofs, read_proofs
@@ -25,6 +24,7 @@ from compute.features.transform import transform
 from compute.models.permission import allowing
 from compute.models.recipe import module_recipe
 from compute.privacy.budget import epsilon_for
+from compute.sdk.models import read_import
 from compute.verify.folder import verify_folder
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of

@@ -13,10 +13,8 @@ import pytest
 
 from compute.exact.shard import make_shard
 from compute.export import model as model_module
-from compute.export.families import AllowedFamily
 from compute.export.graph import encode_onnx, input_names
-from compute.export.model import TrainedModel
-from compute.export.predictions import write_predictions
+from compute.export.model import AllowedFamily, TrainedModel, write_predictions
 from compute.features.document import (
     CategoryFeature,
     NumberFeature,

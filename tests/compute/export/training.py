@@ -7,14 +7,13 @@ import trio
 
 from compute.exact.parameters import read_model, write_parameters
 from compute.exact.shard import make_shard, write_shard
-from compute.export.families import AllowedFamily
-from compute.export.model import TrainedModel
+from compute.export.model import AllowedFamily, TrainedModel
 from compute.features.document import encode_features
 from compute.features.fit import fit_features
 from compute.features.transform import transform_labelled
 from compute.models.initial import initial_parameters
 from compute.models.local_data import LocalData
-from compute.sdk.models import ModelRequest, save_model
+from compute.sdk.models import export_model
 from compute.training.local import train_update
 from p2p_aios.ledger.lookup import read_task
 from p2p_aios.sdk import Client
@@ -96,7 +95,7 @@ def export(folder, spec=SPEC, modules=frozenset(), features=FEATURES, documents=
                 served.backend.blobs.put(document)
             id = await train_on_chain(served.backend, spec, features, **terms)
             await make_blocks(served.backend, 70)
-            await save_model(client, ModelRequest(id, modules=modules), folder, with_rounds=True)
+            await export_model(client, id, folder, allow_modules=modules, with_rounds=True)
             return await client.checkpoint()
 
     return trio.run(run)

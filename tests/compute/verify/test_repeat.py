@@ -5,7 +5,7 @@ import pytest
 
 from compute.exact.parameters import write_parameters
 from compute.jobs import run_job
-from compute.verify.repeat import repeat_job
+from compute.verify.panel import repeat_job
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.types.aggregation import Aggregation, AggregationRule

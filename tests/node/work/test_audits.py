@@ -9,7 +9,7 @@ import pytest
 import trio
 
 from compute.jobs import run_job
-from compute.verify.repeat import repeat_job
+from compute.verify.panel import repeat_job
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.ledger.compute.jobs import open_jobs

@@ -14,8 +14,7 @@ from prometheus_client import generate_latest
 
 from compute.exact.parameters import write_parameters
 from compute.models.initial import initial_parameters
-from compute.verify.panel import judge_round
-from compute.verify.repeat import repeat_job
+from compute.verify.panel import judge_round, repeat_job
 from p2p_aios.cli.doctor.judging import judge_work
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of

@@ -12,8 +12,9 @@ from typing import get_args, get_type_hints
 import cbor2
 import typer
 
+from compute.planning.taskfile import read_task
+from compute.planning.tasktext import example_task
 from p2p_aios.cli import main
-from p2p_aios.cli.learn.taskfile import example_task, read_task
 from p2p_aios.cli.shell.settings import Profile
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.errors import Invalid, Trait

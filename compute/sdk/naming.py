@@ -1,51 +1,64 @@
-"""What MODEL means on a command line: a folder, a task id, a number, or a name.
+"""Which model a text means: a folder, a task id, a number, or a name.
 
 Names belong to accounts, and anybody can give a model any name. So a name without an owner means
 the user's own model if there is one, and the model of somebody else is never taken without a word.
 """
 
-import os
-from collections.abc import Sequence
+from collections.abc import Callable, Collection, Iterable, Sequence
 from contextlib import suppress
+from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
 from compute.export.descriptions import full_name
 from compute.export.manifest import ModelSource, is_model_folder, read_manifest
-from p2p_aios.cli.key.keyring import key_address, list_keys
-from p2p_aios.cli.shell.arguments import parse_id, parse_owner, signing_name
-from p2p_aios.cli.shell.display import warn
-from p2p_aios.crypto.keys import format_address
+from compute.planning.tables import OnWarning, log
+from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.learning import models
 from p2p_aios.sdk import Client
 from p2p_aios.types.model_records import ModelRecord, check_name
 from p2p_aios.types.views import PAGE_MAX
-from p2p_aios.units import Address
+from p2p_aios.units import Address, Hash
 
 SEARCHED_MAX: Final = 2000
 """Only so many of the newest models are searched for the name of somebody else."""
 CANDIDATES_SHOWN: Final = 5
 
 
-async def find_record(client: Client, text: str, owner: Address | None = None) -> ModelRecord:
-    """The record of a folder, a task id, a number, or `[OWNER/]NAME[@VERSION]`.
+@dataclass(frozen=True, slots=True)
+class OwnKeys:
+    """In place of one owner, for a user with several keys."""
 
-    owner: whose names go first. Default: the key that signs, and then the user's other keys.
+    ranks: Callable[[], Iterable[Collection[Address]]]
+    """The accounts whose names go first, then those that come next."""
+    parse_owner: Callable[[str], Address] = parse_address
+
+
+async def find_model(
+    client: Client,
+    name: str,
+    owner: Address | OwnKeys | None = None,
+    *,
+    on_warning: OnWarning = log.warning,
+) -> ModelRecord:
+    """The record of `[OWNER/]NAME[@VERSION]`, or of a number, a task id or a model folder.
+
+    owner: whose names go first. on_warning: is told if a bare name led to somebody else's model.
 
     Raises Invalid: `unknown_model`, `model_ambiguous`, `unknown_task`, and as `read_manifest`.
     """
-    if is_model_folder(text):
-        manifest, (chain, _) = read_manifest(Path(text)), await client.chain()
+    if is_model_folder(name):
+        manifest, (chain, _) = read_manifest(Path(name)), await client.chain()
         if manifest.chain != chain or manifest.record is None:
             raise _unknown(
-                f"this chain has no record of {text}; `aios model import` creates one for a folder"
+                f"this chain has no record of {name}; `aios model import` creates one for a folder"
             )
         record = await client.read(models.get_model, models.GetModel(manifest.record.number))
         if record.best != manifest.best.cid:
-            raise _unknown(f"{text} does not have the weights of model number {record.number}")
+            raise _unknown(f"{name} does not have the weights of model number {record.number}")
         return record
-    source = await find_source(client, text, owner)
+    source = await find_source(client, name, owner, on_warning)
     number = source if isinstance(source, int) else (await client.task(source)).record
     if number is None:
         raise _unknown(
@@ -55,23 +68,30 @@ async def find_record(client: Client, text: str, owner: Address | None = None) -
     return await client.read(models.get_model, models.GetModel(number))
 
 
-async def find_source(client: Client, text: str, owner: Address | None = None) -> ModelSource:
-    """As `find_record`, but not for a folder, and a task need not have a record."""
-    with suppress(Invalid):
-        return parse_id(text)
+async def find_source(
+    client: Client, text: str, owner: Address | OwnKeys | None, on_warning: OnWarning
+) -> ModelSource:
+    """As `find_model`, but not for a folder, and a task need not have a record."""
+    with suppress(ValueError):
+        if len(id := bytes.fromhex(text.removeprefix("0x"))) == 32:
+            return Hash(id)
     if (number := _parse_number(text, 2**64 - 1)) is not None:
         return number
-    named, name, version = _parse_name(text)
+    keys = owner if isinstance(owner, OwnKeys) else OwnKeys(lambda: [[owner] if owner else []])
+    named, name, version = _parse_name(text, keys)
     if named is None:
-        named = (await _find_owned(client, name, owner) or await _find_foreign(client, name)).owner
+        own = await _find_owned(client, name, keys)
+        named = (own or await _find_foreign(client, name, on_warning)).owner
     record = await _find(client, named, name, version)
     if record is None:
         raise _unknown(f"there is no model {text}; `aios model list` shows those of the chain")
     return record.number
 
 
-async def list_records(client: Client, count: int, before: int | None = None) -> list[ModelRecord]:
-    """At most so many models, the newest first."""
+async def list_models(
+    client: Client, count: int = PAGE_MAX, before: int | None = None
+) -> list[ModelRecord]:
+    """At most so many models, the newest first. before: only those with lower numbers."""
     records: list[ModelRecord] = []
     while len(records) < count and before != 1:
         asked = models.ListModels(before, min(PAGE_MAX, count - len(records)))
@@ -81,22 +101,12 @@ async def list_records(client: Client, count: int, before: int | None = None) ->
     return records
 
 
-def own_keys() -> dict[Address, str]:
-    """The names of the user's keys. One that cannot be read owns nothing."""
-    names = {}
-    with suppress(Invalid):
-        for name in list_keys():
-            with suppress(Invalid):
-                names[key_address(name)] = name
-    return names
-
-
 def _parse_number(text: str, most: int) -> int | None:
     is_number = text.isascii() and text.isdecimal() and len(text) <= 20
     return int(text) if is_number and 1 <= int(text) <= most else None
 
 
-def _parse_name(text: str) -> tuple[Address | None, str, int | None]:
+def _parse_name(text: str, keys: OwnKeys) -> tuple[Address | None, str, int | None]:
     """Owner, name and version. The text is not repeated: it may be a secret in the wrong place."""
     owner, slash, rest = text.rpartition("/")
     name, at, digits = rest.lower().partition("@")
@@ -104,7 +114,7 @@ def _parse_name(text: str) -> tuple[Address | None, str, int | None]:
     with suppress(Invalid):
         check_name(name)
         if "/" not in owner and (version or not at):
-            return parse_owner(owner) if slash else None, name, version
+            return keys.parse_owner(owner) if slash else None, name, version
     raise _unknown(
         "MODEL is no model folder, task id or number, and no name such as income, income@2 or "
         "OWNER/income, where OWNER is an address or one of your keys"
@@ -122,20 +132,18 @@ async def _find(
         return None
 
 
-async def _find_owned(client: Client, name: str, first: Address | None) -> ModelRecord | None:
-    if first is None:
-        with suppress(Invalid):
-            first = key_address(signing_name(os.environ.get("AIOS_KEY") or "default"))
-    if first is not None and (record := await _find(client, first, name)):
-        return record
-    records = [record for key in own_keys() if (record := await _find(client, key, name))]
-    if len(records) > 1:
-        raise _ambiguous(f"several of your keys have a model {name}", records)
-    return records[0] if records else None
+async def _find_owned(client: Client, name: str, keys: OwnKeys) -> ModelRecord | None:
+    for owners in keys.ranks():
+        records = [record for owner in owners if (record := await _find(client, owner, name))]
+        if len(records) > 1:
+            raise _ambiguous(f"several of your keys have a model {name}", records)
+        if records:
+            return records[0]
+    return None
 
 
-async def _find_foreign(client: Client, name: str) -> ModelRecord:
-    searched = await list_records(client, SEARCHED_MAX)
+async def _find_foreign(client: Client, name: str, on_warning: OnWarning) -> ModelRecord:
+    searched = await list_models(client, SEARCHED_MAX)
     newest = {record.owner: record for record in reversed(searched) if record.name == name}
     records, is_whole = list(newest.values()), not searched or searched[-1].number == 1
     if not records:
@@ -143,7 +151,7 @@ async def _find_foreign(client: Client, name: str) -> ModelRecord:
         raise _unknown(f"{name} is no model folder here; you have no such model, and {others}")
     if len(records) > 1 or not is_whole:
         raise _ambiguous(f"you have no model {name}, and others use this name", records)
-    warn(f"{name} is not your model; it belongs to {format_address(records[0].owner)}")
+    on_warning(f"{name} is not your model; it belongs to {format_address(records[0].owner)}")
     return records[0]
 
 

@@ -1,6 +1,6 @@
-"""Draws the course of a learning task: accuracy or RMSE, loss, payments, and refused updates.
+"""Draws the course of a learning task, for its model folder and for `aios learn plot`.
 
-Colours differ in brightness and bars have patterns, so the figure can also be printed in black and
+Colours differ in brightness and bars have patterns, so a figure can also be printed in black and
 white. `Figure` is used without pyplot, so no window and no global state is involved.
 """
 
@@ -15,16 +15,15 @@ from matplotlib.lines import Line2D
 from matplotlib.patches import Rectangle
 from matplotlib.ticker import FuncFormatter, MaxNLocator
 
-from compute.planning.progress import metrics_text
-from p2p_aios.cli.shell.display import short_address
+from compute.export.descriptions import mean_loss, metrics_of, metrics_text, short_address, title_of
+from compute.export.manifest import RoundWeights
 from p2p_aios.ledger.learning.queries import RoundView, SeatView
 from p2p_aios.ledger.learning.reasons import BondState
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.system.terminal import escape
-from p2p_aios.types.learning import METRIC_ONE, Reason, Score
+from p2p_aios.types.learning import METRIC_ONE, Reason
 from p2p_aios.units import AIOS, Address
 
-LOSS_ONE: Final = 1 << 24
 WORKERS_SHOWN: Final = 10
 """Contributors with a row of their own. All others share one."""
 ROUNDS_MARKED: Final = 60
@@ -36,7 +35,7 @@ STYLES: Final = (
 )  # fmt: skip
 """Colour and pattern of each contributor."""
 REST: Final = ("#d9d9d9", "")
-INK, MUTED, BAD = "#1a1a1a", "#6b6b6b", "#c0392b"
+INK, MUTED, BAD, GRID = "#1a1a1a", "#6b6b6b", "#c0392b", "#e5e5e5"
 MARKS: Final[Mapping[str, dict[str, Any]]] = {
     "earned": {"marker": "o", "markerfacecolor": INK, "markeredgecolor": INK, "markersize": 5},
     "no gain": {
@@ -73,6 +72,26 @@ class Row:
     pattern: str
 
 
+def draw_curve(settled: Sequence[RoundWeights], best: RoundWeights) -> bytes:
+    """`curve.png` of a model folder: each metric by round. settled: the weights after each."""
+    metrics = {weights.round: metrics_of(weights) for weights in settled}
+    names = list(metrics[best.round])
+    figure = Figure(figsize=(max(5, 2.8 * len(names)), 2.9), layout="constrained")
+    for axes, name in zip(figure.subplots(1, len(names), squeeze=False)[0], names, strict=True):
+        line = {number: values[name] for number, values in metrics.items() if name in values}
+        marker = "." if len(line) <= ROUNDS_MARKED else ""
+        axes.plot(list(line), list(line.values()), color=STYLES[0][0], marker=marker)
+        (star,) = axes.plot(best.round, line[best.round], "*", color=STYLES[1][0], markersize=14)
+        axes.set_title(title_of(name), loc="left", parse_math=False)
+        axes.set_xlabel("round")
+        axes.xaxis.set_major_locator(MaxNLocator(5, integer=True, min_n_ticks=1))
+        axes.spines[["top", "right"]].set_visible(False)
+        axes.grid(axis="y", color=GRID)
+    label = f"the best weights, from round {best.round}"
+    figure.legend([star], [label], loc="outside lower center", frameon=False)
+    return _save(figure, "png", dpi=120)
+
+
 def draw_task(
     title: str,
     rounds: Sequence[RoundView],
@@ -80,16 +99,16 @@ def draw_task(
     is_regression: bool = False,
     best: int | None = None,
 ) -> bytes:
-    """The figure as a file. rounds: closed ones, of which at least one has seats.
+    """Accuracy or RMSE, loss, payments and refused updates, as a `png`, `svg` or `pdf` file.
 
-    file_format: `png`, `svg` or `pdf`. best: number of the round with the best model.
+    rounds: closed ones, of which at least one has seats. best: the round with the best model.
     """
     rows = choose_rows(rounds)
     heights = (3.2, 2.2, 0.6 + 0.26 * len(rows))
     with mpl.rc_context(SETTINGS):
         figure = Figure(figsize=(9, sum(heights) + 0.9), layout="constrained")
         curve, payments, updates = figure.subplots(3, 1, sharex=True, height_ratios=heights)
-        _draw_curve(curve, rounds, is_regression)
+        _draw_scores(curve, rounds, is_regression)
         if best is not None and best <= rounds[-1].round:
             curve.axvline(best, color=MUTED, lw=1, ls=":")
             above = curve.get_xaxis_transform()
@@ -99,10 +118,14 @@ def draw_task(
         _draw_updates(updates, rounds, rows)
         figure.suptitle(escape(title), x=0.01, ha="left", fontsize=13, fontweight="bold", color=INK,
                         parse_math=False)  # fmt: skip
-        output = BytesIO()
-        # Without a date, equal tasks give equal files.
-        metadata = {"svg": {"Date": None}, "pdf": {"CreationDate": None}}.get(file_format)
-        figure.savefig(output, format=file_format, dpi=160, metadata=metadata)
+        return _save(figure, file_format, dpi=160)
+
+
+def _save(figure: Figure, file_format: str, dpi: int) -> bytes:
+    output = BytesIO()
+    # Without a date, equal tasks give equal files.
+    metadata = {"svg": {"Date": None}, "pdf": {"CreationDate": None}}.get(file_format)
+    figure.savefig(output, format=file_format, dpi=dpi, metadata=metadata)
     return output.getvalue()
 
 
@@ -142,12 +165,7 @@ def mark_of(seat: SeatView) -> str | None:
     return None if seat.update is None else "no gain"
 
 
-def mean_loss(score: Score) -> float:
-    """Mean loss of a test row."""
-    return score.loss / LOSS_ONE / max(1, score.rows)
-
-
-def _draw_curve(axes: Any, rounds: Sequence[RoundView], is_regression: bool) -> None:
+def _draw_scores(axes: Any, rounds: Sequence[RoundView], is_regression: bool) -> None:
     scores = {round_.round: round_.score for round_ in rounds if round_.score is not None}
     if is_regression:
         errors = {r.round: metric for r in rounds for metric in r.metrics if metric.name == "rmse"}
@@ -161,7 +179,7 @@ def _draw_curve(axes: Any, rounds: Sequence[RoundView], is_regression: bool) -> 
         axes.yaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:.0f} %"))
     marker = "o" if len(rounds) <= ROUNDS_MARKED else ""
     axes.plot(list(values), list(values.values()), color=STYLES[0][0], lw=2.4, marker=marker, ms=4)
-    axes.grid(axis="y", color="#e5e5e5", lw=0.8)
+    axes.grid(axis="y", color=GRID, lw=0.8)
     loss = axes.twinx()
     losses = [mean_loss(score) for score in scores.values()]
     loss.plot(list(scores), losses, color=STYLES[3][0], lw=1.8, ls=(0, (4, 2)))
@@ -189,7 +207,7 @@ def _draw_payments(axes: Any, rounds: Sequence[RoundView], rows: Sequence[Row]) 
         )
         below = [low + more for low, more in zip(below, paid, strict=True)]
     axes.set(ylabel="paid, in AIOS")
-    axes.grid(axis="y", color="#e5e5e5", lw=0.8)
+    axes.grid(axis="y", color=GRID, lw=0.8)
     axes.set_axisbelow(True)
     for each in rounds:
         if each.phase is RoundPhase.VOIDED:
@@ -213,7 +231,7 @@ def _draw_updates(axes: Any, rounds: Sequence[RoundView], rows: Sequence[Row]) -
     axes.set_xlim(rounds[0].round - 0.6, rounds[-1].round + 0.6)
     axes.tick_params(axis="y", length=0)
     axes.spines["left"].set_visible(False)
-    axes.grid(axis="y", color="#e5e5e5", lw=0.8)
+    axes.grid(axis="y", color=GRID, lw=0.8)
     axes.set_axisbelow(True)
     handles = [Line2D([], [], ls="", label=name, **style) for name, style in MARKS.items()]
     axes.figure.legend(

@@ -4,6 +4,7 @@ The chain does not say what a stored object is, because it is encrypted. So a no
 home folder leads from a model to its deal.
 """
 
+import os
 import time
 from contextlib import suppress
 from dataclasses import dataclass
@@ -11,9 +12,7 @@ from pathlib import Path
 from typing import Final
 
 from compute.export.manifest import ModelManifest, read_manifest
-from p2p_aios.cli.shell.display import warn
-from p2p_aios.cli.shell.session import current
-from p2p_aios.cli.storage.access import open_steps
+from compute.planning.tables import OnWarning, log
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.consensus.committee import last_height
@@ -22,7 +21,7 @@ from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.storage import StorageClient
-from p2p_aios.sdk.storage.deals import choose_code, offers_of, own_deal
+from p2p_aios.sdk.storage.deals import OnProgress, choose_code, offers_of, own_deal
 from p2p_aios.storage.retention import describe_retention
 from p2p_aios.system.files import replace_file
 from p2p_aios.units import Address, Cid
@@ -43,49 +42,54 @@ async def check_providers(client: Client) -> None:
     choose_code(len(await offers_of(client)))
 
 
-async def store_model(client: Client, folder: Path, account: KeyPair, days: float) -> str:
-    """Pay storage providers to keep a model folder, encrypted for `account`. Returns for people
-    until when they keep it, and how to get it back.
+async def keep_model(
+    client: Client,
+    key: KeyPair,
+    folder: str | os.PathLike[str],
+    days: float,
+    *,
+    home: Path | None = None,
+    on_progress: OnProgress = lambda _step, _share: None,
+    on_warning: OnWarning = log.warning,
+) -> Cid:
+    """Pay storage providers to keep a model folder, encrypted for `key`. Returns the object.
 
-    Raises as `read_manifest`, and as `aios storage put`.
+    home: where to leave the note. Raises as `read_manifest` and `StorageClient.put`.
     """
-    note = _note_of(read_manifest(folder))
+    manifest = read_manifest(Path(folder))
+    storage = StorageClient(client, key, on_progress=on_progress, on_warning=on_warning)
     # With its times, each export of the same model would be another object, and another deal.
-    with open_steps() as show:
-        storage = StorageClient(client, account, on_progress=show)
-        uploaded = await storage.put(folder, days=days, is_content_only=True)
-    stored = StoredModel(account.address, uploaded.cid)
-    if note is not None:
+    cid = (await storage.put(Path(folder), days=days, is_content_only=True)).cid
+    if home is not None:
+        note = _note_of(manifest, home)
         try:
             note.parent.mkdir(parents=True, exist_ok=True)
-            replace_file(note, schema.encode(stored))
+            replace_file(note, schema.encode(StoredModel(key.address, cid)))
         except OSError:
-            warn(f"cannot write {note}, so only `aios storage ls` will show this copy")
-    return await _describe_deal(client, stored)
+            on_warning(f"cannot write {note}, so only `aios storage ls` will show this copy")
+    return cid
 
 
-async def describe_keeping(client: Client, manifest: ModelManifest) -> dict[str, str]:
+async def describe_keeping(
+    client: Client, manifest: ModelManifest, home: Path | None
+) -> dict[str, str]:
     """`kept`: until when the node keeps the best weights. `stored`: the user's own deal, if any."""
     try:
         (blob,) = (await client.blobs.retention([manifest.best.cid])).blobs
         kept = describe_retention(blob)
     except Invalid:
         kept = "the node does not say; those of AIOS 0.1 delete a model 20 minutes after its task"
-    stored = recall_stored(manifest)
-    return {"kept": kept} | ({"stored": await _describe_deal(client, stored)} if stored else {})
-
-
-def recall_stored(manifest: ModelManifest) -> StoredModel | None:
-    """What `store_model` has noted."""
-    note = _note_of(manifest)
+    stored = None
     with suppress(FileMissing, FileUnreadable, FileMalformed, Invalid):
-        if note is not None:
-            return schema.decode(StoredModel, read_file(note, NOTE_BYTES_MAX))
-    return None
+        if home is not None:
+            stored = schema.decode(StoredModel, read_file(_note_of(manifest, home), NOTE_BYTES_MAX))
+    if stored is None:
+        return {"kept": kept}
+    return {"kept": kept, "stored": await describe_deal(client, stored.owner, stored.object)}
 
 
-async def _describe_deal(client: Client, stored: StoredModel) -> str:
-    deal = await own_deal(client, stored.owner, stored.object)
+async def describe_deal(client: Client, owner: Address, cid: Cid) -> str:
+    deal = await own_deal(client, owner, cid)
     if deal is None:
         return "no longer on the storage network: the deal has ended"
     params, tip = await client.params(), (await client.block()).header
@@ -93,10 +97,9 @@ async def _describe_deal(client: Client, stored: StoredModel) -> str:
     end = time.gmtime((tip.timestamp_ms + blocks * params.block_interval_ms) // 1000)
     return (
         f"on the storage network until about {time.strftime('%Y-%m-%d %H:%M UTC', end)}; "
-        f"`aios storage get {format_cid(stored.object)}` fetches it"
+        f"`aios storage get {format_cid(cid)}` fetches it"
     )
 
 
-def _note_of(manifest: ModelManifest) -> Path | None:
-    home, name = current().folder, f"{manifest.chain.hex()[:16]}-{format_cid(manifest.best.cid)}"
-    return None if home is None else home / "stored-models" / name
+def _note_of(manifest: ModelManifest, home: Path) -> Path:
+    return home / "stored-models" / f"{manifest.chain.hex()[:16]}-{format_cid(manifest.best.cid)}"

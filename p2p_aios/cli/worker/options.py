@@ -1,8 +1,9 @@
-"""Options of `aios worker join` for what the owner's data may be used for."""
+"""Options of contributors and examiners: what their data may be used for, and how it is read."""
 
 import re
 from dataclasses import dataclass
 from enum import StrEnum
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -10,17 +11,30 @@ import typer
 
 from p2p_aios.cli.shell.arguments import checked, parse_owner
 from p2p_aios.cli.shell.session import current
+from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.codec.cid import parse_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.types.compute import SUBMITTERS_MAX
-from p2p_aios.units import Hash
+from p2p_aios.units import Cid, Hash
 
 if TYPE_CHECKING:
+    from compute.contributor.data.origin import DataOrigin
     from compute.contributor.orders import ChainSource
     from compute.privacy.consent import Consent
     from compute.privacy.dp_sgd import DpSgd
 
-_PANEL = "What your data may be used for"
+_consent_option = partial(typer.Option, rich_help_panel="What your data may be used for")
 _DEVICE: Final = re.compile(r"[a-z]+(:[0-9]{1,3})?")
+_table_option = partial(typer.Option, rich_help_panel="If your data is a table or a dataset")
+DataOption = Annotated[
+    str,
+    typer.Option(
+        metavar="FILE|DATASET|CID",
+        help="Your data: a table such as CSV, Excel or Parquet, an .npz file with x (rows × "
+        "columns) and y (class numbers), the folder of a dataset, or a dataset on the storage "
+        "network.",
+    ),
+]
 
 
 class LeastProtection(StrEnum):
@@ -34,105 +48,86 @@ class ConsentOptions:
 
     submitters: Annotated[
         list[str] | None,
-        typer.Option(
+        _consent_option(
             "--allow-submitter",
             metavar="ADDRESS",
             help="Also train for the learning tasks and jobs of this account. Repeat it for more.",
-            rich_help_panel=_PANEL,
         ),
     ] = None
     is_any_task: Annotated[
         bool,
-        typer.Option(
-            "--allow-any-task",
-            help="Train for the learning tasks of everybody, also of strangers.",
-            rich_help_panel=_PANEL,
+        _consent_option(
+            "--allow-any-task", help="Train for the learning tasks of everybody, also of strangers."
         ),
     ] = False
-    rows_min: Annotated[
-        int,
-        typer.Option(min=1, help="Do not train with fewer rows.", rich_help_panel=_PANEL),
-    ] = 32
+    rows_min: Annotated[int, _consent_option(min=1, help="Do not train with fewer rows.")] = 32
     steps_min: Annotated[
         int | None,
-        typer.Option(
+        _consent_option(
             min=1,
             help="Do not train an update in fewer steps. Default: 4, or any without protection.",
-            rich_help_panel=_PANEL,
         ),
     ] = None
     passes_max: Annotated[
         int | None,
-        typer.Option(
+        _consent_option(
             min=1,
             help="Do not use your rows more often for an update. Default: 16, or any without "
             "protection.",
-            rich_help_panel=_PANEL,
         ),
     ] = None
     protection: Annotated[
         LeastProtection,
-        typer.Option(
+        _consent_option(
             help="The least protection of single rows that you accept: noise, as --clip and "
-            "--noise say, or none. With none, public updates may show your rows.",
-            rich_help_panel=_PANEL,
+            "--noise say, or none. With none, public updates may show your rows."
         ),
     ] = LeastProtection.NOISE
     clip: Annotated[
-        float | None,
-        typer.Option(
-            help="Largest influence of one row on a step. Default: 4.", rich_help_panel=_PANEL
-        ),
+        float | None, _consent_option(help="Largest influence of one row on a step. Default: 4.")
     ] = None
     noise: Annotated[
         float | None,
-        typer.Option(
-            min=0,
-            help="Least noise that hides this influence, in units of --clip. Default: 0.25.",
-            rich_help_panel=_PANEL,
+        _consent_option(
+            min=0, help="Least noise that hides this influence, in units of --clip. Default: 0.25."
         ),
     ] = None
     modules: Annotated[
         list[str] | None,
-        typer.Option(
+        _consent_option(
             "--allow-module",
             metavar="PATH",
             help="Also train this PyTorch module, e.g. nets.small:Net. Its code runs on your "
             "machine. Repeat it for more.",
-            rich_help_panel=_PANEL,
         ),
     ] = None
     functions: Annotated[
         list[str] | None,
-        typer.Option(
+        _consent_option(
             "--allow-function",
             metavar="PATH",
             help="Also train with this function, e.g. nets.small:fit. Its code runs on your "
             "machine, and it needs --protection none. Repeat it for more.",
-            rich_help_panel=_PANEL,
         ),
     ] = None
-    device: Annotated[
-        str,
-        typer.Option(help="Where PyTorch modules train, e.g. cuda:0.", rich_help_panel=_PANEL),
-    ] = "cpu"
+    device: Annotated[str, _consent_option(help="Where PyTorch modules train, e.g. cuda:0.")] = (
+        "cpu"
+    )
     epsilon_max: Annotated[
         float | None,
-        typer.Option(
+        _consent_option(
             "--epsilon",
             min=0,
             help="Privacy budget for all updates together, at δ = 1e-6. It does not count what "
             "refusals reveal. Use it with a --noise of 2 or more.",
-            rich_help_panel=_PANEL,
         ),
     ] = None
     is_cluster_trusted: Annotated[
         bool,
-        typer.Option(
+        _consent_option(
             "--trust-cluster",
             help="Train for every request from the cluster, without a check on the chain. Use this "
             "only if all its machines are yours.",
-            rich_help_panel=_PANEL,
         ),
     ] = False
 
@@ -173,9 +168,9 @@ class ConsentOptions:
                 "a training function cannot clip single rows: --allow-function needs "
                 "--protection none",
             )
-        usual = DpSgd()
-        clip = usual.clip if self.clip is None else self.clip
-        noise = usual.noise if self.noise is None else self.noise
+        default = DpSgd()
+        clip = default.clip if self.clip is None else self.clip
+        noise = default.noise if self.noise is None else self.noise
         if not 0 < clip < 1e6 or not noise < 1e6:
             raise Invalid(
                 "clip_malformed", "--clip must be above 0, and --clip and --noise below one million"
@@ -192,3 +187,67 @@ class ConsentOptions:
             return None
         checkpoint = current().read_trusted()
         return ChainSource(current().rpc, current().token, chain_id, folder, checkpoint)
+
+
+def parse_data(text: str) -> Path | Cid:
+    """A path, or the CID of an object. Raises Invalid(`cid_malformed`)."""
+    is_path = "/" in text or "." in text or Path(text).exists()
+    return Path(text) if is_path else parse_cid(text)
+
+
+@dataclass(frozen=True, slots=True)
+class DataOptions:
+    """The values of these options."""
+
+    label: Annotated[
+        str,
+        _table_option(
+            metavar="COLUMN",
+            help="The only column that tasks may predict. Tasks without features need it.",
+        ),
+    ] = ""
+    table: Annotated[str, _table_option(help="Table to train with, if there are several.")] = ""
+    left_out: Annotated[
+        list[str] | None,
+        _table_option(
+            "--leave-out",
+            metavar="COLUMN",
+            help="No task may read this column. Repeat it for more.",
+        ),
+    ] = None
+    classes: Annotated[
+        list[str] | None,
+        _table_option(
+            "--class",
+            metavar="VALUE",
+            help="For tasks without features: a value of the label. Name all of them, in the "
+            "order of the task's classes. Default: numbers stay as they are, and words are sorted.",
+        ),
+    ] = None
+
+    memory: Annotated[
+        int | None,
+        _table_option(
+            min=1,
+            max=1 << 20,
+            metavar="GIB",
+            help="GiB that its rows may need. Default: half of this machine's memory.",
+        ),
+    ] = None
+
+    def origin(self, place: Path | Cid, reading: TableReading) -> "DataOrigin":
+        """Raises Invalid(`table_option_wrong`)."""
+        from compute.contributor.data.origin import DataOrigin
+        from compute.contributor.data.row_memory import default_limit
+        from compute.contributor.data.tables import TableUse
+
+        use = TableUse(
+            self.table or reading.sheet,
+            self.label,
+            tuple(self.left_out or ()),
+            tuple(self.classes or ()),
+        )
+        bytes_max = default_limit()
+        if self.memory is not None:
+            bytes_max = self.memory << 30
+        return DataOrigin(place, use, current().rpc, current().token, bytes_max, reading.options())

@@ -9,11 +9,10 @@ from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from compute.planning.protection import parse_protection
+from compute.planning.tables import OnWarning, log, read_noted, warn_of_unknown
+from compute.planning.tasktext import DEFAULTS
 from p2p_aios.aliases import UNSTATED
-from p2p_aios.cli.blob.files import read_blob_file
-from p2p_aios.cli.learn.tasktext import DEFAULTS, example_task
-from p2p_aios.cli.shell.display import warn
-from p2p_aios.cli.shell.table_files import read_noted, warn_of_unknown
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.documents import (
@@ -27,6 +26,7 @@ from p2p_aios.documents import (
 )
 from p2p_aios.errors import Invalid
 from p2p_aios.scales import PARAMETER_ONE, RATE_ONE, to_scaled
+from p2p_aios.sdk.blobs import read_blob_file
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.types.blob_checks import check_parameters, check_shard
 from p2p_aios.types.learning import SubmitTask
@@ -37,8 +37,6 @@ from p2p_aios.units import parse_amount
 
 if TYPE_CHECKING:
     from compute.features.document import FeaturesDocument
-
-__all__ = ["DEFAULTS", "TaskDraft", "build_task", "example_task", "read_task"]
 
 FILE_BYTES_MAX: Final = 1 << 20
 _SOURCES: Final = (
@@ -56,9 +54,13 @@ ParentFinder = Callable[[str], tuple[ModelRecord, "FeaturesDocument | None"]]
 
 @dataclass(frozen=True, slots=True)
 class TaskDraft:
+    """A task that is ready to be submitted."""
+
     task: SubmitTask
     uploads: tuple[bytes, ...]
     """Content of the files that the task names. They are uploaded before the task."""
+    choices: tuple[str, ...] = ()
+    """Lines for people about what was chosen for it, if it was planned."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +74,9 @@ class _Start:
     recipes: tuple[bytes, ...] = ()
 
 
-def read_task(file: Path, find_parent: ParentFinder | None = None) -> TaskDraft:
+def read_task(
+    file: Path, find_parent: ParentFinder | None = None, on_warning: OnWarning = log.warning
+) -> TaskDraft:
     """Read a task file. It imports the PyTorch module of a recipe.
 
     Raises Invalid: `task_file_unreadable`, `task_malformed`, `amount_malformed`,
@@ -92,11 +96,14 @@ def read_task(file: Path, find_parent: ParentFinder | None = None) -> TaskDraft:
         raise Invalid("task_malformed", f"{file}: {fault}") from None
     if not isinstance(document, dict):
         raise Invalid("task_malformed", f"{file} contains no task")
-    return build_task(document, file.parent, find_parent)
+    return build_task(document, file.parent, find_parent, on_warning)
 
 
 def build_task(
-    document: dict[str, Any], folder: Path, find_parent: ParentFinder | None = None
+    document: dict[str, Any],
+    folder: Path,
+    find_parent: ParentFinder | None = None,
+    on_warning: OnWarning = log.warning,
 ) -> TaskDraft:
     """Create a task from the values of a file. Paths are relative to `folder`."""
     values = {**DEFAULTS, **document}
@@ -114,9 +121,13 @@ def build_task(
             f"start_from takes all from the earlier model, so remove {' and '.join(needless)}",
         )
     start = _take_model(values, folder) if is_new else _take_parent(values, folder, find_parent)
-    shard = _take_shard(values, folder, start)
-    uploads = list(start.recipes)
-    for key, blob in (("base", start.base), ("test_shard", shard), ("features", _blob_of(start))):
+    shard = _take_shard(values, folder, start, on_warning)
+    uploads, features = list(start.recipes), None
+    if start.features is not None:
+        from compute.features.document import encode_features
+
+        features = encode_features(start.features)
+    for key, blob in (("base", start.base), ("test_shard", shard), ("features", features)):
         if blob is not None:
             uploads.append(blob)
             values[key] = format_cid(cid_of(blob))
@@ -136,7 +147,9 @@ def build_task(
     if shard is not None and check_shard(shard, task.model) != task.test_rows:
         raise Invalid("task_malformed", "test_rows is not the number of rows in the test shard")
     if protection is not None:
-        task = _with_protection(task, protection, start.recipes)
+        wish = parse_protection(protection)
+        wish.check_possible(start.recipes)
+        task = replace(task, protection=wish.over(task.rounds * task.plan.epochs))
     return TaskDraft(task, tuple(uploads))
 
 
@@ -188,7 +201,9 @@ def _take_parent(values: dict[str, Any], folder: Path, find_parent: ParentFinder
     return _Start(record.model, features)
 
 
-def _take_shard(values: dict[str, Any], folder: Path, start: _Start) -> bytes | None:
+def _take_shard(
+    values: dict[str, Any], folder: Path, start: _Start, on_warning: OnWarning
+) -> bytes | None:
     """The test shard, if the task names a file for it."""
     if "test_shard_file" in values:
         shard = read_blob_file(folder / str(values.pop("test_shard_file")))
@@ -204,30 +219,13 @@ def _take_shard(values: dict[str, Any], folder: Path, start: _Start) -> bytes | 
     if isinstance(reading, dict):
         reading = {**schema.to_json(DEFAULT_OPTIONS), **reading}
     file = folder / str(values.pop("test_file"))
-    loaded = read_noted(file, _convert(TableOptions, reading))
+    loaded = read_noted(file, _convert(TableOptions, reading), on_warning)
     shard, rows, notes = make_test_shard(start.features, loaded, start.model)
     for note in notes:
-        warn(note)
-    warn_of_unknown(start.features, loaded)
+        on_warning(note)
+    warn_of_unknown(start.features, loaded, on_warning)
     values.setdefault("test_rows", rows)
     return shard
-
-
-def _blob_of(start: _Start) -> bytes | None:
-    """That of its features."""
-    if start.features is None:
-        return None
-    from compute.features.document import encode_features
-
-    return encode_features(start.features)
-
-
-def _with_protection(task: SubmitTask, written: object, recipes: tuple[bytes, ...]) -> SubmitTask:
-    from compute.planning.protection import parse_protection
-
-    wish = parse_protection(written)
-    wish.check_possible(recipes)
-    return replace(task, protection=wish.over(task.rounds * task.plan.epochs))
 
 
 def _check_keys(values: dict[str, Any]) -> None:

@@ -1,12 +1,15 @@
-"""For commands that read a table from a file, and write what they have made of it."""
+"""Reads the tables of a user, notes what is doubtful in them, and lets no result replace them.
 
+Numpy and Arrow are imported where they are used: a task of blobs needs neither.
+"""
+
+import logging
 import os
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
-from typing import TYPE_CHECKING, Final
+from typing import TYPE_CHECKING, Any, Final
 
-from p2p_aios.cli.shell.display import warn
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, quoted
 from p2p_aios.tables.options import TableOptions
@@ -15,41 +18,53 @@ if TYPE_CHECKING:
     from compute.features.document import FeaturesDocument
     from p2p_aios.tables.reader import LoadedTable
 
+OnWarning = Callable[[str], None]
+"""Gets sentences for people about what is allowed, but may not be meant."""
+log = logging.getLogger("compute.sdk")
 UNKNOWN_SHARE_MAX: Final = 0.25
 """With more unknown values in a column of categories, the user is told."""
 _NO_NUMBER: Final = "this is no plain number"
 
 
-def read_noted(file: Path, options: TableOptions) -> "LoadedTable":
-    """The table in a file. What the reader has assumed is told, but see `warn_of_text`.
+def load_rows(rows: Any, options: TableOptions, name: str = "the table") -> "LoadedTable":
+    """rows: a path, or what `as_table` takes. That is read like a Parquet file with this name."""
+    from p2p_aios.tables.loading import TableCells
+    from p2p_aios.tables.reader import load_table, type_cells
 
-    Raises Invalid with the codes of `load_table`.
-    """
-    from p2p_aios.tables.reader import load_table
+    if isinstance(rows, str | os.PathLike):
+        return load_table(Path(rows), options)
+    from compute.export.model import as_table
 
-    loaded = load_table(file, options)
+    return type_cells(Path(name), TableCells(as_table(rows)), options, [])
+
+
+def read_noted(rows: Any, options: TableOptions, on_warning: OnWarning) -> "LoadedTable":
+    """As `load_rows`. What the reader has assumed is noted, but see `warn_of_text`."""
+    loaded = load_rows(rows, options)
     for note in loaded.notes:
         if _NO_NUMBER not in note:
-            warn(note)
+            on_warning(note)
     return loaded
 
 
-def warn_of_text(features: "FeaturesDocument", loaded: "LoadedTable") -> None:
+def warn_of_text(
+    features: "FeaturesDocument", loaded: "LoadedTable", on_warning: OnWarning
+) -> None:
     """Tell of columns that look like numbers and are read as text, if the model uses them."""
     used = {column_key(column.name) for column in (features.label, *features.features)}
     for name in loaded.table.column_names:
         for note in loaded.notes if column_key(name) in used else ():
             if f"column {quoted(name)}: {_NO_NUMBER}" in note:
-                warn(note)
+                on_warning(note)
 
 
 @contextmanager
-def open_table(file: Path, options: TableOptions) -> Iterator["LoadedTable"]:
+def open_table(file: Path, options: TableOptions, on_warning: OnWarning) -> Iterator["LoadedTable"]:
     """The table in a file. Inside, errors about its cells and columns get the file and the line.
 
     Raises Invalid with the codes of `load_table`.
     """
-    loaded = read_noted(file, options)
+    loaded = read_noted(file, options, on_warning)
     try:
         yield loaded
     except Invalid as fault:
@@ -62,15 +77,17 @@ def open_table(file: Path, options: TableOptions) -> Iterator["LoadedTable"]:
         raise
 
 
-def warn_of_unknown(features: "FeaturesDocument", loaded: "LoadedTable") -> None:
+def warn_of_unknown(
+    features: "FeaturesDocument", loaded: "LoadedTable", on_warning: OnWarning
+) -> None:
     """A file that writes `F` for `Female` gives worse results, and no error."""
     from compute.features.transform import count_unknown
 
-    warn_of_text(features, loaded)
+    warn_of_text(features, loaded, on_warning)
     rows = loaded.table.num_rows
     for name, count in count_unknown(features, loaded.table).items():
         if count > UNKNOWN_SHARE_MAX * rows:
-            warn(
+            on_warning(
                 f"{loaded.path}: {count:,} of {rows:,} values of {quoted(name)} are none of the "
                 "categories in the features; are they spelled in another way?"
             )
@@ -87,3 +104,14 @@ def refuse_overwriting(out: Path, *inputs: Path | None) -> None:
                 raise Invalid(
                     "output_is_input", f"this command reads {out}; choose another name for --out"
                 )
+
+
+def refuse_replacing(file: Path, content: bytes) -> None:
+    """Raises Invalid(`file_exists`) if the file exists with other content."""
+    with suppress(OSError):  # Writing it tells what is wrong.
+        if file.is_file() and (file.stat().st_size != len(content) or file.read_bytes() != content):
+            raise Invalid(
+                "file_exists",
+                f"{file} has other content, on which a task or its rows may depend; choose "
+                "another place with --out, or replace it with --force",
+            )

@@ -5,17 +5,15 @@ import textwrap
 from dataclasses import asdict
 from decimal import Decimal
 from enum import IntEnum
-from typing import TYPE_CHECKING, Any, Final
+from typing import Any, Final
 
+from compute.planning.wishes import TaskWishes
 from p2p_aios.codec import schema
 from p2p_aios.scales import PARAMETER_ONE, RATE_ONE
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION, AggregationRule, Preparation
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.units import format_amount
-
-if TYPE_CHECKING:
-    from compute.planning.wishes import TaskWishes
 
 LINE_CHARACTERS: Final = 96
 DEFAULTS: Final[dict[str, Any]] = {
@@ -112,10 +110,10 @@ def example_task() -> str:
 
 
 def format_task(
-    task: SubmitTask, wishes: "TaskWishes", features: str, test: str, reading: TableOptions
+    task: SubmitTask, wishes: TaskWishes, features: str, test: str, reading: TableOptions
 ) -> str:
     """A file that `read_task` turns into this task of `plan_task`. features, test: paths."""
-    model, plan, usual = task.model, task.plan, asdict(DEFAULT_OPTIONS)
+    model, plan, defaults = task.model, task.plan, asdict(DEFAULT_OPTIONS)
     tables: dict[str, list[_Setting]] = {
         "": [
             ("name", task.name, "of the task and its model"),
@@ -142,7 +140,7 @@ def format_task(
         ],
         "[aggregation]": [("rule", task.aggregation.rule, "how the updates become one")],
         "[test_reading]": [
-            (key, value, "") for key, value in asdict(reading).items() if value != usual[key]
+            (key, value, "") for key, value in asdict(reading).items() if value != defaults[key]
         ],
     }
     parts = [

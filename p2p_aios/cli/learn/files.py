@@ -1,0 +1,281 @@
+"""`aios learn new`, `features`, `rows`, `base`, `shard` and `example`: the files of a task.
+
+Numpy and Arrow are imported where they are used, because `aios learn --help` loads this file.
+"""
+
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from compute.planning import tables
+from p2p_aios.cli.blob.files import open_output, write_file
+from p2p_aios.cli.learn.options import CategoryRowsOption, GoalOption, KindsOption, TaskOptions
+from p2p_aios.cli.shell.arguments import checked
+from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, warn
+from p2p_aios.cli.shell.model_options import ActivationOption, KindOption, parse_model
+from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.session import current
+from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.codec import schema
+from p2p_aios.codec.cid import cid_of, format_cid
+from p2p_aios.system.terminal import say
+
+if TYPE_CHECKING:
+    from compute.features.fit import FittedFeatures
+
+HIDDEN_WIDTH: Final = 64
+"""Of the model that is proposed."""
+LabelColumnOption = Annotated[str, typer.Option(metavar="COLUMN", help="The column to predict.")]
+TableArgument = Annotated[
+    Path, typer.Argument(metavar="TABLE", help="CSV, Parquet, Excel, JSON Lines and more.")
+]
+
+
+@spread
+def new(
+    like: Annotated[
+        Path, typer.Option(metavar="TABLE", help="A sample of rows like those of the contributors.")
+    ],
+    label: LabelColumnOption,
+    options: TaskOptions,
+    reading: TableReading,
+    test: Annotated[
+        Path | None,
+        typer.Option(metavar="TABLE", help="Test rows. Default: a fifth of the sample."),
+    ] = None,
+    rows: Annotated[
+        int | None,
+        typer.Option(min=1, metavar="N", help="Rows of a contributor. Default: as the sample."),
+    ] = None,
+    out: Annotated[
+        Path, typer.Option("--out", "-o", help="Task file. The other files are written beside it.")
+    ] = Path("task.toml"),
+    may_replace: Annotated[
+        bool, typer.Option("--force", help="Replace files with other content.")
+    ] = False,
+) -> None:
+    """Write a task file that learns a column of a table, with its features and test rows.
+
+    It prints what it has chosen. Nothing is sent yet.
+
+    \b
+    aios learn new --like sample.csv --label income
+    aios learn new --like sample.csv --label price --test test.csv --protection epsilon=8
+    """
+    from compute.sdk.learning import write_task
+
+    wishes = options.wishes(reading.missing or ())
+    written = write_task(
+        out, like, label, wishes, test=test, rows=rows, reading=reading.options(),
+        may_replace=may_replace, on_warning=warn,
+    )  # fmt: skip
+    files = list(map(str, written.paths))
+    if current().is_json:
+        emit_fields({"file": str(out), "files": files, "choices": list(written.choices)})
+    else:
+        say(*written.choices, "", f"written: {', '.join(files)}")
+        say(f"next: aios learn submit {out} --follow")
+
+
+@spread
+def features(
+    sample: TableArgument,
+    label: LabelColumnOption,
+    reading: TableReading,
+    out: Annotated[Path, typer.Option("--out", "-o", help="File to write.")] = Path(
+        "features.json"
+    ),
+    goal: GoalOption = None,
+    kinds: KindsOption = None,
+    rows_min: CategoryRowsOption = None,
+    may_replace: Annotated[
+        bool, typer.Option("--force", help="Replace a file with other features.")
+    ] = False,
+) -> None:
+    """Choose from a sample how the columns of a table become the inputs of a model.
+
+    The result is for a task file, for its contributors, and for all who use the model. So it is
+    public, and this command says what it reveals.
+
+    \b
+    aios learn features sample.csv --label income -o features.json
+    aios learn features wine.csv --label quality --goal classification --kind batch=ignore
+    """
+    from compute.features.document import format_features
+    from compute.features.fit import CATEGORY_ROWS_MIN
+    from compute.planning.plan import fit_sample
+
+    options = TaskOptions(goal=goal, kinds=kinds, category_rows=rows_min)
+    wishes = options.wishes(reading.missing or ())
+    tables.refuse_overwriting(out, sample)
+    loaded = tables.read_noted(sample, reading.options(), warn)
+    fitted = fit_sample(loaded, label, wishes)
+    tables.warn_of_text(fitted.document, loaded, warn)
+    text = format_features(fitted.document)
+    if not may_replace:
+        tables.refuse_replacing(out, text)
+    with open_output(out) as file:
+        file.write(text)
+    _tell_choices(fitted, out, rows_min or CATEGORY_ROWS_MIN)
+
+
+@spread
+def rows(
+    table: TableArgument,
+    reading: TableReading,
+    document: Annotated[
+        Path, typer.Option("--features", metavar="FILE", help="The features of the task.")
+    ] = Path("features.json"),
+    out: Annotated[Path, typer.Option("--out", "-o", help="File to write.")] = Path("rows.npz"),
+) -> None:
+    """Turn a table into the .npz file that `aios worker join` and `aios learn shard` take.
+
+    \b
+    aios learn rows mine.csv --features features.json -o mine.npz
+    """
+    from compute.features.document import read_features
+    from compute.features.transform import transform_labelled
+    from compute.models.local_data import LocalData, write_prepared
+    from compute.planning.split import locating
+
+    tables.refuse_overwriting(out, table, document)
+    chosen = read_features(document)
+    loaded = tables.read_noted(table, reading.options(), warn)
+    with locating(loaded) as cells:
+        data = transform_labelled(chosen, cells)
+    tables.warn_of_unknown(chosen, loaded, warn)
+    if data.unlabelled:
+        warn(f"{table}: rows without {chosen.label.name!r} are left out: {data.unlabelled}")
+    with open_output(out) as file:
+        write_prepared(file, LocalData(data.x, data.y), chosen.cid)
+    size = {"rows": len(data.y), "columns": data.x.shape[1]}
+    emit_fields({"file": str(out), **size, "features": format_cid(chosen.cid)})
+
+
+def base(
+    layers: Annotated[
+        str,
+        typer.Option(
+            "--layers",
+            metavar="N,N,…",
+            help="Widths of the layers, from inputs to outputs: 64,64,10.",
+        ),
+    ],
+    kind: KindOption = "mlp",
+    activation: ActivationOption = "relu",
+    module: Annotated[
+        str,
+        typer.Option(metavar="PATH", help="For torch: the PyTorch module, e.g. nets.small:Net."),
+    ] = "",
+    seed: Annotated[
+        str, typer.Option(metavar="TEXT", help="The same seed gives the same parameters.")
+    ] = "aios",
+    out: Annotated[Path, typer.Option("--out", "-o", help="File to write.")] = Path("base.bin"),
+) -> None:
+    """Create a base model from a seed. Anyone can create the same one again.
+
+    \b
+    aios learn base --layers 64,64,10 --out base.bin
+    aios learn base --model linear --layers 64,10 --seed mine
+    aios learn base --model logistic --layers 30,1
+    aios learn base --model torch --module nets.small:Net --layers 64,10
+    """
+    from compute.exact.parameters import write_parameters
+    from compute.models.initial import initial_parameters
+    from compute.models.permission import allowing
+    from compute.models.torch_module import count_module_parameters
+
+    spec = checked(parse_model)(kind, layers, activation)
+    # Whoever runs this command wants the module to run.
+    with allowing([module]):
+        if module:
+            spec = replace(spec, module=module, size=count_module_parameters(module))
+        parameters = initial_parameters(spec, seed.encode())
+    blob = write_parameters(parameters)
+    write_file(out, blob)
+    emit_fields(
+        {
+            "file": str(out),
+            "cid": format_cid(cid_of(blob)),
+            "parameters": len(parameters),
+            "bytes": len(blob),
+            "seed": seed,
+        }
+    )
+
+
+def shard(
+    data: Annotated[
+        Path,
+        typer.Argument(metavar="DATA.npz", help="Rows: x (rows × columns) and y (class numbers)."),
+    ],
+    out: Annotated[Path, typer.Option("--out", "-o", help="File to write.")] = Path("test.bin"),
+) -> None:
+    """Create a test shard: public rows with which validators score each new model.
+
+    The class numbers start from 0. The number of columns must match the inputs of the model.
+
+    \b
+    aios learn shard digits-test.npz --out test.bin
+    """
+    from compute.exact.shard import make_shard, write_shard
+    from compute.models.local_data import load_local_data
+
+    rows = load_local_data(data)
+    blob = write_shard(make_shard(rows.x, rows.y))
+    write_file(out, blob)
+    emit_fields(
+        {
+            "file": str(out),
+            "cid": format_cid(cid_of(blob)),
+            "rows": len(rows.y),
+            "columns": rows.x.shape[1],
+            "classes": int(rows.y.max()) + 1,
+            "bytes": len(blob),
+        }
+    )
+
+
+def example(
+    out: Annotated[
+        Path | None, typer.Option("--out", "-o", help="File to write. Default: standard output.")
+    ] = None,
+) -> None:
+    """Print an example of a task file, with all fields and their defaults.
+
+    \b
+    aios learn example > task.toml
+    """
+    from compute.planning.tasktext import example_task
+
+    text = example_task()
+    if out is not None:
+        write_file(out, text.encode())
+        emit_fields({"file": str(out)})
+    elif current().is_json:
+        emit_fields({"toml": text})
+    else:
+        say(*text.splitlines())
+
+
+def _tell_choices(fitted: "FittedFeatures", out: Path, rows_min: int) -> None:
+    from compute.features.document import ClassLabel
+    from compute.features.summary import describe_column, describe_revealed
+
+    document, label = fitted.document, fitted.document.label
+    outputs = len(label.classes) if isinstance(label, ClassLabel) else 1
+    fields = {"file": str(out), "cid": format_cid(document.cid), "inputs": document.width}
+    revealed = describe_revealed(document)
+    if current().is_json:
+        more = {"outputs": outputs, "left_out": fitted.left_out, "reveals": revealed}
+        emit_json({**fields, **more, "features": schema.to_json(document)})
+        return
+    lines = [(column.name, *describe_column(column)) for column in document.features]
+    lines += [(name, "left out", why) for name, why in fitted.left_out.items()]
+    print_table(("column", "kind", "values"), [*lines, (label.name, *describe_column(label))])
+    say()
+    emit_fields({**fields, "layers": f"for example [{document.width}, {HIDDEN_WIDTH}, {outputs}]"})
+    warn(f"this file is public. It reveals {revealed}.")
+    warn(f"categories with fewer than {rows_min} rows are not listed, and count as unknown")

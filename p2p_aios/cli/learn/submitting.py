@@ -1,0 +1,179 @@
+"""`aios learn submit` and `cancel`, and what a submitter is told before paying for a task."""
+
+from collections import defaultdict
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from compute.export.descriptions import short_address
+from compute.planning.protection import describe_protection
+from p2p_aios.cli.learn.rounds import some_of, tell_rounds
+from p2p_aios.cli.model.owners import own_keys
+from p2p_aios.cli.shell.arguments import IdArgument, signing_name
+from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.cli.shell.signing import Signing, submit
+from p2p_aios.errors import AiosError, Invalid
+from p2p_aios.system.terminal import say, warn
+from p2p_aios.types.learning import CancelTask, SubmitTask
+from p2p_aios.types.model import is_exact
+from p2p_aios.units import FIXED_ONE, Address, Hash, format_amount
+
+if TYPE_CHECKING:
+    from compute.features.document import FeaturesDocument
+    from compute.sdk.learning import TaskPreview
+    from p2p_aios.types.model_records import ModelRecord
+
+ROWS_FEW: Final = 100
+"""With fewer test rows in a round, many honest updates of a typical task seem to do harm."""
+PUBLIC_ROWS: Final = "public test rows: everybody can read them, and contributors can train on them"
+_OBSTACLES: Final = {
+    "not_named": "the task does not name them",
+    "kind_not_allowed": "they do not train",
+    "submitter_not_allowed": "they do not train for your account",
+    "worker_outdated": "they must update AIOS and join again",
+    "protection_too_weak": "they demand at least clip={:g},noise={:g}",
+    "examiner": "they are examiners of the task",
+    "unknown_worker": "they are named, but have not joined",
+}
+
+
+@spread
+def submit_task(
+    file: Annotated[Path, typer.Argument(metavar="FILE", help="Task file, in TOML or JSON.")],
+    signing: Signing,
+    is_followed: Annotated[
+        bool,
+        typer.Option("--follow", "-f", help="Print each round, and save the model at the end."),
+    ] = False,
+    save: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FOLDER",
+            help="Follow the task, and save its model here. Default: beside the task file.",
+        ),
+    ] = None,
+) -> None:
+    """Submit a learning task from a file. Its id is the id of the transaction.
+
+    The base model, the test rows and the features are uploaded first, and become public. The chain
+    locks the budget and the price of all rounds. The rest of both comes back at the end.
+    `aios learn new` writes the file for a table, and `aios learn example` explains all fields.
+
+    \b
+    aios learn example > digits.toml
+    aios learn submit digits.toml --key alice --follow
+    """
+    from compute.planning.taskfile import read_task
+    from compute.sdk.drafts import find_parent
+    from compute.sdk.learning import check_draft, preview_task
+
+    def find(name: str) -> "tuple[ModelRecord, FeaturesDocument | None]":
+        return ask(lambda client: find_parent(client, name, own_keys(_address_of(signing)), warn))
+
+    written = read_task(file, find, warn)
+    if save is not None:
+        from compute.export.folder import check_place
+
+        check_place(save)
+    draft = ask(lambda client: check_draft(client, written))
+    if not current().is_json:
+        submitter = _address_of(signing)
+        if not draft.task.examiners:
+            tell_trust(draft.task)
+        _tell_terms(draft.task, ask(lambda client: preview_task(client, submitter, draft)))
+    elif draft.task.test_shard is not None:
+        warn(PUBLIC_ROWS)
+    id = submit(signing, draft.task, draft.uploads)
+    if is_followed or save is not None:
+        finished = ask(lambda client: tell_rounds(client, id))
+        if finished.score is not None:
+            # There is no place beside a pipe, or beside a link such as /dev/stdin.
+            beside = file.parent if file.is_file() and not file.is_symlink() else Path()
+            _save(id, save or beside / f"model-{id.hex()[:8]}", save is not None)
+        elif save is not None:
+            raise Invalid("model_untrained", "no round of this task is settled, so it has no model")
+
+
+@spread
+def cancel(id: IdArgument, signing: Signing) -> None:
+    """End your task, and get the rest of its coins back. Its best model so far stays.
+
+    If updates of the current round can be public, that round is still judged and paid.
+
+    \b
+    aios learn cancel 3f9c... --key alice
+    """
+    from compute.sdk.drafts import require_version_2
+    from compute.sdk.learning import refund_of
+
+    ask(lambda client: require_version_2(client, "cancelling"))
+    sent = submit(signing, CancelTask(Hash(id)))
+    if signing.no_wait or current().is_json:
+        return
+    if (refund := refund_of(ask(lambda client: client.transaction(sent)))) is not None:
+        say(f"the task has ended, and {format_amount(refund)} AIOS are back")
+        return
+    locked = format_amount(ask(lambda client: client.task(Hash(id))).remaining)
+    say(f"the task ends with its current round. It holds {locked} AIOS; what is left comes back")
+
+
+def tell_trust(task: SubmitTask) -> None:
+    """Print what the scores of a task are worth."""
+    count = len(task.examiners)
+    warn(
+        f"examined by {count}: the test rows of a round are secret until the updates are fixed"
+        if count
+        else PUBLIC_ROWS
+    )
+    if task.test_rows < ROWS_FEW:
+        warn(f"only {task.test_rows} test rows in a round: chance decides which updates are paid")
+    if not is_exact(task.model):
+        warn("not replayable: a PyTorch module has no exact scores")
+
+
+def _tell_terms(task: SubmitTask, preview: "TaskPreview") -> None:
+    """Print what a task locks, and who can take part."""
+    for_rows = f", {format_amount(preview.examiners_price)} for examiners" * bool(task.examiners)
+    warn(
+        f"this locks {format_amount(preview.locked)} AIOS: {format_amount(task.budget)} for "
+        f"contributors{for_rows} and {format_amount(preview.validators_price)} for validators in "
+        f"each of {task.rounds} rounds; the rest comes back at the end"
+    )
+    if task.examiners:
+        tell_trust(task)
+    warn(f"protection: {describe_protection(task)}")
+    warn(f"can take part: {some_of(list(map(short_address, preview.willing))) or 'nobody'}")
+    if preview.willing and task.features is not None:
+        warn("their columns are not known yet: one that lacks a column declines in the first round")
+    by_obstacle: dict[str, list[str]] = defaultdict(list)
+    for address, code in preview.obstacles.items():
+        why, worker = _OBSTACLES.get(code, code), preview.workers.get(address)
+        if worker is not None and (least := worker.protection) is not None:
+            why = why.format(least.clip / FIXED_ONE, least.noise / FIXED_ONE)
+        by_obstacle[why].append(short_address(address))
+    for why, addresses in by_obstacle.items():
+        warn(f"cannot, because {why}: {some_of(addresses)}")
+
+
+def _address_of(signing: Signing) -> Address:
+    """It needs no passphrase, so the terms are printed before that is asked for."""
+    from p2p_aios.cli.key.keyring import key_address
+
+    return key_address(signing_name(signing.key))
+
+
+def _save(id: Hash, folder: Path, is_required: bool) -> None:
+    """Save the model of a finished task. A failure is an error only if the user asked for it."""
+    from compute.sdk.models import export_model
+
+    try:
+        ask(lambda client: export_model(client, id, folder))
+    except AiosError as fault:
+        warn(f"the model is not saved: {fault.message}. Try `aios model export {id.hex()}` soon")
+        if is_required:
+            raise
+    else:
+        # With --json, each line of the output after the first is a round.
+        say(f"the model is saved in {folder}", is_aside=current().is_json)
