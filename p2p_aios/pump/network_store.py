@@ -15,6 +15,7 @@ from typing import Final, Protocol
 from p2p_aios.codec.cid import format_cid, parse_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.pump.chunk_store import SUFFIX
+from p2p_aios.pump.order import PumpOrder
 from p2p_aios.tables.dataset import damaged
 from p2p_aios.units import Cid
 
@@ -32,6 +33,11 @@ class ObjectPort(Protocol):
 
     def release(self, cid: Cid) -> None:
         """Stop keeping an object."""
+
+
+def is_on_network(folder: Path, order: PumpOrder | None = None) -> bool:
+    """Whether the chunks of a dataset are objects, or will be once `order` is read into it."""
+    return (order is not None and order.is_remote) or (folder / OBJECTS).exists()
 
 
 def read_objects(index: Path) -> dict[Cid, Cid]:

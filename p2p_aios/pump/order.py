@@ -1,12 +1,14 @@
 """What a user asks the pump to read."""
 
 from dataclasses import dataclass
-from typing import Annotated
+from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range
 from p2p_aios.codec.versions import Since
 from p2p_aios.tables.dataset import DataText, DataTexts
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
+
+MINUTES_PER_DAY: Final = 24 * 60
 
 
 @dataclass(frozen=True, slots=True)

@@ -9,7 +9,8 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2p_aios.cli.pump.network import open_chunk_store
+from p2p_aios.cli.pump.commands import _open_chunks
+from p2p_aios.cli.storage.access import Owning
 from p2p_aios.pump.addresses import parse_place
 from p2p_aios.pump.inspection import verify_dataset
 from p2p_aios.pump.intake import start_intake
@@ -54,11 +55,12 @@ async def test_providers_keep_what_was_pumped(
 ) -> None:
     """Also the earlier rows of a dataset that grows, as long as the new ones."""
     monkeypatch.setattr(deals, "POLL_S", BLOCK_S)
+    monkeypatch.setattr(Owning, "unlock", lambda _: ALICE)
     source, folder = tmp_path / "a.db", tmp_path / "set"
 
     def pump(minutes: int) -> None:
         order = PumpOrder(str(source), since="id", is_remote=True, kept_minutes=minutes)
-        with open_chunk_store(folder, lambda: ALICE, order) as chunk_store:
+        with _open_chunks(folder, Owning(), order) as chunk_store:
             start_intake(
                 parse_place(order.source), order, folder, 2, silent, chunk_store=chunk_store
             )

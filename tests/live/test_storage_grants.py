@@ -10,13 +10,13 @@ from typing import Final
 import pytest
 import trio
 
-from p2p_aios.cli.data.confirming import confirm_card
 from p2p_aios.codec.cid import parse_cid
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import load_keystore, save_keystore
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.datasets import DatasetClient
 from p2p_aios.sdk.storage import StorageClient
 from p2p_aios.sdk.storage.node_store import NodeStore, open_readable
 from p2p_aios.tables.dataset import MANIFEST
@@ -70,7 +70,7 @@ async def test_a_drawn_worker_reads_what_nobody_else_can(tmp_path: Path) -> None
         await check_locked(client, cid, STRANGER)
         (dataset,) = await owner.register(url, [folder], [text])
         alice = load_keystore(owner.key, None)
-        found = await confirm_card(client, dataset, cid, alice)
+        found = await DatasetClient(client, alice).confirm(dataset, cid)
         assert [each.finding for each in found] == [CardFinding.RIGHT] * 3
     assert MARK in (folder / MANIFEST).read_bytes()
     assert find_readable(layout, plan) == []

@@ -1,53 +1,50 @@
 """`aios data`: register datasets, and see where they come from."""
 
 import re
+from collections import Counter
+from collections.abc import Awaitable, Callable, Sequence
 from dataclasses import dataclass
-from datetime import UTC, datetime
 from pathlib import Path
-from typing import Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
 import typer
 
 from p2p_aios.cli.blob.files import write_file
-from p2p_aios.cli.data.cards import check_rows, make_cards, print_card
-from p2p_aios.cli.data.confirming import confirm_card, tell_checkers
 from p2p_aios.cli.shell.arguments import (
     IdArgument,
     checked,
     parse_id,
     parse_owner,
 )
-from p2p_aios.cli.shell.display import emit, emit_fields, emit_json
+from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.pictures import picture_format
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, submit
-from p2p_aios.cli.storage.access import ObjectArgument, Owning, use_storage
+from p2p_aios.cli.storage.access import ObjectArgument, Owning, open_steps
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import parse_cid
-from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.datasets.checks import CardCheckers, list_checkers
-from p2p_aios.ledger.datasets.queries import GetDataset, GetLineage, get_dataset, get_lineage
-from p2p_aios.ledger.datasets.records import DatasetRecord
-from p2p_aios.provenance.commitment import commit_dataset, content_digest
+from p2p_aios.ledger.datasets.checks import CardChecker, CardCheckers
+from p2p_aios.provenance.card import DataCard
 from p2p_aios.provenance.croissant import (
-    Description,
     format_document,
     parse_document,
-    read_cards,
-    read_licence,
-    write_croissant,
 )
 from p2p_aios.provenance.licences import find_contradiction
 from p2p_aios.provenance.lineage import draw_lineage, write_lineage
-from p2p_aios.sdk.datasets.documents import read_document, read_names
-from p2p_aios.storage.objects.keys import OwnerKeys, commitment_of
-from p2p_aios.system.terminal import say, warn
-from p2p_aios.tables.dataset import Dataset, read_manifest
-from p2p_aios.types.datasets import DatasetId, DatasetRegistered, RegisterDataset, Use, UseTerms
-from p2p_aios.units import Address, Amount, Cid, Epoch, Hash, parse_amount
+from p2p_aios.pump.network_store import is_on_network
+from p2p_aios.system.terminal import join_lines, say, warn
+from p2p_aios.tables.dataset import read_manifest
+from p2p_aios.types.cardchecks import CardFinding
+from p2p_aios.types.datasets import DatasetId, Use, UseTerms
+from p2p_aios.units import Address, Amount, Cid, Epoch, parse_amount
 
+if TYPE_CHECKING:
+    from p2p_aios.sdk.datasets import DatasetClient, RegisteredDataset
+
+T = TypeVar("T")
 app = typer.Typer(
     help="Register datasets, and see where they come from.",
     no_args_is_help=True,
@@ -99,22 +96,13 @@ class UseOptions:
         int | None, typer.Option(min=0, metavar="EPOCH", help="Last epoch for new uses.")
     ] = None
 
-    def terms(self) -> UseTerms:
+    def terms(self) -> UseTerms | None:
+        """None if no term was stated."""
+        if self == UseOptions():
+            return None
         users = None if self.user is None else tuple(sorted(map(Address, set(self.user))))
         until = None if self.until is None else Epoch(self.until)
         return UseTerms(tuple(sorted(set(self.use or [Use.RESEARCH]))), users, until)
-
-    def check_licence(self, licence: str) -> None:
-        """Raises Invalid(`licence_contradicts_terms`). It only warns if no term was stated."""
-        why = find_contradiction(licence, self.terms())
-        if why is None:
-            return
-        if self != UseOptions():
-            raise Invalid(
-                "licence_contradicts_terms",
-                f"{why}. Nothing is registered: leave out --license, or make the two agree",
-            )
-        warn(f"warning: {why}. That is the default; --use no-restriction agrees with this licence")
 
 
 @app.command()
@@ -162,29 +150,26 @@ def register(
     aios pump in patients.db patients/
     aios data register patients/ --label diagnosis --use health-research
     """
-    conditions.check_licence(license)
-    dataset = read_manifest(folder)
+    from p2p_aios.sdk.datasets.client import DatasetDetails, registered_id
+
+    details = DatasetDetails(
+        name=name,
+        description=text,
+        licence=license,
+        terms=conditions.terms(),
+        labels=label or (),
+        sources=[*map(DatasetId, source or ())],
+        previous=None if previous is None else DatasetId(previous),
+        stored=None if stored is None else Cid(stored),
+    )
+    read_manifest(folder)  # before anybody types a passphrase
     owner = signing.unlock()
-    _, commitment = commit_dataset(dataset, OwnerKeys(owner))
-    terms = conditions.terms()
-    object = None if stored is None else Cid(stored)
-    name, today = name or folder.absolute().name, datetime.now(UTC).date()
-    said = Description(name, text, license.strip(), terms, object, owner.address, today)
-    cards = make_cards(folder, dataset, label or (), lambda: owner)
-    metadata = write_croissant(dataset, said, commitment, cards)
-    sources = tuple(sorted(map(DatasetId, set(source or ()))))
-    former = None if previous is None else DatasetId(previous)
-    action = RegisterDataset(commitment, former, sources, metadata, terms)
-    sent = submit(signing, action, key=owner)
+    sent = submit(
+        signing, _use(lambda datasets: datasets.prepare(folder, details), owner), key=owner
+    )
     if not signing.no_wait and not current().is_json:
-        _print_registered(sent, said.license)
-
-
-def _print_registered(sent: Hash, licence: str) -> None:
-    status = ask(lambda client: client.transaction(sent))
-    for event in status.receipt.events if status.receipt else ():
-        if isinstance(event, DatasetRegistered):
-            emit_fields({"dataset": event.dataset.hex(), "licence": licence or NO_LICENCE})
+        id = registered_id(ask(lambda client: client.transaction(sent)))
+        emit_fields({"dataset": id.hex(), "licence": license.strip() or NO_LICENCE})
 
 
 @app.command()
@@ -200,33 +185,18 @@ def show(
     aios data show 3f9c…
     aios data show 3f9c… --croissant > dataset.json
     """
-    asked = GetDataset(DatasetId(id))
-    record = ask(lambda client: client.read(get_dataset, asked))
-    document = ask(lambda client: read_document(client, record))
+    dataset = _use(lambda datasets: datasets.get(DatasetId(id)))
     if croissant:
-        if not (parsed := parse_document(document)):
+        if not (parsed := parse_document(dataset.document)):
             raise Invalid("metadata_malformed", "the owner has registered no Croissant document")
         say(format_document(parsed))
         return
-    emit(record)
-    licence = read_licence(document)
-    if why := find_contradiction(licence, record.terms):
+    emit(dataset.record)
+    if why := find_contradiction(dataset.licence, dataset.record.terms):
         warn(f"warning: {why}. Ask the owner what is meant")
     if not current().is_json:
-        say("", f"licence: {licence or NO_LICENCE}", "")
-        _print_published(record, document)
-
-
-def _print_published(record: DatasetRecord, document: bytes) -> None:
-    """The public data cards, and who has confirmed them."""
-    for card in read_cards(document):
-        print_card(card)
-        say()
-    say(_tell_checks(record.id))
-
-
-def _tell_checks(id: DatasetId) -> str:
-    return tell_checkers(ask(lambda client: client.read(list_checkers, GetDataset(id))))
+        say("", f"licence: {dataset.licence or NO_LICENCE}", "")
+        _print_published(dataset)
 
 
 @app.command()
@@ -243,9 +213,9 @@ def lineage(
     aios data lineage 3f9c… --plot lineage.svg
     """
     file_format = picture_format(plot) if plot else ""
-    asked = GetLineage(DatasetId(id))
-    records = ask(lambda client: client.read(get_lineage, asked))
-    names = ask(lambda client: read_names(client, records))
+    ancestors = _use(lambda datasets: datasets.lineage(DatasetId(id)))
+    records = [dataset.record for dataset in ancestors]
+    names = {dataset.record.id: dataset.name for dataset in ancestors}
     if plot is not None:
         write_file(plot, draw_lineage(records, names, file_format))
     if current().is_json:
@@ -275,22 +245,21 @@ def card(
     aios data card 3f9c…
     """
     if re.fullmatch("[0-9a-f]{64}", str(dataset)) and not dataset.exists():
-        id = DatasetId(bytes.fromhex(str(dataset)))
-        record = ask(lambda client: client.read(get_dataset, GetDataset(id)))
-        document = ask(lambda client: read_document(client, record))
-        if current().is_json:
-            emit_json([schema.to_json(each) for each in read_cards(document)])
-        else:
-            _print_published(record, document)
-        return
-    cards = make_cards(dataset, read_manifest(dataset), label or (), owning.unlock)
+        published = _use(lambda datasets: datasets.get(DatasetId(bytes.fromhex(str(dataset)))))
+        if not current().is_json:
+            _print_published(published)
+            return
+        cards = published.cards
+    else:
+        key = owning.unlock() if is_on_network(dataset) else None
+        cards = _use(lambda datasets: datasets.cards(dataset, label or ()), key)
     if current().is_json:
         emit_json([schema.to_json(each) for each in cards])
         return
     for number, each in enumerate(cards):
         if number:
             say()
-        print_card(each)
+        _print_card(each)
 
 
 @app.command()
@@ -323,10 +292,10 @@ def confirm(
     aios storage put patients/ --days 30
     aios data confirm 3f9c… bafy…
     """
-    owner, dataset = owning.unlock(), DatasetId(id)
     price = None if surcharge is None else Amount(surcharge)
-    checkers = use_storage(
-        lambda storage: confirm_card(storage.client, dataset, Cid(object), owner, price)
+    checkers = _use(
+        lambda datasets: datasets.confirm(DatasetId(id), Cid(object), surcharge=price),
+        owning.unlock(),
     )
     if current().is_json:
         emit(checkers, CardCheckers)
@@ -352,30 +321,63 @@ def verify(
     \b
     aios data verify 3f9c… patients/
     """
-    asked = GetDataset(DatasetId(id))
-    record = ask(lambda client: client.read(get_dataset, asked))
-    dataset = read_manifest(folder)
-    used = _parse_salt(salt) if salt else _own_salt(dataset, signing.unlock())
-    if commitment_of(used, content_digest(dataset)) != record.content:
-        raise Invalid(
-            "content_mismatch",
-            "this is not the data that was registered, or the salt or key is wrong",
-        )
-    document = ask(lambda client: read_document(client, record))
-    check_rows(folder, dataset, read_cards(document), signing.unlock)
+    if salt and not re.fullmatch("[0-9a-f]{64}", salt):
+        raise typer.BadParameter("a salt has 64 hexadecimal digits")
+    key = signing.unlock() if not salt or is_on_network(folder) else None
+    used = _use(lambda datasets: datasets.verify(DatasetId(id), folder, bytes.fromhex(salt)), key)
     if current().is_json:
         emit_json({"verified": True, "salt": used.hex()})
     else:
         say("✓ the folder holds the registered data, and its data card is right")
-        say(_tell_checks(record.id))
+        say(tell_checkers(_use(lambda datasets: datasets.checkers(DatasetId(id)))))
 
 
-def _own_salt(dataset: Dataset, owner: KeyPair) -> bytes:
-    salt, _ = commit_dataset(dataset, OwnerKeys(owner))
-    return salt
+def _use(act: "Callable[[DatasetClient], Awaitable[T]]", key: KeyPair | None = None) -> T:
+    """Run `act` at the session's node, and show its progress and its warnings."""
+    from p2p_aios.sdk.datasets import DatasetClient
+
+    with open_steps() as step:
+        return ask(
+            lambda client: act(DatasetClient(client, key, on_progress=step, on_warning=warn))
+        )
 
 
-def _parse_salt(text: str) -> bytes:
-    if not re.fullmatch("[0-9a-f]{64}", text):
-        raise typer.BadParameter("a salt has 64 hexadecimal digits")
-    return bytes.fromhex(text)
+def _print_published(dataset: "RegisteredDataset") -> None:
+    """The public data cards, and who has confirmed them."""
+    for card in dataset.cards:
+        _print_card(card)
+        say()
+    say(tell_checkers(_use(lambda datasets: datasets.checkers(dataset.record.id))))
+
+
+def _print_card(card: DataCard) -> None:
+    say(f"{card.table}: {card.rows} rows")
+    rows = [[column.name, _share(column.present, card)] for column in card.columns]
+    print_table(("column", "complete"), rows)
+    for balance in card.balances:
+        shown = [[each.value, str(each.rows), _share(each.rows, card)] for each in balance.counts]
+        if balance.hidden:
+            shown.append(["(rare or missing)", str(balance.hidden), _share(balance.hidden, card)])
+        say()
+        print_table((balance.column, "rows", "share"), shown)
+
+
+def _share(rows: int, card: DataCard) -> str:
+    return f"{100 * rows / max(1, card.rows):.1f} %"
+
+
+def tell_checkers(checkers: Sequence[CardChecker]) -> str:
+    """Who has confirmed a data card, in sentences."""
+    found = Counter(each.finding for each in checkers)
+    if not found:
+        return "No validator has checked this data card: it is what the owner says."
+    right = [each.validator for each in checkers if each.finding is CardFinding.RIGHT]
+    told = [f"Confirmed by {len(right)} of {found.total()} drawn validators."]
+    told += [f"  {format_address(validator)}" for validator in right]
+    if wrong := found[CardFinding.WRONG_CARD]:
+        told.append(f"{wrong} of them got another data card.")
+    if other := found[CardFinding.OTHER_DATA]:
+        told.append(f"For {other} of them, the file did not hold the registered data.")
+    if silent := found[None]:
+        told.append(f"{silent} of them have not answered.")
+    return join_lines(*told)

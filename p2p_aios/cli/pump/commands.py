@@ -2,13 +2,14 @@
 
 import shlex
 from collections.abc import Callable
+from contextlib import AbstractContextManager, nullcontext
+from contextvars import copy_context
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from p2p_aios.cli.pump.network import open_chunk_store
 from p2p_aios.cli.pump.options import Choice, Landing, Selection
 from p2p_aios.cli.pump.secrets import AskOption, SecretOption, hash_key, open_place
 from p2p_aios.cli.shell.clusters import Clustered, require_token
@@ -17,12 +18,13 @@ from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.progress import open_row_progress
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.table_options import TableReading
-from p2p_aios.cli.storage.access import Owning
+from p2p_aios.cli.storage.access import Owning, use_storage
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.pump.inspection import estimate_pump, look_at, stop_pump, verify_dataset
 from p2p_aios.pump.intake import UNFINISHED, resume_intake, start_intake
 from p2p_aios.pump.journal import open_journal
+from p2p_aios.pump.network_store import NetworkStore, is_on_network
 from p2p_aios.pump.outlet import write_out
 from p2p_aios.pump.parts import PartReader, read_part
 from p2p_aios.pump.transit import copy_data
@@ -112,7 +114,7 @@ def out(
     place = open_place(target, password_file, ask_password)
     order = landing.order(selection)
     with (
-        open_chunk_store(dataset, owning.unlock) as chunk_store,
+        _open_chunks(dataset, owning) as chunk_store,
         open_row_progress("Writing") as report,
     ):
         written = write_out(dataset, place, order, report, chunk_store)
@@ -238,7 +240,7 @@ def verify(dataset: DatasetArgument, owning: Owning) -> None:
     aios pump verify customers/
     """
     with (
-        open_chunk_store(dataset, owning.unlock) as chunk_store,
+        _open_chunks(dataset, owning) as chunk_store,
         open_row_progress("Checking") as report,
     ):
         found = verify_dataset(dataset, report, chunk_store)
@@ -256,7 +258,7 @@ def _fill(
 ) -> None:
     """intake: `start_intake` or `resume_intake`."""
     with (
-        open_chunk_store(dataset, owning.unlock, order) as chunk_store,
+        _open_chunks(dataset, owning, order) as chunk_store,
         open_row_progress("Reading") as report,
     ):
         read = _open_reader(clustered, place.dialect)
@@ -268,6 +270,19 @@ def _fill(
             raise
     _show(made, "complete")
     _show_types(made)
+
+
+def _open_chunks(
+    dataset: Path, owning: Owning, order: "PumpOrder | None" = None
+) -> AbstractContextManager[NetworkStore | None]:
+    """None if they are in the folder. Then the SDK, which takes long to load, is not needed."""
+    if not is_on_network(dataset, order):
+        return nullcontext()
+    from p2p_aios.sdk.datasets.chunks import open_network_store
+
+    # The threads of the pump do not know the session.
+    key, session = owning.unlock(), copy_context()
+    return open_network_store(dataset, lambda act: session.copy().run(use_storage, act, key), order)
 
 
 def _way_on(fault: Invalid | Unavailable, dataset: Path) -> str:

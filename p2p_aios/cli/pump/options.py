@@ -13,13 +13,12 @@ from p2p_aios.cli.pump.secrets import hash_key
 from p2p_aios.cli.shell.table_options import FormulasOption, TableReading
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_toml, shown_name
 from p2p_aios.errors import Invalid
-from p2p_aios.pump.order import PumpOrder
+from p2p_aios.pump.order import MINUTES_PER_DAY, PumpOrder
 from p2p_aios.pump.outlet import IfExists, OutletOrder
 from p2p_aios.pump.redaction import mark_of
 from p2p_aios.pump.writing.renaming import NewNames
 
 FILE_BYTES_MAX: Final = 1 << 20
-MINUTES_PER_DAY: Final = 24 * 60
 
 
 def read_options(context: typer.Context, file: Path | None) -> None:

@@ -1,1 +1,20 @@
-"""Records of datasets on the chain, for programs."""
+"""Makes datasets, and records them on the chain: `aios pump` and `aios data`, for programs.
+
+Only the names in `__all__` are public. Read `client` first. `documents` reads what owners have
+published, and `chunks` keeps rows on the storage network. `confirming` is the owner's side of the
+check of a data card, and `checker` the validator's.
+"""
+
+from p2p_aios.pump.order import PumpOrder
+from p2p_aios.pump.outlet import IfExists, OutletOrder
+from p2p_aios.sdk.datasets.client import DatasetClient, DatasetDetails
+from p2p_aios.sdk.datasets.documents import RegisteredDataset
+
+__all__ = [
+    "DatasetClient",
+    "DatasetDetails",
+    "IfExists",
+    "OutletOrder",
+    "PumpOrder",
+    "RegisteredDataset",
+]

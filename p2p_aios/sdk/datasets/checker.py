@@ -13,6 +13,7 @@ from typing import Final
 import trio
 
 from p2p_aios.codec import schema
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import AiosError, Corrupt, Invalid
 from p2p_aios.ledger.datasets.queries import GetDataset, get_dataset
 from p2p_aios.provenance.card import DataCard
@@ -20,8 +21,7 @@ from p2p_aios.provenance.commitment import content_digest
 from p2p_aios.provenance.croissant import read_cards
 from p2p_aios.provenance.order import CardReading, CheckingOrder
 from p2p_aios.provenance.recount import compare_cards
-from p2p_aios.provenance.trail import ReadingTrail
-from p2p_aios.pump.packed import open_packed
+from p2p_aios.pump.packed import ReadChunk, open_packed
 from p2p_aios.pump.source import require_libraries
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.datasets.documents import read_document
@@ -32,11 +32,37 @@ from p2p_aios.system.refusal import tell_refusal
 from p2p_aios.system.sandbox.inside import ProcessLimits, limit_process
 from p2p_aios.tables.dataset import Dataset
 from p2p_aios.types.cardchecks import CardFinding
-from p2p_aios.units import ZERO_HASH
+from p2p_aios.units import ZERO_HASH, Cid, Hash
 
 LIMITS: Final = ProcessLimits(memory_bytes=8 << 30, processor_s=300)
 """A few small files of a stranger could otherwise fill the memory of the node."""
 OTHER_DATA: Final = CardReading(CardFinding.OTHER_DATA, ZERO_HASH)
+
+
+class ReadingTrail:
+    """Reads chunks, and remembers a digest of each.
+
+    Each digest begins with a seed that nobody knew before. So only those who have read every chunk
+    can calculate the trail, and a validator cannot guess what the others will find.
+    """
+
+    def __init__(self, read: ReadChunk, seed: Hash) -> None:
+        self._read = read
+        self._seed = seed
+        self._digests: dict[Cid, Hash] = {}
+
+    async def read(self, chunk: Cid) -> bytes:
+        data = await self._read(chunk)
+        self._digests[chunk] = sha256(self._seed + data)
+        return data
+
+    async def finish(self, dataset: Dataset) -> Hash:
+        """The trail over all chunks. Reads those that nobody has read yet."""
+        chunks = [chunk.cid for table in dataset.tables for chunk in table.chunks]
+        for chunk in chunks:
+            if chunk not in self._digests:
+                await self.read(chunk)
+        return sha256(b"".join(self._digests[chunk] for chunk in chunks))
 
 
 async def check_card(order: CheckingOrder) -> CardReading:

@@ -1,19 +1,37 @@
 """Reads the Croissant documents of datasets from the chain."""
 
-from collections.abc import Sequence
-from typing import TYPE_CHECKING
+from dataclasses import dataclass
 
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Corrupt
 from p2p_aios.ledger.datasets.records import DatasetRecord
-from p2p_aios.provenance.croissant import parse_document
-from p2p_aios.types.datasets import DatasetId, RegisterDataset
+from p2p_aios.provenance.card import DataCard
+from p2p_aios.provenance.croissant import parse_document, read_cards, read_licence
+from p2p_aios.sdk import Client
+from p2p_aios.types.datasets import RegisterDataset
 
-if TYPE_CHECKING:
-    from p2p_aios.sdk.client import Client
+
+@dataclass(frozen=True, slots=True)
+class RegisteredDataset:
+    record: DatasetRecord
+    document: bytes
+    """What the owner has published, as Croissant in JSON. The chain does not check it."""
+
+    @property
+    def name(self) -> str:
+        return name_in(self.document)
+
+    @property
+    def licence(self) -> str:
+        """Empty if none is given."""
+        return read_licence(self.document)
+
+    @property
+    def cards(self) -> tuple[DataCard, ...]:
+        return read_cards(self.document)
 
 
-async def read_document(client: "Client", record: DatasetRecord) -> bytes:
+async def read_document(client: Client, record: DatasetRecord) -> bytes:
     """The document of a record, from the transaction that registered it.
 
     Raises Corrupt(`metadata_mismatch`) if it is not the one that the record names.
@@ -25,11 +43,6 @@ async def read_document(client: "Client", record: DatasetRecord) -> bytes:
     if not isinstance(action, RegisterDataset) or sha256(action.metadata) != record.metadata:
         raise Corrupt("metadata_mismatch", "the node sent another document than the record names")
     return action.metadata
-
-
-async def read_names(client: "Client", records: Sequence[DatasetRecord]) -> dict[DatasetId, str]:
-    """The name of each dataset, as its owner wrote it."""
-    return {record.id: name_in(await read_document(client, record)) for record in records}
 
 
 def name_in(document: bytes) -> str:

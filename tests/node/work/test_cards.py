@@ -12,9 +12,7 @@ import pytest
 import trio
 import trio.testing
 
-from p2p_aios.cli.data import confirming
-from p2p_aios.cli.data.confirming import confirm_card, tell_checkers
-from p2p_aios.cli.shell.session import open_session
+from p2p_aios.cli.data.commands import tell_checkers
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.datasets.checks import CHECKS, CardChecker
 from p2p_aios.ledger.state import State
@@ -24,6 +22,7 @@ from p2p_aios.node.work.cards import CardWork, CheckCardDuty, ReportCardDuty
 from p2p_aios.node.work.fair_queue import HEAVY_WORK, FairSlots
 from p2p_aios.node.work.kinds import make_tools
 from p2p_aios.sdk import Client, light
+from p2p_aios.sdk.datasets import DatasetClient, confirming
 from p2p_aios.solo.chain import Solo
 from p2p_aios.types.cardchecks import CardFinding
 from p2p_aios.types.datasets import DatasetId
@@ -80,7 +79,6 @@ async def test_a_validator_counts_again_what_the_owner_grants(
 ) -> None:
     monkeypatch.setattr(confirming, "POLL_S", 0.05)
     monkeypatch.setattr(light, "TRUSTING_MS", 1 << 60)  # the chain of the tests is years old
-    open_session(None, is_json=True)
     folder = make_dataset(tmp_path)
     async with (
         serving() as served,
@@ -95,13 +93,13 @@ async def test_a_validator_counts_again_what_the_owner_grants(
         with trio.fail_after(300):
             # The first command is interrupted. The second one continues its check.
             async with trio.open_nursery() as interrupted:
-                interrupted.start_soon(confirm_card, client, dataset, cid, ALICE)
+                interrupted.start_soon(DatasetClient(client, ALICE).confirm, dataset, cid)
                 while not is_drawn(solo, dataset):
                     await trio.sleep(0.01)
                 interrupted.cancel_scope.cancel()
             async with trio.open_nursery() as work:
                 work.start_soon(validate, solo, served.url, dataset)
-                found = await confirm_card(client, dataset, cid, ALICE)
+                found = await DatasetClient(client, ALICE).confirm(dataset, cid)
         assert [*found] == [
             CardChecker(VALIDATOR.address, CardFinding.RIGHT, found[0].seal, found[0].trail)
         ]

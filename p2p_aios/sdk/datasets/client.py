@@ -1,0 +1,331 @@
+"""The datasets of one account, and the records of all.
+
+    datasets = DatasetClient(client, key)
+    await datasets.pump_in("patients.db", Path("patients"))
+    id = await datasets.register(Path("patients"), DatasetDetails(labels=["diagnosis"]))
+
+A `folder` is one that `pump_in` has made: otherwise, Invalid(`dataset_missing`). An unknown `id`
+raises Invalid(`unknown_dataset`). Rows are read in a thread, which notices a cancellation between
+two chunks.
+"""
+
+import logging
+import math
+from collections.abc import Callable, Sequence
+from contextlib import AbstractContextManager, closing, nullcontext
+from dataclasses import dataclass, replace
+from datetime import UTC, datetime
+from functools import partial
+from pathlib import Path
+from typing import Final, TypeVar
+
+import trio
+
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.errors import Corrupt, Invalid
+from p2p_aios.ledger.datasets.checks import CardChecker, list_checkers
+from p2p_aios.ledger.datasets.queries import (
+    GetDataset,
+    GetLineage,
+    ListDatasets,
+    get_dataset,
+    get_lineage,
+    list_datasets,
+)
+from p2p_aios.ledger.datasets.records import DatasetRecord
+from p2p_aios.provenance.card import DataCard, make_card
+from p2p_aios.provenance.commitment import commit_dataset, content_digest
+from p2p_aios.provenance.croissant import Description, write_croissant
+from p2p_aios.provenance.licences import find_contradiction
+from p2p_aios.provenance.recount import compare_cards
+from p2p_aios.pump.addresses import parse_place, parse_source
+from p2p_aios.pump.chunk_store import ChunkStore, FolderStore
+from p2p_aios.pump.intake import resume_intake, start_intake
+from p2p_aios.pump.journal import JOURNAL, open_journal
+from p2p_aios.pump.network_store import is_on_network
+from p2p_aios.pump.order import MINUTES_PER_DAY, PumpOrder
+from p2p_aios.pump.outlet import OutletOrder, write_out
+from p2p_aios.pump.packed import checked_chunk
+from p2p_aios.pump.redaction import mark_of
+from p2p_aios.pump.source import require_libraries
+from p2p_aios.sdk import Client
+from p2p_aios.sdk.datasets.chunks import open_network_store
+from p2p_aios.sdk.datasets.confirming import confirm_card
+from p2p_aios.sdk.datasets.documents import RegisteredDataset, read_document
+from p2p_aios.sdk.storage import StorageClient
+from p2p_aios.sdk.storage.deals import OnProgress
+from p2p_aios.storage.objects.keys import OwnerKeys, commitment_of
+from p2p_aios.tables.dataset import CHUNKS, Dataset, read_manifest
+from p2p_aios.tables.names import listed
+from p2p_aios.types.cardchecks import CardFinding
+from p2p_aios.types.datasets import DatasetId, DatasetRegistered, RegisterDataset, Use, UseTerms
+from p2p_aios.types.views import PAGE_MAX, TransactionStatus
+from p2p_aios.units import Amount, Cid
+
+DEFAULT_TERMS: Final = UseTerms((Use.RESEARCH,))
+T = TypeVar("T")
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True, kw_only=True)
+class DatasetDetails:
+    """What the owner publishes about a dataset. Raises Invalid(`licence_contradicts_terms`)."""
+
+    name: str = ""
+    """By default, that of the folder."""
+    description: str = ""
+    licence: str = ""
+    """URL or name. It holds for ever."""
+    terms: UseTerms | None = None
+    """What others may do with the data. By default, research."""
+    labels: Sequence[str] = ()
+    """Columns for which the data card shows how often each value occurs."""
+    sources: Sequence[DatasetId] = ()
+    """Datasets from which this one was made."""
+    previous: DatasetId | None = None
+    """The owner's former version of it."""
+    stored: Cid | None = None
+    """Its folder on the storage network."""
+
+    def __post_init__(self) -> None:
+        if self.terms and (why := find_contradiction(self.licence, self.terms)):
+            raise Invalid(
+                "licence_contradicts_terms",
+                f"{why}. Nothing is registered: leave out --license, or make the two agree",
+            )
+
+
+class DatasetClient:
+    """Makes, registers and checks datasets through the node of a `Client`."""
+
+    def __init__(
+        self,
+        client: Client,
+        key: KeyPair | None = None,
+        *,
+        on_progress: OnProgress = lambda _step, _share: None,
+        on_warning: Callable[[str], None] = log.warning,
+    ) -> None:
+        """As for `StorageClient`. Reading records, and rows that are in a folder, needs no key."""
+        self._client = client
+        self._storage = StorageClient(client, key, on_warning=on_warning)
+        self._on_progress = on_progress
+        self._on_warning = on_warning
+
+    # Rows.
+
+    async def pump_in(
+        self,
+        source: str | PumpOrder,
+        folder: Path,
+        *,
+        days: float | None = None,
+        password: str = "",
+        hash_key: str = "",
+        readers: int = 2,
+    ) -> Dataset:
+        """Copy tables of a file or database into a dataset. If interrupted, the same call goes on.
+
+        days: pay storage providers to keep the rows for so long, instead of the folder.
+        hash_key: for the order's `hashed` columns. Raises as `pump.intake.start_intake`.
+        """
+        order = PumpOrder(source) if isinstance(source, str) else source
+        order = replace(order, hash_mark=mark_of(hash_key) if order.hashed else "")
+        if days is not None:
+            order = replace(order, is_remote=True, kept_minutes=math.ceil(days * MINUTES_PER_DAY))
+        place = replace(parse_source(order.source), secret=password)
+        intake, report = start_intake, partial(self._report, "Reading")
+        if (folder / JOURNAL).exists():
+            with closing(open_journal(folder, is_read_only=True)) as journal:
+                intake = resume_intake if journal.plan.order == order else start_intake
+        return await self._with_rows(
+            folder, partial(intake, place, order, folder, readers, report, hash_key), order
+        )
+
+    async def pump_out(
+        self, folder: Path, target: str, order: OutletOrder | None = None, *, password: str = ""
+    ) -> Dataset:
+        """Write tables into a file or database, all or none. Raises as `pump.outlet.write_out`."""
+        place, report = (
+            replace(parse_place(target), secret=password),
+            partial(self._report, "Writing"),
+        )
+        return await self._with_rows(
+            folder, partial(write_out, folder, place, order or OutletOrder(), report)
+        )
+
+    async def cards(self, folder: Path, labels: Sequence[str] = ()) -> tuple[DataCard, ...]:
+        """A data card for each table. Nothing is published.
+
+        Raises Invalid: `unknown_column`, `too_many_values`, `chunk_missing`, `pump_not_installed`.
+        """
+        return await self._make_cards(folder, read_manifest(folder), labels)
+
+    async def _make_cards(
+        self, folder: Path, dataset: Dataset, labels: Sequence[str]
+    ) -> tuple[DataCard, ...]:
+        require_libraries()
+        known = {column.name for table in dataset.tables for column in table.columns}
+        if unknown := set(labels) - known:
+            raise Invalid(
+                "unknown_column",
+                f"no table has a column {min(unknown)!r}: there are {listed(sorted(known))}",
+            )
+
+        def count(chunk_store: ChunkStore) -> tuple[DataCard, ...]:
+            def fetch(chunk: Cid) -> Path:
+                trio.from_thread.check_cancelled()
+                return chunk_store.fetch(chunk)
+
+            return tuple(
+                make_card(
+                    table, fetch, [column.name for column in table.columns if column.name in labels]
+                )
+                for table in dataset.tables
+            )
+
+        return await self._with_rows(folder, count)
+
+    async def _with_rows(
+        self, folder: Path, work: Callable[[ChunkStore], T], order: PumpOrder | None = None
+    ) -> T:
+        opened = self._open_chunks(folder, order)
+
+        def run() -> T:
+            with opened as chunk_store:
+                return work(chunk_store)
+
+        return await trio.to_thread.run_sync(run)
+
+    def _open_chunks(
+        self, folder: Path, order: PumpOrder | None = None
+    ) -> AbstractContextManager[ChunkStore]:
+        """Only other threads may use the store."""
+        if not is_on_network(folder, order):
+            return nullcontext(FolderStore(folder / CHUNKS))
+        run = partial(trio.from_thread.run, trio_token=trio.lowlevel.current_trio_token())
+        return open_network_store(folder, lambda act: run(act, self._storage), order)
+
+    def _report(self, step: str, done: int, rows: int) -> None:
+        trio.from_thread.check_cancelled()
+        trio.from_thread.run_sync(self._on_progress, step, done / max(1, done, rows))
+
+    # Records.
+
+    async def prepare(self, folder: Path, details: DatasetDetails) -> RegisterDataset:
+        """The action that `register` sends, with all that it would publish. Raises as `cards`."""
+        terms, owner = details.terms or DEFAULT_TERMS, self._storage.key
+        if why := find_contradiction(details.licence, terms):
+            self._on_warning(
+                f"warning: {why}. That is the default; --use no-restriction agrees with this "
+                "licence"
+            )
+        dataset = read_manifest(folder)
+        _, commitment = commit_dataset(dataset, OwnerKeys(owner))
+        name, licence, today = (
+            details.name or folder.absolute().name,
+            details.licence.strip(),
+            datetime.now(UTC).date(),
+        )
+        said = Description(
+            name, details.description, licence, terms, details.stored, owner.address, today
+        )
+        cards = await self._make_cards(folder, dataset, details.labels)
+        metadata = write_croissant(dataset, said, commitment, cards)
+        sources = tuple(sorted(set(details.sources)))
+        return RegisterDataset(commitment, details.previous, sources, metadata, terms)
+
+    async def register(self, folder: Path, details: DatasetDetails | None = None) -> DatasetId:
+        """Record a commitment to the rows, and a public description with the data cards.
+
+        Raises as `prepare` and `Client.send_and_wait`.
+        """
+        action = await self.prepare(folder, details or DatasetDetails())
+        return registered_id(await self._client.send_and_wait(self._storage.key, action))
+
+    async def get(self, id: DatasetId) -> RegisteredDataset:
+        """The record of a dataset, and what its owner has published."""
+        return await self._describe(await self._client.read(get_dataset, GetDataset(id)))
+
+    async def records(
+        self, after: DatasetId | None = None, limit: int = PAGE_MAX
+    ) -> tuple[DatasetRecord, ...]:
+        """Everybody's datasets, the newest first. `after` is the last one of the previous page."""
+        return await self._client.read(list_datasets, ListDatasets(after, limit))
+
+    async def lineage(self, id: DatasetId) -> list[RegisteredDataset]:
+        """A dataset, then its former versions and its sources, and theirs, the nearest first."""
+        records = await self._client.read(get_lineage, GetLineage(id))
+        return [await self._describe(record) for record in records]
+
+    async def _describe(self, record: DatasetRecord) -> RegisteredDataset:
+        return RegisteredDataset(record, await read_document(self._client, record))
+
+    # Checks.
+
+    async def confirm(
+        self, id: DatasetId, cid: Cid, *, surcharge: Amount | None = None
+    ) -> Sequence[CardChecker]:
+        """Pay validators to count the rows again, let them read all, and wait for their findings.
+
+        An open check is continued. Open the client with `checked` unless the node is your own: it
+        could claim that the chain has drawn somebody else.
+
+        cid: the dataset's folder, stored with a deal. surcharge: by default the lowest one.
+
+        Raises Invalid: `unknown_object`, `content_mismatch`; Unavailable(`check_pending`).
+        """
+        return await confirm_card(
+            self._client, id, cid, self._storage.key, surcharge, self._on_progress
+        )
+
+    async def checkers(self, id: DatasetId) -> Sequence[CardChecker]:
+        """The validators that were drawn to check the data card, and what each has found."""
+        return await self._client.read(list_checkers, GetDataset(id))
+
+    async def verify(self, id: DatasetId, folder: Path, salt: bytes | None = None) -> bytes:
+        """Check that a folder holds exactly the registered rows, and that their card is right.
+
+        Returns the salt of the commitment. The owner's key gives it, and others need it from the
+        owner. Raises Invalid: `content_mismatch`, `card_mismatch`.
+        """
+        record = await self._client.read(get_dataset, GetDataset(id))
+        dataset = read_manifest(folder)
+        content = content_digest(dataset)
+        salt = salt or OwnerKeys(self._storage.key).salt(content)
+        if commitment_of(salt, content) != record.content:
+            raise Invalid(
+                "content_mismatch",
+                "this is not the data that was registered, or the salt or key is wrong",
+            )
+        published = (await self._describe(record)).cards
+        require_libraries()
+        with self._open_chunks(folder) as chunk_store:
+            await _check_rows(dataset, published, chunk_store)
+        return salt
+
+
+async def _check_rows(
+    dataset: Dataset, published: tuple[DataCard, ...], chunk_store: ChunkStore
+) -> None:
+    """The rows may come from somebody else. So a sandbox parses them."""
+
+    async def read(chunk: Cid) -> bytes:
+        path = await trio.to_thread.run_sync(chunk_store.fetch, chunk)
+        return checked_chunk(chunk, await trio.Path(path).read_bytes())
+
+    try:
+        if not published:
+            for chunk in (chunk for table in dataset.tables for chunk in table.chunks):
+                await read(chunk.cid)
+        elif await compare_cards(dataset, published, read) is not CardFinding.RIGHT:
+            raise Invalid("card_mismatch", "the published data card is not that of this data")
+    except Corrupt:
+        why = "a file in this folder has other rows than those that were registered"
+        raise Invalid("content_mismatch", why) from None
+
+
+def registered_id(status: TransactionStatus) -> DatasetId:
+    """The dataset that a successful `RegisterDataset` has recorded."""
+    events = status.receipt.events if status.receipt else ()
+    return next(event.dataset for event in events if isinstance(event, DatasetRegistered))
