@@ -59,7 +59,8 @@ def on_page_markdown(markdown: str, page: Page, **_: Any) -> str:
 
 def _entries(folder: Path, index: Path) -> list[Any]:
     """The pages of a folder, in the order of `index`. NAME.md is the index of the folder NAME."""
-    linked = [(index.parent / link[2]).resolve() for link in LINK.finditer(index.read_text())]
+    links = (link for link in LINK.finditer(index.read_text()) if not link[3])
+    linked = [(index.parent / link[2]).resolve() for link in links]
     entries: list[Any] = []
     for page in dict.fromkeys([*linked, *sorted(folder.glob("*.md"))]):
         if page.parent == folder and page.suffix == ".md" and page.exists():
