@@ -310,7 +310,7 @@ class Client:
         )
 
     async def supply(self, height: Height | None = None) -> SupplyView:
-        """How many coins there are in each purse."""
+        """How many coins there are in each pool."""
         return await self.read(get_supply, NoParameters(), height)
 
     async def validators(

@@ -83,7 +83,7 @@ def _row(entry: HistoryEntry) -> list[str]:
 
 @app.command()
 def supply() -> None:
-    """Show the token supply, and how it is divided into purses.
+    """Show the token supply, and how it is divided into pools.
 
     \b
     aios account supply

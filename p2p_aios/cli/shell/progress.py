@@ -41,11 +41,11 @@ def open_row_progress(what: str) -> Iterator[Callable[[int, int], None]]:
         if bar is None:
             yield lambda *_: None
             return
-        task = bar.add_task(escape(what), total=None, pace=0.0)
+        task = bar.add_task(escape(what), total=None, speed=0.0)
 
         def report(done: int, expected: int) -> None:
-            pace = bar.tasks[task].speed or 0.0
-            bar.update(task, completed=done, total=max(done, expected), pace=pace)
+            speed = bar.tasks[task].speed or 0.0
+            bar.update(task, completed=done, total=max(done, expected), speed=speed)
 
         yield report
 
@@ -81,6 +81,6 @@ def _row_columns() -> list["ProgressColumn"]:
     return [
         TextColumn("{task.description}", markup=False),
         BarColumn(),
-        TextColumn("{task.completed:,.0f} rows, {task.fields[pace]:,.0f} rows/s, left:"),
+        TextColumn("{task.completed:,.0f} rows, {task.fields[speed]:,.0f} rows/s, left:"),
         TimeRemainingColumn(),
     ]

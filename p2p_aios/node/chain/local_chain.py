@@ -85,7 +85,8 @@ class Chain:
         self._writer = writer
         self._executing = trio.Lock()
         self._thread = trio.CapacityLimiter(1)
-        """Of its own. Requests of strangers may use all other threads, and wait for the disk."""
+        """Execution has a thread of its own. Requests of strangers may use all other threads, and
+        wait for the disk."""
         self._branches = Branches()
         tip = require(store.tip(), "an opened chain has its genesis")
         self._next_id = tip.next_id

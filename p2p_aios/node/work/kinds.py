@@ -95,7 +95,7 @@ class Seen(Generic[R]):
 
     record: R
     key: bytes
-    """In its table."""
+    """The key of the record, without the prefix of its table."""
     state: StateReader
     validator: Address
     """Whose node this is."""

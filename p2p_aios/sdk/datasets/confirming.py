@@ -49,11 +49,11 @@ async def confirm_card(
     salt = OwnerKeys(owner).salt(content)
     if commitment_of(salt, content) != (await client.read(get_dataset, GetDataset(id))).content:
         raise Invalid("content_mismatch", "the object does not hold the registered data")
-    sealed = encrypt_for_readers(stored.key, id, salt)
+    encrypted = encrypt_for_readers(stored.key, id, salt)
     price = surcharge or price_of_check(deal.leaves, deal.needed)
     ordered_at = 0
     if not await _is_open(client, id, deal.id):
-        ordered = await client.send_and_wait(owner, OrderCheck(id, deal.id, sealed, price))
+        ordered = await client.send_and_wait(owner, OrderCheck(id, deal.id, encrypted, price))
         ordered_at = ordered.height or 0
     with trio.move_on_after(CHECK_S_MAX):
         # An older state could show the end of an earlier check.

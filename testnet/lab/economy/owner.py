@@ -25,7 +25,7 @@ from testnet.lab.economy.strategies import SHARED_KIND, Delivery, Strategy, Trai
 
 BONDS: Final = 100 * AIOS
 """What each owner locks as a worker, with all its identities together."""
-PURSE: Final = 100 * AIOS
+SPENDING_MONEY: Final = 100 * AIOS
 """What each owner can spend."""
 COST_DIVISOR: Final = 2
 """Honest work costs its worker one part in so many of the payment: electricity and machines."""
@@ -47,9 +47,9 @@ class Owner:
         self._ordered = 0
 
     @property
-    def purse(self) -> Amount:
+    def first_balance(self) -> Amount:
         """What each identity has at the beginning."""
-        return Amount((BONDS + PURSE) // len(self.identities))
+        return Amount((BONDS + SPENDING_MONEY) // len(self.identities))
 
     def register(self) -> SentActions:
         for identity in self.identities:

@@ -33,7 +33,7 @@ def price_of_point(workers: int) -> float:
     home = name_address("validator 0")
     owners = [Owner(f"worker {number}", HONEST, home) for number in range(workers)]
     known = {each: owner for owner in owners for each in owner.identities}
-    market = Market({each: owner.purse for each, owner in known.items()} | {BUYER: FUNDS})
+    market = Market({each: owner.first_balance for each, owner in known.items()} | {BUYER: FUNDS})
     panel, stranger = Panel(market, known), owners[0].identities[0]
     news: tuple[Event, ...] = market.block(sent for each in owners for sent in each.register())
 

@@ -84,8 +84,8 @@ class _Economy:
         ]
         self._everybody = [*self._followers, *self._others]
         self._owners = {each: owner for owner in self._everybody for each in owner.identities}
-        purses = {each: owner.purse for each, owner in self._owners.items()}
-        self._market = Market(purses | {CLIENT: CLIENT_FUNDS})
+        balances = {each: owner.first_balance for each, owner in self._owners.items()}
+        self._market = Market(balances | {CLIENT: CLIENT_FUNDS})
         self._panel = Panel(self._market, self._owners)
         self._rewards: Counter[Address] = Counter()
         self._news: tuple[Event, ...] = ()
@@ -175,7 +175,7 @@ class _Economy:
     def _income(self, owner: Owner) -> float:
         """In AIOS."""
         wealth = sum(map(self._market.wealth_of, owner.identities))
-        return (wealth - owner.purse * len(owner.identities) - owner.spent) / AIOS
+        return (wealth - owner.first_balance * len(owner.identities) - owner.spent) / AIOS
 
 
 def gini(amounts: Sequence[int]) -> float:

@@ -84,7 +84,7 @@ def test_rewards_accrue_each_block_and_fees_join_the_pool() -> None:
     assert supply.fees == FEE
 
 
-def test_a_purse_never_gives_more_than_it_has() -> None:
+def test_a_pool_never_gives_more_than_it_has() -> None:
     state = State(World().state)
     with pytest.raises(InvariantBroken):
         move(state, "treasury", "reserve", 1)

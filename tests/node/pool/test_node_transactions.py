@@ -226,7 +226,7 @@ async def test_who_lost_a_nonce_can_learn_it(chain: Chain, pool: TransactionPool
     assert await backend.transaction(ZERO_HASH) is None
 
 
-async def test_a_purse_that_is_empty_pays_nothing(pool: TransactionPool) -> None:
+async def test_an_account_that_is_empty_pays_nothing(pool: TransactionPool) -> None:
     with pytest.raises(Invalid, match="funds_insufficient"):
         await pool.submit_own(POOR, PAY)
 
