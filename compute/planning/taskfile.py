@@ -48,7 +48,8 @@ _OF_PARENT: Final = ("model", "features", "parent")
 """What `start_from` takes from the earlier model."""
 _RATES: Final = ("learning_rate", "momentum", "weight_decay")
 Record = TypeVar("Record")
-ParentFinder = Callable[[str], tuple[ModelRecord, "FeaturesDocument | None"]]
+ParentModel = tuple[ModelRecord, "FeaturesDocument | None"]
+ParentFinder = Callable[[str], ParentModel]
 """Looks up the value of `start_from`."""
 
 

@@ -2,5 +2,5 @@
 
 `learning` plans, submits and follows tasks, `models` brings their models into memory and folders,
 and `verify` repeats what the chain has calculated. docs/how-to/sdk-learning.md names what is
-public. `drafts` is a part of `learning`; `naming` and `keeping` are parts of `models`.
+public. `naming` is a part of `models`.
 """

@@ -1,7 +1,4 @@
-"""Trained models: from the chain into memory or into a folder, and from a folder onto the chain.
-
-    record = await find_model(client, "income", alice.address)
-    model = await fetch_model(client, record.number)
+"""Trained models: from the chain into memory or a folder, and from there to the chain or storage.
 
 A `source` is the number of a model, or the id of a task, which may still run. `features` are for a
 model whose features the chain does not name, and are marked as unproven. `allow_modules` are the
@@ -9,9 +6,12 @@ import paths of PyTorch modules whose code may run.
 """
 
 import os
+import time
 from collections.abc import Callable, Iterable
+from contextlib import suppress
 from dataclasses import dataclass
 from pathlib import Path
+from typing import Final
 
 from compute.exact.parameters import read_model, write_parameters
 from compute.export import manifest as files
@@ -25,25 +25,32 @@ from compute.features.document import (
     encode_features,
     read_features,
 )
-from compute.sdk.keeping import keep_model
+from compute.planning.tables import OnWarning, log
 from compute.sdk.naming import find_model, list_models
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
+from p2p_aios.consensus.committee import last_height
 from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.learning.models import GetModel, check_import, get_model
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.sdk import Client
-from p2p_aios.system.files import write_new
+from p2p_aios.sdk.storage import StorageClient
+from p2p_aios.sdk.storage.deals import OnProgress, choose_code, offers_of, own_deal
+from p2p_aios.storage.retention import describe_retention
+from p2p_aios.system.files import replace_file, write_new
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, count_parameters, model_documents
 from p2p_aios.types.model_records import ImportModel, ModelRecord, ModelRecorded
 from p2p_aios.types.views import TransactionStatus
-from p2p_aios.units import Amount
+from p2p_aios.units import Address, Amount, Cid
 
 __all__ = [
     "export_model", "fetch_model", "find_model", "import_model", "keep_model", "list_models",
     "load_model",
 ]  # fmt: skip
+
+NOTE_BYTES_MAX: Final = 1024
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +68,14 @@ class ChainModel:
         weights = self.manifest.last if last else self.manifest.best
         parameters = read_model(await client.get_blob(weights.cid), self.manifest.model)
         return TrainedModel(self.features, self.family, parameters)
+
+
+@dataclass(frozen=True, slots=True)
+class StoredModel:
+    """A note in the user's home that leads from a model to its object, which is encrypted."""
+
+    owner: Address
+    object: Cid
 
 
 async def fetch_model(
@@ -131,6 +146,34 @@ async def import_model(
     return await client.read(get_model, GetModel(recorded_by(status).number))
 
 
+async def keep_model(
+    client: Client,
+    key: KeyPair,
+    folder: str | os.PathLike[str],
+    days: float,
+    *,
+    home: Path | None = None,
+    on_progress: OnProgress = lambda _step, _share: None,
+    on_warning: OnWarning = log.warning,
+) -> Cid:
+    """Pay storage providers to keep a model folder, encrypted for `key`. Returns the object.
+
+    home: where to leave a `StoredModel`. Raises as `read_manifest` and `StorageClient.put`.
+    """
+    manifest = files.read_manifest(Path(folder))
+    storage = StorageClient(client, key, on_progress=on_progress, on_warning=on_warning)
+    # With its times, each export of the same model would be another object, and another deal.
+    cid = (await storage.put(Path(folder), days=days, is_content_only=True)).cid
+    if home is not None:
+        note = _note_of(manifest, home)
+        try:
+            note.parent.mkdir(parents=True, exist_ok=True)
+            replace_file(note, schema.encode(StoredModel(key.address, cid)))
+        except OSError:
+            on_warning(f"cannot write {note}, so only `aios storage ls` will show this copy")
+    return cid
+
+
 async def prove_model(
     client: Client,
     source: ModelSource,
@@ -192,3 +235,43 @@ def recorded_by(status: TransactionStatus) -> ModelRecorded:
     """The event of an import that has succeeded."""
     events = status.receipt.events if status.receipt else ()
     return next(event for event in events if isinstance(event, ModelRecorded))
+
+
+async def check_providers(client: Client) -> None:
+    """Call it before the work whose result is to be stored. Raises Invalid(`providers_few`)."""
+    choose_code(len(await offers_of(client)))
+
+
+async def describe_keeping(
+    client: Client, manifest: ModelManifest, home: Path | None
+) -> dict[str, str]:
+    """`kept`: until when the node keeps the best weights. `stored`: the user's own deal, if any."""
+    try:
+        (blob,) = (await client.blobs.retention([manifest.best.cid])).blobs
+        kept = describe_retention(blob)
+    except Invalid:
+        kept = "the node does not say; those of AIOS 0.1 delete a model 20 minutes after its task"
+    stored = None
+    with suppress(FileMissing, FileUnreadable, FileMalformed, Invalid):
+        if home is not None:
+            stored = schema.decode(StoredModel, read_file(_note_of(manifest, home), NOTE_BYTES_MAX))
+    if stored is None:
+        return {"kept": kept}
+    return {"kept": kept, "stored": await describe_deal(client, stored.owner, stored.object)}
+
+
+async def describe_deal(client: Client, owner: Address, cid: Cid) -> str:
+    deal = await own_deal(client, owner, cid)
+    if deal is None:
+        return "no longer on the storage network: the deal has ended"
+    params, tip = await client.params(), (await client.block()).header
+    blocks = last_height(deal.end, params.epoch_blocks) - tip.height
+    end = time.gmtime((tip.timestamp_ms + blocks * params.block_interval_ms) // 1000)
+    return (
+        f"on the storage network until about {time.strftime('%Y-%m-%d %H:%M UTC', end)}; "
+        f"`aios storage get {format_cid(cid)}` fetches it"
+    )
+
+
+def _note_of(manifest: ModelManifest, home: Path) -> Path:
+    return home / "stored-models" / f"{manifest.chain.hex()[:16]}-{format_cid(manifest.best.cid)}"

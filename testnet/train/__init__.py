@@ -5,9 +5,8 @@
     model = train([site_a, site_b], label="income", test=test)
     model.predict(new)
 
-Read in this order: `request` (what a user can say), `rows` (reads and divides the tables),
-`preparation` (checks all, and plans the task), `network`, `following` (the rounds), `run` (from the
-start of the network to the model), `background` (for callers without Trio), `library`.
+Read in this order: `request` (what a user can say), `preparation` (checks all, and plans the task),
+`network`, `run` (from its start to the model), `background` (for callers without Trio), `library`.
 """
 
 from testnet.train.library import train, train_async

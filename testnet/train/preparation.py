@@ -1,22 +1,31 @@
-"""All that can be refused is refused here, before any process starts."""
+"""Reads and divides the user's tables, and plans the task.
 
+All that can be refused is refused here, before any process starts.
+"""
+
+import re
 import sys
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
+from typing import Any
+
+import pyarrow as pa
 
 from compute.export.folder import check_place
 from compute.export.model import TrainedModel, load_model
 from compute.features.document import FeaturesDocument
 from compute.features.transform import transform_labelled
 from compute.planning.plan import PlannedTask, fit_sample, plan_task
-from compute.planning.split import locating
+from compute.planning.split import TEST_SHARE, hold_back, locating
+from compute.planning.tables import load_rows
 from compute.planning.wishes import TaskWishes, wrong_wish
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import column_key, quoted
+from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.reader import LoadedTable
 from p2p_aios.types.model import is_opaque
 from testnet.train.request import NewsListener, TrainingNews, TrainingRequest, note
-from testnet.train.rows import DividedRows, join_tables, locating_joined, read_rows
 
 
 @dataclass(frozen=True, slots=True)
@@ -27,6 +36,17 @@ class PreparedTraining:
     """The table of each contributor."""
     rows: tuple[int, ...]
     """For each of them, the rows that have a label."""
+
+
+@dataclass(frozen=True, slots=True)
+class DividedRows:
+    """All tables have their columns in the same order, and know the lines of their rows."""
+
+    parts: tuple[LoadedTable, ...]
+    """One for each contributor. No test row is among them."""
+    tests: tuple[LoadedTable, ...]
+    columns: tuple[str, ...]
+    """Those of the first table. The model can learn from no others."""
 
 
 def prepare_training(request: TrainingRequest, tell: NewsListener) -> PreparedTraining:
@@ -123,3 +143,117 @@ def _describe_rows(
         f"contributors: {len(rows)}, with {counts} rows (--contributors)",
         f"test rows: {planned.task.test_rows:,} {origin}",
     )
+
+
+def read_rows(request: TrainingRequest, tell: NewsListener) -> DividedRows:
+    """Raises Invalid: `rows_unfit`, `too_few_rows`, and as `load_table` and `hold_back`."""
+    sources = {f"table {number}": table for number, table in enumerate(request.tables, start=1)}
+    if request.test is not None:
+        sources["the test table"] = request.test
+    tables = [load_rows(source, request.reading, name) for name, source in sources.items()]
+    first = tables[0]
+    known = {column_key(name) for name in first.table.column_names}
+    for loaded in tables:
+        for text in loaded.notes:
+            tell(note(text))
+        loaded.find(request.label)
+        if others := [name for name in loaded.table.column_names if column_key(name) not in known]:
+            tell(note(f"{loaded.path}: left out, because not in {first.path}: {listed(others)}"))
+    rank = _rank_as_in(first) if request.wishes.module else _rank_by_name
+    tables = [_in_order(loaded, rank) for loaded in tables]
+    if request.test is None:
+        share = TEST_SHARE if request.test_share is None else request.test_share
+        parts, tests = zip(*(hold_back(t, request.label, share) for t in tables), strict=True)
+    else:
+        parts, tests = tuple(tables[:-1]), (tables[-1],)
+        if any(part.table.equals(tests[0].table) for part in parts):
+            tell(note("the test rows are also trained on, so the scores will be too good"))
+    if len(parts) == 1:
+        parts = _deal(parts[0], request.contributors or 1)
+    return DividedRows(parts, tests, tuple(tables[0].table.column_names))
+
+
+def join_tables(tables: Sequence[LoadedTable], columns: Sequence[str]) -> pa.Table:
+    """The rows of all, matched by the names of their columns. A column that a table lacks is empty.
+
+    Raises Invalid(`cell_unfit`).
+    """
+    spellings = [{column_key(n): n for n in loaded.table.column_names} for loaded in tables]
+    joined = {}
+    for name in columns:
+        pieces = [
+            loaded.table[spelled[column_key(name)]]
+            if column_key(name) in spelled
+            else pa.chunked_array([pa.nulls(loaded.table.num_rows)])
+            for loaded, spelled in zip(tables, spellings, strict=True)
+        ]
+        joined[name] = _join_column(name, pieces)
+    return pa.table(joined)
+
+
+@contextmanager
+def locating_joined(tables: Sequence[LoadedTable]) -> Iterator[None]:
+    """Inside, an error about a cell of the joined tables gets its file and its line."""
+    try:
+        yield
+    except Invalid as fault:
+        details = fault.details
+        if "row" not in details:
+            raise
+        row, following = details["row"] - 1, iter(tables)
+        while row >= (loaded := next(following)).table.num_rows:
+            row -= loaded.table.num_rows
+        place = loaded.where(row, details["column"])
+        raise Invalid(fault.code, f"{place}: {details['why']}") from None
+
+
+def _rank_by_name(name: str) -> list[tuple[int, str]]:
+    """So the order in a file cannot change the model. `pixel2` stays before `pixel10`."""
+    pieces = re.split("([0-9]+)", column_key(name))
+    return [(len(piece) if place % 2 else 0, piece) for place, piece in enumerate(pieces)]
+
+
+def _rank_as_in(first: LoadedTable) -> Callable[[str], int]:
+    """A module may rely on the order of the columns."""
+    places = {column_key(name): place for place, name in enumerate(first.table.column_names)}
+    return lambda name: places.get(column_key(name), len(places))
+
+
+def _in_order(loaded: LoadedTable, rank: Callable[[str], Any]) -> LoadedTable:
+    return replace(loaded, table=loaded.table.select(sorted(loaded.table.column_names, key=rank)))
+
+
+def _deal(loaded: LoadedTable, count: int) -> tuple[LoadedTable, ...]:
+    """Row by row, like cards. So the parts are alike, also if the file is sorted."""
+    rows = loaded.table.num_rows
+    if rows < count:
+        raise Invalid("too_few_rows", f"{loaded.path} has {rows} rows for {count} contributors")
+    if count == 1:
+        return (loaded,)
+    return tuple(
+        replace(
+            loaded,
+            table=loaded.table.take(pa.arange(place, rows, count)),
+            lines=loaded.lines[place::count],
+        )
+        for place in range(count)
+    )
+
+
+def _join_column(name: str, pieces: Sequence[pa.ChunkedArray]) -> pa.ChunkedArray:
+    """Files can give a column different types. As numbers or as text, its cells mean the same."""
+    kinds = {piece.type for piece in pieces if piece.null_count < len(piece)}
+    is_numeric = all(pa.types.is_integer(kind) or pa.types.is_floating(kind) for kind in kinds)
+    kind = kinds.pop() if len(kinds) == 1 else pa.float64() if is_numeric else pa.string()
+    chunks = []
+    for piece in pieces:
+        if piece.null_count == len(piece):
+            chunks.append(pa.nulls(len(piece), kind))
+            continue
+        try:
+            chunks += piece.cast(kind, safe=not is_numeric).chunks
+        except pa.ArrowException:
+            raise Invalid(
+                "cell_unfit", f"the tables have different kinds of value in {quoted(name)}"
+            ) from None
+    return pa.chunked_array(chunks, kind)

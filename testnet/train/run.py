@@ -1,35 +1,50 @@
-"""A training from the start of its network to the model.
+"""A training from the start of its network, through its rounds, to the model.
 
 Whatever ends it, the best model so far is saved, and then the network stops.
 """
 
 import shlex
 import tempfile
+from collections.abc import Mapping
 from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
 from typing import Final
 
 import trio
 
-from compute.export.descriptions import metric_values, metrics_text
+from compute.contributor.refusals import LOGGED, NEUTRAL
+from compute.export.descriptions import (
+    REASONS,
+    ending_text,
+    metric_values,
+    metrics_text,
+    refusal_text,
+)
 from compute.export.model import TrainedModel
-from compute.sdk.learning import TaskDraft, submit_task
+from compute.sdk.learning import TaskDraft, closed_rounds, submit_task
 from compute.sdk.models import ChainModel, export_model, prove_model
 from p2p_aios.crypto.keystore import load_keystore
-from p2p_aios.errors import AiosError
+from p2p_aios.errors import AiosError, Invalid
+from p2p_aios.ledger.learning.queries import RoundView, SeatView
 from p2p_aios.sdk import Client
-from p2p_aios.system.terminal import join_lines
+from p2p_aios.system.terminal import escape, join_lines
 from p2p_aios.types.learning import CancelTask, TaskId
+from p2p_aios.units import Address
 from testnet.demo.network import open_network
+from testnet.ensemble.logs import tail
 from testnet.ensemble.temporary import temporary_layout
 from testnet.folder.layout import Layout, Plan, invite, layout_at, page_of
-from testnet.train.following import TrainingFollower
 from testnet.train.network import addresses_of, create_network, local_task, watch_processes
 from testnet.train.preparation import PreparedTraining
 from testnet.train.request import NewsListener, TrainingNews, note
 
 FINAL_S_MAX: Final = 120.0
+VOIDED_MAX: Final = 2
+"""After so many rounds in a row without a model, the next one would fail in the same way."""
+CAUSE_LINES: Final = 500
+"""A traceback can follow the cause in a contributor's log."""
 
 
 async def run_training(
@@ -37,7 +52,7 @@ async def run_training(
 ) -> TrainedModel | None:
     """The best model. None only if `interruption` was cancelled before there was one.
 
-    Raises Invalid(`training_failed`), and as `create_network`, `open_testnet` and `export_model`.
+    Raises Invalid(`training_failed`), and as `create_network`, `open_network` and `export_model`.
     """
     keep, begun_s = prepared.request.keep, trio.current_time()
     async with AsyncExitStack() as stack:
@@ -143,6 +158,71 @@ class _TrainingRun:
             with suppress(OSError):
                 spare.rmdir()
             raise
+
+
+@dataclass(slots=True)
+class TrainingFollower:
+    names: Mapping[Address, str]
+    """What the user calls each contributor."""
+    logs: Mapping[Address, Path]
+    tell: NewsListener
+    rounds: list[RoundView] = field(default_factory=list)
+    """Those that are closed."""
+
+    async def follow(self, client: Client, task: TaskId) -> None:
+        """Return when the task has ended. Raises Invalid(`training_failed`) with the causes."""
+        voided = 0
+        async with closed_rounds(client, task) as closing:
+            async for view in closing:
+                self.rounds.append(view)
+                self.tell(self._news_of(view))
+                voided = 0 if view.score else voided + 1
+                if voided == VOIDED_MAX:
+                    break
+        ending = ending_text(await client.task(task))
+        if not self.rounds or self.rounds[-1].score is None:
+            causes = self._causes(self.rounds[-1]) if self.rounds else [ending]
+            raise Invalid("training_failed", f"the training cannot go on: {'; '.join(causes)}")
+        if ending:
+            self.tell(note(f"stopped: {ending}"))
+
+    def _news_of(self, view: RoundView) -> TrainingNews:
+        result = metrics_text(view.metrics) if view.score else "no new model"
+        causes = () if view.score else self._causes(view)
+        text = join_lines(f"round {view.round}: {result}", *(f"  {cause}" for cause in causes))
+        seats = [
+            {
+                "contributor": self.names[seat.worker],
+                "reason": seat.reason,
+                "refusal": seat.refusal and refusal_text(seat.refusal),
+            }
+            for seat in view.seats
+        ]
+        figures = {"round": view.round, "metrics": metric_values(view.metrics), "code": view.code}
+        return TrainingNews("round", text, {**figures, "seats": seats})
+
+    def _causes(self, view: RoundView) -> list[str]:
+        """Why a round has no model."""
+        causes = [
+            f"{escape(self.names[seat.worker])}: {cause}"
+            for seat in view.seats
+            if (cause := self._private_cause(seat) or _fault_of(seat))
+        ]
+        return causes or [REASONS.get(view.code or "", str(view.code))]
+
+    def _private_cause(self, seat: SeatView) -> str | None:
+        """What the chain is not told, because it depends on the rows. Here, they are the user's."""
+        if seat.refusal != NEUTRAL:
+            return None
+        lines = [line for line in tail(self.logs[seat.worker], CAUSE_LINES) if LOGGED in line]
+        return escape(lines[-1].partition(LOGGED)[2]) if lines else None
+
+
+def _fault_of(seat: SeatView) -> str | None:
+    if seat.refusal is not None:
+        return refusal_text(seat.refusal)
+    is_at_fault = seat.reason is not None and seat.reason.startswith("update_")
+    return REASONS.get(str(seat.reason), seat.reason) if is_at_fault else None
 
 
 def _kept(layout: Layout, plan: Plan) -> TrainingNews:

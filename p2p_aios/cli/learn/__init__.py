@@ -1,4 +1,1 @@
-"""`aios learn`, over `compute.sdk.learning`.
-
-Read in this order: `commands`, `files` with `options`, `submitting`, `rounds`, `why`.
-"""
+"""`aios learn`. Read in this order: `commands`, `files` with `options`, `submitting`, `rounds`."""

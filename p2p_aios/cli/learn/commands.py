@@ -6,17 +6,11 @@ import typer
 
 from compute.export.descriptions import ending_text, metrics_text
 from p2p_aios.cli.learn import files, rounds, submitting
-from p2p_aios.cli.learn.why import why
 from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_id
 from p2p_aios.cli.shell.display import emit, emit_fields, print_table, warn
 from p2p_aios.cli.shell.plugins import PluginGroup
 from p2p_aios.cli.shell.session import ask, current
-from p2p_aios.ledger.learning.queries import (
-    GetRowOffer,
-    Tasks,
-    TaskView,
-    get_row_offer,
-)
+from p2p_aios.ledger.learning.queries import GetRowOffer, Tasks, TaskView, get_row_offer
 from p2p_aios.types.model import Objective
 from p2p_aios.units import Hash, format_amount
 
@@ -26,12 +20,6 @@ app = typer.Typer(
     no_args_is_help=True,
     add_completion=False,
 )
-
-
-@app.callback()
-def group() -> None:
-    """Train a model together with others."""
-
 
 for command in (files.new, files.features, files.rows, files.base, files.shard, files.example):
     app.command()(command)
@@ -102,7 +90,5 @@ def _task_row(task: TaskView) -> tuple[str, ...]:
     )
 
 
-app.command()(rounds.rounds)
-app.command()(rounds.follow)
-app.command()(rounds.plot)
-app.command()(why)
+for command in (rounds.rounds, rounds.follow, rounds.plot, rounds.why):
+    app.command()(command)

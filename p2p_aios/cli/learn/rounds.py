@@ -1,31 +1,45 @@
-"""`aios learn rounds`, `follow` and `plot`: the rounds of a task, with who earned what."""
+"""`aios learn rounds`, `follow`, `plot` and `why`: the rounds of a task, and who earned what."""
 
 from collections.abc import Iterator
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from compute.export.descriptions import ending_text, metrics_text, refusal_text, short_address
+from compute.export.descriptions import (
+    REASONS,
+    ending_text,
+    metrics_text,
+    refusal_text,
+    short_address,
+)
 from p2p_aios.cli.blob.files import write_file
-from p2p_aios.cli.shell.arguments import IdArgument
-from p2p_aios.cli.shell.display import emit, emit_fields, print_table, score_text
+from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_owner
+from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table, score_text
 from p2p_aios.cli.shell.pictures import picture_format
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.streams import ends_with_reader
+from p2p_aios.cli.verify.commands import tell_verdict
+from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.learning.queries import Rounds, RoundView, TaskView
+from p2p_aios.ledger.learning.reasons import BondState
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.scales import PARAMETER_ONE, format_scaled
-from p2p_aios.system.terminal import say
+from p2p_aios.system.terminal import join_lines, say
 from p2p_aios.types.model import ModelSpec, Objective
-from p2p_aios.units import AIOS, Amount, Hash, format_amount
+from p2p_aios.units import AIOS, Address, Amount, Hash, format_amount
 
 if TYPE_CHECKING:
+    from compute.sdk.learning import RoundExplanation
+    from p2p_aios.ledger.learning.income import RoundIncome, SeatIncome
     from p2p_aios.sdk.client import Client
 
 NAMED_MAX: Final = 5
 """Contributors that are named on a line."""
+IMPACT_ONE: Final = 1 << 32
+"""An impact of 1.0: one unit of mean loss."""
 
 
 def rounds(
@@ -84,6 +98,53 @@ def plot(
     emit_fields({"file": str(out), "rounds": len(closed)})
 
 
+def why(
+    id: IdArgument,
+    worker: Annotated[
+        str | None,
+        typer.Argument(metavar="WORKER", help="Only this contributor: an address or a key."),
+    ] = None,
+    number: Annotated[
+        int | None,
+        typer.Option("--round", min=0, help="Number of the round. Default: the last closed one."),
+    ] = None,
+    is_recomputed: Annotated[
+        bool,
+        typer.Option(
+            "--recompute", help="Also calculate the round again. Status 1 means that it differs."
+        ),
+    ] = False,
+) -> None:
+    """Show what each contributor of a round earned, and why.
+
+    \b
+    aios learn why 3f9c... --round 7
+    aios learn why 3f9c... --round 7 aios1q2w... --recompute
+    """
+    from compute.sdk.learning import explain_round
+
+    owner = None if worker is None else checked(parse_owner)(worker)
+    task = Hash(id)
+    # Both questions start from the same committee: a newer one cannot prove earlier blocks.
+    trusted = current().read_trusted()
+    told = ask(lambda client: explain_round(client, task, number, worker=owner), checked=trusted)
+    found = None
+    if is_recomputed:
+        from compute.verify.rounds import verify_settled_round
+
+        found = ask(
+            lambda client: verify_settled_round(client, task, told.round.round), checked=trusted
+        )
+    if not current().is_json:
+        _tell_incomes(told)
+    if found is not None:
+        verdict = {"verified": not found.differences, "replayable": found.result is not None}
+        result = _explanation_json(told) | verdict | {"differences": list(found.differences)}
+        tell_verdict(result, found.confirmed, found.differences)
+    elif current().is_json:
+        emit_json(_explanation_json(told))
+
+
 async def tell_rounds(client: "Client", id: Hash) -> TaskView:
     """Print all rounds of a task when they are closed. Returns the task when it has ended."""
     from compute.sdk.learning import follow_task
@@ -100,7 +161,7 @@ async def tell_rounds(client: "Client", id: Hash) -> TaskView:
     return task
 
 
-def result_text(round: RoundView, model: ModelSpec) -> str:
+def _result_text(round: RoundView, model: ModelSpec) -> str:
     """The score and the metrics of a round."""
     if round.score is None:
         return "-"
@@ -126,7 +187,7 @@ def _round_row(round: RoundView, model: ModelSpec) -> tuple[str, ...]:
     return (
         str(round.round),
         round.phase.name.lower(),
-        result_text(round, model),
+        _result_text(round, model),
         "-" if score is None else format_scaled(score.loss // max(1, score.rows), PARAMETER_ONE),
         f"{format_amount(paid)} AIOS",
         "-" if round.aggregate is None else format_cid(round.aggregate),
@@ -140,7 +201,7 @@ def _tell_round(round: RoundView, model: ModelSpec) -> None:
     if round.score is None or round.phase is RoundPhase.VOIDED:
         result = f"no new model: {round.code}"
     else:
-        result = result_text(round, model)
+        result = _result_text(round, model)
     paid = [seat.paid for seat in round.seats if seat.paid]
     if paid:
         total = format_amount(Amount(sum(paid)))
@@ -170,3 +231,86 @@ def _tell_end(task: TaskView, told: int) -> None:
     if task.best_metrics:
         say(f"best is round {task.best_round}: {metrics_text(task.best_metrics)}")
     say(f"finished{early}; `aios model export {task.id.hex()} -o FOLDER` saves the model")
+
+
+def _named_rows(told: "RoundExplanation") -> dict[Address, int] | None:
+    """The rows that weigh each update. None if the task names no numbers of rows."""
+    if not any(named.rows for named in told.task.specification.contributors):
+        return None
+    return {seat.worker: seat.weight // AIOS for seat in told.round.seats}
+
+
+def _explanation_json(told: "RoundExplanation") -> dict[str, Any]:
+    rows, refusals = _named_rows(told) or {}, {s.worker: s.refusal for s in told.round.seats}
+    document: dict[str, Any] = schema.to_json(told.income)
+    document["metrics"] = [schema.to_json(metric) for metric in told.round.metrics]
+    for entry, seat in zip(document["seats"], told.income.seats, strict=True):
+        refusal = refusals.get(seat.worker)
+        entry |= {"rows": rows.get(seat.worker), "refusal": refusal and schema.to_json(refusal)}
+    return document
+
+
+def _tell_incomes(told: "RoundExplanation") -> None:
+    income, rows = told.income, _named_rows(told)
+    refusals = {seat.worker: seat.refusal for seat in told.round.seats if seat.refusal is not None}
+    say(_heading(told.task, told.round))
+    say(_formula(income))
+    say()
+    seats = sorted(income.seats, key=lambda seat: (seat.payment, seat.impact or 0), reverse=True)
+    columns = ["contributor", "impact", "debt", "part", "payment", "bond", "reason"]
+    table = [list(_income_row(seat, income.bond)) for seat in seats]
+    if rows is not None:
+        columns.insert(1, "weight")
+        for cells, seat in zip(table, seats, strict=True):
+            cells.insert(1, f"{rows[seat.worker]:,} rows" if seat.worker in rows else "-")
+    print_table(columns, table)
+    say()
+    codes = dict.fromkeys(seat.reason for seat in seats if seat.reason is not None)
+    for code in codes:
+        say(f"{code}: {REASONS.get(code, 'See docs/reference/errors.md.')}")
+    for seat in seats:
+        if seat.worker in refusals:
+            say(f"{format_address(seat.worker)} declined: {refusal_text(refusals[seat.worker])}")
+
+
+def _heading(task: TaskView, round_: RoundView) -> str:
+    texts = [f"round {round_.round}: {round_.phase.name.lower()}"]
+    if round_.score is not None:
+        texts.append(_result_text(round_, task.specification.model))
+    if task.best_round == round_.round:
+        texts.append("the best round" if task.is_finished else "the best round so far")
+    return ", ".join(texts)
+
+
+def _formula(income: "RoundIncome") -> str:
+    budget = format_amount(income.budget)
+    if income.reference is None:
+        return f"The round has {budget} AIOS. It has no impacts."
+    total, reference = _impact_text(income.impact_sum), _impact_text(income.reference)
+    return join_lines(
+        f"part = impact / max(sum of positive impacts, reference) - debt = impact / max({total}, "
+        f"{reference}) - debt",
+        f"payment = part × {budget} AIOS, the budget of the round",
+    )
+
+
+def _income_row(seat: "SeatIncome", bond: Amount) -> tuple[str, ...]:
+    fate = seat.bond.name.lower()
+    return (
+        format_address(seat.worker),
+        "-" if seat.impact is None else _impact_text(seat.impact),
+        _percent(seat.debt_ppm) if seat.debt_ppm else "-",
+        "-" if seat.impact is None else _percent(seat.part_ppm),
+        f"{format_amount(seat.payment)} AIOS",
+        fate if seat.bond is BondState.NONE else f"{format_amount(bond)} {fate}",
+        seat.reason or "not decided yet",
+    )
+
+
+def _percent(ppm: int) -> str:
+    return f"{ppm / 10_000:.2f} %"
+
+
+def _impact_text(impact: int) -> str:
+    """An impact as a difference of the mean loss of a row."""
+    return f"{impact / IMPACT_ONE:.6f}"

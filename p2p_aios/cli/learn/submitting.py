@@ -21,9 +21,7 @@ from p2p_aios.types.model import is_exact
 from p2p_aios.units import FIXED_ONE, Address, Hash, format_amount
 
 if TYPE_CHECKING:
-    from compute.features.document import FeaturesDocument
     from compute.sdk.learning import TaskPreview
-    from p2p_aios.types.model_records import ModelRecord
 
 ROWS_FEW: Final = 100
 """With fewer test rows in a round, many honest updates of a typical task seem to do harm."""
@@ -65,11 +63,10 @@ def submit_task(
     aios learn example > digits.toml
     aios learn submit digits.toml --key alice --follow
     """
-    from compute.planning.taskfile import read_task
-    from compute.sdk.drafts import find_parent
-    from compute.sdk.learning import check_draft, preview_task
+    from compute.planning.taskfile import ParentModel, read_task
+    from compute.sdk.learning import check_draft, find_parent, preview_task
 
-    def find(name: str) -> "tuple[ModelRecord, FeaturesDocument | None]":
+    def find(name: str) -> ParentModel:
         return ask(lambda client: find_parent(client, name, own_keys(_address_of(signing)), warn))
 
     written = read_task(file, find, warn)
@@ -105,8 +102,7 @@ def cancel(id: IdArgument, signing: Signing) -> None:
     \b
     aios learn cancel 3f9c... --key alice
     """
-    from compute.sdk.drafts import require_version_2
-    from compute.sdk.learning import refund_of
+    from compute.sdk.learning import refund_of, require_version_2
 
     ask(lambda client: require_version_2(client, "cancelling"))
     sent = submit(signing, CancelTask(Hash(id)))

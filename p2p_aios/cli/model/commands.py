@@ -25,7 +25,6 @@ from p2p_aios.errors import AiosError, Unavailable
 
 if TYPE_CHECKING:
     from compute.export.manifest import ModelSource
-    from compute.export.model import TrainedModel
     from compute.sdk.models import ChainModel
     from p2p_aios.crypto.keys import KeyPair
     from p2p_aios.sdk import Client
@@ -152,8 +151,7 @@ def export(
     aios model export income -o model
     aios model export 3f9c... -o model --with-rounds --days 30
     """
-    from compute.sdk.keeping import check_providers, describe_deal, keep_model
-    from compute.sdk.models import export_model
+    from compute.sdk.models import check_providers, describe_deal, export_model, keep_model
     from p2p_aios.cli.model.showing import tell_model
 
     account = None if days is None else owning.unlock()
@@ -202,8 +200,7 @@ def show(model: ModelArgument, flags: ModelFlags) -> None:
     async def read(
         client: "Client", source: "ModelSource", **options: Any
     ) -> "tuple[ChainModel, dict[str, str]]":
-        from compute.sdk.keeping import describe_keeping
-        from compute.sdk.models import prove_model
+        from compute.sdk.models import describe_keeping, prove_model
 
         on_chain = await prove_model(client, source, **options)
         return on_chain, await describe_keeping(client, on_chain.manifest, current().folder)
@@ -252,7 +249,7 @@ def predict(
     aios model predict income new.xlsx --keep id
     """
     from compute.export.manifest import OWN_NAMES
-    from compute.export.model import write_predictions
+    from compute.export.model import load_model, write_predictions
 
     if out is None and current().is_json:
         raise typer.BadParameter("with --json, name a file for the predictions with --out")
@@ -260,7 +257,12 @@ def predict(
         refuse_overwriting(out, file, flags.features, *(Path(model, name) for name in OWN_NAMES))
         if out.suffix.lower() in NOT_CSV:
             raise typer.BadParameter(f"the predictions are CSV: name the file {out.stem}.csv")
-    trained = _load(model, flags, last)
+    if (folder := flags.folder_of(model)) is not None:
+        trained = load_model(folder, last=last, allow_modules=flags.allowed)
+    else:
+        from compute.sdk.models import fetch_model
+
+        trained = flags.ask_about(model, partial(fetch_model, last=last))
     with open_table(file, reading.options(), warn) as loaded, open_output(out) as output:
         notes = write_predictions(
             trained, loaded.table, output, kept or (), escapes_formulas=escape_formulas
@@ -306,13 +308,3 @@ def import_folder(
             tell_import(recorded_by(status))
 
     ask(send)
-
-
-def _load(model: str, flags: ModelFlags, last: bool) -> "TrainedModel":
-    if (folder := flags.folder_of(model)) is not None:
-        from compute.export.model import load_model
-
-        return load_model(folder, last=last, allow_modules=flags.allowed)
-    from compute.sdk.models import fetch_model
-
-    return flags.ask_about(model, partial(fetch_model, last=last))

@@ -55,7 +55,7 @@ def verify_round(
         "result": None if found.result is None else schema.to_json(found.result),
         "contributors": [format_address(address) for address in found.contributors],
     }
-    _tell(result, f"round {number}: {found.confirmed}", found.differences)
+    tell_verdict(result, f"round {number}: {found.confirmed}", found.differences)
 
 
 @app.command("model")
@@ -97,7 +97,7 @@ def verify_model(
     if not current().is_json:
         TextConsole().print(draw_trace(found, {}), soft_wrap=True)
     result = {"verified": not found.differences, **schema.to_json(found)}
-    _tell(result, "every step follows from the one below it", found.differences)
+    tell_verdict(result, "every step follows from the one below it", found.differences)
 
 
 def _verify_folder(folder: Path) -> None:
@@ -106,7 +106,7 @@ def _verify_folder(folder: Path) -> None:
     with open_progress("calculating the rounds") as report:
         outcome = verify_folder(folder, current().read_trusted(), report)
     result = {"verified": not outcome.differences, **schema.to_json(outcome)}
-    _tell(result, outcome.confirmed, outcome.differences)
+    tell_verdict(result, outcome.confirmed, outcome.differences)
     if current().is_json:
         return
     chain = f"chain {outcome.chain.hex()}"
@@ -148,7 +148,7 @@ def verify_supply() -> None:
         f"height {supply.height}: {format_amount(supply.circulating)} AIOS circulating and "
         f"{format_amount(supply.reserve)} in reserve; every unit found in {found.records:,} records"
     )
-    _tell(result, good, found.differences)
+    tell_verdict(result, good, found.differences)
 
 
 @app.command("epoch")
@@ -177,7 +177,7 @@ def verify_epoch(
         "returned": str(found.returned),
     }
     good = f"{found.contributors} contributors got {format_amount(found.paid)} AIOS, as they earned"
-    _tell(result, good, found.differences)
+    tell_verdict(result, good, found.differences)
 
 
 def _read_trusted() -> "Trusted":
@@ -185,7 +185,8 @@ def _read_trusted() -> "Trusted":
     return current().read_trusted() or ask(lambda client: client.checkpoint())
 
 
-def _tell(result: dict[str, Any], good: str, differences: tuple[str, ...]) -> None:
+def tell_verdict(result: dict[str, Any], good: str, differences: tuple[str, ...]) -> None:
+    """Print `result` as JSON, or else the differences or `good`. Exits if there are any."""
     if current().is_json:
         emit_json(result)
     else:

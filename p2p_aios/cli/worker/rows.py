@@ -11,13 +11,7 @@ from typing import TYPE_CHECKING, Annotated
 import trio
 import typer
 
-from p2p_aios.cli.shell.arguments import (
-    IdArgument,
-    KeyOption,
-    PassphraseOption,
-    checked,
-    unlock,
-)
+from p2p_aios.cli.shell.arguments import IdArgument, KeyOption, PassphraseOption, checked, unlock
 from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
