@@ -14,6 +14,7 @@ from typing import Any, Final, Literal
 
 import trio
 from libp2p.abc import INotifee
+from libp2p.crypto.secp256k1 import create_new_key_pair
 from libp2p.host.basic_host import BasicHost
 from libp2p.identity.identify_push import ID_PUSH
 from libp2p.peer.id import ID
@@ -21,10 +22,11 @@ from libp2p.tools.anyio_service.exceptions import LifecycleError
 from multiaddr import Multiaddr
 
 from p2p_aios.codec.hosts import address_group
+from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.network.admission import Admission, ConnectionInfo, StrangersShare
 from p2p_aios.network.config import NetworkConfig
-from p2p_aios.network.identity import PeerAddress, address_of, format_peer, lib_key_pair
+from p2p_aios.network.identity import PeerAddress, address_of, format_peer
 from p2p_aios.network.lifetime import open_shielded
 from p2p_aios.network.overrides import install_overrides
 from p2p_aios.network.penalties import CROWDING, GARBAGE, NUISANCE, Penalties
@@ -60,7 +62,7 @@ class Host:
 
     def __init__(self, config: NetworkConfig) -> None:
         install_overrides()
-        key_pair = lib_key_pair(config.secret)
+        key_pair = create_new_key_pair(KeyPair.from_secret(config.secret).secret)
         peer_id = ID.from_pubkey(key_pair.public_key)
         self.config = config
         self.peer: bytes = bytes(peer_id.to_bytes())

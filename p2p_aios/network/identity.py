@@ -1,18 +1,19 @@
 """Peer ids and addresses, which follow from secp256k1 keys.
 
-This module needs no running host, so a genesis can name peers that do not run yet.
+This module needs no running host, so a genesis can name peers that do not run yet. Only parsing
+imports libp2p, which takes a second.
 Source: libp2p specs, "Peer Ids and Keys".
 """
 
 from dataclasses import dataclass
-
-from libp2p.crypto.keys import KeyPair as LibKeyPair
-from libp2p.crypto.secp256k1 import Secp256k1PrivateKey
-from libp2p.peer.id import ID
-from multiaddr import Multiaddr
+from typing import Final
 
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid
+
+PEER_PREFIX: Final = bytes.fromhex("0025 0802 1221")
+"""An identity multihash of 37 bytes, then protobuf: key type secp256k1, and a key of 33 bytes."""
+BASE58: Final = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
 
 
 @dataclass(frozen=True, slots=True)
@@ -25,27 +26,27 @@ class PeerAddress:
     """Multiaddress with its /p2p/ part."""
 
 
-def lib_key_pair(secret: bytes) -> LibKeyPair:
-    """Our key in the form of libp2p. Raises Invalid(`key_malformed`)."""
-    private = Secp256k1PrivateKey.new(KeyPair.from_secret(secret).secret)
-    return LibKeyPair(private, private.get_public_key())
-
-
 def peer_id_of(secret: bytes) -> bytes:
     """Binary peer id (39 bytes) of a node with this secret key.
 
     Raises Invalid(`key_malformed`).
     """
-    return bytes(ID.from_pubkey(lib_key_pair(secret).public_key).to_bytes())
+    return PEER_PREFIX + KeyPair.from_secret(secret).public_key
 
 
 def format_peer(peer: bytes) -> str:
     """Peer id as text: `16Uiu2…`."""
-    return str(ID(peer).to_base58())
+    number, digits = int.from_bytes(peer), ""
+    while number:
+        number, digit = divmod(number, 58)
+        digits = BASE58[digit] + digits
+    return "1" * (len(peer) - len(peer.lstrip(b"\0"))) + digits
 
 
 def parse_peer(text: str) -> bytes:
     """Binary peer id from base58. Raises Invalid(`peer_id_malformed`)."""
+    from libp2p.peer.id import ID
+
     try:
         peer = bytes(ID.from_base58(text).to_bytes())
     except ValueError:
@@ -65,6 +66,8 @@ def parse_address(text: str) -> PeerAddress:
 
     Raises Invalid(`address_malformed`).
     """
+    from multiaddr import Multiaddr
+
     hint = f"{text!r} is no peer address; write e.g. /ip4/127.0.0.1/tcp/4001/p2p/16Uiu2…"
     try:
         parts = dict(Multiaddr(text).items())

@@ -1,6 +1,8 @@
 """Peer ids and addresses, made without a host."""
 
 import pytest
+from libp2p.crypto.secp256k1 import create_new_key_pair
+from libp2p.peer.id import ID
 
 from p2p_aios.errors import Invalid
 from p2p_aios.network.identity import (
@@ -18,6 +20,12 @@ GENERATOR = "0279be667ef9dcbbac55a06295ce870b07029bfcdb2dce28d959f2815b16f81798"
 def test_a_peer_id_is_the_key_itself_in_an_identity_multihash():
     """libp2p specs, "Peer Ids": keys of at most 42 bytes are not hashed but embedded."""
     assert peer_id_of(SECRET).hex() == "002508021221" + GENERATOR
+
+
+def test_libp2p_makes_the_same_ids_and_texts():
+    assert peer_id_of(SECRET) == ID.from_pubkey(create_new_key_pair(SECRET).public_key).to_bytes()
+    for peer in (peer_id_of(SECRET), b"", b"\0\0", b"\0\0\x01\0", b"\x12\x20" + b"\xff" * 32):
+        assert format_peer(peer) == ID(peer).to_base58()
 
 
 def test_text_forms_round_trip():
