@@ -1,4 +1,4 @@
-"""`python -m testnet`, but every node is `shifting_node.py`.
+"""`python -m testnet`, but every node is `shifting_node.py`, and a killed one is soon restarted.
 
 python shifting_testnet.py DIR [--watch-parent]
 """
@@ -11,6 +11,7 @@ from pathlib import Path
 
 import trio
 
+from testnet.ensemble import service
 from testnet.ensemble.ensemble import Stages
 from testnet.ensemble.readiness import until_ready
 from testnet.ensemble.roster import AIOS, stages_of
@@ -31,6 +32,7 @@ def compose(layout: Layout, plan: Plan) -> Stages:
 
 
 if __name__ == "__main__":
+    service.BACKOFF_MOST_S = 1.0  # type: ignore[misc]
     logging.basicConfig(level=logging.INFO)
     pipe = sys.stdin.fileno() if "--watch-parent" in sys.argv else None
     trio.run(partial(supervise, layout_at(Path(sys.argv[1])), compose, until_ready, None, pipe))

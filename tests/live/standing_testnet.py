@@ -1,40 +1,49 @@
-"""A testnet of real processes that stands for a whole test file: starting one takes seconds."""
+"""A testnet of real processes that stands for one test or for many: starting one takes seconds."""
 
-import json
 import os
 import subprocess
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from itertools import pairwise
 from pathlib import Path
 
+import tomlkit
 import trio
 
 from p2p_aios.ledger.money.queries import AccountView
+from p2p_aios.params import PRESETS
 from p2p_aios.sdk import Client
-from p2p_aios.units import Address, Height
+from p2p_aios.units import Address, Height, Millis
 from testnet.ensemble.control import PROGRAM, start_supervisor, take_down, wait_ready
 from testnet.ensemble.processes import find_processes
 from testnet.ensemble.state import read_state
 from testnet.folder.creation import Wish, create
-from testnet.folder.layout import Layout, Plan, layout_at
+from testnet.folder.layout import Layout, Plan, layout_at, read_plan, variables, write_plan
 from testnet.health.inspection import check_nothing_lost, compare_nodes, fetch_chain, wait_height
+from tests.live.aios_here import AiosHere
 
 CHAIN_S_MAX = 40.0
 GAP_MS_MAX = 2_500
 """Longest distance of two blocks that still counts as undisturbed: two time-outs."""
+SHORT_EPOCHS = replace(PRESETS["fast"], epoch_blocks=12)
+"""What happens once in an epoch happens every six seconds."""
+QUICK_BLOCKS = Millis(250)
+"""Half of the usual interval. With it, a test needs windows of twice as many blocks."""
 
 
-EPOCH_BLOCKS = 12
-"""Of a testnet with short epochs."""
+def without_examiners(layout: Layout) -> None:
+    """Before the first start of a testnet whose tasks have public test rows."""
+    write_plan(layout, replace(read_plan(layout), has_examiners=False))
 
 
-def shorten_epochs(layout: Layout) -> None:
-    """Before its first start: what happens once in an epoch then happens every six seconds."""
-    genesis = json.loads(layout.genesis_file.read_text())
-    genesis["params"]["epoch_blocks"] = EPOCH_BLOCKS
-    layout.genesis_file.write_text(json.dumps(genesis))
+def remove_section(layout: Layout, section: str, *nodes: str) -> None:
+    """From the configuration of these nodes, before their first start."""
+    for name in nodes:
+        file = layout.node(name) / "config.toml"
+        config = tomlkit.parse(file.read_text())
+        del config[section]
+        file.write_text(tomlkit.dumps(config))
 
 
 @dataclass(frozen=True)
@@ -46,6 +55,11 @@ class Standing:
 
     def client(self, node: int = 0) -> Client:
         return Client(self.plan.nodes[node].url)
+
+    def aios(self, home: Path, wallet: str = "alice") -> AiosHere:
+        """The command line of a user of its first node."""
+        own = {"AIOS_HOME": str(home), "AIOS_KEY": str(self.layout.wallet(wallet))}
+        return AiosHere(variables(self.layout, self.plan) | own)
 
     def restarts(self) -> dict[str, int]:
         """How often each of its processes was started again."""
@@ -61,6 +75,17 @@ class Standing:
         async with self.client() as client:
             return int((await client.status()).height)
 
+    async def reach(self, height: int, limit_s: float = CHAIN_S_MAX) -> int:
+        """Wait until each node has this height. Returns that of the one that is furthest."""
+        heights = []
+        for node in range(len(self.plan.nodes)):
+            async with self.client(node) as client:
+                heights.append(await wait_height(client, height, limit_s))
+        return max(heights)
+
+    async def catch_up(self) -> None:
+        await self.reach(await self.reach(1))
+
 
 @contextmanager
 def standing_testnet(
@@ -71,8 +96,9 @@ def standing_testnet(
 ) -> Iterator[Standing]:
     """Up and ready; down, with nothing left, at the end. `prepare` may change its folder before."""
     layout = layout_at(root)
-    plan = create(layout, wish)
+    create(layout, wish)
     prepare(layout)
+    plan = read_plan(layout)
     reader, writer = os.pipe()
     supervisor: subprocess.Popen[bytes] | None = None
     try:
@@ -110,10 +136,7 @@ class Watch:
         nodes = self._standing.plan.nodes
         first = max(self._before)
         async with self._standing.client() as client:
-            height = int((await client.status()).height) + 4
-            for number in range(len(nodes)):
-                async with self._standing.client(number) as each:
-                    await wait_height(each, height, limit_s=CHAIN_S_MAX)
+            await self._standing.reach((await client.status()).height + 4)
             after = await fetch_chain(client)
             gap_ms = await longest_gap_ms(client, first)
         assert check_nothing_lost(self._before, after) == ()  # type: ignore[arg-type]

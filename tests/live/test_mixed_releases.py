@@ -61,11 +61,6 @@ class Mixed(Standing):
                 sources[command[3]] = Path(search.split(os.pathsep)[0]).resolve()
         return sources
 
-    async def reach(self, height):
-        for node in range(len(self.plan.nodes)):
-            async with self.client(node) as client:
-                await wait_height(client, height, CHAIN_S_MAX)
-
 
 @pytest.fixture(scope="module")
 def mixed(tmp_path_factory):
@@ -120,7 +115,7 @@ def pay_across(mixed):
     (before,) = trio.run(mixed.accounts, bob)
     for program, node in ((mixed.old, NEW_NODES[0]), (TODAY, OLD_NODES[0])):
         paid = mixed.ask(program, node, "pay")
-        trio.run(mixed.reach, paid["height"])
+        trio.run(mixed.reach, paid["height"], CHAIN_S_MAX)
     for node in (*OLD_NODES, *NEW_NODES):
         (after,) = trio.run(lambda node=node: mixed.accounts(bob, node=node))
         assert after.balance == before.balance + 20
@@ -143,7 +138,7 @@ async def check_chain(mixed):
     async with mixed.client(NEW_NODES[0]) as client:
         epoch_blocks = (await client.params()).epoch_blocks
         height = max((await client.status()).height, epoch_blocks + 8)
-        await mixed.reach(height)
+        await mixed.reach(height, CHAIN_S_MAX)
         for epoch in (0, 1):
             weights = {
                 seat.address: seat.weight for seat in (await client.committee(epoch)).members

@@ -10,6 +10,7 @@ from p2p_aios.codec import schema
 from p2p_aios.node.identity import NodeKeys
 from p2p_aios.types.block import Block
 from p2p_aios.types.money import Transfer
+from p2p_aios.types.request import RANGE_BLOCKS_MAX
 from p2p_aios.units import Address, Amount, Millis
 from tests.live.node_cluster import QUICK, Member, open_cluster
 from tests.node.founders import ALICE, BOB, FUNDS, key
@@ -47,11 +48,12 @@ async def test_an_observer_hears_blocks_and_a_late_one_catches_up(tmp_path: Path
 
 
 @pytest.mark.slow
-async def test_a_validator_that_comes_200_blocks_late_catches_up_and_votes(tmp_path: Path) -> None:
+async def test_a_validator_that_comes_two_epochs_late_catches_up_and_votes(tmp_path: Path) -> None:
+    """It needs three requests for the blocks."""
     async with open_cluster(tmp_path, params=BRISK) as cluster:
         for seat in range(3):
             await cluster.start_validator(seat)
-        await cluster.until_height(205, within_s=100)
+        await cluster.until_height(2 * RANGE_BLOCKS_MAX + 2, within_s=100)
         late = await cluster.start_validator(3)
         await cluster.until_height(cluster.height + 5)
         start = cluster.height

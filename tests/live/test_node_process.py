@@ -75,18 +75,17 @@ def read_until(process: subprocess.Popen[str], text: str, times: int = 1) -> str
     raise AssertionError(f"it ended with {process.wait()} before it said {text!r}")
 
 
-@pytest.mark.parametrize("name", ["SIGTERM", "SIGINT"])
-def test_a_signal_ends_it_cleanly_and_nothing_final_is_lost(node: NodeProcess, name: str) -> None:
+def test_a_signal_ends_it_cleanly_and_nothing_final_is_lost(node: NodeProcess) -> None:
     heights = []
-    for _ in range(2):
+    for ending in (signal.SIGTERM, signal.SIGINT, signal.SIGTERM):
         process = node.start()
         line = read_until(process, " block height=", times=5)
-        process.send_signal(getattr(signal, name))
+        process.send_signal(ending)
         _, rest = process.communicate(timeout=20)
         assert process.returncode == 0, rest
         assert "Traceback" not in rest
         heights.append(int(line.split("height=")[1].split()[0]))
-    assert heights[1] > heights[0]
+    assert heights[0] < heights[1] < heights[2]
 
 
 def test_a_second_one_on_the_same_folder_is_refused(node: NodeProcess) -> None:

@@ -1,11 +1,8 @@
 """A real node keeps a model and its round after the challenge window, for as long as it is told."""
 
-import os
-import sys
 import time
 from contextlib import asynccontextmanager
 from dataclasses import replace
-from pathlib import Path
 
 import numpy as np
 import pytest
@@ -29,6 +26,7 @@ from p2p_aios.types.compute import JobKind, RegisterWorker
 from p2p_aios.types.learning import Verdict
 from p2p_aios.types.retention import BlobRole
 from testnet.data.digits import load_digits_split
+from tests.live.aios_here import AiosHere
 from tests.node.founders import ALICE, BOB, PARAMS, Founders
 from tests.rpc.world import TASK
 
@@ -64,15 +62,11 @@ class Driven:
         await until(lambda: self.chain.tip.height > height)
 
     async def verify(self, task):
-        aios = Path(sys.executable).with_name("aios")
-        command = [aios, "verify", "round", "--task", task.hex(), "--round", "0"]
-        environment = os.environ | {
-            "AIOS_RPC": self.url,
-            "AIOS_HOME": str(self.store.root / "home"),
-        }
-        return await trio.run_process(
-            command, env=environment, capture_stdout=True, capture_stderr=True, check=False
-        )
+        """Exit status and errors of `aios verify round`."""
+        aios = AiosHere({"AIOS_RPC": self.url, "AIOS_HOME": str(self.store.root / "home")})
+        words = ("verify", "round", "--task", task.hex(), "--round", "0")
+        status, _, errors = await trio.to_thread.run_sync(aios.run, *words)
+        return status, " ".join(errors.split())
 
 
 async def until(condition):
@@ -127,8 +121,8 @@ async def test_a_model_and_its_round_stay_for_the_configured_time(tmp_path):
         task, cids = await finish_task(node)
         model, other = cids[-1], await node.client.put_blob(b"other")
         await until(lambda: not node.store.has(other) and node.store.bytes_needed == 0)
-        done = await node.verify(task)
-        assert done.returncode == 0, done.stderr
+        status, errors = await node.verify(task)
+        assert status == 0, errors
         assert cid_of(await node.client.get_blob(model)) == (await node.client.task(task)).model
         told = (await node.client.blobs.retention(cids)).blobs
         assert [blob.role for blob in told] == [BlobRole.ROUND] * 3 + [BlobRole.MODEL]
@@ -137,9 +131,9 @@ async def test_a_model_and_its_round_stay_for_the_configured_time(tmp_path):
 
     async with running(founders, tmp_path, keep_rounds_days=MOMENT_DAYS) as node:
         await until(lambda: list(node.store) == [model])
-        done = await node.verify(task)
-        assert done.returncode != 0
-        assert "time was over (store.keep_rounds_days)" in " ".join(done.stderr.decode().split())
+        status, errors = await node.verify(task)
+        assert status != 0
+        assert "time was over (store.keep_rounds_days)" in errors
         assert cid_of(await node.client.get_blob(model)) == model
 
     brief = {"keep_rounds_days": MOMENT_DAYS, "keep_models_days": MOMENT_DAYS}

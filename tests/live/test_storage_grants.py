@@ -3,6 +3,7 @@
 At the end, validators check the data card.
 """
 
+from collections.abc import Iterator
 from dataclasses import replace
 from pathlib import Path
 from typing import Final
@@ -25,13 +26,20 @@ from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, Address, Amount, Cid
 from testnet.demo.owner import LABEL, DataOwner
 from testnet.demo.submission import submit_digits
-from testnet.ensemble.control import open_testnet
+from testnet.ensemble.control import take_down
 from testnet.ensemble.guests import Guest, joined
 from testnet.ensemble.roster import worker_service
 from testnet.ensemble.service import ServiceProcess
-from testnet.folder.creation import Wish, create, place_worker
-from testnet.folder.digits import digits_task, divide_among
-from testnet.folder.layout import Layout, Plan, layout_at
+from testnet.folder.creation import Wish, place_worker
+from testnet.folder.digits import digits_task
+from testnet.folder.layout import Layout, Plan
+from tests.live.standing_testnet import (
+    Standing,
+    remove_section,
+    standing_testnet,
+    without_examiners,
+)
+from tests.live.stored_digits import register_digits, store_digits
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 DELEGATE, STRANGER, WORKER = (KeyPair.from_secret(bytes([number]) * 32) for number in (7, 8, 9))
@@ -41,12 +49,28 @@ MARK: Final = b'"name": "p63"'
 WAIT_S_MAX: Final = 600.0
 
 
-async def test_a_drawn_worker_reads_what_nobody_else_can(tmp_path: Path) -> None:
-    layout = layout_at(tmp_path / "net")
-    plan = await trio.to_thread.run_sync(create, layout, Wish(nodes=4, workers=0))
-    owner, url = DataOwner(tmp_path / "owner", layout.wallet("alice")), plan.nodes[0].url
-    async with open_testnet(layout), Client(plan.nodes[1].url) as client:
-        folder, text = await store_digits(owner, url)
+@pytest.fixture
+def testnet(tmp_path: Path) -> Iterator[Standing]:
+    def prepare(layout: Layout) -> None:
+        without_examiners(layout)
+        remove_section(layout, "compute", "node-2", "node-3")
+
+    with standing_testnet(tmp_path / "net", Wish(workers=0), prepare=prepare) as standing:
+        yield standing
+
+
+@pytest.fixture
+def stored(testnet: Standing, tmp_path: Path) -> tuple[Path, str]:
+    owner = DataOwner(tmp_path / "owner", testnet.layout.wallet("alice"))
+    return store_digits(testnet.aios(tmp_path / "home"), owner)
+
+
+async def test_a_drawn_worker_reads_what_nobody_else_can(
+    testnet: Standing, stored: tuple[Path, str], tmp_path: Path
+) -> None:
+    layout, plan, (folder, text) = testnet.layout, testnet.plan, stored
+    aios = testnet.aios(tmp_path / "home")
+    async with testnet.client(1) as client:
         cid = parse_cid(text)
         await fund(layout, client)
         guest = await trio.to_thread.run_sync(make_guest, layout, plan, text)
@@ -55,7 +79,7 @@ async def test_a_drawn_worker_reads_what_nobody_else_can(tmp_path: Path) -> None
             id = await submit_digits(layout, client, task)
             await check_locked(client, cid, STRANGER, WORKER)
             grant = ("storage", "grant", text, DELEGATE.public_key.hex(), "--work", id.hex())
-            await owner.run(url, grant)
+            await trio.to_thread.run_sync(aios, *grant)
             served: list[Address] = []
             with trio.fail_after(WAIT_S_MAX):
                 async with trio.open_nursery() as nursery:
@@ -68,21 +92,13 @@ async def test_a_drawn_worker_reads_what_nobody_else_can(tmp_path: Path) -> None
             (seat,) = (await client.round(id, 0)).seats
             assert seat.update is not None
         await check_locked(client, cid, STRANGER)
-        (dataset,) = await owner.register(url, [folder], [text])
-        alice = load_keystore(owner.key, None)
+        dataset = bytes.fromhex(await trio.to_thread.run_sync(register_digits, aios, folder, text))
+        alice = load_keystore(layout.wallet("alice"), None)
         found = await DatasetClient(client, alice).confirm(dataset, cid)
         assert [each.finding for each in found] == [CardFinding.RIGHT] * 3
+    await take_down(layout)
     assert MARK in (folder / MANIFEST).read_bytes()
     assert find_readable(layout, plan) == []
-
-
-async def store_digits(owner: DataOwner, url: str) -> tuple[Path, str]:
-    """A table of handwritten digits as a dataset: its folder, and its CID at the providers."""
-    parts = await trio.to_thread.run_sync(divide_among, 1)
-    await trio.to_thread.run_sync(owner.write_table, parts)
-    ((folder, _),) = await owner.pump(url, 1)
-    (object,) = await owner.store(url, [folder])
-    return folder, object
 
 
 async def fund(layout: Layout, client: Client) -> None:

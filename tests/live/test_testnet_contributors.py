@@ -1,6 +1,7 @@
 """Contributors join a running network by the commands of the manual, and leave it again.
 
 One leaves in the middle of a round, and comes back. Others attack, or deliver wrong outputs.
+The testnet runs in a folder full of modules that must not be run.
 """
 
 import json
@@ -14,7 +15,6 @@ from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from pathlib import Path
-from typing import Any
 
 import pytest
 import trio
@@ -22,19 +22,25 @@ import trio
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.ledger.learning.queries import RoundView
 from p2p_aios.ledger.learning.records import RoundPhase
+from p2p_aios.params import PRESETS
 from p2p_aios.sdk import Client
 from p2p_aios.types.learning import TaskId, Verdict
 from p2p_aios.units import AIOS, Address
 from testnet.demo.submission import submit_digits
-from testnet.folder.creation import Wish
+from testnet.ensemble.processes import find_processes
+from testnet.folder import digits
+from testnet.folder.creation import Wish, create
 from testnet.folder.digits import digits_task
-from testnet.folder.layout import variables
-from tests.live.standing_testnet import Standing, standing_testnet
+from testnet.folder.layout import layout_at
+from tests.live.aios_here import AiosHere
+from tests.live.standing_testnet import QUICK_BLOCKS, Standing
+from tests.system.traps import SPRUNG, set_traps, sprung_in
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
 WAIT_S_MAX = 120.0
 WORKER = ("-m", "p2p_aios.cli.worker.commands")
+PROGRAM = Path(sys.executable).with_name("aios")
 LIAR = Path(__file__).parent / "lying_worker.py"
 
 
@@ -42,17 +48,8 @@ LIAR = Path(__file__).parent / "lying_worker.py"
 class Machine:
     """A contributor's machine: its home folder, and the network that it uses."""
 
-    environment: dict[str, str]
+    aios: AiosHere
     folder: Path
-
-    def aios(self, *arguments: str) -> Any:
-        """Run a command with --json. Returns the last value that it prints."""
-        command = [sys.executable, "-m", "p2p_aios.cli.main", "--json", *arguments]
-        done = subprocess.run(
-            command, env=self.environment, capture_output=True, text=True, timeout=WAIT_S_MAX
-        )
-        assert done.returncode == 0, done.stderr
-        return json.loads(done.stdout.splitlines()[-1])
 
     @contextmanager
     def joined(self, *options: str, program: Sequence[str] = WORKER) -> Iterator[None]:
@@ -60,7 +57,7 @@ class Machine:
         command = ["join", "--data", str(self.folder / "mine.npz"), "--key", "carol", "--json"]
         process = subprocess.Popen(
             [sys.executable, *program, *command, *options],
-            env=self.environment,
+            env={**os.environ, **self.aios.variables},
             stdout=subprocess.PIPE,
             text=True,
         )
@@ -76,42 +73,64 @@ class Machine:
 
 @pytest.fixture(scope="module")
 def testnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Standing]:
-    root = tmp_path_factory.mktemp("leaving") / "net"
-    with standing_testnet(root, Wish(nodes=1, workers=2)) as standing:
-        yield standing
+    layout = layout_at(tmp_path_factory.mktemp("contributors"))
+    params = replace(PRESETS["fast"], block_interval_ms=QUICK_BLOCKS)
+    plan = create(layout, Wish(nodes=1, workers=2, params=params))
+    sprung = set_traps(layout.root)
+
+    def aios(*words: str) -> None:
+        command = [PROGRAM, "testnet", *words, "--dir", "."]
+        done = subprocess.run(command, cwd=layout.root, capture_output=True, text=True, timeout=300)
+        assert done.returncode == 0, done.stdout + done.stderr
+
+    try:
+        aios("up", "--detach", "--json")
+        with pytest.MonkeyPatch.context() as patch:
+            patch.setattr(digits, "WINDOW_BLOCKS", 2 * digits.WINDOW_BLOCKS)
+            yield Standing(layout, plan)
+    finally:
+        aios("down")
+    assert sprung_in(sprung) == set()
+    assert find_processes(plan.id) == ()
 
 
 @pytest.fixture
 def machine(testnet: Standing, tmp_path: Path) -> Machine:
     """That of carol, who has 20 AIOS and the same rows as a worker of the testnet."""
-    home = {"AIOS_HOME": str(tmp_path / "home")}
-    home["AIOS_KEY"] = str(testnet.layout.wallet("treasury"))
-    made = Machine(os.environ | variables(testnet.layout, testnet.plan) | home, tmp_path)
+    made = Machine(testnet.aios(tmp_path / "home", "treasury"), tmp_path)
     shutil.copyfile(testnet.layout.worker("worker-0") / "data.npz", tmp_path / "mine.npz")
     made.aios("key", "new", "carol", "--no-passphrase")
     made.aios("tx", "send", "carol", "20")
     return made
 
 
-def test_attackers_join_take_part_and_leave(testnet: Standing, machine: Machine) -> None:
+def test_a_testnet_runs_nothing_of_its_working_folder(testnet: Standing) -> None:
+    """Supervisor, node, gateway, Ray head, raylet, Ray's workers: the actors have answered once the
+    testnet is up."""
+    assert sprung_in(testnet.layout.root / SPRUNG) == set()
+
+
+def test_attackers_join_take_part_and_leave(testnet: Standing, tmp_path: Path) -> None:
+    aios = testnet.aios(tmp_path)
     options = ["--dir", str(testnet.layout.root), "--attack", "sign-flip", "--rounds", "2"]
-    (found,) = machine.aios("attack", "--testnet", *options)["attacks"]
+    (found,) = aios("attack", "--testnet", *options)["attacks"]
     assert found["rounds"] == 2
     assert found["hostile_aios"] < 0.05 * found["honest_aios"]
-    assert len(machine.aios("worker", "list")) == len(testnet.plan.workers)
+    assert len(aios("worker", "list")) == len(testnet.plan.workers)
 
 
 def test_a_wrong_output_costs_place_and_bond(testnet: Standing, machine: Machine) -> None:
     files = [str(testnet.layout.base_model), str(testnet.layout.test_shard)]
     # Only the bond of a worker that takes one job at a time covers this payment. And it is so high
     # that the job is always audited.
-    order = ["--layers", "64,64,10", "--payment", "5", "--wait"]
+    order = ["--layers", "64,64,10", "--payment", "5", "--window", "240", "--wait"]
     with machine.joined("--capacity", "1", program=[str(LIAR)]):
         assert len(machine.aios("worker", "list")) == len(testnet.plan.workers) + 1
         machine.aios("job", "submit", "evaluate", *files, *order)
         until = time.monotonic() + WAIT_S_MAX
         while len(machine.aios("worker", "list")) > len(testnet.plan.workers):
             assert time.monotonic() < until
+            time.sleep(0.2)
         balance = int(machine.aios("account", "show", "carol")["balance"])
     assert balance < 15 * AIOS, "the payment of 5 AIOS does not make up for the bond of 10"
 

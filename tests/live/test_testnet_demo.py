@@ -1,4 +1,4 @@
-"""`aios testnet demo` and `aios bench`, as programs that another program runs."""
+"""`aios testnet demo`, as a program that another program runs."""
 
 import json
 import os
@@ -46,11 +46,21 @@ def test_the_demo_trains_and_checks_and_leaves_nothing(tmp_path: Path) -> None:
     assert find_processes(read_plan(layout_at(root)).id) == ()
 
 
-def test_two_hostile_of_ten_contributors_do_no_harm_and_earn_nothing(tmp_path: Path) -> None:
-    size = ["--workers", "10", "--hostile", "2", "--dir", str(tmp_path / "net")]
-    command = [*AIOS, "testnet", "demo", *size, "--json"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=500)
-    assert done.returncode == 0, done.stderr
+def test_two_hostile_of_ten_do_no_harm_in_a_demo_that_opens_its_page(tmp_path: Path) -> None:
+    """They earn nothing either. `--open` keeps the network."""
+    root, opened = tmp_path / "net", tmp_path / "opened"
+    size = ["--nodes", "1", "--workers", "10", "--hostile", "2"]
+    command = [*AIOS, "testnet", "demo", *size, "--dir", str(root), "--open", "--json"]
+    variables = os.environ | {"BROWSER": f"sh -c 'echo $0 > {opened}' %s"}
+    try:
+        done = subprocess.run(command, env=variables, capture_output=True, text=True, timeout=500)
+        assert done.returncode == 0, done.stderr
+        page = opened.read_text().strip()
+        assert page == f"{read_plan(layout_at(root)).nodes[0].url}/"
+        assert "AIOS" in httpx.get(page, trust_env=False).text
+    finally:
+        subprocess.run([*AIOS, "testnet", "down", "--dir", str(root)], timeout=90, check=True)
+    assert find_processes(read_plan(layout_at(root)).id) == ()
     figures = json.loads(done.stdout.splitlines()[-1])
     assert (figures["rounds"], figures["rounds_voided"]) == (6, 0)
     assert figures["accuracy"] > figures["honest_accuracy"] - 0.02
@@ -72,20 +82,6 @@ def test_a_model_is_followed_back_to_a_database_although_a_node_died(tmp_path: P
     assert find_processes(read_plan(layout_at(root)).id) == ()
 
 
-def test_the_demo_opens_the_page_and_keeps_the_network(tmp_path: Path) -> None:
-    root, opened = tmp_path / "net", tmp_path / "opened"
-    demo = [*AIOS, "testnet", "demo", "--rounds", "1", "--workers", "1", "--dir", str(root)]
-    browser = {"BROWSER": f"sh -c 'echo $0 > {opened}' %s"}
-    try:
-        subprocess.run([*demo, "--open"], env=os.environ | browser, timeout=400, check=False)
-        page = opened.read_text().strip()
-        assert page == f"{read_plan(layout_at(root)).nodes[0].url}/"
-        assert "AIOS" in httpx.get(page, trust_env=False).text
-    finally:
-        subprocess.run([*AIOS, "testnet", "down", "--dir", str(root)], timeout=90, check=True)
-    assert find_processes(read_plan(layout_at(root)).id) == ()
-
-
 def test_an_interrupted_demo_leaves_nothing(tmp_path: Path) -> None:
     root = tmp_path / "net"
     command = [*AIOS, "testnet", "demo", "--dir", str(root)]
@@ -99,14 +95,3 @@ def test_an_interrupted_demo_leaves_nothing(tmp_path: Path) -> None:
     os.kill(demo.pid, signal.SIGINT)
     assert demo.wait(90) == 130
     assert find_processes(read_plan(layout).id) == ()
-
-
-def test_the_finality_bench_prints_one_object_last() -> None:
-    command = [*AIOS, "bench", "finality", "--seconds", "5", "--json"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=200)
-    assert done.returncode == 0, done.stderr
-    result = json.loads(done.stdout.splitlines()[-1])
-    assert result["bench"] == "finality"
-    assert {"block_interval_p50_ms", "finality_p50_ms", "finality_p99_ms"} <= set(result["figures"])
-    assert result["figures"]["forks"] == 0
-    assert result["machine"]["cores"] > 0

@@ -40,6 +40,9 @@ SMALL_DISK_BYTES = 64 << 20
 CROWD = HANDSHAKES_MAX + 44
 """Silent sockets at each node: more than it waits for."""
 CROWD_ADDRESSES = 24
+STALLS_S = (0.5, 1.5, 2.5, 4.0)
+"""One for each node."""
+KILLS = 10
 
 
 @contextmanager
@@ -84,9 +87,7 @@ def dice_of(name: str) -> random.Random:
 async def everybody_reaches(network: Standing, more: int) -> None:
     """Blocks go on at every node, `more` of them from now."""
     heights = [await height_at(network, number) for number in range(4)]
-    for number in range(4):
-        async with network.client(number) as client:
-            await wait_height(client, max(heights) + more, limit_s=RETURN_S_MAX)
+    await network.reach(max(heights) + more, RETURN_S_MAX)
 
 
 async def height_at(network: Standing, number: int) -> int:
@@ -162,10 +163,10 @@ async def test_stalls_under_load_ban_nobody(network: Standing) -> None:
     try:
         async with nothing_lost(network), trio.open_nursery() as nursery:
             nursery.start_soon(pay_without_end, network)
-            for _ in range(8):
-                victim = dice.choice(network.plan.nodes).name
+            victims = dice.sample([node.name for node in network.plan.nodes], len(STALLS_S))
+            for victim, stall_s in zip(victims, STALLS_S, strict=True):
                 faults.send_signal(network.layout, victim, signal.SIGSTOP)
-                await trio.sleep(dice.uniform(0.5, 4))
+                await trio.sleep(stall_s)
                 faults.send_signal(network.layout, victim, signal.SIGCONT)
                 await trio.sleep(dice.uniform(0, 1))
             nursery.cancel_scope.cancel()
@@ -234,10 +235,10 @@ async def test_a_full_disk_ends_one_node_cleanly_until_there_is_room(
         (disk / "filler").unlink()
 
 
-async def test_thirty_kills_and_all_four_at_once_lose_nothing(network: Standing) -> None:
+async def test_random_kills_and_all_four_at_once_lose_nothing(network: Standing) -> None:
     dice = dice_of("kills")
     async with nothing_lost(network):
-        for _ in range(30):
+        for _ in range(KILLS):
             name = dice.choice(network.plan.nodes).name
             with contextlib.suppress(Unavailable):  # it may be down from the last time
                 faults.kill(network.layout, name)

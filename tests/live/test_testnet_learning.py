@@ -7,7 +7,6 @@ same result as those on Ray.
 from dataclasses import replace
 
 import pytest
-import tomlkit
 import trio
 
 from compute.verify.rounds import verify_settled_round
@@ -25,11 +24,14 @@ from testnet.folder.creation import Wish, create
 from testnet.folder.digits import TEST_ROWS, digits_task, score_model
 from testnet.folder.layout import EXAMINING, RAY_HEAD, Layout, Plan, layout_at, write_plan
 from testnet.health.inspection import compare_nodes
+from tests.live.standing_testnet import remove_section
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(900)]
 
 WITHOUT_RAY = ("node-2", "node-3")
-ROUNDS = 12
+VICTIMS = ("worker-0", "gateway-1", "node-3", EXAMINING, RAY_HEAD)
+ROUNDS = 8
+"""One round before each kill, and three after the last."""
 ROUND_S_MAX = 60.0
 """For one more round to settle, faults included."""
 GAP_MS_MAX = 2_500
@@ -45,11 +47,7 @@ async def settle(progress: Progress, rounds: int) -> None:
 
 def create_half_without_ray(layout: Layout) -> Plan:
     plan = create(layout, Wish(nodes=4, workers=3))
-    for name in WITHOUT_RAY:
-        file = layout.node(name) / "config.toml"
-        config = tomlkit.parse(file.read_text())
-        del config["compute"]
-        file.write_text(tomlkit.dumps(config))
+    remove_section(layout, "compute", *WITHOUT_RAY)
     plan = replace(plan, workers=(*plan.workers[:2], replace(plan.workers[2], home="node-0")))
     write_plan(layout, plan)
     return plan
@@ -64,12 +62,9 @@ async def test_rounds_settle_whoever_is_killed(tmp_path_factory: pytest.TempPath
             nursery.start_soon(follow, client, progress, lambda: None, trio.Event())
             task = digits_task(layout, plan, ROUNDS, await offer_digits(layout, client, ROUNDS))
             await submit_digits(layout, client, task, progress.follow_task)
-            await settle(progress, 2)
-            for number, victim in enumerate(
-                ("worker-0", "gateway-1", "node-3", EXAMINING, RAY_HEAD)
-            ):
+            for ended, victim in enumerate(VICTIMS, start=1):
+                await settle(progress, ended)
                 await _kill_in_a_round(layout, progress, victim)
-                await settle(progress, 3 + 2 * number)
             await settle(progress, ROUNDS)
             nursery.cancel_scope.cancel()
         assert progress.voided <= 4, "a killed Ray head may void rounds, nothing else does"

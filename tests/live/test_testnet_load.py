@@ -1,33 +1,46 @@
 """The load benchmarks on a real testnet, briefly: they tell the truth, whatever the figures."""
 
-import json
-import subprocess
-import sys
+from collections.abc import Callable
+from pathlib import Path
+from typing import Any
 
 import pytest
 
+from tests.live.aios_here import AiosHere
+
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
-AIOS = (sys.executable, "-m", "p2p_aios.cli.main")
+Bench = Callable[[str], dict[str, Any]]
 
 
-def bench(name: str, seconds: int) -> dict[str, float]:
-    command = [*AIOS, "bench", name, "--seconds", str(seconds), "--json"]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=280, check=False)
-    assert done.returncode == 0, done.stderr[-2000:]
-    figures: dict[str, float] = json.loads(done.stdout.splitlines()[-1])["figures"]
-    return figures
+@pytest.fixture
+def bench(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Bench:
+    """Runs one for five seconds. A long warm-up would only improve the figures."""
+
+    def run(name: str) -> dict[str, Any]:
+        monkeypatch.setattr(f"testnet.lab.bench.network.{name}.WARM_UP_S", 1.0)
+        return AiosHere({"AIOS_HOME": str(tmp_path)})("bench", name, "--seconds", 5)
+
+    return run
 
 
-def test_transfers_are_taken_and_every_one_succeeds() -> None:
-    figures = bench("tx", 5)
+def test_the_finality_bench_prints_one_object_last(bench: Bench) -> None:
+    result = bench("finality")
+    assert result["bench"] == "finality"
+    assert {"block_interval_p50_ms", "finality_p50_ms", "finality_p99_ms"} <= set(result["figures"])
+    assert result["figures"]["forks"] == 0
+    assert result["machine"]["cores"] > 0
+
+
+def test_transfers_are_taken_and_every_one_succeeds(bench: Bench) -> None:
+    figures = bench("tx")["figures"]
     assert figures["finalized_per_s"] > 0
     assert figures["block_interval_p50_ms"] >= 500
     assert (figures["refused"], figures["failed"], figures["forks"]) == (0, 0, 0)
 
 
-def test_an_idle_testnet_makes_blocks_and_little_else() -> None:
-    figures = bench("node", 5)
+def test_an_idle_testnet_makes_blocks_and_little_else(bench: Bench) -> None:
+    figures = bench("node")["figures"]
     assert figures["blocks_per_s"] > 0
     assert 0 < figures["idle_cpu_percent"] < 200
     assert 20 < figures["rss_mb"] < 400

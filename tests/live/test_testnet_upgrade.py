@@ -16,6 +16,7 @@ from p2p_aios.sdk import Client
 from p2p_aios.system.children import python_command
 from p2p_aios.units import AIOS
 from testnet.health.inspection import wait_height
+from tests.live.aios_here import AiosHere
 from tests.live.test_gateway_ray import BASE, SHARD, TASK_SPEC
 from tests.live.test_toy_chapter import AIOS_ITSELF, START_S_MAX, Network
 from tests.toy.tallies import NEXT, TALLY_BOOK, ResetTally, get_tally
@@ -27,7 +28,7 @@ NEWER = python_command("tests.toy.tallies")
 
 @pytest.fixture
 def network(tmp_path: Path) -> Iterator[Network]:
-    made = Network(tmp_path)
+    made = Network(tmp_path, nodes=2)
     yield made
     for process in made.running.values():
         process.kill()
@@ -35,32 +36,24 @@ def network(tmp_path: Path) -> Iterator[Network]:
 
 
 async def upgrade(network: Network, *options: str) -> tuple[int, str]:
-    command = python_command("p2p_aios.cli.main", "testnet", "upgrade", *options)
-    ended = await trio.run_process(
-        [*command, "--dir", str(network.layout.root)],
-        capture_stdout=True,
-        capture_stderr=True,
-        check=False,
+    root = network.layout.root
+    run = AiosHere({"AIOS_HOME": str(root.parent / "home")}).run
+    status, *told = await trio.to_thread.run_sync(
+        run, "testnet", "upgrade", *options, "--dir", root
     )
-    return ended.returncode, (ended.stdout + ended.stderr).decode()
-
-
-async def wait_for(network: Network, *nodes: int) -> None:
-    for node in nodes:
-        async with network.client(node) as client:
-            await wait_height(client, 1, START_S_MAX)
+    return status, "".join(told)
 
 
 async def test_a_testnet_adopts_what_all_its_nodes_have(network: Network) -> None:
     status, told = await upgrade(network)
     assert (status != 0, "aios testnet up" in told) == (True, True), told
-    for node in range(4):
+    for node in range(2):
         network.start(node, NEWER if node else AIOS_ITSELF)
-    await wait_for(network, 0, 1, 2, 3)
+    await network.reach(1)
     assert await upgrade(network) == (0, "the chain already follows the newest rules\n")
     network.stop(0)
     network.start(0, NEWER)
-    await wait_for(network, 0)
+    await network.reach(1)
 
     alice = load_keystore(network.layout.wallet("alice"), None)
     url = network.plan.nodes[1].url

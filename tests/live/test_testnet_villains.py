@@ -48,7 +48,7 @@ from testnet.demo.submission import submit_digits
 from testnet.folder.creation import Wish
 from testnet.folder.digits import MODEL, UPDATE_LIMIT, digits_task
 from tests.ledger.world import WORKER_BOND
-from tests.live.standing_testnet import Standing, Watch, standing_testnet
+from tests.live.standing_testnet import Standing, Watch, standing_testnet, without_examiners
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
@@ -110,7 +110,8 @@ BYSTANDER = Villain("bystander", None, "")
 @pytest.fixture(scope="module")
 def testnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Standing]:
     root = tmp_path_factory.mktemp("villains") / "net"
-    with standing_testnet(root, Wish(nodes=4, workers=1), (str(LYING_TESTNET),)) as standing:
+    wish, program = Wish(nodes=4, workers=1), (str(LYING_TESTNET),)
+    with standing_testnet(root, wish, program, without_examiners) as standing:
         yield standing
 
 

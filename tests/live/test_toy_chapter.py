@@ -7,6 +7,8 @@ and meets it first as a program that does not know it.
 import os
 import subprocess
 from collections.abc import Iterator
+from dataclasses import replace
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -25,7 +27,7 @@ from p2p_aios.units import AIOS, Amount, Epoch
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import Layout, Plan, layout_at
 from testnet.health.inspection import wait_height
-from tests.live.standing_testnet import EPOCH_BLOCKS, shorten_epochs
+from tests.live.standing_testnet import QUICK_BLOCKS, SHORT_EPOCHS, Standing
 from tests.toy.greetings import (
     GREETINGS,
     NAME,
@@ -43,15 +45,16 @@ TOY = python_command("tests.toy.program")
 AIOS_ITSELF = python_command("p2p_aios.cli.main", "node", "run", "--config")
 FIRST = Edition(NAME, 1, schema.encode(GreetingParameters(Amount(AIOS))))
 START_S_MAX = 90.0
+PARAMS = replace(SHORT_EPOCHS, block_interval_ms=QUICK_BLOCKS)
+EPOCH_BLOCKS = PARAMS.epoch_blocks
 
 
 class Network:
-    """Four nodes in a folder, each started by whichever program a test names."""
+    """Nodes in a folder, each started by whichever program a test names."""
 
-    def __init__(self, folder: Path) -> None:
+    def __init__(self, folder: Path, nodes: int = 4) -> None:
         self.layout: Layout = layout_at(folder / "net")
-        self.plan: Plan = create(self.layout, Wish(nodes=4, workers=0, has_ray=False))
-        shorten_epochs(self.layout)
+        self.plan: Plan = create(self.layout, Wish(nodes, workers=0, has_ray=False, params=PARAMS))
         self.genesis = genesis_from_json(read_json(self.layout.genesis_file, 1 << 20))
         self.running: dict[int, subprocess.Popen[str]] = {}
 
@@ -64,6 +67,9 @@ class Network:
             text=True,
         )
         return self.running[node]
+
+    async def reach(self, height: int) -> int:
+        return await Standing(self.layout, self.plan).reach(height, START_S_MAX)
 
     def stop(self, node: int) -> None:
         process = self.running.pop(node)
@@ -96,10 +102,11 @@ async def test_a_running_chain_adopts_a_chapter_that_no_shared_file_knows(
     for node in range(4):
         network.start(node)
     async with network.client(0) as client:
-        epoch = await wait_height(client, 1, START_S_MAX) // EPOCH_BLOCKS + 4
+        epoch = await network.reach(1) // EPOCH_BLOCKS + 4
         vote = AdoptChapter(FIRST, Epoch(epoch))
-        for node in range(3):
-            await client.send_and_wait(network.validator(node), vote, fee=Amount(0))
+        async with trio.open_nursery() as nursery:
+            for key in map(network.validator, range(3)):
+                nursery.start_soon(partial(client.send_and_wait, key, vote, fee=Amount(0)))
         network.stop(3)
         await wait_height(client, epoch * EPOCH_BLOCKS + 2, START_S_MAX)
         alice = load_keystore(network.layout.wallet("alice"), None)

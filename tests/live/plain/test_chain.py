@@ -1,10 +1,6 @@
-"""Four real nodes finalize a transfer, agree on every block, and bear a killed or stopped one.
-
-One network for the whole file: starting four nodes takes seconds.
-"""
+"""Four real nodes finalize a transfer, agree on every block, and bear a killed or stopped one."""
 
 import signal
-from collections.abc import Iterator
 
 import pytest
 import trio
@@ -16,9 +12,6 @@ from p2p_aios.sdk import Client
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, Amount
 from testnet import faults
-from testnet.ensemble.control import open_testnet, take_down
-from testnet.folder.creation import Wish, create
-from testnet.folder.layout import Layout, Plan, layout_at, read_plan
 from testnet.health.inspection import (
     check_intervals,
     check_nothing_lost,
@@ -26,25 +19,15 @@ from testnet.health.inspection import (
     fetch_chain,
     wait_height,
 )
-from tests.live.standing_testnet import GAP_MS_MAX, longest_gap_ms, standing_testnet
+from tests.live.standing_testnet import GAP_MS_MAX, Standing, longest_gap_ms
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 FAULT_S_MAX = 40.0
 
 
-@pytest.fixture(scope="module")
-def network(tmp_path_factory: pytest.TempPathFactory) -> Iterator[tuple[Layout, Plan]]:
-    root = tmp_path_factory.mktemp("net") / "net"
-    wish = Wish(nodes=4, workers=0, preset="fast", has_ray=False)
-    with standing_testnet(root, wish) as standing:
-        yield standing.layout, standing.plan
-
-
-async def test_a_transfer_is_final_everywhere_and_every_unit_is_found(
-    network: tuple[Layout, Plan],
-) -> None:
-    layout, plan = network
+async def test_a_transfer_is_final_everywhere_and_every_unit_is_found(testnet: Standing) -> None:
+    layout, plan = testnet.layout, testnet.plan
     alice, bob = (load_keystore(layout.wallet(name), None) for name in ("alice", "bob"))
     async with Client(plan.nodes[0].url) as client:
         before = await client.account(bob.address)
@@ -67,8 +50,8 @@ async def test_a_transfer_is_final_everywhere_and_every_unit_is_found(
     assert await compare_nodes(plan.nodes) == ()
 
 
-async def test_a_killed_node_comes_back_and_nothing_is_lost(network: tuple[Layout, Plan]) -> None:
-    layout, plan = network
+async def test_a_killed_node_comes_back_and_nothing_is_lost(testnet: Standing) -> None:
+    layout, plan = testnet.layout, testnet.plan
     victim = plan.nodes[2]
     async with Client(victim.url) as client, Client(plan.nodes[0].url) as other:
         await wait_height(other, 6, limit_s=FAULT_S_MAX)
@@ -82,8 +65,8 @@ async def test_a_killed_node_comes_back_and_nothing_is_lost(network: tuple[Layou
     assert await compare_nodes(plan.nodes) == ()
 
 
-async def test_a_stopped_node_is_passed_over_and_catches_up(network: tuple[Layout, Plan]) -> None:
-    layout, plan = network
+async def test_a_stopped_node_is_passed_over_and_catches_up(testnet: Standing) -> None:
+    layout, plan = testnet.layout, testnet.plan
     victim = plan.nodes[1]
     faults.send_signal(layout, victim.name, signal.SIGSTOP)
     async with Client(plan.nodes[0].url) as other, Client(victim.url) as client:
@@ -95,9 +78,9 @@ async def test_a_stopped_node_is_passed_over_and_catches_up(network: tuple[Layou
 
 
 async def test_two_dead_of_four_halt_the_chain_and_their_return_revives_it(
-    network: tuple[Layout, Plan],
+    testnet: Standing,
 ) -> None:
-    layout, plan = network
+    layout, plan = testnet.layout, testnet.plan
     for node in plan.nodes[2:]:
         faults.send_signal(layout, node.name, signal.SIGSTOP)
     async with Client(plan.nodes[0].url) as client:
@@ -109,19 +92,3 @@ async def test_two_dead_of_four_halt_the_chain_and_their_return_revives_it(
             faults.send_signal(layout, node.name, signal.SIGCONT)
         await wait_height(client, halted + 4, limit_s=FAULT_S_MAX)
     assert await compare_nodes(plan.nodes) == ()
-
-
-async def test_the_chain_goes_on_after_down_and_up(
-    tmp_path_factory: pytest.TempPathFactory,
-) -> None:
-    layout = layout_at(tmp_path_factory.mktemp("again") / "net")
-    plan = create(layout, Wish(nodes=1, workers=0, has_ray=False))
-    async with open_testnet(layout), Client(plan.nodes[0].url) as client:
-        await wait_height(client, 4, limit_s=FAULT_S_MAX)
-        before = await fetch_chain(client)
-    ended = await take_down(layout)
-    assert (ended.was_running, ended.ended) == (False, 0)
-    async with open_testnet(layout), Client(plan.nodes[0].url) as client:
-        await wait_height(client, max(before) + 2, limit_s=FAULT_S_MAX)
-        assert check_nothing_lost(before, await fetch_chain(client)) == ()
-    assert read_plan(layout) == plan

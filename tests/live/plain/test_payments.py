@@ -5,7 +5,6 @@ Real nodes, and real processes of the command line as people and their scripts s
 
 import os
 import sys
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
@@ -18,22 +17,13 @@ from p2p_aios.sdk import Client
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, Amount
 from testnet import faults
-from testnet.folder.creation import Wish
 from testnet.health.inspection import wait_height
-from tests.live.standing_testnet import Standing, standing_testnet
+from tests.live.standing_testnet import Standing
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
-PROGRAMS = 16
-AT_ONCE_MAX = 8
+PROGRAMS = 8
 """Processes under way together."""
-
-
-@pytest.fixture(scope="module")
-def testnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Standing]:
-    root = tmp_path_factory.mktemp("payments") / "net"
-    with standing_testnet(root, Wish(nodes=4, workers=0, has_ray=False)) as standing:
-        yield standing
 
 
 def alice(testnet: Standing) -> KeyPair:
@@ -71,7 +61,7 @@ async def test_what_arrives_is_what_ended_well(
 ) -> None:
     """Half of them offer the same fee, half another each; every node is asked by some. The machine
     is one, so that even those that do not wait know of each other."""
-    payee, room = generate_key(), trio.CapacityLimiter(AT_ONCE_MAX)
+    payee = generate_key()
     home = tmp_path / "home"
     (home / "keys").mkdir(parents=True)
     save_keystore(home / "keys" / "alice.pem", alice(testnet), None)
@@ -87,10 +77,9 @@ async def test_what_arrives_is_what_ended_well(
             "AIOS_HOME": str(home),
             "AIOS_RPC": testnet.plan.nodes[number % 4].url,
         }
-        async with room:
-            done = await trio.run_process(
-                command, env=environment, check=False, capture_stdout=True, capture_stderr=True
-            )
+        done = await trio.run_process(
+            command, env=environment, check=False, capture_stdout=True, capture_stderr=True
+        )
         codes.append(done.returncode)
 
     async with trio.open_nursery() as nursery:

@@ -1,13 +1,11 @@
 """The explorer in headless Chromium, on a testnet of real processes."""
 
-from collections.abc import Iterator
 from pathlib import Path
 
 import pytest
 
-from testnet.folder.creation import Wish
 from tests.explorer.visiting import browsing, needs_chromium, visit
-from tests.live.standing_testnet import Standing, standing_testnet
+from tests.live.standing_testnet import Standing
 
 pytestmark = [pytest.mark.slow, needs_chromium, pytest.mark.timeout(240)]
 PAGES = {
@@ -26,19 +24,13 @@ PAGES = {
 HEIGHT = "+document.querySelector('.live').innerText.replace(/[^0-9]/g, '')"
 
 
-@pytest.fixture
-def testnet(tmp_path: Path) -> Iterator[Standing]:
-    with standing_testnet(tmp_path / "net", Wish(nodes=4, workers=0, has_ray=False)) as standing:
-        yield standing
-
-
 async def test_the_pages_follow_a_testnet(testnet: Standing, tmp_path: Path) -> None:
     async with browsing(tmp_path / "browser") as browser:
         await browser.send("Page.navigate", url=testnet.plan.nodes[0].url)
         await browser.until("document.querySelector('.live.on')")
         for path, title in PAGES.items():
             found = await visit(browser, path)
-            # On a busy machine, the first epoch may be over.
+            # The first epoch may be over.
             assert found == title or (path == "epoch" and found.isdigit())
             assert await browser.run("document.querySelector('[role=alert]')") is None
         seen = await browser.run(HEIGHT)

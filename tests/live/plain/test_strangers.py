@@ -27,24 +27,15 @@ from p2p_aios.types.transaction import TransactionBatch
 from p2p_aios.units import Height
 from testnet import faults
 from testnet.ensemble.roster import chain_id_of
-from testnet.folder.creation import Wish
 from testnet.folder.layout import NodePlan
 from testnet.health.inspection import wait_height
-from tests.live.standing_testnet import Standing, Watch, standing_testnet
+from tests.live.plain.conftest import SharedTestnet
+from tests.live.standing_testnet import Standing, Watch
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
 MESHSUB = "/meshsub/1.1.0"
 BAN_S_MAX = 15.0
-
-
-@pytest.fixture(scope="module")
-def testnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Standing]:
-    root = tmp_path_factory.mktemp("garbage") / "net"
-    with standing_testnet(root, Wish(nodes=4, workers=0, has_ray=False)) as standing:
-        yield standing
-
-
 NOISE = [
     b"\x00" * 4_000,
     b"\x16\x03\x01\x02\x00\x01\x00\x01\xfc\x03\x03",
@@ -263,8 +254,16 @@ async def test_whoever_gossips_what_can_never_be_valid_is_cut_off(testnet: Stand
             await attack.until_banned(network.host, node, "gossip_rejected")
 
 
-async def test_a_member_gone_mad_is_left_out_and_the_rest_go_on(testnet: Standing) -> None:
+@pytest.fixture
+def doomed_testnet(testnet: Standing, shared_testnet: SharedTestnet) -> Iterator[Standing]:
+    """For a test that gets a node banned. No other test can use the testnet afterwards."""
+    yield testnet
+    shared_testnet.close()
+
+
+async def test_a_member_gone_mad_is_left_out_and_the_rest_go_on(doomed_testnet: Standing) -> None:
     """The fourth node's own peer key, in other hands: it is let in, then cut off."""
+    testnet = doomed_testnet
     *honest, member = testnet.plan.nodes
     attack = Attack(testnet, "unused")
     key = load_keystore(testnet.layout.node(member.name) / "peer.pem", None)

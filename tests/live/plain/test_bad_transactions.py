@@ -2,7 +2,6 @@
 and nobody's balance or chain feels it."""
 
 import os
-from collections.abc import Iterator
 from dataclasses import dataclass, replace
 
 import httpx
@@ -24,8 +23,7 @@ from p2p_aios.types.transaction import (
     sign_transaction,
 )
 from p2p_aios.units import AIOS, Amount, Hash, Height, PublicKey, Signature
-from testnet.folder.creation import Wish
-from tests.live.standing_testnet import Standing, Watch, standing_testnet
+from tests.live.standing_testnet import Standing, Watch
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
@@ -33,13 +31,6 @@ STRANGER = KeyPair.from_secret(b"\x07" * 32)
 """Of whom the chain has never heard."""
 AMPLE_FEE = Amount(AIOS // 100)
 """More than any transaction here costs."""
-
-
-@pytest.fixture(scope="module")
-def testnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Standing]:
-    root = tmp_path_factory.mktemp("bad") / "net"
-    with standing_testnet(root, Wish(nodes=4, workers=0, has_ray=False)) as standing:
-        yield standing
 
 
 @dataclass(frozen=True)
