@@ -53,6 +53,8 @@ def inquire_if_due(x: Instance, now: Now) -> None:
     answer, it goes to another member later."""
     views, blocks = wanted_views(x), wanted_blocks(x)
     x.inquiries.drop_all_but(frozenset[Missing]((*views, *blocks)))
+    if not views and not blocks:
+        return
     x.inquiries.keep(views, 0, now.monotonic_ms)
     x.inquiries.keep(blocks, BLOCK_PATIENCE_MS, now.monotonic_ms)
     _ask_for_certificates(x, views, now)

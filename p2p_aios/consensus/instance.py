@@ -86,19 +86,18 @@ class Instance:
     """Seats whose contradicting votes in this epoch we have reported."""
     rounds: dict[View, ViewState] = field(default_factory=dict)
     inquiries: Inquiries = field(default_factory=Inquiries)
+    epoch: Epoch = field(init=False)
+    last_height: int = field(init=False)
+    """Height of the epoch's last block."""
 
-    @property
-    def epoch(self) -> Epoch:
-        return self.roster.committee.epoch
+    def __post_init__(self) -> None:
+        self.epoch = self.roster.committee.epoch
+        self.last_height = last_height(self.epoch, self.identity.params.epoch_blocks)
 
     @property
     def settled_view(self) -> View:
         """The highest finalized view. There are no new votes for this view or earlier ones."""
         return self.finalization.ballot.view if self.finalization is not None else View(0)
-
-    @property
-    def last_height(self) -> int:
-        return last_height(self.epoch, self.identity.params.epoch_blocks)
 
     @property
     def is_finished(self) -> bool:
@@ -137,7 +136,9 @@ class Instance:
         invariant(
             view >= self.floor, "views below the floor never return, because their votes are gone"
         )
-        return self.rounds.setdefault(view, ViewState(view))
+        if view not in self.rounds:
+            self.rounds[view] = ViewState(view)
+        return self.rounds[view]
 
     def certified(self, view: View) -> Hash | None:
         """The block that was notarized in `view`, as far as we know. For view 0, this is the

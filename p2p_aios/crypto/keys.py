@@ -7,6 +7,7 @@ s is refused, so that only the signer can make a second valid signature of a mes
 
 import hashlib
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Final
 
 import coincurve
@@ -19,6 +20,8 @@ ADDRESS_PREFIX: Final = "aios"
 ORDER: Final = 0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFEBAAEDCE6AF48A03BBFD25E8CD0364141
 """Order of the secp256k1 group."""
 _HALF_ORDER: Final = ORDER // 2
+SIGNERS_MAX: Final = 16
+"""Number of keys that are kept ready to sign."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,8 +45,14 @@ class KeyPair:
 
     def sign_digest(self, digest: Hash) -> Signature:
         """Sign a digest from `signing_digest`. The signature is deterministic (RFC 6979)."""
-        recoverable = coincurve.PrivateKey(self.secret).sign_recoverable(digest, hasher=None)
+        recoverable = _signer(self.secret).sign_recoverable(digest, hasher=None)
         return Signature(recoverable[:64])
+
+
+@lru_cache(maxsize=SIGNERS_MAX)
+def _signer(secret: bytes) -> coincurve.PrivateKey:
+    """It derives its public keys when it is made, which takes longer than signing."""
+    return coincurve.PrivateKey(secret)
 
 
 def address_of(public_key: PublicKey) -> Address:
