@@ -19,6 +19,16 @@ from trio_websocket import WebSocketConnection, open_websocket_url
 from p2p_aios.system.children import child_environment
 
 NAMES: Final = ("chromium", "chromium-browser", "google-chrome")
+UNUSED_FEATURES: Final = (
+    *("WebUIOmniboxPopup", "WebUIOmniboxAimPopup", "InitialWebUI", "WebUIReloadButton"),
+    *("BackForwardCache", "SpareRendererForSitePerProcess"),
+)
+"""Each starts a process: for toolbars that nobody sees, or for pages that nobody opens."""
+FLAGS: Final = (
+    *("--headless=new", "--no-sandbox", "--disable-gpu", "--remote-debugging-port=0"),
+    *("--no-first-run", "--disable-background-networking", "--disable-component-update"),
+    f"--disable-features={','.join(UNUSED_FEATURES)}",
+)
 START_S_MAX: Final = 60
 WAIT_S_MAX: Final = 30
 POLL_S: Final = 0.05
@@ -105,9 +115,8 @@ class Browser:
 @asynccontextmanager
 async def open_browser(program: str, folder: Path) -> AsyncIterator[Browser]:
     """A browser of its own, with its profile in `folder`; ended with the context."""
-    flags = ("--headless=new", "--no-sandbox", "--disable-gpu", "--remote-debugging-port=0")
     process = await trio.lowlevel.open_process(
-        [program, *flags, f"--user-data-dir={folder}", "about:blank"],
+        [program, *FLAGS, f"--user-data-dir={folder}", "about:blank"],
         stdout=subprocess.DEVNULL,
         stderr=subprocess.DEVNULL,
         env=child_environment(),

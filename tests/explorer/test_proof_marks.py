@@ -48,10 +48,13 @@ pytestmark = [
 NOW_MS = int(time.time() * 1000)
 FOUNDERS = Founders(timestamp_ms=NOW_MS)
 STRANGERS = Founders(timestamp_ms=NOW_MS + 1)
+UNTHROTTLED = RpcConfig(port=0, calls_burst=10**6)
+"""Tests turn pages faster than people."""
 Lie = Callable[[Any], Any]
 BOBS_PAGE = f"account/{format_address(BOB.address)}"
 OVERALL = "document.querySelector('.provenance')?.className.split(' ')[1]"
 ALARM = "document.querySelector('main .fault')?.innerText.includes('Do not trust')"
+EXPOSE = "import('/explorer/frame/checking.js').then((m) => { globalThis.checking = m.checking; })"
 MARKS = "[...document.querySelectorAll('main .mark')].map((each) => each.className.split(' ')[1])"
 
 
@@ -96,7 +99,7 @@ async def exploring(node: Any, folder: Path) -> AsyncIterator[tuple[Browser, str
     """A browser, and the address of the page that `aios explorer` serves for this node."""
     assert CHROMIUM is not None
     async with (
-        serving(backend=node) as served,
+        serving(UNTHROTTLED, node) as served,
         open_browser(CHROMIUM, folder) as browser,
         trio.open_nursery() as nursery,
     ):
@@ -108,6 +111,14 @@ async def open_page(browser: Browser, url: str) -> None:
     """Load it anew, even if only the fragment differs."""
     await browser.send("Page.navigate", url="about:blank")
     await browser.send("Page.navigate", url=url)
+
+
+async def turn_to(browser: Browser, path: str) -> None:
+    """Visit it without loading anew, by way of a page that reads nothing: no old mark stays."""
+    await browser.run(f"location.hash = '#/nowhere'; {EXPOSE}")
+    await browser.until("document.querySelector('main h1')?.innerText === 'There is no such page'")
+    await browser.until("checking.marks.every(({ method }) => method === 'node.status')")
+    await browser.run(f"location.hash = '#/{path}'")
 
 
 async def is_seen(browser: Browser, condition: str) -> bool:
@@ -262,14 +273,27 @@ async def test_a_reader_sees_each_lie(chain: Chain, tmp_path: Path) -> None:
         what for _, what, _ in lies.values()
     }
     async with exploring(node, tmp_path / "browser") as (browser, url):
+        await open_page(browser, f"{url}/#/supply")
+        await browser.until(f"{OVERALL} === 'proven'")
         for name, (path, what, lie) in lies.items():
             node.lies = {}
-            await open_page(browser, f"{url}/#/{path}")
+            await turn_to(browser, path)
             await browser.until(f"{OVERALL} === 'proven'")
             assert "wrong" not in await browser.run(MARKS), name
-            node.lies = {what: lie}
-            await open_page(browser, f"{url}/#/{path}")
-            assert await is_seen(browser, ALARM), name
+            assert not await browser.run(ALARM), name
+            if "." in what:  # a query: the page asks it again at each visit
+                node.lies = {what: lie}
+                await turn_to(browser, path)
+                assert await is_seen(browser, ALARM), name
+        # The page keeps the blocks and proofs that it has checked, until it is loaded anew.
+        for name, (path, what, lie) in lies.items():
+            if "." not in what:
+                node.lies = {what: lie}
+                await open_page(browser, f"{url}/#/{path}")
+                assert await is_seen(browser, ALARM), name
+        node.lies = {}
+        await open_page(browser, f"{url}/#/{BOBS_PAGE}")
+        await browser.until(f"{OVERALL} === 'proven'")
         assert browser.complaints == []
 
 
