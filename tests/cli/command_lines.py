@@ -40,6 +40,7 @@ SAMPLES: Final[dict[str, str]] = {
     "AMOUNT": "1",
     "ID": ID,
     "RAW": "00",
+    "tx wait --timeout": "0.05",  # it waits in vain
     "tx batch FILE": "transfers.csv",
     "learn submit FILE": "task.toml",
     "blob put FILE": "base.bin",
@@ -143,7 +144,8 @@ def _lines(command: Any, context: Any, path: tuple[str, ...]) -> Iterator[tuple[
 def _words(command: str, param: Any) -> list[str]:
     option = next((name for name in param.opts if name.startswith("--")), None)
     if option is not None and option in OPTIONAL:
-        return [option, OPTIONAL[option]] if OPTIONAL[option] else [option]
+        value = SAMPLES.get(f"{command} {option}", OPTIONAL[option])
+        return [option, value] if value else [option]
     if option is not None and not param.required:
         return []
     asked = option or param.metavar or param.name

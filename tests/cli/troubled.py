@@ -2,25 +2,28 @@
 
     python troubled.py FOLDER < [["trouble", ["argument", …]], …]
 
-`FOLDER` is copied for each. Prints one JSON object a command line: exit status (None: it did not
-end), output, errors. What a fork does to itself, it does for real: closed files, limits, signals.
+Each gets an untouched copy of `FOLDER`. Prints one JSON object a command line: exit status (None:
+it did not end), output, errors. What a fork does to itself, it does for real: closed files, limits,
+signals.
 """
 
 import errno
 import gc
 import io
 import json
+import math
 import os
 import pwd
 import resource
+import select
 import shutil
 import signal
 import sys
 import tempfile
-import time
 import traceback
 from collections.abc import Callable
 from contextlib import redirect_stderr, redirect_stdout
+from functools import cache
 from importlib import import_module
 from pathlib import Path
 from pkgutil import walk_packages
@@ -32,7 +35,9 @@ import p2p_aios.sdk
 import p2p_aios.storage
 import testnet.folder.creation
 import testnet.health.status  # noqa: F401
-from p2p_aios.cli.main import main
+from p2p_aios.cli.doctor import commands as doctor
+from p2p_aios.cli.main import GROUPS, main
+from p2p_aios.cli.shell import plugins
 
 SECONDS_MAX: Final = 30.0
 WRITING: Final = os.O_WRONLY | os.O_RDWR | os.O_CREAT
@@ -165,15 +170,18 @@ def _be_command(
 
 
 def _wait(pid: int) -> int | None:
-    gives_up_s = time.monotonic() + SECONDS_MAX
-    while time.monotonic() < gives_up_s:
-        found, status = os.waitpid(pid, os.WNOHANG)
-        if found:
-            return status
-        time.sleep(0.002)
-    os.killpg(pid, signal.SIGKILL)
-    os.waitpid(pid, 0)
-    return None
+    with open(os.pidfd_open(pid)) as process:
+        has_ended = bool(select.select([process], [], [], SECONDS_MAX)[0])
+    if not has_ended:
+        os.killpg(pid, signal.SIGKILL)
+    _, status = os.waitpid(pid, 0)
+    return status if has_ended else None
+
+
+def describe_files(folder: Path) -> dict[Path, tuple[int, ...]]:
+    """It differs after any change in the folder."""
+    stats = {path: path.lstat() for path in (folder, *folder.rglob("*"))} if folder.exists() else {}
+    return {path: (s.st_mode, s.st_size, s.st_mtime_ns, s.st_ino) for path, s in stats.items()}
 
 
 PRELOADED: Final = (
@@ -190,16 +198,22 @@ def preload() -> None:
             import_module(module.name)
     for name in PRELOADED:
         import_module(name)
+    plugins._command = cache(plugins._command)  # the parser of a group
+    doctor.CLOCK_BEHIND_S_MAX = math.inf  # or it would wait for a new block, and race with it
     with redirect_stdout(io.StringIO()), redirect_stderr(io.StringIO()):
         for words in (["learn", "example"], ["node", "peers"], ["testnet", "status"]):
             main(words)
+        for group in GROUPS:
+            main([group, "--help"])
     gc.freeze()
 
 
 if __name__ == "__main__":
     preload()
     sample = Path(sys.argv[1])
-    for number, (trouble, words) in enumerate(json.load(sys.stdin)):
-        copy = Path(shutil.copytree(sample, sample.parent / f"{FORKS_FOLDER}-{number}"))
+    copy, untouched = sample.parent / FORKS_FOLDER, None
+    for trouble, words in json.load(sys.stdin):
+        if describe_files(copy) != untouched:
+            shutil.rmtree(copy, ignore_errors=True)
+            untouched = describe_files(shutil.copytree(sample, copy))
         print(json.dumps(run(TROUBLES[trouble], words, copy)), flush=True)
-        shutil.rmtree(copy, ignore_errors=True)
