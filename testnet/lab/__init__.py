@@ -1,1 +1,6 @@
-"""Experiments: benchmarks, attacks, the economy, and the simulator of consensus."""
+"""Experiments: benchmarks, attacks, the economy, and the simulator of consensus.
+
+`bench` measures AIOS, and `simulate` tests its consensus. `attack` plays the `strategies` against
+learning tasks, `bucketing` repeats a published experiment, and `economy` compares incomes. They
+share `resuming` (kept results), `mnist` and `browser`.
+"""

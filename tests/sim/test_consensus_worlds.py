@@ -6,8 +6,7 @@ import pytest
 
 from testnet.lab.simulate.conditions import VILLAINS, Conditions, Fault, draw_conditions
 from testnet.lab.simulate.figures import world_figures
-from testnet.lab.simulate.villains import KINDS
-from testnet.lab.simulate.world import World, run_world
+from testnet.lab.simulate.world import KINDS, World, run_world
 
 COURIERS = ["silent", "withholder", "replayer", "splitter", "hoarder", "latecomer"]
 """Villains whose every word is true."""

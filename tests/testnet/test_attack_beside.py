@@ -10,7 +10,7 @@ import pytest
 
 from p2p_aios.cli.main import main
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION
-from testnet.lab.attack import beside, byzfl, grid, offchain
+from testnet.lab.attack import beside, byzfl, grid
 from testnet.lab.attack.beside import train_all
 from testnet.lab.attack.play import play
 from testnet.lab.attack.trial import Trial
@@ -22,7 +22,7 @@ SMALL = Trial(honest=4, hostile=1, rounds=2, attack="mimic", spread="gamma:0.33"
 
 async def test_the_model_is_the_same_as_on_a_chain() -> None:
     combine = partial(combine_as_panel, DEFAULT_AGGREGATION)
-    assert offchain.train(SMALL, combine) == (await play(SMALL)).accuracy
+    assert beside.train(SMALL, combine) == (await play(SMALL)).accuracy
 
 
 @pytest.fixture
@@ -34,7 +34,7 @@ def cheap(monkeypatch: pytest.MonkeyPatch, tmp_path: Path) -> list[Trial]:
         trained.append(trial)
         return 0.9 - (trial.rule in byzfl.RULES) / 2 - trial.hostile / 100
 
-    monkeypatch.setattr(offchain, "train", train)
+    monkeypatch.setattr(beside, "train", train)
     monkeypatch.setattr(beside, "make_environment", lambda *_: "true")
     monkeypatch.setenv("AIOS_HOME", str(tmp_path))
     return trained

@@ -7,8 +7,7 @@ from compute.models.local_data import LocalData
 from compute.planning.plan import fit_sample
 from testnet.lab.bench import TrainWork
 from testnet.lab.bench.learning.train import blamed_percent
-from testnet.lab.bench.learning.train_scores import score_baseline
-from testnet.lab.bench.learning.train_tables import load_work
+from testnet.lab.bench.learning.train_tables import load_work, score_baseline
 from testnet.lab.bench.learning.train_update import fedavg_accuracy
 from testnet.train.request import TrainingNews, note
 

@@ -16,10 +16,8 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.aggregation import check_aggregation
 from testnet.lab.bucketing import results
 from testnet.lab.bucketing.attackers import ALIE_DEVIATIONS, ATTACKS, Mimic, reverse_mean, stray
-from testnet.lab.bucketing.gradients import gradients_of
-from testnet.lab.bucketing.paper import published_percent
-from testnet.lab.bucketing.play import divide, play
-from testnet.lab.bucketing.report import describe_best, write_report
+from testnet.lab.bucketing.play import divide, gradients_of, play
+from testnet.lab.bucketing.report import describe_best, published_percent, write_report
 from testnet.lab.bucketing.results import all_runs, play_all
 from testnet.lab.bucketing.setting import BATCH, HONEST, MODEL, WORKERS, Run
 from testnet.lab.mnist import FILES, halve, load_mnist

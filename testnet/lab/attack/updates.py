@@ -18,7 +18,7 @@ from p2p_aios.units import ZERO_HASH
 from testnet.folder.digits import MODEL, UPDATE_LIMIT
 from testnet.lab.attack.roster import Participant, load_rows
 from testnet.lab.attack.trial import Trial, attack_of
-from testnet.lab.strategies.joint import JointView
+from testnet.lab.strategies.poison import JointView
 from testnet.lab.strategies.view import AttackerView, PublishedRound
 
 PLAN: Final = TrainingPlan(epochs=2, batch=32, learning_rate=200_000_000)

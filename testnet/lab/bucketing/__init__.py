@@ -13,4 +13,6 @@ Deviations from the paper:
 - The model is a small neural network without convolutions, and the images have a quarter of the
   pixels. So the experiment needs no GPU. The learning rate fits this model.
 - Workers draw the rows of each step independently, not in the order of a shuffled list.
+
+Read in this order: `setting`, `attackers`, `play`, `results`, `report`.
 """

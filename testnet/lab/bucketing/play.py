@@ -5,14 +5,15 @@ from typing import Final
 import numpy as np
 
 from compute.exact.aggregation.aggregate import aggregate, next_model
-from compute.exact.layout import split_layers
+from compute.exact.layout import Layer, split_layers
 from compute.exact.quantize import Float32s, Int32s, Int64s, dequantize, quantize
 from compute.models import mlp
+from compute.models.dense import backpropagate
 from compute.models.initial import initial_parameters
 from compute.models.local_data import LocalData
 from p2p_aios.crypto.hashing import sha256
+from p2p_aios.types.model import count_parameters
 from testnet.lab.bucketing.attackers import ATTACKS, LABEL_MAX, GradientAttack
-from testnet.lab.bucketing.gradients import PARAMETERS, Layers, gradients_of
 from testnet.lab.bucketing.setting import (
     BATCH,
     HONEST,
@@ -26,6 +27,8 @@ from testnet.lab.bucketing.setting import (
 )
 
 _EQUAL: Final = (1,) * WORKERS
+Layers = list[Layer[np.float32]]
+PARAMETERS: Final = count_parameters(MODEL)
 
 
 def play(run: Run, training: LocalData, test: LocalData, steps: int = STEPS) -> float:
@@ -81,3 +84,24 @@ def _learn_wrongly(
     labels = LABEL_MAX - training.y[rows] if attack.has_wrong_labels else training.y[rows]
     gradients = gradients_of(layers, training.x[rows], labels)
     return -gradients if attack.is_reversed else gradients
+
+
+def gradients_of(layers: Layers, x: Float32s, y: Int64s) -> Float32s:
+    """The gradient of each worker's mean loss, in few and large products: (workers, PARAMETERS).
+
+    x: (workers · BATCH, columns), the rows of each worker side by side; y: (workers · BATCH,).
+    """
+    workers = len(y) // BATCH
+    inputs, signals = backpropagate(MODEL, layers, x, y)
+    found = np.empty((workers, PARAMETERS), np.float32)
+    places = [split_layers(MODEL, row) for row in found]
+    for index, (taken, signal) in enumerate(zip(inputs, signals, strict=True)):
+        # The loss was the mean over the rows of all workers.
+        signal *= np.float32(workers)
+        for place, rows, d_rows in zip(
+            places, np.split(taken, workers), np.split(signal, workers), strict=True
+        ):
+            weights, bias = place[index]
+            np.matmul(d_rows.T, rows, out=weights)
+            d_rows.sum(axis=0, out=bias)
+    return found

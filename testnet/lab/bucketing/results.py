@@ -17,7 +17,7 @@ from testnet.lab.resuming import ResultFile
 Accuracies = dict[Run, float]
 """Accuracy of each run on the test rows, 0 to 1."""
 _PACKAGES: Final = (compute.exact, compute.models)
-_MODULES: Final = ("attackers.py", "gradients.py", "play.py", "setting.py")
+_MODULES: Final = ("attackers.py", "play.py", "setting.py")
 """The results depend on the code of these packages and of these modules of this folder."""
 
 

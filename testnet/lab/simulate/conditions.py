@@ -17,7 +17,7 @@ VILLAINS = (
     "hoarder",
     "latecomer",
 )
-"""Names of the dishonest validators in `testnet.lab.simulate.villains`."""
+"""Names of the dishonest validators in `world.KINDS`."""
 
 
 @dataclass(frozen=True, slots=True)

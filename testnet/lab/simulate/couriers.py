@@ -10,8 +10,8 @@ from p2p_aios.types.block import Proposal
 from p2p_aios.types.message import Backfill, CommitteeMessage
 from p2p_aios.types.vote import Certificate, Vote, VoteKind
 from p2p_aios.units import Address
-from testnet.lab.simulate.dishonest import Villain
 from testnet.lab.simulate.surroundings import Surroundings
+from testnet.lab.simulate.validator import Villain
 
 KEPT_MAX: Final = 400
 """Number of messages that a replayer keeps. A new one replaces a random old one."""

@@ -9,7 +9,7 @@ from p2p_aios.types.message import Backfill, CommitteeMessage, RequestBlocks, Re
 from p2p_aios.types.vote import Certificate, Vote, VoteKind
 from p2p_aios.units import ZERO_HASH, Address, Epoch, Hash, Millis, Signature, View
 from testnet.lab.simulate.application import state_after
-from testnet.lab.simulate.dishonest import Villain
+from testnet.lab.simulate.validator import Villain
 
 
 class Equivocator(Villain):

@@ -5,14 +5,23 @@ import random
 from collections.abc import Callable
 from functools import partial
 from itertools import count
+from typing import Final
 
 from p2p_aios.types.message import CommitteeMessage, decode_message, encode_message
 from p2p_aios.units import Address
 from testnet.lab.simulate.application import GENESIS_MS, Ledger, simulated_keys, simulated_params
 from testnet.lab.simulate.conditions import Conditions, Fault
+from testnet.lab.simulate.couriers import Hoarder, Latecomer, Replayer, Silent, Splitter, Withholder
 from testnet.lab.simulate.invariants import BLOCKS_AFTER_HEALING, Invariants
+from testnet.lab.simulate.liars import (
+    DoubleDealer,
+    Equivocator,
+    Finalizer,
+    Garbler,
+    Nuller,
+    Timewarper,
+)
 from testnet.lab.simulate.validator import SimulatedValidator
-from testnet.lab.simulate.villains import villain
 
 START_MS = 1000
 """Virtual time at which validators start: a second after the timestamp of the genesis."""
@@ -20,6 +29,21 @@ START_MS = 1000
 PATIENCE_MS = 100_000
 """Time limit for new final blocks after `heal_ms`. It is enough for a few views with the largest
 Δ."""
+KINDS: Final[dict[str, type[SimulatedValidator]]] = {
+    "equivocator": Equivocator,
+    "nuller": Nuller,
+    "silent": Silent,
+    "withholder": Withholder,
+    "finalizer": Finalizer,
+    "garbler": Garbler,
+    "timewarper": Timewarper,
+    "doubledealer": DoubleDealer,
+    "replayer": Replayer,
+    "splitter": Splitter,
+    "hoarder": Hoarder,
+    "latecomer": Latecomer,
+}
+"""The classes of dishonest validators, by the names of `conditions.VILLAINS`."""
 
 
 class World:
@@ -48,7 +72,8 @@ class World:
 
     def make_validator(self, index: int) -> SimulatedValidator:
         """Create a validator according to the conditions. It is not started yet."""
-        kind = villain(self.conditions.villains.get(index))
+        villainy = self.conditions.villains.get(index)
+        kind = SimulatedValidator if villainy is None else KINDS[villainy]
         return kind(self, index, self.keys[index])
 
     @property

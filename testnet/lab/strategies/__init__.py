@@ -1,1 +1,4 @@
-"""Attacks on learning rounds, and a simulation that shows what they earn."""
+"""Attacks on learning rounds, and a simulation that shows what they earn.
+
+Read in this order: `view` (what an attacker knows), `income`, `poison`, `catalogue`, `simulation`.
+"""

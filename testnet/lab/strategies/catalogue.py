@@ -3,8 +3,8 @@
 from dataclasses import dataclass
 from typing import Final
 
-from testnet.lab.strategies import income, joint, poison
-from testnet.lab.strategies.joint import JointAttack
+from testnet.lab.strategies import income, poison
+from testnet.lab.strategies.poison import JointAttack
 from testnet.lab.strategies.view import UpdateAttack
 
 SPLIT: Final = 4
@@ -30,16 +30,16 @@ class LearningAttack:
 ATTACKS: Final = {
     "sign-flip": LearningAttack("sends its own update backwards", alone=poison.flip_sign),
     "label-flip": LearningAttack("trains with wrong labels", alone=poison.flip_labels),
-    "alie": LearningAttack("strays a little from the mean", together=joint.stray_little),
-    "alie-optimal": LearningAttack("strays as far as the rule lets it", together=joint.stray_far),
-    "ipm": LearningAttack("sends the mean backwards, and short", together=joint.reverse_mean),
+    "alie": LearningAttack("strays a little from the mean", together=poison.stray_little),
+    "alie-optimal": LearningAttack("strays as far as the rule lets it", together=poison.stray_far),
+    "ipm": LearningAttack("sends the mean backwards, and short", together=poison.reverse_mean),
     "ipm-optimal": LearningAttack(
-        "sends the mean backwards, as long as the rule lets it", together=joint.reverse_mean_far
+        "sends the mean backwards, as long as the rule lets it", together=poison.reverse_mean_far
     ),
-    "mimic": LearningAttack("copies one honest contributor", together=joint.mimic),
-    "gaussian": LearningAttack("sends large noise", together=joint.send_gaussian),
-    "non-finite": LearningAttack("sends infinities and NaN", together=joint.send_non_finite),
-    "huge": LearningAttack("sends the largest values that are accepted", together=joint.send_huge),
+    "mimic": LearningAttack("copies one honest contributor", together=poison.mimic),
+    "gaussian": LearningAttack("sends large noise", together=poison.send_gaussian),
+    "non-finite": LearningAttack("sends infinities and NaN", together=poison.send_non_finite),
+    "huge": LearningAttack("sends the largest values that are accepted", together=poison.send_huge),
     "lazy": LearningAttack("sends an update without any work", alone=income.send_nothing),
     "copycat": LearningAttack("sends an update of the last round again", alone=income.copy_anyone),
     "stale-best": LearningAttack(

@@ -1,1 +1,5 @@
-"""Benchmarks of the storage network, the data pump and the scan of bitcoin."""
+"""Benchmarks of the storage network, the data pump and the scan of bitcoin.
+
+`storage` comes before `repair`. `pump` reads real `databases`, and `scan` the files that `bitcoin`
+generates.
+"""

@@ -45,9 +45,9 @@ from p2p_aios.storage.objects.keys import OwnerKeys
 from p2p_aios.storage.objects.transfer import fetch_map, open_object, put_object
 from p2p_aios.system.children import child_environment, python_command
 from testnet.ensemble.control import open_testnet
-from testnet.folder.creation import Wish, create
-from testnet.folder.layout import Layout, Plan, layout_at, variables
+from testnet.folder.layout import Layout, Plan, variables
 from testnet.lab.bench import Measured
+from testnet.lab.bench.scratch import scratch_testnet
 from testnet.lab.bench.usage import peak_memory_mb
 from testnet.quantiles import median
 
@@ -74,9 +74,7 @@ def measure(megabytes: int = MEGABYTES) -> Measured:
     _fragments(chain(encoder.add(random.Random(1).randbytes(SMALL_BYTES)), encoder.finish("small")))
     small = encoder.describe()
     figures["bytes_for_10_kib"] = float(len(small.map_bytes) + bytes_stored(small.map))
-    with tempfile.TemporaryDirectory(prefix="aios-bench-") as folder:
-        layout = layout_at(Path(folder) / "net")
-        plan = create(layout, Wish(nodes=1, workers=0, preset="testnet", has_ray=False))
+    with scratch_testnet(1) as (layout, plan):
         through, peers = trio.run(_measure_node, layout, plan, megabytes)
     return {name: round(value, 1) for name, value in (figures | through).items()}, peers
 

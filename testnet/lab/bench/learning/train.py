@@ -15,8 +15,13 @@ from typing import Final
 
 from compute.export.model import load_model
 from testnet.lab.bench import Measured, TrainWork
-from testnet.lab.bench.learning.train_scores import onnx_agreement, score_baseline, score_model
-from testnet.lab.bench.learning.train_tables import BenchTable, load_work
+from testnet.lab.bench.learning.train_tables import (
+    BenchTable,
+    load_work,
+    onnx_agreement,
+    score_baseline,
+    score_model,
+)
 from testnet.lab.bench.learning.train_update import CONTRIBUTORS, measure_update
 from testnet.train.background import train_blocking
 from testnet.train.request import TrainingNews, TrainingRequest

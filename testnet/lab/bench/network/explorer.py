@@ -11,8 +11,6 @@ package.
 """
 
 import re
-import tempfile
-from pathlib import Path
 from typing import Any, Final
 from urllib.parse import urljoin
 
@@ -23,10 +21,9 @@ from p2p_aios.ledger.registry.records import COMMITTEES, epoch_key
 from p2p_aios.sdk.socket import NodeSocket, open_socket
 from testnet.ensemble.control import open_testnet
 from testnet.ensemble.processes import children_of
-from testnet.folder.creation import Wish, create
-from testnet.folder.layout import layout_at
 from testnet.lab.bench import Measured
 from testnet.lab.bench.network.page import measure_page
+from testnet.lab.bench.scratch import scratch_testnet
 from testnet.lab.bench.usage import node_pids, usage_of
 from testnet.quantiles import median
 
@@ -52,9 +49,7 @@ def measure(seconds: float = SECONDS) -> Measured:
 
 
 async def _measure(seconds: float) -> Measured:
-    with tempfile.TemporaryDirectory(prefix="aios-bench-") as folder:
-        layout = layout_at(Path(folder) / "net")
-        plan = create(layout, Wish(nodes=1, workers=0, preset="testnet", has_ray=False))
+    with scratch_testnet(1) as (layout, plan):
         async with open_testnet(layout) as state:
             await trio.sleep(WARM_UP_S)
             (voting,) = node_pids(plan, state)
@@ -67,7 +62,7 @@ async def _measure(seconds: float) -> Measured:
                 await trio.sleep(WARM_UP_S)
                 loads = await _loads([voting, rpc], seconds)
                 nursery.cancel_scope.cancel()
-            in_browser = await measure_page(url, Path(folder) / "browser")
+            in_browser = await measure_page(url, layout.root / "browser")
     figures = {
         "rpc_cpu_percent": loads[1] - idle[1],
         "voting_cpu_percent": loads[0] - idle[0],

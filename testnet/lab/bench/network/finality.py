@@ -5,9 +5,7 @@ The client measures finality: from before it signs a transaction until the event
 block arrives. No comparable program is available as a package.
 """
 
-import tempfile
 from functools import partial
-from pathlib import Path
 from typing import Final
 
 import trio
@@ -16,10 +14,10 @@ from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.sdk import Client
 from testnet.demo.progress import Progress, follow
 from testnet.ensemble.control import open_testnet
-from testnet.folder.creation import Wish, create
-from testnet.folder.layout import WALLETS, Layout, Plan, layout_at
+from testnet.folder.layout import WALLETS, Layout, Plan
 from testnet.health.inspection import compare_nodes
 from testnet.lab.bench import Measured
+from testnet.lab.bench.scratch import scratch_testnet
 from testnet.quantiles import median, quantile
 from testnet.traffic import Traffic, Wallet
 
@@ -39,9 +37,7 @@ def measure(seconds: float = SECONDS) -> Measured:
 
 
 async def _measure(seconds: float) -> Measured:
-    with tempfile.TemporaryDirectory(prefix="aios-bench-") as folder:
-        layout = layout_at(Path(folder) / "net")
-        plan = create(layout, Wish(nodes=NODES, workers=0, preset="testnet", has_ray=False))
+    with scratch_testnet(NODES) as (layout, plan):
         begun_s = trio.current_time()
         async with open_testnet(layout):
             setup_s = trio.current_time() - begun_s

@@ -12,12 +12,10 @@ program is available as a package.
 """
 
 import subprocess
-import tempfile
 from collections.abc import Callable, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
 from itertools import pairwise
-from pathlib import Path
 from typing import Final
 
 import tomlkit
@@ -27,10 +25,10 @@ from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.sdk import Client
 from p2p_aios.system.children import child_environment, python_command
 from testnet.ensemble.control import open_testnet
-from testnet.folder.creation import Wish, create
-from testnet.folder.layout import Layout, NodePlan, layout_at
+from testnet.folder.layout import Layout, NodePlan
 from testnet.lab.bench.network.attacks import ATTACKS
 from testnet.lab.bench.network.rawclient import RawConnection
+from testnet.lab.bench.scratch import scratch_testnet
 from testnet.quantiles import median, quantile
 
 NAME: Final = "hostile"
@@ -107,9 +105,7 @@ async def _measure(seconds: float, attacks: Sequence[str], report: Report) -> Fi
         figures.update({f"{attack}_{clients}_{name}": value for name, value in found.items()})
         report(attack, clients, found)
 
-    with tempfile.TemporaryDirectory(prefix="aios-bench-") as folder:
-        layout = layout_at(Path(folder) / "net")
-        plan = create(layout, Wish(nodes=2, workers=0, preset="testnet", has_ray=False))
+    with scratch_testnet(2) as (layout, plan):
         victim, observer = plan.nodes
         _treat_as_strangers(layout, victim)
         trials = [(attack, clients) for attack in attacks for clients in CLIENTS]

@@ -6,8 +6,6 @@ real nodes have none. Memory is that of the largest node, including the process 
 No comparable program is available as a package.
 """
 
-import tempfile
-from pathlib import Path
 from typing import Final
 
 import trio
@@ -15,9 +13,9 @@ import trio
 from p2p_aios.sdk import Client
 from testnet.ensemble.control import open_testnet
 from testnet.ensemble.state import EnsembleState
-from testnet.folder.creation import Wish, create
-from testnet.folder.layout import Plan, layout_at
+from testnet.folder.layout import Plan
 from testnet.lab.bench import Measured
+from testnet.lab.bench.scratch import scratch_testnet
 from testnet.lab.bench.usage import node_pids, node_usage, usage_of
 
 NAME: Final = "node"
@@ -34,9 +32,7 @@ def measure(seconds: float = SECONDS) -> Measured:
 
 
 async def _measure(seconds: float) -> Measured:
-    with tempfile.TemporaryDirectory(prefix="aios-bench-") as folder:
-        layout = layout_at(Path(folder) / "net")
-        plan = create(layout, Wish(nodes=NODES, workers=0, preset="testnet", has_ray=False))
+    with scratch_testnet(NODES) as (layout, plan):
         async with open_testnet(layout) as state:
             return await _watch(plan, state, seconds), {}
 

@@ -8,11 +8,9 @@ core, when 200 WebSockets follow its blocks. No comparable program is available 
 
 import json
 import secrets
-import tempfile
 from collections.abc import Awaitable, Callable
 from contextlib import AsyncExitStack
 from itertools import cycle
-from pathlib import Path
 from typing import Final
 
 import trio
@@ -21,10 +19,9 @@ from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import invariant
 from p2p_aios.units import AIOS, Address, Amount
 from testnet.ensemble.control import open_testnet
-from testnet.folder.creation import Wish, create
-from testnet.folder.layout import layout_at
 from testnet.lab.bench import Measured
 from testnet.lab.bench.network.rawclient import RawConnection
+from testnet.lab.bench.scratch import scratch_testnet
 from testnet.lab.bench.usage import node_pids, node_usage
 from testnet.quantiles import median, quantile
 
@@ -48,12 +45,9 @@ def measure(seconds: float = SECONDS) -> Measured:
 
 
 async def _measure(seconds: float) -> Measured:
-    with tempfile.TemporaryDirectory(prefix="aios-bench-") as folder:
-        layout = layout_at(Path(folder) / "net")
-        accounts = [Address(secrets.token_bytes(20)) for _ in range(ACCOUNTS)]
-        funds = tuple((account, Amount(AIOS)) for account in accounts)
-        wish = Wish(nodes=1, workers=0, preset="testnet", has_ray=False, funds=funds)
-        plan = create(layout, wish)
+    accounts = [Address(secrets.token_bytes(20)) for _ in range(ACCOUNTS)]
+    funds = tuple((account, Amount(AIOS)) for account in accounts)
+    with scratch_testnet(1, funds) as (layout, plan):
         async with open_testnet(layout) as state:
             await trio.sleep(WARM_UP_S)
             port, pid = plan.nodes[0].rpc_port, node_pids(plan, state)[0]

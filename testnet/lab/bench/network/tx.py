@@ -7,10 +7,8 @@ transfers is read afterwards, from the receipts of the finalized blocks. No comp
 available as a package.
 """
 
-import tempfile
 from collections.abc import Iterator
 from dataclasses import dataclass, field
-from pathlib import Path
 from typing import Any, Final
 
 import trio
@@ -27,10 +25,10 @@ from p2p_aios.types.money import Transfer
 from p2p_aios.types.receipt import SUCCESS
 from p2p_aios.units import AIOS, Amount, Hash, Height
 from testnet.ensemble.control import open_testnet
-from testnet.folder.creation import Wish, create
-from testnet.folder.layout import Layout, Plan, layout_at
+from testnet.folder.layout import Layout, Plan
 from testnet.health.inspection import compare_nodes
 from testnet.lab.bench import Measured
+from testnet.lab.bench.scratch import scratch_testnet
 from testnet.lab.bench.usage import node_pids, node_usage
 from testnet.quantiles import median, quantile
 
@@ -78,10 +76,7 @@ def measure(seconds: float = SECONDS) -> Measured:
 async def _measure(seconds: float) -> Measured:
     senders = [generate_key() for _ in range(NODES * ACCOUNTS_PER_NODE)]
     funds = tuple((key.address, BALANCE) for key in senders)
-    with tempfile.TemporaryDirectory(prefix="aios-bench-") as folder:
-        layout = layout_at(Path(folder) / "net")
-        wish = Wish(nodes=NODES, workers=0, preset="testnet", has_ray=False, funds=funds)
-        plan = create(layout, wish)
+    with scratch_testnet(NODES, funds) as (layout, plan):
         count = int(OFFERED_PER_S * (WARM_UP_S + seconds + 1))
         batches = sign_all(layout, senders, -(-count // (NODES * BATCH)))
         async with open_testnet(layout) as state:

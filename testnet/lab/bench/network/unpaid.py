@@ -6,10 +6,8 @@ paid. First a client submits them to the RPC of every node. Then a peer gossips 
 Four validators run on this machine, without Ray. No comparable program is available as a package.
 """
 
-import tempfile
 from collections.abc import Sequence
 from itertools import pairwise
-from pathlib import Path
 from typing import Any, Final
 
 import trio
@@ -29,10 +27,10 @@ from p2p_aios.types.money import Transfer
 from p2p_aios.types.transaction import TransactionBatch
 from p2p_aios.units import Amount, Height
 from testnet.ensemble.control import open_testnet
-from testnet.folder.creation import Wish, create
-from testnet.folder.layout import Layout, NodePlan, Plan, layout_at
+from testnet.folder.layout import Layout, NodePlan, Plan
 from testnet.health.inspection import compare_nodes
 from testnet.lab.bench import Measured
+from testnet.lab.bench.scratch import scratch_testnet
 from testnet.lab.bench.usage import node_pids, usage_of
 from testnet.quantiles import median, quantile
 
@@ -61,10 +59,7 @@ def measure(seconds: float = SECONDS) -> Measured:
 async def _measure(seconds: float) -> Measured:
     senders = [generate_key() for _ in range(ACCOUNTS)]
     funds = tuple((key.address, BALANCE) for key in senders)
-    with tempfile.TemporaryDirectory(prefix="aios-bench-") as folder:
-        layout = layout_at(Path(folder) / "net")
-        wish = Wish(nodes=NODES, workers=0, preset="testnet", has_ray=False, funds=funds)
-        plan = create(layout, wish)
+    with scratch_testnet(NODES, funds) as (layout, plan):
         raws = sign_unpaid(layout, senders)
         async with open_testnet(layout) as state:
             figures = await _run(plan, layout, raws, seconds / 2, node_pids(plan, state))

@@ -1,4 +1,5 @@
-"""Programs that do the same learning with Flower and with pfl, for `aios bench learning`.
+"""The other programs: `flower` and `pfl` learn the `lesson`, `byzfl_rules` combines updates, and
+`dlt_pump` and `connectorx_pump` read a table.
 
 They run in environments of their own, where AIOS is not installed. So they import nothing of it.
 """

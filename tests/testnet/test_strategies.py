@@ -6,9 +6,9 @@ import pytest
 from compute.exact.quantize import Int32s
 from compute.models.local_data import LocalData
 from testnet.data.partition import similarity_split
-from testnet.lab.strategies import income, joint, poison
+from testnet.lab.strategies import income, poison
 from testnet.lab.strategies.catalogue import ATTACKS
-from testnet.lab.strategies.joint import JointView
+from testnet.lab.strategies.poison import JointView
 from testnet.lab.strategies.view import AttackerView
 
 LIMIT = 1 << 20
@@ -29,8 +29,8 @@ def view(honest: Int32s = HONEST, first: Int32s = HONEST) -> JointView:
 
 def test_optimal_attacks_go_as_far_as_the_rule_lets_them() -> None:
     for optimal, plain in (
-        (joint.stray_far, joint.stray_little),
-        (joint.reverse_mean_far, joint.reverse_mean),
+        (poison.stray_far, poison.stray_little),
+        (poison.reverse_mean_far, poison.reverse_mean),
     ):
         moved, less = (
             np.linalg.norm(combine_with_limit(np.asarray(attack(view()), np.int32)) - MEAN)
@@ -43,11 +43,11 @@ def test_optimal_attacks_go_as_far_as_the_rule_lets_them() -> None:
 def test_mimic_always_copies_the_contributor_that_was_different_first() -> None:
     first = HONEST.copy()
     first[4] += 5000
-    assert np.array_equal(joint.mimic(view(HONEST, first)), HONEST[4])
+    assert np.array_equal(poison.mimic(view(HONEST, first)), HONEST[4])
 
 
 @pytest.mark.parametrize("attack", [each for each in ATTACKS.values() if each.together])
-def test_joint_attacks_stay_within_the_limit_of_the_task(attack: joint.JointAttack) -> None:
+def test_joint_attacks_stay_within_the_limit_of_the_task(attack: poison.JointAttack) -> None:
     assert attack.together is not None
     update = attack.together(view())
     assert update.shape == MEAN.shape
