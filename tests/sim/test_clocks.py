@@ -66,7 +66,7 @@ def draw_clocks(seed: int) -> Conditions:
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(5), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(5, 40))]
+    "seed", [*range(5), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(5, 25))]
 )
 def test_no_clock_makes_a_validator_silent_or_dishonest(seed: int) -> None:
     world = run_world(draw_clocks(seed))

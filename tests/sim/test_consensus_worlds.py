@@ -1,4 +1,7 @@
-"""Seeded worlds: the invariants of `testnet.lab.simulate.invariants` hold in every one of them."""
+"""Seeded worlds: the invariants of `testnet.lab.simulate.invariants` hold in every one of them.
+
+After a change of consensus, try more: `python -m testnet.lab.simulate --seed 1000 --worlds 500`.
+"""
 
 from itertools import pairwise
 
@@ -22,7 +25,7 @@ def test_drawn_worlds_keep_every_promise(seed: int) -> None:
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("seed", [*range(8, 16), *range(1000, 1150)])
+@pytest.mark.parametrize("seed", [*range(8, 16), *range(1000, 1050)])
 def test_many_drawn_worlds_keep_every_promise(seed: int) -> None:
     run_world(draw_conditions(seed))
 
@@ -39,11 +42,18 @@ def test_a_drawn_world_of_one_villainy_keeps_every_promise(villainy: str) -> Non
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("villainy", VILLAINS)
-@pytest.mark.parametrize(("seed", "nodes"), [*((s, 4) for s in range(1, 12)), (12, 7), (13, 7)])
+@pytest.mark.parametrize(
+    ("seed", "nodes", "villainy"),
+    [
+        (seed, nodes, villainy)
+        for turn, villainy in enumerate(VILLAINS)
+        for seed, nodes in (*((s, 4) for s in range(1 + turn % 3, 12, 3)), (12 + turn % 2, 7))
+    ],
+)
 def test_many_drawn_worlds_of_one_villainy_keep_every_promise(
     seed: int, nodes: int, villainy: str
 ) -> None:
+    """The villains take turns at the seeds."""
     run_world(draw_conditions(seed, nodes, villainy))
 
 

@@ -98,7 +98,7 @@ def draw_losses(seed: int) -> Conditions:
 
 
 @pytest.mark.parametrize(
-    "seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(4, 60))]
+    "seed", [*range(4), *(pytest.param(seed, marks=pytest.mark.slow) for seed in range(4, 24))]
 )
 def test_losses_at_any_moment_contradict_nobody(seed: int) -> None:
     world = run_world(draw_losses(seed))

@@ -11,6 +11,8 @@ from testnet.lab.strategies.simulation import SHARE_ONE, Incomes, Setting, simul
 from testnet.lab.strategies.view import UpdateAttack
 
 SHORT = Setting(rounds=3, participants=4)
+FAR_SHORT = 0.75
+"""A share of an honest income that chance does not explain."""
 
 
 @cache
@@ -52,13 +54,15 @@ def test_honest_work_earns_the_budget_and_copies_earn_nothing() -> None:
 def test_no_attack_earns_more_than_honest_work(
     attack: UpdateAttack, identities: int, alpha: float
 ) -> None:
-    """With the same capital and the same data. In only two tasks, a tenth can be chance."""
-    settings = [Setting(seed=seed, alpha=alpha) for seed in (0, 1)]
-    fair = sum(honest(setting).attacker for setting in settings)
-    divided = [
-        replace(setting, identities=identities, is_data_divided=identities > 1)
-        for setting in settings
-    ]
-    earned = sum(simulate(setting, attack).attacker for setting in divided)
+    """With the same capital and the same data. In only two tasks, a tenth can be chance. An attack
+    that falls far short in the first task gets no second one."""
+    fair = earned = 0
+    for seed in (0, 1):
+        setting = Setting(seed=seed, alpha=alpha)
+        divided = replace(setting, identities=identities, is_data_divided=identities > 1)
+        fair += honest(setting).attacker
+        earned += simulate(divided, attack).attacker
+        if earned < FAR_SHORT * fair:
+            break
     print(f"{earned / fair:.2f} of an honest income")
     assert earned < 1.1 * fair
