@@ -10,6 +10,7 @@ which takes 32 KiB.
 
 import hashlib
 from dataclasses import dataclass, field
+from functools import lru_cache
 from typing import Final
 
 from p2p_aios.errors import Invalid, Unavailable
@@ -17,6 +18,7 @@ from p2p_aios.units import Hash
 
 STRIDE: Final = 1024
 """Elements between two checkpoints. This is also the largest number of hashes for a reveal."""
+STRIDES_KEPT_MAX: Final = 16
 LENGTH_MAX: Final = 1 << 24
 SEED_BYTES_MIN: Final = 16
 
@@ -42,7 +44,7 @@ class BeaconChain:
                 f"all {self.length} reveals are used; register a new beacon anchor",
             )
         index = self.length - 1 - number
-        return Hash(_iterate(self.checkpoints[index // STRIDE], index % STRIDE))
+        return Hash(_stride(self.checkpoints[index // STRIDE])[index % STRIDE])
 
 
 def beacon_seed(validator_secret: bytes, network: str, generation: int = 0) -> bytes:
@@ -72,6 +74,15 @@ def beacon_chain(secret_seed: bytes, length: int) -> BeaconChain:
         element = _iterate(element, STRIDE)
         checkpoints.append(element)
     return BeaconChain(Hash(_iterate(element, rest)), length, tuple(checkpoints))
+
+
+@lru_cache(maxsize=STRIDES_KEPT_MAX)
+def _stride(checkpoint: bytes) -> tuple[bytes, ...]:
+    """The elements from a checkpoint to the next one. Consecutive reveals need the same ones."""
+    elements = [checkpoint]
+    while len(elements) < STRIDE:
+        elements.append(hashlib.sha256(elements[-1]).digest())
+    return tuple(elements)
 
 
 def _iterate(element: bytes, times: int) -> bytes:

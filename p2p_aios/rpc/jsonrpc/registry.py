@@ -14,6 +14,7 @@ optional. So the whole interface can be described from the registry alone.
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
 from dataclasses import MISSING, dataclass, field, fields, make_dataclass, replace
+from functools import cache
 from typing import Annotated, Any, Final, TypeVar, cast
 
 from p2p_aios.codec import schema
@@ -161,10 +162,11 @@ def answer_query(query: Query[P, V]) -> Method:
         view = await service.backend.read(query, asked, given.height)
         return query.require(view, asked)
 
-    parameters = with_height(query.parameters)
+    parameters = with_height(cast(type, query.parameters))
     return Method(query.name, parameters, query.view, handle, False, query.summary)
 
 
+@cache
 def with_height(parameters: type) -> type:
     """The same parameters and `height`, which selects the state after this block. None: the latest.
 

@@ -1,5 +1,6 @@
 """Prints the lock of the program that this interpreter imports: see `just lock-release`."""
 
+import gc
 from collections.abc import Collection
 
 from tests.releases.surface import versions
@@ -20,4 +21,5 @@ def describe_surface(locked: Collection[str] = ()) -> Surface:
 
 
 if __name__ == "__main__":
+    gc.disable()  # syntax trees are no garbage, but make the collector run again and again
     print(HEAD + format_lock(describe_surface()), end="")
