@@ -21,7 +21,7 @@ from compute.training.trainer import Trainer
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.versions import FIRST_SCHEMA, version_of
 from p2p_aios.crypto.hashing import sha256
-from p2p_aios.errors import Invalid, invariant
+from p2p_aios.errors import Invalid, require
 from p2p_aios.types.compute import (
     AggregateArguments,
     EvaluateArguments,
@@ -69,8 +69,7 @@ def run_job(
 
 
 def _train(job: Job, inputs: Sequence[bytes], trainer: Trainer | None) -> JobOutput:
-    invariant(trainer is not None, "only a contributor can train")
-    assert trainer is not None
+    trainer = require(trainer, "only a contributor can train")
     arguments = _decode(TrainArguments, job.arguments)
     check_model(arguments.model)
     (base,) = _take(inputs, 1)

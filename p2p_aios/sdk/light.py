@@ -19,7 +19,7 @@ import trio
 
 from p2p_aios import aliases
 from p2p_aios.consensus.committee import last_height
-from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, invariant
+from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.state import StateReader
 from p2p_aios.sdk.failover import Nodes
 from p2p_aios.sdk.proofs import (
@@ -235,9 +235,7 @@ class _ProvenState:
     @property
     def header(self) -> Header:
         """Header of the block. It is known after the first read."""
-        invariant(self._header is not None, "every projection reads something")
-        assert self._header is not None
-        return self._header
+        return require(self._header, "every projection reads something")
 
     def get(self, key: bytes, /) -> bytes | None:
         if key not in self._values:

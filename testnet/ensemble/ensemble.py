@@ -12,7 +12,7 @@ from typing import Final
 
 import trio
 
-from p2p_aios.errors import AiosError, Unavailable, invariant
+from p2p_aios.errors import AiosError, Unavailable, require
 from testnet.ensemble.logs import bound_log
 from testnet.ensemble.processes import ProcessId, boot_id, find_processes, read_process, sweep
 from testnet.ensemble.service import ORPHAN_GRACE_S, ServiceProcess, ServiceSpec, stop_services
@@ -52,9 +52,7 @@ class Ensemble:
         return tuple(service for stage in self._stages for service in stage)
 
     def state(self) -> EnsembleState:
-        me = read_process(os.getpid())
-        invariant(me is not None, "a running process is in /proc")
-        assert me is not None
+        me = require(read_process(os.getpid()), "a running process is in /proc")
         started = {service.process for service in self.services if service.process is not None}
         leaders = sorted(self._leaders | started, key=lambda leader: leader.started_ticks)
         return EnsembleState(

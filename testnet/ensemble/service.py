@@ -17,7 +17,7 @@ from typing import Final
 
 import trio
 
-from p2p_aios.errors import invariant
+from p2p_aios.errors import require
 from testnet.ensemble.logs import size_of
 from testnet.ensemble.processes import (
     ProcessId,
@@ -141,8 +141,7 @@ class ServiceProcess:
         self._child = child = await self._open()
         row = read_process(child.pid)
         # Nobody has waited for the child yet, so /proc lists it even if it has ended.
-        invariant(row is not None, "a child stays in /proc until its parent waits for it")
-        assert row is not None
+        row = require(row, "a child stays in /proc until its parent waits for it")
         self.process = row.id
         self._enter(ServicePhase.RUNNING)
         if self._stopping.is_set():  # `stop` was called during the start

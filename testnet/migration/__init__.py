@@ -4,5 +4,5 @@ The rules of that commit are gone, so its chain cannot go on. A new chain starts
 This package is in the top layer, because it needs the node, model folders and testnets.
 
 Read in this order: `records` and `old_chain` (reading), `genesis`, `archive`, `models` and
-`folders` (writing), `migrate` (all steps), `command`.
+`folders` (writing), `migrate` (all steps).
 """

@@ -13,7 +13,7 @@ from typing import Final
 import trio
 
 from compute.export.model import TrainedModel
-from p2p_aios.errors import AiosError, invariant
+from p2p_aios.errors import AiosError, require
 from p2p_aios.system.refusal import fault_of
 from testnet.train.preparation import PreparedTraining, prepare_training
 from testnet.train.request import NewsListener, TrainingRequest
@@ -68,9 +68,7 @@ class _TrainingThread(threading.Thread):
 
     def model(self) -> TrainedModel:
         model = self.outcome.result()
-        invariant(model is not None, "a training that nobody stops has a model or an error")
-        assert model is not None
-        return model
+        return require(model, "a training that nobody stops has a model or an error")
 
     async def _train(self) -> TrainedModel | None:
         interruption = trio.CancelScope()

@@ -23,7 +23,7 @@ from typing import Final
 from p2p_aios.codec import schema
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import invariant
+from p2p_aios.errors import invariant, require
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.pruning import PRUNE_LISTS_MAX
 from p2p_aios.store.snapshot import (
@@ -168,10 +168,7 @@ def _open_ms(folder: Path) -> float:
 
 
 def _tip(store: ChainStore) -> StoredTip:
-    tip = store.tip()
-    invariant(tip is not None, "the accounts are built")
-    assert tip is not None
-    return tip
+    return require(store.tip(), "the accounts are built")
 
 
 def _block_hash(height: int) -> Hash:

@@ -20,7 +20,7 @@ from p2p_aios.consensus.committee import Roster, assemble_certificate
 from p2p_aios.crypto.beacon import BeaconChain, beacon_chain, beacon_seed
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import generate_key
-from p2p_aios.errors import invariant
+from p2p_aios.errors import invariant, require
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.lookup import read_beacon_position, read_committee
 from p2p_aios.ledger.signing import expiry, sign_action
@@ -94,8 +94,7 @@ async def _measure(blocks: int) -> Measured:
 
 def _figures(seconds: dict[str, list[float]]) -> dict[str, float]:
     whole = median([sum(parts) for parts in zip(*seconds.values(), strict=True)])
-    invariant(whole is not None, "at least one block is measured")
-    assert whole is not None
+    whole = require(whole, "at least one block is measured")
     figures = {"transfers_per_s": TRANSFERS / whole}
     for phase, samples in seconds.items():
         figures[f"{phase}_us_per_transfer"] = 1e6 * (median(samples) or 0) / TRANSFERS
@@ -138,8 +137,7 @@ async def _build(
     ancestry = chain.ancestry(chain.tip.hash)
     with chain.state() as state:
         position = read_beacon_position(state, world.validator.address, Epoch(0))
-    invariant(position is not None, "the founder is registered")
-    assert position is not None
+    position = require(position, "the founder is registered")
     slot = Slot(
         Epoch(0),
         View(ancestry.height + 1),
@@ -158,12 +156,9 @@ def _certify(world: BenchChain, chain: Chain, candidate: Candidate) -> Certifica
     signature = world.validator.sign_digest(ballot_digest(chain.chain_id, ballot))
     with chain.state() as state:
         committee = read_committee(state, header.epoch)
-    invariant(committee is not None, "the epoch has its committee")
-    assert committee is not None
+    committee = require(committee, "the epoch has its committee")
     certificate = assemble_certificate(Roster(committee), [Vote(ballot, 0, signature)])
-    invariant(certificate is not None, "one validator is a quorum of one")
-    assert certificate is not None
-    return certificate
+    return require(certificate, "one validator is a quorum of one")
 
 
 async def _follow(

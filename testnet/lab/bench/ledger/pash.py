@@ -19,7 +19,7 @@ from pathlib import Path
 from typing import Final, TypeVar
 
 from p2p_aios.crypto.hashing import sha256
-from p2p_aios.errors import invariant
+from p2p_aios.errors import require
 from p2p_aios.ledger.draw import draw_weighted
 from p2p_aios.ledger.shares.proof import check_share
 from p2p_aios.ledger.shares.records import CONTRIBUTIONS, Contribution, contribution_path
@@ -102,9 +102,7 @@ def _measure_updates(store: ChainStore, population: Population) -> dict[str, flo
 
 
 def _measure_shares(snapshot: Snapshot, population: Population) -> dict[str, float]:
-    tip = snapshot.tip()
-    invariant(tip is not None, "the store has blocks")
-    assert tip is not None
+    tip = require(snapshot.tip(), "the store has blocks")
     shares, root = Shares(tip.roots.pash, snapshot.read_node), tip.roots.pash
     expected = root_hash(PASH_CODEC, root)
     people = [Address(key[1:]) for key in population.keys(min(PROOFS, population.count))]

@@ -15,7 +15,7 @@ from pathlib import Path
 from typing import Final
 
 from p2p_aios.crypto.hashing import sha256
-from p2p_aios.errors import invariant
+from p2p_aios.errors import require
 from p2p_aios.ledger.money.records import ACCOUNTS, Account, account_key
 from p2p_aios.node.config import KEEP_BLOCKS_MIN
 from p2p_aios.store.chain import ChainStore
@@ -85,9 +85,7 @@ def _used_bytes(store: ChainStore) -> int:
 
 
 def _next_id(store: ChainStore) -> int:
-    tip = store.tip()
-    invariant(tip is not None, "the accounts are built")
-    assert tip is not None
+    tip = require(store.tip(), "the accounts are built")
     return tip.next_id
 
 
