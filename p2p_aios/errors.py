@@ -125,6 +125,20 @@ def is_corrupt(error: Exception) -> bool:
     return isinstance(error, Corrupt)
 
 
+def first_error(
+    group: BaseExceptionGroup[BaseException],
+    *kinds: type[BaseException] | tuple[type[BaseException], ...],
+) -> BaseException:
+    """The first error of the first of these kinds that a group contains, or else the group."""
+    for kind in kinds:
+        found: BaseException | None = group.subgroup(kind)
+        while isinstance(found, BaseExceptionGroup):
+            found = found.exceptions[0]
+        if found is not None:
+            return found
+    return group
+
+
 class InvariantBroken(BaseException):
     """Our program has an error. This is not an `Exception`, so that no handler ignores it."""
 

@@ -21,7 +21,7 @@ from p2p_aios.cli.shell.plugins import RootGroup
 from p2p_aios.cli.shell.repeats import refuse_repeats
 from p2p_aios.cli.shell.streams import READER_GONE, drop_output, hold_streams, output_failure
 from p2p_aios.documents import NAME_CHARS_MAX
-from p2p_aios.errors import AiosError, Corrupt, Unavailable, invariant
+from p2p_aios.errors import AiosError, Corrupt, Unavailable, first_error, invariant
 from p2p_aios.system.paths import expand_home, expand_variables
 from p2p_aios.system.process import use_one_thread
 from p2p_aios.system.refusal import fault_of, reason
@@ -283,14 +283,10 @@ def _report_group(group: BaseExceptionGroup[BaseException], is_json: bool) -> in
     """Trio wraps errors in groups: report the first expected one, or raise the group again."""
     if group.subgroup(KeyboardInterrupt) is not None:
         return INTERRUPTED
-    found: BaseException | None = group.subgroup(AiosError) or group.subgroup(
-        (OSError, MemoryError)
-    )
-    while isinstance(found, BaseExceptionGroup):
-        found = found.exceptions[0]
+    found = first_error(group, AiosError, (OSError, MemoryError))
     if isinstance(found, AiosError):
         return _report(found.code, found.message, _exit_code(found), is_json, found.details)
-    raise found or group
+    raise found
 
 
 if __name__ == "__main__":

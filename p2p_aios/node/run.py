@@ -12,7 +12,7 @@ from typing import Any, Final, Protocol
 import trio
 
 from p2p_aios.codec import schema
-from p2p_aios.errors import Corrupt, Invalid, InvariantBroken, Unavailable
+from p2p_aios.errors import Corrupt, Invalid, InvariantBroken, Unavailable, first_error
 from p2p_aios.network.gossip import Topic
 from p2p_aios.node.assembly import open_parts
 from p2p_aios.node.chain.candidate import Candidate
@@ -58,13 +58,7 @@ def run_node(config_path: Path, program: NodeProgram = PROGRAM) -> None:
 
 def gravest(group: BaseExceptionGroup[BaseException]) -> BaseException:
     """The most serious exception of a group: the reason why the node must stop."""
-    for kind in (InvariantBroken, Corrupt, Invalid, Unavailable):
-        found: BaseException | None = group.subgroup(kind)
-        while isinstance(found, BaseExceptionGroup):
-            found = found.exceptions[0]
-        if found is not None:
-            return found
-    return group
+    return first_error(group, InvariantBroken, Corrupt, Invalid, Unavailable)
 
 
 async def _run_until_signal(

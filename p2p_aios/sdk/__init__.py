@@ -1,4 +1,14 @@
-"""A library for programs that use a node: typed calls, subscriptions, signed transactions."""
+"""A library for programs that use a node: typed calls, subscriptions, signed transactions.
+
+Read `client` first, then what it is made of:
+
+    calls, failover, transport        a call, at any of the nodes, over HTTP
+    transactions, sender, outbox      signing and sending, each transaction once
+    reading, checking, light, proofs  answers that are trusted, or proven
+    following, subscription, socket   notices of new blocks and events
+
+`storage` and `datasets` build on a client, and are loaded only by those who import them.
+"""
 
 from p2p_aios.ledger.signing import sign_action
 from p2p_aios.sdk.client import Client

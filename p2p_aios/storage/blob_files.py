@@ -16,6 +16,16 @@ QUARANTINE_MAX: Final = 16
 _READ_BYTES: Final = 1 << 20
 
 
+def path_of(root: Path, cid: Cid) -> Path:
+    """Path of a blob. The file need not exist."""
+    return root / "blobs" / f"{cid[-1]:02x}" / cid.hex()
+
+
+def uploads_of(root: Path) -> Path:
+    """Folder for files that other processes write or read."""
+    return root / "uploads"
+
+
 def scan_blobs(folder: Path) -> Iterator[tuple[Cid, int]]:
     """CID and size of each blob."""
     for shard in sorted(filter(Path.is_dir, folder.iterdir())):

@@ -35,10 +35,11 @@ from p2p_aios.storage.blob_files import (
     file_matches,
     flush,
     move_into_place,
+    path_of,
     quarantine,
     scan_blobs,
+    uploads_of,
 )
-from p2p_aios.storage.layout import path_of, uploads_of
 from p2p_aios.storage.pins import KEEP, Pins
 from p2p_aios.storage.retention import (
     FOR_EVER,

@@ -16,9 +16,8 @@ from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.node.config import NodeConfig, load_config
-from p2p_aios.storage.blob_files import scan_blobs
+from p2p_aios.storage.blob_files import path_of, scan_blobs
 from p2p_aios.storage.blobs import BlobStore
-from p2p_aios.storage.layout import path_of
 from p2p_aios.storage.pins import KEEP
 from p2p_aios.system.files import flush_path, sync_folder
 from p2p_aios.system.refusal import reason

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import pytest
 
-from p2p_aios.cli.blob.files import open_output
+from p2p_aios.cli.shell.files import open_output
 
 
 def test_a_pipe_gets_the_result_and_stays_a_pipe(tmp_path: Path) -> None:

@@ -10,7 +10,7 @@ import pytest
 import trio
 
 from p2p_aios.cli.pump.commands import _open_chunks
-from p2p_aios.cli.storage.access import Owning
+from p2p_aios.cli.shell.storage_access import Owning
 from p2p_aios.pump.addresses import parse_place
 from p2p_aios.pump.inspection import verify_dataset
 from p2p_aios.pump.intake import start_intake

@@ -7,7 +7,7 @@ from pathlib import Path
 
 import pytest
 
-from p2p_aios.cli.blob import files as blob_files
+from p2p_aios.cli.shell import files as blob_files
 from p2p_aios.codec.cid import parse_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable

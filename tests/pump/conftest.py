@@ -5,7 +5,7 @@ from contextlib import AbstractContextManager
 
 import pytest
 
-from p2p_aios.cli.pump.secrets import open_place
+from p2p_aios.cli.pump.options import open_place
 from p2p_aios.errors import Unavailable
 from p2p_aios.pump.reading.mysql import connect_mysql
 from testnet.lab.bench.data.databases import serve_mariadb, serve_postgres

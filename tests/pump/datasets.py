@@ -10,7 +10,7 @@ from typing import Any
 import pyarrow.parquet as pq
 import pytest
 
-from p2p_aios.cli.pump.secrets import open_place
+from p2p_aios.cli.pump.options import open_place
 from p2p_aios.pump.chunk_store import FolderStore
 from p2p_aios.pump.inspection import verify_dataset
 from p2p_aios.pump.intake import resume_intake, start_intake

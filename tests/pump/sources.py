@@ -10,7 +10,7 @@ from typing import Any
 import psycopg
 import pytest
 
-from p2p_aios.cli.pump.secrets import open_place
+from p2p_aios.cli.pump.options import open_place
 from p2p_aios.pump import copying
 from p2p_aios.pump.reading.mysql import connect_mysql
 from p2p_aios.tables.dataset import Dataset

@@ -14,7 +14,7 @@ import pyarrow.parquet as pq
 import pymysql
 import pytest
 
-from p2p_aios.cli.pump.secrets import open_place
+from p2p_aios.cli.pump.options import open_place
 from p2p_aios.pump.outlet import IfExists, OutletOrder, write_out
 from p2p_aios.tables.dataset import Dataset
 from tests.pump.datasets import PASSWORD, pump, silent

@@ -8,7 +8,7 @@ from typing import Any
 
 import pytest
 
-from p2p_aios.cli.pump.secrets import open_place
+from p2p_aios.cli.pump.options import open_place
 from p2p_aios.errors import Invalid
 from p2p_aios.pump import copying
 from p2p_aios.pump.outlet import IfExists, OutletOrder, write_out

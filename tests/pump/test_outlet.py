@@ -10,7 +10,7 @@ from typing import Any
 import pytest
 
 from p2p_aios.cli.main import main
-from p2p_aios.cli.pump.secrets import open_place
+from p2p_aios.cli.pump.options import open_place
 from p2p_aios.errors import Invalid
 from p2p_aios.pump import copying, outlet
 from p2p_aios.pump.addresses import parse_place

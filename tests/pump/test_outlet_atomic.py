@@ -11,7 +11,7 @@ from dataclasses import replace
 
 import pytest
 
-from p2p_aios.cli.pump.secrets import open_place
+from p2p_aios.cli.pump.options import open_place
 from p2p_aios.codec import schema
 from p2p_aios.codec.cbor import encode
 from p2p_aios.errors import Invalid
@@ -32,7 +32,7 @@ NEW = {"audit": [(1,), (2,)], "customer": [(1,)], "basket": [(1, 1)]}
 KILLED = """
 import os, sys
 from pathlib import Path
-from p2p_aios.cli.pump.secrets import open_place
+from p2p_aios.cli.pump.options import open_place
 from p2p_aios.pump.outlet import IfExists, OutletOrder, write_out
 
 def report(done, expected):

@@ -14,7 +14,7 @@ import psycopg
 import pytest
 from psycopg.conninfo import conninfo_to_dict
 
-from p2p_aios.cli.pump.secrets import open_place
+from p2p_aios.cli.pump.options import open_place
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.pump import copying
 from p2p_aios.pump.addresses import DataAddress, parse_place

@@ -32,8 +32,8 @@ from p2p_aios.node.identity import load_genesis, load_identity
 from p2p_aios.node.voting.beacon import chain_below
 from p2p_aios.params import PRESETS
 from p2p_aios.sdk import Client
+from p2p_aios.storage.blob_files import path_of
 from p2p_aios.storage.blobs import BlobStore
-from p2p_aios.storage.layout import path_of
 from p2p_aios.types.genesis import chain_id
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, parse_amount

@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from p2p_aios.cli.blob.files import write_file
 from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.display import emit_json
+from p2p_aios.cli.shell.files import write_file
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.pictures import picture_format
 from p2p_aios.cli.shell.progress import open_progress

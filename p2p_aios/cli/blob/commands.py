@@ -2,22 +2,30 @@
 
 import base64
 import sys
+from collections.abc import Iterator
+from contextlib import contextmanager
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, BinaryIO, Final
 
 import typer
 
-from p2p_aios.cli.blob.files import open_blob_file, open_output
 from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.display import emit_fields
+from p2p_aios.cli.shell.files import open_output
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec.cid import DAG_CBOR, DAG_PB, format_cid, parse_cid
+from p2p_aios.documents import FileMissing, FileUnreadable, open_regular
 from p2p_aios.errors import Invalid
+from p2p_aios.system.files import open_spool
+from p2p_aios.system.steady import SteadyFile
 from p2p_aios.system.terminal import say
 from p2p_aios.units import Cid
 
 if TYPE_CHECKING:
     from p2p_aios.sdk.client import Client
+
+BLOB_BYTES_MAX: Final = 64 << 20
+_PIECE_BYTES: Final = 1 << 18
 
 app = typer.Typer(
     help="Store and fetch files by their CID.",
@@ -37,13 +45,27 @@ def put(
     aios blob put base.bin test.bin
     """
     for file in files:
-        with open_blob_file(file) as opened:
+        with _open_copy(file) as opened:
             cid = format_cid(ask(lambda client, file=opened: client.blobs.put_file(file)))  # type: ignore[misc]
             size = opened.tell()
         if current().is_json:
             emit_fields({"file": str(file), "bytes": size, "cid": cid})
         else:
             say(f"{cid}  {file}")
+
+
+@contextmanager
+def _open_copy(file: Path) -> Iterator[BinaryIO]:
+    """A copy of a file, to upload it as one blob. The file may change after it was hashed."""
+    try:
+        with open_regular(file) as opened, open_spool() as copy:
+            source = SteadyFile(opened, file)
+            if source.status.st_size > BLOB_BYTES_MAX:
+                raise Invalid("blob_too_large", f"{file} is larger than 64 MiB")
+            copy.writelines(iter(lambda: source.read(_PIECE_BYTES), b""))
+            yield copy
+    except (FileMissing, FileUnreadable) as fault:
+        raise Invalid("blob_file_unreadable", str(fault)) from None
 
 
 @app.command()

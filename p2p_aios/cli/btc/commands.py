@@ -9,9 +9,9 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from p2p_aios.bitcoin.order import Activity
-from p2p_aios.cli.blob.files import write_file
 from p2p_aios.cli.shell.clusters import RayTokenOption, require_token
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table
+from p2p_aios.cli.shell.files import write_file
 from p2p_aios.cli.shell.pictures import picture_format
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import ask, current

@@ -9,7 +9,6 @@ from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
 import typer
 
-from p2p_aios.cli.blob.files import write_file
 from p2p_aios.cli.shell.arguments import (
     IdArgument,
     checked,
@@ -17,11 +16,13 @@ from p2p_aios.cli.shell.arguments import (
     parse_owner,
 )
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table
+from p2p_aios.cli.shell.files import write_file
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.pictures import picture_format
+from p2p_aios.cli.shell.progress import open_steps
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, submit
-from p2p_aios.cli.storage.access import ObjectArgument, Owning, open_steps
+from p2p_aios.cli.shell.storage_access import ObjectArgument, Owning
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import parse_cid
 from p2p_aios.crypto.keys import KeyPair, format_address

@@ -5,11 +5,11 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p_aios.cli.blob.files import write_file
 from p2p_aios.cli.job import order as joborder
 from p2p_aios.cli.job.result import fetch_output, tell_arguments, tell_result, wait_for_receipt
 from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_id
 from p2p_aios.cli.shell.display import emit, emit_table
+from p2p_aios.cli.shell.files import write_file
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.ledger.compute.queries import Jobs, JobView
 from p2p_aios.units import Hash

@@ -10,8 +10,8 @@ from typing import Annotated
 
 import typer
 
-from p2p_aios.cli.blob.files import NamedBlob, name_blob
 from p2p_aios.cli.shell.arguments import checked, parse_id
+from p2p_aios.cli.shell.files import NamedBlob, name_blob
 from p2p_aios.cli.shell.model_options import (
     LayersOption,
     parse_model,

@@ -6,10 +6,10 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from p2p_aios.cli.blob.files import NamedBlob
 from p2p_aios.cli.job.inputs import Shape, find_subject
 from p2p_aios.cli.job.result import fetch_output, tell_result, wait_for_receipt
 from p2p_aios.cli.shell.arguments import checked
+from p2p_aios.cli.shell.files import NamedBlob
 from p2p_aios.cli.shell.model_options import parse_choice
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import ask

@@ -10,10 +10,10 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from compute.planning import tables
-from p2p_aios.cli.blob.files import open_output, write_file
 from p2p_aios.cli.learn.options import CategoryRowsOption, GoalOption, KindsOption, TaskOptions
 from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, warn
+from p2p_aios.cli.shell.files import open_output, write_file
 from p2p_aios.cli.shell.model_options import ActivationOption, KindOption, parse_model
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current

@@ -12,15 +12,15 @@ from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
 import typer
 
 from compute.planning.tables import open_table, refuse_overwriting, warn_of_unknown
-from p2p_aios.cli.blob.files import open_output
 from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.display import emit_fields, warn
+from p2p_aios.cli.shell.files import open_output
 from p2p_aios.cli.shell.optiongroup import spread
-from p2p_aios.cli.shell.progress import open_progress
+from p2p_aios.cli.shell.progress import open_progress, open_steps
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, deliver
+from p2p_aios.cli.shell.storage_access import Owning
 from p2p_aios.cli.shell.table_options import FormulasOption, TableReading
-from p2p_aios.cli.storage.access import Owning, open_steps
 from p2p_aios.errors import AiosError, Unavailable
 
 if TYPE_CHECKING:

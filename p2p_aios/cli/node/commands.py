@@ -6,9 +6,9 @@ from typing import Annotated
 
 import typer
 
-from p2p_aios.cli.blob.files import write_file
 from p2p_aios.cli.shell.arguments import ConfigOption
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, emit_table
+from p2p_aios.cli.shell.files import write_file
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
 from p2p_aios.sdk.checkpoint import encode_checkpoint

@@ -10,15 +10,22 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from p2p_aios.cli.pump.options import Choice, Landing, Selection
-from p2p_aios.cli.pump.secrets import AskOption, SecretOption, hash_key, open_place
+from p2p_aios.cli.pump.options import (
+    AskOption,
+    Choice,
+    Landing,
+    SecretOption,
+    Selection,
+    hash_key,
+    open_place,
+)
 from p2p_aios.cli.shell.clusters import Clustered, require_token
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.progress import open_row_progress
 from p2p_aios.cli.shell.session import current
+from p2p_aios.cli.shell.storage_access import Owning, use_storage
 from p2p_aios.cli.shell.table_options import TableReading
-from p2p_aios.cli.storage.access import Owning, use_storage
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.pump.inspection import estimate_pump, look_at, stop_pump, verify_dataset

@@ -1,6 +1,7 @@
-"""Options that commands of `aios pump` share, also from a file."""
+"""Options that commands of `aios pump` share, also from a file, and passwords."""
 
 import math
+import os
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from enum import StrEnum
@@ -9,16 +10,56 @@ from typing import Annotated, Any, Final
 
 import typer
 
-from p2p_aios.cli.pump.secrets import hash_key
+from p2p_aios.cli.shell.arguments import ask_secret, read_first_line
 from p2p_aios.cli.shell.table_options import FormulasOption, TableReading
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_toml, shown_name
 from p2p_aios.errors import Invalid
+from p2p_aios.pump.addresses import DataAddress, parse_place, parse_source
 from p2p_aios.pump.order import MINUTES_PER_DAY, PumpOrder
 from p2p_aios.pump.outlet import IfExists, OutletOrder
 from p2p_aios.pump.redaction import mark_of
 from p2p_aios.pump.writing.renaming import NewNames
 
 FILE_BYTES_MAX: Final = 1 << 20
+SecretOption = Annotated[
+    Path | None,
+    typer.Option(
+        "--password-file", help="File whose first line is the password of the database, or a pipe."
+    ),
+]
+AskOption = Annotated[
+    bool, typer.Option("--ask-password", help="Ask for the password of the database.")
+]
+
+
+def open_place(
+    text: str,
+    file: Path | None,
+    is_asked: bool,
+    variable: str = "AIOS_DATABASE_PASSWORD",
+    *,
+    is_source: bool = False,
+) -> DataAddress:
+    """The place that an address names, with its password.
+
+    The password comes from the file, from the terminal, or from the variable. Without
+    one, PostgreSQL also looks into PGPASSWORD and ~/.pgpass.
+
+    Raises as `parse_place`, `read_first_line` and `ask_secret`.
+    """
+    place = parse_source(text) if is_source else parse_place(text)
+    if file is not None:
+        return replace(place, secret=read_first_line(file))
+    given = os.environ.get(variable, "")
+    if is_asked:
+        instead = f"use a file, or set {variable}"
+        given = ask_secret(f"Password for {place.text}", instead)
+    return replace(place, secret=given)
+
+
+def hash_key() -> str:
+    """Key for the hashes of hidden values; empty if there is none."""
+    return os.environ.get("AIOS_HASH_KEY", "")
 
 
 def read_options(context: typer.Context, file: Path | None) -> None:

@@ -3,7 +3,7 @@
 import sys
 import threading
 from collections.abc import Callable, Iterator
-from contextlib import contextmanager
+from contextlib import ExitStack, contextmanager
 from typing import TYPE_CHECKING, Final
 
 from p2p_aios.cli.shell.session import current
@@ -29,6 +29,22 @@ def open_progress(what: str) -> Iterator[Callable[[float], None]]:
             return
         task = bar.add_task(escape(what), total=1.0)
         yield lambda share: bar.update(task, completed=share)
+
+
+@contextmanager
+def open_steps() -> Iterator[Callable[[str, float], None]]:
+    """A bar for the step that the SDK has named last."""
+    shown: dict[str, Callable[[float], None]] = {}
+
+    def show(step: str, share: float) -> None:
+        if step not in shown:
+            bar.close()
+            shown.clear()
+            shown[step] = bar.enter_context(open_progress(step))
+        shown[step](share)
+
+    with ExitStack() as bar:
+        yield show
 
 
 @contextmanager

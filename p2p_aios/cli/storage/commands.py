@@ -13,13 +13,13 @@ from urllib.parse import quote
 
 import typer
 
-from p2p_aios.cli.blob.files import open_output
 from p2p_aios.cli.key.keyring import key_path, key_public
 from p2p_aios.cli.shell.arguments import checked, parse_id, signing_name
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, plain_text, print_table, warn
+from p2p_aios.cli.shell.files import open_output
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
-from p2p_aios.cli.storage.access import ObjectArgument, Owning, use_storage
+from p2p_aios.cli.shell.storage_access import ObjectArgument, Owning, use_storage
 from p2p_aios.codec.cid import DAG_CBOR, format_cid, parse_cid
 from p2p_aios.crypto.keys import KeyPair, format_address, parse_address
 from p2p_aios.system.steady import SteadyFile

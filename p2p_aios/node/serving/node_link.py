@@ -47,7 +47,7 @@ from p2p_aios.node.serving.messages import (
 from p2p_aios.node.serving.sharing import SharedQuestion
 from p2p_aios.node.streams import FrameReader
 from p2p_aios.rpc.chain.running import PULLS_MAX, Submission, Undecided
-from p2p_aios.storage.layout import path_of, uploads_of
+from p2p_aios.storage.blob_files import path_of, uploads_of
 from p2p_aios.types.retention import Retention
 from p2p_aios.types.views import NodeStatus, PeerView
 from p2p_aios.units import Address, Cid, Hash, Height

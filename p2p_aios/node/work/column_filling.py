@@ -21,7 +21,7 @@ from p2p_aios.node.peers.holders import holders_of
 from p2p_aios.node.work.kinds import Tools
 from p2p_aios.storage.columns import ColumnStore
 from p2p_aios.storage.objects.erasure import ErasureCode
-from p2p_aios.storage.objects.transfer import first_error, gather
+from p2p_aios.storage.objects.transfer import gather, ungrouped
 from p2p_aios.types.possession import FRAGMENT_BYTES, FRAGMENT_LEAVES, column_of
 from p2p_aios.types.storage import DealId, FragmentMap, map_bytes_max
 from p2p_aios.units import Cid, Hash
@@ -85,7 +85,7 @@ class ColumnFiller:
             if not unfinished:
                 nursery.cancel_scope.cancel()  # others may still wait for a slot
 
-        async with first_error(), trio.open_nursery() as nursery:
+        async with ungrouped(), trio.open_nursery() as nursery:
             nursery.start_soon(store_some, nullcontext())
             for _ in range(FRAGMENTS_PER_COLUMN - 1):
                 nursery.start_soon(store_some, self._slots)

@@ -1,8 +1,8 @@
 """Makes datasets, and records them on the chain: `aios pump` and `aios data`, for programs.
 
 Only the names in `__all__` are public. Read `client` first. `documents` reads what owners have
-published, and `chunks` keeps rows on the storage network. `confirming` is the owner's side of the
-check of a data card, and `checker` the validator's.
+published, and `chunks` keeps rows on the storage network. `checker` is the process in which a
+validator checks a data card.
 """
 
 from p2p_aios.pump.order import PumpOrder

@@ -22,8 +22,16 @@ from typing import Final, TypeVar
 import trio
 
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import Corrupt, Invalid
-from p2p_aios.ledger.datasets.checks import CardChecker, list_checkers
+from p2p_aios.errors import Corrupt, Invalid, Trait, Unavailable
+from p2p_aios.ledger.datasets.checks import (
+    CHECKERS,
+    CardCheck,
+    CardChecker,
+    CheckPhase,
+    get_check,
+    list_checkers,
+    price_of_check,
+)
 from p2p_aios.ledger.datasets.queries import (
     GetDataset,
     GetLineage,
@@ -45,24 +53,29 @@ from p2p_aios.pump.journal import JOURNAL, open_journal
 from p2p_aios.pump.network_store import is_on_network
 from p2p_aios.pump.order import MINUTES_PER_DAY, PumpOrder
 from p2p_aios.pump.outlet import OutletOrder, write_out
-from p2p_aios.pump.packed import checked_chunk
+from p2p_aios.pump.packed import checked_chunk, open_packed
 from p2p_aios.pump.redaction import mark_of
 from p2p_aios.pump.source import require_libraries
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.datasets.chunks import open_network_store
-from p2p_aios.sdk.datasets.confirming import confirm_card
 from p2p_aios.sdk.datasets.documents import RegisteredDataset, read_document
 from p2p_aios.sdk.storage import StorageClient
-from p2p_aios.sdk.storage.deals import OnProgress
-from p2p_aios.storage.objects.keys import OwnerKeys, commitment_of
+from p2p_aios.sdk.storage.deals import OnProgress, require_deal
+from p2p_aios.sdk.storage.node_store import NodeStore, open_readable
+from p2p_aios.storage.objects.keys import OwnerKeys, commitment_of, encrypt_for_readers, wrap
 from p2p_aios.tables.dataset import CHUNKS, Dataset, read_manifest
 from p2p_aios.tables.names import listed
-from p2p_aios.types.cardchecks import CardFinding
+from p2p_aios.types.cardchecks import CardFinding, OrderCheck
 from p2p_aios.types.datasets import DatasetId, DatasetRegistered, RegisterDataset, Use, UseTerms
+from p2p_aios.types.grants import Grant, GrantFile
+from p2p_aios.types.storage import DealId
 from p2p_aios.types.views import PAGE_MAX, TransactionStatus
 from p2p_aios.units import Amount, Cid
 
 DEFAULT_TERMS: Final = UseTerms((Use.RESEARCH,))
+POLL_S: Final = 1.0
+CHECK_S_MAX: Final = 700.0
+"""The chain gives them eleven minutes."""
 T = TypeVar("T")
 log = logging.getLogger(__name__)
 
@@ -146,10 +159,8 @@ class DatasetClient:
         self, folder: Path, target: str, order: OutletOrder | None = None, *, password: str = ""
     ) -> Dataset:
         """Write tables into a file or database, all or none. Raises as `pump.outlet.write_out`."""
-        place, report = (
-            replace(parse_place(target), secret=password),
-            partial(self._report, "Writing"),
-        )
+        place = replace(parse_place(target), secret=password)
+        report = partial(self._report, "Writing")
         return await self._with_rows(
             folder, partial(write_out, folder, place, order or OutletOrder(), report)
         )
@@ -222,11 +233,8 @@ class DatasetClient:
             )
         dataset = read_manifest(folder)
         _, commitment = commit_dataset(dataset, OwnerKeys(owner))
-        name, licence, today = (
-            details.name or folder.absolute().name,
-            details.licence.strip(),
-            datetime.now(UTC).date(),
-        )
+        name, today = details.name or folder.absolute().name, datetime.now(UTC).date()
+        licence = details.licence.strip()
         said = Description(
             name, details.description, licence, terms, details.stored, owner.address, today
         )
@@ -275,9 +283,61 @@ class DatasetClient:
 
         Raises Invalid: `unknown_object`, `content_mismatch`; Unavailable(`check_pending`).
         """
-        return await confirm_card(
-            self._client, id, cid, self._storage.key, surcharge, self._on_progress
+        client, owner = self._client, self._storage.key
+        deal = await require_deal(client, owner.address, cid)
+        stored = await open_readable(NodeStore(client), cid, owner)
+        dataset, _ = await open_packed(stored)
+        content = content_digest(dataset)
+        salt = OwnerKeys(owner).salt(content)
+        if commitment_of(salt, content) != (await client.read(get_dataset, GetDataset(id))).content:
+            raise Invalid("content_mismatch", "the object does not hold the registered data")
+        encrypted = encrypt_for_readers(stored.key, id, salt)
+        price = surcharge or price_of_check(deal.leaves, deal.needed)
+        ordered_at = 0
+        if not await self._is_open(id, deal.id):
+            ordered = await client.send_and_wait(owner, OrderCheck(id, deal.id, encrypted, price))
+            ordered_at = ordered.height or 0
+        with trio.move_on_after(CHECK_S_MAX):
+            # An older state could show the end of an earlier check.
+            while (await client.block()).header.height < ordered_at:
+                await trio.sleep(POLL_S)
+            check = await self._attend(id, stored.key)
+            if check.is_confirmed or (check.checkers and not check.silent):
+                return check.checkers
+        raise Unavailable(
+            "check_pending", "too few validators have answered: run this command again"
         )
+
+    async def _is_open(self, id: DatasetId, file: DealId) -> bool:
+        try:
+            check = await self._client.read(get_check, GetDataset(id))
+        except Invalid as fault:
+            if fault.has(Trait.ABSENT):
+                return False
+            raise
+        return check.phase is not CheckPhase.OVER and check.file == file
+
+    async def _attend(self, id: DatasetId, key: bytes) -> CardCheck:
+        """Grant the data when the validators are drawn, and wait until the check is over."""
+        client, is_granted, share = self._client, False, 0.0
+        while (check := await client.read(get_check, GetDataset(id))).phase is not CheckPhase.OVER:
+            if check.phase is CheckPhase.SEALING:
+                if not is_granted:
+                    await self._grant(check, key)
+                    is_granted = True
+                share = sum(checker.seal is not None for checker in check.drawn) / CHECKERS
+            self._on_progress("Waiting for validators", share)
+            await trio.sleep(POLL_S)
+        return check
+
+    async def _grant(self, check: CardCheck, key: bytes) -> None:
+        drawn = {each.validator for each in check.drawn}
+        readers = [
+            each.public_key for each in await self._client.validators() if each.address in drawn
+        ]
+        if readers:
+            grants = tuple(Grant(reader, wrap(key, reader)) for reader in readers)
+            await self._client.send_and_wait(self._storage.key, GrantFile(check.file, grants))
 
     async def checkers(self, id: DatasetId) -> Sequence[CardChecker]:
         """The validators that were drawn to check the data card, and what each has found."""

@@ -14,7 +14,7 @@ import trio
 
 from p2p_aios.codec.cid import cid_of, format_cid, fragment_cid
 from p2p_aios.crypto.leaves import Bytes
-from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, first_error
 from p2p_aios.storage.objects.decoding import (
     Fragments,
     ObjectDecoder,
@@ -142,7 +142,7 @@ async def _open_upload(
             named = zip(batch.cids, batch.fragments, strict=True)
             await sending.send({cid: fragment for cid, fragment in named if cid in missing})
 
-    async with first_error(), trio.open_nursery() as nursery, sending:
+    async with ungrouped(), trio.open_nursery() as nursery, sending:
         nursery.start_soon(send_all)
         yield encode
 
@@ -331,7 +331,7 @@ async def gather(fetch: FetchFragment[T], names: Sequence[T], needed: int) -> Fr
         if len(found) >= needed or not running:
             nursery.cancel_scope.cancel()
 
-    async with first_error(), trio.open_nursery() as nursery:
+    async with ungrouped(), trio.open_nursery() as nursery:
         begun_s = trio.current_time()
         for _ in range(needed):
             nursery.start_soon(fetch_one)
@@ -346,15 +346,12 @@ async def gather(fetch: FetchFragment[T], names: Sequence[T], needed: int) -> Fr
 
 
 @asynccontextmanager
-async def first_error() -> AsyncIterator[None]:
+async def ungrouped() -> AsyncIterator[None]:
     """Raise the first expected error of several tasks, not a group."""
     try:
         yield
     except BaseExceptionGroup as group:
-        found: BaseException | None = group.subgroup(AiosError)
-        while isinstance(found, BaseExceptionGroup):
-            found = found.exceptions[0]
-        raise found or group from None
+        raise first_error(group, AiosError) from None
 
 
 def _unavailable(why: str) -> Unavailable:

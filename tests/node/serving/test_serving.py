@@ -23,7 +23,7 @@ from p2p_aios.node.serving.child_link import ChildLink
 from p2p_aios.node.serving.messages import SUBMISSIONS_MAX, Lent, Reply
 from p2p_aios.node.serving.node_link import NodeLink
 from p2p_aios.rpc.chain.running import PULLS_MAX, Submission, Undecided
-from p2p_aios.storage.layout import path_of
+from p2p_aios.storage.blob_files import path_of
 from p2p_aios.units import Hash, Height
 from tests.mempool.pool_world import account, transaction
 from tests.rpc.world import STATUS

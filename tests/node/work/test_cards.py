@@ -22,7 +22,7 @@ from p2p_aios.node.work.cards import CardWork, CheckCardDuty, ReportCardDuty
 from p2p_aios.node.work.fair_queue import HEAVY_WORK, FairSlots
 from p2p_aios.node.work.kinds import make_tools
 from p2p_aios.sdk import Client, light
-from p2p_aios.sdk.datasets import DatasetClient, confirming
+from p2p_aios.sdk.datasets import DatasetClient
 from p2p_aios.solo.chain import Solo
 from p2p_aios.types.cardchecks import CardFinding
 from p2p_aios.types.datasets import DatasetId
@@ -77,7 +77,7 @@ async def test_a_check_that_takes_long_delays_no_round(monkeypatch: pytest.Monke
 async def test_a_validator_counts_again_what_the_owner_grants(
     tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
-    monkeypatch.setattr(confirming, "POLL_S", 0.05)
+    monkeypatch.setattr("p2p_aios.sdk.datasets.client.POLL_S", 0.05)
     monkeypatch.setattr(light, "TRUSTING_MS", 1 << 60)  # the chain of the tests is years old
     folder = make_dataset(tmp_path)
     async with (

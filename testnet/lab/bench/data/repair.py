@@ -34,7 +34,7 @@ from p2p_aios.ledger.storage.queries import (
 )
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.storage.node_store import NodeStore
-from p2p_aios.storage.layout import path_of
+from p2p_aios.storage.blob_files import path_of
 from p2p_aios.storage.objects.decoding import all_cids, columns_of
 from p2p_aios.storage.objects.encoding import EncodedObject, ObjectEncoder
 from p2p_aios.storage.objects.erasure import ErasureCode

@@ -32,7 +32,7 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import invariant
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.storage.node_store import NodeStore
-from p2p_aios.storage.layout import path_of
+from p2p_aios.storage.blob_files import path_of
 from p2p_aios.storage.objects.decoding import Fragments, ObjectDecoder, bytes_stored, read_label
 from p2p_aios.storage.objects.encoding import (
     TESTNET_CODE,

@@ -1,4 +1,4 @@
-"""Blobs as users name them: by CID, or by a file."""
+"""Files that users name: as the place for a result, or instead of the CID of a blob."""
 
 import os
 import shutil
@@ -8,23 +8,14 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryFile
-from typing import BinaryIO, Final
+from typing import BinaryIO
 
 from p2p_aios.codec.cid import cid_of, parse_cid
-from p2p_aios.documents import (
-    FileMissing,
-    FileUnreadable,
-    open_regular,
-)
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.system.files import open_result, open_spool
+from p2p_aios.system.files import open_result
 from p2p_aios.system.refusal import reason
-from p2p_aios.system.steady import SteadyFile
 from p2p_aios.system.terminal import say
 from p2p_aios.units import Cid
-
-BLOB_BYTES_MAX: Final = 64 << 20
-_PIECE_BYTES: Final = 1 << 18
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,7 +59,7 @@ def write_file(file: Path, data: bytes) -> None:
 
 
 @contextmanager
-def open_output(out: Path | None, *, is_private: bool = False) -> Iterator[BinaryIO]:
+def open_output(out: Path | None) -> Iterator[BinaryIO]:
     """As `open_result`. Without `out`, the result goes to the standard output when it is whole."""
     if out is None:
         with TemporaryFile() as spool:
@@ -80,22 +71,5 @@ def open_output(out: Path | None, *, is_private: bool = False) -> Iterator[Binar
             else:
                 shutil.copyfileobj(spool, sys.stdout.buffer)
         return
-    with open_result(out, is_private=is_private) as file:
+    with open_result(out) as file:
         yield file
-
-
-@contextmanager
-def open_blob_file(file: Path) -> Iterator[BinaryIO]:
-    """A copy of a file, to upload it as one blob. The file may change after it was hashed.
-
-    Raises as `read_blob_file` and `open_spool`.
-    """
-    try:
-        with open_regular(file) as opened, open_spool() as copy:
-            source = SteadyFile(opened, file)
-            if source.status.st_size > BLOB_BYTES_MAX:
-                raise Invalid("blob_too_large", f"{file} is larger than 64 MiB")
-            copy.writelines(iter(lambda: source.read(_PIECE_BYTES), b""))
-            yield copy
-    except (FileMissing, FileUnreadable) as fault:
-        raise Invalid("blob_file_unreadable", str(fault)) from None

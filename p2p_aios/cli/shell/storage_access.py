@@ -1,14 +1,13 @@
-"""Shared by the commands of `aios storage`: names of objects, keys, and the SDK's client."""
+"""Shared by the commands that use stored objects: their names, keys, and the SDK's client."""
 
-from collections.abc import Awaitable, Callable, Iterator
-from contextlib import ExitStack, contextmanager
+from collections.abc import Awaitable, Callable
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Annotated, TypeVar
 
 import typer
 
 from p2p_aios.cli.shell.arguments import PassphraseOption, checked, unlock
-from p2p_aios.cli.shell.progress import open_progress
+from p2p_aios.cli.shell.progress import open_steps
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.codec.cid import parse_cid
 from p2p_aios.crypto.keys import KeyPair
@@ -50,19 +49,3 @@ def use_storage(act: "Callable[[StorageClient], Awaitable[T]]", key: KeyPair | N
         return ask(
             lambda client: act(StorageClient(client, key, on_progress=show, on_warning=warn))
         )
-
-
-@contextmanager
-def open_steps() -> Iterator[Callable[[str, float], None]]:
-    """A bar for the step that the SDK has named last."""
-    shown: dict[str, Callable[[float], None]] = {}
-
-    def show(step: str, share: float) -> None:
-        if step not in shown:
-            bar.close()
-            shown.clear()
-            shown[step] = bar.enter_context(open_progress(step))
-        shown[step](share)
-
-    with ExitStack() as bar:
-        yield show
