@@ -48,8 +48,6 @@ pytestmark = [
 NOW_MS = int(time.time() * 1000)
 FOUNDERS = Founders(timestamp_ms=NOW_MS)
 STRANGERS = Founders(timestamp_ms=NOW_MS + 1)
-UNTHROTTLED = RpcConfig(port=0, calls_burst=10**6)
-"""Tests turn pages faster than people."""
 Lie = Callable[[Any], Any]
 BOBS_PAGE = f"account/{format_address(BOB.address)}"
 OVERALL = "document.querySelector('.provenance')?.className.split(' ')[1]"
@@ -99,7 +97,7 @@ async def exploring(node: Any, folder: Path) -> AsyncIterator[tuple[Browser, str
     """A browser, and the address of the page that `aios explorer` serves for this node."""
     assert CHROMIUM is not None
     async with (
-        serving(UNTHROTTLED, node) as served,
+        serving(backend=node) as served,
         open_browser(CHROMIUM, folder) as browser,
         trio.open_nursery() as nursery,
     ):
