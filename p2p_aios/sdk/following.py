@@ -15,13 +15,7 @@ from p2p_aios.ledger.learning.queries import RoundView
 from p2p_aios.sdk.answers import hex_of
 from p2p_aios.sdk.calls import Calls
 from p2p_aios.sdk.subscription import Notifications, SubscriptionTopic, open_subscription
-from p2p_aios.types.notices import (
-    is_about,
-    list_events,
-    list_receipts,
-    make_filter,
-    parse_subject,
-)
+from p2p_aios.types.notices import is_about, list_events, list_receipts, make_filter, parse_subject
 from p2p_aios.types.receipt import BlockOutcome, receipts_root
 from p2p_aios.types.views import BlockSummary, BlockView, EventNotice, ReceiptNotice
 from p2p_aios.units import Hash

@@ -22,13 +22,7 @@ from p2p_aios.consensus.committee import last_height
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.state import StateReader
 from p2p_aios.sdk.failover import Nodes
-from p2p_aios.sdk.proofs import (
-    TRUSTING_MS,
-    Trusted,
-    check_finality,
-    check_succession,
-    check_value,
-)
+from p2p_aios.sdk.proofs import TRUSTING_MS, Trusted, check_finality, check_succession, check_value
 from p2p_aios.types.block import Header
 from p2p_aios.types.committee import Committee
 from p2p_aios.types.proof import FinalityProof, StateProof

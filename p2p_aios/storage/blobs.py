@@ -41,12 +41,7 @@ from p2p_aios.storage.blob_files import (
     uploads_of,
 )
 from p2p_aios.storage.pins import KEEP, Pins
-from p2p_aios.storage.retention import (
-    FOR_EVER,
-    ArchivedTask,
-    BlobArchive,
-    RetentionPeriods,
-)
+from p2p_aios.storage.retention import FOR_EVER, ArchivedTask, BlobArchive, RetentionPeriods
 from p2p_aios.system.refusal import reason
 from p2p_aios.types.request import BLOB_BYTES_MAX, CHUNK_BYTES_MAX
 from p2p_aios.types.retention import BlobRetention, BlobRole

@@ -1,6 +1,6 @@
 """Deals for stored objects, on a chain in memory whose providers confirm whatever they get."""
 
-from collections.abc import AsyncIterator
+from collections.abc import AsyncIterator, Callable
 from contextlib import asynccontextmanager
 from dataclasses import replace
 from functools import partial
@@ -55,25 +55,36 @@ async def open_market(folder: Path) -> AsyncIterator[NodeStore]:
     ):
         open_session(served.url, is_json=True)
         backend = served.backend
-        gifts = [(ALICE, Transfer(address, Amount(20 * AIOS))) for address in PROVIDERS]
-        await backend.act(*gifts)
-        offers = OfferStorage(ALICE.address, PRICED_LEAVES, Amount(1000), Amount(10 * AIOS))
-        await backend.act(*((key, offers) for key in PROVIDERS.values()))
+        await offer_storage(backend)
         await await_histories(backend)
         nursery.start_soon(play_providers, backend, client)
         yield NodeStore(client)
         nursery.cancel_scope.cancel()
 
 
-async def play_providers(backend: Solo, client: Client) -> None:
-    """Make blocks, and confirm each column that a provider was drawn for."""
+async def offer_storage(backend: Solo) -> None:
+    gifts = [(ALICE, Transfer(address, Amount(20 * AIOS))) for address in PROVIDERS]
+    await backend.act(*gifts)
+    offers = OfferStorage(ALICE.address, PRICED_LEAVES, Amount(1000), Amount(10 * AIOS))
+    await backend.act(*((key, offers) for key in PROVIDERS.values()))
+
+
+async def play_providers(
+    backend: Solo, client: Client, is_due: Callable[[], bool] = lambda: True
+) -> None:
+    """Make blocks, and confirm each column that a provider was drawn for.
+
+    is_due: whether to make a block although no deal and no transaction waits.
+    """
     while True:
-        for deal in await client.read(list_searching, ListSearching()):
+        searching = await client.read(list_searching, ListSearching())
+        for deal in searching:
             for number, column in enumerate(deal.columns):
                 if column.heir is not None:
                     action = ConfirmColumn(deal.id, number)
                     await backend.transactions.submit_own(PROVIDERS[column.heir], action)
-        await backend.finalize()
+        if searching or backend.waiting or is_due():
+            await backend.finalize()
         await trio.sleep(BLOCK_S)
 
 

@@ -9,12 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
 import typer
 
-from p2p_aios.cli.shell.arguments import (
-    IdArgument,
-    checked,
-    parse_id,
-    parse_owner,
-)
+from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_id, parse_owner
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table
 from p2p_aios.cli.shell.files import write_file
 from p2p_aios.cli.shell.optiongroup import spread
@@ -29,10 +24,7 @@ from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.datasets.checks import CardChecker, CardCheckers
 from p2p_aios.provenance.card import DataCard
-from p2p_aios.provenance.croissant import (
-    format_document,
-    parse_document,
-)
+from p2p_aios.provenance.croissant import format_document, parse_document
 from p2p_aios.provenance.licences import find_contradiction
 from p2p_aios.provenance.lineage import draw_lineage, write_lineage
 from p2p_aios.pump.network_store import is_on_network
@@ -165,9 +157,8 @@ def register(
     )
     read_manifest(folder)  # before anybody types a passphrase
     owner = signing.unlock()
-    sent = submit(
-        signing, _use(lambda datasets: datasets.prepare(folder, details), owner), key=owner
-    )
+    action = _use(lambda datasets: datasets.prepare(folder, details), owner)
+    sent = submit(signing, action, key=owner)
     if not signing.no_wait and not current().is_json:
         id = registered_id(ask(lambda client: client.transaction(sent)))
         emit_fields({"dataset": id.hex(), "licence": license.strip() or NO_LICENCE})

@@ -2,6 +2,7 @@
 
 from collections.abc import Awaitable, Callable, Iterator
 from contextlib import closing, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any
 
@@ -41,11 +42,8 @@ class NodePort:
 
     def send(self, file: Path) -> Cid:
         with file.open("rb") as opened:
-            return Cid(
-                self._use(
-                    lambda storage: storage.put(opened, days=self._days, name="chunk.parquet")
-                ).cid
-            )
+            put = partial(StorageClient.put, source=opened, days=self._days, name="chunk.parquet")
+            return Cid(self._use(put).cid)
 
     def receive(self, cid: Cid, file: Path) -> None:
         async def copy(storage: StorageClient) -> None:

@@ -4,9 +4,8 @@
     stored = await storage.put(Path("photos"), days=30)
     await storage.get(stored.cid, Path("copy"))
 
-A call that was interrupted continues if it is made again. Methods that pay raise as
-`Client.send_and_wait`, and those that read an object Unavailable(`object_unavailable`) and
-Invalid(`object_locked`).
+An interrupted transfer continues if the call is made again. Methods that pay raise as
+`Client.send_and_wait`. Reading raises Unavailable(`object_unavailable`), Invalid(`object_locked`).
 """
 
 import logging
@@ -269,8 +268,8 @@ class StorageClient:
     async def keep(self, cid: Cid, days: float) -> Hash:
         """Pay providers to keep an object for at least so many days from now, instead of the node.
 
-        Waits until they have it, and returns the id of the deal. Raises Unavailable: `room_scarce`,
-        `epoch_full`, `deal_pending`.
+        Waits until they have it, and returns the id of the deal. Raises Unavailable: `room_scarce`
+        (each column needs its own provider), `epoch_full`, `deal_pending`.
         """
         map_ = await fetch_map(self._store, cid)
         epochs = deals.epochs_of(await self.client.params(), days)

@@ -15,17 +15,8 @@ import trio
 from p2p_aios.codec.cid import cid_of, format_cid, fragment_cid
 from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, first_error
-from p2p_aios.storage.objects.decoding import (
-    Fragments,
-    ObjectDecoder,
-    all_cids,
-    read_map,
-)
-from p2p_aios.storage.objects.encoding import (
-    EncodedObject,
-    FragmentBatch,
-    ObjectEncoder,
-)
+from p2p_aios.storage.objects.decoding import Fragments, ObjectDecoder, all_cids, read_map
+from p2p_aios.storage.objects.encoding import EncodedObject, FragmentBatch, ObjectEncoder
 from p2p_aios.storage.objects.erasure import ErasureCode, divide, reserve_fragments
 from p2p_aios.storage.objects.keys import commitment_of
 from p2p_aios.storage.objects.records import PackedFile
@@ -264,22 +255,18 @@ class StoredObject:
             )
 
 
-async def restore_object(
-    store: FragmentStore, cid: Cid, progress: TellProgress = lambda _: None
-) -> int:
+async def restore_object(store: FragmentStore, cid: Cid) -> int:
     """Keep a whole object in this store, and make its missing fragments from others.
 
     This needs no key. Returns the number of fragments that were missing. Raises as `fetch_map`
     and `gather`.
     """
-    data = await store.get(cid)
-    if data is None:
-        raise _unavailable(f"nobody has {format_cid(cid)}")
-    map_, restored = read_map(bytes(data)), 0
+    data = await _fetch_blob(store, cid)
+    map_, restored = read_map(data), 0
     if await store.keep(cid, [cid]):
         await store.put(cid, data)
     code = ErasureCode(map_.needed, len(map_.rows[0]))
-    for done, row in enumerate(map_.rows, start=1):
+    for row in map_.rows:
         cids = [*map(fragment_cid, row)]
         if absent := {*await store.keep(cid, cids)}:
             found = await gather(store.get, cids, map_.needed)
@@ -288,16 +275,18 @@ async def restore_object(
                 if each in absent:
                     await store.put(each, fragment)
         restored += len(absent)
-        progress(done * code.needed * FRAGMENT_BYTES)
     return restored
 
 
 async def fetch_map(store: FragmentStore, cid: Cid) -> FragmentMap:
     """The map of an object. Raises Invalid(`map_malformed`), Unavailable(`object_unavailable`)."""
-    data = await store.get(cid)
-    if data is None:
+    return read_map(await _fetch_blob(store, cid))
+
+
+async def _fetch_blob(store: FragmentStore, cid: Cid) -> bytes:
+    if (data := await store.get(cid)) is None:
         raise _unavailable(f"nobody has {format_cid(cid)}")
-    return read_map(bytes(data))
+    return bytes(data)
 
 
 async def open_object(store: FragmentStore, map_: FragmentMap, key: bytes) -> StoredObject:
