@@ -1,9 +1,9 @@
 """Benchmarks: each measures one part of AIOS and, if there is one, a comparable other program.
 
-A module with the constant NAME is a benchmark. Its function `measure` returns (figures, peers):
+A module with the constant NAME is a benchmark. Its function `measure()` returns (figures, peers):
 the medians of AIOS and those of the other program. A figure's name ends with its unit.
-`p2p_aios.cli.bench.commands.BENCHES` lists the options that `measure` accepts. A benchmark with the
-option `largest` measures growth; `ledger.growth` explains the names of its figures.
+`p2p_aios.cli.bench.commands.BENCHES` lists the options that it accepts. A benchmark with the
+option `--largest` measures growth; `ledger.growth` explains the names of its figures.
 
 The folders: `network` (running nodes), `ledger` (one process), `learning`, `data`, and `peers` (the
 other programs). They share `scratch` (a testnet), `usage` (processor time and memory), `machine`
