@@ -2,7 +2,7 @@
 
 Most metrics are read from the parts of the node at each request. So they cost nothing if nobody
 requests them. The intervals and delays of blocks are recorded with each block. The RPC adds its own
-metrics (`p2p_aios.rpc.hosting`).
+metrics (`p2p_aios.rpc.metrics`).
 
 Names and units follow the conventions of Prometheus: base units, and `_total` for counters.
 Everybody who can read the RPC can also read the metrics. They contain no keys, peers or addresses.

@@ -2,5 +2,5 @@
 
 Follow a call: `server` accepts it, `http` reads it, and `app` routes it, or `websocket` with its
 `topics`. `jsonrpc` finds one of the `methods`, which asks `chain` or `accounts`. Blobs go through
-`transfer`. `hosting` puts all this together, within `config` and `client_limits`.
+`transfer`. `hosting` puts all this and `metrics` together, within `config` and `client_limits`.
 """

@@ -1,19 +1,12 @@
 """The whole RPC of a real node: methods, subscriptions, blobs, metrics and the explorer."""
 
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Any, Final
 
 import trio
-from prometheus_client import CollectorRegistry, ProcessCollector
-from prometheus_client.core import CounterMetricFamily, GaugeMetricFamily, Metric
-from prometheus_client.exposition import CONTENT_TYPE_PLAIN_0_0_4, generate_latest
-from prometheus_client.registry import Collector
-from starlette.requests import Request
-from starlette.responses import Response
-from starlette.routing import Route
 
-from p2p_aios.errors import Unavailable, require
+from p2p_aios.errors import require
 from p2p_aios.explorer.files import explorer_routes
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.rulebook import Rulebook
@@ -23,8 +16,8 @@ from p2p_aios.rpc.chain.feed import Feed
 from p2p_aios.rpc.chain.running import RunningNode
 from p2p_aios.rpc.chain.stored import StoredBackend
 from p2p_aios.rpc.config import RpcConfig
-from p2p_aios.rpc.http.bodies import refuse
 from p2p_aios.rpc.jsonrpc.dispatch import CallMeter
+from p2p_aios.rpc.metrics import metrics_route
 from p2p_aios.rpc.server import serve_rpc
 from p2p_aios.store.snapshot import Snapshot
 from p2p_aios.units import Height
@@ -122,52 +115,3 @@ class Publisher:
         outcome = require(await self._backend.outcome_at(height), "so is its outcome")
         self._published = height
         self._feed.publish(block, outcome)
-
-
-def metrics_route(read_node: Callable[[], Awaitable[bytes]], feed: Feed, calls: CallMeter) -> Route:
-    """`GET /metrics`, in the text format of Prometheus."""
-    registry = CollectorRegistry()
-    registry.register(_Read(feed, calls))
-    ProcessCollector(namespace="aios_rpc", registry=registry)
-
-    async def respond(_request: Request) -> Response:
-        try:
-            text = await read_node() + generate_latest(registry)
-        except Unavailable as fault:
-            return refuse(fault)
-        return Response(text, media_type=CONTENT_TYPE_PLAIN_0_0_4)
-
-    return Route("/metrics", respond, methods=["GET"])
-
-
-class _Read(Collector):
-    """Reads the current numbers of subscribers and calls."""
-
-    def __init__(self, feed: Feed, calls: CallMeter) -> None:
-        self._feed = feed
-        self._calls = calls
-
-    def describe(self) -> Iterator[Metric]:
-        """Empty, so that `register` does not call `collect`."""
-        return iter(())
-
-    def collect(self) -> Iterator[Metric]:
-        yield GaugeMetricFamily(
-            "aios_rpc_subscribers", "Open subscriptions.", value=self._feed.count
-        )
-        calls = CounterMetricFamily(
-            "aios_rpc_calls",
-            "Calls by result: ok, or an error code. `other` stands for unknown methods.",
-            labels=["method", "outcome"],
-        )
-        for (method, outcome), count in sorted(self._calls.calls.items()):
-            calls.add_metric([method, outcome], count)
-        yield calls
-        seconds = CounterMetricFamily(
-            "aios_rpc_call_seconds",
-            "Time until the calls were answered, including waits.",
-            labels=["method"],
-        )
-        for method, total_s in sorted(self._calls.seconds.items()):
-            seconds.add_metric([method], total_s)
-        yield seconds

@@ -4,6 +4,7 @@ import json
 import os
 import subprocess
 import sys
+import tomllib
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -12,7 +13,7 @@ import pytest
 from tests.sources import PACKAGES, ROOT
 
 RUN_S_MAX = 300
-PARTS = (*PACKAGES, "docs", "README.md")
+PARTS = (*PACKAGES, "docs", "README.md", "pyproject.toml")
 """What is taken of a release. Its tests would hide today's, which have the same names."""
 
 
@@ -57,6 +58,7 @@ def unpack_release(commit: str, scratch: Path) -> Path:
 
 def find_release(commit: str, scratch: Path) -> Program:
     source = unpack_release(commit, scratch)
+    _declare_commands(source)
     program = Program(source)
     asked = f"import {', '.join(PACKAGES)}; print({', '.join(f'{p}.__file__' for p in PACKAGES)})"
     expected = " ".join(str(source / package / "__init__.py") for package in PACKAGES)
@@ -69,6 +71,17 @@ def refusals(answers: dict) -> dict[str, dict]:
     refused = {name: answer for name, answer in answers.items() if "refused" in answer}
     assert all(answer["is_absent"] for answer in refused.values()), refused
     return refused
+
+
+def _declare_commands(source: Path) -> None:
+    """As an installation does. The entry points of today's program name modules that it lacks."""
+    project = tomllib.loads((source / "pyproject.toml").read_text())["project"]
+    commands = project.get("entry-points", {}).get("aios.commands", {})
+    folder = source / f"p2p_aios-{project['version']}.dist-info"
+    folder.mkdir()
+    (folder / "METADATA").write_text(f"Name: {project['name']}\nVersion: {project['version']}\n")
+    lines = "".join(f"{name} = {target}\n" for name, target in commands.items())
+    (folder / "entry_points.txt").write_text(f"[aios.commands]\n{lines}")
 
 
 def _archive(commit: str) -> bytes:

@@ -26,8 +26,8 @@ PIPED = {
     *("ParsingOrder", "ReadingOrder", "RowsForm", "ModelTrace", "AppliedCounts"),
 }
 """What only a program and its own child process exchange. Both are always of one release."""
-INDIRECT = {"Opaque", "Roots", "StoredTip"}
-"""Encoded types that no call of the codec names."""
+INDIRECT = {"Opaque", "Roots", "Sealed", "StoredTip"}
+"""Encoded types that no call of the codec names. `Sealed` is the `Opaque` of release 023ca4c."""
 NAMED_TYPES = ("record", "enum", "union", "scalar")
 
 

@@ -12,19 +12,24 @@ from typing import get_args, get_type_hints
 import cbor2
 import typer
 
-from compute.planning.taskfile import read_task
-from compute.planning.tasktext import example_task
 from p2p_aios.cli import main
 from p2p_aios.cli.shell.settings import Profile
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.node.config import NodeConfig
-from p2p_aios.rpc.jsonrpc.registry import JSON
 from p2p_aios.rpc.methods import METHODS
 from p2p_aios.rpc.topics import TOPICS
 from tests.releases.surface import source
 from tests.releases.surface.encodings import Shapes
 from tests.releases.surface.lock import Entry, Section
+
+try:
+    from compute.planning.taskfile import read_task
+    from compute.planning.tasktext import example_task
+    from p2p_aios.rpc.jsonrpc.registry import JSON
+except ModuleNotFoundError:  # this also describes release 023ca4c, with its own code
+    from compute.cli.learn.taskfile import example_task, read_task
+    from p2p_aios.rpc.registry import JSON
 
 EXIT_STATUSES = ("REFUSED", "USAGE", "UNAVAILABLE", "CORRUPT", "INTERRUPTED", "READER_GONE")
 TASK_BLOBS = {
