@@ -18,7 +18,12 @@ from trio_websocket import WebSocketConnection, open_websocket_url
 
 from p2p_aios.system.children import child_environment
 
-NAMES: Final = ("chromium", "chromium-browser", "google-chrome")
+NAMES: Final = (
+    # Debian's `chromium-headless-shell` needs less time. Its script in /usr/bin would end, and
+    # leave the browser running.
+    "/usr/lib/chromium/chromium-headless-shell",
+    *("chromium", "chromium-browser", "google-chrome"),
+)
 UNUSED_FEATURES: Final = (
     *("WebUIOmniboxPopup", "WebUIOmniboxAimPopup", "InitialWebUI", "WebUIReloadButton"),
     *("BackForwardCache", "SpareRendererForSitePerProcess"),
