@@ -18,10 +18,8 @@ from p2p_aios.codec.cid import (
     matches,
 )
 from p2p_aios.crypto.leaves import Bytes
-from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.sdk.calls import Calls
-from p2p_aios.system.steady import changed
 from p2p_aios.types.retention import Retention
 from p2p_aios.types.views import BlobView
 from p2p_aios.units import Cid
@@ -113,6 +111,10 @@ class Blobs:
 
 def read_blob_file(file: Path) -> bytes:
     """Raises Invalid: `blob_file_unreadable`, `blob_too_large`, `file_changed`."""
+    # Imported here: every program loads this module, and few read files with it.
+    from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
+    from p2p_aios.system.steady import changed
+
     try:
         data = read_file(file, BLOB_BYTES_MAX)
         if file.is_file() and read_file(file, BLOB_BYTES_MAX) != data:
