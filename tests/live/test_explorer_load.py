@@ -62,15 +62,16 @@ async def test_the_bench_loads_and_asks_what_the_page_does(
         await make_blocks(solo, 1)
         await browser.send("Page.addScriptToEvaluateOnNewDocument", source=RECORD)
         await browser.send("Page.navigate", url=served.url)
-        await browser.until("globalThis.asked?.length > 0")
+        await live(solo)
+        by_page = Counter(json.loads(await browser.run("JSON.stringify(asked)")))
+        files, _ = await load_page(served.url)
+        assert files == 1 + await browser.run(LOADED)
+
         monkeypatch.setattr(NodeSocket, "call", call)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(show_overview, served.url)
             await live(solo)
             nursery.cancel_scope.cancel()
-        by_page = Counter(json.loads(await browser.run("JSON.stringify(asked)")))
-        files, _ = await load_page(served.url)
-        assert files == 1 + await browser.run(LOADED)
     assert by_page.keys() == by_bench.keys()
     for method, count in by_page.items():
         assert abs(by_bench[method] - count) <= 2 + 0.2 * count, method
