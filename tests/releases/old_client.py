@@ -13,7 +13,6 @@ from dataclasses import MISSING, fields, replace
 from pathlib import Path
 
 import trio
-from p2p_aios.rpc.registry import read_parameters
 
 from p2p_aios.cli.main import main as aios
 from p2p_aios.codec import schema
@@ -25,6 +24,11 @@ from p2p_aios.sdk import Client, trust_genesis
 from p2p_aios.sdk.ranges import read_range
 from p2p_aios.types.genesis import Genesis
 from p2p_aios.types.money import Transfer
+
+try:
+    from p2p_aios.rpc.jsonrpc.registry import read_parameters
+except ImportError:  # in a release
+    from p2p_aios.rpc.registry import read_parameters
 
 WAIT_S_MAX = 90
 NOTHING = "00" * 32
