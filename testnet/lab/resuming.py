@@ -9,6 +9,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from hashlib import sha256
 from pathlib import Path
+from types import ModuleType
 from typing import Any
 
 
@@ -37,6 +38,11 @@ class ResultFile:
         if self.file is not None:
             with self.file.open("a") as lines:
                 lines.write(json.dumps([run, result]) + "\n")
+
+
+def sources_of(*packages: ModuleType) -> list[Path]:
+    """The files of these packages."""
+    return [path for package in packages for path in sorted(Path(*package.__path__).rglob("*.py"))]
 
 
 def _parse(line: str) -> tuple[Any, Any] | None:

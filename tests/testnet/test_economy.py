@@ -9,8 +9,7 @@ import pytest
 from p2p_aios.cli.main import main
 from p2p_aios.errors import Invalid
 from testnet.lab.economy.figures import compare, income_map, run_economies
-from testnet.lab.economy.rating import price_of_point
-from testnet.lab.economy.seats import return_of_seats
+from testnet.lab.economy.prices import price_of_point, return_of_seats
 from testnet.lab.economy.strategies import STRATEGIES
 from testnet.lab.economy.trial import EconomyResult, EconomyTrial, gini, play
 

@@ -4,7 +4,7 @@ Contributors and attackers are those of `play`. With our own rules, the model is
 nobody is paid, and no update is refused.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from functools import partial
 from pathlib import Path
@@ -23,7 +23,7 @@ from testnet.lab.attack.roster import accuracy_of, identities_of
 from testnet.lab.attack.trial import Trial, aggregation_of
 from testnet.lab.attack.updates import Combine, combine_as_panel, make_updates
 from testnet.lab.bench.environments import make_environment
-from testnet.lab.resuming import ResultFile
+from testnet.lab.resuming import ResultFile, sources_of
 from testnet.lab.strategies.view import PublishedRound
 
 TrialAccuracies = dict[Trial, float]
@@ -41,7 +41,8 @@ def train_all(
     nothing. report: is told the share that is done, 0 to 1. Raises Unavailable:
     `peer_not_installed`, `peer_failed`. Raises Invalid as `train`, and `unknown_rule`.
     """
-    kept = ResultFile(file, tuple(_sources()))
+    sources = (*sources_of(compute, p2p_aios.types), *map(Path(__file__).with_name, _MODULES))
+    kept = ResultFile(file, sources)
     known = {Trial(**trial): float(accuracy) for trial, accuracy in kept.read()}
     found = {trial: known[trial] for trial in trials if trial in known}
     report(len(found) / len(trials))
@@ -64,13 +65,6 @@ def _combine_of(trial: Trial, byzfl: Byzfl) -> Combine:
         return byzfl.combine(trial.rule, trial.hostile, updates)
 
     return combine
-
-
-def _sources() -> Iterator[Path]:
-    for package in (compute, p2p_aios.types):
-        yield from sorted(Path(*package.__path__).rglob("*.py"))
-    for name in _MODULES:
-        yield Path(__file__).with_name(name)
 
 
 def train(trial: Trial, combine: Combine) -> float:

@@ -12,7 +12,7 @@ import p2p_aios
 import testnet
 from testnet.lab.attack.player import Player, run_trial
 from testnet.lab.attack.trial import Trial, TrialResult
-from testnet.lab.resuming import ResultFile
+from testnet.lab.resuming import ResultFile, sources_of
 
 Results = dict[Trial, TrialResult]
 
@@ -62,7 +62,6 @@ def _run(trials: list[Trial], processes: int) -> Iterator[tuple[Trial, TrialResu
             yield waiting[done], done.result()
 
 
-def _sources() -> Iterator[Path]:
+def _sources() -> list[Path]:
     """All our modules. Any of them can change a result."""
-    for package in (p2p_aios, compute, testnet):
-        yield from sorted(Path(package.__path__[0]).rglob("*.py"))
+    return sources_of(p2p_aios, compute, testnet)

@@ -1,6 +1,6 @@
 """Plays all runs, and keeps their results in a file. So an interrupted experiment continues."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import asdict
 from itertools import product
 from pathlib import Path
@@ -12,7 +12,7 @@ from testnet.lab.bucketing.attackers import ATTACKS
 from testnet.lab.bucketing.play import play
 from testnet.lab.bucketing.setting import RULES, Run
 from testnet.lab.mnist import halve, load_mnist
-from testnet.lab.resuming import ResultFile
+from testnet.lab.resuming import ResultFile, sources_of
 
 Accuracies = dict[Run, float]
 """Accuracy of each run on the test rows, 0 to 1."""
@@ -41,7 +41,8 @@ def play_all(
     mnist: a folder for `load_mnist`. file: None means to keep nothing. report: is told the share
     that is done, 0 to 1. Raises as `load_mnist`.
     """
-    kept = ResultFile(file, tuple(_sources()))
+    sources = (*sources_of(*_PACKAGES), *map(Path(__file__).with_name, _MODULES))
+    kept = ResultFile(file, sources)
     known = {Run(**run): float(accuracy) for run, accuracy in kept.read()}
     found = {run: known[run] for run in runs if run in known}
     report(len(found) / len(runs))
@@ -54,11 +55,3 @@ def play_all(
             kept.add(asdict(run), found[run])
             report(len(found) / len(runs))
     return found
-
-
-def _sources() -> Iterator[Path]:
-    for package in _PACKAGES:
-        for folder in package.__path__:
-            yield from sorted(Path(folder).rglob("*.py"))
-    for name in _MODULES:
-        yield Path(__file__).with_name(name)

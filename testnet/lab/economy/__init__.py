@@ -1,5 +1,5 @@
 """`aios econ`: what honest and dishonest participants earn on the same chain.
 
 Read in this order: `strategies`, `market` (the chain), `owner` with its `orders`, `panel`, `trial`,
-`figures`, `report`. `rating` and `seats` calculate what reputation and influence cost.
+`figures`, `report`. `prices` calculates what reputation and influence cost.
 """

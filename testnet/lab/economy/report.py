@@ -8,8 +8,7 @@ from typing import Final
 
 from testnet.lab.attack.heat_map import HeatMap
 from testnet.lab.economy.figures import Comparison, EconomyResults, compare, harm_map, income_map
-from testnet.lab.economy.rating import price_of_point
-from testnet.lab.economy.seats import return_of_seats
+from testnet.lab.economy.prices import price_of_point, return_of_seats
 from testnet.lab.economy.strategies import HONEST, STRATEGIES
 
 RATED_AMONG: Final = (1, 10, 100)
