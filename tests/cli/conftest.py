@@ -12,8 +12,8 @@ from typing import Any
 import pytest
 import trio
 
-from p2p_aios.cli.key.keyring import add_key
 from p2p_aios.cli.main import main
+from p2p_aios.cli.shell.keyring import add_key
 from p2p_aios.cli.shell.session import open_session
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.solo.chain import Solo

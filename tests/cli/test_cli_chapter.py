@@ -14,7 +14,7 @@ from p2p_aios.cli.chapter.commands import (
     is_free_vote,
     list_rows,
 )
-from p2p_aios.cli.key.keyring import add_key
+from p2p_aios.cli.shell.keyring import add_key
 from p2p_aios.cli.shell.session import open_session
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid

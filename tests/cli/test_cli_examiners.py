@@ -10,7 +10,7 @@ from compute.contributor.enrolment import default_folder
 from compute.exact.shard import read_shard
 from compute.models.local_data import LocalData, save_local_data
 from compute.planning.tasktext import example_task
-from p2p_aios.cli.key.keyring import add_key
+from p2p_aios.cli.shell.keyring import add_key
 from p2p_aios.cli.shell.session import current
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.units import AIOS, Hash

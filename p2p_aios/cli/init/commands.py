@@ -4,9 +4,9 @@ from typing import Annotated
 
 import typer
 
-from p2p_aios.cli.key.keyring import add_key, key_address, key_path
 from p2p_aios.cli.shell.arguments import NoPassphraseOption, PassphraseOption, new_passphrase
 from p2p_aios.cli.shell.display import emit_fields
+from p2p_aios.cli.shell.keyring import add_key, key_address, key_path
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.settings import Profile, write_profile
 from p2p_aios.crypto.keys import format_address

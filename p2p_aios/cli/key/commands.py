@@ -5,7 +5,6 @@ from typing import Annotated
 
 import typer
 
-from p2p_aios.cli.key.keyring import add_key, key_address, key_path, key_public, list_keys
 from p2p_aios.cli.shell.arguments import (
     NoPassphraseOption,
     PassphraseOption,
@@ -14,6 +13,7 @@ from p2p_aios.cli.shell.arguments import (
     unlock,
 )
 from p2p_aios.cli.shell.display import emit_fields, emit_json, plain_text, print_table
+from p2p_aios.cli.shell.keyring import add_key, key_address, key_path, key_public, list_keys
 from p2p_aios.cli.shell.session import current
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import generate_key, is_encrypted, read_keystore

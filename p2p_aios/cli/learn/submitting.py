@@ -155,7 +155,7 @@ def _tell_terms(task: SubmitTask, preview: "TaskPreview") -> None:
 
 def _address_of(signing: Signing) -> Address:
     """It needs no passphrase, so the terms are printed before that is asked for."""
-    from p2p_aios.cli.key.keyring import key_address
+    from p2p_aios.cli.shell.keyring import key_address
 
     return key_address(signing_name(signing.key))
 

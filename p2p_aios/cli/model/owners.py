@@ -16,7 +16,7 @@ if TYPE_CHECKING:
 def own_keys(signer: Address | None = None) -> "OwnKeys":
     """signer: by default the key of $AIOS_KEY or of the profile."""
     from compute.sdk.naming import OwnKeys
-    from p2p_aios.cli.key.keyring import key_address
+    from p2p_aios.cli.shell.keyring import key_address
 
     def ranks() -> Iterator[Collection[Address]]:
         with suppress(Invalid):
@@ -28,7 +28,7 @@ def own_keys(signer: Address | None = None) -> "OwnKeys":
 
 def key_names() -> dict[Address, str]:
     """The names of the user's keys. One that cannot be read owns nothing."""
-    from p2p_aios.cli.key.keyring import key_address, list_keys
+    from p2p_aios.cli.shell.keyring import key_address, list_keys
 
     names = {}
     with suppress(Invalid):

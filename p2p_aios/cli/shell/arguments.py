@@ -50,7 +50,7 @@ def parse_owner(text: str) -> Address:
 
     Raises Invalid: `address_malformed`, `key_ambiguous`, and as `key_address`.
     """
-    from p2p_aios.cli.key.keyring import key_address
+    from p2p_aios.cli.shell.keyring import key_address
 
     if text == KEY_DEFAULT and (signing := signing_name(text)) != text:
         raise Invalid(
@@ -157,7 +157,7 @@ def unlock(name: str, passphrase_file: Path | None) -> KeyPair:
 
     `default` means the key of the profile, if the profile names one.
     """
-    from p2p_aios.cli.key.keyring import key_path
+    from p2p_aios.cli.shell.keyring import key_path
     from p2p_aios.crypto.keystore import read_keystore
 
     name = signing_name(name)

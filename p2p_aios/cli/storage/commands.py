@@ -13,10 +13,10 @@ from urllib.parse import quote
 
 import typer
 
-from p2p_aios.cli.key.keyring import key_path, key_public
 from p2p_aios.cli.shell.arguments import checked, parse_id, signing_name
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, plain_text, print_table, warn
 from p2p_aios.cli.shell.files import open_output
+from p2p_aios.cli.shell.keyring import key_path, key_public
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.storage_access import ObjectArgument, Owning, use_storage
