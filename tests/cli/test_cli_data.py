@@ -52,6 +52,14 @@ def test_a_dataset_from_its_registration_to_its_lineage(run: Run, tmp_path: Path
     assert "other rows" in run("data", "verify", first, str(folder), "--salt", salt).err
 
 
+def test_the_card_of_a_folder_needs_no_node_and_no_checkpoint(run: Run, tmp_path: Path) -> None:
+    make(tmp_path / "first")
+    folder, checkpoint = tmp_path / "first" / "data", tmp_path / "checkpoint.json"
+    checkpoint.write_text("damaged")
+    (card,) = run("data", "card", str(folder), "--checkpoint", str(checkpoint), "--json").json
+    assert card["rows"] == len(ROWS)
+
+
 def test_wrong_terms_are_usage_errors(run: Run, tmp_path: Path) -> None:
     make(tmp_path / "first")
     folder = str(tmp_path / "first" / "data")

@@ -242,9 +242,10 @@ def card(
             _print_published(published)
             return
         cards = published.cards
+    elif is_on_network(dataset):
+        cards = _use(lambda datasets: datasets.cards(dataset, label or ()), owning.unlock())
     else:
-        key = owning.unlock() if is_on_network(dataset) else None
-        cards = _use(lambda datasets: datasets.cards(dataset, label or ()), key)
+        cards = _make_local_cards(dataset, label or ())
     if current().is_json:
         emit_json([schema.to_json(each) for each in cards])
         return
@@ -332,6 +333,16 @@ def _use(act: "Callable[[DatasetClient], Awaitable[T]]", key: KeyPair | None = N
         return ask(
             lambda client: act(DatasetClient(client, key, on_progress=step, on_warning=warn))
         )
+
+
+def _make_local_cards(folder: Path, labels: Sequence[str]) -> tuple[DataCard, ...]:
+    """The rows are in the folder. So no node is asked, and its checkpoint is not read."""
+    import trio
+
+    from p2p_aios.sdk import Client
+    from p2p_aios.sdk.datasets import DatasetClient
+
+    return trio.run(DatasetClient(Client(current().rpc)).cards, folder, labels)
 
 
 def _print_published(dataset: "RegisteredDataset") -> None:
