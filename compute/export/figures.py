@@ -6,7 +6,6 @@ white. `Figure` is used without pyplot, so no window and no global state is invo
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from io import BytesIO
 from typing import Any, Final
 
 import matplotlib as mpl
@@ -20,6 +19,7 @@ from compute.export.manifest import RoundWeights
 from p2p_aios.ledger.learning.queries import RoundView, SeatView
 from p2p_aios.ledger.learning.reasons import BondState
 from p2p_aios.ledger.learning.records import RoundPhase
+from p2p_aios.system.pictures import INK, STYLE, encode_figure
 from p2p_aios.system.terminal import escape
 from p2p_aios.types.learning import METRIC_ONE, Reason
 from p2p_aios.units import AIOS, Address
@@ -35,7 +35,7 @@ STYLES: Final = (
 )  # fmt: skip
 """Colour and pattern of each contributor."""
 REST: Final = ("#d9d9d9", "")
-INK, MUTED, BAD, GRID = "#1a1a1a", "#6b6b6b", "#c0392b", "#e5e5e5"
+MUTED, BAD, GRID = "#6b6b6b", "#c0392b", "#e5e5e5"
 MARKS: Final[Mapping[str, dict[str, Any]]] = {
     "earned": {"marker": "o", "markerfacecolor": INK, "markeredgecolor": INK, "markersize": 5},
     "no gain": {
@@ -48,17 +48,11 @@ MARKS: Final[Mapping[str, dict[str, Any]]] = {
     },
 }  # fmt: skip
 """How the update of a seat is marked."""
-SETTINGS: Final = {
-    "font.size": 9.5,
-    "axes.spines.top": False,
-    "axes.spines.right": False,
+SETTINGS: Final = STYLE | {
     "axes.edgecolor": MUTED,
-    "axes.labelcolor": INK,
     "xtick.color": MUTED,
     "ytick.color": MUTED,
     "hatch.linewidth": 0.6,
-    "svg.fonttype": "none",
-    "svg.hashsalt": "aios",
 }
 
 
@@ -89,7 +83,7 @@ def draw_curve(settled: Sequence[RoundWeights], best: RoundWeights) -> bytes:
         axes.grid(axis="y", color=GRID)
     label = f"the best weights, from round {best.round}"
     figure.legend([star], [label], loc="outside lower center", frameon=False)
-    return _save(figure, "png", dpi=120)
+    return encode_figure(figure, "png", dpi=120)
 
 
 def draw_task(
@@ -118,15 +112,7 @@ def draw_task(
         _draw_updates(updates, rounds, rows)
         figure.suptitle(escape(title), x=0.01, ha="left", fontsize=13, fontweight="bold", color=INK,
                         parse_math=False)  # fmt: skip
-        return _save(figure, file_format, dpi=160)
-
-
-def _save(figure: Figure, file_format: str, dpi: int) -> bytes:
-    output = BytesIO()
-    # Without a date, equal tasks give equal files.
-    metadata = {"svg": {"Date": None}, "pdf": {"CreationDate": None}}.get(file_format)
-    figure.savefig(output, format=file_format, dpi=dpi, metadata=metadata)
-    return output.getvalue()
+        return encode_figure(figure, file_format)
 
 
 def choose_rows(rounds: Sequence[RoundView]) -> list[Row]:

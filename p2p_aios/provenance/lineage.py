@@ -2,10 +2,10 @@
 
 from collections import Counter
 from collections.abc import Iterator, Mapping, Sequence
-from io import BytesIO
 from typing import Final
 
 from p2p_aios.ledger.datasets.records import DatasetRecord
+from p2p_aios.system.pictures import encode_figure
 from p2p_aios.system.terminal import escape
 from p2p_aios.types.datasets import DatasetId
 
@@ -69,11 +69,7 @@ def draw_lineage(
                 if places[id][0] - places[earlier][0] > 1:
                     arrow["connectionstyle"] = "arc3,rad=-0.3"  # past the boxes between them
                 axes.annotate("", xy=places[id], xytext=places[earlier], arrowprops=arrow)
-        output = BytesIO()
-        # Without a date, equal pictures give equal files.
-        metadata = {"svg": {"Date": None}, "pdf": {"CreationDate": None}}.get(file_format)
-        figure.savefig(output, format=file_format, dpi=160, metadata=metadata, bbox_inches="tight")
-        return output.getvalue()
+        return encode_figure(figure, file_format, bbox_inches="tight")
 
 
 def _links(records: Sequence[DatasetRecord]) -> Iterator[tuple[DatasetId, DatasetId, str]]:

@@ -1,5 +1,5 @@
 """The operating system: files, locks, signals, child processes, and its errors.
 
 Files are in `files`, `steady`, `memory_file` and `paths`; processes in `process`, `children` and
-`sandbox`. `terminal` and `refusal` speak to people, and `support` refuses unfit systems.
+`sandbox`. `terminal`, `refusal` and `pictures` are for people; `support` refuses unfit systems.
 """

@@ -12,6 +12,7 @@ from p2p_aios.cli.shell.arguments import (
     signing_name,
 )
 from p2p_aios.cli.shell.display import emit, emit_json, print_table, text_of
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
 from p2p_aios.types.history import HistoryEntry
@@ -23,9 +24,7 @@ if TYPE_CHECKING:
 
 COLUMNS: Final = ("height", "time", "what", "AIOS", "fee", "other account", "transaction")
 
-app = typer.Typer(
-    help="Show balances, histories and the supply.", no_args_is_help=True, add_completion=False
-)
+app = new_group("Show balances, histories and the supply.")
 
 
 @app.command()

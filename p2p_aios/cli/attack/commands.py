@@ -11,9 +11,8 @@ import typer
 
 from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.display import emit_json
-from p2p_aios.cli.shell.files import write_file
+from p2p_aios.cli.shell.files import picture_format, write_file
 from p2p_aios.cli.shell.optiongroup import spread
-from p2p_aios.cli.shell.pictures import picture_format
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import current, reopen_session
 from p2p_aios.system.paths import find_home

@@ -13,6 +13,7 @@ import typer
 from p2p_aios.cli.bench.bucketing import bucketing
 from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.display import emit_json
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import current
 from testnet.lab.bench import TrainWork
 
@@ -117,11 +118,7 @@ Environments = Annotated[
     ),
 ]
 
-app = typer.Typer(
-    help="Measure AIOS on this machine, and compare it with others.",
-    no_args_is_help=True,
-    add_completion=False,
-)
+app = new_group("Measure AIOS on this machine, and compare it with others.")
 
 
 def load_bench(name: str) -> ModuleType:

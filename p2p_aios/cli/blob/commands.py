@@ -9,9 +9,10 @@ from typing import TYPE_CHECKING, Annotated, BinaryIO, Final
 
 import typer
 
-from p2p_aios.cli.shell.arguments import checked
+from p2p_aios.cli.shell.arguments import StdoutOption, checked
 from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.files import open_output
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec.cid import DAG_CBOR, DAG_PB, format_cid, parse_cid
 from p2p_aios.documents import FileMissing, FileUnreadable, open_regular
@@ -27,11 +28,7 @@ if TYPE_CHECKING:
 BLOB_BYTES_MAX: Final = 64 << 20
 _PIECE_BYTES: Final = 1 << 18
 
-app = typer.Typer(
-    help="Store and fetch files by their CID.",
-    no_args_is_help=True,
-    add_completion=False,
-)
+app = new_group("Store and fetch files by their CID.")
 CidArgument = Annotated[bytes, typer.Argument(parser=checked(parse_cid), metavar="CID")]
 
 
@@ -71,9 +68,7 @@ def _open_copy(file: Path) -> Iterator[BinaryIO]:
 @app.command()
 def get(
     cid: CidArgument,
-    out: Annotated[
-        Path | None, typer.Option("--out", "-o", help="File to write. Default: standard output.")
-    ] = None,
+    out: StdoutOption = None,
 ) -> None:
     """Fetch a blob from the node or its peers, and check that it matches its CID.
 

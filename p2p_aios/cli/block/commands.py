@@ -6,6 +6,7 @@ import typer
 
 from p2p_aios.cli.shell.arguments import checked, parse_place
 from p2p_aios.cli.shell.display import emit, text_of
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.streams import ends_with_reader
 from p2p_aios.system.terminal import say
@@ -15,7 +16,7 @@ from p2p_aios.units import Millis
 if TYPE_CHECKING:
     from p2p_aios.sdk.client import Client
 
-app = typer.Typer(help="Show finalized blocks.", no_args_is_help=True, add_completion=False)
+app = new_group("Show finalized blocks.")
 
 
 @app.command()

@@ -11,8 +11,8 @@ import typer
 from p2p_aios.bitcoin.order import Activity
 from p2p_aios.cli.shell.clusters import RayTokenOption, require_token
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table
-from p2p_aios.cli.shell.files import write_file
-from p2p_aios.cli.shell.pictures import picture_format
+from p2p_aios.cli.shell.files import picture_format, write_file
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
@@ -31,9 +31,7 @@ if TYPE_CHECKING:
 SATOSHIS: Final = 100_000_000
 """In a bitcoin."""
 
-app = typer.Typer(
-    help="Measure how much bitcoin is dormant.", no_args_is_help=True, add_completion=False
-)
+app = new_group("Measure how much bitcoin is dormant.")
 
 
 @app.callback()

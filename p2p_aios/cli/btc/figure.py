@@ -1,29 +1,21 @@
 """Draws how much bitcoin is dormant, by age and by type of script."""
 
-from io import BytesIO
 from typing import Any, Final
 
 import matplotlib as mpl
 from matplotlib.figure import Figure
 
 from p2p_aios.bitcoin.scan import DormantBitcoin, DormantPart
+from p2p_aios.system.pictures import INK, STYLE, encode_figure
 
 SATOSHIS: Final = 100_000_000
-INK, BAR = "#1a1a1a", "#0b3c5d"
-SETTINGS: Final = {
-    "font.size": 9.5,
-    "axes.spines.top": False,
-    "axes.spines.right": False,
-    "axes.labelcolor": INK,
-    "svg.fonttype": "none",
-    "svg.hashsalt": "aios",
-}
+BAR: Final = "#0b3c5d"
 
 
 def draw_dormant(found: DormantBitcoin, file_format: str) -> bytes:
     """The figure as a file. file_format: `png`, `svg` or `pdf`."""
     counts = len(found.ages), len(found.types)
-    with mpl.rc_context(SETTINGS):
+    with mpl.rc_context(STYLE):
         figure = Figure(figsize=(8, 1.6 + 0.34 * sum(counts)), layout="constrained")
         ages, types = figure.subplots(2, 1, sharex=True, height_ratios=counts)
         _draw_parts(ages, "Time since the coins were created", found.ages)
@@ -31,11 +23,7 @@ def draw_dormant(found: DormantBitcoin, file_format: str) -> bytes:
         types.set_xlabel("dormant bitcoin")
         whole = f"{found.dormant_sat / SATOSHIS:,.0f} BTC dormant at height {found.height:,}"
         figure.suptitle(whole, x=0.01, ha="left", fontsize=13, fontweight="bold", color=INK)
-        output = BytesIO()
-        # Without a date, equal results give equal files.
-        metadata = {"svg": {"Date": None}, "pdf": {"CreationDate": None}}.get(file_format)
-        figure.savefig(output, format=file_format, dpi=160, metadata=metadata)
-        return output.getvalue()
+        return encode_figure(figure, file_format)
 
 
 def _draw_parts(axes: Any, title: str, parts: tuple[DormantPart, ...]) -> None:

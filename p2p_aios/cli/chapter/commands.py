@@ -12,6 +12,7 @@ import typer
 from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.display import emit_fields, emit_table
 from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.codec import schema
@@ -44,11 +45,7 @@ from p2p_aios.units import Address, Epoch
 if TYPE_CHECKING:
     from p2p_aios.sdk.client import Client
 
-app = typer.Typer(
-    help="Show the rules of the chain, and vote for new ones.",
-    no_args_is_help=True,
-    add_completion=False,
-)
+app = new_group("Show the rules of the chain, and vote for new ones.")
 COLUMNS: Final = ("edition.chapter", "edition.version", "state", "epoch", "votes", "is_known")
 
 

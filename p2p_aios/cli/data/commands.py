@@ -11,9 +11,9 @@ import typer
 
 from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_id, parse_owner
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table
-from p2p_aios.cli.shell.files import write_file
+from p2p_aios.cli.shell.files import picture_format, write_file
 from p2p_aios.cli.shell.optiongroup import spread
-from p2p_aios.cli.shell.pictures import picture_format
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.progress import open_steps
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, submit
@@ -38,11 +38,7 @@ if TYPE_CHECKING:
     from p2p_aios.sdk.datasets import DatasetClient, RegisteredDataset
 
 T = TypeVar("T")
-app = typer.Typer(
-    help="Register datasets, and see where they come from.",
-    no_args_is_help=True,
-    add_completion=False,
-)
+app = new_group("Register datasets, and see where they come from.")
 NO_LICENCE: Final = "none is given"
 FolderArgument = Annotated[
     Path, typer.Argument(metavar="DATASET", help="Folder that `aios pump in` has made.")

@@ -11,6 +11,7 @@ import typer
 
 from p2p_aios.cli.shell.arguments import ConfigOption, checked, parse_owner
 from p2p_aios.cli.shell.display import emit, emit_fields
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import current
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
@@ -22,11 +23,7 @@ if TYPE_CHECKING:
     from p2p_aios.ledger.rulebook import Rulebook
     from testnet.migration.migrate import MigrationReport
 
-app = typer.Typer(
-    help="Check, replay, compact and migrate a chain.",
-    no_args_is_help=True,
-    add_completion=False,
-)
+app = new_group("Check, replay, compact and migrate a chain.")
 
 
 @app.command()

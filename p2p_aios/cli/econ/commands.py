@@ -9,8 +9,8 @@ import typer
 
 from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.display import emit_json
-from p2p_aios.cli.shell.files import write_file
-from p2p_aios.cli.shell.pictures import picture_format
+from p2p_aios.cli.shell.files import picture_format, write_file
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import current, reopen_session
 
@@ -20,11 +20,7 @@ if TYPE_CHECKING:
 OWNERS: Final = (1, 10)
 PAYMENTS_AIOS: Final = (0.5, 20.0)
 
-app = typer.Typer(
-    help="Simulate an economy of honest and dishonest participants.",
-    no_args_is_help=True,
-    add_completion=False,
-)
+app = new_group("Simulate an economy of honest and dishonest participants.")
 
 
 @app.callback()

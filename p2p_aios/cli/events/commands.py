@@ -5,6 +5,7 @@ from typing import TYPE_CHECKING, Annotated
 import typer
 
 from p2p_aios.cli.shell.display import emit, text_of
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.streams import ends_with_reader
 from p2p_aios.system.terminal import say
@@ -14,9 +15,7 @@ from p2p_aios.units import Millis
 if TYPE_CHECKING:
     from p2p_aios.sdk.client import Client
 
-app = typer.Typer(
-    help="Follow the events of new blocks.", no_args_is_help=True, add_completion=False
-)
+app = new_group("Follow the events of new blocks.")
 
 
 @app.callback()

@@ -7,9 +7,10 @@ import typer
 
 from p2p_aios.cli.job import order as joborder
 from p2p_aios.cli.job.result import fetch_output, tell_arguments, tell_result, wait_for_receipt
-from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_id
+from p2p_aios.cli.shell.arguments import AfterOption, IdArgument, checked, parse_id
 from p2p_aios.cli.shell.display import emit, emit_table
 from p2p_aios.cli.shell.files import write_file
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.ledger.compute.queries import Jobs, JobView
 from p2p_aios.units import Hash
@@ -17,7 +18,7 @@ from p2p_aios.units import Hash
 if TYPE_CHECKING:
     from p2p_aios.sdk.client import Client
 
-app = typer.Typer(help="Pay for a single calculation.", no_args_is_help=True, add_completion=False)
+app = new_group("Pay for a single calculation.")
 app.add_typer(joborder.app, name="submit")
 
 
@@ -78,9 +79,7 @@ def output(
 
 @app.command("list")
 def list_all(
-    after: Annotated[
-        str | None, typer.Option(help="Start after this id, the last one of the previous page.")
-    ] = None,
+    after: AfterOption = None,
     is_closed: Annotated[
         bool, typer.Option("--closed", help="List finished and refunded jobs instead.")
     ] = False,

@@ -12,6 +12,7 @@ from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.files import NamedBlob
 from p2p_aios.cli.shell.model_options import parse_choice
 from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.cli.shell.signing import Signing, deliver, submit
 from p2p_aios.codec import schema
@@ -39,11 +40,7 @@ from p2p_aios.units import parse_amount
 if TYPE_CHECKING:
     from p2p_aios.sdk.client import Client
 
-app = typer.Typer(
-    help="Submit a job. Its id is the id of the transaction.",
-    no_args_is_help=True,
-    add_completion=False,
-)
+app = new_group("Submit a job. Its id is the id of the transaction.")
 PLAN: Final = TrainingPlan(epochs=1, batch=32, learning_rate=RATE_ONE // 10)
 UPDATE_LIMIT: Final = 8 * PARAMETER_ONE
 

@@ -14,6 +14,7 @@ from p2p_aios.cli.shell.arguments import (
 )
 from p2p_aios.cli.shell.display import emit_fields, emit_json, plain_text, print_table
 from p2p_aios.cli.shell.keyring import add_key, key_address, key_path, key_public, list_keys
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import current
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import generate_key, is_encrypted, read_keystore
@@ -21,10 +22,8 @@ from p2p_aios.crypto.publichalf import encode_public_pem, write_public_half
 from p2p_aios.errors import Invalid
 from p2p_aios.system.terminal import say
 
-app = typer.Typer(
-    help="Create, import, list and show keys. They are files in $AIOS_HOME/keys (~/.aios/keys).",
-    no_args_is_help=True,
-    add_completion=False,
+app = new_group(
+    "Create, import, list and show keys. They are files in $AIOS_HOME/keys (~/.aios/keys)."
 )
 NameArgument = Annotated[
     str, typer.Argument(metavar="NAME", help="Name of the key, or path of its file.")

@@ -1,25 +1,16 @@
 """`aios learn`: the group, and the commands that show tasks."""
 
-from typing import Annotated
-
-import typer
-
 from compute.export.descriptions import ending_text, metrics_text
 from p2p_aios.cli.learn import files, rounds, submitting
-from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_id
+from p2p_aios.cli.shell.arguments import AfterOption, IdArgument, checked, parse_id
 from p2p_aios.cli.shell.display import emit, emit_fields, print_table, warn
-from p2p_aios.cli.shell.plugins import PluginGroup
+from p2p_aios.cli.shell.plugins import PluginGroup, new_group
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.ledger.learning.queries import GetRowOffer, Tasks, TaskView, get_row_offer
 from p2p_aios.types.model import Objective
 from p2p_aios.units import Hash, format_amount
 
-app = typer.Typer(
-    cls=PluginGroup,
-    help="Train a model together with others.",
-    no_args_is_help=True,
-    add_completion=False,
-)
+app = new_group("Train a model together with others.", PluginGroup)
 
 for command in (files.new, files.features, files.rows, files.base, files.shard, files.example):
     app.command()(command)
@@ -58,9 +49,7 @@ def offer(id: IdArgument) -> None:
 
 @app.command("list")
 def list_all(
-    after: Annotated[
-        str | None, typer.Option(help="Start after this id, the last one of the previous page.")
-    ] = None,
+    after: AfterOption = None,
 ) -> None:
     """List learning tasks, at most 100 at a time.
 

@@ -11,7 +11,7 @@ import typer
 
 from compute.planning import tables
 from p2p_aios.cli.learn.options import CategoryRowsOption, GoalOption, KindsOption, TaskOptions
-from p2p_aios.cli.shell.arguments import checked
+from p2p_aios.cli.shell.arguments import OutOption, StdoutOption, checked
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, warn
 from p2p_aios.cli.shell.files import open_output, write_file
 from p2p_aios.cli.shell.model_options import ActivationOption, KindOption, parse_model
@@ -84,9 +84,7 @@ def features(
     sample: TableArgument,
     label: LabelColumnOption,
     reading: TableReading,
-    out: Annotated[Path, typer.Option("--out", "-o", help="File to write.")] = Path(
-        "features.json"
-    ),
+    out: OutOption = Path("features.json"),
     goal: GoalOption = None,
     kinds: KindsOption = None,
     rows_min: CategoryRowsOption = None,
@@ -128,7 +126,7 @@ def rows(
     document: Annotated[
         Path, typer.Option("--features", metavar="FILE", help="The features of the task.")
     ] = Path("features.json"),
-    out: Annotated[Path, typer.Option("--out", "-o", help="File to write.")] = Path("rows.npz"),
+    out: OutOption = Path("rows.npz"),
 ) -> None:
     """Turn a table into the .npz file that `aios worker join` and `aios learn shard` take.
 
@@ -172,7 +170,7 @@ def base(
     seed: Annotated[
         str, typer.Option(metavar="TEXT", help="The same seed gives the same parameters.")
     ] = "aios",
-    out: Annotated[Path, typer.Option("--out", "-o", help="File to write.")] = Path("base.bin"),
+    out: OutOption = Path("base.bin"),
 ) -> None:
     """Create a base model from a seed. Anyone can create the same one again.
 
@@ -211,7 +209,7 @@ def shard(
         Path,
         typer.Argument(metavar="DATA.npz", help="Rows: x (rows × columns) and y (class numbers)."),
     ],
-    out: Annotated[Path, typer.Option("--out", "-o", help="File to write.")] = Path("test.bin"),
+    out: OutOption = Path("test.bin"),
 ) -> None:
     """Create a test shard: public rows with which validators score each new model.
 
@@ -239,9 +237,7 @@ def shard(
 
 
 def example(
-    out: Annotated[
-        Path | None, typer.Option("--out", "-o", help="File to write. Default: standard output.")
-    ] = None,
+    out: StdoutOption = None,
 ) -> None:
     """Print an example of a task file, with all fields and their defaults.
 

@@ -15,8 +15,7 @@ from compute.export.descriptions import (
 )
 from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_owner
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table, score_text
-from p2p_aios.cli.shell.files import write_file
-from p2p_aios.cli.shell.pictures import picture_format
+from p2p_aios.cli.shell.files import picture_format, write_file
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.streams import ends_with_reader
 from p2p_aios.cli.verify.commands import tell_verdict

@@ -16,6 +16,7 @@ from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.display import emit_fields, warn
 from p2p_aios.cli.shell.files import open_output
 from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.progress import open_progress, open_steps
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, deliver
@@ -45,9 +46,7 @@ NOT_CSV: Final = frozenset(
 )
 """Endings that promise another format."""
 
-app = typer.Typer(
-    help="Save trained models, and predict with them.", no_args_is_help=True, add_completion=False
-)
+app = new_group("Save trained models, and predict with them.")
 
 
 @dataclass(frozen=True, slots=True)

@@ -6,18 +6,17 @@ from typing import Annotated
 
 import typer
 
-from p2p_aios.cli.shell.arguments import ConfigOption
+from p2p_aios.cli.shell.arguments import ConfigOption, OutOption, StdoutOption
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, emit_table
 from p2p_aios.cli.shell.files import write_file
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
 from p2p_aios.sdk.checkpoint import encode_checkpoint
 from p2p_aios.system.terminal import say
 from p2p_aios.types.views import Peers
 
-app = typer.Typer(
-    help="Run a node, and show its status.", no_args_is_help=True, add_completion=False
-)
+app = new_group("Run a node, and show its status.")
 
 
 @app.command(hidden=True)
@@ -75,9 +74,7 @@ def init(
 
 @app.command()
 def genesis(
-    out: Annotated[
-        Path | None, typer.Option("--out", "-o", help="File to write. Default: standard output.")
-    ] = None,
+    out: StdoutOption = None,
 ) -> None:
     """Fetch the genesis of the chain from a node, so that you can run your own node.
 
@@ -98,9 +95,7 @@ def genesis(
 
 @app.command()
 def checkpoint(
-    out: Annotated[Path, typer.Option("--out", "-o", help="File to write.")] = Path(
-        "checkpoint.json"
-    ),
+    out: OutOption = Path("checkpoint.json"),
 ) -> None:
     """Save the current committee of a node that you trust.
 

@@ -13,6 +13,7 @@ from p2p_aios.cli.shell.arguments import (
     signing_name,
 )
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.system.terminal import say
@@ -39,9 +40,7 @@ REASONS: Final = {
 }
 """What the reason codes of rewards mean (`ledger.scores.queries`), in one sentence each."""
 
-app = typer.Typer(
-    help="Show contributions and their rewards.", no_args_is_help=True, add_completion=False
-)
+app = new_group("Show contributions and their rewards.")
 
 
 app.command()(history)

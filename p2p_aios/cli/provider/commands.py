@@ -7,6 +7,7 @@ import typer
 from p2p_aios.cli.shell.arguments import checked, parse_owner
 from p2p_aios.cli.shell.display import emit_table
 from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.ledger.storage.providers import bond_for
@@ -16,9 +17,7 @@ from p2p_aios.units import Address, Amount, parse_amount
 
 PRICE: Final = Amount(2_000)
 
-app = typer.Typer(
-    help="Store files for others, and earn coins.", no_args_is_help=True, add_completion=False
-)
+app = new_group("Store files for others, and earn coins.")
 
 
 @app.command("list")

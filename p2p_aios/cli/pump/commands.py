@@ -22,6 +22,7 @@ from p2p_aios.cli.pump.options import (
 from p2p_aios.cli.shell.clusters import Clustered, require_token
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table
 from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.progress import open_row_progress
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.storage_access import Owning, use_storage
@@ -47,11 +48,7 @@ GUESSED: Final = ("csv", "jsonl", "excel")
 """Formats in which the reader chooses the types."""
 SHOWN_COLUMNS_MAX: Final = 50
 
-app = typer.Typer(
-    help="Copy data from databases and files, and back.",
-    no_args_is_help=True,
-    add_completion=False,
-)
+app = new_group("Copy data from databases and files, and back.")
 DatasetArgument = Annotated[Path, typer.Argument(metavar="DATASET", help="Folder of the dataset.")]
 SourceArgument = Annotated[
     str,

@@ -89,6 +89,13 @@ ConfigOption = Annotated[
 JsonOption = Annotated[
     bool, typer.Option("--json", help="Print JSON, for programs: one value per line.")
 ]
+OutOption = Annotated[Path, typer.Option("--out", "-o", help="File to write.")]
+StdoutOption = Annotated[
+    Path | None, typer.Option("--out", "-o", help="File to write. Default: standard output.")
+]
+AfterOption = Annotated[
+    str | None, typer.Option(help="Start after this id, the last one of the previous page.")
+]
 KeyOption = Annotated[
     str,
     typer.Option(

@@ -8,7 +8,9 @@ from contextlib import contextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from tempfile import TemporaryFile
-from typing import BinaryIO
+from typing import BinaryIO, Final
+
+import typer
 
 from p2p_aios.codec.cid import cid_of, parse_cid
 from p2p_aios.errors import Invalid, Unavailable
@@ -16,6 +18,8 @@ from p2p_aios.system.files import open_result
 from p2p_aios.system.refusal import reason
 from p2p_aios.system.terminal import say
 from p2p_aios.units import Cid
+
+PICTURE_FORMATS: Final = ("png", "svg", "pdf")
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,3 +77,11 @@ def open_output(out: Path | None) -> Iterator[BinaryIO]:
         return
     with open_result(out) as file:
         yield file
+
+
+def picture_format(file: Path) -> str:
+    """The format that the name of a file asks for: one of PICTURE_FORMATS. Raises BadParameter."""
+    file_format = file.suffix.removeprefix(".").lower() or PICTURE_FORMATS[0]
+    if file_format not in PICTURE_FORMATS:
+        raise typer.BadParameter(f"the file must end in .png, .svg or .pdf, not {file.suffix}")
+    return file_format

@@ -101,6 +101,11 @@ class RootGroup(TyperGroup):
         return [name for name in plugin_names() if "." not in name and name not in self._own()]
 
 
+def new_group(help: str, kind: type[TyperGroup] | None = None) -> typer.Typer:
+    """An empty group of ours. Without a command, it prints its help."""
+    return typer.Typer(cls=kind, help=help, no_args_is_help=True, add_completion=False)
+
+
 def plugin_names() -> list[str]:
     """Names of the plugins of all installed packages."""
     from importlib.metadata import entry_points

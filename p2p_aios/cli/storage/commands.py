@@ -13,11 +13,12 @@ from urllib.parse import quote
 
 import typer
 
-from p2p_aios.cli.shell.arguments import checked, parse_id, signing_name
+from p2p_aios.cli.shell.arguments import OutOption, checked, parse_id, signing_name
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, plain_text, print_table, warn
 from p2p_aios.cli.shell.files import open_output
 from p2p_aios.cli.shell.keyring import key_path, key_public
 from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.storage_access import ObjectArgument, Owning, use_storage
 from p2p_aios.codec.cid import DAG_CBOR, format_cid, parse_cid
@@ -30,11 +31,7 @@ if TYPE_CHECKING:
     from p2p_aios.sdk.storage import ListedObject, StorageDeal
     from p2p_aios.storage.objects.transfer import ReadableFile
 
-app = typer.Typer(
-    help="Store files on the network: encrypted, and safe if nodes are lost.",
-    no_args_is_help=True,
-    add_completion=False,
-)
+app = new_group("Store files on the network: encrypted, and safe if nodes are lost.")
 
 WARNED_DAYS: Final = 3
 """`ls` warns if an object is kept for less time."""
@@ -215,7 +212,7 @@ def remove(object: ObjectArgument, owning: Owning) -> None:
 def export(
     object: ObjectArgument,
     owning: Owning,
-    out: Annotated[Path, typer.Option("--out", "-o", help="File to write.")] = Path("object.car"),
+    out: OutOption = Path("object.car"),
 ) -> None:
     """Write an object as a CAR archive for IPFS programs. The archive is not encrypted.
 

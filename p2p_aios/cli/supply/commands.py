@@ -8,8 +8,7 @@ from typing import Annotated
 import typer
 
 from p2p_aios.cli.shell.display import emit_json, print_table
-from p2p_aios.cli.shell.files import write_file
-from p2p_aios.cli.shell.pictures import picture_format
+from p2p_aios.cli.shell.files import picture_format, write_file
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.supply.curve import DatedPoint, read_curve
 from p2p_aios.units import AIOS, format_amount

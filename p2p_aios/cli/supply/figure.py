@@ -2,7 +2,6 @@
 
 from collections.abc import Iterable, Sequence
 from datetime import UTC, datetime
-from io import BytesIO
 from typing import Any, Final
 
 import matplotlib as mpl
@@ -10,17 +9,10 @@ from matplotlib.dates import AutoDateLocator, ConciseDateFormatter
 from matplotlib.figure import Figure
 
 from p2p_aios.cli.supply.curve import DatedPoint
+from p2p_aios.system.pictures import INK, STYLE, encode_figure
 from p2p_aios.units import AIOS
 
-INK, COINS, RESERVE = "#1a1a1a", "#0b3c5d", "#c25100"
-SETTINGS: Final = {
-    "font.size": 9.5,
-    "axes.spines.top": False,
-    "axes.spines.right": False,
-    "axes.labelcolor": INK,
-    "svg.fonttype": "none",
-    "svg.hashsalt": "aios",
-}
+COINS, RESERVE = "#0b3c5d", "#c25100"
 SCALES: Final = ((10**9, "billion AIOS"), (10**6, "million AIOS"), (1, "AIOS"))
 
 Corner = tuple[datetime, int, int]
@@ -37,7 +29,7 @@ def draw_supply(points: Sequence[DatedPoint], file_format: str) -> bytes:
     split = len(corners) - (len(points) - now)
     most = max(max(coins, reserve) for _, coins, reserve in corners) / AIOS
     scale, unit = next(each for each in SCALES if most >= each[0] or each[0] == 1)
-    with mpl.rc_context(SETTINGS):
+    with mpl.rc_context(STYLE):
         figure = Figure(figsize=(9, 4), layout="constrained")
         past, future = figure.subplots(1, 2, sharey=True)
         _draw(past, "Until today", corners[: split + 1], scale)
@@ -47,11 +39,7 @@ def draw_supply(points: Sequence[DatedPoint], file_format: str) -> bytes:
         handles, names = past.get_legend_handles_labels()
         figure.legend(handles, names, loc="outside upper right", ncols=2, frameon=False)
         figure.suptitle("Token supply", x=0.01, ha="left", fontsize=13, fontweight="bold")
-        output = BytesIO()
-        # Without a date, equal curves give equal files.
-        metadata = {"svg": {"Date": None}, "pdf": {"CreationDate": None}}.get(file_format)
-        figure.savefig(output, format=file_format, dpi=160, metadata=metadata)
-        return output.getvalue()
+        return encode_figure(figure, file_format)
 
 
 def _corners(point: DatedPoint) -> Iterable[Corner]:

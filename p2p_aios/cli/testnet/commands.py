@@ -14,6 +14,7 @@ import typer
 
 from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.display import emit_json
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.testnet.demo import demo
 from p2p_aios.cli.testnet.processes import Folder, kill, logs
@@ -30,11 +31,7 @@ PIPE_COLUMNS: Final = 160
 EXIT_DOWN: Final = 3
 """Exit status of `status` where nothing runs."""
 
-app = typer.Typer(
-    help="Run a whole AIOS network on this machine.",
-    no_args_is_help=True,
-    add_completion=False,
-)
+app = new_group("Run a whole AIOS network on this machine.")
 app.command()(train)
 app.command()(demo)
 

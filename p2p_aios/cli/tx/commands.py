@@ -20,6 +20,7 @@ from p2p_aios.cli.shell.arguments import (
 )
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, warn
 from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.shell.table_options import TableReading
@@ -42,9 +43,7 @@ from p2p_aios.units import Address, Amount, Hash, format_amount
 if TYPE_CHECKING:
     from p2p_aios.sdk.client import Client
 
-app = typer.Typer(
-    help="Send coins, and look at transactions.", no_args_is_help=True, add_completion=False
-)
+app = new_group("Send coins, and look at transactions.")
 IN_FLIGHT_MAX: Final = 32
 """Transactions of a batch that wait at once. A node accepts 64 of one account."""
 

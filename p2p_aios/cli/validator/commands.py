@@ -15,6 +15,7 @@ from p2p_aios.cli.shell.arguments import (
 )
 from p2p_aios.cli.shell.display import emit_table
 from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.cli.shell.signing import NoWaitOption, Signing, submit
 from p2p_aios.crypto.beacon import beacon_chain, beacon_seed
@@ -24,9 +25,7 @@ from p2p_aios.ledger.registry.queries import Validators
 from p2p_aios.types.registry import BackValidator, RegisterValidator, RetireValidator, peer_claim
 from p2p_aios.units import Address, Amount, format_amount, parse_amount
 
-app = typer.Typer(
-    help="Vote on blocks, or choose who does.", no_args_is_help=True, add_completion=False
-)
+app = new_group("Vote on blocks, or choose who does.")
 
 
 @app.command("list")
