@@ -103,12 +103,6 @@ def module_recipe(
     return _spec_of(decode_recipe(blob), blob), blob
 
 
-def can_be_protected(blob: bytes) -> bool:
-    """Whether contributors can clip single rows for this recipe. Raises as `decode_recipe`."""
-    recipe = decode_recipe(blob)
-    return not (recipe.function or recipe.mixes_rows)
-
-
 def check_protectable(blob: bytes) -> None:
     """Raises Invalid: `protection_impossible`, which names the cause, and as `decode_recipe`."""
     decode_recipe(blob).check_protectable()

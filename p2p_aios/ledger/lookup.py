@@ -78,14 +78,6 @@ def read_task(reader: StateReader, task: TaskId) -> LearningTask | None:
     return State(reader).get(TASKS, task)
 
 
-def list_tasks(reader: StateReader) -> tuple[LearningTask, ...]:
-    """Open tasks by their next deadline, then recently finished ones, the oldest first."""
-    state = State(reader)
-    index = state.require(TASK_INDEX)
-    ids = [*(due.id for due in index.open), *index.recent]
-    return tuple(state.require(TASKS, id) for id in ids)
-
-
 def list_running_rounds(reader: StateReader) -> tuple[LearningRound, ...]:
     """The open round of each task that has one, by the next deadline."""
     state = State(reader)

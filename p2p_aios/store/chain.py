@@ -162,22 +162,6 @@ class ChainStore:
         with self.snapshot() as snapshot:
             return snapshot.find_transaction(transaction)
 
-    def read_blocks(
-        self, first: int, count_max: int, bytes_max: int
-    ) -> list[tuple[Height, bytes, bytes | None]]:
-        """(height, block, certificate or None) from `first` on.
-
-        The result has at most `count_max` blocks and `bytes_max` bytes, but at least one block.
-        """
-        found: list[tuple[Height, bytes, bytes | None]] = []
-        with self.snapshot() as snapshot:
-            for height, block, certificate in snapshot.blocks(first):
-                bytes_max -= len(block) + len(certificate or b"")
-                if len(found) == count_max or (found and bytes_max < 0):
-                    break
-                found.append((height, block, certificate))
-        return found
-
     def figures(self) -> StoreFigures:
         """Current sizes. This is fast: it reads no table."""
         with self._environment.read() as reader:

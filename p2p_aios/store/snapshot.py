@@ -166,10 +166,6 @@ class Snapshot:
             return Height(int.from_bytes(key, "big")), certificate
         return None
 
-    def node_ids(self) -> Iterator[bytes]:
-        """Ids of all stored trie nodes, in ascending order."""
-        return (key for key, _ in self._reader.items(NODES))
-
     def stale_ids(self) -> Iterator[bytes]:
         """Ids on all stale lists: stored trie nodes that the tip no longer uses."""
         for _, ids in self._reader.items(STALE):

@@ -12,9 +12,8 @@ The root depends only on the content of the trie, not on the order of updates or
 from collections.abc import Mapping, Sequence
 from dataclasses import dataclass
 
-from p2p_aios.errors import Invalid
 from p2p_aios.trie.codec import NodeCodec, state_path
-from p2p_aios.trie.nodes import ID_BYTES, PATH_BYTES_MAX, Codec, Read, link_of, load_id, nibbles_of
+from p2p_aios.trie.nodes import ID_BYTES, Codec, Read, link_of, load_id, nibbles_of
 from p2p_aios.trie.restructuring import Entries, Living, Move, Restructuring, end_of_slot, living
 
 
@@ -32,26 +31,6 @@ class Change:
     """First unused id."""
 
 
-def update(
-    codec: Codec,
-    read: Read,
-    root: bytes | None,
-    items: Mapping[bytes, bytes | None],
-    next_id: int,
-) -> Change:
-    """Set each path of `items` to its value, or delete the path if the value is None.
-
-    It is no error to delete a missing path or to write an equal value. Raises Invalid
-    (`path_too_long`, and the errors of the codec), and Corrupt if a node is missing.
-    """
-    for path in items:
-        if len(path) > PATH_BYTES_MAX:
-            raise Invalid("path_too_long", f"a path has {len(path)} bytes")
-    return _apply(
-        codec, read, root, [(nibbles_of(path), items[path], b"") for path in sorted(items)], next_id
-    )
-
-
 def update_records(
     codec: Codec,
     read: Read,
@@ -59,9 +38,11 @@ def update_records(
     records: Mapping[bytes, bytes | None],
     next_id: int,
 ) -> Change:
-    """As `update`, by keys: each lies at its `state_path`, and its leaf remembers the key.
+    """Set each key of `records` to its value, or delete the key if the value is None.
 
-    So ranges of the trie can name the keys of what they hold (`trie.ranges`).
+    Each lies at its `state_path`, and its leaf remembers the key. So ranges of the trie can name
+    the keys of what they hold (`trie.ranges`). It is no error to delete a missing key or to write
+    an equal value. Raises Invalid (the errors of the codec), and Corrupt if a node is missing.
     """
     entries = [(nibbles_of(state_path(key)), value, key) for key, value in records.items()]
     entries.sort()

@@ -1,4 +1,4 @@
-"""Reads a trie: one path, all items, or all nodes."""
+"""Reads a trie: one path, all leaves, or all nodes."""
 
 from collections.abc import Callable, Iterator
 
@@ -11,7 +11,6 @@ from p2p_aios.trie.nodes import (
     Leaf,
     Node,
     Read,
-    bytes_of,
     is_inline,
     link_of,
     load,
@@ -48,15 +47,6 @@ def follow(node: Node, key: bytes, depth: int) -> Step:
         return None, depth, node.value if key[depth:] == node.path else None
     end = depth + len(node.path)
     return (node.child, end, None) if key[depth:end] == node.path else (None, depth, None)
-
-
-def items(codec: Codec, read: Read, root: bytes | None) -> Iterator[tuple[bytes, bytes]]:
-    """(path, value) of all items, in ascending order of the path."""
-    for nibbles, node, _ in walk(codec, read, root):
-        if isinstance(node, Leaf):
-            yield bytes_of(nibbles + node.path), node.value
-        elif isinstance(node, Branch) and node.value is not None:
-            yield bytes_of(nibbles), node.value
 
 
 def walk(

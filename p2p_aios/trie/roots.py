@@ -86,7 +86,7 @@ def update_state(
 ) -> StateChange:
     """Set each key to its value, or delete it if the value is None.
 
-    Raises as `trie.bulk.update`. A record of the contribution trie begins with its sums, otherwise
+    Raises as `update_records`. A record of the contribution trie begins with its sums, otherwise
     Invalid(`leaf_unweighed`).
     """
     weighed: dict[bytes, bytes | None] = {}

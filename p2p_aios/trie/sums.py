@@ -13,7 +13,6 @@ from p2p_aios.errors import Invalid
 from p2p_aios.trie.nodes import HASH_BYTES
 
 SUM_BYTES: Final = 16
-SUM_MAX: Final = 2 ** (8 * SUM_BYTES) - 1
 _ITEM_HEAD: Final = bytes((0x40 + SUM_BYTES,))
 """CBOR head of a byte string with 16 bytes."""
 _ITEM_BYTES: Final = 1 + SUM_BYTES

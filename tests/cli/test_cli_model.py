@@ -10,10 +10,10 @@ import pytest
 import trio
 
 from compute.models.local_data import load_local_data
-from p2p_aios.ledger.lookup import list_tasks
 from testnet.data.digits import load_digits_split
 from tests.compute.export.training import TEST, TRAIN, play_round, register_worker
 from tests.compute.lesson import Lesson, open_lesson, teach
+from tests.ledger.world import list_tasks
 
 TASK_FILE = """\
 rounds = 2

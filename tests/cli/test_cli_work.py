@@ -28,7 +28,7 @@ from p2p_aios.codec.cid import cid_of, format_cid, parse_cid
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.ledger.compute.records import ComputeJob
 from p2p_aios.ledger.learning.records import LearningTask
-from p2p_aios.ledger.lookup import list_open_jobs, list_tasks, read_job
+from p2p_aios.ledger.lookup import list_open_jobs, read_job
 from p2p_aios.solo.chain import Solo
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION
 from p2p_aios.types.compute import JobReceipt, SubmitReceipt
@@ -38,6 +38,7 @@ from p2p_aios.types.job_work import RunJob
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec
 from p2p_aios.units import AIOS, Amount, Cid, Hash, Height
 from tests.cli.conftest import Node, Run
+from tests.ledger.world import list_tasks
 from tests.rpc.world import ALICE, WORKER, make_blocks, register_worker, settle_round
 
 Keys = dict[str, KeyPair]

@@ -8,7 +8,7 @@ import pytest
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import InvariantBroken
 from p2p_aios.ledger.draw import _below, _words, draw_distinct, draw_seed, draw_weighted
-from p2p_aios.trie.sums import SUM_MAX
+from tests.trie.paths import SUM_MAX
 
 
 def test_draws_are_the_same_for_everyone_and_differ_by_purpose() -> None:

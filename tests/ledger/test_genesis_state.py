@@ -9,11 +9,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.compute.workers import registered_workers
 from p2p_aios.ledger.genesis import genesis_state
-from p2p_aios.ledger.lookup import (
-    list_open_jobs,
-    list_tasks,
-    read_account,
-)
+from p2p_aios.ledger.lookup import list_open_jobs, read_account
 from p2p_aios.ledger.registry.committees import registered_validators
 from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.ledger.state import State
@@ -21,7 +17,16 @@ from p2p_aios.params import PRESETS, Params
 from p2p_aios.types.contribution import Kind
 from p2p_aios.types.genesis import GenesisAccount
 from p2p_aios.units import FIXED_ONE, Amount
-from tests.ledger.world import ALICE, FUNDS, OWNERS, PARAMS, VALIDATORS, World, make_genesis
+from tests.ledger.world import (
+    ALICE,
+    FUNDS,
+    OWNERS,
+    PARAMS,
+    VALIDATORS,
+    World,
+    list_tasks,
+    make_genesis,
+)
 
 
 def test_genesis_grants_and_registers() -> None:

@@ -17,14 +17,21 @@ from p2p_aios.ledger.datasets.checks import CHECKS
 from p2p_aios.ledger.environment import BlockContext, epoch_of
 from p2p_aios.ledger.execute import BuiltBlock, Execution, build_block, execute_block
 from p2p_aios.ledger.genesis import genesis_state
-from p2p_aios.ledger.learning.records import ROUNDS, ROW_OFFERS, TASKS, LearningRound
+from p2p_aios.ledger.learning.records import (
+    ROUNDS,
+    ROW_OFFERS,
+    TASK_INDEX,
+    TASKS,
+    LearningRound,
+    LearningTask,
+)
 from p2p_aios.ledger.lookup import read_account, read_beacon_position, read_round
 from p2p_aios.ledger.money.records import ACCOUNTS, SUPPLY, Supply
 from p2p_aios.ledger.registry.records import CHAIN, ChainState
 from p2p_aios.ledger.registry.records import VALIDATORS as PLEDGES
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.ledger.scores.records import EPOCH_POOLS
-from p2p_aios.ledger.state import State
+from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.ledger.storage.records import PROVIDERS, STORAGE_ESCROW
 from p2p_aios.params import MAINNET, Params
 from p2p_aios.types.action import Action
@@ -372,3 +379,11 @@ def result(aggregate: str = "aggregate", impacts: Sequence[int] = (10, 10, 10)) 
 
 def attest(task: Hash, number: int = 0, found: RoundResult | None = None) -> AttestRound:
     return AttestRound(task, number, found or result(), ZERO_HASH)
+
+
+def list_tasks(reader: StateReader) -> tuple[LearningTask, ...]:
+    """Open tasks by their next deadline, then recently finished ones, the oldest first."""
+    state = State(reader)
+    index = state.require(TASK_INDEX)
+    ids = [*(due.id for due in index.open), *index.recent]
+    return tuple(state.require(TASKS, id) for id in ids)

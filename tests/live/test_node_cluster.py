@@ -133,5 +133,6 @@ async def test_a_validator_with_another_peer_key_is_told(
 
 def proposers(member: Member, start: int) -> set[Address]:
     """Of the blocks from height `start` on."""
-    found = member.parts.chain.store.read_blocks(start, 64, 1 << 20)
+    with member.parts.chain.store.snapshot() as snapshot:
+        found = list(snapshot.blocks(start))[:64]
     return {schema.decode(Block, raw).header.proposer for _, raw, _ in found}

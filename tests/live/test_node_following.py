@@ -130,7 +130,8 @@ async def test_a_lying_answer_is_found_out_and_the_liar_banned(tmp_path: Path, l
             request = decode_request(payload)
             if not isinstance(request, GetBlocks):
                 return truth
-            served = scene.chain.store.read_blocks(request.start, request.count, 1 << 20)
+            with scene.chain.store.snapshot() as snapshot:
+                served = list(snapshot.blocks(request.start))[: request.count]
             blocks = [schema.decode(Block, raw) for _, raw, _ in served]
             return encode_response(Blocks(tuple(falsify(block) for block in blocks)))
 

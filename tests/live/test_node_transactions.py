@@ -10,7 +10,7 @@ import trio
 
 from p2p_aios.codec import schema
 from p2p_aios.errors import Unavailable
-from p2p_aios.ledger.lookup import list_tasks, read_round
+from p2p_aios.ledger.lookup import read_round
 from p2p_aios.mempool.lanes import Limits
 from p2p_aios.mempool.outcomes import RENEW_BLOCKS
 from p2p_aios.network.config import NetworkConfig
@@ -26,7 +26,7 @@ from p2p_aios.types.learning import CommitUpdate, update_commitment
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.transaction import CheckedTransaction, TransactionBatch
 from p2p_aios.units import ZERO_HASH, Amount, Hash, Height
-from tests.ledger.world import WORKER_BOND, attest, cid, make_task
+from tests.ledger.world import WORKER_BOND, attest, cid, list_tasks, make_task
 from tests.node.founders import ALICE, BOB, POOR, Founders
 
 FOUNDERS = Founders()

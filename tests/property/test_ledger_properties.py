@@ -21,7 +21,7 @@ from p2p_aios.ledger.compute.records import WORKERS as OFFERS
 from p2p_aios.ledger.environment import epoch_of
 from p2p_aios.ledger.execute import build_block, execute_block
 from p2p_aios.ledger.learning.records import ROUNDS, TASKS, LearningRound, RoundPhase
-from p2p_aios.ledger.lookup import list_open_jobs, list_tasks
+from p2p_aios.ledger.lookup import list_open_jobs
 from p2p_aios.ledger.money.records import ACCOUNTS
 from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
@@ -67,6 +67,7 @@ from tests.ledger.world import (
     attest,
     cid,
     inspect,
+    list_tasks,
     make_genesis,
     make_task,
     result,

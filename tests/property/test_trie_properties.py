@@ -8,13 +8,14 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2p_aios.errors import Invalid
-from p2p_aios.trie.bulk import Change, update, update_records
+from p2p_aios.trie.bulk import Change, update_records
 from p2p_aios.trie.codec import PASH_CODEC, STATE_CODEC, NodeCodec, state_path
-from p2p_aios.trie.lookup import items, leaf_keys, lookup, walk
+from p2p_aios.trie.lookup import leaf_keys, lookup, walk
 from p2p_aios.trie.nodes import link_of, root_hash
 from p2p_aios.trie.proof import check_proof, prove, verify_proof
 from p2p_aios.trie.weighing import draw
 from tests.examples import examples
+from tests.trie.paths import items, update
 
 PROOF_REFUSED = r"^(cbor_|node_|proof_|leaf_unweighed|sum_overflow|too_large)"
 Content = dict[bytes, bytes]

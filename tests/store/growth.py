@@ -13,9 +13,10 @@ from pathlib import Path
 import cbor2
 
 from p2p_aios.store.chain import ChainStore
-from p2p_aios.store.snapshot import BlockRecord, FinalizedBatch
+from p2p_aios.store.snapshot import NODES, BlockRecord, FinalizedBatch, Snapshot
 from p2p_aios.trie.codec import PASH_CODEC, ROOT_KEY, STATE_CODEC, state_path
-from p2p_aios.trie.lookup import items, walk
+from p2p_aios.trie.lookup import leaves, walk
+from p2p_aios.trie.nodes import bytes_of
 from p2p_aios.trie.roots import NO_ROOTS, codec_of, update_state
 from p2p_aios.units import Hash, Height
 
@@ -23,6 +24,11 @@ CHAIN_ID = Hash(hashlib.sha256(b"growing chain").digest())
 KEEP_BLOCKS = 5
 
 Writes = dict[bytes, bytes | None]
+
+
+def node_ids(snapshot: Snapshot) -> list[bytes]:
+    """Ids of all stored trie nodes."""
+    return [key for key, _ in snapshot._reader.items(NODES)]
 
 
 class Growth:
@@ -105,7 +111,8 @@ class Growth:
             for codec, root in ((STATE_CODEC, tip.roots.state), (PASH_CODEC, tip.roots.pash)):
                 mine = {key: value for key, value in state.items() if codec_of(key) is codec}
                 found = {state_path(key): value for key, value in mine.items()}
-                assert dict(items(codec, read, root)) == found
+                stored = leaves(codec, read, root)
+                assert {bytes_of(path): leaf.value for path, leaf in stored} == found
             for height in range(last + 1):
                 assert snapshot.read_block(height) == b"block %d" % height
                 assert snapshot.read_outcome(height) == b"outcome %d" % height
@@ -123,7 +130,7 @@ class Growth:
                 if roots is not None:
                     found_ids.update(reached(STATE_CODEC, read, roots.state))
                     found_ids.update(reached(PASH_CODEC, read, roots.pash))
-            assert found_ids == set(snapshot.node_ids())
+            assert found_ids == set(node_ids(snapshot))
             assert all(int.from_bytes(each, "big") < tip.next_id for each in found_ids)
         return last
 

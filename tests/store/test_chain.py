@@ -30,7 +30,8 @@ def test_a_new_store_is_empty(growth: ModuleType, tmp_path: Path) -> None:
         assert store.read_block(0) is None
         assert store.read_state(b"a") is None
         assert list(store.state_items()) == []
-        assert store.read_blocks(0, 10, 1000) == []
+        with store.snapshot() as snapshot:
+            assert list(snapshot.blocks(0)) == []
 
 
 @pytest.mark.parametrize("keep_blocks", [None, 0, 1, 5])
@@ -74,17 +75,14 @@ def test_reads_of_the_store_itself(growth: ModuleType, tmp_path: Path) -> None:
             assert snapshot.find_certificate(7) is None
 
 
-def test_ranges_are_bounded_by_count_and_bytes(growth: ModuleType, tmp_path: Path) -> None:
+def test_blocks_are_read_from_a_height_to_the_tip(growth: ModuleType, tmp_path: Path) -> None:
     world = growth.Growth(3)
     with open_store(growth, tmp_path) as store:
         store.commit(world.batch(store, 8))
-        heights = [height for height, _, _ in store.read_blocks(2, 3, 10_000)]
-        assert heights == [2, 3, 4]
-        assert store.read_blocks(6, 9, 10_000)[0] == (6, b"block 6", b"certificate 6")
-        assert len(store.read_blocks(6, 9, 10_000)) == 2
-        assert [height for height, _, _ in store.read_blocks(1, 9, 14)] == [1, 2]
-        assert [height for height, _, _ in store.read_blocks(1, 9, 1)] == [1]
-        assert store.read_blocks(8, 9, 10_000) == []
+        with store.snapshot() as snapshot:
+            assert [height for height, _, _ in snapshot.blocks(2)] == [2, 3, 4, 5, 6, 7]
+            assert next(snapshot.blocks(6)) == (6, b"block 6", b"certificate 6")
+            assert list(snapshot.blocks(8)) == []
 
 
 def test_a_snapshot_does_not_move(growth: ModuleType, tmp_path: Path) -> None:
@@ -97,7 +95,7 @@ def test_a_snapshot_does_not_move(growth: ModuleType, tmp_path: Path) -> None:
             assert before is not None
             assert before.height == 2
             assert dict(snapshot.state_items()) == world.replay(2)
-            assert all(snapshot.read_node(node_id) for node_id in snapshot.node_ids())
+            assert all(snapshot.read_node(node_id) for node_id in growth.node_ids(snapshot))
         assert world.check(store, 0) == 5
 
 
@@ -173,7 +171,7 @@ def test_stale_lists_are_applied_by_rounds(growth: ModuleType, tmp_path: Path) -
                 for each in kept.values():
                     found.update(growth.reached(STATE_CODEC, snapshot.read_node, each.state))
                     found.update(growth.reached(PASH_CODEC, snapshot.read_node, each.pash))
-                stored, waiting = set(snapshot.node_ids()), set(snapshot.stale_ids())
+                stored, waiting = set(growth.node_ids(snapshot)), set(snapshot.stale_ids())
                 assert stored == found | waiting
                 unreached.append(stored - found)
     # After its first third a round has two left, then one, then none.

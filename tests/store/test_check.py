@@ -81,7 +81,7 @@ async def test_a_whole_chain_passes(tmp_path: Path, keep_blocks: int | None) -> 
         report = check_chain(store, lambda *step: told.append(step))
         entries = len(list(store.state_items()))
         with store.snapshot() as snapshot:
-            nodes = len(list(snapshot.node_ids()))
+            nodes = snapshot.counts()[NODES]
     assert report.problems == ()
     assert (report.height, report.blocks, report.state_entries) == (HEIGHT, HEIGHT + 1, entries)
     assert report.trie_nodes + report.older_nodes == nodes

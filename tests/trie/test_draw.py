@@ -7,10 +7,10 @@ import cbor2
 import pytest
 
 from p2p_aios.errors import Invalid
-from p2p_aios.trie.bulk import Change, update
+from p2p_aios.trie.bulk import Change
 from p2p_aios.trie.codec import PASH_CODEC, state_path
-from p2p_aios.trie.sums import SUM_MAX
 from p2p_aios.trie.weighing import draw
+from tests.trie.paths import SUM_MAX, update
 
 PASH, INFLUENCE = range(2)
 

@@ -18,8 +18,6 @@ from rlp.exceptions import RLPException
 from trie import HexaryTrie
 
 from p2p_aios.errors import Invalid
-from p2p_aios.trie.bulk import update
-from p2p_aios.trie.lookup import items as trie_items
 from p2p_aios.trie.lookup import lookup, walk
 from p2p_aios.trie.nodes import (
     ID_BYTES,
@@ -33,6 +31,8 @@ from p2p_aios.trie.nodes import (
 )
 from p2p_aios.trie.proof import prove, verify_proof
 from tests.examples import examples
+from tests.trie.paths import items as trie_items
+from tests.trie.paths import update
 
 
 def keccak256(data: bytes) -> bytes:

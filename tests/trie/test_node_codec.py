@@ -6,7 +6,6 @@ import cbor2
 import pytest
 
 from p2p_aios.errors import Corrupt, Invalid
-from p2p_aios.trie.bulk import update
 from p2p_aios.trie.codec import (
     PASH_CODEC,
     STATE_CODEC,
@@ -18,7 +17,7 @@ from p2p_aios.trie.lookup import lookup, walk
 from p2p_aios.trie.nodes import Branch, Extension, Leaf, link_of, root_hash
 from p2p_aios.trie.proof import check_proof, prove, verify_proof
 from p2p_aios.trie.roots import NO_ROOTS, update_state
-from p2p_aios.trie.sums import SUM_MAX
+from tests.trie.paths import SUM_MAX, update
 
 
 def sha256(data: bytes) -> bytes:
@@ -183,8 +182,6 @@ def test_bounds() -> None:
     root = root_hash(STATE_CODEC, large.root)
     proof = prove(STATE_CODEC, large.nodes.get, large.root, b"\x10")
     assert verify_proof(STATE_CODEC, root, b"\x10", proof) == bytes(VALUE_BYTES_MAX)
-    with pytest.raises(Invalid, match="path_too_long"):
-        update(STATE_CODEC, {}.get, None, {bytes(129): b""}, 1)
     with pytest.raises(Invalid, match="path_too_long"):
         verify_proof(STATE_CODEC, root, bytes(129), proof)
     with pytest.raises(Invalid, match="proof_too_long"):

@@ -11,12 +11,13 @@ from hypothesis import strategies as st
 
 from p2p_aios.errors import Corrupt, Invalid
 from p2p_aios.trie import bulk, ranges
-from p2p_aios.trie.bulk import update, update_records
+from p2p_aios.trie.bulk import update_records
 from p2p_aios.trie.codec import PASH_CODEC, ROOT_KEY, STATE_CODEC, state_path
 from p2p_aios.trie.nodes import root_hash
 from p2p_aios.trie.ranges import FIRST_PATH, Record, prove_range, verify_range
 from p2p_aios.units import Hash
 from tests.examples import examples
+from tests.trie.paths import update
 
 LAST_PATH = b"\xff" * 32
 PathOf = Callable[[bytes], bytes]

@@ -18,7 +18,7 @@ from compute.models.local_data import LocalData
 from compute.models.permission import allowing
 from compute.models.pytorch.running import seeded
 from compute.models.pytorch.state import decode_state
-from compute.models.recipe import can_be_protected, decode_recipe, encode_recipe, module_recipe
+from compute.models.recipe import check_protectable, decode_recipe, encode_recipe, module_recipe
 from compute.privacy.budget import PrivacyBudget
 from compute.privacy.consent import Consent
 from compute.privacy.dp_sgd import DpSgd
@@ -214,7 +214,7 @@ def test_a_protected_step_is_the_mean_of_the_clipped_gradients_of_single_rows(na
     if name != "Branching":
         monkeypatch.delattr(dp_sgd._RowGradients, "_alone")
     with opened(name) as (spec, recipe, base):
-        assert can_be_protected(encode_recipe(recipe))
+        check_protectable(encode_recipe(recipe))
         update = train_update(spec, ONE_STEP, base, FEW, b"", DpSgd(clip=0.5, noise=0))
     module, clipped = plain_module(recipe, base), []
     trained = [parameter for parameter in module.parameters() if parameter.requires_grad]
@@ -266,7 +266,7 @@ def test_a_training_that_cannot_begin_spends_no_privacy(name, changes, device, c
 
 def test_batch_norm_is_not_protected_whatever_the_recipe_says():
     with opened("cnn") as (spec, recipe, base):
-        assert not can_be_protected(encode_recipe(recipe))
+        assert code_of(check_protectable, encode_recipe(recipe)) == "protection_impossible"
         assert code_of(train_model, spec, PLAN, base, ROWS, b"", DpSgd()) == "protection_impossible"
     with opened("forgetful_norm", mixes_rows=False) as (spec, _, base):
         assert code_of(train_model, spec, PLAN, base, ROWS, b"", DpSgd()) == "protection_impossible"

@@ -17,7 +17,7 @@ from compute.models.pytorch.state import (
     decode_state,
     encode_state,
 )
-from compute.models.recipe import can_be_protected, decode_recipe, encode_recipe, module_recipe
+from compute.models.recipe import check_protectable, decode_recipe, encode_recipe, module_recipe
 from p2p_aios.codec import cbor
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
@@ -102,8 +102,9 @@ def test_other_bytes_are_no_recipe():
 
 def test_statistics_and_a_function_rule_out_protection():
     plain = replace(RECIPE, tensors=(WEIGHT,), mixes_rows=False)
-    recipes = (plain, RECIPE, replace(plain, function="nets:train"))
-    assert [can_be_protected(encode_recipe(recipe)) for recipe in recipes] == [True, False, False]
+    check_protectable(encode_recipe(plain))
+    for recipe in (RECIPE, replace(plain, function="nets:train")):
+        assert code_of(check_protectable, encode_recipe(recipe)) == "protection_impossible"
 
 
 @given(st.integers(INT32_MIN, INT32_MAX) | st.integers(-1000, 1000))

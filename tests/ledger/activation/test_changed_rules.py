@@ -12,7 +12,6 @@ from p2p_aios.ledger.activation.records import ACTIVE, ActiveChapters
 from p2p_aios.ledger.chapter import Chapter, Rule
 from p2p_aios.ledger.chapters import CHAPTERS
 from p2p_aios.ledger.learning.records import LearningParameters, TaskStatus
-from p2p_aios.ledger.lookup import list_tasks
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.ledger.table import RECORD_BYTES_MAX
 from p2p_aios.types.activation import (
@@ -34,6 +33,7 @@ from tests.ledger.world import (
     Update,
     World,
     cid,
+    list_tasks,
     make_task,
     reveal,
 )

@@ -7,7 +7,7 @@ import pytest
 from p2p_aios.ledger.learning.pricing import round_price, task_escrow
 from p2p_aios.ledger.learning.records import RoundPhase, TaskStatus
 from p2p_aios.ledger.learning.tasks import WAIT_BLOCKS_MAX
-from p2p_aios.ledger.lookup import list_tasks, read_task, read_worker
+from p2p_aios.ledger.lookup import read_task, read_worker
 from p2p_aios.types.aggregation import Aggregation, AggregationRule
 from p2p_aios.types.compute import JobKind, RegisterWorker, RetireWorker
 from p2p_aios.types.learning import Verdict
@@ -38,6 +38,7 @@ from tests.ledger.world import (
     cid,
     inspect,
     key,
+    list_tasks,
     make_task,
     reveal,
 )

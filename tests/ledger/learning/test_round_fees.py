@@ -7,12 +7,21 @@ from p2p_aios.ledger.admission import check_admission
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.learning.chapter import ROUND_BYTES, SEAT_BYTES
 from p2p_aios.ledger.learning.records import TaskStatus
-from p2p_aios.ledger.lookup import list_tasks
 from p2p_aios.types.compute import JobKind, RegisterWorker, SubmitJob
 from p2p_aios.types.genesis import GenesisAccount
 from p2p_aios.types.receipt import encode_outcome
 from p2p_aios.units import AIOS, Amount, Height
-from tests.ledger.world import ALICE, FEE, VALIDATORS, WORKER_BOND, World, cid, key, make_task
+from tests.ledger.world import (
+    ALICE,
+    FEE,
+    VALIDATORS,
+    WORKER_BOND,
+    World,
+    cid,
+    key,
+    list_tasks,
+    make_task,
+)
 
 
 def test_a_task_pays_for_the_rounds_it_will_write() -> None:

@@ -24,10 +24,10 @@ from p2p_aios.ledger.shares.units import REBASE_HALVINGS
 from p2p_aios.ledger.shares.view import Measure
 from p2p_aios.trie.codec import PASH_CODEC
 from p2p_aios.trie.nodes import ID_BYTES, SLOTS, Branch
-from p2p_aios.trie.sums import SUM_MAX
 from p2p_aios.units import Address, Sum
 from tests.examples import examples
 from tests.ledger.sharing import Sharing
+from tests.trie.paths import SUM_MAX
 
 Weights = dict[Address, tuple[int, int]]
 

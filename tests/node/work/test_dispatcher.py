@@ -18,7 +18,7 @@ from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.compute.records import ComputeJob, JobStatus
 from p2p_aios.ledger.learning.records import LearningRound, RoundPhase
-from p2p_aios.ledger.lookup import list_tasks, read_job, read_round
+from p2p_aios.ledger.lookup import read_job, read_round
 from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.program import WORK
@@ -33,7 +33,7 @@ from p2p_aios.types.learning import Verdict
 from p2p_aios.types.learning_work import JudgeRound
 from p2p_aios.types.workload import update_bytes_max
 from p2p_aios.units import AIOS, Amount, Cid, Hash
-from tests.ledger.world import WORKER_BOND, make_task
+from tests.ledger.world import WORKER_BOND, list_tasks, make_task
 from tests.node.founders import ALICE, BOB, PARAMS, Founders
 from tests.node.quiet import open_quiet_network
 
