@@ -7,6 +7,7 @@ import typer
 
 from p2p_aios.cli.shell.arguments import checked, parse_id
 from p2p_aios.cli.shell.display import emit_json, warn
+from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
@@ -20,12 +21,7 @@ if TYPE_CHECKING:
 EXIT_DIFFERENT: Final = 1
 """Exit status if the results differ."""
 
-app = typer.Typer(
-    name="verify",
-    help="Repeat calculations of the chain, and compare the results.",
-    no_args_is_help=True,
-    add_completion=False,
-)
+app = new_group("Repeat calculations of the chain, and compare the results.")
 
 
 @app.command("round")

@@ -12,7 +12,7 @@ from compute.cluster.environment import parse_host_port, short_folder
 from p2p_aios.cli.shell.arguments import JsonOption, KeyOption, PassphraseOption, checked, unlock
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table, text_of
 from p2p_aios.cli.shell.optiongroup import spread
-from p2p_aios.cli.shell.plugins import PluginGroup
+from p2p_aios.cli.shell.plugins import PluginGroup, new_group
 from p2p_aios.cli.shell.session import ask, current, reopen_session
 from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.shell.table_options import TableReading
@@ -32,12 +32,7 @@ if TYPE_CHECKING:
     from p2p_aios.crypto.keys import KeyPair
     from p2p_aios.sdk.client import Client
 
-app = typer.Typer(
-    cls=PluginGroup,
-    no_args_is_help=True,
-    add_completion=False,
-    help="Contribute data and computing power.",
-)
+app = new_group("Contribute data and computing power.", PluginGroup)
 
 KINDS: Final = ",".join(kind.name.lower() for kind in JobKind)
 
