@@ -10,10 +10,14 @@ for the processes that the child starts. It also contains no relative search pat
 `tests/system/test_children.py` checks that every process is started in this way.
 """
 
+import json
 import os
 import sys
 from collections.abc import Mapping
-from typing import Final
+from typing import Any, Final
+
+from p2p_aios.system.process import ONE_THREAD
+from p2p_aios.system.refusal import read_refusal
 
 SEARCH_LISTS: Final = ("PATH", "PYTHONPATH", "LD_LIBRARY_PATH")
 """Variables with lists of folders. Empty and relative entries mean the working folder."""
@@ -57,3 +61,28 @@ def bare_environment() -> dict[str, str]:
     """Only what Python needs to start. For programs that a stranger could take over."""
     known = child_environment()
     return {name: known[name] for name in (*NEEDED, "PYTHONSAFEPATH") if name in known}
+
+
+async def ask_child(
+    command: tuple[str, ...], order: Any = None, *, files: tuple[int, ...] = (), **variables: str
+) -> dict[str, Any] | None:
+    """Run a child with one thread and without secrets. It reads `order` as JSON, and gets `files`.
+
+    Returns the JSON object that it prints, or None if it was ended. Raises its `refusal`.
+    """
+    import trio  # most processes that import this module do not need it
+
+    ended = await trio.run_process(
+        command,
+        stdin=b"" if order is None else json.dumps(order).encode(),
+        capture_stdout=True,
+        check=False,
+        pass_fds=files,
+        env=public_environment() | ONE_THREAD | variables,
+    )
+    if ended.returncode != 0:
+        return None
+    answer: dict[str, Any] = json.loads(ended.stdout)
+    if "refusal" in answer:
+        raise read_refusal(answer["refusal"])
+    return answer

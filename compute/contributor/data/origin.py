@@ -1,6 +1,5 @@
 """Where the data of a contributor is, and how another process reads a dataset for it."""
 
-import json
 import logging
 import zipfile
 from collections.abc import Sequence
@@ -27,10 +26,8 @@ from p2p_aios.sdk.storage.node_store import NodeStore, find_key
 from p2p_aios.storage.objects.decoding import read_label, read_map
 from p2p_aios.storage.objects.keys import OwnerKeys
 from p2p_aios.storage.objects.transfer import fetch_map
-from p2p_aios.system.children import public_environment, python_command
+from p2p_aios.system.children import ask_child, python_command
 from p2p_aios.system.memory_file import open_memory_file
-from p2p_aios.system.process import ONE_THREAD
-from p2p_aios.system.refusal import read_refusal
 from p2p_aios.tables.dataset import DataText, DataTexts
 from p2p_aios.tables.formats import zip_format
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
@@ -215,17 +212,7 @@ async def open_chunks(folder: Path, origin: DataOrigin, owner: KeyPair) -> tuple
 
 async def _read(order: ReadingOrder, file: int) -> RowsForm:
     """Run the reader, which writes the rows to this file."""
-    ended = await trio.run_process(
-        python_command(READER, file),
-        stdin=json.dumps(schema.to_json(order)).encode(),
-        capture_stdout=True,
-        check=False,
-        pass_fds=(file,),
-        env=public_environment() | ONE_THREAD,
-    )
-    if ended.returncode != 0:
+    answer = await ask_child(python_command(READER, file), schema.to_json(order), files=(file,))
+    if answer is None:
         raise Unavailable("data_unreadable", "the process that reads the dataset was ended")
-    answer = json.loads(ended.stdout)
-    if "refusal" in answer:
-        raise read_refusal(answer["refusal"])
     return schema.from_json(RowsForm, answer["form"])

@@ -3,7 +3,6 @@
 It counts the rows, and seals what it has found. Later it publishes this.
 """
 
-import json
 from collections.abc import Iterator
 from dataclasses import dataclass, field
 from typing import ClassVar, Final
@@ -22,9 +21,7 @@ from p2p_aios.node.work.fair_queue import FairSlots
 from p2p_aios.node.work.kinds import DutyKind, Kinds, SealedResults, Seen, Source, Tools, seal_salt
 from p2p_aios.provenance.order import CardReading, CheckingOrder
 from p2p_aios.storage.objects.keys import decrypt_for_readers, unwrap
-from p2p_aios.system.children import public_environment, python_command
-from p2p_aios.system.process import ONE_THREAD
-from p2p_aios.system.refusal import read_refusal
+from p2p_aios.system.children import ask_child, python_command
 from p2p_aios.types.cardchecks import ReportCard, SealCard, card_seal
 from p2p_aios.types.datasets import DatasetId
 from p2p_aios.types.workload import BYTE_WORK
@@ -148,18 +145,9 @@ class CardWork:
 
 async def _run(order: CheckingOrder) -> CardReading:
     """Raises Unavailable(`check_ended`), and the errors of `checker.check_card`."""
-    ended = None
+    command, answer = python_command("p2p_aios.sdk.datasets.checker"), None
     with trio.move_on_after(CHECK_S_MAX):
-        ended = await trio.run_process(
-            python_command("p2p_aios.sdk.datasets.checker"),
-            stdin=json.dumps(schema.to_json(order)).encode(),
-            capture_stdout=True,
-            check=False,
-            env={**public_environment(), **ONE_THREAD, "ARROW_DEFAULT_MEMORY_POOL": "system"},
-        )
-    if ended is None or ended.returncode != 0:
+        answer = await ask_child(command, schema.to_json(order), ARROW_DEFAULT_MEMORY_POOL="system")
+    if answer is None:
         raise Unavailable("check_ended", "the process that checks a data card was ended")
-    answer = json.loads(ended.stdout)
-    if "refusal" in answer:
-        raise read_refusal(answer["refusal"])
     return schema.from_json(CardReading, answer)

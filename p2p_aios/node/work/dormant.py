@@ -9,8 +9,6 @@ from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import ClassVar, Final
 
-import trio
-
 from p2p_aios.bitcoin.order import ReportOrder
 from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.errors import Trait, Unavailable
@@ -26,9 +24,7 @@ from p2p_aios.ledger.oracle.records import (
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.node.config import BitcoinSection
 from p2p_aios.node.work.kinds import DutyKind, Kinds, Seen, Source, Tools
-from p2p_aios.system.children import public_environment, python_command
-from p2p_aios.system.process import ONE_THREAD
-from p2p_aios.system.refusal import read_refusal
+from p2p_aios.system.children import ask_child, python_command
 from p2p_aios.types.oracle import DormantReport, ReportDormant, SealDormant, dormant_seal
 from p2p_aios.units import Amount, Epoch, Hash
 
@@ -139,17 +135,9 @@ class BitcoinWork:
             str(section.cookie or ""),
             network=section.network or "",
         )
-        done = await trio.run_process(
-            python_command("p2p_aios.bitcoin.reporter", json.dumps(asdict(order))),
-            capture_stdout=True,
-            check=False,
-            env={**public_environment(), **ONE_THREAD},
-        )
-        if done.returncode != 0:
+        command = python_command("p2p_aios.bitcoin.reporter", json.dumps(asdict(order)))
+        if (answer := await ask_child(command)) is None:
             raise Unavailable("scan_process_ended", "the scan of bitcoin was ended", Trait.AGAIN)
-        answer = json.loads(done.stdout)
-        if "refusal" in answer:
-            raise read_refusal(answer["refusal"])
         found = answer["report"]
         block = Hash(bytes.fromhex(found["block_hash"])[::-1])
         return DormantReport(found["height"], block, found["dormant_sat"])
