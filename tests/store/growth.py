@@ -15,8 +15,7 @@ import cbor2
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.snapshot import NODES, BlockRecord, FinalizedBatch, Snapshot
 from p2p_aios.trie.codec import PASH_CODEC, ROOT_KEY, STATE_CODEC, state_path
-from p2p_aios.trie.lookup import leaves, walk
-from p2p_aios.trie.nodes import bytes_of
+from p2p_aios.trie.lookup import walk
 from p2p_aios.trie.roots import NO_ROOTS, codec_of, update_state
 from p2p_aios.units import Hash, Height
 
@@ -101,6 +100,8 @@ class Growth:
 
     def check(self, store: ChainStore, kept: int | None) -> int:
         """Everything on disk is as it must be after the tip; the tip's height, or -1."""
+        from tests.trie.paths import items  # run as a program, this file does not find `tests`
+
         with store.snapshot() as snapshot:
             tip = snapshot.tip()
             if tip is None:
@@ -111,8 +112,7 @@ class Growth:
             for codec, root in ((STATE_CODEC, tip.roots.state), (PASH_CODEC, tip.roots.pash)):
                 mine = {key: value for key, value in state.items() if codec_of(key) is codec}
                 found = {state_path(key): value for key, value in mine.items()}
-                stored = leaves(codec, read, root)
-                assert {bytes_of(path): leaf.value for path, leaf in stored} == found
+                assert dict(items(codec, read, root)) == found
             for height in range(last + 1):
                 assert snapshot.read_block(height) == b"block %d" % height
                 assert snapshot.read_outcome(height) == b"outcome %d" % height

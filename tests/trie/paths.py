@@ -1,4 +1,4 @@
-"""Writes and reads a trie at paths that a test chooses. The chain's paths are hashes of keys."""
+"""Writes and reads a trie at paths that a test chooses."""
 
 from collections.abc import Iterator, Mapping
 
