@@ -10,10 +10,20 @@ Read `client` first, then what it is made of:
 `storage` and `datasets` build on a client, and are loaded only by those who import them.
 """
 
+from p2p_aios.codec.cid import format_cid, parse_cid
 from p2p_aios.ledger.signing import sign_action
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.proofs import Trusted, trust_genesis
 from p2p_aios.sdk.sender import Sender
 from p2p_aios.sdk.subscription import Notifications
 
-__all__ = ["Client", "Notifications", "Sender", "Trusted", "sign_action", "trust_genesis"]
+__all__ = [
+    "Client",
+    "Notifications",
+    "Sender",
+    "Trusted",
+    "format_cid",
+    "parse_cid",
+    "sign_action",
+    "trust_genesis",
+]

@@ -15,7 +15,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.datasets.checks import CHECKS, CheckPhase
 from p2p_aios.ledger.state import State
 from p2p_aios.pump.journal import JOURNAL
-from p2p_aios.sdk import Client
+from p2p_aios.sdk import Client, format_cid, parse_cid
 from p2p_aios.sdk.datasets import DatasetClient, DatasetDetails, PumpOrder
 from p2p_aios.sdk.storage import ObjectHealth, StorageClient, deals
 from tests.cli.test_storage_deals import BLOCK_S, offer_storage, play_providers
@@ -166,3 +166,19 @@ def test_only_those_who_ask_load_storage_and_datasets():
     )
     done = subprocess.run([sys.executable, "-c", program], capture_output=True, check=True)
     assert done.stdout.split() == [b"set()", b"set()"]
+
+
+async def test_paths_may_be_text():
+    async with open_market({}) as (_, client):
+        storage, datasets = StorageClient(client, ALICE), DatasetClient(client, ALICE)
+        shown = format_cid((await storage.put("report.txt")).cid)
+        assert await storage.get(parse_cid(shown), "copy.txt") == Path("copy.txt")
+        await storage.export(parse_cid(shown), "report.car")
+        await storage.get(await storage.publish("report.txt"), "public.txt")
+        await datasets.pump_in(Path("patients.csv"), "patients")
+        await datasets.pump_out("patients", Path("again.csv"))
+        assert len(await datasets.cards("patients")) == 1
+        assert await datasets.verify(await datasets.register("patients"), "patients")
+    assert texts("copy.txt", "public.txt") == ["all is well"] * 2
+    assert b"all is well" in Path("report.car").read_bytes()
+    assert "patient 29" in Path("again.csv").read_text()

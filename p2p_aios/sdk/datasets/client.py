@@ -129,8 +129,8 @@ class DatasetClient:
 
     async def pump_in(
         self,
-        source: str | PumpOrder,
-        folder: Path,
+        source: Path | str | PumpOrder,
+        folder: Path | str,
         *,
         days: float | None = None,
         password: str = "",
@@ -142,7 +142,8 @@ class DatasetClient:
         days: pay storage providers to keep the rows for so long, instead of the folder.
         hash_key: for the order's `hashed` columns. Raises as `pump.intake.start_intake`.
         """
-        order = PumpOrder(source) if isinstance(source, str) else source
+        folder = Path(folder)
+        order = source if isinstance(source, PumpOrder) else PumpOrder(str(source))
         order = replace(order, hash_mark=mark_of(hash_key) if order.hashed else "")
         if days is not None:
             order = replace(order, is_remote=True, kept_minutes=math.ceil(days * MINUTES_PER_DAY))
@@ -156,21 +157,26 @@ class DatasetClient:
         )
 
     async def pump_out(
-        self, folder: Path, target: str, order: OutletOrder | None = None, *, password: str = ""
+        self,
+        folder: Path | str,
+        target: Path | str,
+        order: OutletOrder | None = None,
+        *,
+        password: str = "",
     ) -> Dataset:
         """Write tables into a file or database, all or none. Raises as `pump.outlet.write_out`."""
-        place = replace(parse_place(target), secret=password)
+        folder, place = Path(folder), replace(parse_place(str(target)), secret=password)
         report = partial(self._report, "Writing")
         return await self._with_rows(
             folder, partial(write_out, folder, place, order or OutletOrder(), report)
         )
 
-    async def cards(self, folder: Path, labels: Sequence[str] = ()) -> tuple[DataCard, ...]:
+    async def cards(self, folder: Path | str, labels: Sequence[str] = ()) -> tuple[DataCard, ...]:
         """A data card for each table. Nothing is published.
 
         Raises Invalid: `unknown_column`, `too_many_values`, `chunk_missing`, `pump_not_installed`.
         """
-        return await self._make_cards(folder, read_manifest(folder), labels)
+        return await self._make_cards(Path(folder), read_manifest(Path(folder)), labels)
 
     async def _make_cards(
         self, folder: Path, dataset: Dataset, labels: Sequence[str]
@@ -223,8 +229,9 @@ class DatasetClient:
 
     # Records.
 
-    async def prepare(self, folder: Path, details: DatasetDetails) -> RegisterDataset:
+    async def prepare(self, folder: Path | str, details: DatasetDetails) -> RegisterDataset:
         """The action that `register` sends, with all that it would publish. Raises as `cards`."""
+        folder = Path(folder)
         terms, owner = details.terms or DEFAULT_TERMS, self._storage.key
         if why := find_contradiction(details.licence, terms):
             self._on_warning(
@@ -243,7 +250,9 @@ class DatasetClient:
         sources = tuple(sorted(set(details.sources)))
         return RegisterDataset(commitment, details.previous, sources, metadata, terms)
 
-    async def register(self, folder: Path, details: DatasetDetails | None = None) -> DatasetId:
+    async def register(
+        self, folder: Path | str, details: DatasetDetails | None = None
+    ) -> DatasetId:
         """Record a commitment to the rows, and a public description with the data cards.
 
         Raises as `prepare` and `Client.send_and_wait`.
@@ -343,13 +352,14 @@ class DatasetClient:
         """The validators that were drawn to check the data card, and what each has found."""
         return await self._client.read(list_checkers, GetDataset(id))
 
-    async def verify(self, id: DatasetId, folder: Path, salt: bytes | None = None) -> bytes:
+    async def verify(self, id: DatasetId, folder: Path | str, salt: bytes | None = None) -> bytes:
         """Check that a folder holds exactly the registered rows, and that their card is right.
 
         Returns the salt of the commitment. The owner's key gives it, and others need it from the
         owner. Raises Invalid: `content_mismatch`, `card_mismatch`.
         """
         record = await self._client.read(get_dataset, GetDataset(id))
+        folder = Path(folder)
         dataset = read_manifest(folder)
         content = content_digest(dataset)
         salt = salt or OwnerKeys(self._storage.key).salt(content)

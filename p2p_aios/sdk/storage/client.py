@@ -129,7 +129,7 @@ class StorageClient:
 
     async def put(
         self,
-        source: Path | ReadableFile,
+        source: Path | str | ReadableFile,
         *,
         days: float | None = None,
         name: str | None = None,
@@ -144,6 +144,7 @@ class StorageClient:
         Raises Invalid: `storage_file_unreadable`, `file_changed`, `object_too_large`,
         `providers_few`; Unavailable: `file_unreadable`, `object_incomplete`; and as `keep`.
         """
+        source = Path(source) if isinstance(source, str) else source
         code = ErasureCode(*TESTNET_CODE)
         if days is not None:
             code = deals.choose_code(len(await deals.offers_of(self.client)))
@@ -175,7 +176,7 @@ class StorageClient:
         )
 
     async def get(
-        self, cid: Cid, out: Path | None = None, *, start: int = 0, length: int | None = None
+        self, cid: Cid, out: Path | str | None = None, *, start: int = 0, length: int | None = None
     ) -> Path:
         """Write a file or folder that is the key's own, granted to it, or public. Returns where.
 
@@ -185,7 +186,7 @@ class StorageClient:
         Raises Invalid: `file_exists`, `name_unsafe`, `not_a_file`; Unavailable: `file_unwritable`,
         `disk_too_full`.
         """
-        part = _part(start, length)
+        part, out = _part(start, length), None if out is None else Path(out)
         if cid[1] != DAG_CBOR:
             place = out or Path(format_cid(cid))
             if await trio.Path(place).exists():
@@ -217,18 +218,18 @@ class StorageClient:
             stored = await open_readable(self._store, cid, self.key)
             await files.send_part(stored.open_reader(), file, part.start, part.stop)
 
-    async def export(self, cid: Cid, out: Path) -> Cid:
+    async def export(self, cid: Cid, out: Path | str) -> Cid:
         """Write an object, not encrypted, as a CAR archive. Returns the CID that it has in IPFS."""
         stored = await open_readable(self._store, cid, self.key)
-        with open_result(out, is_private=True) as file:
+        with open_result(Path(out), is_private=True) as file:
             return await write_car(stored.pieces(), file)
 
-    async def publish(self, file: Path) -> Cid:
+    async def publish(self, file: Path | str) -> Cid:
         """Put a file on the node for everybody, not encrypted. The node serves it as `/ipfs/CID`.
 
         Raises Invalid: `storage_file_unreadable`, `file_changed`.
         """
-        return await files.publish_file(self._store, file)
+        return await files.publish_file(self._store, Path(file))
 
     async def objects(self) -> list[ListedObject]:
         """The key's objects and unfinished uploads, at the node and at providers, by name."""
