@@ -200,18 +200,18 @@ def blocks_that_fit(blocks: Iterable[FinalizedBlock], count: int) -> Blocks:
     The answer ends with a block that has a certificate, because the receiver cannot accept the
     blocks after it yet. If no such block fits, the answer ends without one.
     """
-    fitting: list[FinalizedBlock] = []
+    taken: list[FinalizedBlock] = []
     certified, size = 0, _ENVELOPE_BYTES
     for block in blocks:
         size += len(schema.encode(block))
         if size > RESPONSE_BYTES_MAX:
             break
-        fitting.append(block)
+        taken.append(block)
         if block.certificate is not None:
-            certified = len(fitting)
-        if len(fitting) == min(count, RANGE_BLOCKS_MAX):
+            certified = len(taken)
+        if len(taken) == min(count, RANGE_BLOCKS_MAX):
             break
-    return Blocks(tuple(fitting[: certified or len(fitting)]))
+    return Blocks(tuple(taken[: certified or len(taken)]))
 
 
 aliases.attach(globals())

@@ -139,7 +139,7 @@ def test_files_of_others_are_unchanged() -> None:
 
 def test_the_pages_have_words_for_every_reason() -> None:
     """`aios learn why` has them too. Only who asks for a worker by name can learn `not_seated`."""
-    table = SCRIPTS["pages/reasons.js"].split("const REASONS = {")[1].split("};")[0]
+    table = SCRIPTS["pages/learning/reasons.js"].split("const REASONS = {")[1].split("};")[0]
     assert {*re.findall(r"^  (\w+): \[", table, re.M)} == REASONS.keys() - {"not_seated"}
 
 
@@ -150,5 +150,5 @@ def test_the_pages_have_words_for_every_event() -> None:
 
 
 def test_the_pages_have_words_for_all_terms_of_use() -> None:
-    table = SCRIPTS["pages/terms.js"].split("const TERMS = {")[1].split("\n};")[0]
+    table = SCRIPTS["pages/data/terms.js"].split("const TERMS = {")[1].split("\n};")[0]
     assert {*re.findall(r"^  (\w+): \[", table, re.M)} == {use.name.lower() for use in Use}

@@ -8,9 +8,9 @@ import { to } from "../frame/router.js";
 import { Value } from "../frame/values.js";
 import { html } from "../frame/view.js";
 import { Contribution } from "./contribution.js";
-import { fileColumns } from "./files.js";
+import { fileColumns } from "./data/files.js";
 import { History } from "./history.js";
-import { taskColumns } from "./learning.js";
+import { taskColumns } from "./learning/learning.js";
 
 const FILES_MAX = 25;
 

@@ -10,7 +10,7 @@ import { onBlock, onRound, useNow, useRead } from "../frame/reading.js";
 import { to } from "../frame/router.js";
 import { html } from "../frame/view.js";
 import { blockColumns } from "./blocks.js";
-import { TaskCard } from "./learning.js";
+import { TaskCard } from "./learning/learning.js";
 
 const BARS = 60;
 const ROWS = 8;

@@ -69,8 +69,8 @@ export class Shapes {
       const given = Object.keys(json).filter((key) => key !== "type").length;
       const expected = fields.filter((field) => field[0] in json || !isAdded(field)).length;
       if (given !== expected) throw new Error(`expected ${expected} fields`);
-      const plain = fields.map(([field, shape, usual]) => (
-        this.#toPlain(shape, field in json ? json[field] : usual)
+      const plain = fields.map(([field, shape, fallback]) => (
+        this.#toPlain(shape, field in json ? json[field] : fallback)
       ));
       while (this.#isDefault(fields[plain.length - 1], plain.at(-1))) plain.pop();
       return plain;
@@ -105,8 +105,8 @@ export class Shapes {
       if (plain.length > fields.length || !fields.slice(plain.length).every(isAdded)) {
         throw new Error(`expected ${fields.length} fields`);
       }
-      return Object.fromEntries(fields.map(([field, shape, usual], index) => (
-        [field, index < plain.length ? this.#toJson(shape, plain[index]) : usual]
+      return Object.fromEntries(fields.map(([field, shape, fallback], index) => (
+        [field, index < plain.length ? this.#toJson(shape, plain[index]) : fallback]
       )));
     }
     if (words) return words[plain];

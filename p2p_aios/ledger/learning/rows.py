@@ -209,9 +209,9 @@ def examined_by(task: LearningTask) -> frozenset[Address]:
 
 def find_slices(offer: RowOffer, count: int) -> int | None:
     """The first of so many free slices side by side. None if there are too few."""
-    fitting = (each.first for each in offer.returned if each.count >= count)
+    reusable = (each.first for each in offer.returned if each.count >= count)
     fresh = offer.used if offer.terms.slices - offer.used >= count else None
-    return next(fitting, fresh)
+    return next(reusable, fresh)
 
 
 def take_slices(offer: RowOffer, first: int, count: int) -> RowOffer:

@@ -175,26 +175,26 @@ def _draw_heirs(env: Environment, deal: Deal, sample: Sequence[Address]) -> Deal
     providers = [state.require(PROVIDERS, address) for address in sample]
     named = {each for column in deal.columns for each in (column.holder, column.heir) if each}
     owners = {state.require(PROVIDERS, address).offer.owner for address in named}
-    fitting = [each for each in providers if _fits(env, each, deal, named)]
+    eligible = [each for each in providers if _fits(env, each, deal, named)]
     losers = {column.lost_by for column in deal.columns}
-    others = [each for each in fitting if each.address not in losers]
+    others = [each for each in eligible if each.address not in losers]
     heirs = _choose(seed, others, owners, len(numbers))
-    heirs += [each for each in fitting if each.address in losers]
+    heirs += [each for each in eligible if each.address in losers]
     for number, heir in zip(numbers, heirs, strict=False):
         deal = assign_column(env, deal, number, heir.address)
     return deal
 
 
 def _choose(
-    seed: Hash, fitting: Sequence[Provider], owners: Set[Address], count: int
+    seed: Hash, eligible: Sequence[Provider], owners: Set[Address], count: int
 ) -> list[Provider]:
     """Random providers. The first ones all have different owners, who are not in `owners`."""
-    chances = list(map(_chance, fitting))
+    chances = list(map(_chance, eligible))
     drawn: Sequence[Provider] = ()
     others: list[Provider] = []
     # Mostly a few draws are enough. They are the first ones of all.
-    for most in (2 * count, len(fitting)):
-        drawn = draw_weighted(seed, fitting, chances, most)
+    for most in (2 * count, len(eligible)):
+        drawn = draw_weighted(seed, eligible, chances, most)
         first: dict[Address, Provider] = {}
         for each in drawn:
             first.setdefault(each.offer.owner, each)

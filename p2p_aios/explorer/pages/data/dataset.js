@@ -1,13 +1,13 @@
 // One dataset: its terms, what is in it, and where it comes from.
 
-import { plural } from "../frame/format.js";
-import { Answer, Card, Command, Fields, Height, Id, Moment, Page, Plain, Table } from "../frame/parts.js";
-import { onBlock, onRound, useRead } from "../frame/reading.js";
-import { to } from "../frame/router.js";
-import { html } from "../frame/view.js";
+import { plural } from "../../frame/format.js";
+import { Answer, Card, Command, Fields, Height, Id, Moment, Page, Plain, Table } from "../../frame/parts.js";
+import { onBlock, onRound, useRead } from "../../frame/reading.js";
+import { to } from "../../frame/router.js";
+import { html } from "../../frame/view.js";
 import { DataCards } from "./datacard.js";
 import { DatasetName, nameIn, textIn, useDocument } from "./documents.js";
-import { taskColumns } from "./learning.js";
+import { taskColumns } from "../learning/learning.js";
 import { Lineage } from "./lineage.js";
 import { Terms } from "./terms.js";
 

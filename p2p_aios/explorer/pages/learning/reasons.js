@@ -1,8 +1,8 @@
 // Why a worker of a round was paid, or not, in a few words. `aios learn why` says it in sentences.
 
-import { words } from "../frame/format.js";
-import { State } from "../frame/parts.js";
-import { html } from "../frame/view.js";
+import { words } from "../../frame/format.js";
+import { State } from "../../frame/parts.js";
+import { html } from "../../frame/view.js";
 
 /** By the code of the node: the words, and whether they are good or bad news. */
 const REASONS = {

@@ -1,9 +1,9 @@
 // Jobs, and the workers that run them.
 
-import { count, words } from "../frame/format.js";
-import { Amount, Answer, Card, Command, Id, Page, State, Table } from "../frame/parts.js";
-import { onBlock, useRead } from "../frame/reading.js";
-import { html } from "../frame/view.js";
+import { count, words } from "../../frame/format.js";
+import { Amount, Answer, Card, Command, Id, Page, State, Table } from "../../frame/parts.js";
+import { onBlock, useRead } from "../../frame/reading.js";
+import { html } from "../../frame/view.js";
 
 export function WorkPage() {
   const workers = useRead("worker.list", {}, onBlock);

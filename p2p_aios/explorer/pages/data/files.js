@@ -1,8 +1,8 @@
 // Stored files in tables and pictures: how many of their columns are where they should be.
 
-import { leaves, plural } from "../frame/format.js";
-import { Id, State } from "../frame/parts.js";
-import { html } from "../frame/view.js";
+import { leaves, plural } from "../../frame/format.js";
+import { Id, State } from "../../frame/parts.js";
+import { html } from "../../frame/view.js";
 
 /** What a person sees of a column: stored, on its way to a provider, or nowhere. */
 const stateOf = ({ holder, heir }) => (holder !== null ? "stored" : heir !== null ? "fetching" : "missing");

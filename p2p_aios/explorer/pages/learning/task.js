@@ -1,12 +1,12 @@
 // One learning task: how its model improves, and its rounds.
 
-import { Outcomes } from "../frame/charts.js";
-import { amount, count, loss, plural, words } from "../frame/format.js";
-import { Amount, Answer, Card, Command, Fields, Figure, Figures, Height, Id, Page, Plain, State, Table } from "../frame/parts.js";
-import { onRound, useRead } from "../frame/reading.js";
-import { to } from "../frame/router.js";
-import { html } from "../frame/view.js";
-import { DatasetName } from "./documents.js";
+import { Outcomes } from "../../frame/charts.js";
+import { amount, count, loss, plural, words } from "../../frame/format.js";
+import { Amount, Answer, Card, Command, Fields, Figure, Figures, Height, Id, Page, Plain, State, Table } from "../../frame/parts.js";
+import { onRound, useRead } from "../../frame/reading.js";
+import { to } from "../../frame/router.js";
+import { html } from "../../frame/view.js";
+import { DatasetName } from "../data/documents.js";
 import { nameOf, Phases, roundsDone, scoredOf, shapeOf } from "./learning.js";
 import { figureOf, headlineOf, isRegression, Metrics, Progress, titleOf } from "./metrics.js";
 import { ModelLineage } from "./models.js";

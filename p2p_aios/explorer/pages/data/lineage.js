@@ -1,8 +1,8 @@
 // The lineage of a dataset as a picture: a box for each record, and arrows from what was there before.
 
-import { short } from "../frame/format.js";
-import { to } from "../frame/router.js";
-import { html, useEffect, useRef } from "../frame/view.js";
+import { short } from "../../frame/format.js";
+import { to } from "../../frame/router.js";
+import { html, useEffect, useRef } from "../../frame/view.js";
 import { nameIn, useDocument } from "./documents.js";
 
 const BOX = { width: 200, height: 46 };

@@ -1,11 +1,11 @@
 // Learning tasks: models that the network trains.
 
-import { Spark } from "../frame/charts.js";
-import { plural, words } from "../frame/format.js";
-import { Amount, Answer, Card, Command, Id, Page, State, Table } from "../frame/parts.js";
-import { onRound, useRead } from "../frame/reading.js";
-import { to } from "../frame/router.js";
-import { html } from "../frame/view.js";
+import { Spark } from "../../frame/charts.js";
+import { plural, words } from "../../frame/format.js";
+import { Amount, Answer, Card, Command, Id, Page, State, Table } from "../../frame/parts.js";
+import { onRound, useRead } from "../../frame/reading.js";
+import { to } from "../../frame/router.js";
+import { html } from "../../frame/view.js";
 import { figureOf, headlineOf, isRegression, metricOf, resultOf } from "./metrics.js";
 
 /** Phases of a round, in order. */

@@ -1,9 +1,9 @@
 // The Croissant document of a dataset. It is in the transaction that registered the dataset, so it is proven
 // like this transaction. Its owner wrote it, and the chain does not check what it says.
 
-import { useRead } from "../frame/reading.js";
-import { to } from "../frame/router.js";
-import { html, useMemo } from "../frame/view.js";
+import { useRead } from "../../frame/reading.js";
+import { to } from "../../frame/router.js";
+import { html, useMemo } from "../../frame/view.js";
 
 /** `{document, mark, fault}` for the record of a dataset. Both are undefined until they are there. */
 export function useDocument({ transaction }) {

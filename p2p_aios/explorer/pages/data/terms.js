@@ -1,8 +1,8 @@
 // What others may do with a dataset, in words: `p2p_aios/types/datasets.py`.
 
-import { count, words } from "../frame/format.js";
-import { Id } from "../frame/parts.js";
-import { html } from "../frame/view.js";
+import { count, words } from "../../frame/format.js";
+import { Id } from "../../frame/parts.js";
+import { html } from "../../frame/view.js";
 
 const TERMS = {
   no_restriction: ["Any use", "Everybody may use it for any purpose."],

@@ -1,11 +1,11 @@
 // One storage provider: its terms, and what it stores.
 
-import { count, leaves } from "../frame/format.js";
-import { Amount, Answer, Card, Fields, Figure, Figures, Id, Page, State, Table } from "../frame/parts.js";
-import { usePages } from "../frame/paging.js";
-import { onBlock, useRead } from "../frame/reading.js";
-import { to } from "../frame/router.js";
-import { html } from "../frame/view.js";
+import { count, leaves } from "../../frame/format.js";
+import { Amount, Answer, Card, Fields, Figure, Figures, Id, Page, State, Table } from "../../frame/parts.js";
+import { usePages } from "../../frame/paging.js";
+import { onBlock, useRead } from "../../frame/reading.js";
+import { to } from "../../frame/router.js";
+import { html } from "../../frame/view.js";
 import { Misses } from "./storage.js";
 
 const PAGES = { cursor: "after", placeOf: ({ slot }) => slot, rows: 25 };

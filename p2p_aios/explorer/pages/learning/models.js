@@ -1,10 +1,10 @@
 // Models that tasks have left or accounts have imported: the list, and one model with its download.
 
-import { usePages } from "../frame/paging.js";
-import { Answer, Card, Command, Fields, Figures, Height, Id, Page, Plain, State, Table } from "../frame/parts.js";
-import { useRead } from "../frame/reading.js";
-import { to } from "../frame/router.js";
-import { html, useState } from "../frame/view.js";
+import { usePages } from "../../frame/paging.js";
+import { Answer, Card, Command, Fields, Figures, Height, Id, Page, Plain, State, Table } from "../../frame/parts.js";
+import { useRead } from "../../frame/reading.js";
+import { to } from "../../frame/router.js";
+import { html, useState } from "../../frame/view.js";
 import { shapeOf } from "./learning.js";
 import { isRegression, Metrics, Progress, resultOf } from "./metrics.js";
 
@@ -87,7 +87,7 @@ function Download({ record: { number, model, best, features } }) {
     if (state.isBusy) return;
     setState({ isBusy: true });
     try {
-      const href = URL.createObjectURL(new Blob([await make(await import("../proof/model_files.js"))]));
+      const href = URL.createObjectURL(new Blob([await make(await import("../../proof/model_files.js"))]));
       Object.assign(document.createElement("a"), { href, download: name }).click();
       setTimeout(() => URL.revokeObjectURL(href), 60_000);
       setState({});

@@ -1,10 +1,10 @@
 // One job: what was asked, who ran it, and its receipt.
 
-import { words } from "../frame/format.js";
-import { Answer, Card, Page } from "../frame/parts.js";
-import { onBlock, useRead } from "../frame/reading.js";
-import { Value } from "../frame/values.js";
-import { html } from "../frame/view.js";
+import { words } from "../../frame/format.js";
+import { Answer, Card, Page } from "../../frame/parts.js";
+import { onBlock, useRead } from "../../frame/reading.js";
+import { Value } from "../../frame/values.js";
+import { html } from "../../frame/view.js";
 
 export function JobPage({ path: [id = ""] }) {
   const found = useRead("job.get", { id }, onBlock);

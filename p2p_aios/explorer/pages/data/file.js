@@ -1,11 +1,11 @@
 // One stored file: who has its columns, and how many can still be lost.
 
-import { useBlocks } from "../frame/chain.js";
-import { count, duration, leaves } from "../frame/format.js";
-import { Amount, Answer, Card, Fields, Figure, Figures, Id, Page, Plain, Table } from "../frame/parts.js";
-import { onBlock, useRead } from "../frame/reading.js";
-import { to } from "../frame/router.js";
-import { html } from "../frame/view.js";
+import { useBlocks } from "../../frame/chain.js";
+import { count, duration, leaves } from "../../frame/format.js";
+import { Amount, Answer, Card, Fields, Figure, Figures, Id, Page, Plain, Table } from "../../frame/parts.js";
+import { onBlock, useRead } from "../../frame/reading.js";
+import { to } from "../../frame/router.js";
+import { html } from "../../frame/view.js";
 import { Columns, Health, sizeOf, spareOf } from "./files.js";
 
 export function FilePage({ path: [id = ""] }) {

@@ -1,10 +1,10 @@
 // The data card of a dataset as bars: how complete it is, and how its classes and groups are balanced. It is
 // a part of a document that anybody can write, so any field may be missing or of another kind.
 
-import { Share } from "../frame/charts.js";
-import { count, percent, plural } from "../frame/format.js";
-import { Card, Table } from "../frame/parts.js";
-import { html } from "../frame/view.js";
+import { Share } from "../../frame/charts.js";
+import { count, percent, plural } from "../../frame/format.js";
+import { Card, Table } from "../../frame/parts.js";
+import { html } from "../../frame/view.js";
 
 const TABLES_MAX = 20;
 const ROWS_MAX = 100;

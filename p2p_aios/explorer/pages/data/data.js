@@ -1,10 +1,10 @@
 // All datasets, the newest first.
 
-import { ago, moment, plural } from "../frame/format.js";
-import { Answer, Card, Command, Id, Page, State, Table } from "../frame/parts.js";
-import { usePages } from "../frame/paging.js";
-import { useNow } from "../frame/reading.js";
-import { html } from "../frame/view.js";
+import { ago, moment, plural } from "../../frame/format.js";
+import { Answer, Card, Command, Id, Page, State, Table } from "../../frame/parts.js";
+import { usePages } from "../../frame/paging.js";
+import { useNow } from "../../frame/reading.js";
+import { html } from "../../frame/view.js";
 import { DatasetLink } from "./documents.js";
 import { briefTerms } from "./terms.js";
 

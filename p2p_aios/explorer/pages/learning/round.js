@@ -1,11 +1,11 @@
 // One round of a learning task: what each worker's update was worth, and why some were refused.
 
-import { Deviation } from "../frame/charts.js";
-import { count, loss, words } from "../frame/format.js";
-import { Amount, Answer, Card, Command, Figure, Figures, Height, Id, Page, State, Table } from "../frame/parts.js";
-import { onRound, useRead } from "../frame/reading.js";
-import { to } from "../frame/router.js";
-import { html } from "../frame/view.js";
+import { Deviation } from "../../frame/charts.js";
+import { count, loss, words } from "../../frame/format.js";
+import { Amount, Answer, Card, Command, Figure, Figures, Height, Id, Page, State, Table } from "../../frame/parts.js";
+import { onRound, useRead } from "../../frame/reading.js";
+import { to } from "../../frame/router.js";
+import { html } from "../../frame/view.js";
 import { Phases } from "./learning.js";
 import { Metrics } from "./metrics.js";
 import { Reason } from "./reasons.js";

@@ -1,10 +1,10 @@
 // The storage network: who stores files for others, and how the files are.
 
-import { Share } from "../frame/charts.js";
-import { amount, count, leaves } from "../frame/format.js";
-import { Amount, Answer, Card, Command, Figure, Figures, Id, Page, State, Table } from "../frame/parts.js";
-import { onBlock, useRead } from "../frame/reading.js";
-import { html } from "../frame/view.js";
+import { Share } from "../../frame/charts.js";
+import { amount, count, leaves } from "../../frame/format.js";
+import { Amount, Answer, Card, Command, Figure, Figures, Id, Page, State, Table } from "../../frame/parts.js";
+import { onBlock, useRead } from "../../frame/reading.js";
+import { html } from "../../frame/view.js";
 import { fileColumns, spareOf } from "./files.js";
 
 const PROVIDERS_MAX = 100;
