@@ -31,8 +31,11 @@ NAMED_LENGTH = 60
 
 # Shrunk failures print their own reproduction; a time limit per example would only measure how
 # busy the machine is.
-hypothesis.settings.register_profile("full", deadline=None, print_blob=True, max_examples=FULL)
-hypothesis.settings.register_profile("fast", deadline=None, print_blob=True, max_examples=FAST)
+UNTIMED = hypothesis.settings(
+    deadline=None, print_blob=True, suppress_health_check=[hypothesis.HealthCheck.too_slow]
+)
+hypothesis.settings.register_profile("full", UNTIMED, max_examples=FULL)
+hypothesis.settings.register_profile("fast", UNTIMED, max_examples=FAST)
 
 
 def pytest_addoption(parser: pytest.Parser) -> None:

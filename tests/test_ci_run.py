@@ -8,10 +8,10 @@ from pathlib import Path
 
 import pytest
 
-from tests.schedule import QUICK
+from tests.schedule import CALCULATIONS, PATIENT, QUICK, TESTS
 
 ROOT = Path(__file__).parent.parent
-STEPS = ("python", "torch", "helia", "conda", "compiler", "programs", "wheel")
+STEPS = ("python", "torch", "helia", "conda", "compiler", "programs", "wheel", "dataclasses")
 README = """# A project
 
 ## Run it
@@ -103,8 +103,9 @@ def test_the_rest_runs_after_the_quick_part(checkout: Path, failing: str, status
     assert (done.returncode, done.stdout.split()) == (status, ["quick", "rest"])
 
 
-def test_the_quick_part_names_what_exists() -> None:
-    assert [name for name in QUICK if not (ROOT / "tests" / name).exists()] == []
+def test_the_schedule_names_what_exists() -> None:
+    assert [name for name in (*QUICK, *CALCULATIONS) if not (TESTS / name).exists()] == []
+    assert [name for name in PATIENT if not (TESTS / "live" / f"{name}.py").exists()] == []
 
 
 def test_a_failing_first_line_of_several_is_not_passed_over(checkout: Path) -> None:
