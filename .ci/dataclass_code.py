@@ -1,7 +1,7 @@
 """Keeps the compiled methods of dataclasses, as Python keeps the code of modules in .pyc files.
 
 `dataclasses` writes each method as text, and compiles it in every process. For the hundreds of
-records of AIOS, this takes a third of a program's start, and the tests start about a thousand
+records of AIOS, this takes a third of a program's start, and the tests start hundreds of
 programs. The same text gives the same code, so nothing else changes.
 
 Run as a script, this file installs itself into the environment of its interpreter.

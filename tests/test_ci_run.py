@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 
-from tests.schedule import CALCULATIONS, PATIENT, QUICK, TESTS
+from tests.schedule import PATIENT, QUICK, TESTS
 
 ROOT = Path(__file__).parent.parent
 STEPS = ("python", "torch", "helia", "conda", "compiler", "programs", "wheel", "dataclasses")
@@ -104,7 +104,7 @@ def test_the_rest_runs_after_the_quick_part(checkout: Path, failing: str, status
 
 
 def test_the_schedule_names_what_exists() -> None:
-    assert [name for name in (*QUICK, *CALCULATIONS) if not (TESTS / name).exists()] == []
+    assert [name for name in QUICK if not (TESTS / name).exists()] == []
     assert [name for name in PATIENT if not (TESTS / "live" / f"{name}.py").exists()] == []
 
 
