@@ -84,7 +84,14 @@ class Standing:
         return max(heights)
 
     async def catch_up(self) -> None:
-        await self.reach(await self.reach(1))
+        """Wait until each node has what is final at any of them now."""
+        await self.reach(1)
+        heights = []
+        for node in range(len(self.plan.nodes)):
+            # A node's status names a new block a moment later than its other answers do.
+            async with self.client(node) as client:
+                heights.append((await client.block()).header.height)
+        await self.reach(max(heights))
 
 
 @contextmanager

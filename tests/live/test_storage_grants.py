@@ -33,6 +33,7 @@ from testnet.ensemble.service import ServiceProcess
 from testnet.folder.creation import Wish, place_worker
 from testnet.folder.digits import digits_task
 from testnet.folder.layout import Layout, Plan
+from tests.live.changed_testnet import LAGGING
 from tests.live.standing_testnet import (
     Standing,
     remove_section,
@@ -55,7 +56,7 @@ def testnet(tmp_path: Path) -> Iterator[Standing]:
         without_examiners(layout)
         remove_section(layout, "compute", "node-2", "node-3")
 
-    with standing_testnet(tmp_path / "net", Wish(workers=0), prepare=prepare) as standing:
+    with standing_testnet(tmp_path / "net", Wish(workers=0), LAGGING, prepare) as standing:
         yield standing
 
 
@@ -73,10 +74,12 @@ async def test_a_drawn_worker_reads_what_nobody_else_can(
     async with testnet.client(1) as client:
         cid = parse_cid(text)
         await fund(layout, client)
+        await testnet.catch_up()
         guest = await trio.to_thread.run_sync(make_guest, layout, plan, text)
         async with joined(client, [guest]):
             task = replace(digits_task(layout, plan, 1), commit_blocks=1000)
             id = await submit_digits(layout, client, task)
+            await testnet.catch_up()
             await check_locked(client, cid, STRANGER, WORKER)
             grant = ("storage", "grant", text, DELEGATE.public_key.hex(), "--work", id.hex())
             await trio.to_thread.run_sync(aios, *grant)
@@ -85,14 +88,17 @@ async def test_a_drawn_worker_reads_what_nobody_else_can(
                 async with trio.open_nursery() as nursery:
                     tell = lambda _, worker: served.append(worker)  # noqa: E731
                     nursery.start_soon(StorageClient(client, DELEGATE).delegate, [cid], tell)
-                    while (await client.round(id, 0)).phase is not RoundPhase.SETTLED:
+                    while not (await client.task(id)).is_finished:
                         await trio.sleep(0.5)
                     nursery.cancel_scope.cancel()
             assert served == [WORKER.address]
-            (seat,) = (await client.round(id, 0)).seats
+            round = await client.round(id, 0)
+            (seat,) = round.seats
+            assert round.phase is RoundPhase.SETTLED, round.code
             assert seat.update is not None
         await check_locked(client, cid, STRANGER)
         dataset = bytes.fromhex(await trio.to_thread.run_sync(register_digits, aios, folder, text))
+        await testnet.catch_up()
         alice = load_keystore(layout.wallet("alice"), None)
         found = await DatasetClient(client, alice).confirm(dataset, cid)
         assert [each.finding for each in found] == [CardFinding.RIGHT] * 3

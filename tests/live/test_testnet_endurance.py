@@ -29,12 +29,13 @@ from testnet import faults
 from testnet.folder.creation import Wish
 from testnet.folder.layout import Layout
 from testnet.health.inspection import check_nothing_lost, compare_nodes, fetch_chain, wait_height
+from tests.live.changed_testnet import supervisor_with
 from tests.live.shifting_node import CLOCK
 from tests.live.standing_testnet import Standing, standing_testnet
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 
-SHIFTING_TESTNET = Path(__file__).with_name("shifting_testnet.py")
+SHIFTING = supervisor_with("shifting_node.py", 0, 1, 2, 3)
 RETURN_S_MAX = 60.0
 SMALL_DISK_BYTES = 64 << 20
 CROWD = HANDSHAKES_MAX + 44
@@ -74,7 +75,7 @@ def network(tmp_path_factory: pytest.TempPathFactory, disk: Path | None) -> Iter
 
     root = tmp_path_factory.mktemp("endurance") / "net"
     wish = Wish(nodes=4, workers=0, has_ray=False)
-    with standing_testnet(root, wish, (str(SHIFTING_TESTNET),), prepare) as standing:
+    with standing_testnet(root, wish, SHIFTING, prepare) as standing:
         yield standing
 
 

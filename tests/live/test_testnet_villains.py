@@ -7,7 +7,6 @@ The villains are accounts: a contributor is nothing but a key that signs.
 
 from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import dataclass, replace
-from pathlib import Path
 
 import numpy as np
 import pytest
@@ -48,11 +47,11 @@ from testnet.demo.submission import submit_digits
 from testnet.folder.creation import Wish
 from testnet.folder.digits import MODEL, UPDATE_LIMIT, digits_task
 from tests.ledger.world import WORKER_BOND
+from tests.live.changed_testnet import supervisor_with
 from tests.live.standing_testnet import Standing, Watch, standing_testnet, without_examiners
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(400)]
 
-LYING_TESTNET = Path(__file__).with_name("lying_testnet.py")
 FUNDS = Amount(20 * AIOS)
 """For the bond of a worker, that of an update, and fees."""
 PHASE_S_MAX = 60.0
@@ -110,7 +109,7 @@ BYSTANDER = Villain("bystander", None, "")
 @pytest.fixture(scope="module")
 def testnet(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Standing]:
     root = tmp_path_factory.mktemp("villains") / "net"
-    wish, program = Wish(nodes=4, workers=1), (str(LYING_TESTNET),)
+    wish, program = Wish(nodes=4, workers=1), supervisor_with("lying_node.py", 3)
     with standing_testnet(root, wish, program, without_examiners) as standing:
         yield standing
 

@@ -113,7 +113,8 @@ async def test_a_running_chain_adopts_a_chapter_that_no_shared_file_knows(
         async with client.subscribe_events(("GreetingAnswered",)) as answers:
             await client.send_and_wait(alice, Greet("hello"))
             with trio.fail_after(START_S_MAX):
-                answered = (await anext(answers)).event
+                notice = await anext(answers)
+        answered = notice.event
         assert isinstance(answered, GreetingAnswered)
         assert answered.guest == alice.address
         described = await client.discover()
@@ -126,7 +127,7 @@ async def test_a_running_chain_adopts_a_chapter_that_no_shared_file_knows(
 
     network.start(3)
     async with network.client(3, checked=network.genesis) as late:
-        await wait_height(late, epoch * EPOCH_BLOCKS + 2, START_S_MAX)
+        await wait_height(late, notice.height, START_S_MAX)
         found = await late.read(get_greeting, GetGreeting(alice.address))
         assert (found.words, found.host) == ("hello", answered.host)
         record = await late.record(GREETINGS, alice.address)

@@ -7,6 +7,7 @@ import pytest
 import trio
 
 from testnet.folder.creation import Wish
+from tests.live.changed_testnet import LAGGING
 from tests.live.standing_testnet import Standing, standing_testnet
 
 
@@ -21,7 +22,7 @@ class SharedTestnet(ExitStack):
     def get(self) -> Standing:
         if not self._running:
             root, wish = self._folders.mktemp("plain") / "net", Wish(workers=0, has_ray=False)
-            self._running.append(self.enter_context(standing_testnet(root, wish)))
+            self._running.append(self.enter_context(standing_testnet(root, wish, LAGGING)))
             self.callback(self._running.clear)
         return self._running[0]
 

@@ -148,6 +148,7 @@ async def test_each_is_refused_with_its_code_and_costs_nobody_anything(testnet: 
         forge = await forge_for(testnet, client)
         # So that there is a nonce to replay.
         await client.send_and_wait(forge.key, forge.pay(AIOS))
+        await testnet.catch_up()
         forge = await forge_for(testnet, client)
         parties = forge.key.address, forge.recipient.address, STRANGER.address
         before = await testnet.accounts(*parties)
@@ -218,6 +219,7 @@ async def test_two_that_exclude_each_other_end_with_one(testnet: Standing) -> No
                 nursery.start_soon(pay_and_tell, client, forge, amount, outcomes)
         assert sorted(code == "ok" for code in outcomes.values()) == [False, True]
         assert set(outcomes.values()) <= {"ok", "transaction_replaced", "nonce_taken"}
+        await testnet.catch_up()
         (after,) = await testnet.accounts(forge.recipient.address)
         (paid,) = (amount for amount, code in outcomes.items() if code == "ok")
         assert after.balance - before.balance == paid

@@ -3,6 +3,7 @@
 from pathlib import Path
 
 import pytest
+import trio
 
 from testnet.demo.owner import DataOwner
 from tests.live.standing_testnet import Standing
@@ -19,5 +20,6 @@ def test_validators_confirm_a_card_for_somebody_who_checks_the_node(
     dataset = register_digits(aios, folder, cid)
     trusted, other = tmp_path / "checkpoint.json", testnet.plan.nodes[1].url
     aios("node", "checkpoint", "--out", trusted)
+    trio.run(testnet.catch_up)
     found = aios("--rpc", other, "data", "confirm", dataset, cid, "--checkpoint", trusted)
     assert [each["finding"] for each in found] == ["right"] * 3

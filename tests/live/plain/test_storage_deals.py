@@ -44,6 +44,7 @@ async def test_a_file_outlives_half_of_its_providers(testnet: Standing, tmp_path
             told = await StorageClient(client, account).put(tmp_path / "data.bin", days=DAYS)
         (deal,) = await find_deals(client, account.address)
         assert deal.stored == len(deal.columns) == 4
+    await testnet.catch_up()
     with ExitStack() as damages:
         for node, others in earlier.items():
             lost = stored_files(testnet, node) - others

@@ -1,0 +1,46 @@
+"""`python -m testnet`, but some nodes run a script of this folder. A killed one is soon restarted.
+
+python changed_testnet.py SCRIPT NODE,NODE… DIR [--watch-parent]
+"""
+
+import logging
+import sys
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+
+import trio
+
+from testnet.ensemble import service
+from testnet.ensemble.ensemble import Stages
+from testnet.ensemble.readiness import until_ready
+from testnet.ensemble.roster import AIOS, stages_of
+from testnet.ensemble.supervise import supervise
+from testnet.folder.layout import Layout, Plan, layout_at
+
+
+def supervisor_with(script: str, *nodes: int) -> tuple[str, ...]:
+    """The `program` of `standing_testnet`, if these nodes are to run the script."""
+    names = ",".join(f"node-{node}" for node in nodes)
+    return __file__, str(Path(__file__).with_name(script)), names
+
+
+LAGGING = supervisor_with("lagging_node.py", 1, 2, 3)
+"""Exposes a test that acts at the first node, and reads at another without waiting for it."""
+
+
+def compose(script: str, nodes: list[str], layout: Layout, plan: Plan) -> Stages:
+    def change(spec: service.ServiceSpec) -> service.ServiceSpec:
+        return replace(spec, argv=(sys.executable, script, *spec.argv[len(AIOS) :]))
+
+    stages = stages_of(layout, plan)
+    return [[change(spec) if spec.name in nodes else spec for spec in stage] for stage in stages]
+
+
+if __name__ == "__main__":
+    script, nodes, root = sys.argv[1:4]
+    service.BACKOFF_MOST_S = 1.0  # type: ignore[misc]
+    logging.basicConfig(level=logging.INFO)
+    pipe = sys.stdin.fileno() if "--watch-parent" in sys.argv else None
+    changed = partial(compose, script, nodes.split(","))
+    trio.run(partial(supervise, layout_at(Path(root)), changed, until_ready, None, pipe))
