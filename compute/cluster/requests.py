@@ -4,6 +4,7 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, Protocol
 
 from compute.cluster.computing import Compute
+from compute.verify.audits import answer_audit
 from compute.verify.panel import inspect_round, judge_round, repeat_job, warm_up
 from p2p_aios.types.gateway import (
     Answered,
@@ -17,6 +18,7 @@ from p2p_aios.types.gateway import (
 )
 from p2p_aios.types.job_work import RepeatJob
 from p2p_aios.types.learning_work import InspectRound, JudgeRound
+from p2p_aios.types.standards import CountGroups
 
 
 class GatewayBackend(Protocol):
@@ -67,6 +69,7 @@ HANDLERS: Final[dict[type[WorkRequest], ClusterHandler]] = {
     InspectRound: computed(inspect_round),
     JudgeRound: computed(judge_round),
     RepeatJob: computed(repeat_job),
+    CountGroups: computed(answer_audit),
 }
 WARM_UPS: Final = (warm_up,)
 """Done once in the process for computations, before the first request."""

@@ -17,7 +17,7 @@ from compute.exact import arithmetic as exact
 from compute.exact.layout import split_layers
 from compute.exact.logistic import class_logits
 from compute.exact.quantize import FRACTION_BITS, ONE, Int32s, Int64s
-from compute.exact.shard import Shard
+from compute.exact.shard import Shard, join_shards
 from p2p_aios.types.learning import Score
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, Objective
 
@@ -35,7 +35,7 @@ def score_stack(
     spec: ModelSpec, models: Int32s, shards: Sequence[Shard], watch: TrailWatch | None
 ) -> list[tuple[Score, ...]]:
     """For each model, its scores on all shards. models: (count, parameters)."""
-    joined = _join(shards)
+    joined = join_shards(shards)
     # Sums only: a task can ask for hundreds of small models on millions of rows.
     loss, correct = np.zeros((2, len(shards), len(models)), np.int64)
     ends = list(accumulate(len(shard.labels) for shard in shards))
@@ -101,12 +101,3 @@ def squared_error(z: Int32s, labels: Int64s) -> Int64s:
     error = np.minimum(np.abs(z[..., 0] - labels), ERROR_MAX)
     result: Int64s = (error * error) >> FRACTION_BITS
     return result
-
-
-def _join(shards: Sequence[Shard]) -> Shard:
-    if len(shards) == 1:
-        return shards[0]
-    features = np.concatenate([shard.features for shard in shards])
-    return Shard(
-        features, np.concatenate([shard.labels for shard in shards]), shards[0].has_numbers
-    )

@@ -1,13 +1,15 @@
 """Blobs of test shards: rows with labels, with which every validator scores a model.
 
-    [version, rows, columns, features, labels]
+    [version, rows, columns, features, labels, groups]
 
 `features` is row-major int32 with 24 fractional bits. In version 1, `labels` are class numbers,
 uint32. In version 2, they are the numbers of a regression, int32 with 24 fractional bits. All are
-little-endian.
+little-endian. Only the shards of a task with sensitive columns have `groups`: row-major, one byte
+for each such column, with the number of the row's group (`types.fairness.Tallies`).
 """
 
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from typing import Annotated, Final
 
 import numpy as np
@@ -16,8 +18,10 @@ import numpy.typing as npt
 from compute.exact.quantize import Int32s, Int64s, quantize
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
 from p2p_aios.types.blob_checks import NUMBER_SHARD
+from p2p_aios.types.fairness import SENSITIVE_MAX, Mitigation, SensitiveColumn, group_ranges
 
 LABEL_MAX: Final = (1 << 20) - 1
 """Largest class number: one less than the largest number of outputs of a model."""
@@ -35,6 +39,7 @@ class ShardBlob:
     columns: Annotated[int, Range(1, 1 << 20)]
     features: Annotated[bytes, Size(_ITEM_BYTES, SHARD_BYTES_MAX)]
     labels: Annotated[bytes, Size(_ITEM_BYTES, ROWS_MAX * _ITEM_BYTES)]
+    groups: Annotated[bytes, Size(0, ROWS_MAX * SENSITIVE_MAX), Since(2)] = b""
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,12 +55,34 @@ class Shard:
     """(rows,), class numbers from 0, or numbers with 24 fractional bits."""
     has_numbers: bool = False
     """Whether the labels are the numbers of a regression."""
+    groups: Int64s | None = None
+    """(rows, sensitive columns), numbers of groups."""
+    mitigation: Mitigation | None = None
+    """How the groups change the loss on these rows. It is the task's, and not in the blob."""
 
     def select(self, rows: slice | npt.NDArray[np.integer]) -> "Shard":
-        return Shard(self.features[rows], self.labels[rows], self.has_numbers)
+        groups = None if self.groups is None else self.groups[rows]
+        return replace(self, features=self.features[rows], labels=self.labels[rows], groups=groups)
 
 
-def make_shard(x: npt.NDArray[np.floating], y: npt.NDArray[np.integer | np.floating]) -> Shard:
+def join_shards(shards: Sequence[Shard]) -> Shard:
+    """The rows of shards of one task. A single one is not copied."""
+    if len(shards) == 1:
+        return shards[0]
+    groups = [shard.groups for shard in shards if shard.groups is not None]
+    return replace(
+        shards[0],
+        features=np.concatenate([shard.features for shard in shards]),
+        labels=np.concatenate([shard.labels for shard in shards]),
+        groups=np.concatenate(groups) if groups else None,
+    )
+
+
+def make_shard(
+    x: npt.NDArray[np.floating],
+    y: npt.NDArray[np.integer | np.floating],
+    groups: Int64s | None = None,
+) -> Shard:
     """Make a shard from float features (rows, columns) and labels (rows,).
 
     Integer labels are classes, and float labels are the numbers of a regression.
@@ -64,11 +91,11 @@ def make_shard(x: npt.NDArray[np.floating], y: npt.NDArray[np.integer | np.float
     if x.ndim != 2 or y.shape != x.shape[:1] or not len(y):
         raise Invalid("shard_malformed", "x must be rows × columns, and y a label for each row")
     if y.dtype.kind == "f":
-        return Shard(quantize(x), quantize(y.astype(np.float64)).astype(np.int64), has_numbers=True)
+        return Shard(quantize(x), quantize(y.astype(np.float64)).astype(np.int64), True, groups)
     # Compare before the conversion. Otherwise an overflow could give another class number.
     if y.dtype.kind not in "iu" or int(y.min()) < 0 or int(y.max()) > LABEL_MAX:
         raise Invalid("shard_malformed", f"labels must be class numbers from 0 to {LABEL_MAX}")
-    return Shard(quantize(x), y.astype(np.int64))
+    return Shard(quantize(x), y.astype(np.int64), groups=groups)
 
 
 def write_shard(shard: Shard) -> bytes:
@@ -78,19 +105,38 @@ def write_shard(shard: Shard) -> bytes:
     version = NUMBER_SHARD if shard.has_numbers else VERSION
     labels = np.ascontiguousarray(shard.labels, _LABEL_TYPES[version]).tobytes()
     kind = NumberShardBlob if shard.has_numbers else ShardBlob
-    blob = schema.encode(kind(version, rows, columns, features, labels))
+    groups = b"" if shard.groups is None else shard.groups.astype(np.uint8).tobytes()
+    blob = schema.encode(kind(version, rows, columns, features, labels, groups))
     if len(blob) > SHARD_BYTES_MAX:
         raise Invalid("shard_too_large", f"{len(blob)} bytes; the maximum is {SHARD_BYTES_MAX}")
-    read_shard(blob, columns, 0 if shard.has_numbers else LABEL_MAX + 1)
+    _read(blob, columns, 0 if shard.has_numbers else LABEL_MAX + 1)
     return blob
 
 
-def read_shard(blob: bytes, columns: int, classes: int = 0) -> Shard:
-    """Read a shard, and check that it has `columns` features and labels below `classes`.
+def read_shard(
+    blob: bytes, columns: int, classes: int = 0, sensitive: Sequence[SensitiveColumn] = ()
+) -> Shard:
+    """Read a shard, and check that it has `columns` features, labels below `classes`, and groups
+    of just these sensitive columns.
 
     classes: 0 for a regression, whose labels are numbers.
     Raises Invalid: `shard_malformed`, `shard_misshapen`, `shard_label_out_of_range`.
     """
+    shard, cells = _read(blob, columns, classes)
+    if len(cells) == len(shard.labels) * len(sensitive):
+        if not sensitive:
+            return shard
+        groups = np.frombuffer(cells, np.uint8).astype(np.int64).reshape(-1, len(sensitive))
+        ends = zip(
+            group_ranges(sensitive), groups.min(0).tolist(), groups.max(0).tolist(), strict=True
+        )
+        if all(lowest in own and highest in own for own, lowest, highest in ends):
+            return replace(shard, groups=groups)
+    raise Invalid("shard_misshapen", "it was not made with the task's sensitive columns")
+
+
+def _read(blob: bytes, columns: int, classes: int) -> tuple[Shard, bytes]:
+    """The shard without its groups, and these."""
     has_numbers = not classes
     try:
         record: ShardBlob = (
@@ -115,4 +161,4 @@ def read_shard(blob: bytes, columns: int, classes: int = 0) -> Shard:
     labels = np.frombuffer(record.labels, _LABEL_TYPES[record.version]).astype(np.int64)
     if classes and int(labels.max()) >= classes:
         raise Invalid("shard_label_out_of_range", f"a label exceeds the model's {classes} outputs")
-    return Shard(features.reshape(record.rows, columns), labels, has_numbers)
+    return Shard(features.reshape(record.rows, columns), labels, has_numbers), record.groups

@@ -11,9 +11,10 @@ from compute.export.descriptions import (
     short_name,
 )
 from compute.export.graph import describe_input, input_names
-from compute.export.manifest import CURVE_FILE, ModelManifest
+from compute.export.manifest import CURVE_FILE, FAIRNESS_FILE, ModelManifest
 from compute.export.model import TrainedModel
 from compute.export.proofs import ProvenModel
+from compute.fairness import words
 from compute.features.document import ClassLabel
 from compute.features.summary import describe_column
 from p2p_aios.codec.cid import format_cid
@@ -38,10 +39,26 @@ _TRAINING: Final = """\
 
 ![The loss and the metrics by round]({curve})
 
+## Fairness
+
+{fairness}
+
 ## Protection of the training rows
 
 {protection}. The chain cannot see whether a contributor has applied it.
 An ε counts only the updates of this task, not what refusals reveal."""
+_FAIRNESS: Final = """\
+The validators have counted the decisions of the best weights on the test rows. The ideal decision
+is the label. The submitter has chosen these rows and groups. Mitigation: {mitigation}.
+
+{tables}
+
+In brackets stands the 95 % confidence interval. A gap is the highest rate minus the lowest one.
+
+![The rates of the groups, and the gaps by round]({picture})"""
+_UNMEASURED: Final = """\
+Its task has named no sensitive columns. `aios model fairness FOLDER TABLE --group COLUMN` measures
+it on any table."""
 _CARD: Final = """\
 # {heading} {label}
 
@@ -126,6 +143,7 @@ def _training(manifest: ModelManifest, task: LearningTask, proven: ProvenModel) 
         else "The test rows were public, so contributors could have trained on them.",
         unit=" The RMSE has the unit of the label." * ("RMSE" in figures_of(manifest.best)),
         curve=CURVE_FILE,
+        fairness=_fairness(task, proven.fairness),
         protection=_sentence(describe_protection(manifest)),
     )
 
@@ -139,6 +157,18 @@ def _results(manifest: ModelManifest) -> str:
         count = weights.score.rows if weights.score else 0
         rows.append([name, f"`{file}`", str(weights.round), *cells, f"{count:,}"])
     return _table(rows)
+
+
+def _fairness(task: LearningTask, course: words.Course) -> str:
+    if not course:
+        return _UNMEASURED
+    report = course[task.best_round or 0]
+    summary = [["", ""], *map(list, words.summarise(report).items())]
+    tables = (summary, *map(words.group_table, report.columns), words.gap_table(report))
+    parts = [_table([[*map(_plain, row)] for row in table]) for table in tables]
+    parts += (f"{_plain(sentence)}." for sentence in words.describe_left_out(report))
+    mitigation = words.describe_mitigation(task.spec.plan.mitigation)
+    return _FAIRNESS.format(mitigation=mitigation, tables="\n\n".join(parts), picture=FAIRNESS_FILE)
 
 
 def _origin(manifest: ModelManifest, task: LearningTask | None) -> str:

@@ -16,6 +16,7 @@ from compute.export.manifest import ModelManifest, format_manifest, read_manifes
 from compute.export.model import TrainedModel
 from compute.export.proofs import ProvenModel
 from compute.export.weights import WeightsLayout
+from compute.fairness.plot import draw_report
 from compute.features.document import format_features
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.files import sync_folder, write_new
@@ -91,6 +92,7 @@ def write_model(
 ) -> None:
     """Write the files that follow from the models. Raises OSError."""
     onnx, layout = encode_onnx(best), WeightsLayout(manifest.tensors, best.family.recipe)
+    course = proven.fairness
     contents = {
         files.MANIFEST_FILE: format_manifest(manifest),
         files.FEATURES_FILE: format_features(best.features),
@@ -99,6 +101,9 @@ def write_model(
         files.RECIPE_FILE: next(iter(best.family.documents), None),
         files.ONNX_FILE: onnx,
         files.CURVE_FILE: draw_curve(proven.settled, manifest.best) if proven.task else None,
+        files.FAIRNESS_FILE: draw_report(course[manifest.best.round or 0], course)
+        if course
+        else None,
         files.CARD_FILE: write_card(manifest, best, proven, onnx is not None).encode(),
     }
     for name, content in contents.items():

@@ -34,12 +34,14 @@ LAST_FILE: Final = "last.safetensors"
 ONNX_FILE: Final = "model.onnx"
 CARD_FILE: Final = "README.md"
 CURVE_FILE: Final = "curve.png"
+FAIRNESS_FILE: Final = "fairness.png"
+"""Only if the task names sensitive columns."""
 PROOFS_FILE: Final = "proofs.cbor"
 ROUNDS_FOLDER: Final = "rounds"
 """The inputs of all rounds, each in a file whose name is its CID. Only on request."""
 OWN_NAMES: Final = frozenset(
     {MANIFEST_FILE, FEATURES_FILE, RECIPE_FILE, BEST_FILE, LAST_FILE, ONNX_FILE}
-    | {CARD_FILE, CURVE_FILE, PROOFS_FILE, ROUNDS_FOLDER}
+    | {CARD_FILE, CURVE_FILE, FAIRNESS_FILE, PROOFS_FILE, ROUNDS_FOLDER}
 )
 
 

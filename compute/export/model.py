@@ -21,7 +21,7 @@ import pyarrow as pa
 
 from compute.exact.arithmetic import exp_negative
 from compute.exact.layout import GraphNodes, NamedShape
-from compute.exact.quantize import ONE, Float64s, Int32s, quantize
+from compute.exact.quantize import Float64s, Int32s, quantize
 from compute.export.manifest import (
     FEATURES_FILE,
     MANIFEST_FILE,
@@ -33,6 +33,7 @@ from compute.export.manifest import (
     read_part,
 )
 from compute.export.weights import WeightsLayout
+from compute.fairness.tally import Decisions, decide
 from compute.features.cells import read_texts
 from compute.features.columns import TableColumns
 from compute.features.document import ClassLabel, FeaturesDocument, read_features
@@ -131,20 +132,27 @@ class TrainedModel:
 
     def predict_batches(self, rows: Any) -> Iterator[PredictedRows]:
         """Both, for a bounded number of rows at a time. There is at least one batch."""
+        label, classes = self.features.label, self.classes
+        for outputs in self._outputs(rows):
+            decided = decide(label, outputs)
+            if isinstance(label, ClassLabel):
+                yield PredictedRows(classes[decided], softmax(outputs))
+            else:
+                yield PredictedRows(decided, np.zeros((len(outputs), 0)))
+
+    def decide(self, rows: Any) -> Decisions:
+        """As `predict`, but a class is its place in `classes`."""
+        return np.concatenate([decide(self.features.label, z) for z in self._outputs(rows)])
+
+    def _outputs(self, rows: Any) -> Iterator[Int32s]:
         table, classes = as_table(rows), self.classes
         step = max(1, BATCH_CELLS_MAX // max(self.features.width, len(classes)))
         for start in range(0, max(1, table.num_rows), step):
             x = quantize(transform(self.features, table.slice(start, step), start))
             if len(x):
-                outputs = self.family.outputs(self.parameters, x)
+                yield self.family.outputs(self.parameters, x)
             else:
-                outputs = np.zeros((0, max(1, len(classes))), np.int32)
-            label = self.features.label
-            if isinstance(label, ClassLabel):
-                yield PredictedRows(classes[outputs.argmax(axis=1)], softmax(outputs))
-            else:
-                numbers = outputs[:, 0] / ONE * float(label.scale) + float(label.center)
-                yield PredictedRows(numbers, np.zeros((len(x), 0)))
+                yield np.zeros((0, max(1, len(classes))), np.int32)
 
 
 def load_model(

@@ -25,6 +25,7 @@ from compute.export.manifest import (
     plain_features,
     read_part,
 )
+from compute.fairness.words import Course, report_round
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
 from p2p_aios.consensus.committee import last_height
@@ -107,6 +108,13 @@ class ProvenModel:
             for view in self.rounds
             if view.aggregate is not None and view.score is not None
         ]
+
+    @property
+    def fairness(self) -> Course:
+        """Empty if no task has named sensitive columns."""
+        task = self.task
+        reports = ((v.round, task and report_round(task.spec, v.tallies)) for v in self.rounds)
+        return {number: report for number, report in reports if report}
 
     @property
     def _terms(self) -> SubmitTask | ModelRecord:

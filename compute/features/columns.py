@@ -9,6 +9,7 @@ import pyarrow as pa
 from compute.features.document import FeaturesDocument, VectorFeature
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, listed, quoted
+from p2p_aios.types.fairness import columns_of
 
 NamedColumn = tuple[str, pa.ChunkedArray]
 
@@ -24,7 +25,7 @@ class TableColumns:
         for place, name in enumerate(self._names):
             self._places.setdefault(column_key(name), []).append(place)
         if document is not None:
-            self._add_spellings({column_key(c.name) for c in (document.label, *document.features)})
+            self._add_spellings({*map(column_key, document.column_names)})
 
     def _add_spellings(self, wanted: set[str]) -> None:
         """Only where it is clear: no other column of the table or the document is as similar."""
@@ -51,6 +52,11 @@ class TableColumns:
                 columns=absent,
             )
         return [self._only(name) for name in names]
+
+    def spelling(self, name: str) -> str | None:
+        """As the table has this name. None if it has no such column."""
+        places = self._places.get(column_key(name))
+        return self._names[places[0]] if places else None
 
     def of_features(self, document: FeaturesDocument) -> list[list[NamedColumn]]:
         """For each feature its column. A vector has many.
@@ -80,7 +86,8 @@ class TableColumns:
     def _of_vector(self, vector: VectorFeature, document: FeaturesDocument) -> list[NamedColumn]:
         """All columns that are not needed for something else. Only their order can tell which is
         which, so their number must fit exactly."""
-        named = {column_key(f.name) for f in document.features if f is not vector}
+        others = (*document.features, *columns_of(document.fairness))
+        named = {column_key(column.name) for column in others if column is not vector}
         keys = {place: column_key(name) for place, name in enumerate(self._names)}
         rest = [place for place, key in keys.items() if key not in named]
         label = column_key(document.label.name)

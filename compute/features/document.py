@@ -21,9 +21,11 @@ from compute.features.cells import class_key, value_key
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.codec.limits import Range, Size, Variants
+from p2p_aios.codec.versions import Since
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
+from p2p_aios.types.fairness import FairnessTerms, check_terms, columns_of
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX
 from p2p_aios.units import Cid
 
@@ -146,6 +148,16 @@ class FeaturesDocument:
     """Values that mean the same as an empty cell."""
     clip: Annotated[int, Range(1, 127)]
     """Scaled numbers and dates are limited to ± this."""
+    fairness: Annotated[FairnessTerms | None, Since(2)] = None
+    """The sensitive columns. The model gets them only if they are among `features`, too."""
+
+    @property
+    def column_names(self) -> list[str]:
+        """Of the label, the features, and the further sensitive columns, in this order."""
+        names: dict[str, str] = {}
+        for column in (self.label, *self.features, *columns_of(self.fairness)):
+            names.setdefault(column_key(column.name), column.name)
+        return list(names.values())
 
     @property
     def width(self) -> int:
@@ -267,6 +279,21 @@ def _check(document: FeaturesDocument) -> None:
                 _check_texts(column.categories, value_key, f"the categories of {column.name!r}")
             case ClassLabel():
                 _check_texts(column.classes, class_key, "the classes")
+    if document.fairness is not None:
+        _check_fairness(document.fairness, document.label)
+
+
+def _check_fairness(terms: FairnessTerms, label: FeatureLabel) -> None:
+    try:
+        check_terms(terms, isinstance(label, NumberLabel))
+    except Invalid as fault:
+        raise _malformed(fault.message) from None
+    names = [label.name, *(column.name for column in terms.columns)]
+    _check_texts(names, column_key, "the label and the sensitive columns")
+    for column in terms.columns:
+        _check_texts(column.values, value_key, f"the groups of {column.name!r}")
+    if isinstance(label, ClassLabel) and terms.positive not in label.classes:
+        raise _malformed(f"{terms.positive!r} is none of the classes")
 
 
 def _check_texts(texts: Iterable[str], key_of: Any, what: str) -> None:

@@ -9,7 +9,6 @@ from collections import Counter
 from collections.abc import Collection, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field
-from decimal import Decimal
 from enum import StrEnum
 from typing import Final
 
@@ -39,10 +38,12 @@ from compute.features.document import (
     decode_features,
     encode_features,
 )
-from compute.features.sample import SampleColumn, scaling_of
+from compute.features.groups import fit_terms
+from compute.features.sample import SampleColumn, ordered, scaling_of
 from compute.features.transform import naming_cell
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
+from p2p_aios.types.fairness import columns_of
 
 MISSING: Final = ("NA", "N/A", "#N/A", "NaN", "NULL", "?")
 CLIP: Final = 8
@@ -91,6 +92,9 @@ class FitChoices:
     """A category with fewer rows is not listed, and counts as unknown."""
     keeps_array: bool = False
     """Whether columns without names are the inputs as they are, as a PyTorch module expects."""
+    groups: Sequence[str] = ()
+    """Sensitive columns, as `fit_terms` takes them. They are inputs only if they are in `kinds`."""
+    positive: str | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,7 +108,7 @@ def fit_features(sample: pa.Table, label: str, choices: FitChoices | None = None
     """A document with which a model can learn the column `label` from the other ones.
 
     Raises Invalid: `column_missing`, `column_ambiguous`, `cell_unfit`, `label_unfit`,
-    `features_empty`, `features_too_large`.
+    `features_empty`, `features_too_large`, and as `fit_terms`.
     """
     choices = choices or FitChoices()
     if sample.num_columns > COLUMNS_MAX + 1:
@@ -117,7 +121,13 @@ def fit_features(sample: pa.Table, label: str, choices: FitChoices | None = None
     columns.require([label, *choices.kinds])
     kinds = {column_key(name): kind for name, kind in choices.kinds.items()}
     missing = {value_key(text): tidy(text) for text in (*MISSING, *choices.missing) if tidy(text)}
-    inputs = [name for name in sample.column_names if column_key(name) != column_key(label)]
+    target = fit_label(sample, label, choices.goal, missing)
+    terms = None
+    if choices.groups or choices.positive:
+        rows_min = choices.category_rows_min
+        terms = fit_terms(columns, choices.groups, target, choices.positive, missing, rows_min)
+    hidden = {column_key(column.name) for column in columns_of(terms)} - kinds.keys()
+    inputs = [n for n in sample.column_names if column_key(n) not in {column_key(label), *hidden}]
     is_open = not (kinds or choices.missing or choices.identifiers) and len({*inputs}) == len(
         inputs
     )
@@ -129,12 +139,11 @@ def fit_features(sample: pa.Table, label: str, choices: FitChoices | None = None
             left_out[f"column {place}"] = "it has no name"
             continue
         column = SampleColumn(tidy(name), columns.require([name])[0], missing)
+        if column_key(name) in hidden:
+            left_out[column.name] = "it is sensitive"
+        if array or name not in inputs:
+            continue
         with naming_cell(name):
-            if column_key(name) == column_key(label):
-                target = _fit_label(column, choices.goal)
-                continue
-            if array:
-                continue
             kind = kinds.get(column_key(name))
             if kind is None and name in choices.identifiers:
                 left_out[column.name] = "an identifier: it is the key of the table"
@@ -147,8 +156,18 @@ def fit_features(sample: pa.Table, label: str, choices: FitChoices | None = None
     if not features:
         whys = "".join(f"; {name!r}: {why}" for name, why in list(left_out.items())[:5])
         raise Invalid("features_empty", f"no column is left from which a model can learn{whys}")
-    document = FeaturesDocument(VERSION, target, tuple(features), (*missing.values(),), CLIP)
+    document = FeaturesDocument(VERSION, target, tuple(features), (*missing.values(),), CLIP, terms)
     return FittedFeatures(decode_features(encode_features(document)), left_out)
+
+
+def fit_label(
+    sample: pa.Table, name: str, goal: LearningGoal | None, missing: Collection[str]
+) -> FeatureLabel:
+    """missing: `value_key`s. Raises Invalid: `label_unfit`, `cell_unfit`, and as `require`."""
+    columns = TableColumns(sample)
+    (column,), spelled = columns.require([name]), columns.spelling(name) or name
+    with naming_cell(spelled):
+        return _fit_label(SampleColumn(tidy(spelled), column, missing), goal)
 
 
 def _fit_column(sample: SampleColumn, kind: FeatureKind | None, rows_min: int) -> Feature | str:
@@ -251,7 +270,7 @@ def _fit_category(sample: SampleColumn, counts: Counter[str], rows_min: int) -> 
         for text, count in counts.most_common(LISTED_MAX)
         if count >= rows_min and len(text.encode()) <= TEXT_BYTES_MAX
     ]
-    return CategoryFeature(sample.name, _ordered(listed), counts.total() < len(sample.column))
+    return CategoryFeature(sample.name, ordered(listed), counts.total() < len(sample.column))
 
 
 def _fit_text(name: str, counts: Counter[str]) -> TextFeature:
@@ -279,7 +298,7 @@ def _fit_label(sample: SampleColumn, goal: LearningGoal | None) -> FeatureLabel:
             f"the label {sample.name!r} has {len(counts):,} different values; at most "
             f"{CHOSEN_CLASSES_MAX:,} classes of up to {TEXT_BYTES_MAX} bytes are allowed",
         )
-    return ClassLabel(sample.name, _ordered(counts))
+    return ClassLabel(sample.name, ordered(counts))
 
 
 def _is_amount(sample: SampleColumn) -> bool:
@@ -297,10 +316,3 @@ def _is_amount(sample: SampleColumn) -> bool:
 
 def _are_whole(numbers: Float64s) -> bool:
     return bool((np.isfinite(numbers) & (numbers == np.floor(numbers))).all())
-
-
-def _ordered(texts: Collection[str]) -> tuple[str, ...]:
-    """In an order that does not tell how frequent they are."""
-    if all(map(cells.is_number, texts)):
-        return tuple(sorted(texts, key=lambda text: Decimal(value_key(text))))
-    return tuple(sorted(texts, key=value_key))

@@ -52,6 +52,13 @@ def _frequent_first(counted: tuple[int, str]) -> tuple[int, str]:
     return -counted[0], counted[1]
 
 
+def ordered(texts: Collection[str]) -> tuple[str, ...]:
+    """In an order that does not tell how frequent they are."""
+    if all(map(cells.is_number, texts)):
+        return tuple(sorted(texts, key=lambda text: Decimal(value_key(text))))
+    return tuple(sorted(texts, key=value_key))
+
+
 def scaling_of(numbers: Float64s) -> tuple[str, str]:
     """Mean and standard deviation without the tails, rounded to the deviation's second digit."""
     present = np.clip(numbers[np.isfinite(numbers)], -1e30, 1e30)

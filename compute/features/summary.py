@@ -50,6 +50,8 @@ def describe_revealed(document: FeaturesDocument) -> str:
         parts.append(f"{listed} categories")
     if isinstance(document.label, ClassLabel):
         parts.append(f"all {len(document.label.classes)} classes, also rare ones")
+    if document.fairness is not None:
+        parts.append("the groups of the sensitive columns")
     return "; ".join(parts)
 
 

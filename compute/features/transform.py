@@ -4,9 +4,11 @@ Numbers are scaled in float64 with one subtraction and one division, and then ro
 IEEE 754 fixes the result of each step. `compute.exact.quantize` makes fixed point of them.
 """
 
-from collections.abc import Collection, Iterator
+from bisect import bisect_right
+from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
+from decimal import Decimal
 from typing import Any, Final
 from zlib import crc32
 
@@ -32,6 +34,7 @@ from compute.features.document import (
     ClassLabel,
     DateFeature,
     Feature,
+    FeatureLabel,
     FeaturesDocument,
     NumberFeature,
     NumberLabel,
@@ -41,6 +44,7 @@ from compute.features.document import (
 )
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
+from p2p_aios.types.fairness import DECIMAL, FairnessTerms, SensitiveColumn, group_ranges
 
 CELLS_MAX: Final = 1 << 29
 """Largest number of inputs of all rows in one matrix: 2 GiB."""
@@ -58,6 +62,8 @@ class LabelledRows:
     """(rows,): class numbers as int64, or scaled numbers as float32."""
     unlabelled: int
     """Number of rows that were left out because their label is missing."""
+    groups: Int64s | None = field(default=None, repr=False)
+    """As `find_groups` gives them."""
 
 
 def transform(document: FeaturesDocument, table: pa.Table, first_row: int = 0) -> Float32s:
@@ -91,22 +97,70 @@ def transform_labelled(document: FeaturesDocument, table: pa.Table) -> LabelledR
 
     Raises Invalid: `unknown_class`, `label_unfit` if no row has one, and the codes of `transform`.
     """
-    label, missing = document.label, {value_key(text) for text in document.missing}
+    label = document.label
     column = TableColumns(table, document).require([label.name])[0]
-    y: npt.NDArray[Any]
+    y, is_labelled = read_labels(label, column, document.missing)
+    if isinstance(label, NumberLabel):
+        y = _scaled(y, label, VALUE_MAX)
+    x, groups = transform(document, table), find_groups(document, table)
+    if is_labelled.all():
+        return LabelledRows(x, y, 0, groups)
+    groups = None if groups is None else groups[is_labelled]
+    return LabelledRows(x[is_labelled], y[is_labelled], int((~is_labelled).sum()), groups)
+
+
+def read_labels(
+    label: FeatureLabel, column: pa.ChunkedArray, missing: Collection[str]
+) -> tuple[npt.NDArray[Any], npt.NDArray[np.bool_]]:
+    """Class numbers, or numbers in the unit of the label, and which rows have one.
+
+    Raises Invalid: `unknown_class`, `cell_unfit`, and `label_unfit` if no row has one.
+    """
+    values: npt.NDArray[Any]
     with naming_cell(label.name):
         if isinstance(label, ClassLabel):
-            y = _class_numbers(label, column, missing)
-            is_labelled = y >= 0
+            values = _class_numbers(label, column, {*map(value_key, missing)})
+            is_labelled = values >= 0
         else:
-            numbers = read_numbers(column, missing)
-            y, is_labelled = _scaled(numbers, label, VALUE_MAX), ~np.isnan(numbers)
+            values = read_numbers(column, {*map(value_key, missing)})
+            is_labelled = ~np.isnan(values)
     if not is_labelled.any():
         raise Invalid("label_unfit", f"no row has a value in the column {label.name!r}")
-    x = transform(document, table)
-    if is_labelled.all():
-        return LabelledRows(x, y, 0)
-    return LabelledRows(x[is_labelled], y[is_labelled], int((~is_labelled).sum()))
+    return values, is_labelled
+
+
+def find_groups(document: FeaturesDocument, table: pa.Table) -> Int64s | None:
+    """As `number_groups`, or None if the document has no sensitive columns."""
+    if document.fairness is None:
+        return None
+    return number_groups(document.fairness, TableColumns(table, document), document.missing)
+
+
+def number_groups(terms: FairnessTerms, table: TableColumns, missing: Collection[str]) -> Int64s:
+    """The group of each row in each sensitive column, by its number: (rows, columns).
+
+    Raises Invalid: `column_missing`, `column_ambiguous`, and `cell_unfit` for lists or bytes.
+    """
+    columns = table.require([sensitive.name for sensitive in terms.columns])
+    gaps, numbers = {*map(value_key, missing)}, []
+    for sensitive, own, column in zip(
+        terms.columns, group_ranges(terms.columns), columns, strict=True
+    ):
+        with naming_cell(sensitive.name):
+            distinct = read_texts(column)
+        keys = ("" if key in gaps else key for key in map(value_key, distinct.texts))
+        places = _places_of(sensitive, keys)
+        numbers.append(np.array([own[place] for place in places], np.int64)[distinct.indices])
+    return np.stack(numbers, axis=1)
+
+
+def _places_of(sensitive: SensitiveColumn, keys: Iterable[str]) -> list[int]:
+    """Among the groups of the column. -1 is its rest."""
+    if sensitive.has_bands:
+        edges = [*map(Decimal, sensitive.values)]
+        return [bisect_right(edges, Decimal(key)) if DECIMAL.fullmatch(key) else -1 for key in keys]
+    places = {value_key(value): place for place, value in enumerate(sensitive.values)}
+    return [places.get(key, -1) for key in keys]
 
 
 def count_unknown(document: FeaturesDocument, table: pa.Table) -> dict[str, int]:

@@ -5,8 +5,9 @@ same on every machine.
 """
 
 import hashlib
-from collections.abc import Iterable, Sequence
+from collections.abc import Callable, Iterable, Sequence
 from dataclasses import dataclass
+from functools import partial
 from itertools import islice, pairwise
 from math import isqrt
 from typing import Final
@@ -21,6 +22,7 @@ from compute.exact.shard import Shard
 from compute.models import linear, mlp
 from compute.models.descent import descend
 from compute.models.local_data import Labels, LocalData
+from compute.models.mitigation import d_mitigated, divide_protection
 from compute.privacy.dp_sgd import DpSgd, bound_rows
 from p2p_aios.types.learning import Score
 from p2p_aios.types.model import (
@@ -88,9 +90,13 @@ class DenseFamily:
         models = np.tile(dequantize(base), (len(data), 1))
         gradient = np.empty_like(models)
         layers, parts = split_layers(self.spec, models), split_layers(self.spec, gradient)
+        dp_sgd, for_gaps = divide_protection(plan.mitigation, dp_sgd)
 
-        def mean_gradient(x: Float32s, y: Labels) -> Float32s:
-            inputs, signals = backpropagate(self.spec, layers, x, y)
+        def mean_gradient(batch: LocalData) -> Float32s:
+            d_loss = d_cross_entropy
+            if plan.mitigation is not None:
+                d_loss = partial(d_mitigated, plan.mitigation, batch.groups, for_gaps)
+            inputs, signals = backpropagate(self.spec, layers, batch.x, batch.y, d_loss)
             if dp_sgd is not None:
                 bound_rows(dp_sgd, inputs, signals)
             for taken, signal, part in zip(inputs, signals, parts, strict=True):
@@ -137,20 +143,6 @@ class DenseFamily:
         return x
 
 
-def backpropagate(
-    spec: ModelSpec, layers: list[Layer[np.float32]], x: Float32s, y: Labels
-) -> tuple[list[Float32s], list[Float32s]]:
-    """For each layer: its inputs, (…, rows, inputs), and ∂(mean loss)/∂z, (…, rows, outputs)."""
-    inputs, z = mlp.forward(layers, spec.activation, x)
-    if spec.objective is Objective.REGRESSION:
-        d_z = d_squared_error(z, y)
-    elif spec.kind is ModelKind.LOGISTIC:
-        d_z = d_cross_entropy(class_logits(z), y)[..., 1:]
-    else:
-        d_z = d_cross_entropy(z, y)
-    return inputs, mlp.signals(layers, spec.activation, inputs, d_z)
-
-
 def d_cross_entropy(logits: Float32s, y: Labels) -> Float32s:
     """∂(mean cross-entropy)/∂logits = (softmax - onehot(y)) / rows.
 
@@ -169,6 +161,27 @@ def d_squared_error(f: Float32s, y: Labels) -> Float32s:
     gradient: Float32s = np.subtract(f, y[..., np.newaxis], dtype=np.float32)
     gradient *= np.float32(2 / y.shape[-1])
     return gradient
+
+
+def backpropagate(
+    spec: ModelSpec,
+    layers: list[Layer[np.float32]],
+    x: Float32s,
+    y: Labels,
+    d_loss: Callable[[Float32s, Labels], Float32s] = d_cross_entropy,
+) -> tuple[list[Float32s], list[Float32s]]:
+    """For each layer: its inputs, (…, rows, inputs), and ∂(mean loss)/∂z, (…, rows, outputs).
+
+    d_loss: for a classification, as `d_cross_entropy`.
+    """
+    inputs, z = mlp.forward(layers, spec.activation, x)
+    if spec.objective is Objective.REGRESSION:
+        d_z = d_squared_error(z, y)
+    elif spec.kind is ModelKind.LOGISTIC:
+        d_z = d_loss(class_logits(z), y)[..., 1:]
+    else:
+        d_z = d_loss(z, y)
+    return inputs, mlp.signals(layers, spec.activation, inputs, d_z)
 
 
 def _random_words(seed: bytes, layer: int, count: int) -> Int64s:

@@ -11,7 +11,7 @@ from typing import Final
 import numpy as np
 
 from compute.exact.quantize import Float32s
-from compute.models.local_data import Labels, LocalData
+from compute.models.local_data import LocalData
 from compute.models.overtime import check_overtime
 from compute.privacy.dp_sgd import DpSgd, add_noise, with_stock
 from p2p_aios.types.model import Optimizer, TrainingPlan
@@ -20,10 +20,10 @@ from p2p_aios.units import FIXED_ONE
 ADAM_BETAS: Final = (0.9, 0.999)
 ADAM_EPSILON: Final = 1e-8
 
-MeanGradient = Callable[[Float32s, Labels], Float32s]
+MeanGradient = Callable[[LocalData], Float32s]
 """The gradient of the mean loss for the models as they are now, with each row clipped if that is
-asked for. x: (models, rows, columns); y: (models, rows); result: (models, parameters). The caller
-may overwrite the result."""
+asked for. It gets a batch for each model, so x: (models, rows, columns); result: (models,
+parameters). The caller may overwrite the result."""
 
 
 def descend(
@@ -48,7 +48,7 @@ def descend(
             orders = np.stack([random.permutation(rows) for random in randoms]) + first_rows
             # Steps of nearly equal size. A last step with few rows would get most of the noise.
             for batch in np.array_split(orders, -(-rows // plan.batch), axis=1):
-                gradient = mean_gradient(joined.x[batch], joined.y[batch])
+                gradient = mean_gradient(joined.select(batch))
                 if dp_sgd is not None:
                     add_noise(dp_sgd, gradient, batch.shape[1])
                 optimizer.step(gradient)
@@ -59,8 +59,11 @@ def _join(data: Sequence[LocalData]) -> LocalData:
     """The rows of a single contributor are not copied."""
     if len(data) == 1:
         return data[0]
+    groups = [own.groups for own in data if own.groups is not None]
     return LocalData(
-        np.concatenate([own.x for own in data]), np.concatenate([own.y for own in data])
+        np.concatenate([own.x for own in data]),
+        np.concatenate([own.y for own in data]),
+        np.concatenate(groups) if groups else None,
     )
 
 

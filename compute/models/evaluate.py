@@ -5,11 +5,13 @@ The built-in families have the same scores on every machine (`compute.exact.forw
 """
 
 from collections.abc import Iterable, Sequence
+from functools import partial
 
 from compute.exact.forward import TrailWatch
 from compute.exact.quantize import Int32s
 from compute.exact.shard import Shard
 from compute.models.family import family_of
+from compute.models.mitigation import score_mitigated
 from p2p_aios.types.learning import Score
 from p2p_aios.types.model import ModelSpec, check_model
 from p2p_aios.types.workload import check_evaluation
@@ -37,6 +39,10 @@ def evaluate_all(
 ) -> list[tuple[Score, ...]]:
     """For each model, its scores on all shards.
 
-    For small models and shards, this is quicker than one by one.
+    For small models and shards, this is quicker than one by one. If the shards have a
+    mitigation, the loss is that of `compute.models.mitigation`.
     """
-    return family_of(spec).score(models, shards, watch)
+    family = family_of(spec)
+    if not shards or shards[0].mitigation is None:
+        return family.score(models, shards, watch)
+    return list(score_mitigated(shards, (partial(family.outputs, m) for m in models), watch))

@@ -1,19 +1,20 @@
 """Rows with labels, in memory and in an .npz file.
 
 The file can name the features document with which its rows were made. Its array `features` then
-holds the bytes of the CID. Such rows serve no other document.
+holds the bytes of the CID. Such rows serve no other document. If it names sensitive columns, the
+array `groups` has the groups of each row.
 """
 
 from collections.abc import Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import IO, Any, Final
 
 import numpy as np
 import numpy.typing as npt
 
-from compute.exact.quantize import Float32s
+from compute.exact.quantize import Float32s, Int64s
 from compute.exact.shard import LABEL_MAX
 from p2p_aios.codec.cid import is_cid
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable
@@ -25,6 +26,7 @@ FEATURE_MAX: Final = float(np.finfo(np.float32).max)
 Labels = npt.NDArray[Any]
 """Class numbers from 0 as int64. For a regression, the scaled numbers as float32."""
 STAMP: Final = "features"
+GROUPS: Final = "groups"
 
 
 @dataclass(frozen=True, slots=True)
@@ -35,6 +37,13 @@ class LocalData:
     """(rows, columns)."""
     y: Labels = field(repr=False)
     """(rows,)."""
+    groups: Int64s | None = field(default=None, repr=False)
+    """(rows, sensitive columns): numbers of groups, if the features name such columns."""
+
+    def select(self, rows: slice | npt.NDArray[Any]) -> "LocalData":
+        """rows: places in any shape, which then stands before the columns."""
+        groups = None if self.groups is None else self.groups[rows]
+        return LocalData(self.x[rows], self.y[rows], groups)
 
 
 NO_DATA: Final = LocalData(np.zeros((0, 0), np.float32), np.zeros(0, np.int64))
@@ -106,27 +115,31 @@ def save_local_data(path: Path, data: LocalData) -> None:
 
 
 def write_prepared(file: IO[bytes], data: LocalData, features: Cid) -> None:
-    np.savez(file, x=data.x, y=data.y, features=np.frombuffer(features, np.uint8))
+    groups: dict[str, Any] = {} if data.groups is None else {GROUPS: data.groups.astype(np.uint8)}
+    np.savez(file, x=data.x, y=data.y, features=np.frombuffer(features, np.uint8), **groups)
 
 
-def read_prepared(path: Path) -> tuple[Float32s, npt.NDArray[Any], Cid | None]:
-    """`x`, `y`, and the document if the file names one. `y` may hold any numbers.
+def read_prepared(path: Path) -> tuple[LocalData, Cid | None]:
+    """The rows, and the document if the file names one. `y` may hold any numbers.
 
     Raises Invalid(`data_malformed`), Unavailable: `data_missing`, `data_unreadable`.
     """
     with _reading(path) as (x, y):
         is_numbers = y.dtype.kind == "f" and y.shape == x.shape[:1] and np.isfinite(y).all()
         data = checked_data(x, np.zeros(y.shape, np.int64) if is_numbers else y)
-    features = _read_stamp(path)
-    if not is_numbers:
-        return data.x, data.y, features
-    return data.x, y.astype(np.float64 if features is None else np.float32), features
+    # People also keep other things under these names, such as the names of columns.
+    stamp, groups = _read_optional(path, STAMP).tobytes(), _read_optional(path, GROUPS)
+    features = Cid(stamp) if is_cid(stamp) else None
+    if is_numbers:
+        data = replace(data, y=y.astype(np.float64 if features is None else np.float32))
+    if features and groups.dtype == np.uint8 and groups.shape[:-1] == y.shape:
+        data = replace(data, groups=groups.astype(np.int64))
+    return data, features
 
 
-def _read_stamp(path: Path) -> Cid | None:
-    """People also keep other things under this name, such as the names of columns."""
+def _read_optional(path: Path, name: str) -> npt.NDArray[Any]:
+    """Empty if the file has no such array."""
     try:
-        stamp = read_arrays(path, (STAMP,))[STAMP].tobytes()
+        return read_arrays(path, (name,))[name]
     except FileMalformed:
-        return None
-    return Cid(stamp) if is_cid(stamp) else None
+        return np.zeros(0)

@@ -75,8 +75,8 @@ class ModuleFamily:
         models = np.tile(dequantize(base), (len(data), 1))
         clip = math.inf if dp_sgd is None else dp_sgd.clip
 
-        def gradients(x: Float32s, y: Labels) -> Float32s:
-            steps = zip(models, x, y, strict=True)
+        def gradients(batch: LocalData) -> Float32s:
+            steps = zip(models, batch.x, batch.y, strict=True)
             return np.stack([mean_gradient(self.spec, *step, clip=clip) for step in steps])
 
         descend(plan, models, data, seeds, dp_sgd, gradients)

@@ -19,7 +19,6 @@ from p2p_aios.errors import Invalid
 from p2p_aios.params import MAINNET
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import (
-    PARAMETER_BYTES,
     ModelKind,
     ModelSpec,
     Objective,
@@ -28,7 +27,13 @@ from p2p_aios.types.model import (
     TrainingPlan,
     is_opaque,
 )
-from p2p_aios.types.workload import EVALUATION_WORK_MAX, HEADER_BYTES, evaluation_work, round_work
+from p2p_aios.types.workload import (
+    EVALUATION_WORK_MAX,
+    HEADER_BYTES,
+    evaluation_work,
+    round_work,
+    row_bytes,
+)
 from p2p_aios.units import FIXED_ONE
 
 ROUNDS: Final = 10
@@ -131,9 +136,9 @@ def check_rows(rows: Sequence[int], inputs: int) -> None:
         )
 
 
-def shard_rows_max(model: ModelSpec) -> int:
+def shard_rows_max(model: ModelSpec, sensitive: int = 0) -> int:
     """Largest number of public test rows. At least 1: the chain refuses what is larger still."""
-    by_size = (SHARD_BYTES_MAX - HEADER_BYTES) // (PARAMETER_BYTES * (model.layers[0] + 1))
+    by_size = (SHARD_BYTES_MAX - HEADER_BYTES) // row_bytes(model, sensitive)
     return max(1, min(ROWS_MAX, by_size, EVALUATION_WORK_MAX // evaluation_work(model, 1)))
 
 

@@ -13,6 +13,7 @@ from compute.exact.parameters import write_parameters
 from compute.exact.quantize import FRACTION_BITS
 from compute.exact.shard import make_shard, write_shard
 from compute.export.model import TrainedModel
+from compute.fairness.words import describe_groups, describe_mitigation, describe_selection
 from compute.features.document import FeaturesDocument, encode_features
 from compute.features.fit import (
     CATEGORY_ROWS_MIN,
@@ -27,6 +28,7 @@ from compute.features.transform import transform_labelled
 from compute.models.initial import initial_parameters
 from compute.models.permission import allowing
 from compute.planning import defaults
+from compute.planning.mitigation import with_fairness
 from compute.planning.protection import ProtectionWish, describe_protection, parse_protection
 from compute.planning.split import locating, spread_over
 from compute.planning.wishes import TaskWishes
@@ -38,6 +40,7 @@ from p2p_aios.params import MAINNET
 from p2p_aios.tables.names import listed, quoted
 from p2p_aios.tables.reader import LoadedTable
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION, AggregationRule
+from p2p_aios.types.fairness import columns_of
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import ModelSpec, Objective, check_model, count_parameters
 from p2p_aios.types.model_records import check_name
@@ -78,7 +81,7 @@ def plan_task(
     model, which gives the features, the shape and the first weights.
 
     Raises Invalid with the codes of `fit_features`, `transform_labelled`, `check_rows`,
-    `module_recipe` and `check_task`, and `wish_malformed`.
+    `module_recipe`, `with_fairness` and `check_task`, and `wish_malformed`.
     """
     fitted = FittedFeatures(start.features, {}) if start else fit_sample(sample, label, wishes)
     features = fitted.document
@@ -116,6 +119,7 @@ def plan_task(
         protection=protection.over(rounds * plan.epochs),
         patience=defaults.PATIENCE if wishes.patience is None else wishes.patience,
     )
+    task = with_fairness(task, features, shard, wishes.mitigation or "none")
     task = replace(task, attest_blocks=defaults.attest_blocks(task))
     check_task(MAINNET, task)
     choices = (*_describe_features(fitted), *test_notes, *_describe_task(task, wishes, min(rows)))
@@ -131,6 +135,8 @@ def fit_sample(sample: pa.Table | LoadedTable, label: str, wishes: TaskWishes) -
         missing=wishes.missing,
         category_rows_min=wishes.category_rows or CATEGORY_ROWS_MIN,
         keeps_array=bool(wishes.module),
+        groups=wishes.groups,
+        positive=wishes.positive,
     )
     with locating(sample) as cells:
         return fit_features(cells, label, choices)
@@ -145,14 +151,14 @@ def make_test_shard(
     """
     with locating(test, "the test rows") as cells:
         labelled = transform_labelled(features, cells)
-    x, y, most, notes = labelled.x, labelled.y, defaults.shard_rows_max(model), []
+    shard, rows, notes = make_shard(labelled.x, labelled.y, labelled.groups), len(labelled.y), []
+    most = defaults.shard_rows_max(model, len(columns_of(features.fairness)))
     if labelled.unlabelled:
         notes.append(f"test rows without a label are left out: {labelled.unlabelled:,}")
-    if len(y) > most:
-        notes.append(f"only {most:,} of {len(y):,} test rows are used: the chain allows no more")
-        kept = spread_over(y, most)
-        x, y = x[kept], y[kept]
-    return write_shard(make_shard(x, y)), len(y), notes
+    if rows > most:
+        notes.append(f"only {most:,} of {rows:,} test rows are used: the chain allows no more")
+        shard = shard.select(spread_over(labelled.y, most))
+    return write_shard(shard), len(shard.labels), notes
 
 
 def make_base(model: ModelSpec, paths: Sequence[str] = (), recipes: Sequence[bytes] = ()) -> bytes:
@@ -226,6 +232,11 @@ def _describe_task(task: SubmitTask, wishes: TaskWishes, rows_min: int) -> Itera
     is_early = 0 < task.patience < task.rounds - 1
     early = f", or until {task.patience} in a row bring nothing" if is_early else ""
     yield f"rounds: {task.rounds}{early} (--rounds, --patience)"
+    if task.fairness is not None:
+        selected = describe_selection(model.objective, task.fairness.positive)
+        yield f"groups: {describe_groups(task.fairness)} (--group)"
+        yield f"selected: {selected} (--positive)"
+        yield f"mitigation: {describe_mitigation(plan.mitigation)} (--mitigation)"
     yield f"protection: {describe_protection(task)} (--protection)"
     yield f"aggregation: {task.aggregation.rule.name.lower()} (--aggregation)"
     yield f"budget: {format_amount(task.budget)} AIOS (--budget)"

@@ -9,6 +9,7 @@ from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from compute.planning.mitigation import with_fairness
 from compute.planning.protection import parse_protection
 from compute.planning.tables import OnWarning, log, read_noted, warn_of_unknown
 from compute.planning.tasktext import DEFAULTS
@@ -29,6 +30,7 @@ from p2p_aios.scales import PARAMETER_ONE, RATE_ONE, to_scaled
 from p2p_aios.sdk.blobs import read_blob_file
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.types.blob_checks import check_parameters, check_shard
+from p2p_aios.types.fairness import columns_of
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import ModelKind, ModelSpec
 from p2p_aios.types.model_records import ModelRecord
@@ -82,7 +84,8 @@ def read_task(
 
     Raises Invalid: `task_file_unreadable`, `task_malformed`, `amount_malformed`,
     `number_malformed`, `model_misshapen`, `features_misfit`, and as `read_blob_file`,
-    `read_features`, `parse_protection`, `load_table`, `make_test_shard` and `make_module`.
+    `read_features`, `parse_protection`, `load_table`, `make_test_shard`, `make_module` and
+    `with_fairness`.
     """
     try:
         text = decode_text(read_file(file, FILE_BYTES_MAX))
@@ -134,7 +137,7 @@ def build_task(
             values[key] = format_cid(cid_of(blob))
     if values["examiners"]:
         values.setdefault("test_shard", None)
-    protection = values.pop("protection", None)
+    protection, mitigation = values.pop("protection", None), values.pop("mitigation", "none")
     values["model"] = schema.to_json(start.model)
     is_uncounted = "test_rows" not in values and values.get("test_shard") is not None
     if is_uncounted:
@@ -145,7 +148,9 @@ def build_task(
         task = replace(task, test_rows=UNSTATED)
     if start.base is not None:
         check_parameters(start.base, task.model, "the base")
-    if shard is not None and check_shard(shard, task.model) != task.test_rows:
+    task = with_fairness(task, start.features, shard, mitigation)
+    sensitive = len(columns_of(task.fairness))
+    if shard is not None and check_shard(shard, task.model, sensitive) != task.test_rows:
         raise Invalid("task_malformed", "test_rows is not the number of rows in the test shard")
     if protection is not None:
         wish = parse_protection(protection)

@@ -7,6 +7,8 @@ from decimal import Decimal
 from enum import IntEnum
 from typing import Any, Final
 
+from compute.fairness.words import describe_mitigation
+from compute.planning.mitigation import MITIGATIONS
 from compute.planning.wishes import TaskWishes
 from p2p_aios.codec import schema
 from p2p_aios.scales import PARAMETER_ONE, RATE_ONE
@@ -47,6 +49,7 @@ test_shard_file = "test.bin"  # test shard, from `aios learn shard`; or: test_sh
 # protection = "default"      # of single rows; or "none", "clip=4,noise=0.5", "epsilon=8"
 # contributors = ["aios1..."] # only these take part; or [{{ address = "aios1...", rows = 500 }}]
 # patience = 3                # stop after so many rounds without a better model
+# mitigation = "reweighing"   # or "penalty", if the features name groups: see --group
 # start_from = "digits"       # an earlier model, in place of base_file, features and [model]
 
 # Instead of a public test shard: offers of secret test rows, from at least three examiners. Then
@@ -120,6 +123,7 @@ def format_task(
             ("features", features, "how columns become inputs; it becomes public"),
             ("test_file", test, "these rows become public"),
             ("protection", wishes.protection or "default", _PROTECTIONS),
+            ("mitigation", task.fairness and describe_mitigation(plan.mitigation), MITIGATIONS),
             ("contributors", (), 'only these take part: ["aios1..."]; empty: all who want'),
             *_terms(task),
         ],

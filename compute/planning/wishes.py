@@ -4,6 +4,7 @@ from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, field
 from typing import Final
 
+from compute.planning.mitigation import parse_mitigation
 from compute.planning.protection import parse_protection
 from p2p_aios.errors import Invalid
 from p2p_aios.types.aggregation import AggregationRule
@@ -44,7 +45,7 @@ HIDDEN_LAYERS_MAX: Final = 14
 @dataclass(frozen=True, slots=True)
 class TaskWishes:
     """Each field is also an option of the commands. Raises Invalid: `wish_malformed`,
-    `name_malformed`, `amount_malformed`, `protection_malformed`."""
+    `name_malformed`, `amount_malformed`, `protection_malformed`, `mitigation_malformed`."""
 
     name: str | None = None
     """Of the task and its model. Default: from the label."""
@@ -86,6 +87,13 @@ class TaskWishes:
     """Further values that mean the same as an empty cell."""
     category_rows: int | None = None
     """A category with fewer rows is not listed in the public features."""
+    groups: Sequence[str] = ()
+    """Sensitive columns: `sex`, `race=White,Black` or `age:30,50`. They are no inputs, unless they
+    are in `kinds`."""
+    positive: str | None = None
+    """The class whose rates are compared. For a regression: from this number on."""
+    mitigation: str | None = None
+    """`none`, `reweighing`, `penalty`, `penalty=20`, or two of them with a comma."""
 
     def __post_init__(self) -> None:
         self._check_values()
@@ -96,6 +104,7 @@ class TaskWishes:
             parse_amount(str(self.budget))
         if self.protection is not None:
             parse_protection(self.protection)
+        parse_mitigation(self.mitigation or "none")
 
     def _check_values(self) -> None:
         for name, words in _WORDS.items():
@@ -122,6 +131,10 @@ class TaskWishes:
             raise wrong_wish("function", "trains a PyTorch module, so it needs --module")
         if self.hidden and self.model not in (None, "mlp"):
             raise wrong_wish("hidden", "is only for --model mlp")
+        if isinstance(self.groups, str):
+            raise wrong_wish("group", 'takes a list of columns, such as ["sex"]')
+        if self.positive and not self.groups:
+            raise wrong_wish("positive", "is the class by which groups are compared: add --group")
         if self.momentum and self.optimizer == "adam":
             raise wrong_wish("momentum", "is only for --optimizer sgd")
 

@@ -1,6 +1,6 @@
 """The part of the SDK that calculates. `p2p_aios.sdk` has the client that it works with.
 
 `learning` plans, submits and follows tasks, `models` brings their models into memory and folders,
-and `verify` repeats what the chain has calculated. docs/how-to/sdk-learning.md names what is
-public. `naming` is a part of `models`.
+`fairness` measures and audits these, and `verify` repeats what the chain has calculated.
+docs/how-to/sdk-learning.md names what is public. `naming` is a part of `models`.
 """

@@ -231,9 +231,9 @@ async def cancel_task(
 ) -> Amount | None:
     """End a task. Returns the refund, or None if the current round must be judged first.
 
-    Raises as `require_version_2` and `Client.send_and_wait`.
+    Raises as `require_chapter` and `Client.send_and_wait`.
     """
-    await require_version_2(client, "cancelling")
+    await require_chapter(client, "learning", 2, "cancelling")
     return refund_of(await client.send_and_wait(key, CancelTask(id), fee=fee, timeout_s=timeout_s))
 
 
@@ -287,10 +287,10 @@ def plot_task(task: TaskView, rounds: Sequence[RoundView], file_format: str = "p
 
 
 async def check_draft(client: Client, draft: TaskDraft) -> TaskDraft:
-    """The draft with its number of test rows. Raises as `check_shard` and `require_version_2`."""
+    """The draft with its number of test rows. Raises as `check_shard` and `require_chapter`."""
     task = await count_test_rows(client.blobs, draft.task)
     if version_of(task) > FIRST_SCHEMA:
-        await require_version_2(client, "this task")
+        await require_chapter(client, "learning", 2, "this task")
     return replace(draft, task=task)
 
 
@@ -335,21 +335,21 @@ async def find_parent(
     from compute.features.document import decode_features
     from compute.sdk.naming import find_model
 
-    await require_version_2(client, "start_from")
+    await require_chapter(client, "learning", 2, "start_from")
     record = await find_model(client, name, owner, on_warning=on_warning)
     if record.features is None:
         return record, None
     return record, decode_features(await client.get_blob(record.features, DOCUMENT_BYTES_MAX))
 
 
-async def require_version_2(client: Client, what: str) -> None:
-    """Raises Invalid(`unknown_action`) if the chain follows version 1 of `learning`."""
+async def require_chapter(client: Client, chapter: str, version: int, what: str) -> None:
+    """Raises Invalid(`unknown_action`) unless the chain follows this version, or a later one."""
     active = (await client.read(list_chapters, NoParameters())).active
-    if all(dated.edition.version == 1 for dated in active if dated.edition.chapter == "learning"):
+    if all(dated.edition.version < version for dated in active if dated.edition.chapter == chapter):
         raise Invalid(
             "unknown_action",
-            f"{what} needs version 2 of learning, which this chain has not adopted. On a testnet, "
-            "run `aios testnet upgrade`; otherwise see docs/how-to/validators.md",
+            f"{what} needs version {version} of {chapter}, which this chain has not adopted. On a "
+            "testnet, run `aios testnet upgrade`; otherwise see docs/how-to/validators.md",
         )
 
 

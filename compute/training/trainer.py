@@ -24,8 +24,10 @@ class RowSource(Protocol):
     def plain(self) -> LocalData:
         """The rows for work without features."""
 
-    def for_model(self, features: bytes, model: ModelSpec, *, is_protected: bool) -> LocalData:
-        """The rows that this features document gives."""
+    def for_model(
+        self, features: bytes, model: ModelSpec, *, is_protected: bool, has_groups: bool = False
+    ) -> LocalData:
+        """The rows that this features document gives. Only groups need its sensitive columns."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -37,6 +39,8 @@ class TaskDemands:
     """The features document."""
     documents: tuple[bytes, ...] = ()
     """All blobs that the task names, such as its recipe."""
+    has_groups: bool = False
+    """Whether the training needs the groups of the rows."""
 
 
 _NO_DEMANDS: Final = TaskDemands()
@@ -70,7 +74,9 @@ class Trainer:
             if isinstance(source, LocalData):
                 raise Invalid("features_differ", "the rows were not made with these features")
             is_protected = self._consent.dp_sgd_for(demands.protection) is not None
-            return source.for_model(demands.features, spec, is_protected=is_protected)
+            return source.for_model(
+                demands.features, spec, is_protected=is_protected, has_groups=demands.has_groups
+            )
         data = source if isinstance(source, LocalData) else source.plain()
         if demands is not None and (columns := data.x.shape[1]) != spec.layers[0]:
             raise Invalid(

@@ -64,7 +64,7 @@ def median(values: Sequence[int]) -> int:
 def _deal(shard: Shard, groups: int) -> list[Shard]:
     """In turn, like cards: rows that are sorted by class still give groups that are alike."""
     firsts = range(min(groups, len(shard.labels)))
-    return [Shard(shard.features[first::groups], shard.labels[first::groups]) for first in firsts]
+    return [shard.select(slice(first, None, groups)) for first in firsts]
 
 
 def _grouped(scores: Sequence[Score]) -> GroupedValue:
@@ -80,4 +80,4 @@ def _thin(shard: Shard, rows_max: int) -> Shard:
     if rows <= rows_max:
         return shard
     chosen = np.arange(rows_max) * rows // rows_max
-    return Shard(shard.features[chosen], shard.labels[chosen])
+    return shard.select(chosen)

@@ -4,7 +4,7 @@
 2. The manifest, weights, features, recipe and ONNX file are what follows from these records.
 3. If the folder has the inputs of the rounds, each round is calculated again.
 
-The model card, its picture, and the names of a PyTorch module's tensors are not checked.
+The model card, its pictures, and the names of a PyTorch module's tensors are not checked.
 """
 
 import os

@@ -6,7 +6,7 @@ results are the same on every machine. This is necessary because validators must
 """
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from fractions import Fraction
 from hashlib import sha256
 
@@ -16,7 +16,8 @@ from compute.exact.aggregation.aggregate import aggregate, next_model
 from compute.exact.parameters import read_model, read_update, write_parameters
 from compute.exact.quantize import Int32s
 from compute.exact.shard import Shard, read_shard
-from compute.features.document import ClassLabel, decode_features
+from compute.fairness.tally import tally_rows
+from compute.features.document import ClassLabel, FeatureLabel, NumberLabel, decode_features
 from compute.models.evaluate import evaluate
 from compute.models.metrics import add_scores, score_model
 from compute.valuation.measure import measure, reason_of
@@ -24,6 +25,7 @@ from compute.valuation.noise import noise_margin
 from compute.valuation.screening import RoundUpdates, combine_updates
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.errors import Invalid, Trait, marking
+from p2p_aios.types.fairness import columns_of
 from p2p_aios.types.learning import (
     ModelMetrics,
     Reason,
@@ -66,7 +68,7 @@ def inspect(asked: InspectRound, blobs: BlobsByCid) -> tuple[Verdict, ...]:
                 seen.add(key)
                 found = Verdict.ACCEPTED
         verdicts.append(found)
-    return (*verdicts, *(_inspect_rows(asked.model, each, blobs) for each in asked.rows))
+    return (*verdicts, *(_inspect_rows(asked, each, blobs) for each in asked.rows))
 
 
 @marking(Trait.UNFIT)
@@ -78,9 +80,9 @@ def judge(asked: JudgeRound, blobs: BlobsByCid) -> Judgement:
     """
     task = asked.task
     check_model(task.model)
-    scale = _label_scale(task, blobs)
+    label = _read_label(task, blobs)
     base = read_model(blobs[asked.base], task.model)
-    shards = [read_shard(blobs[cid], *_ends(task.model)) for cid in asked.shards]
+    shards = [_read_rows(task, blobs[cid]) for cid in asked.shards]
     if sum(len(shard.labels) for shard in shards) > task.test_rows:
         # The price of a round depends on this number. Nobody has paid for more rows.
         raise Invalid("shard_misshapen", f"the task has paid only for {task.test_rows} test rows")
@@ -103,12 +105,15 @@ def judge(asked: JudgeRound, blobs: BlobsByCid) -> Judgement:
         margin=margin,
     )
     blob = write_parameters(screened.model)
-    score, metrics = _score(asked, screened.model, shards, scale)
+    score, metrics = _score(asked, screened.model, shards, label)
+    tallies = () if label is None else tally_rows(task, label, screened.model, shards)
     reasons = tuple(
         Reason.LEFT_OUT if seat in screened.blamed else reason_of(value, seat)
         for seat in range(len(updates))
     )
-    result = RoundResult(cid_of(blob), score, value.impacts, value.reference, reasons, metrics)
+    result = RoundResult(
+        cid_of(blob), score, value.impacts, value.reference, reasons, metrics, tallies
+    )
     return Judgement(result, blob)
 
 
@@ -119,10 +124,10 @@ def next_blob(asked: JudgeRound, blobs: BlobsByCid) -> bytes:
     return write_parameters(next_model(base, combined.delta))
 
 
-def _label_scale(task: SubmitTask, blobs: BlobsByCid) -> Fraction:
-    """The units of the label that 1 in a shard stands for. Raises if the features do not fit."""
+def _read_label(task: SubmitTask, blobs: BlobsByCid) -> FeatureLabel | None:
+    """That of the task's features, if it has some. Raises if they do not fit."""
     if task.features is None:
-        return Fraction(1)
+        return None
     features = decode_features(blobs[task.features])
     label, (inputs, classes) = features.label, _ends(task.model)
     wanted = len(label.classes) if isinstance(label, ClassLabel) else 0
@@ -132,7 +137,18 @@ def _label_scale(task: SubmitTask, blobs: BlobsByCid) -> Fraction:
             f"the features are for {_shape_text(features.width, wanted)}, but the model is for "
             f"{_shape_text(inputs, classes)}",
         )
-    return Fraction(1 if isinstance(label, ClassLabel) else label.scale)
+    terms, mitigation = features.fairness, task.plan.mitigation
+    is_alike = terms == task.fairness
+    if is_alike and terms and mitigation and isinstance(label, ClassLabel):
+        is_alike = label.classes[mitigation.positive] == terms.positive
+    if not is_alike:
+        raise Invalid("features_misfit", "the features have other groups than the task")
+    return label
+
+
+def _read_rows(task: SubmitTask, blob: bytes) -> Shard:
+    shard = read_shard(blob, *_ends(task.model), columns_of(task.fairness))
+    return replace(shard, mitigation=task.plan.mitigation)
 
 
 def _shape_text(inputs: int, classes: int) -> str:
@@ -140,12 +156,13 @@ def _shape_text(inputs: int, classes: int) -> str:
 
 
 def _score(
-    asked: JudgeRound, model: Int32s, shards: list[Shard], scale: Fraction
+    asked: JudgeRound, model: Int32s, shards: list[Shard], label: FeatureLabel | None
 ) -> tuple[Score, ModelMetrics]:
     """Results of version 1 have no metrics."""
     spec = asked.task.model
     if asked.version == 1:
         return add_scores([evaluate(spec, model, shard) for shard in shards]), ()
+    scale = Fraction(label.scale if isinstance(label, NumberLabel) else 1)
     return score_model(spec, model, shards, scale)
 
 
@@ -154,11 +171,11 @@ def _updates(asked: JudgeRound, blobs: BlobsByCid) -> Int32s:
     return np.stack([_update(asked.task, blobs, cid) for cid in asked.updates])
 
 
-def _inspect_rows(model: ModelSpec, asked: RowSlice, blobs: BlobsByCid) -> Verdict:
+def _inspect_rows(request: InspectRound, asked: RowSlice, blobs: BlobsByCid) -> Verdict:
     if asked.blob is None:
         return Verdict.UNAVAILABLE
     try:
-        shard = read_shard(blobs[asked.blob], *_ends(model))
+        shard = read_shard(blobs[asked.blob], *_ends(request.model), request.sensitive)
     except Invalid:
         return Verdict.MALFORMED
     return Verdict.ACCEPTED if len(shard.labels) == asked.size else Verdict.MISSHAPEN

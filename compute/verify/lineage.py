@@ -147,6 +147,8 @@ def compare_record(
         ("last weights", record.last, last.aggregate),
         ("score", record.score, best.score),
         ("metrics", record.metrics, best.metrics),
+        ("sensitive columns", record.fairness, spec.fairness),
+        ("tallies", record.tallies, best.tallies),
     )
     return tuple(f"model record: {difference}" for difference in differences)
 

@@ -20,6 +20,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.learning.queries import RoundView, TaskView
 from p2p_aios.ledger.learning.reasons import accepted_code
 from p2p_aios.ledger.learning.records import RoundPhase
+from p2p_aios.types.fairness import columns_of
 from p2p_aios.types.learning import RoundResult, SubmitTask, TaskId, Verdict, task_documents
 from p2p_aios.types.learning_work import (
     EarlierWork,
@@ -59,7 +60,8 @@ class Verification:
     def confirmed(self) -> str:
         """What is as on the chain, if there are no differences."""
         if self.result is not None:
-            return "model, score and the value of each update are as on the chain"
+            scores = "score, fairness report" if self.result.tallies else "score"
+            return f"model, {scores} and the value of each update are as on the chain"
         return (
             "the model is as on the chain. Its score and the values of the updates are not "
             "replayable, because it is a PyTorch module"
@@ -154,7 +156,9 @@ def panel_requests(
         earlier,
         version=version,
     )
-    return InspectRound(spec.model, spec.update_limit, served, rows), judging
+    return InspectRound(
+        spec.model, spec.update_limit, served, rows, columns_of(spec.fairness)
+    ), judging
 
 
 def _used(view: RoundView) -> tuple[Cid, ...]:
@@ -186,6 +190,7 @@ def compare_values(view: RoundView, result: RoundResult) -> tuple[str, ...]:
     return differing(
         ("score", view.score, result.score),
         ("metrics", view.metrics, result.metrics),
+        ("tallies", view.tallies, result.tallies),
         ("impacts", [seat.impact for seat in used], list(result.impacts)),
         ("reasons", [seat.reason for seat in used], reasons),
         ("reference", view.reference, result.reference),

@@ -32,6 +32,7 @@ HEADINGS: Final = {
         "testnet": "Run a whole AIOS network on this machine.",
         "learn": "Train a model together with others.",
         "model": "Save trained models, and predict with them.",
+        "fairness": "Hold models to a standard of fairness.",
         "worker": "Contribute data and computing power.",
         "job": "Pay for a single calculation.",
         "verify": "Repeat calculations of the chain, and compare the results.",

@@ -5,6 +5,7 @@ from typing import Final
 from p2p_aios.ledger.activation.chapter import ACTIVATION
 from p2p_aios.ledger.compute.chapter import COMPUTE, COMPUTE_2
 from p2p_aios.ledger.datasets.chapter import PROVENANCE
+from p2p_aios.ledger.fairness.chapter import FAIRNESS
 from p2p_aios.ledger.learning.chapter import LEARNING
 from p2p_aios.ledger.learning.chapter_2 import LEARNING_2
 from p2p_aios.ledger.money.chapter import MONEY
@@ -23,6 +24,7 @@ CHAPTERS: Final = (
     PROVENANCE,
     LEARNING,
     LEARNING_2,
+    FAIRNESS,
     STORAGE,
     SCORES,
 )

@@ -12,10 +12,12 @@ from dataclasses import fields, is_dataclass
 from typing import Final
 
 from p2p_aios.codec.cid import is_cid
+from p2p_aios.ledger.fairness.records import STANDARDS, standard_key
 from p2p_aios.ledger.learning.models import MODELS, model_key
 from p2p_aios.ledger.learning.records import TASK_INDEX, TASKS, LearningTask, RoundPhase, TaskStatus
 from p2p_aios.ledger.lookup import read_round, read_task
 from p2p_aios.ledger.state import State, StateReader
+from p2p_aios.ledger.table import Record, Table
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.config import StoreSection
 from p2p_aios.storage.blobs import BlobStore
@@ -60,7 +62,7 @@ class Archivist:
         self._lock = threading.Lock()
         self._recorded = {task.id: task for task in store.archived_tasks()}
         self._looked: Height | None = None
-        self._models_seen = 0
+        self._models_seen = self._standards_seen = 0
         self.missing_models: deque[Cid] = deque(maxlen=FINISHED_MAX)
         """Models of finished tasks that the store lacked. The quorum was faster than this node."""
 
@@ -109,19 +111,25 @@ class Archivist:
                         self._record_task(state, task, 0 if known is None else known.rounds)
 
     def _record_imports(self) -> None:
-        """An imported model counts as a task that ends at once. Its blobs are not fetched: its fee
-        does not pay for the space of every node."""
-        while True:
-            key = model_key(self._models_seen + 1)
-            with self._chain.state() as state:
-                record = State(state).get(MODELS, key)
-            if record is None:
-                return
-            if record.task is None and key not in self._recorded:
-                progress = ArchivedTask(key, 0, True, self._chain.tip.timestamp_ms)
-                self._store.archive(progress, {BlobRole.MODEL: set(cids_in(record))})
-                self._recorded[key] = progress
+        """An imported model, or a standard, counts as a task that ends at once. Its blobs are not
+        fetched: its fee does not pay for the space of every node."""
+        while record := self._read(MODELS, key := model_key(self._models_seen + 1)):
+            if record.task is None:
+                self._record_once(key, record)
             self._models_seen += 1
+        while standard := self._read(STANDARDS, key := standard_key(self._standards_seen + 1)):
+            self._record_once(STANDARDS.prefix + key, standard)
+            self._standards_seen += 1
+
+    def _read(self, table: Table[Record], key: bytes) -> Record | None:
+        with self._chain.state() as state:
+            return State(state).get(table, key)
+
+    def _record_once(self, id: bytes, record: object) -> None:
+        if id not in self._recorded:
+            progress = ArchivedTask(id, 0, True, self._chain.tip.timestamp_ms)
+            self._store.archive(progress, {BlobRole.MODEL: set(cids_in(record))})
+            self._recorded[id] = progress
 
     def _record_task(self, state: StateReader, task: LearningTask, first: int) -> None:
         """first: number of the first round that is not recorded yet."""

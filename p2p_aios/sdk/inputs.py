@@ -10,6 +10,7 @@ from p2p_aios.sdk.blobs import Blobs
 from p2p_aios.types.action import Action
 from p2p_aios.types.blob_checks import check_job, check_shard, check_task
 from p2p_aios.types.compute import RegisterWorker, SubmitJob
+from p2p_aios.types.fairness import columns_of
 from p2p_aios.types.learning import SubmitTask
 
 
@@ -30,7 +31,8 @@ async def count_test_rows(blobs: Blobs, task: SubmitTask) -> SubmitTask:
     """The task with the number of rows in its test shard, if it does not state one."""
     if task.test_rows != UNSTATED or task.test_shard is None:
         return task
-    return replace(task, test_rows=check_shard(await blobs.get(task.test_shard), task.model))
+    shard, sensitive = await blobs.get(task.test_shard), len(columns_of(task.fairness))
+    return replace(task, test_rows=check_shard(shard, task.model, sensitive))
 
 
 async def check_inputs(blobs: Blobs, params: Params, action: SubmitTask | SubmitJob) -> None:

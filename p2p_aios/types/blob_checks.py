@@ -13,6 +13,7 @@ from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.versions import FIRST_SCHEMA, version_of
 from p2p_aios.errors import Invalid
 from p2p_aios.types.compute import JOB_FORMS, SubmitJob
+from p2p_aios.types.fairness import columns_of
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import (
     PARAMETER_BYTES,
@@ -35,7 +36,7 @@ def check_task(task: SubmitTask, base: bytes, shard: bytes | None) -> None:
     check_parameters(base, task.model, "the base")
     if shard is None:
         return
-    rows = check_shard(shard, task.model)
+    rows = check_shard(shard, task.model, len(columns_of(task.fairness)))
     if rows != task.test_rows:
         raise Invalid(
             "shard_misshapen",
@@ -68,7 +69,10 @@ def check_parameters(blob: bytes, model: ModelSpec, name: str) -> None:
     """Check a base model, a model or an update. Raises Invalid: `model_malformed`,
     `model_misshapen`."""
     # [version, format, count, data]
-    count, data = _fields(blob, 4, "model_malformed", f"{name} does not contain parameters")[2:]
+    values = _fields(blob)
+    if [*map(type, values)] != [int, int, int, bytes]:
+        raise Invalid("model_malformed", f"{name} does not contain parameters")
+    count, data = values[2:]
     wanted = count_parameters(model)
     if count != wanted or len(data) != PARAMETER_BYTES * wanted:
         layers = ",".join(map(str, model.layers))
@@ -78,14 +82,20 @@ def check_parameters(blob: bytes, model: ModelSpec, name: str) -> None:
         )
 
 
-def check_shard(blob: bytes, model: ModelSpec) -> int:
-    """Check a test shard. Returns its number of rows.
+def check_shard(blob: bytes, model: ModelSpec, sensitive: int = 0) -> int:
+    """Check a test shard with so many sensitive columns. Returns its number of rows.
 
     Raises Invalid: `shard_malformed`, `shard_misshapen`, `shard_label_out_of_range`.
     """
-    # [version, rows, columns, features, labels]
-    fault = "this is not a test shard; `aios learn shard` makes one"
-    version, rows, columns, _, labels = _fields(blob, 5, "shard_malformed", fault)
+    # [version, rows, columns, features, labels], and perhaps groups
+    values, kinds = _fields(blob), [int, int, int, bytes, bytes]
+    if [*map(type, values)] not in (kinds, [*kinds, bytes]):
+        raise Invalid("shard_malformed", "this is not a test shard; `aios learn shard` makes one")
+    version, rows, columns, _, labels, *groups = values
+    if sum(map(len, groups)) != rows * sensitive:
+        raise Invalid(
+            "shard_misshapen", "the test shard was not made with the task's sensitive columns"
+        )
     if columns != model.layers[0]:
         raise Invalid(
             "shard_misshapen",
@@ -109,17 +119,13 @@ def check_shard(blob: bytes, model: ModelSpec) -> int:
     return int(rows)
 
 
-def _fields(blob: bytes, count: int, code: str, fault: str) -> list[Any]:
+def _fields(blob: bytes) -> list[Any]:
+    """Empty if it is no list."""
     try:
         values = cbor.decode_lenient(blob, BYTES_MAX)
     except Invalid:
-        values = None
-    kinds = [int] * (count - 1) + [bytes]
-    if count == 5:
-        kinds[3] = bytes
-    if not isinstance(values, list | tuple) or [type(value) for value in values] != kinds:
-        raise Invalid(code, fault)
-    return list(values)
+        return []
+    return list(values) if isinstance(values, list | tuple) else []
 
 
 def _highest(labels: bytes) -> int:

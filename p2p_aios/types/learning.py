@@ -18,6 +18,7 @@ from p2p_aios.types.action import Action
 from p2p_aios.types.aggregation import Aggregation
 from p2p_aios.types.datasets import DataUse
 from p2p_aios.types.event import Code
+from p2p_aios.types.fairness import FairnessTerms, Tallies
 from p2p_aios.types.model import ModelSpec, TrainingPlan, model_documents
 from p2p_aios.types.protection import Protection
 from p2p_aios.units import FIXED_ONE, Address, Amount, Cid, Hash
@@ -98,6 +99,9 @@ class SubmitTask(Action, tag=32):
     """The task ends when so many rounds after the best one were not better. 0: never."""
     parent: Annotated[ModelNumber | None, Since(2)] = None
     """The model whose best or last weights are the base."""
+    fairness: Annotated[FairnessTerms | None, Since(2)] = None
+    """The sensitive columns, as its features name them. The panel counts the decisions in each of
+    their groups."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -242,6 +246,8 @@ class RoundResult:
     """One for each impact."""
     metrics: Annotated[ModelMetrics, Since(2)] = ()
     """Of the model after the round."""
+    tallies: Annotated[Tallies, Since(2)] = ()
+    """Its decisions in the groups of `SubmitTask.fairness`. f_ideal is the label."""
 
 
 @dataclass(frozen=True, slots=True)

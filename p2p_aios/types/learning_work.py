@@ -6,6 +6,7 @@ from typing import Annotated
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import Since
 from p2p_aios.types.activation import Version
+from p2p_aios.types.fairness import SensitiveColumns
 from p2p_aios.types.gateway import Terms, WorkAnswer, WorkRequest
 from p2p_aios.types.learning import (
     Momentum,
@@ -95,6 +96,8 @@ class InspectRound(WorkRequest, tag=35):
     updates: Annotated[tuple[Cid | None, ...], Size(0, 256)]
     """In seat order; None where nobody served the blob."""
     rows: Annotated[tuple[RowSlice, ...], Size(0, EXAMINERS_MAX)] = ()
+    sensitive: Annotated[SensitiveColumns, Since(2)] = ()
+    """The test rows must have groups of these columns."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -10,6 +10,7 @@ from p2p_aios.codec.cid import is_cid
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import Since, members_since
 from p2p_aios.errors import Invalid
+from p2p_aios.types.fairness import Mitigation
 from p2p_aios.units import FIXED_ONE, Cid
 
 PARAMETER_BYTES: Final = 4
@@ -121,6 +122,8 @@ class TrainingPlan:
     weight_decay: Annotated[int, Range(0, FIXED_ONE), Since(2)] = 0
     """In units of 10^-9."""
     schedule: Annotated[RateSchedule, Since(2)] = RateSchedule.CONSTANT
+    mitigation: Annotated[Mitigation | None, Since(2)] = None
+    """Only for a task with sensitive columns. The panel scores by the same loss."""
 
 
 def is_opaque(model: ModelSpec) -> bool:

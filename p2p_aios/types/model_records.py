@@ -8,6 +8,7 @@ from p2p_aios.codec.limits import Range
 from p2p_aios.errors import Invalid
 from p2p_aios.types.action import Action
 from p2p_aios.types.event import Event
+from p2p_aios.types.fairness import FairnessTerms, Tallies
 from p2p_aios.types.learning import ModelMetrics, ModelName, ModelNumber, Round, Score, TaskId
 from p2p_aios.types.model import ModelSpec
 from p2p_aios.units import Address, Cid, Height
@@ -41,6 +42,10 @@ class ModelRecord:
     score: Score | None
     """Of `best`, as the panel has settled it."""
     metrics: ModelMetrics
+    fairness: FairnessTerms | None = None
+    """The sensitive columns of its task."""
+    tallies: Tallies = ()
+    """Of `best`, in their groups."""
 
 
 @dataclass(frozen=True, slots=True)

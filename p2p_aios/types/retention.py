@@ -19,7 +19,8 @@ class BlobRole(IntEnum):
     ROUND = 1
     """It is needed to calculate a round again."""
     MODEL = 2
-    """The best or last model of a finished task, or a document that belongs to it."""
+    """The best or last model of a finished task, a document that belongs to it, or the rows of
+    a fairness standard."""
 
 
 @dataclass(frozen=True, slots=True)

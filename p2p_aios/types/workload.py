@@ -8,6 +8,7 @@ from typing import Final
 
 from p2p_aios.errors import Invalid
 from p2p_aios.types.aggregation import Aggregation, Preparation
+from p2p_aios.types.fairness import columns_of
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import PARAMETER_BYTES, ModelSpec, count_parameters, is_exact, is_opaque
 
@@ -20,6 +21,8 @@ HEADER_BYTES: Final = 4096
 VALUATION_WORK_MAX: Final = 1 << 34
 """Largest number of steps for valuing the updates of a round. A round with more seats, or a larger
 model, is valued on fewer rows."""
+AUDIT_CELLS_MAX: Final = 1 << 26
+"""Largest number of inputs, or of outputs, for all rows of a fairness audit."""
 ORDER_PAIRS: Final = 2
 """Number of random orders in which the updates of a round are valued, each with its reverse."""
 SCREENINGS: Final = 2
@@ -111,15 +114,20 @@ def update_bytes_max(model: ModelSpec) -> int:
     return PARAMETER_BYTES * count_parameters(model) + HEADER_BYTES
 
 
-def shard_bytes_max(model: ModelSpec, rows: int) -> int:
-    """Largest test shard with this number of rows, in bytes. Each row has features and a label."""
-    return PARAMETER_BYTES * rows * (model.layers[0] + 1) + HEADER_BYTES
+def shard_bytes_max(task: SubmitTask, rows: int) -> int:
+    """Largest test shard with this number of rows, in bytes."""
+    return rows * row_bytes(task.model, len(columns_of(task.fairness))) + HEADER_BYTES
+
+
+def row_bytes(model: ModelSpec, sensitive: int = 0) -> int:
+    """A test row has features, a label, and a group for each sensitive column."""
+    return PARAMETER_BYTES * (model.layers[0] + 1) + sensitive
 
 
 def round_bytes(task: SubmitTask) -> int:
     """Size of all blobs of a round: base model, aggregate, updates and test shard."""
     blobs = (task.seats + 2) * update_bytes_max(task.model)
-    return blobs + shard_bytes_max(task.model, task.test_rows)
+    return blobs + shard_bytes_max(task, task.test_rows)
 
 
 def inspection_work(task: SubmitTask) -> int:
@@ -132,8 +140,26 @@ def round_work(task: SubmitTask) -> int:
     valuation = valuation_work(task.model, task.test_rows, task.seats)
     if is_screened(task.aggregation, task.model):
         valuation += screening_work(task.model, task.test_rows, task.seats)
-    scoring = evaluation_work(task.model, task.test_rows)
+    # The decisions in the groups take a second pass.
+    scoring = evaluation_work(task.model, task.test_rows) * (1 if task.fairness is None else 2)
     return scoring + valuation + BYTE_WORK * round_bytes(task)
+
+
+def audit_work(model: ModelSpec, rows: int, size: int) -> int:
+    """Work of a validator for a fairness audit. size: of the audit rows, in bytes."""
+    read = size + rows * row_bytes(model) + update_bytes_max(model)
+    return evaluation_work(model, rows) + BYTE_WORK * read
+
+
+def check_audit_work(model: ModelSpec, rows: int) -> None:
+    """Raises Invalid(`evaluation_too_large`)."""
+    if rows * max(model.layers[0], model.layers[-1]) > AUDIT_CELLS_MAX or (
+        evaluation_work(model, rows) > EVALUATION_WORK_MAX
+    ):
+        raise Invalid(
+            "evaluation_too_large",
+            f"{rows} audit rows are too much work for validators with a model of this size",
+        )
 
 
 def check_workload(task: SubmitTask) -> None:

@@ -70,7 +70,7 @@ def create_network(layout: Layout, prepared: PreparedTraining) -> Plan:
         if is_by_order:
             rows = transform_labelled(features, table)
             with (folder / "data.npz").open("wb") as file:
-                write_prepared(file, LocalData(rows.x, rows.y), features.cid)
+                write_prepared(file, LocalData(rows.x, rows.y, rows.groups), features.cid)
         else:
             pq.write_table(table, folder / "data.parquet")
     return plan

@@ -104,8 +104,9 @@ def _load_start(request: TrainingRequest) -> TrainedModel | None:
     if request.start_from is None:
         return None
     start, wishes = load_model(request.start_from, allow_modules=request.code), request.wishes
-    if wishes.model or wishes.hidden or wishes.goal or wishes.kinds:
-        raise wrong_wish("start_from", "fixes --model, --hidden, --goal and --kind; leave them out")
+    if wishes.model or wishes.hidden or wishes.goal or wishes.kinds or wishes.groups:
+        why = "fixes --model, --hidden, --goal, --kind and --group; leave them out"
+        raise wrong_wish("start_from", why)
     if bool(wishes.module) != is_opaque(start.family.spec):
         raise wrong_wish("start_from", "needs --module if, and only if, its model is such a module")
     if column_key(start.features.label.name) != column_key(request.label):

@@ -10,7 +10,7 @@ from contextlib import AsyncExitStack, suppress
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import Final
+from typing import Any, Final
 
 import trio
 
@@ -23,14 +23,16 @@ from compute.export.descriptions import (
     refusal_text,
 )
 from compute.export.model import TrainedModel
+from compute.fairness.words import describe_gaps, report_round
 from compute.sdk.learning import TaskDraft, closed_rounds, submit_task
 from compute.sdk.models import ChainModel, export_model, prove_model
+from p2p_aios.codec import schema
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.ledger.learning.queries import RoundView, SeatView
 from p2p_aios.sdk import Client
 from p2p_aios.system.terminal import escape, join_lines
-from p2p_aios.types.learning import CancelTask, TaskId
+from p2p_aios.types.learning import CancelTask, SubmitTask, TaskId
 from p2p_aios.units import Address
 from testnet.demo.network import open_network
 from testnet.ensemble.logs import tail
@@ -127,13 +129,14 @@ class _TrainingRun:
             found = await self._write(self.task, request.out)
         best = next(v for v in found.proven.rounds if v.round == found.manifest.best.round)
         where = "" if request.out is None else f"; saved in {request.out}"
-        text = f"best model: round {best.round}, {metrics_text(best.metrics)}{where}"
+        result, measured = self.follower.describe(best)
+        text = f"best model: round {best.round}, {result}{where}"
         figures = {
             "folder": request.out and str(request.out),
             "task": self.task.hex(),
             "rounds": len(found.proven.rounds),
             "best_round": best.round,
-            "metrics": metric_values(best.metrics),
+            **measured,
         }
         self.follower.tell(TrainingNews("model", text, figures))
         return await found.fetch(self.client)
@@ -168,10 +171,21 @@ class TrainingFollower:
     tell: NewsListener
     rounds: list[RoundView] = field(default_factory=list)
     """Those that are closed."""
+    spec: SubmitTask | None = None
+
+    def describe(self, view: RoundView) -> tuple[str, dict[str, Any]]:
+        """The results of a round, for people and for programs."""
+        text = metrics_text(view.metrics) if view.score else "no new model"
+        figures: dict[str, Any] = {"metrics": metric_values(view.metrics)}
+        if report := self.spec and report_round(self.spec, view.tallies):
+            return f"{text}, {describe_gaps(report)}", figures | {
+                "fairness": schema.to_json(report)
+            }
+        return text, figures
 
     async def follow(self, client: Client, task: TaskId) -> None:
         """Return when the task has ended. Raises Invalid(`training_failed`) with the causes."""
-        voided = 0
+        voided, self.spec = 0, (await client.task(task)).specification
         async with closed_rounds(client, task) as closing:
             async for view in closing:
                 self.rounds.append(view)
@@ -187,7 +201,7 @@ class TrainingFollower:
             self.tell(note(f"stopped: {ending}"))
 
     def _news_of(self, view: RoundView) -> TrainingNews:
-        result = metrics_text(view.metrics) if view.score else "no new model"
+        result, measured = self.describe(view)
         causes = () if view.score else self._causes(view)
         text = join_lines(f"round {view.round}: {result}", *(f"  {cause}" for cause in causes))
         seats = [
@@ -198,7 +212,7 @@ class TrainingFollower:
             }
             for seat in view.seats
         ]
-        figures = {"round": view.round, "metrics": metric_values(view.metrics), "code": view.code}
+        figures = {"round": view.round, **measured, "code": view.code}
         return TrainingNews("round", text, {**figures, "seats": seats})
 
     def _causes(self, view: RoundView) -> list[str]:

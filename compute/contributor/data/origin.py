@@ -31,6 +31,7 @@ from p2p_aios.system.memory_file import open_memory_file
 from p2p_aios.tables.dataset import DataText, DataTexts
 from p2p_aios.tables.formats import zip_format
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
+from p2p_aios.types.fairness import columns_of
 from p2p_aios.units import Cid, Hash
 
 if TYPE_CHECKING:
@@ -141,7 +142,8 @@ async def read_with_features(
     """Raises as `dataset_reader.read_dataset`."""
     from compute.features.document import ClassLabel, encode_features
 
-    use = FeaturesUse(encode_features(document), document.width, tuple(columns), is_protected)
+    width = document.width + len(columns_of(document.fairness))
+    use = FeaturesUse(encode_features(document), width, tuple(columns), is_protected)
     with open_memory_file() as file:
         form = await _read(replace(order, features=use), file)
         written = map_rows(file, form.rows, use.width)
@@ -149,8 +151,10 @@ async def read_with_features(
     x, y = written.x[: form.counts.kept], written.y[: form.counts.kept]
     counts = replace(form.counts, notes=tuple(shorten_names([note]) for note in form.counts.notes))
     if not isinstance(document.label, ClassLabel):
-        return LocalData(x, y.view(np.float64).astype(np.float32)), counts
-    return LocalData(x, y), counts
+        y = y.view(np.float64).astype(np.float32)
+    if document.fairness is None:
+        return LocalData(x, y), counts
+    return LocalData(x[:, : document.width], y, x[:, document.width :].astype(np.int64)), counts
 
 
 def is_arrays(path: Path) -> bool:

@@ -5,9 +5,8 @@ from collections import OrderedDict
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Any, Final, Protocol
+from typing import TYPE_CHECKING, Final, Protocol
 
-import numpy.typing as npt
 import trio
 
 from compute.contributor.data.origin import (
@@ -22,13 +21,13 @@ from compute.contributor.data.origin import (
 )
 from compute.contributor.data.row_memory import bytes_of
 from compute.contributor.data.tables import TableUse
-from compute.exact.quantize import Float32s
 from compute.models.local_data import LocalData, checked_data, read_prepared
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.documents import FileMalformed
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.tables.names import default_name, find_columns
+from p2p_aios.types.fairness import columns_of
 from p2p_aios.types.model import ModelSpec, count_classes
 from p2p_aios.units import Cid
 
@@ -53,13 +52,20 @@ class OwnRows:
     """The `RowSource` of a contributor. Only one thread at a time may use it."""
 
     def __init__(
-        self, holding: _Holding, count: int, plain: LocalData | Invalid, bytes_max: int
+        self,
+        holding: _Holding,
+        count: int,
+        plain: LocalData | Invalid,
+        bytes_max: int,
+        made_with: Cid | None = None,
     ) -> None:
-        """plain: the rows for work without features, or why there are none."""
+        """plain: the rows for work without features, or why there are none. made_with: the
+        document that has made the rows, if they are finished."""
         self.count = count
         """Number of its rows, with or without a label."""
         self.without_features = plain
         self._holding = holding
+        self._made_with = made_with
         # A training copies the rows.
         self._bytes_max = min(TASK_BYTES_MAX, bytes_max // 2)
         self._kept: OrderedDict[tuple[Cid, bool], LocalData] = OrderedDict()
@@ -71,7 +77,9 @@ class OwnRows:
             raise Invalid("features_needed", f"this data serves only tasks with features: {why}")
         return self.without_features
 
-    def for_model(self, features: bytes, model: ModelSpec, *, is_protected: bool) -> LocalData:
+    def for_model(
+        self, features: bytes, model: ModelSpec, *, is_protected: bool, has_groups: bool = False
+    ) -> LocalData:
         """Raises Invalid: `features_misfit`, and as `decode_features` and `for_document`."""
         from compute.features.document import ClassLabel, decode_features
 
@@ -79,6 +87,8 @@ class OwnRows:
         classes = len(document.label.classes) if isinstance(document.label, ClassLabel) else 0
         if (document.width, classes) != (model.layers[0], count_classes(model)):
             raise Invalid("features_misfit", "the task's features do not fit its model")
+        if not has_groups and self._made_with is None:
+            document = replace(document, fairness=None)
         return self.for_document(document, is_protected=is_protected)
 
     def for_document(self, document: "FeaturesDocument", *, is_protected: bool) -> LocalData:
@@ -88,7 +98,9 @@ class OwnRows:
 
         key = (document.cid, is_protected)
         if key not in self._kept:
-            self._make_room(bytes_of(self.count, document.width))
+            self._make_room(
+                bytes_of(self.count, document.width + 2 * len(columns_of(document.fairness)))
+            )
             applied = self._holding.apply(document, is_protected)
             for note in applied.notes:
                 log.warning("%s", note)
@@ -184,8 +196,7 @@ def _open_table(path: Path, origin: DataOrigin) -> OwnRows:
 @dataclass(frozen=True, slots=True)
 class _HeldArrays:
     path: Path
-    x: Float32s = field(repr=False)
-    y: npt.NDArray[Any] = field(repr=False)
+    rows: LocalData
     made_with: Cid | None
     use: TableUse
 
@@ -196,20 +207,23 @@ class _HeldArrays:
         from compute.contributor.data.task_rows import AppliedRows, apply_features, choose_columns
         from compute.features.document import VectorFeature
 
+        x, y = self.rows.x, self.rows.y
         if self.made_with == document.cid:
-            return AppliedRows(LocalData(self.x, self.y), len(self.y), 0, ())
+            if (self.rows.groups is None) != (document.fairness is None):
+                raise self._differs()
+            return AppliedRows(self.rows, len(y), 0, ())
         if self.made_with is not None or document.label.name != "y":
             raise self._differs()
         apply = partial(apply_features, locate=self._locate, is_protected=is_protected)
         match document.features:
             case (VectorFeature(size=size),):
-                if size != self.x.shape[1] or self.use.left_out:
+                if size != x.shape[1] or self.use.left_out or document.fairness:
                     raise self._differs()
-                return apply(replace(document, features=()), pa.table({"y": self.y}), inputs=self.x)
-        columns = {default_name(place): column for place, column in enumerate(self.x.T)}
+                return apply(replace(document, features=()), pa.table({"y": y}), inputs=x)
+        columns = {default_name(place): column for place, column in enumerate(x.T)}
         left_out = find_columns(list(columns), self.use.left_out, self.path)
         usable = [*(name for name in columns if name not in left_out), "y"]
-        table = pa.table(columns | {"y": self.y})
+        table = pa.table(columns | {"y": y})
         return apply(document, table.select(choose_columns(usable, "y", document)))
 
     def _locate(self, row: int, column: str) -> str:
@@ -223,13 +237,14 @@ class _HeldArrays:
 
 
 def _open_arrays(path: Path, origin: DataOrigin) -> OwnRows:
-    x, y, made_with = read_prepared(path)
+    rows, made_with = read_prepared(path)
     plain: LocalData | Invalid
     try:
-        plain = checked_data(x, y)
+        plain = checked_data(rows.x, rows.y)
     except FileMalformed as fault:
         plain = Invalid("data_malformed", f"{path}: {fault}")
-    return OwnRows(_HeldArrays(path, x, y, made_with, origin.use), len(y), plain, origin.bytes_max)
+    holding = _HeldArrays(path, rows, made_with, origin.use)
+    return OwnRows(holding, len(rows.y), plain, origin.bytes_max, made_with)
 
 
 @dataclass(frozen=True, slots=True)

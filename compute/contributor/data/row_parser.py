@@ -58,7 +58,8 @@ def parse_rows(data: LocalData, read: ReadPiece) -> Any:
 
 
 def _apply(table: DataTable, use: FeaturesUse, fetch: FetchChunk, data: LocalData) -> AppliedCounts:
-    """The labels of a regression are written as float64, in the place of class numbers."""
+    """The labels of a regression are written as float64, in the place of class numbers. The
+    groups follow the inputs as further columns."""
     import pyarrow as pa
 
     from compute.contributor.data.task_rows import apply_features
@@ -75,7 +76,9 @@ def _apply(table: DataTable, use: FeaturesUse, fetch: FetchChunk, data: LocalDat
             document, part, lambda _, name: f"column {name!r}", is_protected=use.is_protected
         )
         rows = slice(kept, kept + len(applied.data.y))
-        data.x[rows], y[rows] = applied.data.x, applied.data.y
+        data.x[rows, : document.width], y[rows] = applied.data.x, applied.data.y
+        if applied.data.groups is not None:
+            data.x[rows, document.width :] = applied.data.groups
         kept, labelled, unknown = rows.stop, labelled + applied.labelled, unknown + applied.unknown
         notes |= dict.fromkeys(applied.notes)
     return AppliedCounts(kept, labelled, unknown, tuple(notes)[:NOTES_MAX])

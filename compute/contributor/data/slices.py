@@ -42,7 +42,7 @@ def divide_rows(data: LocalData, rows: int, slices: int | None = None) -> list[b
         raise Invalid(
             "slice_too_small", f"a slice needs at least {SLICE_ROWS_MIN} rows to stay secret"
         )
-    all_rows = make_shard(data.x, data.y)
+    all_rows = make_shard(data.x, data.y, data.groups)
     # A revealed row is public, so its copies are of no use.
     _, distinct = np.unique(all_rows.features, axis=0, return_index=True)
     keys = np.frombuffer(secrets.token_bytes(8 * len(distinct)), np.uint64)

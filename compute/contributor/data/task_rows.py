@@ -7,6 +7,7 @@ the noise shows the number of rows. So each row gives one row, whatever its cell
 - A cell that is no number or no date counts as missing.
 - A row whose label the document does not know becomes blank: zeros, with a random class. Without
   protection it is left out, because such an update hides nothing anyway.
+- A value of a sensitive column that is in no group counts for the rest of this column.
 - Only a row with an empty label is always left out. No document has a say in that.
 """
 
@@ -33,7 +34,13 @@ from compute.features.document import (
     NumberLabel,
     VectorFeature,
 )
-from compute.features.transform import count_unknown, naming_cell, transform, transform_labelled
+from compute.features.transform import (
+    count_unknown,
+    find_groups,
+    naming_cell,
+    transform,
+    transform_labelled,
+)
 from compute.models.local_data import Labels, LocalData
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
@@ -61,7 +68,7 @@ class AppliedRows:
 
 
 def choose_columns(names: Sequence[str], label: str, document: FeaturesDocument) -> list[str]:
-    """The columns for the document's label and features, in this order, as `names` spells them.
+    """The columns of `document.column_names`, in this order, as `names` spells them.
 
     label: the only column that may be predicted; empty for any.
 
@@ -70,8 +77,9 @@ def choose_columns(names: Sequence[str], label: str, document: FeaturesDocument)
     if any(isinstance(feature, VectorFeature) for feature in document.features):
         raise Invalid("features_differ", "the task takes columns by their order, not by name")
     header = pa.table({name: [name] for name in names})
-    wanted = [column.name for column in (document.label, *document.features)]
-    chosen = [str(column[0]) for column in TableColumns(header, document).require(wanted)]
+    chosen = [
+        str(column[0]) for column in TableColumns(header, document).require(document.column_names)
+    ]
     if label and chosen[0] != label:
         raise Invalid(
             "label_not_allowed",
@@ -92,7 +100,7 @@ def apply_features(
 
     Raises Invalid(`cell_unfit`) for a column of lists, records or bytes.
     """
-    table = table.rename_columns([column.name for column in (document.label, *document.features)])
+    table = table.rename_columns(document.column_names)
     notes: list[str] = []
     with naming_cell(document.label.name):
         is_labelled = ~_find_empty(table.column(0), () if is_protected else document.missing)
@@ -109,7 +117,7 @@ def apply_features(
     for name, count in count_unknown(document, kept).items():
         if count > UNKNOWN_SHARES[0] * len(x):
             notes.append(f"many values of {quoted(name)} are none of the task's categories")
-    data = LocalData(x, _labels(document, kept, is_blank))
+    data = LocalData(x, _labels(document, kept, is_blank), find_groups(document, kept))
     return AppliedRows(data, int(is_labelled.sum()), len(unknown), tuple(notes))
 
 
@@ -134,7 +142,7 @@ def _labels(document: FeaturesDocument, table: pa.Table, is_blank: RowMask) -> L
         y = random.integers(len(document.label.classes), size=len(is_blank))
     if not is_blank.all():
         known = table.select([0]).filter(~is_blank)
-        y[~is_blank] = transform_labelled(replace(document, features=()), known).y
+        y[~is_blank] = transform_labelled(replace(document, features=(), fairness=None), known).y
     return y
 
 

@@ -10,6 +10,7 @@ import torch
 from compute.exact.quantize import Float64s, Int32s
 from compute.models import permission
 from compute.models.local_data import LocalData
+from compute.models.mitigation import row_weights
 from compute.models.overtime import check_overtime
 from compute.models.pytorch.instance import (
     checked_outputs,
@@ -35,6 +36,8 @@ class LocalPlan:
     learning_rate: float
     optimizer: Any
     """A new `torch.optim.Optimizer` for the trained parameters, with the settings of the task."""
+    weights: Any = None
+    """If the task asks for reweighing: by how much to multiply the loss of each row, (rows,)."""
 
 
 def train_module(
@@ -56,7 +59,10 @@ def train_module(
         load_parameters(recipe, module, base)
         module.to(device).train()
         rate = plan.learning_rate / FIXED_ONE
-        local = LocalPlan(plan.epochs, plan.batch, rate, _optimizer(plan, module))
+        weights = None
+        if plan.mitigation is not None:
+            weights = torch.tensor(row_weights(plan.mitigation, data.groups, data.y), device=device)
+        local = LocalPlan(plan.epochs, plan.batch, rate, _optimizer(plan, module), weights)
         if function is None:
             _run_epochs(recipe, module, data, local, dp_sgd, device)
         else:
@@ -96,7 +102,8 @@ def _run_epochs(
         for batch in torch.randperm(rows).tensor_split(-(-rows // plan.batch)):
             chosen = batch.numpy()
             x, y = torch.from_numpy(data.x[chosen]), torch.from_numpy(data.y[chosen])
-            step(x.to(device), y.to(device))
+            y = y.to(device)
+            step(x.to(device), y if plan.weights is None else _with_weights(y, plan.weights[batch]))
             check_overtime()
 
 
@@ -108,11 +115,20 @@ def _optimizer(plan: TrainingPlan, module: Any) -> Any:
     return torch.optim.SGD(trained, rate, momentum=plan.momentum / FIXED_ONE, weight_decay=decay)
 
 
+def _with_weights(y: Any, weights: Any) -> Any:
+    """(rows, 2). So the weight stays with its row wherever a batch is divided."""
+    return torch.stack([y.to(weights.dtype), weights], dim=1)
+
+
 def _mean_loss(recipe: ModuleRecipe, result: Any, y: Any) -> Any:
+    """y: the labels, or those of `_with_weights`."""
     outputs = checked_outputs(recipe.module, result, len(y), recipe.outputs)
     if recipe.objective is Objective.REGRESSION:
         return torch.nn.functional.mse_loss(outputs[:, 0], y)
-    return torch.nn.functional.cross_entropy(outputs, y)
+    if y.dim() == 1:
+        return torch.nn.functional.cross_entropy(outputs, y)
+    losses = torch.nn.functional.cross_entropy(outputs, y[:, 0].long(), reduction="none")
+    return (losses * y[:, 1]).mean()
 
 
 def _check_still_frozen(recipe: ModuleRecipe, module: Any) -> None:

@@ -27,7 +27,8 @@ class Bench:
     measures: str
     takes: str | None = None
     """Option of its function `measure`: `seconds`, `largest`, `environments`, `megabytes`, `rows`
-    and `environments`, `attack` and `seconds`, or `data` and `work`."""
+    and `environments`, `attack` and `seconds`, `data` and `work`, or for `census` `data` and
+    `protection`."""
     has_page: bool = False
     """Whether its function `write_page` makes a page in Markdown from the figures."""
 
@@ -71,6 +72,9 @@ BENCHES: Final = {
     ),
     "train": Bench(
         "learning.train", "models from published tables, beside a training in one place", "data"
+    ),
+    "fairness": Bench(
+        "learning.fairness", "gap between women and men, with and without mitigation", "census"
     ),
     "aggregate": Bench(
         "learning.aggregate", "time to combine 100 updates with a million parameters, for each rule"
@@ -127,7 +131,10 @@ def load_bench(name: str) -> ModuleType:
 
 
 def run_bench(
-    name: str, is_json: bool, page: Path | None = None, **options: float | list[str] | Path | None
+    name: str,
+    is_json: bool,
+    page: Path | None = None,
+    **options: float | str | list[str] | Path | None,
 ) -> None:
     """Run a benchmark and print the result. For options that are None, it uses its defaults.
 
@@ -143,7 +150,7 @@ def run_bench(
     progress = TextConsole(stderr=True)
     if BENCHES[name].takes == "attack":
         chosen["report"] = lambda *known: progress.print(attack_line(*known), highlight=False)
-    if BENCHES[name].takes in ("environments", "rows", "data"):
+    if BENCHES[name].takes in ("environments", "rows", "data", "census"):
         chosen["report"] = partial(progress.print, highlight=False, markup=False)
     with progress.status(f"{name}: {BENCHES[name].measures}"):
         figures, peers = bench.measure(**chosen)
@@ -174,6 +181,16 @@ def _train(
 ) -> None:
     names = [chosen.value for chosen in work or ()]
     run_bench("train", as_json or current().is_json, data=data, work=names)
+
+
+def _fairness(
+    data: Annotated[Path, typer.Option(help="Has the folder adult.")],
+    protection: Annotated[
+        str, typer.Option(metavar="HOW", help="Of the rows: none, default or epsilon=8.")
+    ] = "none",
+    as_json: JsonOption = False,
+) -> None:
+    run_bench("fairness", as_json or current().is_json, data=data, protection=protection)
 
 
 def _command_of(name: str) -> Callable[..., None]:
@@ -236,6 +253,7 @@ def _command_of(name: str) -> Callable[..., None]:
         "rows": accompanied,
         "megabytes": filled,
         "data": _train,
+        "census": _fairness,
     }
     return described if BENCHES[name].has_page else commands[BENCHES[name].takes]
 

@@ -9,8 +9,16 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from compute.fairness.words import describe_groups
 from compute.planning import tables
-from p2p_aios.cli.learn.options import CategoryRowsOption, GoalOption, KindsOption, TaskOptions
+from p2p_aios.cli.learn.options import (
+    CategoryRowsOption,
+    GoalOption,
+    GroupsOption,
+    KindsOption,
+    PositiveOption,
+    TaskOptions,
+)
 from p2p_aios.cli.shell.arguments import OutOption, StdoutOption, checked
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, warn
 from p2p_aios.cli.shell.files import open_output, write_file
@@ -88,6 +96,8 @@ def features(
     goal: GoalOption = None,
     kinds: KindsOption = None,
     rows_min: CategoryRowsOption = None,
+    groups: GroupsOption = None,
+    positive: PositiveOption = None,
     may_replace: Annotated[
         bool, typer.Option("--force", help="Replace a file with other features.")
     ] = False,
@@ -105,7 +115,9 @@ def features(
     from compute.features.fit import CATEGORY_ROWS_MIN
     from compute.planning.plan import fit_sample
 
-    options = TaskOptions(goal=goal, kinds=kinds, category_rows=rows_min)
+    options = TaskOptions(
+        goal=goal, kinds=kinds, category_rows=rows_min, groups=groups, positive=positive
+    )
     wishes = options.wishes(reading.missing or ())
     tables.refuse_overwriting(out, sample)
     loaded = tables.read_noted(sample, reading.options(), warn)
@@ -147,7 +159,7 @@ def rows(
     if data.unlabelled:
         warn(f"{table}: rows without {chosen.label.name!r} are left out: {data.unlabelled}")
     with open_output(out) as file:
-        write_prepared(file, LocalData(data.x, data.y), chosen.cid)
+        write_prepared(file, LocalData(data.x, data.y, data.groups), chosen.cid)
     size = {"rows": len(data.y), "columns": data.x.shape[1]}
     emit_fields({"file": str(out), **size, "features": format_cid(chosen.cid)})
 
@@ -219,10 +231,10 @@ def shard(
     aios learn shard digits-test.npz --out test.bin
     """
     from compute.exact.shard import make_shard, write_shard
-    from compute.models.local_data import load_local_data
+    from compute.models.local_data import load_local_data, read_prepared
 
     rows = load_local_data(data)
-    blob = write_shard(make_shard(rows.x, rows.y))
+    blob = write_shard(make_shard(rows.x, rows.y, read_prepared(data)[0].groups))
     write_file(out, blob)
     emit_fields(
         {
@@ -272,6 +284,8 @@ def _tell_choices(fitted: "FittedFeatures", out: Path, rows_min: int) -> None:
     lines += [(name, "left out", why) for name, why in fitted.left_out.items()]
     print_table(("column", "kind", "values"), [*lines, (label.name, *describe_column(label))])
     say()
+    if document.fairness is not None:
+        fields["groups"] = describe_groups(document.fairness)
     emit_fields({**fields, "layers": f"for example [{document.width}, {HIDDEN_WIDTH}, {outputs}]"})
     warn(f"this file is public. It reveals {revealed}.")
     warn(f"categories with fewer than {rows_min} rows are not listed, and count as unknown")

@@ -33,6 +33,13 @@ KindsOption = Annotated[
 CategoryRowsOption = Annotated[
     int | None, _option("--category-rows", "N", "List no category with fewer rows. Default: 5.")
 ]
+GroupsOption = Annotated[
+    list[str] | None,
+    _option("--group", "COLUMN", "Sensitive: sex, race=White,Black or age:30,50. Repeat it."),
+]
+PositiveOption = Annotated[
+    str | None, _option("--positive", "CLASS", "The decision whose rates the groups compare.")
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +80,12 @@ class TaskOptions:
         _option("--aggregation", "RULE", "centered_clipping, weighted_mean, median and others."),
     ] = None
     budget: Annotated[str | None, _option("--budget", "AIOS", "For all contributors.")] = None
+    groups: GroupsOption = None
+    positive: PositiveOption = None
+    mitigation: Annotated[
+        str | None,
+        _option("--mitigation", "HOW", "Of the gaps: reweighing, penalty or penalty=20."),
+    ] = None
 
     def wishes(self, missing: Sequence[str] = ()) -> "TaskWishes":
         """missing: the values of `--missing`. Raises Invalid as `TaskWishes`."""
@@ -86,4 +99,5 @@ class TaskOptions:
             values["hidden"] = tuple(map(int, self.hidden.split(",")))
         pairs = [text.rpartition("=") for text in self.kinds or ()]
         values["kinds"] = {name: kind.strip().lower() if name else "" for name, _, kind in pairs}
+        values["groups"] = tuple(self.groups or ())
         return TaskWishes(**values, missing=tuple(missing))

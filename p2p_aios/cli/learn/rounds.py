@@ -13,6 +13,7 @@ from compute.export.descriptions import (
     refusal_text,
     short_address,
 )
+from compute.fairness.words import describe_gaps, report_round
 from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_owner
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table, score_text
 from p2p_aios.cli.shell.files import picture_format, write_file
@@ -27,7 +28,8 @@ from p2p_aios.ledger.learning.reasons import BondState
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.scales import PARAMETER_ONE, format_scaled
 from p2p_aios.system.terminal import join_lines, say
-from p2p_aios.types.model import ModelSpec, Objective
+from p2p_aios.types.learning import SubmitTask
+from p2p_aios.types.model import Objective
 from p2p_aios.units import AIOS, Address, Amount, Hash, format_amount
 
 if TYPE_CHECKING:
@@ -56,7 +58,7 @@ def rounds(
         return
     task = ask(lambda client: client.task(Hash(id)))
     columns = ("round", "phase", "score", "loss of a row", "paid", "aggregate")
-    print_table(columns, [_round_row(view, task.specification.model) for view in views])
+    print_table(columns, [_round_row(view, task.specification) for view in views])
     for view in views:
         for line in _refusal_lines(view):
             say(f"round {view.round}: {line}")
@@ -148,10 +150,10 @@ async def tell_rounds(client: "Client", id: Hash) -> TaskView:
     """Print all rounds of a task when they are closed. Returns the task when it has ended."""
     from compute.sdk.learning import follow_task
 
-    model, told = (await client.task(id)).specification.model, []
+    spec, told = (await client.task(id)).specification, []
 
     def tell(round: RoundView) -> None:
-        _tell_round(round, model)
+        _tell_round(round, spec)
         told.append(round.round)
 
     task = await follow_task(client, id, tell)
@@ -160,14 +162,16 @@ async def tell_rounds(client: "Client", id: Hash) -> TaskView:
     return task
 
 
-def _result_text(round: RoundView, model: ModelSpec) -> str:
+def _result_text(round: RoundView, spec: SubmitTask) -> str:
     """The score and the metrics of a round."""
     if round.score is None:
         return "-"
-    if model.objective is Objective.REGRESSION:
-        return metrics_text(round.metrics) or f"scored on {round.score.rows} rows"
+    report = report_round(spec, round.tallies)
+    gaps = "" if report is None else f", {describe_gaps(report)}"
+    if spec.model.objective is Objective.REGRESSION:
+        return (metrics_text(round.metrics) or f"scored on {round.score.rows} rows") + gaps
     others = metrics_text(tuple(metric for metric in round.metrics if metric.name != "accuracy"))
-    return score_text(round.score) + (f", {others}" if others else "")
+    return score_text(round.score) + (f", {others}" if others else "") + gaps
 
 
 def _refusal_lines(round: RoundView) -> Iterator[str]:
@@ -181,26 +185,26 @@ def some_of(entries: list[str]) -> str:
     return ", ".join(entries[:NAMED_MAX]) + (f" and {rest} others" if rest > 0 else "")
 
 
-def _round_row(round: RoundView, model: ModelSpec) -> tuple[str, ...]:
+def _round_row(round: RoundView, spec: SubmitTask) -> tuple[str, ...]:
     score, paid = round.score, Amount(sum(seat.paid for seat in round.seats))
     return (
         str(round.round),
         round.phase.name.lower(),
-        _result_text(round, model),
+        _result_text(round, spec),
         "-" if score is None else format_scaled(score.loss // max(1, score.rows), PARAMETER_ONE),
         f"{format_amount(paid)} AIOS",
         "-" if round.aggregate is None else format_cid(round.aggregate),
     )
 
 
-def _tell_round(round: RoundView, model: ModelSpec) -> None:
+def _tell_round(round: RoundView, spec: SubmitTask) -> None:
     if current().is_json:
         emit(round)
         return
     if round.score is None or round.phase is RoundPhase.VOIDED:
         result = f"no new model: {round.code}"
     else:
-        result = _result_text(round, model)
+        result = _result_text(round, spec)
     paid = [seat.paid for seat in round.seats if seat.paid]
     if paid:
         total = format_amount(Amount(sum(paid)))
@@ -275,7 +279,7 @@ def _tell_incomes(told: "RoundExplanation") -> None:
 def _heading(task: TaskView, round_: RoundView) -> str:
     texts = [f"round {round_.round}: {round_.phase.name.lower()}"]
     if round_.score is not None:
-        texts.append(_result_text(round_, task.specification.model))
+        texts.append(_result_text(round_, task.specification))
     if task.best_round == round_.round:
         texts.append("the best round" if task.is_finished else "the best round so far")
     return ", ".join(texts)

@@ -102,9 +102,9 @@ def cancel(id: IdArgument, signing: Signing) -> None:
     \b
     aios learn cancel 3f9c... --key alice
     """
-    from compute.sdk.learning import refund_of, require_version_2
+    from compute.sdk.learning import refund_of, require_chapter
 
-    ask(lambda client: require_version_2(client, "cancelling"))
+    ask(lambda client: require_chapter(client, "learning", 2, "cancelling"))
     sent = submit(signing, CancelTask(Hash(id)))
     if signing.no_wait or current().is_json:
         return

@@ -1,1 +1,2 @@
-"""`aios model`, over `compute.sdk.models`. Read in this order: `commands`, `owners`, `showing`."""
+"""`aios model`, over `compute.sdk.models`. Read in this order: `options`, `owners`, `commands`,
+`showing`."""

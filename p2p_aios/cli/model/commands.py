@@ -1,18 +1,16 @@
-"""`aios model list`, `show`, `export`, `predict` and `import`.
+"""`aios model list`, `show`, `export`, `predict`, `fairness` and `import`.
 
 Numpy and Arrow are imported where they are used, because `aios model --help` loads this file.
 """
 
-from collections.abc import Awaitable, Callable
-from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final, TypeVar
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
 from compute.planning.tables import open_table, refuse_overwriting, warn_of_unknown
-from p2p_aios.cli.model.owners import own_keys
+from p2p_aios.cli.fairness.measuring import fairness
+from p2p_aios.cli.model.options import ON_CHAIN, LastOption, ModelArgument, ModelFlags
 from p2p_aios.cli.shell.display import emit_fields, warn
 from p2p_aios.cli.shell.files import open_output
 from p2p_aios.cli.shell.optiongroup import spread
@@ -22,7 +20,7 @@ from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, deliver
 from p2p_aios.cli.shell.storage_access import Owning
 from p2p_aios.cli.shell.table_options import FormulasOption, TableReading
-from p2p_aios.errors import AiosError, Unavailable
+from p2p_aios.errors import AiosError
 
 if TYPE_CHECKING:
     from compute.export.manifest import ModelSource
@@ -30,9 +28,6 @@ if TYPE_CHECKING:
     from p2p_aios.crypto.keys import KeyPair
     from p2p_aios.sdk import Client
 
-T = TypeVar("T")
-_ON_CHAIN: Final = "a name (income, income@2, OWNER/income), a number, or the id of a task."
-ModelArgument = Annotated[str, typer.Argument(metavar="MODEL", help=f"A model folder, {_ON_CHAIN}")]
 DaysOption = Annotated[
     float | None,
     typer.Option(
@@ -47,58 +42,6 @@ NOT_CSV: Final = frozenset(
 """Endings that promise another format."""
 
 app = new_group("Save trained models, and predict with them.")
-
-
-@dataclass(frozen=True, slots=True)
-class ModelFlags:
-    """What the chain does not know about a model."""
-
-    features: Annotated[
-        Path | None,
-        typer.Option(
-            metavar="FILE",
-            help="A features.json, if the chain names none for the model. Nothing proves it.",
-        ),
-    ] = None
-    modules: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--allow-module",
-            metavar="PATH",
-            help="Let the code of this PyTorch module run on your machine, e.g. nets.small:Net.",
-        ),
-    ] = None
-
-    @property
-    def allowed(self) -> frozenset[str]:
-        return frozenset(self.modules or ())
-
-    def folder_of(self, model: str) -> Path | None:
-        """None if MODEL is no model folder."""
-        from compute.export.manifest import is_model_folder
-
-        if not is_model_folder(model):
-            return None
-        if self.features is not None:
-            raise typer.BadParameter("a folder has its own features; leave out --features")
-        return Path(model)
-
-    def ask_about(self, model: str, act: Callable[..., Awaitable[T]]) -> T:
-        """Call `act` like `fetch_model`, for the model of the chain that MODEL means."""
-        from compute.features.document import read_features
-        from compute.sdk.naming import find_source
-
-        features = None if self.features is None else read_features(self.features)
-
-        async def run(client: "Client") -> T:
-            try:
-                source = await find_source(client, model, own_keys(), warn)
-            except Unavailable as fault:
-                fault.message = f"MODEL is no model folder here, and {fault.message}"
-                raise
-            return await act(client, source, features=features, allow_modules=self.allowed)
-
-        return ask(run)
 
 
 @app.command("list")
@@ -122,7 +65,7 @@ def list_all(
 @app.command()
 @spread
 def export(
-    model: Annotated[str, typer.Argument(metavar="MODEL", help=f"The model: {_ON_CHAIN}")],
+    model: Annotated[str, typer.Argument(metavar="MODEL", help=f"The model: {ON_CHAIN}")],
     flags: ModelFlags,
     out: Annotated[
         Path, typer.Option("--out", "-o", metavar="FOLDER", help="Folder to create.")
@@ -234,9 +177,7 @@ def predict(
             "--keep", metavar="COLUMN", help="Copy this column to the result. Repeat it for more."
         ),
     ] = None,
-    last: Annotated[
-        bool, typer.Option("--last", help="Use the last weights instead of the best ones.")
-    ] = False,
+    last: LastOption = False,
     escape_formulas: FormulasOption = True,
 ) -> None:
     """Predict the label of each row of a table, with the probability of each class, if any.
@@ -248,7 +189,7 @@ def predict(
     aios model predict income new.xlsx --keep id
     """
     from compute.export.manifest import OWN_NAMES
-    from compute.export.model import load_model, write_predictions
+    from compute.export.model import write_predictions
 
     if out is None and current().is_json:
         raise typer.BadParameter("with --json, name a file for the predictions with --out")
@@ -256,12 +197,7 @@ def predict(
         refuse_overwriting(out, file, flags.features, *(Path(model, name) for name in OWN_NAMES))
         if out.suffix.lower() in NOT_CSV:
             raise typer.BadParameter(f"the predictions are CSV: name the file {out.stem}.csv")
-    if (folder := flags.folder_of(model)) is not None:
-        trained = load_model(folder, last=last, allow_modules=flags.allowed)
-    else:
-        from compute.sdk.models import fetch_model
-
-        trained = flags.ask_about(model, partial(fetch_model, last=last))
+    trained = flags.load(model, last=last)
     with open_table(file, reading.options(), warn) as loaded, open_output(out) as output:
         notes = write_predictions(
             trained, loaded.table, output, kept or (), escapes_formulas=escape_formulas
@@ -271,6 +207,9 @@ def predict(
     warn_of_unknown(trained.features, loaded, warn)
     if out is not None:
         emit_fields({"file": str(out), "rows": loaded.table.num_rows})
+
+
+app.command()(fairness)
 
 
 @app.command("import")

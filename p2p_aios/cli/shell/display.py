@@ -41,6 +41,7 @@ _SCALED: Final = {
     "weight_decay": RATE_ONE,
     "clip": RATE_ONE,
     "noise": RATE_ONE,
+    "penalty": RATE_ONE,
     "update_limit": PARAMETER_ONE,
     "clip_norm": PARAMETER_ONE,
 }
@@ -90,16 +91,19 @@ def emit_json(value: Any) -> None:
     say(json_line(value))
 
 
-def print_table(columns: Sequence[str], rows: Sequence[Sequence[str]]) -> None:
+def print_table(
+    columns: Sequence[str], rows: Sequence[Sequence[str]], *, has_fields: bool = True
+) -> None:
     """Print a table. If the terminal is too narrow, print each row as a list of fields.
 
     Ids and addresses are never cut or wrapped, because people copy them.
+    has_fields: whether the columns are names of fields. Otherwise they are titles as they stand.
     """
     if not rows:
         say("none")
         return
     # Escaped before they are measured.
-    titles = [escape(_label(column.rpartition(".")[2])) for column in columns]
+    titles = [escape(_label(name.rpartition(".")[2]) if has_fields else name) for name in columns]
     rows = [list(map(escape, row)) for row in rows]
     widths = [max(map(len, cells)) for cells in zip(titles, *rows, strict=True)]
     whole = sum(widths) + len(COLUMN_GAP) * (len(widths) - 1)

@@ -44,6 +44,11 @@ class Signing:
     timeout_s: TimeoutOption = 30
     passphrase_file: PassphraseOption = None
 
+    @property
+    def amount(self) -> Amount | None:
+        """The fee, as the SDK takes it."""
+        return None if self.fee is None else Amount(self.fee)
+
     def unlock(self) -> KeyPair:
         """The signing key. Raises as `arguments.unlock`."""
         return unlock(self.key, self.passphrase_file)
@@ -71,8 +76,7 @@ def submit(
         if replaces is None:
             id = await deliver(client, signer, action, signing.fee, uploads)
         else:
-            fee = None if signing.fee is None else Amount(signing.fee)
-            id = await client.replace(signer, replaces, action, fee=fee)
+            id = await client.replace(signer, replaces, action, fee=signing.amount)
         if signing.no_wait:
             return id, None
         status = await client.wait(id, signing.timeout_s)

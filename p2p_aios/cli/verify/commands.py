@@ -5,6 +5,8 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
+from p2p_aios.cli.fairness.options import RecordArgument, StandardOption
+from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.arguments import checked, parse_id
 from p2p_aios.cli.shell.display import emit_json, warn
 from p2p_aios.cli.shell.plugins import new_group
@@ -16,7 +18,8 @@ from p2p_aios.system.terminal import say
 from p2p_aios.units import Epoch, Hash, format_amount
 
 if TYPE_CHECKING:
-    from p2p_aios.sdk import Trusted
+    from compute.verify.audits import AuditVerification
+    from p2p_aios.sdk import Client, Trusted
 
 EXIT_DIFFERENT: Final = 1
 """Exit status if the results differ."""
@@ -116,6 +119,33 @@ def _verify_folder(folder: Path) -> None:
     )
     if not outcome.has_proven_features:
         warn("the features are not proven: the chain names none for this model")
+
+
+@app.command("fairness")
+def verify_fairness(model: RecordArgument, standard: StandardOption) -> None:
+    """Calculate the audit of a model again. Status 1 means that the counts differ.
+
+    The node must prove the model, the standard and the verdict. `aios verify model` repeats the
+    reports of a task.
+
+    \b
+    aios verify fairness income --standard 1
+    """
+    from compute.sdk.naming import find_model
+    from compute.verify.audits import verify_audit
+
+    async def run(client: "Client") -> "AuditVerification":
+        record = await find_model(client, model, own_keys(), on_warning=warn)
+        return await verify_audit(client, record.number, standard)
+
+    repeated = ask(run, checked=_read_trusted())
+    verdict, differences = repeated.verdict, repeated.differences
+    result = {"verified": not differences, "differences": list(differences)}
+    good = (
+        f"model {verdict.model} under standard {standard}: {verdict.status.name.lower()}, and the "
+        "counts are as on the chain"
+    )
+    tell_verdict(result | {"verdict": schema.to_json(verdict)}, good, differences)
 
 
 @app.command("supply")

@@ -161,7 +161,7 @@ def _drain(signing: Signing) -> None:
     if signing.no_wait:
         raise typer.BadParameter("--drain and --no-wait contradict each other")
     key = signing.unlock()
-    fee = None if signing.fee is None else Amount(signing.fee)
+    fee = signing.amount
 
     async def run(client: "Client") -> tuple[int, Amount]:
         # Subscribe first: an idle worker leaves in the same block.

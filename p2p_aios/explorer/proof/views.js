@@ -192,6 +192,7 @@ function viewRound(round) {
     reference: settled?.reference ?? null,
     closed: isClosed ? deadline : null,
     metrics: settled?.metrics ?? [],
+    tallies: settled?.tallies ?? [],
   };
 }
 

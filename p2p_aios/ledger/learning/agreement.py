@@ -15,6 +15,7 @@ from typing import Final
 
 from p2p_aios.codec import schema
 from p2p_aios.ledger.learning.records import PanelMember
+from p2p_aios.types.fairness import GroupTally
 from p2p_aios.types.learning import METRIC_ONE, UNFIT, Metric, RoundResult
 from p2p_aios.types.model import ModelSpec, is_exact, is_opaque
 from p2p_aios.units import Address
@@ -43,6 +44,7 @@ def agree(model: ModelSpec, result: RoundResult, other: RoundResult) -> bool:
         and all(abs(x - y) <= IMPACT_TOLERANCE for x, y in impacts)
         and len(result.metrics) == len(other.metrics)
         and all(map(_is_near, result.metrics, other.metrics, repeat(a.rows)))
+        and all(map(_are_alike, result.tallies, other.tallies))
     )
 
 
@@ -51,6 +53,17 @@ def _is_near(metric: Metric, other: Metric, rows: int) -> bool:
     scale = max(METRIC_ONE, abs(metric.value), abs(other.value))
     allowed = scale * -(-rows // CORRECT_TOLERANCE) // max(1, rows)
     return metric.name == other.name and abs(metric.value - other.value) <= allowed
+
+
+def _are_alike(a: GroupTally, b: GroupTally) -> bool:
+    """In each group, as many decisions may differ as of all rows, or as large a share of a sum."""
+    rows = -(-a.rows // CORRECT_TOLERANCE)
+    amount = max(rows * METRIC_ONE, max(a.deviation, b.deviation) // CORRECT_TOLERANCE)
+    return (
+        (a.rows, a.positives) == (b.rows, b.positives)
+        and max(abs(a.selected - b.selected), abs(a.true_positives - b.true_positives)) <= rows
+        and max(abs(a.deviation - b.deviation), abs(a.norm - b.norm)) <= amount
+    )
 
 
 def is_wrong(model: ModelSpec, result: RoundResult, settled: RoundResult) -> bool:

@@ -26,6 +26,7 @@ from p2p_aios.ledger.learning.tasks import end_round
 from p2p_aios.ledger.scores.scoring import credit_work
 from p2p_aios.ledger.state import State
 from p2p_aios.types.contribution import Kind
+from p2p_aios.types.fairness import are_sound
 from p2p_aios.types.learning import UNFIT, AttestRound, RoundResult, Score, result_seal
 from p2p_aios.types.learning_events import RoundSettled
 from p2p_aios.units import Address, Hash, mul_div_floor
@@ -46,7 +47,7 @@ def check_attestation(
     member = learning_round.member(sender)
     if member.has_attested:
         raise Invalid("already_attested", "the sender has already attested this round")
-    _check_result(learning_round, action.result)
+    _check_result(task, learning_round, action.result)
     found = result_seal(chain_id, action.task, action.round, sender, action.result, action.salt)
     if member.seal not in (None, found):
         raise Invalid("seal_mismatch", "result and salt do not match the sender's seal")
@@ -81,7 +82,7 @@ def attest_round(env: Environment, sender: Address, action: AttestRound) -> None
         put_round(state, attested)
 
 
-def _check_result(learning_round: LearningRound, result: RoundResult) -> None:
+def _check_result(task: LearningTask, learning_round: LearningRound, result: RoundResult) -> None:
     if not is_cid(result.aggregate):
         raise Invalid("cid_malformed", "the aggregate is not a raw or dag-cbor sha2-256 CIDv1")
     if result.score == UNFIT:
@@ -91,6 +92,8 @@ def _check_result(learning_round: LearningRound, result: RoundResult) -> None:
         raise Invalid(
             "attestation_malformed", "there must be one impact and reason for each used update"
         )
+    elif not are_sound(task.spec.fairness, result.tallies):
+        raise Invalid("attestation_malformed", "no rows can give these counts for the groups")
 
 
 def _settle(
@@ -113,7 +116,12 @@ def _settle(
     if task.best_score is None or _is_better(result.score, task.best_score):
         advanced = replace(advanced, best=result.aggregate, best_score=result.score)
         if task.version > 1:
-            advanced = replace(advanced, best_round=task.round, best_metrics=result.metrics)
+            advanced = replace(
+                advanced,
+                best_round=task.round,
+                best_metrics=result.metrics,
+                best_tallies=result.tallies,
+            )
     end_round(env, advanced, result.aggregate)
 
 

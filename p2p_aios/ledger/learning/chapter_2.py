@@ -1,5 +1,5 @@
 """Version 2 of `learning`: features, recipes, regression, protection, named contributors, early
-ends and model records.
+ends, sensitive columns and model records.
 
 Where a rule differs between the versions, it looks at `LearningTask.version`. A task pays for its
 model record with `TASK_WEIGHT`, which is far more than the record's bytes.

@@ -26,7 +26,7 @@ from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.units import Address
 
 MODEL_BYTES: Final = 1024
-"""Most bytes that a model record adds to the state, with its name."""
+"""Most bytes that an imported model adds to the state, with its name."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +63,8 @@ def record_task(env: Environment, task: LearningTask) -> ModelNumber:
         round=task.best_round,
         score=task.best_score,
         metrics=task.best_metrics,
+        fairness=spec.fairness,
+        tallies=task.best_tallies,
     )
     return _record(env, draft)
 

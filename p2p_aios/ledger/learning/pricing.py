@@ -17,9 +17,14 @@ PRICED_WORK: Final = 1 << 20
 """Number of steps for which `Params.work_price` is the price."""
 
 
+def price_of_work(params: Params, work: int) -> Amount:
+    """The work of each validator is rounded up to multiples of `PRICED_WORK` steps."""
+    return Amount(params.work_price * -(-work // PRICED_WORK))
+
+
 def round_price(params: Params, task: SubmitTask) -> Amount:
-    """Price of a round: the work of its panel, rounded up to multiples of `PRICED_WORK` steps."""
-    return Amount(params.work_price * -(-round_work(task) // PRICED_WORK))
+    """Price of a round: the work of its panel."""
+    return price_of_work(params, round_work(task))
 
 
 def task_escrow(params: Params, task: SubmitTask) -> Amount:
@@ -35,5 +40,4 @@ def task_bond_min(params: Params, task: SubmitTask) -> Amount:
 
     So somebody who reveals a useless update pays for the storage.
     """
-    work = BYTE_WORK * update_bytes_max(task.model)
-    return Amount(params.work_price * -(-work // PRICED_WORK))
+    return price_of_work(params, BYTE_WORK * update_bytes_max(task.model))

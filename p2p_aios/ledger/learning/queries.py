@@ -28,6 +28,7 @@ from p2p_aios.ledger.table import Count
 from p2p_aios.params import Params
 from p2p_aios.types.activation import Version
 from p2p_aios.types.event import Code
+from p2p_aios.types.fairness import Tallies
 from p2p_aios.types.learning import (
     Impact,
     ModelMetrics,
@@ -144,6 +145,8 @@ class RoundView:
     """Height of the block that settled or voided it."""
     metrics: Annotated[ModelMetrics, Since(2)] = ()
     """Of the aggregate."""
+    tallies: Annotated[Tallies, Since(2)] = ()
+    """Its decisions in the groups of the task's sensitive columns."""
 
 
 Rounds = Annotated[tuple[RoundView, ...], Size(0, PAGE_MAX)]
@@ -252,6 +255,7 @@ def view_round(round_: LearningRound) -> RoundView:
         opened=round_.opened,
         closed=round_.deadline if is_closed else None,
         metrics=() if settled is None else settled.metrics,
+        tallies=() if settled is None else settled.tallies,
     )
 
 

@@ -10,6 +10,7 @@ from p2p_aios.ledger.schedule import Due
 from p2p_aios.ledger.table import Count, table
 from p2p_aios.types.activation import Version
 from p2p_aios.types.event import Code
+from p2p_aios.types.fairness import Tallies
 from p2p_aios.types.learning import (
     ModelMetrics,
     ModelNumber,
@@ -144,6 +145,7 @@ class LearningTask:
     """Why it ends before its last round: an `Ending`, or the code of the round that ended it."""
     record: Annotated[ModelNumber | None, Since(2)] = None
     """The model that it has left."""
+    best_tallies: Annotated[Tallies, Since(2)] = ()
 
 
 @dataclass(frozen=True, slots=True)

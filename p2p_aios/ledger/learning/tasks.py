@@ -16,6 +16,7 @@ from p2p_aios.ledger.compute.workers import change_duties
 from p2p_aios.ledger.draw import draw_seed, draw_weighted
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.learning.debts import DEBTS
+from p2p_aios.ledger.learning.groups import check_fairness
 from p2p_aios.ledger.learning.models import record_task
 from p2p_aios.ledger.learning.pricing import task_bond_min
 from p2p_aios.ledger.learning.records import (
@@ -59,7 +60,7 @@ def check_task(params: Params, task: SubmitTask) -> None:
     """Raises Invalid: `cid_malformed`, `task_malformed`, `window_too_long`, `window_too_short`,
     `model_malformed`, `model_too_large`, `evaluation_too_large`, `round_too_large`,
     `bond_too_low`, `name_malformed`, `protection_malformed`, `contributors_malformed`, and as
-    `check_aggregation`."""
+    `check_aggregation` and `check_fairness`."""
     _check_additions(task)
     if not (is_cid(task.base) and (task.test_shard is None or is_cid(task.test_shard))):
         raise Invalid("cid_malformed", "base and test_shard must be raw or dag-cbor CIDv1s")
@@ -103,6 +104,7 @@ def _check_additions(task: SubmitTask) -> None:
     check_plan(task.plan)
     check_protection(task.protection)
     check_contributors(task)
+    check_fairness(task)
 
 
 def try_round(env: Environment, task: LearningTask, offers: Sequence[Worker]) -> bool:

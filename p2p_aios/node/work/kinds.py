@@ -37,6 +37,7 @@ from p2p_aios.node.work.gateway import Gateway
 from p2p_aios.types.audit import ReportOutput
 from p2p_aios.types.compute import JobId
 from p2p_aios.types.learning import Round, RoundResult, TaskId
+from p2p_aios.types.standards import AuditId, ReportAudit
 from p2p_aios.units import Address, Hash
 
 RESULTS_MAX: Final = 1024
@@ -119,6 +120,7 @@ class Tools:
     """For what the validator calculates itself, with or without Ray."""
     results: SealedResults[tuple[TaskId, Round], RoundResult]
     reports: SealedResults[JobId, ReportOutput]
+    findings: SealedResults[AuditId, ReportAudit]
     modules: tuple[str, ...]
     """PyTorch modules that the operator allows."""
 
@@ -144,6 +146,7 @@ def make_tools(
         FairSlots(),
         gateway,
         calculator or Calculator(gateway, Gateway(None)),
+        SealedResults(),
         SealedResults(),
         SealedResults(),
         modules,

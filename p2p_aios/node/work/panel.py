@@ -15,6 +15,7 @@ from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.kinds import DutyKind, Seen, Tools, seal_salt
 from p2p_aios.node.work.learning import OPEN_ROUNDS, read_both
 from p2p_aios.node.work.revealed import fetch_revealed, find_blob, find_blobs
+from p2p_aios.types.fairness import columns_of
 from p2p_aios.types.learning import (
     UNFIT,
     AttestRound,
@@ -107,7 +108,7 @@ async def _inspect(tools: Tools, duty: InspectDuty) -> Hash:
     task, round_ = await read_both(tools, duty)
     spec, limit = task.spec, update_bytes_max(task.spec.model)
     named = [(seat.update, limit) for seat in round_.revealed]
-    named += [(seat.rows, shard_bytes_max(spec.model, seat.size)) for seat in round_.shown_rows]
+    named += [(seat.rows, shard_bytes_max(spec, seat.size)) for seat in round_.shown_rows]
     gives_up_at = _end_of_search(tools, round_.deadline - spec.attest_blocks // 4)
     with trio.move_on_at(gives_up_at):
         await fetch_revealed(tools, round_)
@@ -119,7 +120,9 @@ async def _inspect(tools: Tools, duty: InspectDuty) -> Hash:
     updates, rows = found[: len(round_.revealed)], found[len(round_.revealed) :]
     sizes = [seat.size for seat in round_.shown_rows]
     slices = tuple(map(RowSlice, rows, sizes))
-    request = InspectRound(spec.model, spec.update_limit, tuple(updates), slices)
+    request = InspectRound(
+        spec.model, spec.update_limit, tuple(updates), slices, columns_of(spec.fairness)
+    )
     async with tools.slots.take(task.submitter, inspection_work(spec)):
         inputs = Inputs(inspected_blobs(request), tools.blobs.fetch)
         inspected = await tools.calculator.ask(request, Inspected, inputs)
@@ -173,7 +176,7 @@ async def _judge(tools: Tools, duty: SealDuty | AttestDuty) -> RoundResult:
     documents = task_documents(spec)
     named = {round_.base: limit} | dict.fromkeys(documents, DOCUMENT_BYTES_MAX)
     if spec.test_shard is not None:
-        named[spec.test_shard] = shard_bytes_max(spec.model, spec.test_rows)
+        named[spec.test_shard] = shard_bytes_max(spec, spec.test_rows)
     found = [await find_blob(tools, cid, bytes_max) for cid, bytes_max in named.items()]
     if None in found:
         if tools.chain.tip.height + spec.attest_blocks // 2 < round_.deadline:

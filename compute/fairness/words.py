@@ -1,0 +1,151 @@
+"""A fairness report in words and tables, for commands and the model card. It needs no numpy.
+
+The texts of users are not escaped here: a terminal and Markdown each need their own way.
+"""
+
+from collections.abc import Mapping, Sequence
+from typing import Final
+
+from p2p_aios.ledger.fairness.gate import GateFault, Objection
+from p2p_aios.ledger.fairness.intervals import Estimate
+from p2p_aios.ledger.fairness.report import ColumnFigures, FairnessReport, make_report
+from p2p_aios.types.fairness import REST, FairnessTerms, GroupTally, Mitigation
+from p2p_aios.types.learning import METRIC_ONE, SubmitTask
+from p2p_aios.types.model import Objective
+from p2p_aios.types.standards import GateLimits
+from p2p_aios.units import FIXED_ONE
+
+GAPS: Final = {
+    "parity_difference": "parity gap",
+    "equalized_odds_difference": "odds gap",
+    "error_difference": "error gap",
+}
+"""The fields of `ColumnFigures`, and their titles."""
+LIMITS: Final = GAPS | {"f_normalised": "F per row"}
+RATES: Final = {
+    "selection_rate": "selected",
+    "true_positive_rate": "true positive rate",
+    "false_positive_rate": "false positive rate",
+    "error": "error",
+}
+"""The same for `GroupFigures`."""
+Course = Mapping[int, FairnessReport]
+"""The report of each settled round of a task, by its number."""
+
+
+def report_round(task: SubmitTask, tallies: Sequence[GroupTally]) -> FairnessReport | None:
+    """None if the task names no sensitive columns, or the round has no model."""
+    if task.fairness is None or not tallies:
+        return None
+    return make_report(task.fairness, task.model.objective, tallies)
+
+
+def number_text(millionths: int) -> str:
+    value = millionths / METRIC_ONE
+    return f"{value:,.0f}" if value >= 1000 else f"{value:.3f}"
+
+
+def estimate_text(estimate: Estimate | None) -> str:
+    if estimate is None:
+        return "unknown"
+    value, low, high = map(number_text, (estimate.value, estimate.low, estimate.high))
+    return f"{value} ({low}–{high})"
+
+
+def describe_selection(objective: Objective, positive: str) -> str:
+    return f"{positive} or more" if objective is Objective.REGRESSION else positive
+
+
+def summarise(report: FairnessReport) -> dict[str, str]:
+    """What holds for all rows, by title."""
+    raw = "unknown" if report.f_raw is None else number_text(report.f_raw)
+    if report.f_raw is not None and report.objective is Objective.CLASSIFICATION:
+        raw = f"{report.f_raw // METRIC_ONE:,} decisions are not the ideal ones"
+    return {
+        "rows": f"{report.rows:,}",
+        "selected": describe_selection(report.objective, report.positive),
+        "F": raw,
+        "F per row": estimate_text(report.f_normalised),
+    }
+
+
+def group_table(column: ColumnFigures) -> list[list[str]]:
+    """The first row has the titles."""
+    rows = [[column.name, "rows", *RATES.values()]]
+    for group in column.groups:
+        cells = [estimate_text(getattr(group, name)) for name in RATES]
+        if group.selection_rate is None:
+            cells = ["too few rows", *[""] * (len(RATES) - 1)]
+        rows.append([group.name, f"{group.rows:,}", *cells])
+    return rows
+
+
+def gap_table(report: FairnessReport) -> list[list[str]]:
+    gaps = ([c.name, *(estimate_text(getattr(c, name)) for name in GAPS)] for c in report.columns)
+    return [["column", *GAPS.values()], *gaps]
+
+
+def course_table(course: Course) -> list[list[str]]:
+    """A row for each round."""
+    columns = next(iter(course.values())).columns
+    names = list(GAPS)[:2]
+    titles = [f"{column.name}: {GAPS[name]}" for column in columns for name in names]
+    rows = [["round", "F per row", *titles]]
+    for number, report in course.items():
+        gaps = (getattr(column, name) for column in report.columns for name in names)
+        rows.append([str(number), *map(_value_text, (report.f_normalised, *gaps))])
+    return rows
+
+
+def describe_gaps(report: FairnessReport) -> str:
+    """Such as `parity gap 0.176 (sex)`, for the line of a round."""
+    gaps = (f"{_value_text(c.parity_difference)} ({c.name})" for c in report.columns)
+    return f"parity gap {', '.join(gaps)}"
+
+
+def describe_left_out(report: FairnessReport) -> list[str]:
+    """A sentence for each column with groups that are in no gap."""
+    sentences = []
+    for column in report.columns:
+        small = [g.name for g in column.groups if not g.is_compared and g.name != REST]
+        if small:
+            sentences.append(
+                f"{column.name}: not compared, because they have fewer than "
+                f"{report.group_rows_min} rows: {', '.join(small)}"
+            )
+    return sentences
+
+
+def describe_groups(terms: FairnessTerms) -> str:
+    return "; ".join(f"{column.name}: {', '.join(column.titles[:-1])}" for column in terms.columns)
+
+
+def describe_mitigation(mitigation: Mitigation | None) -> str:
+    parts = ["reweighing"] if mitigation and mitigation.weights else []
+    if mitigation and mitigation.penalty:
+        parts.append(f"penalty={mitigation.penalty / FIXED_ONE:g}")
+    return ",".join(parts) or "none"
+
+
+def describe_limits(limits: GateLimits) -> str:
+    values = ((title, getattr(limits, name)) for name, title in LIMITS.items())
+    return ", ".join(f"{title} ≤ {number_text(v)}" for title, v in values if v is not None)
+
+
+def describe_objection(objection: Objection) -> str:
+    place, found = f"{objection.column}: " if objection.column else "", objection.found
+    if objection.fault is GateFault.GROUP_MISSING:
+        return f"{place}no audit row is of the group {objection.group}"
+    if objection.fault is GateFault.GROUP_TOO_SMALL:
+        return f"{place}{objection.group} has {found} rows, but {objection.limit} are needed"
+    title, limit = LIMITS[objection.fault.name.lower()], number_text(objection.limit)
+    if found is None:
+        return f"{place}the audit rows give no {title}"
+    shown = number_text(found)
+    if shown == limit:
+        shown = f"{found / METRIC_ONE:.6f}"
+    return f"{place}the {title} may be as large as {shown}, but at most {limit} is allowed"
+
+
+def _value_text(estimate: Estimate | None) -> str:
+    return "unknown" if estimate is None else number_text(estimate.value)

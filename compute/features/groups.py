@@ -1,0 +1,107 @@
+"""Chooses the groups of the sensitive columns, from what a user has written and from a sample.
+
+sex               a group for each value
+race=White,Black  only these values; all others are the rest
+age:30,50         bands of numbers: under 30, 30 to under 50, 50 and over
+"""
+
+import csv
+import re
+from collections.abc import Collection, Sequence
+from typing import Final
+
+from compute.features.cells import class_key, is_number, tidy, value_key
+from compute.features.columns import TableColumns
+from compute.features.document import ClassLabel, FeatureLabel
+from compute.features.sample import SampleColumn, ordered
+from compute.features.transform import naming_cell
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import column_key, listed, quoted
+from p2p_aios.types.fairness import (
+    GROUPS_MAX,
+    NAME_BYTES_MAX,
+    REST,
+    FairnessTerms,
+    SensitiveColumn,
+    check_terms,
+)
+
+NUMBERS_MAX: Final = 12
+"""With more distinct numbers, a column holds amounts, and needs bands."""
+
+
+def fit_terms(
+    table: TableColumns,
+    wishes: Sequence[str],
+    label: FeatureLabel,
+    positive: str | None,
+    missing: Collection[str],
+    rows_min: int = 1,
+    groups_max: int = GROUPS_MAX,
+) -> FairnessTerms:
+    """wishes: one for each sensitive column. missing: `value_key`s. rows_min: rarer values are
+    not listed, and belong to the rest.
+
+    Raises Invalid: `groups_malformed`, `column_missing`, `column_ambiguous`, `cell_unfit`.
+    """
+    columns = tuple(_fit_column(table, wish, missing, rows_min) for wish in wishes)
+    names = [column_key(column.name) for column in (label, *columns)]
+    if len({*names}) < len(names):
+        raise _wrong("name each sensitive column once, and not the label")
+    terms = FairnessTerms(columns, choose_positive(label, positive))
+    check_terms(terms, not isinstance(label, ClassLabel), groups_max)
+    for text in (terms.positive, *(text for c in columns for text in (c.name, *c.values))):
+        if len(text.encode()) > NAME_BYTES_MAX:
+            raise _wrong(f"{quoted(text)} is too long: at most {NAME_BYTES_MAX} bytes are allowed")
+    return terms
+
+
+def choose_positive(label: FeatureLabel, wish: str | None) -> str:
+    """By default the second of two classes, or the center of a number.
+
+    Raises Invalid(`groups_malformed`).
+    """
+    if not isinstance(label, ClassLabel):
+        return label.center if wish is None else value_key(wish)
+    if wish is None and len(label.classes) == 2:
+        return label.classes[1]
+    for name in label.classes:
+        if wish is not None and class_key(name) == class_key(wish):
+            return name
+    raise _wrong(f"name the class that is compared with --positive: one of {listed(label.classes)}")
+
+
+def _fit_column(
+    table: TableColumns, wish: str, missing: Collection[str], rows_min: int
+) -> SensitiveColumn:
+    name, mark, listing = _divide(table, wish)
+    (column,), name = table.require([name]), tidy(table.spelling(name) or name)
+    named = [tidy(text) for text in next(csv.reader([tidy(listing)]), []) if tidy(text)]
+    with naming_cell(name):
+        sample = SampleColumn(name, column, missing)
+        if mark == ":":
+            sample.numbers()
+            return SensitiveColumn(name, (*map(value_key, named),) or ("?",), has_bands=True)
+        counts = sample.counts()
+    if mark:
+        spellings = {value_key(text): text for text in counts}
+        values = {value_key(text): spellings.get(value_key(text), text) for text in named}
+        chosen = tuple(values.values())
+    elif len(counts) > NUMBERS_MAX and all(map(is_number, counts)):
+        raise _wrong(f"{quoted(name)} holds many numbers; name bands, as in --group {name}:30,50")
+    else:
+        chosen = ordered([t for t, rows in counts.items() if rows >= rows_min and t != REST])
+    if len(chosen) < 2:
+        raise _wrong(f"{quoted(name)} gives fewer than two groups, so nothing can be compared")
+    return SensitiveColumn(name, chosen)
+
+
+def _divide(table: TableColumns, wish: str) -> tuple[str, str, str]:
+    """Name, mark and listing. The name of a column may itself contain a mark."""
+    places = [len(wish), *(match.start() for match in re.finditer("[=:]", wish))]
+    place = next((p for p in places if table.spelling(wish[:p])), min(places))
+    return wish[:place], wish[place : place + 1], wish[place + 1 :]
+
+
+def _wrong(why: str) -> Invalid:
+    return Invalid("groups_malformed", why)

@@ -1,0 +1,64 @@
+"""`aios model fairness`."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from compute.planning.tables import refuse_overwriting
+from p2p_aios.cli.fairness.options import GroupOptions, PlotOption
+from p2p_aios.cli.model.options import LastOption, ModelArgument, ModelFlags
+from p2p_aios.cli.shell.display import warn
+from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.table_options import TableReading
+
+
+@spread
+def fairness(
+    model: ModelArgument,
+    file: Annotated[
+        Path | None,
+        typer.Argument(metavar="[TABLE]", help="Rows with their labels and sensitive columns."),
+    ] = None,
+    *,
+    options: GroupOptions,
+    label: Annotated[
+        str | None,
+        typer.Option(metavar="COLUMN", help="The ideal decisions. Default: the model's label."),
+    ] = None,
+    plot: PlotOption = None,
+    last: LastOption = False,
+    flags: ModelFlags,
+    reading: TableReading,
+) -> None:
+    """Show how a model treats groups: eq. (9), demographic parity, equalized odds and errors.
+
+    Without a table, this is the validators' report on the test rows of its task, round by round.
+
+    \b
+    aios model fairness model people.csv --group sex --plot fairness.png
+    aios model fairness income people.csv --group age:30,50 --ideal-table rules.csv
+    aios model fairness income
+    """
+    from compute.export.manifest import OWN_NAMES
+    from compute.sdk.fairness import measure_fairness, read_fairness
+    from compute.sdk.models import prove_model
+    from p2p_aios.cli.fairness.showing import draw, tell_report, tell_task
+
+    if plot is not None:
+        refuse_overwriting(plot, file, *(Path(model, name) for name in OWN_NAMES))
+    if file is None:
+        if label is not None or options != GroupOptions():
+            raise typer.BadParameter("these options are for a TABLE; give one after MODEL")
+        source = flags.folder_of(model) or flags.ask_about(model, prove_model).proven
+        counted = read_fairness(source, last=last)
+        draw(plot, counted.report, counted.course)
+        tell_task(counted)
+        return
+    report = measure_fairness(
+        flags.load(model, last=last), file, options.groups or (), label=label,
+        ideal=options.ideal(flags.modules), positive=options.positive,
+        group_rows_min=options.group_rows, reading=reading.options(), on_warning=warn,
+    )  # fmt: skip
+    draw(plot, report)
+    tell_report(report)

@@ -1,0 +1,87 @@
+"""How a command names a model, and gets it."""
+
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final, TypeVar
+
+import typer
+
+from p2p_aios.cli.model.owners import own_keys
+from p2p_aios.cli.shell.display import warn
+from p2p_aios.cli.shell.session import ask
+from p2p_aios.errors import Unavailable
+
+if TYPE_CHECKING:
+    from compute.export.model import TrainedModel
+    from p2p_aios.sdk import Client
+
+T = TypeVar("T")
+ON_CHAIN: Final = "a name (income, income@2, OWNER/income), a number, or the id of a task."
+ModelArgument = Annotated[str, typer.Argument(metavar="MODEL", help=f"A model folder, {ON_CHAIN}")]
+LastOption = Annotated[
+    bool, typer.Option("--last", help="Use the last weights instead of the best ones.")
+]
+
+
+@dataclass(frozen=True, slots=True)
+class ModelFlags:
+    """What the chain does not know about a model."""
+
+    features: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="A features.json, if the chain names none for the model. Nothing proves it.",
+        ),
+    ] = None
+    modules: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--allow-module",
+            metavar="PATH",
+            help="Let the code of this PyTorch module run on your machine, e.g. nets.small:Net.",
+        ),
+    ] = None
+
+    @property
+    def allowed(self) -> frozenset[str]:
+        return frozenset(self.modules or ())
+
+    def folder_of(self, model: str) -> Path | None:
+        """None if MODEL is no model folder."""
+        from compute.export.manifest import is_model_folder
+
+        if not is_model_folder(model):
+            return None
+        if self.features is not None:
+            raise typer.BadParameter("a folder has its own features; leave out --features")
+        return Path(model)
+
+    def ask_about(self, model: str, act: Callable[..., Awaitable[T]]) -> T:
+        """Call `act` like `fetch_model`, for the model of the chain that MODEL means."""
+        from compute.features.document import read_features
+        from compute.sdk.naming import find_source
+
+        features = None if self.features is None else read_features(self.features)
+
+        async def run(client: "Client") -> T:
+            try:
+                source = await find_source(client, model, own_keys(), warn)
+            except Unavailable as fault:
+                fault.message = f"MODEL is no model folder here, and {fault.message}"
+                raise
+            return await act(client, source, features=features, allow_modules=self.allowed)
+
+        return ask(run)
+
+    def load(self, model: str, *, last: bool = False) -> "TrainedModel":
+        """From its folder, or else from the chain."""
+        from compute.export.model import load_model
+
+        if (folder := self.folder_of(model)) is not None:
+            return load_model(folder, last=last, allow_modules=self.allowed)
+        from compute.sdk.models import fetch_model
+
+        return self.ask_about(model, partial(fetch_model, last=last))
