@@ -218,7 +218,8 @@ def decode_features(data: bytes) -> FeaturesDocument:
 
 def format_features(document: FeaturesDocument) -> bytes:
     """The content of `features.json`."""
-    return json.dumps(schema.to_json(document), indent=2, ensure_ascii=False).encode() + b"\n"
+    fields = {key: value for key, value in schema.to_json(document).items() if value is not None}
+    return json.dumps(fields, indent=2, ensure_ascii=False).encode() + b"\n"
 
 
 def parse_features(value: Any) -> FeaturesDocument:

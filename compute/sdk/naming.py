@@ -49,15 +49,7 @@ async def find_model(
     Raises Invalid: `unknown_model`, `model_ambiguous`, `unknown_task`, and as `read_manifest`.
     """
     if is_model_folder(name):
-        manifest, (chain, _) = read_manifest(Path(name)), await client.chain()
-        if manifest.chain != chain or manifest.record is None:
-            raise _unknown(
-                f"this chain has no record of {name}; `aios model import` creates one for a folder"
-            )
-        record = await client.read(models.get_model, models.GetModel(manifest.record.number))
-        if record.best != manifest.best.cid:
-            raise _unknown(f"{name} does not have the weights of model number {record.number}")
-        return record
+        return await _find_recorded(client, Path(name), owner, on_warning)
     source = await find_source(client, name, owner, on_warning)
     number = source if isinstance(source, int) else (await client.task(source)).record
     if number is None:
@@ -66,6 +58,28 @@ async def find_model(
             "version 1. `aios model export` and `aios model import` create one from its weights"
         )
     return await client.read(models.get_model, models.GetModel(number))
+
+
+async def _find_recorded(
+    client: Client, folder: Path, owner: Address | OwnKeys | None, on_warning: OnWarning
+) -> ModelRecord:
+    """A folder of another chain may have been imported under its own name, which it would hide."""
+    manifest, (chain, _) = read_manifest(folder), await client.chain()
+    number: ModelSource | None = None
+    if manifest.chain == chain and manifest.record is not None:
+        number = manifest.record.number
+    else:
+        with suppress(Invalid):
+            number = await find_source(client, folder.name, owner, on_warning)
+    if not isinstance(number, int):
+        raise _unknown(
+            f"this chain has no record of {folder}; `aios model import` creates one for a folder, "
+            "and tells the name to use"
+        )
+    record = await client.read(models.get_model, models.GetModel(number))
+    if record.best != manifest.best.cid:
+        raise _unknown(f"{folder} does not have the weights of model number {record.number}")
+    return record
 
 
 async def find_source(

@@ -33,7 +33,7 @@ DEVIATION_MAX: Final = 1 << 57
 DECIMAL: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?")
 
 GroupText = Annotated[str, Size(1, NAME_BYTES_MAX)]
-RowCount = Annotated[int, Range(0, 2**32 - 1)]
+GroupRows = Annotated[int, Range(0, 2**32 - 1)]
 Millionths = Annotated[int, Range(0, DEVIATION_MAX)]
 """In units of 1 / `METRIC_ONE`."""
 RowWeight = Annotated[int, Range(FIXED_ONE // WEIGHT_MAX, FIXED_ONE * WEIGHT_MAX)]
@@ -73,12 +73,12 @@ class FairnessTerms:
 class GroupTally:
     """The decisions f(x) of a model in one group, beside the ideal ones."""
 
-    rows: RowCount
-    positives: RowCount
+    rows: GroupRows
+    positives: GroupRows
     """Rows that f_ideal selects."""
-    selected: RowCount
+    selected: GroupRows
     """Rows that the model selects."""
-    true_positives: RowCount
+    true_positives: GroupRows
     """Rows that both select."""
     deviation: Millionths
     """Σ |f(x) - f_ideal(x)|, eq. (9). Two different classes are 1 apart."""

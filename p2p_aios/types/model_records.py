@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range
+from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Invalid
 from p2p_aios.types.action import Action
 from p2p_aios.types.event import Event
@@ -42,9 +43,9 @@ class ModelRecord:
     score: Score | None
     """Of `best`, as the panel has settled it."""
     metrics: ModelMetrics
-    fairness: FairnessTerms | None = None
+    fairness: Annotated[FairnessTerms | None, Since(2)] = None
     """The sensitive columns of its task."""
-    tallies: Tallies = ()
+    tallies: Annotated[Tallies, Since(2)] = ()
     """Of `best`, in their groups."""
 
 

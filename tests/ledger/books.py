@@ -37,6 +37,7 @@ from p2p_aios.types.money import Transferred
 from p2p_aios.types.oracle import SupplyFollowed
 from p2p_aios.types.registry import EvidenceRecorded, ValidatorLeft, ValidatorRegistered
 from p2p_aios.types.rows import RowsOffered, RowsRefused, RowsUsed, RowsWithdrawn
+from p2p_aios.types.standards import AuditOrdered
 from p2p_aios.types.storage import (
     ChallengeMissed,
     ColumnLost,
@@ -249,6 +250,9 @@ class Books:
             case CheckOrdered(owner=owner, surcharge=surcharge, deposit=deposit):
                 self.balances[owner] -= surcharge + deposit
                 self.checks += surcharge + deposit
+            case AuditOrdered(sender=sender, price=price):
+                self.balances[sender] -= price
+                self.reserve += price
             case CheckEnded(owner=owner, refunded=refunded, paid=paid):
                 self.balances[owner] += refunded
                 self.reserve += paid

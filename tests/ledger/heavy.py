@@ -16,6 +16,8 @@ from p2p_aios.ledger.compute.records import (
     WorkerIndex,
 )
 from p2p_aios.ledger.datasets import checks
+from p2p_aios.ledger.fairness import records as fairness
+from p2p_aios.ledger.jury import Juror, Jury
 from p2p_aios.ledger.learning.records import ROUNDS, TASKS, round_key
 from p2p_aios.ledger.registry import records as registered
 from p2p_aios.ledger.rulebook import Rulebook
@@ -23,13 +25,25 @@ from p2p_aios.ledger.schedule import Due
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.storage import records as stored
 from p2p_aios.ledger.storage.grants import GRANTS, PASSED_MAX, FileGrants
-from p2p_aios.types import audit, cardchecks, compute, grants, learning, registry, rows, storage
+from p2p_aios.types import (
+    audit,
+    cardchecks,
+    compute,
+    grants,
+    learning,
+    registry,
+    rows,
+    standards,
+    storage,
+)
 from p2p_aios.types.action import Action
 from p2p_aios.types.datasets import SOURCES_MAX
+from p2p_aios.types.fairness import FairnessTerms, SensitiveColumn
 from p2p_aios.types.genesis import GenesisAccount
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Epoch, Hash, PublicKey
 from tests.ledger.datasets.test_datasets import OPEN, record, register
+from tests.ledger.fairness.test_standards import FAIR, MODEL, STANDARD
 from tests.ledger.full_state import FAR, KINDS, crowd, fill
 from tests.ledger.registry.test_committees import NOTARIZE_A, NOTARIZE_B, vote
 from tests.ledger.registry.test_registration import registration_of
@@ -39,6 +53,8 @@ from tests.ledger.world import PARAMS, VALIDATORS, World, attest, cid, inspect, 
 MUCH = Amount(30 * AIOS)
 SALT = bytes(cardchecks.SEALED_SALT_BYTES)
 REFUSAL = learning.SeatRefusal("x" * 64, "x" * 240, is_final=True)
+BANDS = tuple(map(str, range(6)))
+MANY_GROUPS = FairnessTerms((SensitiveColumn("age", BANDS, has_bands=True),) * 4, "yes")
 USERS = tuple(sorted(map(crowd, range(64))))
 
 
@@ -62,6 +78,8 @@ class HeavyChain:
         world.blocks(2)
         offer = storage.OfferStorage(USERS[0], 1, Amount(1), BOND)
         world.do(*((each, offer) for each in self.senders))
+        for action in (MODEL, replace(STANDARD, terms=MANY_GROUPS)):
+            world.do(*((each, action) for each in self.senders))
         fill(world)
         state = State(world.state)
         self._fill_indexes(state)
@@ -107,6 +125,10 @@ class HeavyChain:
             inspect(task),
             learning.SealResult(task, 0, ZERO_HASH),
             attest(task),
+            replace(STANDARD, terms=MANY_GROUPS),
+            standards.OrderAudit(1 + number, 1 + number),
+            standards.SealAudit(sha256(b"audit %d" % number), ZERO_HASH),
+            standards.ReportAudit(sha256(b"audit %d" % number), FAIR, ZERO_HASH),
             storage.OfferStorage(USERS[0], 1, Amount(1), MUCH),
             storage.WithdrawStorage(),
             self._cloud.order_for("another", columns=1, needed=1),
@@ -140,6 +162,14 @@ class HeavyChain:
         for due in dues:
             state.put(checks.CHECKS, due.id, checks.CardCheck(due.id, *rest))
         state.put(checks.CHECK_INDEX, b"", checks.CheckIndex(tuple(dues)))
+        jury = Jury(
+            Epoch(0), BOND, tuple(Juror(each, ZERO_HASH, True, ZERO_HASH) for each in USERS)
+        )
+        ids = [sha256(b"audit %d" % n) for n in range(fairness.AUDITS_OPEN_MAX - len(own))]
+        for id in ids:
+            state.put(fairness.FAIRNESS_AUDITS, id, fairness.FairnessAudit(id, 9, 1, 0, True, jury))
+        index = fairness.FairnessIndex(len(own), tuple(Due(FAR, id, BOND) for id in sorted(ids)))
+        state.put(fairness.FAIRNESS_INDEX, b"", index)
 
     def _fill_work(self, state: State, number: int) -> None:
         sender, job = self.senders[number].address, sha256(b"job %d" % number)

@@ -16,6 +16,7 @@ CONTESTED: Final = {
     "AuditIndex.sealed": "as `open`",
     "CheckIndex.open": "a higher surcharge gets the place",
     "Departures.addresses": "four times as many as there are validators, each with a bond",
+    "FairnessIndex.open": "it does help, for five minutes: see docs/concepts/limits.md",
     "FileGrants.passed": "only workers that the chain has drawn, until they have trained",
     "JobIndex.assigned": "a higher payment gets the place",
     "JobIndex.standing": "one for each worker",

@@ -19,6 +19,7 @@ from p2p_aios.ledger.compute.queries import (
 from p2p_aios.ledger.compute.records import JobStatus
 from p2p_aios.ledger.datasets.checks import get_check
 from p2p_aios.ledger.datasets.queries import GetDataset, GetLineage, get_dataset, get_lineage
+from p2p_aios.ledger.fairness import queries as fairness
 from p2p_aios.ledger.learning.models import FindModel, GetModel, find_model, get_model
 from p2p_aios.ledger.learning.queries import (
     GetRound,
@@ -234,6 +235,9 @@ def test_what_does_not_exist_is_refused_with_a_reason() -> None:
         list_rounds: (ListRounds(none), "unknown_task"),
         get_model: (GetModel(1), "unknown_model"),
         find_model: (FindModel(ALICE.address, "none"), "unknown_model"),
+        fairness.get_report: (GetModel(1), "report_missing"),
+        fairness.get_standard: (fairness.GetStandard(1), "unknown_standard"),
+        fairness.get_verdict: (fairness.GetVerdict(1, 1), "unknown_audit"),
         get_oracle: (NoParameters(), "oracle_absent"),
         get_rewards: (GetRewards(Epoch(99)), "unknown_rewards"),
         get_dataset: (GetDataset(none), "unknown_dataset"),

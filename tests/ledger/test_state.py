@@ -23,6 +23,7 @@ from p2p_aios.units import Amount, Epoch, Hash, Height
 from tests.ledger.compute.test_audits import finish_job
 from tests.ledger.datasets.test_checks import order as order_check
 from tests.ledger.datasets.test_datasets import register
+from tests.ledger.fairness import test_standards
 from tests.ledger.learning.test_examiners import offer
 from tests.ledger.oracle.test_oracle import open_oracle
 from tests.ledger.storage.columns import PROVIDERS_HERE, Cloud
@@ -138,7 +139,9 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     for table in (MISSED_BEFORE, FAILED_BEFORE):
         keep_marks(left, table, BOB.address, 2)
     cloud.world.state |= {key: value for key, value in left.writes().items() if value}
-    found |= check_records(cloud.world)
+    audited = test_standards.new_world()
+    test_standards.settle(audited, test_standards.FAIR)
+    found |= check_records(cloud.world) | check_records(audited)
     assert found | {INFLUENCE_UNITS.prefix} == RULEBOOK.tables.keys()
 
 

@@ -6,18 +6,24 @@ from pathlib import Path
 import pytest
 
 from p2p_aios.codec.cid import cid_of
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.activation.records import ACTIVE, active_version
 from p2p_aios.ledger.audit import audit_supply
 from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.fairness.queries import AuditStatus, GetVerdict, get_verdict
 from p2p_aios.ledger.inclusion import least_fee
+from p2p_aios.ledger.jury import answer_seal
 from p2p_aios.ledger.learning.records import TaskStatus
 from p2p_aios.ledger.lookup import read_task
 from p2p_aios.node.chain.replay import replay_chain
 from p2p_aios.sdk import Client
+from p2p_aios.types.activation import Edition
 from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.learning_events import RoundSettled
+from p2p_aios.types.standards import OrderAudit, ReportAudit, SealAudit
 from p2p_aios.types.transaction import check_transaction
 from p2p_aios.units import AIOS
+from tests.ledger.fairness.test_standards import FAIR, MODEL, STANDARD
 from tests.node.chain_backend import ChainBackend
 from tests.releases.freezing.frozen import RELEASES, thaw
 from tests.releases.freezing.stage import KEYS
@@ -55,6 +61,33 @@ async def test_the_open_task_and_the_voted_parameters_stay(release: str, tmp_pat
         assert audit_supply(store.state_items(), TALLY_BOOK.tables).is_sound
         replay = replay_chain(frozen.genesis, store.snapshot, TALLY_BOOK, tmp_path / "scratch")
         assert replay.block == stage.chain.tip.hash
+
+
+@pytest.mark.slow
+@pytest.mark.parametrize("release", RELEASES)
+async def test_it_adopts_fairness_and_audits_a_model(release: str, tmp_path: Path) -> None:
+    frozen = thaw(tmp_path / "frozen", release)
+    async with frozen.scripted() as stage:
+        alice = KEYS["alice"]
+        with pytest.raises(Invalid, match="unknown_action"):
+            RULEBOOK.rules(stage.state).find(STANDARD)
+        for edition in (Edition("learning", 2), Edition("fairness", 1)):
+            await vote(stage, edition)
+        await stage.until(lambda: active_version(stage.state, "fairness"))
+        for action in (MODEL, STANDARD):
+            await stage.do((alice, action))
+        audit, chain = await stage.submit(alice, OrderAudit(1, 1)), stage.chain
+        seals = {
+            key: SealAudit(audit, answer_seal(chain.chain_id, audit, key.address, FAIR, audit))
+            for key in stage.committee()
+        }
+        await stage.do(*seals.items(), fee=0)
+        await stage.do(*((key, ReportAudit(audit, FAIR, audit)) for key in seals), fee=0)
+        verdict = get_verdict.answer(stage.reader, chain.params, GetVerdict(1, 1))
+        assert verdict.status is AuditStatus.PASSED
+        assert audit_supply(chain.store.state_items(), RULEBOOK.tables).is_sound
+        replay = replay_chain(frozen.genesis, chain.store.snapshot, RULEBOOK, tmp_path / "scratch")
+        assert replay.block == chain.tip.hash
 
 
 async def test_the_fee_of_a_client_follows_the_voted_parameters(tmp_path: Path) -> None:

@@ -14,6 +14,7 @@ from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, InvariantBroken
 from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.jury import answer_seal
 from p2p_aios.rpc.jsonrpc.jsonschema import Schemas
 from p2p_aios.rpc.jsonrpc.openrpc import describe_interface
 from p2p_aios.rpc.jsonrpc.registry import JSON, read_parameters
@@ -25,10 +26,12 @@ from p2p_aios.types.cardchecks import SEALED_SALT_BYTES, OrderCheck
 from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.grants import WRAPPED_BYTES, Grant, GrantFile
 from p2p_aios.types.model_records import ImportModel
+from p2p_aios.types.standards import OrderAudit, ReportAudit, SealAudit
 from p2p_aios.types.storage import OfferStorage, OrderStorage
 from p2p_aios.types.views import BlockSummary, EventNotice, NodeStatus, PeerView, ReceiptNotice
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Hash, Height, Millis
 from tests.ledger.datasets.test_datasets import record
+from tests.ledger.fairness.test_standards import MODEL, STANDARD, UNFAIR
 from tests.ledger.learning.test_examiners import offer
 from tests.node.chain_backend import ChainBackend
 from tests.node.founders import Founders
@@ -206,6 +209,11 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
         await settle_round(backend, task_raw.id, 0)
         (rows,) = await backend.act((ALICE, offer(ALICE)))
         await backend.act((ALICE, ImportModel("digits", TASK.model, TASK.base, None)))
+        await backend.act((ALICE, STANDARD), (ALICE, MODEL))
+        (audit,) = await backend.act((ALICE, OrderAudit(2, 1)))
+        seal = answer_seal(chain_id, audit, VALIDATOR.address, UNFAIR, audit)
+        for step in (SealAudit(audit, seal), ReportAudit(audit, UNFAIR, audit)):
+            await backend.act((VALIDATOR, step))
         peer = PeerView("16Uiu2", "/ip4/127.0.0.1/tcp/4001", None, True, Height(7), Millis(3))
 
         async def peers() -> tuple[PeerView, ...]:
@@ -233,6 +241,9 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
             "model.get": {"number": 1},
             "model.find": {"owner": format_address(ALICE.address), "name": "digits"},
             "model.list": {},
+            "fairness.standard": {"number": 1},
+            "fairness.standards": {},
+            "fairness.verdict": {"model": 2, "standard": 1},
             "blob.put": {"data": "AA=="},
             "blob.get": {"cid": cid},
             "blob.has": {"cid": cid},
@@ -253,6 +264,7 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
         "subscribe",
         "unsubscribe",
         "oracle.get",  # This chain has no oracle.
+        "fairness.report",  # A verdict has one.
     } | {name for name in METHODS if name.startswith(("storage.", "object.", "data."))}
     assert {*questions, *submissions} == set(METHODS) - elsewhere
 

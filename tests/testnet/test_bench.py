@@ -40,9 +40,9 @@ def test_each_says_what_it_measures(name: str) -> None:
     bench = load_bench(name)
     assert name == bench.NAME
     known = {"seconds", "largest", "attack", "environments", "megabytes", "rows", "data"}
-    options = inspect.signature(bench.measure).parameters.keys() & known
+    options = inspect.signature(bench.measure).parameters.keys() & {*known, "protection"}
     takes = BENCHES[name].takes
-    also = {"attack": "seconds", "rows": "environments"}.get(takes)
+    also = {"attack": "seconds", "rows": "environments", "protection": "data"}.get(takes)
     assert options == {takes, also} - {None}
 
 

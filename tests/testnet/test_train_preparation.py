@@ -93,5 +93,5 @@ def test_contributors_get_finished_rows_if_the_model_takes_columns_by_their_orde
     prepared = replace(prepared, planned=replace(prepared.planned, features=features))
     layout = layout_at(tmp_path / "net")
     (worker,) = create_network(layout, prepared).workers
-    rows, _, made_with = read_prepared(layout.worker_table(worker.name))
-    assert (rows.shape, made_with) == ((prepared.rows[0], 4), features.cid)
+    rows, made_with = read_prepared(layout.worker_table(worker.name))
+    assert (rows.x.shape, made_with) == ((prepared.rows[0], 4), features.cid)

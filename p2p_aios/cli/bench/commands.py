@@ -27,8 +27,7 @@ class Bench:
     measures: str
     takes: str | None = None
     """Option of its function `measure`: `seconds`, `largest`, `environments`, `megabytes`, `rows`
-    and `environments`, `attack` and `seconds`, `data` and `work`, or for `census` `data` and
-    `protection`."""
+    and `environments`, `attack` and `seconds`, `data` and `work`, or `protection` and `data`."""
     has_page: bool = False
     """Whether its function `write_page` makes a page in Markdown from the figures."""
 
@@ -74,7 +73,7 @@ BENCHES: Final = {
         "learning.train", "models from published tables, beside a training in one place", "data"
     ),
     "fairness": Bench(
-        "learning.fairness", "gap between women and men, with and without mitigation", "census"
+        "learning.fairness", "gap between women and men, with and without mitigation", "protection"
     ),
     "aggregate": Bench(
         "learning.aggregate", "time to combine 100 updates with a million parameters, for each rule"
@@ -150,7 +149,7 @@ def run_bench(
     progress = TextConsole(stderr=True)
     if BENCHES[name].takes == "attack":
         chosen["report"] = lambda *known: progress.print(attack_line(*known), highlight=False)
-    if BENCHES[name].takes in ("environments", "rows", "data", "census"):
+    if BENCHES[name].takes in ("environments", "rows", "data", "protection"):
         chosen["report"] = partial(progress.print, highlight=False, markup=False)
     with progress.status(f"{name}: {BENCHES[name].measures}"):
         figures, peers = bench.measure(**chosen)
@@ -253,7 +252,7 @@ def _command_of(name: str) -> Callable[..., None]:
         "rows": accompanied,
         "megabytes": filled,
         "data": _train,
-        "census": _fairness,
+        "protection": _fairness,
     }
     return described if BENCHES[name].has_page else commands[BENCHES[name].takes]
 

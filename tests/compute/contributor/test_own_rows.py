@@ -10,8 +10,10 @@ import trio
 
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.own_rows import KEPT_MAX, open_rows
+from compute.contributor.data.slices import divide_rows
 from compute.contributor.data.tables import TableUse
 from compute.contributor.data.task_rows import apply_features
+from compute.exact.shard import read_shard
 from compute.features.document import (
     CategoryFeature,
     ClassLabel,
@@ -26,6 +28,7 @@ from compute.features.transform import transform, transform_labelled
 from compute.models.local_data import LocalData, write_prepared
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.tables.reader import read_table
+from p2p_aios.types.fairness import FairnessTerms, SensitiveColumn
 from tests.compute.contributor.test_data_origin import OWNER
 from tests.pump.datasets import pump
 
@@ -34,6 +37,8 @@ SEEN = DateFeature("seen", "1700000000", "10000000", True, ())
 TOWN = CategoryFeature("town", ("Bonn", "Köln"), True)
 LABEL = ClassLabel("state", ("healthy", "sick"))
 DOCUMENT = FeaturesDocument(1, LABEL, (AGE, TOWN, SEEN, TextFeature("note", 4)), ("?",), 5)
+SENSITIVE = (SensitiveColumn("town", ("Bonn", "Köln")), SensitiveColumn("age", ("50",), True))
+GROUPED = replace(DOCUMENT, features=(AGE, SEEN), fairness=FairnessTerms(SENSITIVE, "sick"))
 
 
 def write_clinic(folder, last=""):
@@ -165,3 +170,22 @@ async def test_a_sandbox_applies_the_features_to_a_dataset(tmp_path, caplog):
     (tmp_path / "clinic" / "manifest.json").write_text("damaged")
     with pytest.raises(Unavailable, match=r"data_unreadable: [a-z ]+$"):
         await trio.to_thread.run_sync(partial(dataset.for_document, DOCUMENT, is_protected=True))
+
+
+async def test_groups_come_from_tables_datasets_and_prepared_rows_alike(tmp_path):
+    path = write_clinic(tmp_path)
+    made = transform_labelled(GROUPED, read_table(path))
+    assert {*made.groups.ravel()} == {*range(6)}
+    for name, groups in (("named.npz", made.groups), ("bare.npz", None)):
+        with (tmp_path / name).open("wb") as file:
+            write_prepared(file, LocalData(made.x, made.y, groups), GROUPED.cid)
+    pump(path, tmp_path / "clinic")
+    for place in (path, tmp_path / "named.npz", tmp_path / "clinic"):
+        rows = await hold(place)
+        data = await trio.to_thread.run_sync(partial(rows.for_document, GROUPED, is_protected=True))
+        check_same(data, made)
+        assert data.groups.tolist() == made.groups.tolist()
+    (blob,) = divide_rows(data, 20, 1)
+    assert read_shard(blob, GROUPED.width, 2, GROUPED.fairness.columns).groups.shape == (20, 2)
+    with pytest.raises(Invalid, match="features_differ"):
+        (await hold(tmp_path / "bare.npz")).for_document(GROUPED, is_protected=True)

@@ -29,6 +29,7 @@ from p2p_aios.node.work.learning import TRAIN, TrainDuty
 from p2p_aios.solo.chain import open_solo
 from p2p_aios.solo.rounds import find_round, open_round
 from p2p_aios.types.compute import JobKind, RegisterWorker
+from p2p_aios.types.fairness import Mitigation
 from p2p_aios.types.genesis import chain_id
 from p2p_aios.types.model import (
     Activation,
@@ -40,7 +41,7 @@ from p2p_aios.types.model import (
 )
 from p2p_aios.types.protection import DEFAULT_PROTECTION, NO_PROTECTION, Protection
 from p2p_aios.units import AIOS, Amount, Millis
-from tests.compute.contributor.test_own_rows import DOCUMENT, write_clinic
+from tests.compute.contributor.test_own_rows import DOCUMENT, GROUPED, write_clinic
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, GENESIS, TASK, VALIDATOR, WORKER
 
@@ -195,3 +196,17 @@ async def test_no_seat_is_declined_for_a_wrong_request_or_a_passing_trouble(tmp_
         ):
             with pytest.raises(Invalid, match=code):
                 await stage.seat()
+
+
+@pytest.mark.parametrize("left_out", [(), ("town",)])
+async def test_only_mitigation_needs_the_sensitive_columns(tmp_path, trainings, left_out):
+    plan = replace(PLAN, mitigation=Mitigation(1, (), 10**9))
+    async with staged(tmp_path, use=TableUse(left_out=left_out)) as stage:
+        measuring = await stage.seat(GROUPED, fairness=GROUPED.fairness)
+        mitigating = await stage.seat(GROUPED, fairness=GROUPED.fairness, plan=plan)
+    assert (measuring.refusal, trainings[0].data.groups) == (None, None)
+    if left_out:
+        assert mitigating.refusal.detail == "it does not offer these columns: 'town'"
+    else:
+        assert mitigating.commitment
+        assert trainings[1].data.groups.shape == (60, 2)

@@ -26,6 +26,7 @@ from compute.training.local import train_model, train_update
 from compute.training.trainer import TaskDemands, Trainer
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.types.fairness import GroupWeights, Mitigation
 from p2p_aios.types.model import Objective, Optimizer, TrainingPlan
 from testnet.data.digits import load_digits_split
 
@@ -270,3 +271,15 @@ def test_batch_norm_is_not_protected_whatever_the_recipe_says():
         assert code_of(train_model, spec, PLAN, base, ROWS, b"", DpSgd()) == "protection_impossible"
     with opened("forgetful_norm", mixes_rows=False) as (spec, _, base):
         assert code_of(train_model, spec, PLAN, base, ROWS, b"", DpSgd()) == "protection_impossible"
+
+
+@pytest.mark.parametrize("dp_sgd", [None, DpSgd(clip=1e6, noise=0)])
+def test_with_reweighing_a_row_counts_as_often_as_its_weight(dp_sgd):
+    groups = np.arange(len(FEW.y))[:, None] % 2
+    weights = (GroupWeights(10**9 // 2, 10**9 // 2), GroupWeights(3 * 10**9 // 2, 3 * 10**9 // 2))
+    plan = replace(ONE_STEP, mitigation=Mitigation(1, weights, 0))
+    repeated = FEW.select(np.repeat(np.arange(len(FEW.y)), 1 + 2 * groups[:, 0]))
+    with opened("digits") as (spec, _, base):
+        update = train_update(spec, plan, base, replace(FEW, groups=groups), b"", dp_sgd)
+        expected = train_update(spec, ONE_STEP, base, repeated, b"")
+    assert np.abs(update - expected).max() <= 16 < np.abs(expected).max() // 1000

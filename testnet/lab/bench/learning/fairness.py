@@ -79,7 +79,7 @@ def _measure_fairlearn(features: FeaturesDocument, table: BenchTable) -> dict[st
         "fairlearn_plain_": plain.fit(given.x, given.y).predict(unseen.x),
         "fairlearn_": fair.predict(unseen.x, random_state=0),
     }
-    figures = {}
+    figures: dict[str, float] = {}
     for prefix, decided in decisions.items():
         rows = {"y_true": unseen.y, "y_pred": decided, "sensitive_features": unseen.groups}
         figures |= {
