@@ -136,9 +136,8 @@ def _demands_of(asked: TrainRound, blobs: Sequence[bytes]) -> TaskDemands:
         return TaskDemands()
     named = dict(zip(trained_blobs(asked), blobs, strict=True))
     features = None if task.features is None else named[task.features]
-    return TaskDemands(
-        task.protection, features, tuple(blobs[1:]), task.plan.mitigation is not None
-    )
+    groups = None if task.plan.mitigation is None else task.fairness
+    return TaskDemands(task.protection, features, tuple(blobs[1:]), groups)
 
 
 def _decline(asked: TrainRound, fault: Exception) -> DeclineSeat:

@@ -65,6 +65,11 @@ class Shard:
         return replace(self, features=self.features[rows], labels=self.labels[rows], groups=groups)
 
 
+def deal(rows: int, parts: int) -> list[slice]:
+    """In turn, like cards: rows that are sorted by class still give parts that are alike."""
+    return [slice(first, None, parts) for first in range(min(parts, rows))]
+
+
 def join_shards(shards: Sequence[Shard]) -> Shard:
     """The rows of shards of one task. A single one is not copied."""
     if len(shards) == 1:
@@ -132,7 +137,8 @@ def read_shard(
         )
         if all(lowest in own and highest in own for own, lowest, highest in ends):
             return replace(shard, groups=groups)
-    raise Invalid("shard_misshapen", "it was not made with the task's sensitive columns")
+    code = "shard_misshapen" if sensitive else "shard_malformed"
+    raise Invalid(code, "the shard was not made with the task's sensitive columns")
 
 
 def _read(blob: bytes, columns: int, classes: int) -> tuple[Shard, bytes]:

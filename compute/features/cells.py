@@ -1,8 +1,7 @@
 """What the cells of a column mean: a number, a moment, a category, or words.
 
 The meaning follows from the value, not from the type that a file gave it: 3, 3.0 and " 3" are one
-number and one category. It does not follow from the machine either. Letters are compared by Unicode
-3.2, whose tables every Python has, and later letters only equal themselves.
+number and one category. It does not follow from the machine either.
 
 Python looks only at the distinct values of a column. All that is done for each row is vectorised.
 """
@@ -13,13 +12,13 @@ from dataclasses import dataclass
 from datetime import datetime, timedelta
 from decimal import Context, Decimal
 from typing import Final
-from unicodedata import ucd_3_2_0
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from compute.exact.quantize import Float64s, Int64s
+from p2p_aios.tables.names import fold_letters
 
 TEXT_CHARS_MAX: Final = 4096
 """The rest of a longer text is ignored."""
@@ -79,12 +78,7 @@ def tidy(text: str) -> str:
 
 def value_key(text: str) -> str:
     """Equal for all spellings of a value. Empty for a blank one."""
-    text = tidy(text)
-    if text.isascii():
-        text = text.lower()
-    else:
-        letters = ucd_3_2_0.normalize("NFKC", text)
-        text = "".join(c if ucd_3_2_0.category(c) == "Cn" else c.casefold() for c in letters)
+    text = fold_letters(tidy(text))
     if _NUMBER.fullmatch(text):
         number = Decimal(text)
         return f"{number.normalize(_DIGITS):f}" if number else "0"

@@ -9,7 +9,7 @@ from functools import partial
 
 from compute.exact.forward import TrailWatch
 from compute.exact.quantize import Int32s
-from compute.exact.shard import Shard
+from compute.exact.shard import Shard, deal
 from compute.models.family import family_of
 from compute.models.mitigation import score_mitigated
 from p2p_aios.types.learning import Score
@@ -36,13 +36,15 @@ def evaluate_all(
     models: Iterable[Int32s],
     shards: Sequence[Shard],
     watch: TrailWatch | None = None,
+    parts: int = 1,
 ) -> list[tuple[Score, ...]]:
-    """For each model, its scores on all shards.
+    """For each model, its scores on all shards, or on the parts into which each is dealt.
 
     For small models and shards, this is quicker than one by one. If the shards have a
     mitigation, the loss is that of `compute.models.mitigation`.
     """
     family = family_of(spec)
     if not shards or shards[0].mitigation is None:
-        return family.score(models, shards, watch)
-    return list(score_mitigated(shards, (partial(family.outputs, m) for m in models), watch))
+        dealt = [shard.select(part) for shard in shards for part in deal(len(shard.labels), parts)]
+        return family.score(models, dealt, watch)
+    return list(score_mitigated(shards, (partial(family.outputs, m) for m in models), watch, parts))

@@ -26,7 +26,7 @@ import numpy.typing as npt
 from compute.exact import arithmetic as exact
 from compute.exact.forward import TrailWatch, score_rows
 from compute.exact.quantize import ONE, Float32s, Float64s, Int32s, Int64s
-from compute.exact.shard import Shard, join_shards
+from compute.exact.shard import Shard, deal, join_shards
 from compute.models.local_data import Labels
 from compute.privacy.dp_sgd import DpSgd, add_noise
 from p2p_aios.errors import require
@@ -45,29 +45,32 @@ _FIRST_ROWS: Final = 16
 
 
 def score_mitigated(
-    shards: Sequence[Shard], models: Iterable[Callable[[Int32s], Int32s]], watch: TrailWatch | None
+    shards: Sequence[Shard],
+    models: Iterable[Callable[[Int32s], Int32s]],
+    watch: TrailWatch | None,
+    parts: int = 1,
 ) -> Iterator[tuple[Score, ...]]:
-    """For each model, its scores on all shards. A loss is n L, in integers.
+    """As `evaluate_all`. A loss is n L, in integers. models: each gives its logits for some rows.
 
-    models: each gives its logits for some rows.
+    The gaps are those of a whole shard. In its small parts, chance alone would make large ones.
     """
     rows = join_shards(shards)
     mitigation = require(rows.mitigation, "only shards with a mitigation are scored by it")
     groups = _groups(rows.groups)
     weights = _exact_weights(mitigation, groups, rows.labels)
     ends = accumulate((len(shard.labels) for shard in shards), initial=0)
-    parts = [slice(*pair) for pair in pairwise(ends)]
+    owners = [slice(*pair) for pair in pairwise(ends)]
     for model in models:
         losses, hits, chances = _score_rows(model, rows, mitigation.positive, watch)
-        weighted = losses * weights // WEIGHT_ONE
-        yield tuple(
-            Score(
-                int(weighted[own].sum()) + _penalty(mitigation, groups[own], chances[own]),
-                int(hits[own].sum()),
-                own.stop - own.start,
-            )
-            for own in parts
-        )
+        losses = losses * weights // WEIGHT_ONE
+        scores = []
+        for own in owners:
+            if mitigation.penalty:
+                losses[own] += _penalties(mitigation, groups[own], chances[own])
+            for part in deal(own.stop - own.start, parts):
+                dealt = losses[own][part]
+                scores.append(Score(int(dealt.sum()), int(hits[own][part].sum()), len(dealt)))
+        yield tuple(scores)
 
 
 def _score_rows(
@@ -87,17 +90,21 @@ def _score_rows(
     return results
 
 
-def _penalty(mitigation: Mitigation, groups: Int64s, chances: Int64s) -> int:
-    """λ Σ n_g (m_g - m)², with 24 fractional bits."""
+def _penalties(mitigation: Mitigation, groups: Int64s, chances: Int64s) -> Int64s:
+    """Each row's share of λ Σ n_g d_g², where d_g = m_g - m: λ d_g (2 (p - m) - d_g).
+
+    So the shares of some rows vary as the penalty would with other rows, which the noise margin
+    needs. They are rounded up, so that their sum is never negative.
+    """
     # The sums stay below 2^53, so float64 holds them exactly.
-    counts, sums = (part.astype(np.int64).tolist() for part in _sum_by_group(groups, chances))
-    rows, total = len(chances), int(chances.sum())
-    scatter: int = sum(
-        (part * rows - total * count) ** 2 // (count * rows * rows)
-        for count, part in zip(counts, sums, strict=True)
-        if count
-    )
-    return mitigation.penalty * scatter // (ONE * FIXED_ONE)
+    counts, sums = (part.astype(np.int64) for part in _sum_by_group(groups, chances))
+    mean = int(chances.sum()) // len(chances)
+    apart, excess = chances - mean, sums - counts * mean
+    # Rounded towards 0, so that the shares of each group add up to 0 or more.
+    gaps = (np.sign(excess) * (np.abs(excess) // np.maximum(counts, 1)))[groups]
+    shares = -(-(gaps * (2 * apart[:, np.newaxis] - gaps)).sum(axis=1) // ONE)
+    penalties: Int64s = -(-shares * (mitigation.penalty * WEIGHT_ONE // FIXED_ONE) // WEIGHT_ONE)
+    return penalties
 
 
 def row_weights(mitigation: Mitigation, groups: Int64s | None, y: Labels) -> Float32s:

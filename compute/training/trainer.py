@@ -14,6 +14,7 @@ from compute.privacy.consent import Consent
 from compute.training.exposure import check_base
 from compute.training.local import check_data, check_step, train_update
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.types.fairness import FairnessTerms
 from p2p_aios.types.model import ModelSpec, TrainingPlan, check_model
 from p2p_aios.types.protection import Protection
 
@@ -25,9 +26,14 @@ class RowSource(Protocol):
         """The rows for work without features."""
 
     def for_model(
-        self, features: bytes, model: ModelSpec, *, is_protected: bool, has_groups: bool = False
+        self,
+        features: bytes,
+        model: ModelSpec,
+        *,
+        is_protected: bool,
+        groups: FairnessTerms | None = None,
     ) -> LocalData:
-        """The rows that this features document gives. Only groups need its sensitive columns."""
+        """The rows that this features document gives. Only `groups` need sensitive columns."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -39,8 +45,8 @@ class TaskDemands:
     """The features document."""
     documents: tuple[bytes, ...] = ()
     """All blobs that the task names, such as its recipe."""
-    has_groups: bool = False
-    """Whether the training needs the groups of the rows."""
+    groups: FairnessTerms | None = None
+    """Those of the task, if the training needs the groups of the rows."""
 
 
 _NO_DEMANDS: Final = TaskDemands()
@@ -75,7 +81,7 @@ class Trainer:
                 raise Invalid("features_differ", "the rows were not made with these features")
             is_protected = self._consent.dp_sgd_for(demands.protection) is not None
             return source.for_model(
-                demands.features, spec, is_protected=is_protected, has_groups=demands.has_groups
+                demands.features, spec, is_protected=is_protected, groups=demands.groups
             )
         data = source if isinstance(source, LocalData) else source.plain()
         if demands is not None and (columns := data.x.shape[1]) != spec.layers[0]:

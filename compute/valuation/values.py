@@ -50,21 +50,14 @@ def grouped_values_of(
     spec: ModelSpec, models: Iterable[Int32s], shards: Sequence[Shard], groups: int
 ) -> list[list[GroupedValue]]:
     """For each owner of a shard: the value of each model. Its rows are dealt into these groups."""
-    dealt = [_deal(shard, groups) for shard in shards]
-    by_model = evaluate_all(spec, models, [group for own in dealt for group in own])
-    ends = pairwise(accumulate(map(len, dealt), initial=0))
+    by_model = evaluate_all(spec, models, shards, parts=groups)
+    ends = pairwise(accumulate((min(groups, len(shard.labels)) for shard in shards), initial=0))
     return [[_grouped(scores[start:end]) for scores in by_model] for start, end in ends]
 
 
 def median(values: Sequence[int]) -> int:
     """The median. Of an even number of values, the lower one of the two in the middle."""
     return sorted(values)[(len(values) - 1) // 2]
-
-
-def _deal(shard: Shard, groups: int) -> list[Shard]:
-    """In turn, like cards: rows that are sorted by class still give groups that are alike."""
-    firsts = range(min(groups, len(shard.labels)))
-    return [shard.select(slice(first, None, groups)) for first in firsts]
 
 
 def _grouped(scores: Sequence[Score]) -> GroupedValue:

@@ -1,8 +1,8 @@
 """Names of columns: when two are the same, and what a column without one is called."""
 
-import unicodedata
 from collections.abc import Sequence
 from typing import Final
+from unicodedata import ucd_3_2_0
 
 from p2p_aios.errors import Invalid
 
@@ -13,8 +13,19 @@ _INVISIBLE: Final = dict.fromkeys(map(ord, "\ufeff\u200b\u2060"))
 
 def column_key(name: str) -> str:
     """Equal for names that differ only in case, Unicode form, or blanks around their words."""
-    folded = unicodedata.normalize("NFKC", unicodedata.normalize("NFKC", name).casefold())
+    folded = ucd_3_2_0.normalize("NFKC", fold_letters(name))
     return " ".join(folded.translate(_INVISIBLE).split())
+
+
+def fold_letters(text: str) -> str:
+    """Without case and compatibility forms, in the same way on every machine.
+
+    Letters are compared by Unicode 3.2, whose tables every Python has. Later ones stay as they are.
+    """
+    if text.isascii():
+        return text.lower()
+    letters = ucd_3_2_0.normalize("NFKC", text)
+    return "".join(c if ucd_3_2_0.category(c) == "Cn" else c.casefold() for c in letters)
 
 
 def default_name(place: int) -> str:

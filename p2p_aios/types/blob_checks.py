@@ -89,7 +89,7 @@ def check_shard(blob: bytes, model: ModelSpec, sensitive: int = 0) -> int:
     """
     # [version, rows, columns, features, labels], and perhaps groups
     values, kinds = _fields(blob), [int, int, int, bytes, bytes]
-    if [*map(type, values)] not in (kinds, [*kinds, bytes]):
+    if [*map(type, values)] not in (kinds, [*kinds, bytes]) or values[5:] == [b""]:
         raise Invalid("shard_malformed", "this is not a test shard; `aios learn shard` makes one")
     version, rows, columns, _, labels, *groups = values
     if sum(map(len, groups)) != rows * sensitive:

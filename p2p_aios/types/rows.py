@@ -13,6 +13,7 @@ from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import Since
 from p2p_aios.types.action import Action
 from p2p_aios.types.event import Code, Event, Payment
+from p2p_aios.types.fairness import SensitiveColumns
 from p2p_aios.types.model import Objective
 from p2p_aios.units import Address, Amount, Cid, Hash
 
@@ -38,6 +39,9 @@ class RowShape:
     objective: Annotated[Objective, Since(2)] = Objective.CLASSIFICATION
     features: Annotated[Cid | None, Since(2)] = None
     """The features document with which the rows were made. A task must name the same one."""
+    sensitive: Annotated[SensitiveColumns, Since(2)] = ()
+    """Those of that document. The ledger cannot read it, and with other groups in a task, the panel
+    would call honest rows malformed."""
 
 
 @dataclass(frozen=True, slots=True)

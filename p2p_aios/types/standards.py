@@ -114,7 +114,7 @@ class AuditEnded(Event, tag=114, since=2):
     model: ModelNumber
     standard: StandardNumber
     is_settled: bool
-    """False if the validators have not agreed in time."""
+    """False if the validators have not agreed in time. If they do later, the event comes again."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -36,6 +36,10 @@ _ACTIVATION_WORK: Final = 16
 """Work for an activation and its part of the loss, in multiplications."""
 _MODULE_WORK: Final = 64
 """How often a PyTorch module uses a parameter for a row. Convolutions use it at many places."""
+_MITIGATION_WORK: Final = 1 << 19
+"""With a mitigation, models are scored one by one. Each costs this, however few the rows are."""
+_TEXT_WORK: Final = 8
+"""A byte of audit rows costs as much as so many others, because its text is normalised."""
 BYTE_WORK: Final = 128
 """Work to fetch a byte, read it, and store it for a challenge window, in multiplications of an
 evaluation."""
@@ -140,6 +144,8 @@ def round_work(task: SubmitTask) -> int:
     valuation = valuation_work(task.model, task.test_rows, task.seats)
     if is_screened(task.aggregation, task.model):
         valuation += screening_work(task.model, task.test_rows, task.seats)
+    if task.plan.mitigation is not None:
+        valuation += _valued_models(task.seats) * _MITIGATION_WORK
     # The decisions in the groups take a second pass.
     scoring = evaluation_work(task.model, task.test_rows) * (1 if task.fairness is None else 2)
     return scoring + valuation + BYTE_WORK * round_bytes(task)
@@ -147,7 +153,7 @@ def round_work(task: SubmitTask) -> int:
 
 def audit_work(model: ModelSpec, rows: int, size: int) -> int:
     """Work of a validator for a fairness audit. size: of the audit rows, in bytes."""
-    read = size + rows * row_bytes(model) + update_bytes_max(model)
+    read = _TEXT_WORK * size + rows * row_bytes(model) + update_bytes_max(model)
     return evaluation_work(model, rows) + BYTE_WORK * read
 
 
@@ -189,6 +195,9 @@ def _combining_work(model: ModelSpec, updates: int) -> int:
 
 
 def _valuation_row_work(model: ModelSpec, updates: int) -> int:
+    return _valued_models(updates) * evaluation_work(model, rows=1)
+
+
+def _valued_models(updates: int) -> int:
     """Each order adds one update after the other, and scores every model on the way."""
-    models = 2 * ORDER_PAIRS * updates + EARLIER_MODELS_MAX
-    return models * evaluation_work(model, rows=1)
+    return 2 * ORDER_PAIRS * updates + EARLIER_MODELS_MAX

@@ -27,7 +27,7 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.documents import FileMalformed
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.tables.names import default_name, find_columns
-from p2p_aios.types.fairness import columns_of
+from p2p_aios.types.fairness import FairnessTerms, columns_of
 from p2p_aios.types.model import ModelSpec, count_classes
 from p2p_aios.units import Cid
 
@@ -78,7 +78,12 @@ class OwnRows:
         return self.without_features
 
     def for_model(
-        self, features: bytes, model: ModelSpec, *, is_protected: bool, has_groups: bool = False
+        self,
+        features: bytes,
+        model: ModelSpec,
+        *,
+        is_protected: bool,
+        groups: FairnessTerms | None = None,
     ) -> LocalData:
         """Raises Invalid: `features_misfit`, and as `decode_features` and `for_document`."""
         from compute.features.document import ClassLabel, decode_features
@@ -87,7 +92,10 @@ class OwnRows:
         classes = len(document.label.classes) if isinstance(document.label, ClassLabel) else 0
         if (document.width, classes) != (model.layers[0], count_classes(model)):
             raise Invalid("features_misfit", "the task's features do not fit its model")
-        if not has_groups and self._made_with is None:
+        # Otherwise the training would fail just if some row is in a group that the task lacks.
+        if groups not in (None, document.fairness):
+            raise Invalid("features_misfit", "the task's features have other groups than the task")
+        if groups is None and self._made_with is None:
             document = replace(document, fairness=None)
         return self.for_document(document, is_protected=is_protected)
 

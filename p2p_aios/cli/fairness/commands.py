@@ -11,6 +11,7 @@ import typer
 from p2p_aios.cli.fairness import showing
 from p2p_aios.cli.fairness.options import GroupOptions, PlotOption, RecordArgument, StandardOption
 from p2p_aios.cli.learn.options import GoalOption, TaskOptions
+from p2p_aios.cli.model.options import BeforeOption
 from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.display import emit_fields, warn
 from p2p_aios.cli.shell.optiongroup import spread
@@ -101,12 +102,7 @@ def publish(
 
 
 @app.command("list")
-def list_all(
-    before: Annotated[
-        int | None,
-        typer.Option(min=1, max=2**64 - 1, help="Start below this number, for the next page."),
-    ] = None,
-) -> None:
+def list_all(before: BeforeOption = None) -> None:
     """List the standards of the chain, the newest first, at most 100 at a time.
 
     \b

@@ -10,7 +10,7 @@ import typer
 
 from compute.planning.tables import open_table, refuse_overwriting, warn_of_unknown
 from p2p_aios.cli.fairness.measuring import fairness
-from p2p_aios.cli.model.options import ON_CHAIN, LastOption, ModelArgument, ModelFlags
+from p2p_aios.cli.model.options import ON_CHAIN, BeforeOption, LastOption, ModelArgument, ModelFlags
 from p2p_aios.cli.shell.display import emit_fields, warn
 from p2p_aios.cli.shell.files import open_output
 from p2p_aios.cli.shell.optiongroup import spread
@@ -45,12 +45,7 @@ app = new_group("Save trained models, and predict with them.")
 
 
 @app.command("list")
-def list_all(
-    before: Annotated[
-        int | None,
-        typer.Option(min=1, max=2**64 - 1, help="Start below this number, for the next page."),
-    ] = None,
-) -> None:
+def list_all(before: BeforeOption = None) -> None:
     """List the models of the chain, the newest first, at most 100 at a time.
 
     \b

@@ -20,6 +20,10 @@ if TYPE_CHECKING:
 T = TypeVar("T")
 ON_CHAIN: Final = "a name (income, income@2, OWNER/income), a number, or the id of a task."
 ModelArgument = Annotated[str, typer.Argument(metavar="MODEL", help=f"A model folder, {ON_CHAIN}")]
+BeforeOption = Annotated[
+    int | None,
+    typer.Option(min=1, max=2**64 - 1, help="Start below this number, for the next page."),
+]
 LastOption = Annotated[
     bool, typer.Option("--last", help="Use the last weights instead of the best ones.")
 ]

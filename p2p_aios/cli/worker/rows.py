@@ -4,6 +4,7 @@ Numpy is imported where it is used, because `aios worker --help` loads this file
 """
 
 import os
+from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -21,6 +22,7 @@ from p2p_aios.cli.worker.options import DataOptions
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.system.terminal import log_to_stderr
+from p2p_aios.types.fairness import columns_of
 from p2p_aios.types.model import Objective
 from p2p_aios.types.rows import SLICES_MAX, OfferRows, RowShape, WithdrawRows
 from p2p_aios.units import Hash, parse_amount
@@ -113,10 +115,11 @@ def _read_rows(
 
     document = read_features(features)
     known = trio.run(open_rows, origin, key).for_document(document, is_protected=False)
-    label, width = document.label, document.width
+    label, sensitive = document.label, columns_of(document.fairness)
+    shape = RowShape(rows, document.width, 2, Objective.REGRESSION, document.cid, sensitive)
     if isinstance(label, ClassLabel):
-        return known, RowShape(rows, width, len(label.classes), features=document.cid)
-    return known, RowShape(rows, width, 2, Objective.REGRESSION, document.cid)
+        shape = replace(shape, classes=len(label.classes), objective=Objective.CLASSIFICATION)
+    return known, shape
 
 
 def examine(

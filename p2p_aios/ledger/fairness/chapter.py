@@ -171,6 +171,10 @@ def report_audit(env: Environment, sender: Address, action: ReportAudit) -> None
         env.state.put(FAIRNESS_AUDITS, audit.id, audit)
     else:
         _end(env, replace(audit, finding=action.finding))
+        if action.finding.unfit is None:  # it may have been ordered again meanwhile
+            env.state.put(
+                LATEST_AUDITS, audit_key(audit.model, audit.standard), AuditPointer(audit.id)
+            )
 
 
 def end_overdue(env: Environment) -> None:

@@ -30,6 +30,7 @@ from p2p_aios.ledger.money.accounts import credit, debit
 from p2p_aios.ledger.money.supply import add
 from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
+from p2p_aios.types.fairness import columns_of
 from p2p_aios.types.learning import SubmitTask, Verdict
 from p2p_aios.types.model import count_classes
 from p2p_aios.types.rows import (
@@ -107,7 +108,7 @@ def check_examiners(state: State, spec: SubmitTask) -> tuple[RowOffer, ...]:
             or 0 < classes < shape.classes
         ):
             raise Invalid("rows_misfit", "the test rows do not fit the model of the task")
-        if shape.features != spec.features:
+        if (shape.features, shape.sensitive) != (spec.features, columns_of(spec.fairness)):
             raise Invalid("rows_misfit", "the test rows were not made with the task's features")
         if find_slices(offer, spec.rounds) is None:
             raise Invalid("rows_too_few", "an offer has fewer unused slices than the task rounds")

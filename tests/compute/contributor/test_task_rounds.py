@@ -204,6 +204,9 @@ async def test_only_mitigation_needs_the_sensitive_columns(tmp_path, trainings, 
     async with staged(tmp_path, use=TableUse(left_out=left_out)) as stage:
         measuring = await stage.seat(GROUPED, fairness=GROUPED.fairness)
         mitigating = await stage.seat(GROUPED, fairness=GROUPED.fairness, plan=plan)
+        fewer = replace(GROUPED.fairness, columns=GROUPED.fairness.columns[:1])
+        probing = await stage.seat(GROUPED, fairness=fewer, plan=plan)
+    assert probing.refusal.code == "features_misfit", "before any row could decide it"
     assert (measuring.refusal, trainings[0].data.groups) == (None, None)
     if left_out:
         assert mitigating.refusal.detail == "it does not offer these columns: 'town'"

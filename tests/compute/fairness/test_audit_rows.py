@@ -15,6 +15,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.fairness.report import make_report
+from p2p_aios.tables.names import column_key
 from p2p_aios.types.standards import CountGroups
 from tests.compute.export.training import FEATURES
 from tests.compute.fairness.loans import TEST, trained
@@ -68,7 +69,6 @@ def test_a_model_can_neither_read_the_ideal_decision_nor_choose_its_rows_or_grou
     [
         AuditColumn("a", ("x",), bytes(4 * 999)),
         AuditColumn("a", ("x",), b"\1" * 4000),
-        AuditColumn("a", ("x" * 4096,), bytes(4000)),
     ],
 )
 def test_hostile_rows_are_refused(column):
@@ -76,6 +76,34 @@ def test_hostile_rows_are_refused(column):
     for rows, content in ((1000, blob), (999, DRAFT.rows), (len(TEST), DRAFT.rows[:-1])):
         with pytest.raises(Invalid, match="audit_rows_malformed"):
             read_audit_rows(content, rows)
+
+
+@pytest.mark.parametrize(
+    ("text", "is_allowed"),
+    [
+        ("Sehr zufrieden, würde es wieder tun. " * 8, True),
+        ("x" * 4096, False),
+        ("\ufdfa" * 200, False),
+        ("a" + "\u0315\u0316" * 16, False),
+        ("a" + "\u0f73" * 31, False),
+    ],
+    ids=range(5),
+)
+def test_text_that_would_cost_far_more_than_its_bytes_is_refused(text, is_allowed):
+    rows = 40_000
+    column = AuditColumn("answer", (text,), bytes(4 * rows))
+    blob = schema.encode(AuditBlob(1, rows, replace(column, texts=("no",)), (column,)))
+    if is_allowed:
+        assert read_audit_rows(blob, rows)[0]["answer"][-1].as_py() == text
+        return
+    with pytest.raises(Invalid, match=r"audit_rows_too_large: .*'answer'"):
+        read_audit_rows(blob, rows)
+
+
+def test_names_of_columns_are_the_same_for_every_python():
+    """Python 3.12 knows the first as a form of the second, and 3.11 the third as upper case."""
+    assert len({*map(column_key, ("\U0001e030", "\u0430", "\u1c90", "\u10d0"))}) == 4
+    assert column_key("Größe ") == column_key("GRO\u0308SSE")
 
 
 def test_a_standard_that_nobody_could_meet_or_fetch_is_refused():

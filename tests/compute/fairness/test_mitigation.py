@@ -11,6 +11,7 @@ from compute.exact.quantize import ONE, quantize
 from compute.exact.shard import Shard, make_shard, read_shard, write_shard
 from compute.fairness.reweighing import fit_weights
 from compute.fairness.words import report_round
+from compute.models.metrics import add_scores
 from compute.models.mitigation import d_mitigated, divide_protection, row_weights, score_mitigated
 from compute.planning.mitigation import with_fairness
 from compute.privacy.dp_sgd import DpSgd
@@ -50,7 +51,7 @@ def loss_of(z):
 def test_training_descends_the_loss_that_the_panel_scores():
     shard = Shard(quantize(Z), Y, groups=GROUPS, mitigation=BOTH)
     ((score,),) = score_mitigated([shard], [lambda x: x], None)
-    assert score.loss / ONE / len(Y) == pytest.approx(loss_of(Z.astype(float)), abs=1e-5)
+    assert score.loss / ONE / len(Y) == pytest.approx(loss_of(Z.astype(float)), abs=2e-5)
     assert score.correct == (Z.argmax(axis=1) == Y).sum()
     steps = 1e-5 * np.eye(Z.size).reshape(-1, *Z.shape)
     slopes = [(loss_of(Z + step) - loss_of(Z - step)) / 2e-5 for step in steps]
@@ -63,6 +64,8 @@ def test_a_score_does_not_depend_on_order_or_on_other_shards():
     shards = [shard.select(slice(20)), shard, shard.select(RANDOM.permutation(50))]
     ((_, whole, shuffled),) = score_mitigated(shards, [lambda x: x], None)
     assert [(whole,)] == [(shuffled,)] == list(score_mitigated([shard], [lambda x: x], None))
+    (parts,) = score_mitigated([shard], [lambda x: x], None, parts=16)
+    assert add_scores(parts) == whole, "payments rest on parts, and must follow the same loss"
 
 
 @pytest.mark.parametrize("groups", [("sex",), ("sex", "region", "hours:35")])

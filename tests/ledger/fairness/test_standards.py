@@ -149,8 +149,11 @@ def test_an_audit_that_has_counted_nothing_never_passes_and_can_be_repeated():
     world.audit_each_block = False
     assert AuditEnded(audit, 1, 1, is_settled=False) in world.blocks(AUDIT_BLOCKS + 1)
     assert verdict(world).status is AuditStatus.EXPIRED
-    settle(world, FAIR)
-    assert verdict(world).status is AuditStatus.PASSED
+    world.last_id(ALICE, ORDER)
+    assert verdict(world).status is AuditStatus.OPEN
+    for step in (seal, report):
+        world.block(*(step(world, audit, seat) for seat in range(3)))
+    assert (verdict(world).status, verdict(world).audit) == (AuditStatus.PASSED, audit)
 
 
 def test_the_places_for_audits_are_limited_and_come_back(monkeypatch):

@@ -11,14 +11,15 @@ from p2p_aios.ledger.learning.models import GetModel
 from p2p_aios.ledger.learning.records import ROUNDS, PanelMember
 from p2p_aios.ledger.table import RECORD_BYTES_MAX
 from p2p_aios.types import fairness
-from p2p_aios.types.fairness import GroupTally, GroupWeights, Mitigation
+from p2p_aios.types.fairness import GroupTally, GroupWeights, Mitigation, SensitiveColumn
 from p2p_aios.types.learning import Metric, Score, Verdict
 from p2p_aios.types.model import ModelKind, ModelSpec
+from p2p_aios.types.rows import OfferRows, RowShape
 from p2p_aios.types.vote import SEATS_MAX
-from p2p_aios.units import FIXED_ONE, ZERO_HASH
+from p2p_aios.units import AIOS, FIXED_ONE, ZERO_HASH
 from tests.ledger.fairness.test_gate import NOBODY, TERMS, group
 from tests.ledger.learning.test_version_2 import RECIPE, REGRESSION, UPDATES, new_world, start
-from tests.ledger.world import ALICE, PARAMS, World, attest, cid, make_task, result
+from tests.ledger.world import ALICE, PARAMS, WORKERS, World, attest, cid, make_task, result
 
 GROUPED = {"fairness": TERMS, "features": cid("features")}
 WEIGHTS = (GroupWeights(FIXED_ONE, FIXED_ONE),) * 3
@@ -75,6 +76,15 @@ def test_tasks_are_checked():
         ("ok", GROUPED | mitigated(1, WEIGHTS)),
     ):
         assert world.do((ALICE, make_task(**changes))) == (code,), changes
+
+
+def test_a_task_cannot_ask_examiners_for_other_groups_than_they_have_offered():
+    world, shape = new_world(), RowShape(120, 64, 10, features=cid("features"))
+    offer = OfferRows(ZERO_HASH, 9, replace(shape, sensitive=TERMS.columns), 0, 50 * AIOS)
+    secret = {"examiners": tuple(world.last_id(key, offer) for key in WORKERS), "test_shard": None}
+    other = replace(TERMS, columns=(SensitiveColumn("sex", ("a", "b", "c")),))
+    for terms, code in ((None, "rows_misfit"), (other, "rows_misfit"), (TERMS, "ok")):
+        assert world.do((ALICE, make_task(**GROUPED | secret | {"fairness": terms}))) == (code,)
 
 
 def test_version_1_has_no_groups():
