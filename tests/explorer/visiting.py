@@ -13,10 +13,12 @@ from p2p_aios.solo.chain import Solo
 from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.model_records import ImportModel
 from p2p_aios.types.money import Transfer
+from p2p_aios.types.standards import FairnessFinding
 from p2p_aios.units import AIOS, Amount, format_amount
 from testnet.lab.browser import Browser, find_chromium, open_browser
+from tests.explorer.auditing import STANDARD, audit, tallies_of, train_fairly
 from tests.explorer.memory import register_family, store_file
-from tests.rpc.world import ALICE, BOB, GENESIS, TASK, WORKER, make_blocks, open_tasks, settle_round
+from tests.rpc.world import ALICE, BOB, GENESIS, TASK, WORKER, make_blocks
 
 CHROMIUM = find_chromium()
 JOB = SubmitJob(JobKind.EVALUATE, (cid_of(b"model"), cid_of(b"shard")), b"", Amount(AIOS), 60)
@@ -41,14 +43,15 @@ async def visit(browser: Browser, path: str) -> str:
 
 async def make_life(solo: Solo) -> dict[str, str]:
     """Pages by path, with what their titles must be."""
-    (task,) = await open_tasks(solo, TASK)
-    await settle_round(solo, task, 0)
+    task = await train_fairly(solo, rounds=1)
     (transfer,) = await solo.act((ALICE, Transfer(BOB.address, Amount(AIOS))))
     (job,) = await solo.act((ALICE, JOB))
     await make_blocks(solo, GENESIS.params.epoch_blocks)
     deal = await store_file(solo)
     datasets = await register_family(solo)
     await solo.act((WORKER, ImportModel("digits", TASK.model, TASK.base, TASK.test_shard)))
+    await solo.act((WORKER, STANDARD))
+    await audit(solo, 1, 1, FairnessFinding(tallies_of(0)))
     height = await solo.height()
     account = await solo.read(get_account, GetAccount(ALICE.address))
     assert account is not None
@@ -64,6 +67,9 @@ async def make_life(solo: Solo) -> dict[str, str]:
         "models": "Models",
         "model/1": f"task-{task.hex()[:8]}@1",
         "model/2": "digits@1",
+        "standards": "Fairness standards",
+        "standard/1": "census",
+        "verdict/1/1": "Model 1 under standard 1",
         "work": "Jobs and workers",
         f"job/{job.hex()}": "Evaluate",
         f"account/{format_address(ALICE.address)}": f"{format_amount(account.balance)} AIOS",

@@ -61,6 +61,20 @@ export function Deviation({ value, least, most }) {
   `;
 }
 
+/** A dot at `value` on a bar from `low` to `high`, on a line from 0 to `most`. The numbers must stand beside it. */
+export function Interval({ value, low, high, most, limit }) {
+  // The margins have room for half a dot.
+  const x = (each) => `${4 + 92 * Math.min(1, each / most)}%`;
+  return html`
+    <svg class=${limit !== null && high > limit ? "interval beyond" : "interval"} aria-hidden="true">
+      <line class="whole" x1=${x(0)} x2=${x(most)} y1="50%" y2="50%" />
+      <line x1=${x(low)} x2=${x(high)} y1="50%" y2="50%" />
+      <circle cx=${x(value)} cy="50%" r="3.5" />
+      ${limit !== null && html`<line class="limit" x1=${x(limit)} x2=${x(limit)} y1="0" y2="100%" />`}
+    </svg>
+  `;
+}
+
 /**
  * One mark a round: a bar above the line for what was earned, and one below it for a bad update.
  * `marks` are {outcome, size, title} or null, with sizes from 0 to 1; `label` says it in words.

@@ -4,7 +4,7 @@ import { axisIn, Lines } from "./lines.js";
 import { html } from "./view.js";
 
 /** Between the marks below the curves: there are no half rounds. */
-const ROUND_STEPS = [1, 2, 5, 10, 20, 50, 100];
+export const ROUND_STEPS = [1, 2, 5, 10, 20, 50, 100];
 
 /** `rounds`, `results` (RMSE, or accuracy in percent) and `loss` are lists of the same length. */
 export const Curves = ({ rounds, results, loss, isRegression }) => html`
@@ -13,7 +13,7 @@ export const Curves = ({ rounds, results, loss, isRegression }) => html`
 `;
 
 /** A line through one or two rounds is hardly seen. */
-const points = { show: (plot) => plot.data[0].length < 3, size: 7 };
+export const points = { show: (plot) => plot.data[0].length < 3, size: 7 };
 
 function describe(colour, isRegression) {
   const text = (value) => (isRegression ? value.toPrecision(4) : `${value.toFixed(1)} %`);

@@ -53,6 +53,15 @@ export const percent = (part, of, digits = 1) => (
   of === 0 ? "–" : `${((100 * part) / of).toFixed(digits)} %`
 );
 
+/** A figure that the chain counts in millionths. */
+export function millionths(units) {
+  const decimals = units < 1e9 ? 3 : 0;
+  return (units / 1e6).toLocaleString("en", { minimumFractionDigits: decimals, maximumFractionDigits: decimals });
+}
+
+/** The same with all its digits, as a limit needs them. */
+export const allMillionths = (units) => (units / 1e6).toLocaleString("en", { maximumFractionDigits: 6 });
+
 /** Mean loss of a row. */
 export const loss = (score) => score.loss / FIXED_ONE / Math.max(1, score.rows);
 

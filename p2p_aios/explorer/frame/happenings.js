@@ -6,6 +6,7 @@ const coins = (units) => `${amount(units)} AIOS`;
 const kept = ({ escrow, end }) => `Until epoch ${end}, for ${coins(escrow)}`;
 const returned = ({ bond }) => `${coins(bond)} came back`;
 const round = (event) => `Round ${event.round}`;
+const audited = ({ model, standard }) => `Model ${model} under standard ${standard}`;
 const until = ({ deadline }) => `Until block ${deadline}`;
 
 /** By the type of the event: what happened, and the detail that a person asks for first. */
@@ -59,6 +60,9 @@ const HAPPENINGS = {
   RoundVoided: ["A round made no model", ({ code }) => words(code)],
   TaskFinished: ["A learning task is finished", ({ refunded }) => `${coins(refunded)} came back`],
   ModelRecorded: ["A model was recorded", ({ name, version }) => `${name}@${version}`],
+  StandardPublished: ["A fairness standard was published", ({ name, number }) => `${name}, number ${number}`],
+  AuditOrdered: ["A fairness audit was ordered", (event) => `${audited(event)}, for ${coins(event.price)}`],
+  AuditEnded: ["A fairness audit has ended", (event) => `${audited(event)}${event.is_settled ? "" : ": validators did not agree in time"}`],
   DatasetRegistered: ["A dataset was registered"],
   CheckOrdered: ["A check of a data card was ordered", ({ surcharge, deposit }) => `For ${coins(surcharge)}, deposit ${coins(deposit)}`],
   CheckersDrawn: ["Validators were drawn to check a data card"],

@@ -25,11 +25,13 @@ import { ReadPage, ReadsPage } from "../pages/reads.js";
 import { RoundPage } from "../pages/learning/round.js";
 import { RulesPage } from "../pages/rules.js";
 import { SearchPage } from "../pages/search.js";
+import { StandardPage, StandardsPage } from "../pages/fairness/standards.js";
 import { StoragePage } from "../pages/data/storage.js";
 import { SupplyPage } from "../pages/supply.js";
 import { TaskPage } from "../pages/learning/task.js";
 import { TransactionPage } from "../pages/transaction.js";
 import { ValidatorsPage } from "../pages/validators.js";
+import { VerdictPage } from "../pages/fairness/verdicts.js";
 import { WorkPage } from "../pages/learning/work.js";
 import { Page } from "./parts.js";
 
@@ -45,6 +47,9 @@ const PAGES = {
   round: [RoundPage, "learning"],
   models: [ModelsPage, "models"],
   model: [ModelPage, "models"],
+  standards: [StandardsPage, "standards"],
+  standard: [StandardPage, "standards"],
+  verdict: [VerdictPage, "standards"],
   work: [WorkPage, "work"],
   job: [JobPage, "work"],
   data: [DataPage, "data"],
@@ -64,7 +69,7 @@ const PAGES = {
 };
 const NAVIGATION = [
   ["overview", "Overview"], ["blocks", "Blocks"], ["learning", "Learning"], ["models", "Models"],
-  ["work", "Jobs and workers"], ["data", "Data"], ["storage", "Storage"],
+  ["standards", "Fairness"], ["work", "Jobs and workers"], ["data", "Data"], ["storage", "Storage"],
   ["validators", "Validators"], ["epoch", "Epochs"],
   ["supply", "Supply"], ["rules", "Rules"], ["node", "This node"], ["reads", "All reads"],
 ];

@@ -106,6 +106,15 @@ class Reader {
 
 const pause = (ms) => new Promise((resolve) => setTimeout(resolve, ms));
 
+/** The module that `load` imports, or null until it is there: for large ones that most pages do not need. */
+export function useModule(load) {
+  const [module, setModule] = useState(null);
+  useEffect(() => {
+    load().then(setModule);
+  }, []);
+  return module;
+}
+
 /** The time in milliseconds, each second anew. */
 export function useNow() {
   const [, draw] = useReducer((count) => count + 1, 0);

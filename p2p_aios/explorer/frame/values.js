@@ -1,8 +1,9 @@
 // Shows any answer of the node, whatever its shape: so a new chapter of the ledger needs no code here.
 
-import { bytes, count, duration, words } from "./format.js";
+import { allMillionths, bytes, count, duration, words } from "./format.js";
 import { detail, happening } from "./happenings.js";
 import { Amount, Height, Id, Moment, Plain } from "./parts.js";
+import { to } from "./router.js";
 import { html } from "./view.js";
 
 const ADDRESS = /^aios1[02-9ac-hj-np-z]+$/;
@@ -12,13 +13,18 @@ const OPAQUE = /^([0-9a-f]{40,}|b[a-z2-7]{50,})$/;
 const PAGES = {
   block: "block", parent: "block", hash: "block", transaction: "transaction",
   transaction_ids: "transaction", replaced_by: "transaction", task: "task", job: "job", deal: "file",
-  dataset: "dataset", datasets: "dataset", sources: "dataset", previous: "dataset",
+  dataset: "dataset", datasets: "dataset", sources: "dataset", previous: "dataset", audit: "transaction",
 };
+/** Fields with the number of something that has a page of that name. */
+const NUMBERED = new Set(["model", "standard"]);
+const MILLIONTHS = new Set(["parity_difference", "equalized_odds_difference", "error_difference", "f_normalised", "deviation", "norm"]);
 const HEIGHTS = new Set(["height", "deadline", "expires", "opened", "closed"]);
 /** Words of the chain for a state or a kind. */
-const WORDS = new Set(["state", "status", "phase", "kind", "verdict"]);
+const WORDS = new Set(["state", "status", "phase", "kind", "verdict", "objective", "fault"]);
 /** Texts that people chose: never read as an amount. */
 const TEXTS = new Set(["network", "version", "code", "type", "kind", "chapter"]);
+/** Free texts, such as the names of columns, groups and classes: shown as they are, whatever they look like. */
+const VERBATIM = new Set(["name", "detail", "column", "group", "values", "positive"]);
 /** Longer texts without spaces are no ids, but whole documents. */
 const ID_MAX = 256;
 /** Rows of a long list that are drawn; the count says how many there are. */
@@ -38,6 +44,12 @@ const Fieldset = ({ record }) => html`
     ${Object.entries(record).filter(([key]) => key !== "type").map(([key, value]) => html`
       <div key=${key}><dt>${words(key)}</dt><dd><${Value} value=${value} name=${key} /></dd></div>
     `)}
+    ${record.type === "StandardPublished" && html`
+      <div><dt>Terms</dt><dd><a href=${to("standard", record.number)}>Of this standard</a></dd></div>
+    `}
+    ${record.model > 0 && record.standard > 0 && html`
+      <div><dt>Verdict</dt><dd><a href=${to("verdict", record.model, record.standard)}>Of the latest audit</a></dd></div>
+    `}
   </dl>
 `;
 
@@ -61,12 +73,14 @@ function List({ values, name }) {
 
 function readNumber(value, name) {
   if (HEIGHTS.has(name)) return html`<${Height} height=${value} />`;
+  if (NUMBERED.has(name)) return html`<a class="number" href=${to(name, value)}>${value}</a>`;
+  if (MILLIONTHS.has(name)) return allMillionths(value);
   if (name === "timestamp_ms") return html`<${Moment} ms=${value} />`;
   return name.endsWith("_ms") ? duration(value) : count(value);
 }
 
 function readText(value, name) {
-  if (name === "name" || name === "detail") return value || "–";
+  if (VERBATIM.has(name)) return value || "–";
   if (ADDRESS.test(value)) return html`<${Id} page="account" id=${value} />`;
   if (UNITS.test(value) && !TEXTS.has(name)) return html`<${Amount} units=${value} />`;
   if (!OPAQUE.test(value)) return value === "" ? "–" : WORDS.has(name) ? words(value) : value;

@@ -3,8 +3,8 @@
 import { useBlocks } from "../frame/chain.js";
 import { amount, moment, percent } from "../frame/format.js";
 import { Amount, Answer, Card, Fields, Figure, Figures, Height, Page, State, Table } from "../frame/parts.js";
-import { onBlock, useRead } from "../frame/reading.js";
-import { html, useEffect, useState } from "../frame/view.js";
+import { onBlock, useModule, useRead } from "../frame/reading.js";
+import { html } from "../frame/view.js";
 import { expectSupply } from "./projection.js";
 
 /** The history gets a new step once in a year or so. On a testnet, it is sooner. */
@@ -68,11 +68,8 @@ function Development({ supply }) {
   const history = useRead("supply.history", {}, onceInAWhile);
   const params = useRead("chain.genesis").value?.params;
   const now = useBlocks().at(-1)?.header.timestamp_ms;
-  const [Curve, setCurve] = useState(null);
-  useEffect(() => {
-    import("../frame/supply_curve.js").then((module) => setCurve(() => module.SupplyCurve));
-  }, []);
-  if (Curve === null || params === undefined || now === undefined) return null;
+  const Curve = useModule(() => import("../frame/supply_curve.js"))?.SupplyCurve;
+  if (Curve === undefined || params === undefined || now === undefined) return null;
   const coming = expectSupply(supply, now, params);
   return html`
     <div class="grid">

@@ -6,6 +6,7 @@
 // rule here would accuse an honest node.
 
 import { bytesToHex, concatBytes, eightBytes, hexToBytes, parseAddress, parseCid, sha256, utf8ToBytes } from "./codec.js";
+import { findObjections, makeReport } from "./fairness.js";
 
 const LISTING_MAX = 4096;
 const PAGE_MAX = 100;
@@ -82,10 +83,14 @@ export const VIEWS = {
     const pointer = await state.get("ModelPointer", key);
     return pointer && getModel(state, pointer.number);
   },
-  "model.list": async (state, { before = null, limit = PAGE_MAX }) => {
-    const end = Math.min(((await state.get("ModelPointer"))?.number ?? 0) + 1, before ?? Infinity);
-    return Promise.all(count(Math.max(1, end - limit), end).reverse().map((number) => getModel(state, number)));
+  "model.list": async (state, asked) => getNewest(state, "ModelRecord", (await state.get("ModelPointer"))?.number, asked),
+  "fairness.report": async (state, { number }) => {
+    const record = await getModel(state, number);
+    return record?.fairness ? makeReport(record.fairness, record.model.objective, record.tallies) : null;
   },
+  "fairness.standard": (state, { number }) => state.get("Standard", eightBytes(number)),
+  "fairness.standards": async (state, asked) => getNewest(state, "Standard", (await state.get("FairnessIndex"))?.standards, asked),
+  "fairness.verdict": viewVerdict,
 };
 
 /** The whole numbers from `first` up to, but not including, `end`. */
@@ -98,6 +103,12 @@ function getPage(state, kind, ids, toKey, { after = null, limit }, most) {
   const order = (id) => bytesToHex(toKey(id));
   const first = after === null ? 0 : ids.filter((id) => order(id) <= order(after)).length;
   return Promise.all(ids.slice(first, first + (limit ?? most)).map((id) => state.get(kind, toKey(id))));
+}
+
+/** One page of the records with the numbers from 1 to `last`, the newest first. */
+function getNewest(state, kind, last, { before = null, limit = PAGE_MAX }) {
+  const end = Math.min((last ?? 0) + 1, before ?? Infinity);
+  return Promise.all(count(Math.max(1, end - limit), end).reverse().map((number) => state.get(kind, eightBytes(number))));
 }
 
 const getRound = (state, task, number) => (
@@ -194,6 +205,19 @@ function viewRound(round) {
     metrics: settled?.metrics ?? [],
     tallies: settled?.tallies ?? [],
   };
+}
+
+async function viewVerdict(state, { model, standard }) {
+  const pointer = await state.get("AuditPointer", concatBytes(eightBytes(model), eightBytes(standard)));
+  if (pointer === null) return null;
+  const audit = await state.get("FairnessAudit", hexToBytes(pointer.id));
+  const verdict = { ...audit, audit: audit.id, report: null, objections: [] };
+  if (audit.finding === null) return { ...verdict, status: audit.is_open ? "open" : "expired" };
+  if (audit.finding.unfit !== null) return { ...verdict, status: "unfit" };
+  const { spec } = await state.get("Standard", eightBytes(standard));
+  const report = makeReport(spec.terms, spec.objective, audit.finding.tallies, spec.group_rows_min);
+  const objections = findObjections(report, spec.limits);
+  return { ...verdict, report, objections, status: objections.length > 0 ? "refused" : "passed" };
 }
 
 const viewProvider = (provider) => provider && {

@@ -2,7 +2,8 @@
 
 import { count, loss, plural } from "../../frame/format.js";
 import { Figure } from "../../frame/parts.js";
-import { html, useEffect, useState } from "../../frame/view.js";
+import { useModule } from "../../frame/reading.js";
+import { html } from "../../frame/view.js";
 
 const METRIC_ONE = 1e6;
 const TITLES = new Map([["accuracy", "Accuracy"], ["auc", "AUC"], ["f1", "F1"], ["rmse", "RMSE"], ["r2", "R²"]]);
@@ -41,11 +42,7 @@ export function Metrics({ scored, note }) {
 }
 
 export function Progress({ model, rounds }) {
-  const [Curves, setCurves] = useState(null);
-  // The library for curves is large; most pages do not need it.
-  useEffect(() => {
-    import("../../frame/curves.js").then((module) => setCurves(() => module.Curves));
-  }, []);
+  const Curves = useModule(() => import("../../frame/curves.js"))?.Curves;
   const scored = rounds.filter((each) => each.score?.rows);
   if (scored.length === 0) return html`<p class="empty">No round is settled yet.</p>`;
   return Curves && html`<${Curves} isRegression=${isRegression(model)}

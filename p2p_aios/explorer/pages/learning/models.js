@@ -5,6 +5,8 @@ import { Answer, Card, Command, Fields, Figures, Height, Id, Page, Plain, State,
 import { useRead } from "../../frame/reading.js";
 import { to } from "../../frame/router.js";
 import { html, useState } from "../../frame/view.js";
+import { ModelFairness } from "../fairness/report.js";
+import { ModelVerdicts } from "../fairness/verdicts.js";
 import { shapeOf } from "./learning.js";
 import { isRegression, Metrics, Progress, resultOf } from "./metrics.js";
 
@@ -51,6 +53,8 @@ const Model = ({ record, isWrong }) => html`
         <${Figures}><${Metrics} scored=${record} note=${`Round ${record.round}`} /><//>
         <${Card} title="Learning curve" note=${`the best weights are from round ${record.round}`}><${Curve} record=${record} /><//>
       `}
+    ${record.fairness && html`<${ModelFairness} record=${record} />`}
+    ${record.features && html`<${ModelVerdicts} record=${record} />`}
     ${!isWrong && html`<${Card} title="Download" mark=${null}><${Download} record=${record} /><//>`}
     <${Card} title="Where it comes from">
       <${Fields} rows=${[

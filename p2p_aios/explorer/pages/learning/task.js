@@ -7,6 +7,8 @@ import { onRound, useRead } from "../../frame/reading.js";
 import { to } from "../../frame/router.js";
 import { html } from "../../frame/view.js";
 import { DatasetName } from "../data/documents.js";
+import { GapsByRound, mitigationOf, selectionOf } from "../fairness/report.js";
+import { Groups } from "../fairness/standards.js";
 import { nameOf, Phases, roundsDone, scoredOf, shapeOf } from "./learning.js";
 import { figureOf, headlineOf, isRegression, Metrics, Progress, titleOf } from "./metrics.js";
 import { ModelLineage } from "./models.js";
@@ -40,6 +42,7 @@ function Task({ task }) {
       <//>
       <${Answer} of=${found}>${(rounds) => html`
         <${Card} title="Progress"><${Progress} model=${asked.model} rounds=${rounds} /><//>
+        ${asked.fairness && html`<${GapsByRound} asked=${asked} rounds=${rounds} />`}
         <${Refusals} rounds=${rounds} />
         <${Card} title="Workers" note=${first > 0 ? `in the last ${ROUNDS_SHOWN} rounds` : "in all rounds"}>
           <${Table} label="Workers" rows=${ends(incomesOf(rounds))} columns=${WORKERS} keyOf=${(each) => each.worker} />
@@ -99,6 +102,9 @@ const Terms = ({ task: { specification: asked, submitter, model } }) => html`
     ["Model", `${shapeOf(asked.model)}, for ${isRegression(asked.model) ? "regression" : "classification"}`],
     ["Starts from", asked.parent && html`<${ModelLineage} number=${asked.parent} />`],
     ["Features", asked.features && html`<${Plain} id=${asked.features} />`],
+    ["Groups", asked.fairness && html`<${Groups} terms=${asked.fairness} />`],
+    ["Counts as selected", asked.fairness && selectionOf(asked.model, asked.fairness.positive)],
+    ["Mitigation", asked.fairness && mitigationOf(asked.plan)],
     ["Protection", protectionOf(asked)],
     ["Named workers", asked.contributors?.length > 0 ? html`
       <ul class="flat">${asked.contributors.map(({ address, rows }) => html`
