@@ -73,7 +73,7 @@ async def test_models_are_shown_found_and_downloaded(tmp_path):
         await browser.until("document.querySelector('.live.on')")
         for path, texts in {
             "models": ("RMSE 1", "Unchecked"),
-            "model/2": ("Nobody has scored",),
+            "model/2": ("No task has scored",),
             f"task/{trained.hex()}": ("R²", "ε at most 974.0", "with 300 rows", "plans@1"),
             f"task/{refused.hex()}": (WORDS, "Cancelled by its submitter"),
             f"round/{refused.hex()}/0": (WORDS,),

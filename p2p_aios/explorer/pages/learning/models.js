@@ -48,7 +48,7 @@ export function ModelPage({ path: [number = ""] }) {
 const Model = ({ record, isWrong }) => html`
   <${Page} kind=${`Model number ${record.number}`} title=${labelOf(record)}>
     ${record.task === null
-      ? html`<${Card} title="Not scored"><p>This model was imported. Nobody has scored or checked it.</p><//>`
+      ? html`<${Card} title="Not scored"><p>This model was imported. No task has scored or checked it.</p><//>`
       : html`
         <${Figures}><${Metrics} scored=${record} note=${`Round ${record.round}`} /><//>
         <${Card} title="Learning curve" note=${`the best weights are from round ${record.round}`}><${Curve} record=${record} /><//>
