@@ -7,7 +7,8 @@ import { ProofFault } from "./fault.js";
 import { Shapes } from "./shapes.js";
 
 const FIXED_ONE = 2 ** 24;
-const record = (fields) => ({ fields: Object.entries(fields) });
+/** `added`: [name, shape, default] of the fields that came later. */
+const record = (fields, ...added) => ({ fields: [...Object.entries(fields), ...added] });
 const TEXTS = { list: "text" };
 const SCALED = { name: "text", center: "text", scale: "text" };
 /** The node's shapes lack this document, because the ledger does not know it. */
@@ -19,7 +20,9 @@ const FEATURES = new Shapes({
       features: { list: { variants: { 1: "NumberFeature", 2: "CategoryFeature", 3: "DateFeature", 4: "TextFeature", 5: "VectorFeature" } } },
       missing: TEXTS,
       clip: "int",
-    }),
+    }, ["fairness", { optional: "FairnessTerms" }, null]),
+    FairnessTerms: record({ columns: { list: "SensitiveColumn" }, positive: "text" }),
+    SensitiveColumn: record({ name: "text", values: TEXTS, has_bands: "bool" }),
     ClassLabel: record({ name: "text", classes: TEXTS }),
     NumberLabel: record(SCALED),
     NumberFeature: record({ ...SCALED, marks_missing: "bool" }),
@@ -35,7 +38,7 @@ const FEATURES = new Shapes({
 export async function makeFeatures(cid) {
   const features = FEATURES.decode("FeaturesDocument", await fetchBlob(cid));
   if (features.version !== 1) throw new ProofFault("features_too_new", "this page does not know the version of these features");
-  return utf8ToBytes(`${JSON.stringify(features, null, 2)}\n`);
+  return utf8ToBytes(`${JSON.stringify({ ...features, fairness: features.fairness ?? undefined }, null, 2)}\n`);
 }
 
 /** `model.safetensors` of a built-in family with these widths. */
