@@ -124,7 +124,7 @@ def read_fairness(
 ) -> TaskFairness:
     """The validators' reports in a model folder, as its proofs give them.
 
-    Raises Invalid: `report_missing`, and as `read_manifest` and `check_proofs`.
+    Raises Invalid: `unknown_report`, and as `read_manifest` and `check_proofs`.
     """
     if not isinstance(model, ProvenModel):
         source = read_manifest(Path(model)).source
@@ -132,7 +132,7 @@ def read_fairness(
     course = model.fairness
     if model.task is None or not course:
         raise Invalid(
-            "report_missing",
+            "unknown_report",
             "no task has measured the fairness of this model; give a table and --group",
         )
     number = max(course) if last else model.task.best_round or 0

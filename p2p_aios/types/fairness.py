@@ -126,8 +126,9 @@ def count_groups(columns: Sequence[SensitiveColumn]) -> int:
 
 def check_terms(terms: FairnessTerms, is_regression: bool, groups_max: int = GROUPS_MAX) -> None:
     """Raises Invalid(`groups_malformed`)."""
-    if not 0 < len(terms.columns) <= SENSITIVE_MAX:
-        raise Invalid("groups_malformed", f"name 1 to {SENSITIVE_MAX} sensitive columns")
+    names = {column.name for column in terms.columns}
+    if not 0 < len(terms.columns) <= min(len(names), SENSITIVE_MAX):
+        raise Invalid("groups_malformed", f"name 1 to {SENSITIVE_MAX} different sensitive columns")
     if (count := count_groups(terms.columns)) > groups_max:
         raise Invalid(
             "groups_malformed",

@@ -100,7 +100,7 @@ def test_the_report_of_a_task_is_in_its_rounds_its_record_and_its_folder(aios):
     assert "age: not compared, because they have fewer than 100 rows: under 19" in shown
 
     aios("model import model --name copy --key alice")
-    assert "report_missing" in aios("model fairness copy", 1).err
+    assert "unknown_report" in aios("model fairness copy", 1).err
     assert "are for a TABLE" in aios("model fairness loans --group sex", 2).err
     assert "output_is_input" in aios("model fairness model --plot model/fairness.png", 1).err
 

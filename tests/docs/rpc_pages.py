@@ -21,6 +21,8 @@ BACK = "[The RPC](../rpc.md) explains calls, tokens and errors."
 UNLISTED = {EventNotice: "subscribe", ReceiptNotice: "subscribe", BlobView: "blob"}
 """What the node sends, though no method returns it, and the page of each."""
 UNIONS = {"Action": "actions", "Event": "events"}
+ELSEWHERE = dict.fromkeys(("GroupTally", "GroupWeights", "Mitigation"), "fairness")
+"""Records that would make the page of their nearest methods too long."""
 HEIGHT = "Answer from the state after this block. Default: the latest."
 
 
@@ -76,7 +78,8 @@ class Types:
 
     def __init__(self, named: dict[str, Schema], families: dict[str, list[Schema]]) -> None:
         self.named = named
-        self.pages = UNIONS | {name: "values" for name in named if _is_value(named[name])}
+        self.pages = {name: "values" for name in named if _is_value(named[name])}
+        self.pages |= UNIONS | ELSEWHERE
         waiting: deque[tuple[str, Any]] = deque(families.items())
         waiting += [(page, {"$ref": kind.__name__}) for kind, page in UNLISTED.items()]
         unions = [(page, named[name]) for name, page in UNIONS.items()]

@@ -157,7 +157,7 @@ async def test_fairness_is_shown_and_proven(tmp_path, monkeypatch):
                 ("fairness.verdict", {"model": 4, "standard": 1}),
             ]
             refusals = await verdicts(browser, READ, absent)
-            assert refusals == [{"code": "report_missing"}, {"code": "unknown_audit"}]
+            assert refusals == [{"code": "unknown_report"}, {"code": "unknown_audit"}]
 
             for path, texts in pages.items():
                 await visit(browser, path)

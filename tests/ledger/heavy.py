@@ -54,7 +54,7 @@ MUCH = Amount(30 * AIOS)
 SALT = bytes(cardchecks.SEALED_SALT_BYTES)
 REFUSAL = learning.SeatRefusal("x" * 64, "x" * 240, is_final=True)
 BANDS = tuple(map(str, range(6)))
-MANY_GROUPS = FairnessTerms((SensitiveColumn("age", BANDS, has_bands=True),) * 4, "yes")
+MANY_GROUPS = FairnessTerms(tuple(SensitiveColumn(name, BANDS, True) for name in "abcd"), "yes")
 USERS = tuple(sorted(map(crowd, range(64))))
 
 

@@ -235,7 +235,7 @@ def test_what_does_not_exist_is_refused_with_a_reason() -> None:
         list_rounds: (ListRounds(none), "unknown_task"),
         get_model: (GetModel(1), "unknown_model"),
         find_model: (FindModel(ALICE.address, "none"), "unknown_model"),
-        fairness.get_report: (GetModel(1), "report_missing"),
+        fairness.get_report: (GetModel(1), "unknown_report"),
         fairness.get_standard: (fairness.GetStandard(1), "unknown_standard"),
         fairness.get_verdict: (fairness.GetVerdict(1, 1), "unknown_audit"),
         get_oracle: (NoParameters(), "oracle_absent"),

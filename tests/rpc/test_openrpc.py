@@ -209,11 +209,6 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
         await settle_round(backend, task_raw.id, 0)
         (rows,) = await backend.act((ALICE, offer(ALICE)))
         await backend.act((ALICE, ImportModel("digits", TASK.model, TASK.base, None)))
-        await backend.act((ALICE, STANDARD), (ALICE, MODEL))
-        (audit,) = await backend.act((ALICE, OrderAudit(2, 1)))
-        seal = answer_seal(chain_id, audit, VALIDATOR.address, UNFAIR, audit)
-        for step in (SealAudit(audit, seal), ReportAudit(audit, UNFAIR, audit)):
-            await backend.act((VALIDATOR, step))
         peer = PeerView("16Uiu2", "/ip4/127.0.0.1/tcp/4001", None, True, Height(7), Millis(3))
 
         async def peers() -> tuple[PeerView, ...]:
@@ -241,9 +236,6 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
             "model.get": {"number": 1},
             "model.find": {"owner": format_address(ALICE.address), "name": "digits"},
             "model.list": {},
-            "fairness.standard": {"number": 1},
-            "fairness.standards": {},
-            "fairness.verdict": {"model": 2, "standard": 1},
             "blob.put": {"data": "AA=="},
             "blob.get": {"cid": cid},
             "blob.has": {"cid": cid},
@@ -264,9 +256,25 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
         "subscribe",
         "unsubscribe",
         "oracle.get",  # This chain has no oracle.
-        "fairness.report",  # A verdict has one.
-    } | {name for name in METHODS if name.startswith(("storage.", "object.", "data."))}
+    } | {name for name in METHODS if name.startswith(("storage.", "object.", "data.", "fair"))}
     assert {*questions, *submissions} == set(METHODS) - elsewhere
+
+
+async def test_answers_about_fairness_satisfy_their_schemas() -> None:
+    """`fairness.report` has the schema of a verdict's report."""
+    async with serving() as served:
+        backend = served.backend
+        await backend.act((ALICE, STANDARD), (ALICE, MODEL))
+        (audit,) = await backend.act((ALICE, OrderAudit(1, 1)))
+        seal = answer_seal(backend.chain_id, audit, VALIDATOR.address, UNFAIR, audit)
+        for step in (SealAudit(audit, seal), ReportAudit(audit, UNFAIR, audit)):
+            await backend.act((VALIDATOR, step))
+        for name, asked in {
+            "fairness.standard": {"number": 1},
+            "fairness.standards": {},
+            "fairness.verdict": {"model": 1, "standard": 1},
+        }.items():
+            check(name, asked, (await served.call(name, asked))["result"])
 
 
 async def test_proofs_satisfy_their_schemas(tmp_path: Path) -> None:

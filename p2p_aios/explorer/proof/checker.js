@@ -13,8 +13,6 @@ const RECORDS_MAX = 512;
 
 /** Reads whose answer tells its height. */
 const DATED = new Set(["account.get", "supply.get"]);
-/** Codes with which a node says that there is no such thing. */
-const ABSENT = /^(unknown_|report_missing$)/;
 
 export class Checker {
   #moment = null;
@@ -68,7 +66,7 @@ export class Checker {
     const asked = isAnyHeight ? params : { height: latest.height, ...params };
     let refusal;
     const value = await this.light.call(method, asked).catch((fault) => {
-      if (!ABSENT.test(fault.code)) throw fault;
+      if (!fault.code?.startsWith("unknown_")) throw fault;
       refusal = fault;
       return null;
     });

@@ -73,7 +73,7 @@ class GetVerdict:
 
 def _no_report(asked: GetModel) -> Invalid:
     return Invalid(
-        "report_missing", f"no model number {asked.number} whose task has named sensitive columns"
+        "unknown_report", f"no model number {asked.number} whose task has named sensitive columns"
     )
 
 

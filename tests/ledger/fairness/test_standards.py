@@ -196,6 +196,7 @@ def test_standards_are_checked_and_numbered():
             for columns in (
                 (),
                 (many,),
+                TERMS.columns * 2,
                 (SensitiveColumn("sex", ("a",)),),
                 (SensitiveColumn("sex", ("a", "a")),),
                 (SensitiveColumn("sex", ("a", "other or missing")),),
