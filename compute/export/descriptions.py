@@ -19,7 +19,7 @@ if TYPE_CHECKING:
     from compute.export.manifest import ModelManifest, RecordName, RoundWeights
 
 METRIC_TITLES: Final = {"auc": "AUC", "f1": "F1", "rmse": "RMSE", "r2": "R²"}
-UNCHECKED: Final = "imported, so nobody has scored or checked it"
+UNCHECKED: Final = "imported, so no task has scored or checked it"
 _ENDINGS: Final[dict[str, str]] = {
     Ending.CANCELLED: "its submitter has cancelled it",
     Ending.STOPPED_EARLY: "the last rounds brought no better model",

@@ -1,5 +1,7 @@
 """f_ideal as a table: the ideal decision for each kind of row, or for each row."""
 
+from dataclasses import replace
+
 import numpy as np
 import pyarrow as pa
 
@@ -12,8 +14,9 @@ from p2p_aios.tables.names import column_key, listed
 from p2p_aios.tables.reader import LoadedTable
 
 
-def look_up(rules: LoadedTable, label: str, loaded: LoadedTable) -> pa.ChunkedArray:
-    """The decision of `rules`, in its column `label`, for each row of `loaded`.
+def look_up(rules: LoadedTable, label: str, loaded: LoadedTable) -> LoadedTable:
+    """The decision of `rules`, in its column `label`, for each row of `loaded`: one column,
+    with the lines of `rules`.
 
     The other columns of `rules` are its key: an id, or the columns on which the ideal decision
     depends. Without any, the rows belong together by their order.
@@ -21,7 +24,15 @@ def look_up(rules: LoadedTable, label: str, loaded: LoadedTable) -> pa.ChunkedAr
     Raises Invalid: `ideal_misfit`, `unknown_column`, `column_ambiguous`, `cell_unfit`.
     """
     (name,) = rules.find(label)
+    known = TableColumns(loaded.table)
     keys = [n for n in rules.table.column_names if column_key(n) not in ("", column_key(name))]
+    keys = [key for key in keys if known.spelling(key) or key not in rules.key]
+    if foreign := [key for key in keys if not known.spelling(key)]:
+        raise Invalid(
+            "ideal_misfit",
+            f"decisions are found by all other columns of {rules.path}, but {loaded.path} lacks "
+            f"{listed(foreign)}",
+        )
     (decisions,) = TableColumns(rules.table).require([name])
     if not keys:
         if len(decisions) != loaded.table.num_rows:
@@ -30,8 +41,7 @@ def look_up(rules: LoadedTable, label: str, loaded: LoadedTable) -> pa.ChunkedAr
                 f"{rules.path} has {len(decisions):,} decisions for {loaded.table.num_rows:,} "
                 "rows; give one for each row, or add columns by which they are found",
             )
-        return decisions
-    loaded.find(*keys)
+        return replace(rules, table=pa.table({label: decisions}))
     with naming_cell(name):
         distinct = read_texts(decisions)
     answers = [class_key(distinct.texts[index]) for index in distinct.indices.tolist()]
@@ -50,7 +60,7 @@ def look_up(rules: LoadedTable, label: str, loaded: LoadedTable) -> pa.ChunkedAr
             f"{loaded.where(int(lacking[0]))}: {rules.path} has no decision for these values of "
             f"{listed(keys)}",
         )
-    return decisions.take(rows)
+    return replace(rules, table=pa.table({label: decisions.take(rows)}), lines=rules.lines[rows])
 
 
 def _keys_of(loaded: LoadedTable, names: list[str]) -> list[tuple[str, ...]]:

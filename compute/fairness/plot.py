@@ -19,13 +19,18 @@ NAME_CHARS_MAX: Final = 28
 SETTINGS: Final = STYLE | {"text.parse_math": False, "axes.edgecolor": MUTED}
 
 
-def draw_report(report: FairnessReport, course: Course, file_format: str = "png") -> bytes:
-    """A `png`, `svg` or `pdf` file. course: empty if the report is not that of a task."""
+def draw_report(
+    report: FairnessReport, course: Course, file_format: str = "png", subject: str = ""
+) -> bytes:
+    """A `png`, `svg` or `pdf` file. course: empty if the report is not that of a task.
+
+    subject: a line above the title.
+    """
     heights = [1.25 + 0.24 * len(column.groups) for column in report.columns]
     heights += [2.6] if course else []
     with mpl.rc_context(SETTINGS), warnings.catch_warnings():
         warnings.filterwarnings("ignore", "Glyph")  # the font lacks some scripts
-        figure = Figure(figsize=(10, sum(heights) + 0.5), layout="constrained")
+        figure = Figure(figsize=(10, sum(heights) + 0.7), layout="constrained")
         parts = figure.subfigures(len(heights), 1, height_ratios=heights, squeeze=False)[:, 0]
         for part, column in zip(parts, report.columns, strict=False):
             _draw_groups(part, column)
@@ -33,7 +38,14 @@ def draw_report(report: FairnessReport, course: Course, file_format: str = "png"
             _draw_course(parts[-1], course)
         selected = _short(describe_selection(report.objective, report.positive))
         title = f"Fairness on {report.rows:,} rows, with 95 % intervals. Selected: {selected}"
-        figure.suptitle(title, x=0.01, ha="left", fontsize=12, fontweight="bold", color=INK)
+        figure.suptitle(
+            "\n".join(filter(None, (escape(subject), title))),
+            x=0.01,
+            ha="left",
+            fontsize=12,
+            fontweight="bold",
+            color=INK,
+        )
         return encode_figure(figure, file_format, dpi=120)
 
 

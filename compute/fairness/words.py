@@ -61,11 +61,13 @@ def summarise(report: FairnessReport) -> dict[str, str]:
     raw = "unknown" if report.f_raw is None else number_text(report.f_raw)
     if report.f_raw is not None and report.objective is Objective.CLASSIFICATION:
         raw = f"{report.f_raw // METRIC_ONE:,} decisions are not the ideal ones"
+    unit = ", the mean absolute error in the unit of the label"
     return {
         "rows": f"{report.rows:,}",
         "selected": describe_selection(report.objective, report.positive),
         "F": raw,
-        "F per row": estimate_text(report.f_normalised),
+        "F per row": estimate_text(report.f_normalised)
+        + unit * (report.objective is Objective.REGRESSION),
     }
 
 

@@ -44,6 +44,9 @@ def fit_terms(
 
     Raises Invalid: `groups_malformed`, `column_missing`, `column_ambiguous`, `cell_unfit`.
     """
+    if not wishes:
+        raise _wrong("name a sensitive column with --group, such as --group sex")
+    wishes = [wishes] if isinstance(wishes, str) else wishes
     columns = tuple(_fit_column(table, wish, missing, rows_min) for wish in wishes)
     names = [column_key(column.name) for column in (label, *columns)]
     if len({*names}) < len(names):
@@ -68,25 +71,34 @@ def choose_positive(label: FeatureLabel, wish: str | None) -> str:
     for name in label.classes:
         if wish is not None and class_key(name) == class_key(wish):
             return name
-    raise _wrong(f"name the class that is compared with --positive: one of {listed(label.classes)}")
+    why = (
+        "name the class whose rates are compared" if wish is None else f"{quoted(wish)} is no class"
+    )
+    raise _wrong(f"{why}; --positive takes one of {listed(label.classes)}")
 
 
 def _fit_column(
     table: TableColumns, wish: str, missing: Collection[str], rows_min: int
 ) -> SensitiveColumn:
     name, mark, listing = _divide(table, wish)
+    if not table.spelling(name) and all(map(table.spelling, wish.split(","))):
+        raise _wrong("repeat --group for each sensitive column")
     (column,), name = table.require([name]), tidy(table.spelling(name) or name)
     named = [tidy(text) for text in next(csv.reader([tidy(listing)]), []) if tidy(text)]
     with naming_cell(name):
         sample = SampleColumn(name, column, missing)
         if mark == ":":
+            if not named or not all(map(is_number, named)):
+                raise _wrong("bands begin at ascending numbers, as in age:30,50")
             sample.numbers()
-            return SensitiveColumn(name, (*map(value_key, named),) or ("?",), has_bands=True)
+            return SensitiveColumn(name, tuple(map(value_key, named)), has_bands=True)
         counts = sample.counts()
     if mark:
         spellings = {value_key(text): text for text in counts}
-        values = {value_key(text): spellings.get(value_key(text), text) for text in named}
-        chosen = tuple(values.values())
+        if absent := [text for text in named if value_key(text) not in spellings]:
+            known = listed([text for text, rows in counts.items() if rows >= rows_min])
+            raise _wrong(f"no row of {quoted(name)} has {listed(absent)}; it has {known}")
+        chosen = tuple(dict.fromkeys(spellings[value_key(text)] for text in named))
     elif len(counts) > NUMBERS_MAX and all(map(is_number, counts)):
         raise _wrong(f"{quoted(name)} holds many numbers; name bands, as in --group {name}:30,50")
     else:
@@ -98,8 +110,8 @@ def _fit_column(
 
 def _divide(table: TableColumns, wish: str) -> tuple[str, str, str]:
     """Name, mark and listing. The name of a column may itself contain a mark."""
-    places = [len(wish), *(match.start() for match in re.finditer("[=:]", wish))]
-    place = next((p for p in places if table.spelling(wish[:p])), min(places))
+    places = [*(match.start() for match in re.finditer("[=:]", wish)), len(wish)]
+    place = max((p for p in places if table.spelling(wish[:p])), default=places[0])
     return wish[:place], wish[place : place + 1], wish[place + 1 :]
 
 

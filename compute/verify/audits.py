@@ -50,11 +50,12 @@ def tally_audit(asked: CountGroups, inputs: Sequence[bytes]) -> tuple[GroupTally
     parameters = read_model(blobs[asked.weights], asked.model)
     model = TrainedModel(features, AllowedFamily(asked.model, documents=documents), parameters)
     table, column = read_audit_rows(blobs[spec.rows], spec.row_count)
+    decided = model.decide(table)
     ideal, is_given = read_labels(features.label, column, missing=())
     if not is_given.all():
         raise Invalid("audit_rows_malformed", "an audit row has no ideal decision")
     groups = number_groups(spec.terms, TableColumns(table), missing=())
-    return tally(spec.terms, features.label, model.decide(table), ideal, groups)
+    return tally(spec.terms, features.label, decided, ideal, groups)
 
 
 def answer_audit(asked: CountGroups, inputs: Sequence[bytes]) -> Answered[GroupsCounted]:

@@ -1,6 +1,7 @@
 """Fairness at the command line, on a chain in one process."""
 
 import json
+import re
 from dataclasses import replace
 from pathlib import Path
 
@@ -88,7 +89,9 @@ def test_the_report_of_a_task_is_in_its_rounds_its_record_and_its_folder(aios):
     assert counted == aios("model fairness model --json").json
     assert (counted["mitigation"], len(counted["rounds"])) == ("reweighing", 2)
     measured = aios("model fairness model test.csv --group sex --json --plot gaps.svg").json
+    assert measured.pop("ideal") == "the column approved"
     assert measured.items() <= counted.items()
+    assert re.search("^mitigation +reweighing$", aios(f"learn show {aios.task}").out, re.M)
     assert ODD.replace("<b>", "&lt;b&gt;") in Path("gaps.svg").read_text()
     card = Path("model/README.md").read_text()
     assert r"| =1\|\<b\>\$x^\$ |" in card
@@ -122,10 +125,14 @@ def test_validators_hold_a_model_to_a_standard_and_anybody_repeats_it(aios, node
         with node.paused():
             node.call(answer_open_audit, node.backend, *change)
 
+    preview = aios("fairness audit loans --standard 1 --dry-run --json", 1).json
     order(1)
+    assert aios("fairness audit loans --standard 1 --json", 1).json["report"] == preview["report"]
     assert "✗ sex: the parity gap may be as large" in aios("fairness audit 1 --standard 1", 1).out
     order(2)
     assert "✓ passed" in aios("fairness audit loans --standard 2 --plot audit.pdf").out
+    listed = aios("fairness list --model loans --json").json
+    assert [standard["verdict"] for standard in listed] == [None, "passed", "refused"]
     for number in (1, 2):
         assert aios(f"verify fairness loans --standard {number} --json").json["verified"]
     order(3, lambda found: replace(found, tallies=(found.tallies[0],) * 2 + found.tallies[2:]))

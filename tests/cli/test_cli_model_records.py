@@ -51,8 +51,8 @@ def test_a_changed_folder_becomes_the_next_version_and_a_parent(run, node, tmp_p
     _, imported, trained = run("model", "list").out.splitlines()
     assert imported.split()[:4] == ["2", "plans@2", "alice", "imported,"]
     assert "AUC" in trained
-    assert "nobody has scored or checked it" in run("model", "export", "plans", "-o", "again").out
-    assert "nobody has scored or checked it" in run("verify", "model", "again").out
+    assert "no task has scored or checked it" in run("model", "export", "plans", "-o", "again").out
+    assert "no task has scored or checked it" in run("verify", "model", "again").out
     assert np.abs(load_model("again").parameters - load_model("model").parameters / 2).max() < 4
     assert run("model", "predict", "2", "new.csv").out.count("\n") == 121
     assert run("model", "show", "plans", "--json").json["kept"] == "for ever"

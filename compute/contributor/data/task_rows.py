@@ -44,6 +44,7 @@ from compute.features.transform import (
 from compute.models.local_data import Labels, LocalData
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
+from p2p_aios.types.fairness import columns_of, group_ranges
 
 UNKNOWN_SHARES: Final = (0.25, 0.75)
 """With a larger share of unknown labels than a random one between these, a table is refused. So one
@@ -118,6 +119,13 @@ def apply_features(
         if count > UNKNOWN_SHARES[0] * len(x):
             notes.append(f"many values of {quoted(name)} are none of the task's categories")
     data = LocalData(x, _labels(document, kept, is_blank), find_groups(document, kept))
+    columns = columns_of(document.fairness)
+    for column, own in zip(columns, group_ranges(columns), strict=True):
+        if np.count_nonzero(data.groups == own[-1]) > UNKNOWN_SHARES[0] * len(x):
+            notes.append(
+                f"many values of {quoted(column.name)} are in none of the task's groups, "
+                f"{listed(column.titles[:-1])}; mitigation does little for such rows"
+            )
     return AppliedRows(data, int(is_labelled.sum()), len(unknown), tuple(notes))
 
 

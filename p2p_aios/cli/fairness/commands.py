@@ -9,10 +9,15 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 import typer
 
 from p2p_aios.cli.fairness import showing
-from p2p_aios.cli.fairness.options import GroupOptions, PlotOption, RecordArgument, StandardOption
+from p2p_aios.cli.fairness.options import (
+    GroupOptions,
+    PlotOption,
+    RecordArgument,
+    StandardOption,
+    find_number,
+)
 from p2p_aios.cli.learn.options import GoalOption, TaskOptions
 from p2p_aios.cli.model.options import BeforeOption
-from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.display import emit_fields, warn
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import new_group
@@ -20,19 +25,20 @@ from p2p_aios.cli.shell.progress import open_steps
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.cli.shell.signing import Signing, deliver
 from p2p_aios.cli.shell.table_options import TableReading
-from p2p_aios.errors import Invalid
 from p2p_aios.ledger.fairness import queries
 from p2p_aios.ledger.fairness.chapter import NAME
 from p2p_aios.ledger.fairness.queries import AuditStatus, FairnessVerdict
 from p2p_aios.scales import parse_scaled
-from p2p_aios.types.fairness import DEVIATION_MAX
 from p2p_aios.types.learning import METRIC_ONE
 from p2p_aios.types.standards import GateLimits
+from p2p_aios.units import format_amount
 
 if TYPE_CHECKING:
     from p2p_aios.sdk import Client
 
 EXITS: Final = {AuditStatus.REFUSED: 1, AuditStatus.UNFIT: 1, AuditStatus.EXPIRED: 3}
+
+DryOption = Annotated[bool, typer.Option("--dry-run", help="Show it, and send nothing.")]
 
 app = new_group("Hold models to a standard of fairness.")
 
@@ -59,7 +65,13 @@ def publish(
         str | None, _limit("--f-per-row", "Of eq. (9). Default: as the best constant decision.")
     ] = None,
     goal: GoalOption = None,
-    is_dry: Annotated[bool, typer.Option("--dry-run", help="Show it, and send nothing.")] = False,
+    left_out: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--leave-out", metavar="COLUMN", help="Do not publish this column. Repeat it."
+        ),
+    ] = None,
+    is_dry: DryOption = False,
 ) -> None:
     """Publish a standard: audit rows, groups, ideal decisions and limits.
 
@@ -75,15 +87,16 @@ def publish(
     if deviation is not None and _parse_limit(deviation, "--f-per-row") is None:
         raise typer.BadParameter("without --f-per-row, a model that selects nobody would pass")
     limits = GateLimits(
-        _parse_limit(parity, "--parity-gap", METRIC_ONE),
-        _parse_limit(odds, "--odds-gap", METRIC_ONE),
+        _parse_limit(parity, "--parity-gap"),
+        _parse_limit(odds, "--odds-gap"),
         _parse_limit(errors, "--error-gap"),
         _parse_limit(deviation or "none", "--f-per-row"),
     )
     draft = draft_standard(
         name, file, label, options.groups or (), limits, ideal=options.ideal(),
         positive=options.positive, goal=TaskOptions(goal=goal).wishes().goal,
-        group_rows_min=options.group_rows, reading=reading.options(), on_warning=warn,
+        left_out=left_out or (), group_rows_min=options.group_rows, reading=reading.options(),
+        on_warning=warn,
     )  # fmt: skip
     if is_dry:
         showing.tell_draft(draft)
@@ -102,14 +115,32 @@ def publish(
 
 
 @app.command("list")
-def list_all(before: BeforeOption = None) -> None:
+def list_all(
+    model: Annotated[
+        str | None,
+        typer.Option("--model", metavar="MODEL", help="Also show the verdicts of this model."),
+    ] = None,
+    before: BeforeOption = None,
+) -> None:
     """List the standards of the chain, the newest first, at most 100 at a time.
 
     \b
     aios fairness list
+    aios fairness list --model income
     """
-    asked = queries.ListStandards(before)
-    showing.tell_standards(ask(lambda client: client.read(queries.list_standards, asked)))
+    standards = ask(
+        lambda client: client.read(queries.list_standards, queries.ListStandards(before))
+    )
+
+    async def read_statuses(client: "Client", model: str) -> dict[int, str]:
+        from compute.sdk.fairness import find_verdict
+
+        number = await find_number(client, model)
+        verdicts = [await find_verdict(client, number, standard.number) for standard in standards]
+        return {verdict.standard: verdict.status.name.lower() for verdict in verdicts if verdict}
+
+    statuses = None if model is None else ask(lambda client: read_statuses(client, model))
+    showing.tell_standards(standards, statuses)
 
 
 @app.command()
@@ -126,42 +157,44 @@ def show(number: Annotated[int, typer.Argument(metavar="NUMBER", min=1, max=2**6
 @app.command()
 @spread
 def audit(
-    model: RecordArgument, standard: StandardOption, signing: Signing, plot: PlotOption = None
+    model: RecordArgument,
+    standard: StandardOption,
+    signing: Signing,
+    plot: PlotOption = None,
+    is_dry: DryOption = False,
 ) -> None:
     """Have the validators hold a model to a standard. Status 1 means that it does not pass.
 
     The first audit costs a price, and its verdict stays on the chain. After that, this command only
-    shows the verdict, and needs no key.
+    shows the verdict, and needs no key. With --dry-run, your machine calculates it, for nothing.
 
     \b
     aios fairness audit income --standard 1
     aios fairness audit income@2 --standard 1 --plot audit.png
     """
-    from compute.sdk.fairness import audit_model
-    from compute.sdk.naming import find_model
+    from compute.sdk.fairness import audit_model, preview_audit
+
+    number = ask(lambda client: find_number(client, model))
+    subject = f"model {number} under standard {standard}"
+    if is_dry:
+        preview = ask(lambda client: preview_audit(client, number, standard))
+        showing.tell_audit(preview, subject, plot)
+        warn(f"nothing was sent. The audit would cost {format_amount(preview.price)} AIOS")
+        raise typer.Exit(bool(preview.objections) * EXITS[AuditStatus.REFUSED])
 
     async def run(client: "Client") -> FairnessVerdict:
-        record = await find_model(client, model, own_keys(), on_warning=warn)
         return await audit_model(
-            client, signing.unlock, record.number, standard,
-            fee=signing.amount, timeout_s=signing.timeout_s,
-            waits=not signing.no_wait, on_progress=show_step,
+            client, signing.unlock, number, standard, fee=signing.amount,
+            timeout_s=signing.timeout_s, waits=not signing.no_wait, on_progress=show_step,
+            on_warning=warn,
         )  # fmt: skip
 
     with open_steps() as show_step:
         verdict = ask(run)
-    if verdict.report is not None:
-        showing.draw(plot, verdict.report)
-    showing.tell_audit(verdict)
+    showing.tell_audit(verdict, subject, plot)
     raise typer.Exit(EXITS.get(verdict.status, 0))
 
 
-def _parse_limit(text: str, flag: str, most: int = DEVIATION_MAX) -> int | None:
+def _parse_limit(text: str, flag: str) -> int | None:
     """Raises Invalid(`number_malformed`)."""
-    if text.strip().lower() == "none":
-        return None
-    limit = parse_scaled(text, METRIC_ONE, flag)
-    if not 0 < limit <= most:
-        why = f"{flag} must be above 0 and at most {most // METRIC_ONE:,}; 0.1 means 10 points"
-        raise Invalid("number_malformed", why)
-    return limit
+    return None if text.strip().lower() == "none" else parse_scaled(text, METRIC_ONE, flag)

@@ -52,13 +52,16 @@ def fairness(
             raise typer.BadParameter("these options are for a TABLE; give one after MODEL")
         source = flags.folder_of(model) or flags.ask_about(model, prove_model).proven
         counted = read_fairness(source, last=last)
-        draw(plot, counted.report, counted.course)
+        subject = f"{model}, round {counted.round}, on the test rows of its task"
+        draw(plot, counted.report, subject, counted.course)
         tell_task(counted)
         return
+    trained = flags.load(model, last=last)
     report = measure_fairness(
-        flags.load(model, last=last), file, options.groups or (), label=label,
+        trained, file, options.groups or (), label=label,
         ideal=options.ideal(flags.modules), positive=options.positive,
         group_rows_min=options.group_rows, reading=reading.options(), on_warning=warn,
     )  # fmt: skip
-    draw(plot, report)
-    tell_report(report)
+    ideal = options.describe_ideal(label or trained.features.label.name)
+    draw(plot, report, f"{model} on {file.name}; ideal: {ideal}")
+    tell_report(report, {"ideal": ideal})

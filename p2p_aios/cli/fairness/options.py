@@ -2,13 +2,18 @@
 
 from dataclasses import dataclass
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from p2p_aios.cli.model.options import ModelFlags
+from p2p_aios.cli.model.owners import own_keys
+from p2p_aios.cli.shell.display import warn
 from p2p_aios.cli.shell.files import picture_format
 from p2p_aios.ledger.fairness.report import GROUP_ROWS_MIN
+
+if TYPE_CHECKING:
+    from p2p_aios.sdk import Client
 
 StandardOption = Annotated[
     int,
@@ -18,6 +23,13 @@ RecordArgument = Annotated[
     str,
     typer.Argument(metavar="MODEL", help="A name, a number, the id of a task, or a model folder."),
 ]
+
+
+async def find_number(client: "Client", model: str) -> int:
+    """Of the record that a `RecordArgument` means."""
+    from compute.sdk.naming import find_model
+
+    return (await find_model(client, model, own_keys(), on_warning=warn)).number
 
 
 def _picture(file: Path | None) -> Path | None:
@@ -65,6 +77,11 @@ class GroupOptions:
     group_rows: Annotated[
         int, typer.Option(min=1, max=1 << 20, metavar="N", help="A smaller group is not compared.")
     ] = GROUP_ROWS_MIN
+
+    def describe_ideal(self, label: str) -> str:
+        if self.ideal_model is not None:
+            return f"the model {self.ideal_model}"
+        return f"the column {label}" + (f" of {self.ideal_table}" if self.ideal_table else "")
 
     def ideal(self, modules: list[str] | None = None) -> Any:
         """As the SDK takes it. modules: those that a reference model may run."""

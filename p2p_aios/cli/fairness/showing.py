@@ -1,6 +1,6 @@
 """What the commands print about fairness."""
 
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
@@ -12,14 +12,15 @@ from p2p_aios.cli.shell.session import current
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.ledger.fairness.queries import AuditStatus, FairnessVerdict, Standards
+from p2p_aios.ledger.fairness.queries import AuditStatus, FairnessVerdict
 from p2p_aios.ledger.fairness.records import Standard
 from p2p_aios.ledger.fairness.report import FairnessReport
 from p2p_aios.system.terminal import say
 from p2p_aios.types.standards import PublishStandard
 
 if TYPE_CHECKING:
-    from compute.sdk.fairness import StandardDraft, TaskFairness
+    from compute.sdk.fairness import AuditPreview, TaskFairness
+    from compute.sdk.standards import StandardDraft
 
 _UNJUDGED: Final = {
     AuditStatus.OPEN: "the validators are at work; repeat this command for their verdict",
@@ -28,18 +29,21 @@ _UNJUDGED: Final = {
 }
 
 
-def draw(file: Path | None, report: FairnessReport, course: words.Course | None = None) -> None:
+def draw(
+    file: Path | None, report: FairnessReport, subject: str, course: words.Course | None = None
+) -> None:
     if file is not None:
         from compute.sdk.fairness import plot_fairness
 
-        write_file(file, plot_fairness(report, course, picture_format(file)))
+        write_file(file, plot_fairness(report, course, picture_format(file), subject))
 
 
-def tell_report(report: FairnessReport) -> None:
+def tell_report(report: FairnessReport, origin: dict[str, str]) -> None:
+    """origin: fields that say what was measured."""
     if current().is_json:
-        emit(report)
+        emit_json(origin | schema.to_json(report))
         return
-    emit_fields(words.summarise(report))
+    emit_fields(origin | words.summarise(report))
     for table in (*map(words.group_table, report.columns), words.gap_table(report)):
         _print(table)
     say("", *words.describe_left_out(report), "In brackets: the 95 % confidence interval.")
@@ -52,27 +56,29 @@ def tell_task(counted: "TaskFairness") -> None:
         emit_json(schema.to_json(counted.report) | more)
         return
     say(f"round {counted.round}, on the task's own test rows; mitigation: {counted.mitigation}", "")
-    tell_report(counted.report)
+    tell_report(counted.report, {"ideal": "the label"})
     _print(words.course_table(counted.course))
 
 
-def tell_audit(verdict: FairnessVerdict) -> None:
+def tell_audit(outcome: "FairnessVerdict | AuditPreview", subject: str, plot: Path | None) -> None:
+    is_real = isinstance(outcome, FairnessVerdict)
+    word = f"{'' if is_real else 'would be '}{'refused' if outcome.objections else 'passed'}"
+    if outcome.report is not None:
+        draw(plot, outcome.report, f"{word}: {subject}")
     if current().is_json:
-        emit(verdict)
-        return
-    subject = f"model {verdict.model} under standard {verdict.standard}"
-    if verdict.report is None:
-        code = f" ({verdict.finding.unfit})" if verdict.finding else ""
-        say(f"{subject}: {_UNJUDGED[verdict.status]}{code}")
-        return
-    tell_report(verdict.report)
-    say()
-    for objection in verdict.objections:
-        say(f"✗ {words.describe_objection(objection)}", colour="red")
-    if verdict.objections:
-        say(f"refused: {subject}")
-    else:
-        say(f"✓ passed: {subject}", colour="green")
+        emit(outcome)
+    elif outcome.report is not None:
+        tell_report(outcome.report, {})
+        say()
+        for objection in outcome.objections:
+            say(f"✗ {words.describe_objection(objection)}", colour="red")
+        if outcome.objections:
+            say(f"{word}: {subject}")
+        else:
+            say(f"✓ {word}: {subject}", colour="green")
+    elif isinstance(outcome, FairnessVerdict):
+        code = f" ({outcome.finding.unfit})" if outcome.finding else ""
+        say(f"{subject}: {_UNJUDGED[outcome.status]}{code}")
 
 
 def tell_standard(standard: Standard) -> None:
@@ -93,9 +99,16 @@ def tell_draft(draft: "StandardDraft") -> None:
     warn("these are the rates of the ideal decisions. Nothing was sent")
 
 
-def tell_standards(standards: Sequence[Standard]) -> None:
+def tell_standards(standards: Sequence[Standard], statuses: Mapping[int, str] | None) -> None:
+    """statuses: of the audits of one model, by the number of the standard."""
     if current().is_json:
-        emit(standards, Standards)
+        emit_json(
+            [
+                schema.to_json(standard)
+                | ({} if statuses is None else {"verdict": statuses.get(standard.number)})
+                for standard in standards
+            ]
+        )
         return
     keys = key_names()
     rows = [
@@ -105,10 +118,14 @@ def tell_standards(standards: Sequence[Standard]) -> None:
             keys.get(standard.owner) or format_address(standard.owner),
             ", ".join(column.name for column in standard.spec.terms.columns),
             words.describe_limits(standard.spec.limits),
+            *(() if statuses is None else (statuses.get(standard.number, "not audited"),)),
         )
         for standard in standards
     ]
-    print_table(("number", "name", "owner", "groups", "limits"), rows)
+    print_table(
+        ("number", "name", "owner", "groups", "limits", *("verdict",) * (statuses is not None)),
+        rows,
+    )
 
 
 def _describe(spec: PublishStandard) -> dict[str, str]:

@@ -1,6 +1,7 @@
 """`aios learn`: the group, and the commands that show tasks."""
 
 from compute.export.descriptions import ending_text, metrics_text
+from compute.fairness.words import describe_groups, describe_mitigation
 from p2p_aios.cli.learn import files, rounds, submitting
 from p2p_aios.cli.shell.arguments import AfterOption, IdArgument, checked, parse_id
 from p2p_aios.cli.shell.display import emit, emit_fields, print_table, warn
@@ -27,10 +28,14 @@ def show(id: IdArgument) -> None:
     """
     task = ask(lambda client: client.task(Hash(id)))
     is_regression = task.specification.model.objective is Objective.REGRESSION
-    emit(task, apart=("best_metrics", "ending", *(("score",) if is_regression else ())))
+    apart = ("best_metrics", "ending", "specification.fairness", "specification.plan.mitigation")
+    emit(task, apart=(*apart, *(("score",) if is_regression else ())))
     if current().is_json:
         return
     more = {"best_metrics": metrics_text(task.best_metrics), "ending": ending_text(task)}
+    if (terms := task.specification.fairness) is not None:
+        more["groups"] = f"{describe_groups(terms)}; `aios model fairness ID` compares them"
+        more["mitigation"] = describe_mitigation(task.specification.plan.mitigation)
     emit_fields({name: text for name, text in more.items() if text})
     submitting.tell_trust(task.specification)
     if task.score is None:

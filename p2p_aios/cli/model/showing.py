@@ -11,6 +11,7 @@ from compute.export.descriptions import (
 )
 from compute.export.manifest import ModelManifest, RoundWeights
 from compute.export.model import AllowedFamily
+from compute.fairness.words import describe_groups
 from compute.features.document import FeaturesDocument, VectorFeature
 from compute.features.summary import describe_column
 from p2p_aios.cli.model.owners import key_names
@@ -43,6 +44,8 @@ def tell_model(
         "best": _describe_weights(manifest.best),
         "last": task and _describe_weights(manifest.last),
         "protection": task and describe_protection(manifest),
+        "groups": features.fairness
+        and f"{describe_groups(features.fairness)}; see `aios model fairness`",
         "started_from": parent and full_name(parent),
         "task": task and task.hex(),
         "best_weights": format_cid(manifest.best.cid),

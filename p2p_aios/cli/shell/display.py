@@ -54,8 +54,8 @@ def emit(value: Any, annotation: Any = None, *, apart: Collection[str] = ()) -> 
     if current().is_json:
         emit_json(schema.to_json(value, annotation, _json_version()))
     elif is_dataclass(value):
-        pairs = _flatten(value)
-        _print_fields([(name, text) for name, text in pairs if name.split(".")[0] not in apart])
+        hidden = tuple(f"{name}." for name in apart)
+        _print_fields([pair for pair in _flatten(value) if not f"{pair[0]}.".startswith(hidden)])
     else:
         say(text_of(value, annotation or type(value)))
 

@@ -5,8 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from p2p_aios.cli.fairness.options import RecordArgument, StandardOption
-from p2p_aios.cli.model.owners import own_keys
+from p2p_aios.cli.fairness.options import RecordArgument, StandardOption, find_number
 from p2p_aios.cli.shell.arguments import checked, parse_id
 from p2p_aios.cli.shell.display import emit_json, warn
 from p2p_aios.cli.shell.plugins import new_group
@@ -131,12 +130,10 @@ def verify_fairness(model: RecordArgument, standard: StandardOption) -> None:
     \b
     aios verify fairness income --standard 1
     """
-    from compute.sdk.naming import find_model
     from compute.verify.audits import verify_audit
 
     async def run(client: "Client") -> "AuditVerification":
-        record = await find_model(client, model, own_keys(), on_warning=warn)
-        return await verify_audit(client, record.number, standard)
+        return await verify_audit(client, await find_number(client, model), standard)
 
     repeated = ask(run, checked=_read_trusted())
     verdict, differences = repeated.verdict, repeated.differences

@@ -27,6 +27,7 @@ from p2p_aios.types.standards import AuditId, FairnessFinding, StandardNumber
 from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.units import Height
 
+Objections = Annotated[tuple[Objection, ...], Size(0, 2 * GROUPS_MAX)]
 Standards = Annotated[tuple[Standard, ...], Size(0, PAGE_MAX)]
 
 
@@ -50,7 +51,7 @@ class FairnessVerdict:
     status: AuditStatus
     finding: FairnessFinding | None
     report: FairnessReport | None
-    objections: Annotated[tuple[Objection, ...], Size(0, 2 * GROUPS_MAX)]
+    objections: Objections
 
 
 @dataclass(frozen=True, slots=True)

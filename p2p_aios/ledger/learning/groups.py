@@ -21,8 +21,10 @@ def check_fairness(task: SubmitTask) -> None:
         return
     if terms is None:
         why = "it needs sensitive columns, such as --group sex"
+    elif model.objective is Objective.REGRESSION:
+        why = "only a classification can have one, and no regression"
     elif mitigation.positive >= count_classes(model):
-        why = "it is for one of the classes of a classification"
+        why = "the model does not have its positive class"
     elif len(mitigation.weights) not in (0, count_groups(terms.columns)):
         why = "reweighing needs weights for each group"
     elif model.kind is ModelKind.TORCH:

@@ -189,3 +189,10 @@ async def test_groups_come_from_tables_datasets_and_prepared_rows_alike(tmp_path
     assert read_shard(blob, GROUPED.width, 2, GROUPED.fairness.columns).groups.shape == (20, 2)
     with pytest.raises(Invalid, match="features_differ"):
         (await hold(tmp_path / "bare.npz")).for_document(GROUPED, is_protected=True)
+
+
+async def test_the_owner_is_told_if_the_groups_are_spelled_in_another_way(tmp_path, caplog):
+    terms = FairnessTerms((SensitiveColumn("town", ("BN", "K")),), "sick")
+    rows = await hold(write_clinic(tmp_path))
+    assert len(rows.for_document(replace(GROUPED, fairness=terms), is_protected=True).y) == 60
+    assert "many values of 'town' are in none of the task's groups, 'BN', 'K'" in caplog.text

@@ -16,7 +16,7 @@ from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.fairness.report import make_report
 from p2p_aios.tables.names import column_key
-from p2p_aios.types.standards import CountGroups
+from p2p_aios.types.standards import CountGroups, GateLimits
 from tests.compute.export.training import FEATURES
 from tests.compute.fairness.loans import TEST, trained
 from tests.compute.features.samples import customers
@@ -106,9 +106,23 @@ def test_names_of_columns_are_the_same_for_every_python():
     assert column_key("Größe ") == column_key("GRO\u0308SSE")
 
 
+def test_the_publisher_is_told_what_becomes_public_and_if_the_rows_are_few():
+    told, hidden = [], ("grade", "Amount")
+    rows = TEST.slice(0, 200)
+    draft = draft_standard("a", rows, "approved", ["sex"], left_out=hidden, on_warning=told.append)
+    assert read_audit_rows(draft.rows, 200)[0].column_names == TEST.column_names[:5]
+    assert "even equal rates in 'sex' give an upper bound of 0.1" in told[0]
+    assert "5 columns: 'sex', 'region', 'age', 'income', 'hours'" in told[1]
+
+
 def test_a_standard_that_nobody_could_meet_or_fetch_is_refused():
-    with pytest.raises(Invalid, match=r"standard_impassable: .*no audit row is of the group west"):
-        draft_standard("loans", TEST, "approved", ["region=east,west"])
+    with pytest.raises(
+        Invalid, match=r"standard_impassable: .*no audit row is of the group 99 and"
+    ):
+        draft_standard("loans", TEST, "approved", ["age:99"])
+    for limits in (GateLimits(parity_difference=0.1), GateLimits(f_normalised=20 * 10**6)):
+        with pytest.raises(Invalid, match="number_malformed"):
+            draft_standard("loans", TEST, "approved", ["sex"], limits)
     wide = pa.table({f"c{number}": pa.nulls(1 << 16) for number in range(64)})
     with pytest.raises(Invalid, match="audit_rows_too_large"):
         write_audit_rows(wide, "y", wide["c0"])

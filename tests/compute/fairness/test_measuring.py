@@ -110,7 +110,14 @@ def test_f_ideal_can_be_a_column_a_table_or_a_model():
         ({"ideal": {"approved": ["yes"]}}, "ideal_misfit: .* 1 decisions for 2,000"),
         ({"ideal": {"region": ["east"], "approved": ["no"]}}, "ideal_misfit: .* no decision"),
         ({"ideal": {"sex": ["male"] * 2, "approved": ["no", "yes"]}}, "ideal_misfit: .* another"),
-        ({"ideal": {"planet": ["x"], "approved": ["no"]}}, "unknown_column: .*'planet'"),
+        ({"ideal": {"planet": ["x"], "approved": ["no"]}}, "ideal_misfit: .* lacks 'planet'"),
+        (
+            {"ideal": {"sex": ["female", "male"], "approved": ["no", "?!"]}},
+            "unknown_class: .* row 2,",
+        ),
+        ({"groups": ["sex=female,mael"]}, "groups_malformed: .* has 'mael'; it has 'male'"),
+        ({"groups": ["sex,region"]}, "groups_malformed: .*repeat --group"),
+        ({"groups": ["age:1970-01-01"]}, "groups_malformed: .*numbers"),
         ({"label": "region"}, "unknown_class"),
         ({"groups": ["gender"]}, "column_missing: .*'gender'"),
         ({"groups": ["age"]}, "groups_malformed: .*age:30,50"),
@@ -131,13 +138,17 @@ def test_what_does_not_fit_is_named(options, error):
 def test_groups_follow_the_meaning_of_cells():
     sexes = ["male", " male ", "male", "female", "?", None, "diverse", "FEMALE"] * 250
     ages = ["29.999", "30", "3e1", "49", "50", "", "-7", "NA"] * 250
-    table = changed("age", ages, changed("sex", sexes)).append_column("a=b:c", pa.array(sexes))
-    report = measure_fairness(trained(), table, ["sex", "age:30.0,50", "a=b:c=Female,nobody"])
+    table = (
+        changed("age", ages, changed("sex", sexes))
+        .append_column("a=b:c", pa.array(sexes))
+        .append_column("a", pa.array(sexes))
+    )
+    report = measure_fairness(trained(), table, ["sex", "age:30.0,50", "a=b:c=Female,diverse"])
     rest = "other or missing"
     assert groups_of(report) == {"diverse": 250, "FEMALE": 500, "male": 750, rest: 500}
     bands = {"under 30": 500, "30 to under 50": 750, "50 and over": 250, rest: 500}
     assert groups_of(report, 1) == bands
-    assert groups_of(report, 2) == {"FEMALE": 500, "nobody": 0, rest: 1500}
+    assert groups_of(report, 2) == {"FEMALE": 500, "diverse": 250, rest: 1250}
 
 
 def test_rows_without_an_ideal_decision_are_left_out_and_counted():
@@ -145,6 +156,13 @@ def test_rows_without_an_ideal_decision_are_left_out_and_counted():
     report = measure_fairness(trained(), changed("approved", labels), on_warning=warnings.append)
     assert report == measure_fairness(trained(), TEST.slice(100))
     assert warnings == ["the table: rows without an ideal decision are left out: 100"]
+
+
+def test_a_table_with_other_names_for_the_groups_gets_a_hint():
+    warnings, table = [], changed("sex", ["M", "F"] * 1000)
+    report = measure_fairness(trained(), table, on_warning=warnings.append)
+    assert (report.columns[0].parity_difference, "--group makes" in warnings[0]) == (None, True)
+    assert groups_of(measure_fairness(trained(), table, "sex")) == {"F": 1000, "M": 1000}
 
 
 def test_a_model_of_numbered_columns_does_not_get_the_sensitive_one():
