@@ -143,3 +143,10 @@ def test_validators_hold_a_model_to_a_standard_and_anybody_repeats_it(aios, node
     balance = aios("account show alice --json").json["balance"]
     assert "no column 'income'" in aios("fairness audit loans --standard 4 --key alice", 1).err
     assert aios("account show alice --json").json["balance"] == balance
+
+
+def test_an_examiner_offers_rows_with_the_groups_of_their_features(aios):
+    line = "worker offer-rows test.csv --features features.json --rows 50 --key alice"
+    offer = aios(f"{line} --json").json["id"]
+    (column,) = aios(f"learn offer {offer} --json").json["terms"]["shape"]["sensitive"]
+    assert (column["name"], column["values"]) == ("sex", [ODD, "male"])
