@@ -8,7 +8,7 @@ from typing import Final
 
 from p2p_aios.errors import Invalid
 from p2p_aios.types.aggregation import Aggregation, Preparation
-from p2p_aios.types.fairness import columns_of
+from p2p_aios.types.fairness import FairnessTerms, columns_of
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import PARAMETER_BYTES, ModelSpec, count_parameters, is_exact, is_opaque
 
@@ -118,9 +118,9 @@ def update_bytes_max(model: ModelSpec) -> int:
     return PARAMETER_BYTES * count_parameters(model) + HEADER_BYTES
 
 
-def shard_bytes_max(task: SubmitTask, rows: int) -> int:
-    """Largest test shard with this number of rows, in bytes."""
-    return rows * row_bytes(task.model, len(columns_of(task.fairness))) + HEADER_BYTES
+def shard_bytes_max(model: ModelSpec, rows: int, terms: FairnessTerms | None = None) -> int:
+    """Largest test shard with this number of rows and these sensitive columns, in bytes."""
+    return rows * row_bytes(model, len(columns_of(terms))) + HEADER_BYTES
 
 
 def row_bytes(model: ModelSpec, sensitive: int = 0) -> int:
@@ -131,7 +131,7 @@ def row_bytes(model: ModelSpec, sensitive: int = 0) -> int:
 def round_bytes(task: SubmitTask) -> int:
     """Size of all blobs of a round: base model, aggregate, updates and test shard."""
     blobs = (task.seats + 2) * update_bytes_max(task.model)
-    return blobs + shard_bytes_max(task, task.test_rows)
+    return blobs + shard_bytes_max(task.model, task.test_rows, task.fairness)
 
 
 def inspection_work(task: SubmitTask) -> int:

@@ -64,6 +64,7 @@ SAMPLES: Final[dict[str, str]] = {
     "model show MODEL": ID,
     "model predict MODEL": ID,
     "model fairness MODEL": ID,
+    "[TABLE]": "table.csv",
     "fairness audit MODEL": ID,
     "verify fairness MODEL": ID,
     "--standard": "1",

@@ -131,16 +131,17 @@ async def test_a_page_that_stays_open_does_not_grow(tmp_path: Path) -> None:
         await make_blocks(solo, 130)
         await browser.send("Page.navigate", url=served.url)
         await browser.until(f"{HEIGHTS}[0] === 130")
-        await browser.until("document.querySelector('.seats li')")
-        await browser.until("!document.querySelector('main [role=status]')")
-        # The checks have begun.
-        await browser.until("document.querySelector('.chain a')")
-        elements = await browser.run(count)
+        # The checks have begun. Each epoch reads the committee again, and its mark comes last.
+        is_whole = (
+            "document.querySelector('.chain a') && !document.querySelector('main [role=status]')"
+            " && document.querySelector('section:has(.seats li) h2 .mark')"
+        )
+        await browser.until(f"{is_whole} && (window.elements = {count})")
         await make_blocks(solo, 150)
         await browser.until(f"{HEIGHTS}[0] === 280")
         assert await browser.run(kept) == 120
         # Not one more; the clocks differ, so there are no bars for the time to final.
-        await browser.until(f"{count} === {elements}")
+        await browser.until(f"{count} === window.elements")
 
 
 async def test_search_by_keyboard(tmp_path: Path) -> None:

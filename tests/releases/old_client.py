@@ -34,7 +34,10 @@ WAIT_S_MAX = 90
 NOTHING = "00" * 32
 """An id that no record has."""
 RELEASED = {
-    query.name for chapter in RULEBOOK.chapters if chapter.version == 1 for query in chapter.queries
+    query.name
+    for chapter in RULEBOOK.chapters
+    if chapter.version == getattr(chapter, "schema", 1) == 1  # the release has no such field
+    for query in chapter.queries
 }
 READING = (
     *("node status", "node peers", "chapter list", "validator list", "worker list"),

@@ -122,7 +122,7 @@ async def test_a_node_goes_on_with_the_folder(frozen: Frozen, tmp_path: Path) ->
     repeated, supply, _, _, dataset, history, replay = told
     assert (repeated["verified"], repeated["result"]) == (
         True,
-        {**facts["settled_result"], "metrics": []},
+        {**facts["settled_result"], "metrics": [], "tallies": []},
     )
     assert supply["supply_ok"]
     assert await trio.Path(copy).read_bytes() == REPORT

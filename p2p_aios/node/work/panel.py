@@ -108,7 +108,10 @@ async def _inspect(tools: Tools, duty: InspectDuty) -> Hash:
     task, round_ = await read_both(tools, duty)
     spec, limit = task.spec, update_bytes_max(task.spec.model)
     named = [(seat.update, limit) for seat in round_.revealed]
-    named += [(seat.rows, shard_bytes_max(spec, seat.size)) for seat in round_.shown_rows]
+    named += [
+        (seat.rows, shard_bytes_max(spec.model, seat.size, spec.fairness))
+        for seat in round_.shown_rows
+    ]
     gives_up_at = _end_of_search(tools, round_.deadline - spec.attest_blocks // 4)
     with trio.move_on_at(gives_up_at):
         await fetch_revealed(tools, round_)
@@ -176,7 +179,7 @@ async def _judge(tools: Tools, duty: SealDuty | AttestDuty) -> RoundResult:
     documents = task_documents(spec)
     named = {round_.base: limit} | dict.fromkeys(documents, DOCUMENT_BYTES_MAX)
     if spec.test_shard is not None:
-        named[spec.test_shard] = shard_bytes_max(spec, spec.test_rows)
+        named[spec.test_shard] = shard_bytes_max(spec.model, spec.test_rows, spec.fairness)
     found = [await find_blob(tools, cid, bytes_max) for cid, bytes_max in named.items()]
     if None in found:
         if tools.chain.tip.height + spec.attest_blocks // 2 < round_.deadline:
