@@ -166,7 +166,14 @@ class GuardedPubsub(Pubsub):
         If we know its subscriptions, it joins the mesh at once, and not at the next heartbeat.
         """
         self._drop_dead_stream(peer_id)
+        joined = set(self.topic_ids)
         await super()._handle_new_peer(peer_id)
+        # libp2p registers the peer only after it has written our subscriptions. The peer would
+        # never hear of a topic that we have joined in the meantime.
+        for topic in sorted(set(self.topic_ids) - joined):
+            packet, announcement = self._build_announce_rpc(topic, subscribe=True)
+            if (queue := self.peer_queues.get(peer_id)) is not None:
+                self._enqueue_or_retry_announce(peer_id, queue, packet, announcement)
         for topic, peers in tuple(self.peer_topics.items()):
             if peer_id in peers:
                 await self.router.on_peer_subscribed(peer_id, topic)

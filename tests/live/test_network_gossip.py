@@ -158,3 +158,29 @@ async def test_losing_one_of_two_connections_loses_no_gossip(loopback, accept_al
                 while not queue._waiting:
                     await sender.gossip.publish(Topic.BLOCKS, b"still heard?")
                     await trio.sleep(0.1)
+
+
+async def test_a_topic_that_is_joined_during_the_greeting_is_announced(loopback, accept_all):
+    async with open_network(loopback.config(0)) as one, open_network(loopback.config(1)) as two:
+        await two.gossip.join(Topic.BLOCKS, accept_all)
+        host = one.gossip._pubsub.host
+        new_stream = host.new_stream
+
+        async def new_stream_that_joins(peer, protocols):
+            stream = await new_stream(peer, protocols)
+            write = stream.write
+
+            async def join_and_write(data):
+                stream.write = write
+                await one.gossip.join(Topic.BLOCKS, accept_all)
+                await write(data)
+
+            if stream.get_protocol() in one.gossip._pubsub.protocols:
+                stream.write = join_and_write
+            return stream
+
+        host.new_stream = new_stream_that_joins
+        await one.host.dial(parse_address(two.addresses[0]))
+        known = two.gossip._pubsub.peer_topics
+        await loopback.until(lambda: any(known.values()))
+        assert [peer.to_bytes() for peers in known.values() for peer in peers] == [one.peer]
