@@ -142,6 +142,7 @@ def build_task(
     is_uncounted = "test_rows" not in values and values.get("test_shard") is not None
     if is_uncounted:
         values["test_rows"] = 1
+    _take_policies(values)
     _check_keys(values)
     task = _convert(SubmitTask, _in_units(values))
     if is_uncounted:
@@ -157,6 +158,14 @@ def build_task(
         wish.check_possible(start.recipes)
         task = replace(task, protection=wish.over(task.rounds * task.plan.epochs))
     return TaskDraft(task, tuple(uploads))
+
+
+def _take_policies(values: dict[str, Any]) -> None:
+    """Read the keys `policies` and `policy_gas`. The node is asked for the preloads later."""
+    if isinstance(values.get("policies"), list):
+        contracts, gas = values.pop("policies"), values.pop("policy_gas", 0)
+        if contracts:
+            values["policies"] = {"contracts": contracts, "gas": gas, "preloads": []}
 
 
 def _take_model(values: dict[str, Any], folder: Path) -> _Start:

@@ -17,7 +17,6 @@ from compute.export.manifest import read_manifest
 from compute.export.proofs import ProvenModel, check_proofs, read_proofs
 from compute.fairness.words import Course, describe_mitigation
 from compute.planning.tables import OnWarning, log
-from compute.sdk.learning import require_chapter
 from compute.sdk.measuring import measure_fairness
 from compute.sdk.standards import StandardDraft, draft_standard
 from compute.verify.audits import tally_audit
@@ -32,6 +31,7 @@ from p2p_aios.ledger.fairness.report import FairnessReport, make_report
 from p2p_aios.ledger.learning.models import GetModel, get_model
 from p2p_aios.ledger.learning.pricing import price_of_work
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.sdk.storage.deals import OnProgress
 from p2p_aios.types.standards import GateLimits, OrderAudit, StandardPublished
 from p2p_aios.types.views import PAGE_MAX, TransactionStatus

@@ -21,15 +21,15 @@ from compute.planning.wishes import TaskWishes
 from p2p_aios.codec.versions import FIRST_SCHEMA, version_of
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.activation.queries import list_chapters
 from p2p_aios.ledger.compute.queries import WorkerView
 from p2p_aios.ledger.learning.income import RoundIncome, income_of_round, unseated
 from p2p_aios.ledger.learning.pricing import round_price, task_escrow
 from p2p_aios.ledger.learning.queries import GetRowOffer, RoundView, TaskView, get_row_offer
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.ledger.learning.seating import obstacle_of
-from p2p_aios.ledger.query import NoParameters
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.chapters import require_chapter
+from p2p_aios.sdk.contracts import name_policies
 from p2p_aios.sdk.inputs import count_test_rows
 from p2p_aios.system.files import open_result
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
@@ -287,10 +287,16 @@ def plot_task(task: TaskView, rounds: Sequence[RoundView], file_format: str = "p
 
 
 async def check_draft(client: Client, draft: TaskDraft) -> TaskDraft:
-    """The draft with its number of test rows. Raises as `check_shard` and `require_chapter`."""
+    """The draft with its number of test rows, and the preloads of its policies.
+
+    Raises as `check_shard`, `require_chapter` and `name_policies`.
+    """
     task = await count_test_rows(client.blobs, draft.task)
     if version_of(task) > FIRST_SCHEMA:
         await require_chapter(client, "learning", 2, "this task")
+    if task.policies is not None and not task.policies.preloads:
+        named = await name_policies(client, task.policies.contracts, task.policies.gas)
+        task = replace(task, policies=named)
     return replace(draft, task=task)
 
 
@@ -340,17 +346,6 @@ async def find_parent(
     if record.features is None:
         return record, None
     return record, decode_features(await client.get_blob(record.features, DOCUMENT_BYTES_MAX))
-
-
-async def require_chapter(client: Client, chapter: str, version: int, what: str) -> None:
-    """Raises Invalid(`unknown_action`) unless the chain follows this version, or a later one."""
-    active = (await client.read(list_chapters, NoParameters())).active
-    if all(dated.edition.version < version for dated in active if dated.edition.chapter == chapter):
-        raise Invalid(
-            "unknown_action",
-            f"{what} needs version {version} of {chapter}, which this chain has not adopted. On a "
-            "testnet, run `aios testnet upgrade`; otherwise see docs/how-to/validators.md",
-        )
 
 
 def _plan(

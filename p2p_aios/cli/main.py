@@ -52,6 +52,7 @@ HEADINGS: Final = {
     "Coins and the chain": {
         "account": "Show balances, histories and the supply.",
         "tx": "Send coins, and look at transactions.",
+        "contract": "Write, test, deploy and call contracts.",
         "pash": "Show contributions and their rewards.",
         "supply": "Show the token supply of the past and of the next years.",
         "block": "Show finalized blocks.",

@@ -10,7 +10,14 @@ from typing import Final
 
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.ledger.chapter import Situation
-from p2p_aios.ledger.inclusion import check_fee, check_form, check_payable, check_unused, least_fee
+from p2p_aios.ledger.inclusion import (
+    check_fee,
+    check_form,
+    check_payable,
+    check_preloads,
+    check_unused,
+    least_fee,
+)
 from p2p_aios.ledger.money.accounts import account_of, check_funds
 from p2p_aios.ledger.money.records import Account
 from p2p_aios.ledger.rulebook import Rulebook
@@ -53,6 +60,7 @@ def check_admission(
     params, rule = rules.params(params), rules.find(body.action)
     weight = rules.weigh(transaction)
     check_form(params, Height(height + 1), transaction, weight)
+    check_preloads(params, rule.preloads(body.action), weight)
     account = account_of(state, sender)
     check_unused(body.nonce, account)
     if body.nonce > account.nonce + NONCES_AHEAD_MAX:

@@ -12,7 +12,7 @@ Execution, admission, mempool, genesis, the audit of the supply, RPC and SDK use
 docs/how-to/extending.md says how to add or change a chapter. All functions are deterministic.
 """
 
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass
 from typing import Any, Generic, TypeVar
 
@@ -23,6 +23,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import Table
 from p2p_aios.params import Params
 from p2p_aios.types.action import Action
+from p2p_aios.types.contracts import Preload
 from p2p_aios.types.event import Event
 from p2p_aios.units import Address, Hash
 
@@ -52,6 +53,10 @@ def _spends_nothing(_: Situation, __: Address, ___: Any) -> int:
 
 def stores_nothing(_: Params, __: Any) -> int:
     return 0
+
+
+def _preloads_nothing(_: Any) -> tuple[Preload, ...]:
+    return ()
 
 
 def _weighs_nothing(_: Any) -> int:
@@ -86,7 +91,15 @@ class Rule(Generic[A]):
     began: Callable[[State, A], int | None] | None = None
     """For an action that continues something, such as a task: the version of the chapter under
     which this began, or None if it does not exist. The rule of that version then decides, except
-    for `stores`, `weight` and `priority`."""
+    for `stores`, `weight`, `preloads` and `priority`."""
+    preloads: Callable[[A], Sequence[Preload]] = _preloads_nothing
+    """Work that transactions share. Each pays the fee for its weight, but a block counts equal
+    ones once."""
+
+    def paid_bytes(self, params: Params, action: A) -> int:
+        """What the fee pays for, besides the bytes of the transaction."""
+        shared = sum(preload.weight for preload in self.preloads(action))
+        return self.weight(action) + self.stores(params, action) + shared
 
 
 def on_state(check: Callable[[State, Address, A], object]) -> RuleCheck[A]:

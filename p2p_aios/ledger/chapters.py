@@ -4,6 +4,7 @@ from typing import Final
 
 from p2p_aios.ledger.activation.chapter import ACTIVATION
 from p2p_aios.ledger.compute.chapter import COMPUTE, COMPUTE_2
+from p2p_aios.ledger.contracts.chapter import CONTRACT_CHAPTER
 from p2p_aios.ledger.datasets.chapter import PROVENANCE
 from p2p_aios.ledger.fairness.chapter import FAIRNESS
 from p2p_aios.ledger.learning.chapter import LEARNING
@@ -25,6 +26,7 @@ CHAPTERS: Final = (
     LEARNING,
     LEARNING_2,
     FAIRNESS,
+    CONTRACT_CHAPTER,
     STORAGE,
     SCORES,
 )

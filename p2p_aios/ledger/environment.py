@@ -1,7 +1,9 @@
 """What a rule can use: the context of the block, the state, and the list of events."""
 
 from dataclasses import dataclass, field
+from typing import Self
 
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.shares.view import NO_SHARES, Shares
 from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
@@ -38,6 +40,16 @@ class Environment:
     """Events of the current transaction, or of the block itself."""
     fees: int = 0
     """Fees taken so far. At the end of the block they go to the pool of the epoch."""
+
+
+class Reported(Invalid):
+    """The failure of an action whose receipt says more than a code."""
+
+    events: tuple[Event, ...] = ()
+
+    def showing(self, event: Event) -> Self:
+        self.events = (event,)
+        return self
 
 
 def epoch_of(height: int, params: Params) -> Epoch:

@@ -24,11 +24,12 @@ from p2p_aios.ledger.chapter import Situation
 from p2p_aios.ledger.environment import (
     BlockContext,
     Environment,
+    Reported,
     epoch_of,
     is_epoch_end,
     is_epoch_start,
 )
-from p2p_aios.ledger.inclusion import check_form, check_payable, check_unused
+from p2p_aios.ledger.inclusion import check_form, check_payable, check_preloads, check_unused
 from p2p_aios.ledger.money.accounts import account_of, take_fee_and_nonce
 from p2p_aios.ledger.money.supply import collect_fees, count_supply
 from p2p_aios.ledger.registry.records import CHAIN
@@ -36,6 +37,7 @@ from p2p_aios.ledger.rulebook import Rulebook, Rules
 from p2p_aios.ledger.shares.view import NO_SHARES, Shares
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.params import ROOM_TRANSACTIONS
+from p2p_aios.types.contracts import Preload
 from p2p_aios.types.event import Event
 from p2p_aios.types.receipt import SUCCESS, Receipt
 from p2p_aios.types.transaction import CheckedTransaction
@@ -89,10 +91,12 @@ def execute_block(
     env, rules = _begin_block(rulebook, reader, context, shares)
     begun = _take_events(env)
     weights = list(map(rules.weigh, transactions))
-    if sum(weights) > params.block_bytes_max:
+    preloads = {preload for each in transactions for preload in rules.preloads(each)}
+    total = sum(weights) + sum(preload.weight for preload in preloads)
+    if total > params.block_bytes_max:
         raise Invalid("block_too_large", f"it may weigh at most {params.block_bytes_max} bytes")
     receipts = list(map(partial(_include, env, rules), transactions, weights))
-    return _end_block(env, rules, sum(weights), receipts, begun)
+    return _end_block(env, rules, total, receipts, begun)
 
 
 def build_block(
@@ -114,16 +118,23 @@ def build_block(
     receipts: list[Receipt] = []
     rejected: list[tuple[CheckedTransaction, Invalid]] = []
     total = 0
+    preloads: set[Preload] = set()
     for transaction in candidates:
         weight = rules.weigh(transaction)
         is_full = len(selected) == params.block_transactions_max
         # Stop here and do not look for a smaller one, so that no sender's nonce is skipped.
         if is_full or total + weight > params.block_bytes_max:
             break
+        added = set(rules.preloads(transaction)) - preloads
+        shared = sum(preload.weight for preload in added)
+        # Preloads can weigh most of a block. They must not keep out all that comes after them.
+        if total + weight + shared > params.block_bytes_max:
+            continue
         try:
             receipts.append(_include(env, rules, transaction, weight))
             selected.append(transaction)
-            total += weight
+            total += weight + shared
+            preloads |= added
         except Invalid as error:
             rejected.append((transaction, error))
     execution = _end_block(env, rules, total, receipts, begun)
@@ -186,6 +197,7 @@ def _include(
     context, state = env.context, env.state
     rule = rules.find(body.action)
     check_form(context.params, context.height, transaction, weight)
+    check_preloads(context.params, rule.preloads(body.action), weight)
     account = account_of(state, sender)
     check_unused(body.nonce, account)
     if body.nonce > account.nonce:
@@ -206,7 +218,7 @@ def _include(
         rule.apply(env, sender, body.action)
     except (Invalid, Unavailable) as error:
         state.rollback(mark)
-        env.events.clear()
+        env.events[:] = error.events if isinstance(error, Reported) else ()
         code = error.code
     return Receipt(transaction.id, code, body.fee, _take_events(env))
 

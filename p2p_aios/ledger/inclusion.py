@@ -4,6 +4,7 @@ Some actions need no fee, because the chain itself needs them. The rule of the a
 So the key of a validator need not hold coins.
 """
 
+from collections.abc import Sequence
 from typing import Any
 
 from p2p_aios.errors import Invalid, Trait
@@ -11,6 +12,7 @@ from p2p_aios.ledger.chapter import Rule, Situation
 from p2p_aios.ledger.money.accounts import check_funds
 from p2p_aios.ledger.money.records import Account
 from p2p_aios.params import Params
+from p2p_aios.types.contracts import LOAD_BYTES_MAX, Preload
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Amount, Height, format_amount
 
@@ -40,6 +42,14 @@ def check_form(
             f"it expires at height {expires}; the maximum at height {height} is "
             f"{height + params.transaction_lifetime_blocks}",
         )
+
+
+def check_preloads(params: Params, preloads: Sequence[Preload], weight: int) -> None:
+    """Check that a transaction of this weight fits into a block. Raises Invalid(`too_large`)."""
+    shared = sum(preload.weight for preload in preloads)
+    most = min(LOAD_BYTES_MAX, params.block_bytes_max - weight)
+    if shared > most:
+        raise Invalid("too_large", f"its preloads weigh {shared} bytes; the maximum is {most}")
 
 
 def check_unused(nonce: int, account: Account) -> None:
@@ -82,8 +92,7 @@ def check_fee(least: int, fee: Amount, account: Account) -> None:
 
 def least_fee(params: Params, rule: Rule[Any], transaction: CheckedTransaction) -> int:
     """Minimum fee, for the weight of the transaction and the bytes that it adds to the state."""
-    stored = rule.stores(params, transaction.body.action)
-    return fee_of(params, weight_of(rule, transaction) + stored)
+    return fee_of(params, len(transaction.raw) + rule.paid_bytes(params, transaction.body.action))
 
 
 def fee_of(params: Params, size_bytes: int) -> int:

@@ -48,6 +48,8 @@ class Query(Generic[P, V]):
     known_until: Callable[[Params, P], Height | None] | None
     """For records that are removed from the state after some time: the last height at which the
     state still has this one."""
+    is_slow: bool = False
+    """Whether the one who asks decides how long it takes. A node then answers in a thread."""
 
     def answer(self, reader: StateReader, params: Params, asked: P) -> V | None:
         """Call `project` with the state of `reader`."""
@@ -73,12 +75,13 @@ def query(
     *,
     absent: Callable[[P], Invalid] | None = None,
     known_until: Callable[[Params, P], Height | None] | None = None,
+    is_slow: bool = False,
 ) -> Callable[[Callable[[State, Params, P], V | None]], Query[P, V]]:
     """Make a query from a function. The first line of its docstring is the summary."""
 
     def build(project: Callable[[State, Params, P], V | None]) -> Query[P, V]:
         summary = (project.__doc__ or "").partition("\n")[0]
-        return Query(name, parameters, view, project, summary, absent, known_until)
+        return Query(name, parameters, view, project, summary, absent, known_until, is_slow)
 
     return build
 

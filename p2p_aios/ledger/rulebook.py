@@ -27,6 +27,7 @@ from p2p_aios.ledger.table import Table
 from p2p_aios.params import ADJUSTABLE, Params
 from p2p_aios.types.action import Action
 from p2p_aios.types.activation import Edition
+from p2p_aios.types.contracts import Preload
 from p2p_aios.types.transaction import CheckedTransaction
 
 P = TypeVar("P")
@@ -68,6 +69,10 @@ class Rules:
         """As `weight_of`. If no chapter has the action, only the bytes count."""
         rule, _ = self._rules.get(type(transaction.body.action), (None, FIRST_SCHEMA))
         return len(transaction.raw) if rule is None else weight_of(rule, transaction)
+
+    def preloads(self, transaction: CheckedTransaction) -> Sequence[Preload]:
+        rule, _ = self._rules.get(type(transaction.body.action), (None, FIRST_SCHEMA))
+        return () if rule is None else rule.preloads(transaction.body.action)
 
     def params(self, genesis: Params) -> Params:
         """The protocol parameters after the changes by the editions."""
@@ -197,7 +202,7 @@ class Rulebook:
         versions = self._versions.get(type(action), {})
         named = [(edition.chapter, edition.version) for edition in editions]
         rules = [versions[name] for name in named if name in versions] or versions.values()
-        more = max((rule.weight(action) + rule.stores(params, action) for rule in rules), default=0)
+        more = max((rule.paid_bytes(params, action) for rule in rules), default=0)
         return fee_of(params, size_bytes + more)
 
     def least_fee(
@@ -211,7 +216,7 @@ class Rulebook:
         rules = self._versions.get(type(action), {}).values()
         # What an action stores may depend on parameters.
         stores = any(rule.stores is not stores_nothing for rule in rules)
-        return not stores and len({rule.weight for rule in rules}) <= 1
+        return not stores and len({(rule.weight, rule.preloads) for rule in rules}) <= 1
 
     def priority(self, action: Action) -> int:
         """How many times the fee counts when transactions compete for space in a block.

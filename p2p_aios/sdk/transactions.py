@@ -9,7 +9,7 @@ import trio
 
 from p2p_aios import aliases
 from p2p_aios.codec import schema
-from p2p_aios.crypto.keys import KeyPair, address_of
+from p2p_aios.crypto.keys import KeyPair, address_of, format_address
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.ledger.activation.queries import list_chapters
 from p2p_aios.ledger.chapters import RULEBOOK
@@ -22,6 +22,7 @@ from p2p_aios.sdk.origin import Origin
 from p2p_aios.sdk.reading import ChainReader
 from p2p_aios.sdk.sender import Sender
 from p2p_aios.types.action import Action
+from p2p_aios.types.contracts import CAUSES, INIT, ContractFailed
 from p2p_aios.types.genesis import Genesis
 from p2p_aios.types.receipt import SUCCESS
 from p2p_aios.types.transaction import Transaction
@@ -182,12 +183,27 @@ class Transactions:
 
 def require_success(status: TransactionStatus) -> None:
     """Raises Invalid with the code of a receipt that is not `ok`."""
-    if status.receipt is not None and status.receipt.code != SUCCESS:
-        raise Invalid(
-            status.receipt.code,
-            f"transaction {status.id.hex()} was included at height {status.height} but failed; "
-            "only its fee was taken",
-        )
+    if status.receipt is None or status.receipt.code == SUCCESS:
+        return
+    told = (
+        f"transaction {status.id.hex()} was included at height {status.height} but failed; "
+        "only its fee was taken"
+    )
+    for event in status.receipt.events:
+        if isinstance(event, ContractFailed):
+            raise explain_failure(event, f". The {told}")
+    raise Invalid(status.receipt.code, told)
+
+
+def explain_failure(failure: ContractFailed, more: str = "") -> Invalid:
+    """The error that names the call of a contract, and why it has failed."""
+    calls = [f"`{call.method}` of {format_address(call.contract)}" for call in failure.calls]
+    if failure.calls[0].method == INIT:
+        calls[0] = f"`{INIT}`"
+    cause = CAUSES.get(failure.cause, failure.cause)
+    said = f': "{failure.message}"' if failure.message else ""
+    message = f"in {', called by '.join(reversed(calls))}: {cause}{said}{more}"
+    return Invalid(failure.cause, message, failure=schema.to_json(failure))
 
 
 class _Attempts:

@@ -104,7 +104,7 @@ class Solo(StoredBackend):
             chain = self.chain
             ancestry = chain.ancestry(chain.tip.hash)
             candidate, rejected = await chain.build(
-                ancestry, self._next_slot(), (*others, *self.waiting)
+                ancestry, self.next_slot(), (*others, *self.waiting)
             )
             self.transactions.drop(rejected)
             certificate = self._certify(candidate)
@@ -133,7 +133,7 @@ class Solo(StoredBackend):
                 with trio.move_on_after(idle_s):
                     await self._news.wait()
 
-    def _next_slot(self) -> Slot:
+    def next_slot(self) -> Slot:
         chain, tip, address = self.chain, self.chain.tip, self.key.address
         epoch = epoch_of(tip.height + 1, chain.params)
         with chain.state() as state:

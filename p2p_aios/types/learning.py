@@ -16,6 +16,7 @@ from p2p_aios.codec.versions import FIRST_SCHEMA, Since, version_of
 from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.types.action import Action
 from p2p_aios.types.aggregation import Aggregation
+from p2p_aios.types.contracts import Policies
 from p2p_aios.types.datasets import DataUse
 from p2p_aios.types.event import Code
 from p2p_aios.types.fairness import FairnessTerms, Tallies
@@ -102,6 +103,8 @@ class SubmitTask(Action, tag=32):
     fairness: Annotated[FairnessTerms | None, Since(2)] = None
     """The sensitive columns, as its features name them. The panel counts the decisions in each of
     their groups."""
+    policies: Annotated[Policies | None, Since(2)] = None
+    """Contracts whose method `allow_task` must accept the task."""
 
 
 @dataclass(frozen=True, slots=True)

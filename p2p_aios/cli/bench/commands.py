@@ -4,6 +4,7 @@ from collections.abc import Callable
 from dataclasses import dataclass
 from functools import partial
 from importlib import import_module
+from inspect import signature
 from pathlib import Path
 from types import ModuleType
 from typing import Annotated, Any, Final
@@ -41,6 +42,9 @@ BENCHES: Final = {
     "tx": Bench("network.tx", "transfers per second (four validators, batches of 100)", "seconds"),
     "execute": Bench(
         "ledger.execute", "time for the parts of a block: signatures, execution, trie and disk"
+    ),
+    "contracts": Bench(
+        "ledger.contracts", "calls of a token per second, and full blocks of the worst contracts"
     ),
     "node": Bench(
         "network.node", "memory and processor time of idle nodes (four validators)", "seconds"
@@ -149,7 +153,7 @@ def run_bench(
     progress = TextConsole(stderr=True)
     if BENCHES[name].takes == "attack":
         chosen["report"] = lambda *known: progress.print(attack_line(*known), highlight=False)
-    if BENCHES[name].takes in ("environments", "rows", "data", "protection"):
+    elif "report" in signature(bench.measure).parameters:
         chosen["report"] = partial(progress.print, highlight=False, markup=False)
     with progress.status(f"{name}: {BENCHES[name].measures}"):
         figures, peers = bench.measure(**chosen)

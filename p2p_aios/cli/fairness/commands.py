@@ -82,7 +82,7 @@ def publish(
     aios fairness publish audit.csv --name census --label income --group sex --parity-gap 0.08
     """
     from compute.sdk.fairness import draft_standard, publish_standard
-    from compute.sdk.learning import require_chapter
+    from p2p_aios.sdk.chapters import require_chapter
 
     if deviation is not None and _parse_limit(deviation, "--f-per-row") is None:
         raise typer.BadParameter("without --f-per-row, a model that selects nobody would pass")

@@ -102,7 +102,8 @@ def cancel(id: IdArgument, signing: Signing) -> None:
     \b
     aios learn cancel 3f9c... --key alice
     """
-    from compute.sdk.learning import refund_of, require_chapter
+    from compute.sdk.learning import refund_of
+    from p2p_aios.sdk.chapters import require_chapter
 
     ask(lambda client: require_chapter(client, "learning", 2, "cancelling"))
     sent = submit(signing, CancelTask(Hash(id)))

@@ -6,6 +6,7 @@ from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger import weights
 from p2p_aios.ledger.chapter import Chapter, Rule, Situation, free_if, on_chain, on_state
 from p2p_aios.ledger.compute.records import WORKERS
+from p2p_aios.ledger.contracts.policies import check_policies
 from p2p_aios.ledger.datasets.registration import check_use
 from p2p_aios.ledger.environment import epoch_of
 from p2p_aios.ledger.learning.attestation import attest_round, check_attestation
@@ -124,6 +125,7 @@ def _check_task(here: Situation, sender: Address, task: SubmitTask) -> None:
     check_task(here.params, task)
     check_parent(here.state, task)
     check_examiners(here.state, task)
+    check_policies(here.state, task.policies)
     if task.data is not None:
         epoch = epoch_of(here.state.require(CHAIN).height + 1, here.params)
         check_use(here.state, sender, epoch, task.data)

@@ -1,5 +1,5 @@
 """Version 2 of `learning`: features, recipes, regression, protection, named contributors, early
-ends, sensitive columns and model records.
+ends, sensitive columns, policies and model records.
 
 Where a rule differs between the versions, it looks at `LearningTask.version`. A task pays for its
 model record with `TASK_WEIGHT`, which is far more than the record's bytes.
@@ -11,6 +11,7 @@ from typing import Any, Final
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.ledger import weights
 from p2p_aios.ledger.chapter import Rule, Situation, keep_state
+from p2p_aios.ledger.contracts.policies import weigh_policies
 from p2p_aios.ledger.learning.cancelling import (
     cancel_task,
     check_cancel,
@@ -27,7 +28,7 @@ from p2p_aios.ledger.learning.models import (
     import_model,
 )
 from p2p_aios.ledger.learning.records import TASKS, RoundPhase
-from p2p_aios.types.learning import CancelTask, DeclineSeat
+from p2p_aios.types.learning import CancelTask, DeclineSeat, SubmitTask
 from p2p_aios.types.learning_events import SeatDeclined
 from p2p_aios.types.model_records import ImportModel, ModelRecorded
 from p2p_aios.units import Address
@@ -37,6 +38,12 @@ ADDED_WEIGHT: Final = weights.RECORD
 
 
 def _weigh_more(rule: Rule[Any]) -> Rule[Any]:
+    if rule.action is SubmitTask:
+        return replace(
+            rule,
+            weight=lambda task: rule.weight(task) + weigh_policies(task.policies),
+            preloads=lambda task: task.policies.preloads if task.policies else (),
+        )
     if rule.began is None:
         return rule
     return replace(rule, weight=lambda action: rule.weight(action) + ADDED_WEIGHT)

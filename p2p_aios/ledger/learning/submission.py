@@ -4,6 +4,7 @@ from dataclasses import replace
 
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.activation.records import active_version
+from p2p_aios.ledger.contracts.policies import ask_policies
 from p2p_aios.ledger.datasets.registration import check_use, count_use
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.learning.ending import find_round, void_round
@@ -21,6 +22,7 @@ from p2p_aios.ledger.learning.rows import reserve_rows, rows_price
 from p2p_aios.ledger.learning.tasks import WAIT_BLOCKS_MAX, check_task, finish_task
 from p2p_aios.ledger.money.accounts import debit
 from p2p_aios.ledger.schedule import Due, least_offer, with_due
+from p2p_aios.types.contracts import ALLOW_TASK
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.learning_events import TaskOpened
 from p2p_aios.units import Address, Amount, Height, format_amount
@@ -29,8 +31,8 @@ from p2p_aios.units import Address, Amount, Height, format_amount
 def submit_task(env: Environment, sender: Address, spec: SubmitTask) -> None:
     """Lock the budget and the price of all rounds. The first round can open in the next block.
 
-    Raises Invalid: as `check_task`, `check_parent`, `check_examiners` and `check_use`,
-    `too_many_tasks`, `funds_insufficient`.
+    Raises Invalid: as `check_task`, `check_parent`, `check_examiners`, `check_use` and
+    `ask_policies`, `too_many_tasks`, `funds_insufficient`.
     """
     state, height, id = env.state, env.context.height, env.transaction
     check_task(env.context.params, spec)
@@ -60,6 +62,8 @@ def submit_task(env: Environment, sender: Address, spec: SubmitTask) -> None:
         version=active_version(state, "learning") or 1,
     )
     state.put(TASKS, id, task)
+    if spec.policies is not None:
+        ask_policies(env, sender, spec.policies, ALLOW_TASK, id)
     index = state.require(TASK_INDEX)
     # The next block draws the seats, with a mix that the submitter cannot know yet.
     opened = with_due(index.open, Due(height, id, escrow))

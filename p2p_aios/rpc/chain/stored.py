@@ -1,5 +1,6 @@
 """The backend of a real node: the finalized chain on disk, and the running node for the rest."""
 
+import time
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
@@ -44,6 +45,8 @@ STORED_BYTES_MAX: Final = 64 << 20
 BLOCK_EASE: Final = 8
 """Blocks are decoded about so many times faster than outcomes, because their transactions stay
 encoded."""
+READ_BYTES_PER_S: Final = 32 << 20
+"""A second of a slow query costs a client as much as reading so many bytes: a thousand calls."""
 DECODED_MAX: Final = 4
 """Number of blocks, and of outcomes, that are kept in decoded form. Clients that wait for
 transactions ask for the latest ones."""
@@ -76,6 +79,7 @@ class StoredBackend:
         self._blocks = SharedReads(self._read_block, DECODED_MAX)
         self._outcomes = SharedReads(self._read_outcome, DECODED_MAX)
         self._range_reads = trio.CapacityLimiter(RANGE_READS_MAX)
+        self._slow_reads = trio.CapacityLimiter(1)
         self._submissions = Submissions(snapshot, self._params, self._chain_id, rulebook, node)
 
     @property
@@ -138,6 +142,9 @@ class StoredBackend:
 
     async def read(self, query: Query[P, V], asked: P, height: Height | None = None) -> V | None:
         query = self._rulebook.query(query)
+        if query.is_slow:
+            read = partial(self._read_slowly, query, asked, height)
+            return await trio.to_thread.run_sync(read, limiter=self._slow_reads)
         if height is None:
             with self._snapshot() as snapshot:
                 found = query.answer(FinalizedState(snapshot), self._params, asked)
@@ -148,6 +155,17 @@ class StoredBackend:
         # An earlier state is read from its trie, record by record. For a list, this takes some
         # time.
         return await trio.to_thread.run_sync(self._read_past, query, asked, height)
+
+    def _read_slowly(self, query: Query[P, V], asked: P, height: Height | None) -> V | None:
+        """The client is charged for the time that it takes."""
+        begun_s = time.thread_time()
+        try:
+            if height is not None:
+                return self._read_past(query, asked, height)
+            with self._snapshot() as snapshot:
+                return query.answer(FinalizedState(snapshot), self._params, asked)
+        finally:
+            note_reading(int((time.thread_time() - begun_s) * READ_BYTES_PER_S))
 
     def _read_past(self, query: Query[P, V], asked: P, height: Height) -> V | None:
         with self._snapshot() as snapshot:

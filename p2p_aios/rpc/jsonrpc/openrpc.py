@@ -91,9 +91,7 @@ def _parameters(kind: type, schemas: Schemas) -> list[dict[str, Any]]:
         value = schemas.of(field.annotation)
         if not is_required:
             # allOf, because draft 7 ignores everything next to a $ref.
-            default = list(field.default) if isinstance(field.default, tuple) else field.default
-            if field.is_added:
-                default = schema.to_json(field.default, field.annotation)
+            default = schema.to_json(field.default, field.annotation)
             value = {"allOf": [value], "default": default}
         described.append({"name": field.name, "required": is_required, "schema": value})
     return described

@@ -129,7 +129,6 @@ def read_parameters(kind: type[P], value: Any) -> P:
 
 def _with_defaults(kind: type, value: Any) -> dict[str, Any]:
     known = {field.name: field.default for field in fields(kind)}
-    added = {field.name for field in record_fields(kind) if field.is_added}
     given = {} if value is None else value
     if isinstance(given, list):
         if len(given) > len(known):
@@ -142,9 +141,17 @@ def _with_defaults(kind: type, value: Any) -> dict[str, Any]:
     if unknown or missing:
         fault = f"unknown {unknown[0]!r}" if unknown else f"missing {missing[0]!r}"
         raise Invalid("params_invalid", f"{fault}; the parameters are {_signature(known)}")
-    defaults = {name: list(d) if isinstance(d, tuple) else d for name, d in known.items()}
-    # The codec itself has the defaults of added fields.
-    return {name: d for name, d in defaults.items() if name not in added} | given
+    return _json_defaults(kind) | given
+
+
+@cache
+def _json_defaults(kind: type) -> dict[str, Any]:
+    """The codec itself has the defaults of added fields."""
+    return {
+        field.name: schema.to_json(field.default, field.annotation)
+        for field in record_fields(kind)
+        if field.default is not MISSING and not field.is_added
+    }
 
 
 def _signature(known: dict[str, Any]) -> str:

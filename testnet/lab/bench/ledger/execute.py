@@ -9,7 +9,8 @@ Figures are medians over blocks. No comparable program is available as a package
 import random
 import tempfile
 import time
-from collections.abc import Sequence
+from collections.abc import AsyncIterator, Iterable, Sequence
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
@@ -22,13 +23,14 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import generate_key
 from p2p_aios.errors import invariant, require
 from p2p_aios.ledger.chapters import RULEBOOK
-from p2p_aios.ledger.lookup import read_beacon_position, read_committee
+from p2p_aios.ledger.lookup import read_account, read_beacon_position, read_committee
 from p2p_aios.ledger.signing import expiry, sign_action
 from p2p_aios.node.chain.candidate import Candidate, Slot
 from p2p_aios.node.chain.local_chain import Chain, open_chain
 from p2p_aios.node.genesis import make_genesis, make_validator_keys, params_of
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.writer import SerialWriter
+from p2p_aios.types.action import Action
 from p2p_aios.types.genesis import Genesis, chain_id
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.transaction import (
@@ -71,28 +73,61 @@ def measure(blocks: int = BLOCKS) -> Measured:
 
 
 async def _measure(blocks: int) -> Measured:
-    world, rng = _make_world(), random.Random(SEED)
+    async with open_pair() as pair:
+        return transfer_figures(await time_transfers(pair, blocks)), {}
+
+
+@dataclass(frozen=True, slots=True)
+class ChainPair:
+    """A chain that makes blocks, and one that follows it."""
+
+    world: BenchChain
+    source: Chain
+    follower: Chain
+
+    def sign(self, key: KeyPair, action: Action) -> CheckedTransaction:
+        chain = self.source
+        with chain.state() as state:
+            nonce = read_account(state, key.address).nonce
+        expires = expiry(chain.params, chain.tip.height)
+        return sign_action(key, chain.chain_id, chain.params, action, nonce=nonce, expires=expires)
+
+    async def block(self, actions: Iterable[Action]) -> tuple[Candidate, tuple[float, ...]]:
+        """A block with as many as fit, each of another sender, and the seconds of each phase."""
+        signed = list(map(self.sign, self.world.senders, actions))
+        candidate = await _build(self.world, self.source, signed)
+        certificate = _certify(self.world, self.source, candidate)
+        took = await _follow(self.follower, candidate, certificate)
+        await self.source.finalize([candidate.hash], certificate)
+        return candidate, took
+
+
+@asynccontextmanager
+async def open_pair() -> AsyncIterator[ChainPair]:
+    world = _make_world()
     identity, writer = chain_id(world.genesis), SerialWriter()
-    seconds: dict[str, list[float]] = {"check": [], "execute": [], "commit": []}
     with (
         tempfile.TemporaryDirectory(prefix="aios-bench-execute-") as folder,
         ChainStore.open(Path(folder) / "made", identity, sync=False) as made,
         ChainStore.open(Path(folder) / "followed", identity) as followed,
     ):
         source = await open_chain(world.genesis, made, writer)
-        chain = await open_chain(world.genesis, followed, writer)
-        for nonce in range(blocks + 1):
-            transfers = _transfers(world, chain, nonce, rng)
-            candidate = await _build(world, source, transfers)
-            certificate = _certify(world, source, candidate)
-            took = await _follow(chain, candidate, certificate)
-            await source.finalize([candidate.hash], certificate)
-            for phase, took_s in zip(seconds, took, strict=True):
-                seconds[phase] += [took_s] if nonce else []
-    return _figures(seconds), {}
+        yield ChainPair(world, source, await open_chain(world.genesis, followed, writer))
 
 
-def _figures(seconds: dict[str, list[float]]) -> dict[str, float]:
+async def time_transfers(pair: ChainPair, blocks: int) -> dict[str, list[float]]:
+    """By phase: the seconds of each block, after one for warm-up."""
+    rng = random.Random(SEED)
+    seconds: dict[str, list[float]] = {"check": [], "execute": [], "commit": []}
+    for number in range(blocks + 1):
+        recipients = rng.choices(pair.world.recipients, k=TRANSFERS)
+        _, took = await pair.block(Transfer(recipient, AMOUNT) for recipient in recipients)
+        for phase, took_s in zip(seconds, took, strict=True):
+            seconds[phase] += [took_s] if number else []
+    return seconds
+
+
+def transfer_figures(seconds: dict[str, list[float]]) -> dict[str, float]:
     whole = median([sum(parts) for parts in zip(*seconds.values(), strict=True)])
     whole = require(whole, "at least one block is measured")
     figures = {"transfers_per_s": TRANSFERS / whole}
@@ -115,24 +150,8 @@ def _make_world() -> BenchChain:
     return BenchChain(genesis, founder.validator, beacon, senders, recipients)
 
 
-def _transfers(
-    world: BenchChain, chain: Chain, nonce: int, rng: random.Random
-) -> list[CheckedTransaction]:
-    return [
-        sign_action(
-            key,
-            chain.chain_id,
-            chain.params,
-            Transfer(rng.choice(world.recipients), AMOUNT),
-            nonce=nonce,
-            expires=expiry(chain.params, chain.tip.height),
-        )
-        for key in world.senders[:TRANSFERS]
-    ]
-
-
 async def _build(
-    world: BenchChain, chain: Chain, transfers: Sequence[CheckedTransaction]
+    world: BenchChain, chain: Chain, transactions: Sequence[CheckedTransaction]
 ) -> Candidate:
     ancestry = chain.ancestry(chain.tip.hash)
     with chain.state() as state:
@@ -145,8 +164,8 @@ async def _build(
         world.validator.address,
         world.beacon.reveal(position.reveals),
     )
-    candidate, rejected = await chain.build(ancestry, slot, transfers)
-    invariant(not rejected, "every transfer can be included")
+    candidate, rejected = await chain.build(ancestry, slot, transactions)
+    invariant(not rejected, "every transaction can be included")
     return candidate
 
 

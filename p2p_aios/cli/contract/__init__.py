@@ -1,0 +1,4 @@
+"""`aios contract`, over `sdk.contracts`.
+
+Read in this order: `source`, `commands`, `values`.
+"""

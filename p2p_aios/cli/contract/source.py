@@ -1,0 +1,121 @@
+"""`aios contract new`, `build`, `check` and `test`. They need no node."""
+
+import subprocess
+import sys
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from p2p_aios.cli.shell.display import emit_fields, warn
+from p2p_aios.cli.shell.files import write_file
+from p2p_aios.cli.shell.session import current
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.errors import Invalid, Unavailable
+
+FolderArgument = Annotated[Path, typer.Argument(metavar="FOLDER", help="Folder of the contract.")]
+CodeArgument = Annotated[
+    Path, typer.Argument(metavar="FOLDER|FILE", help="A folder, which is built, or a .wasm file.")
+]
+_NO_TESTS = 5
+"""The status of pytest."""
+
+
+def new(
+    folder: FolderArgument,
+    template: Annotated[
+        str,
+        typer.Option(
+            "--from",
+            metavar="TEMPLATE",
+            help="token, escrow, fairness-gate, licence-gate, reviewers, or counter-ts in "
+            "AssemblyScript.",
+        ),
+    ] = "token",
+) -> None:
+    """Make a folder with the source, the ABI and the tests of a contract.
+
+    \b
+    aios contract new coin
+    aios contract new prize --from escrow
+    """
+    from p2p_aios.sdk.contracts.project import create_contract
+
+    files = create_contract(folder, template)
+    emit_fields({"folder": str(folder), "files": [file.name for file in files]})
+
+
+def build(folder: FolderArgument) -> None:
+    """Compile a folder to contract.wasm. The same source always gives the same bytes.
+
+    \b
+    aios contract build coin
+    """
+    from p2p_aios.sdk.contracts.project import MODULE, build_contract
+
+    wasm = build_contract(folder)
+    write_file(folder / MODULE, wasm)
+    emit_fields({"file": str(folder / MODULE), **_describe(wasm)})
+
+
+def check(code: CodeArgument) -> None:
+    """Tell whether nodes accept a module. If not, name the cause and the function.
+
+    \b
+    aios contract check coin
+    aios contract check coin/contract.wasm
+    """
+    from p2p_aios.sdk.contracts.project import read_contract
+
+    emit_fields({"verdict": "accepted", **_describe(read_contract(code))})
+
+
+def run_tests(
+    folder: FolderArgument,
+    options: Annotated[
+        list[str] | None, typer.Argument(metavar="[-- OPTIONS]", help="For pytest.")
+    ] = None,
+) -> None:
+    """Build a contract, and run its Python tests against a chain in one process.
+
+    \b
+    aios contract test coin
+    aios contract test coin -- -k allowance
+    """
+    from p2p_aios.sdk.contracts.project import INSTALL, build_contract
+
+    build_contract(folder)
+    if find_spec("pytest") is None:
+        raise Unavailable("pytest_missing", f"to run tests, {INSTALL}")
+    plugins = (
+        "--disable-plugin-autoload",
+        "-p",
+        "p2p_aios.solo.fixtures",
+        "-p",
+        "no:cacheprovider",
+    )
+    command = [sys.executable, "-P", "-m", "pytest", *plugins, "--tb=short", *(options or ())]
+    out = sys.stderr if current().is_json else None
+    status = subprocess.run(command, cwd=folder, stdout=out, check=False).returncode
+    if status == _NO_TESTS:
+        raise Invalid("tests_failed", f"no test has run; pytest looks for test_*.py in {folder}")
+    if status:
+        raise Invalid("tests_failed", "not all tests have passed")
+    if current().is_json:
+        emit_fields({"verdict": "passed"})
+
+
+def _describe(wasm: bytes) -> dict[str, object]:
+    from p2p_aios.sdk.contracts.abi import read_abi
+    from p2p_aios.vm.loading import check
+
+    program = check(wasm)
+    if not read_abi(wasm).methods:
+        warn("warning: it has no ABI, so the arguments of its methods are hexadecimal bytes")
+    return {
+        "code": sha256(wasm).hex(),
+        "bytes": len(wasm),
+        "methods": list(program.methods),
+        "load_gas": program.load_gas,
+    }

@@ -1,0 +1,32 @@
+"""Policies: contracts that may refuse what another chapter is about to do."""
+
+from p2p_aios.ledger.contracts.records import CONTRACTS, no_contract
+from p2p_aios.ledger.contracts.running import CallStack
+from p2p_aios.ledger.environment import Environment
+from p2p_aios.ledger.state import State
+from p2p_aios.types.contracts import ALLOW_MODEL, ALLOW_TASK, Policies, weight_of_gas
+from p2p_aios.units import Address
+from p2p_aios.vm.traps import Trapped
+
+
+def weigh_policies(policies: Policies | None) -> int:
+    return 0 if policies is None else weight_of_gas(policies.gas)
+
+
+def check_policies(state: State, policies: Policies | None) -> None:
+    """Raises Invalid(`unknown_contract`)."""
+    if policies and any(state.get(CONTRACTS, address) is None for address in policies.contracts):
+        raise no_contract()
+
+
+def ask_policies(
+    env: Environment, sender: Address, policies: Policies, method: str, arguments: bytes
+) -> None:
+    """Call `method` of each policy that has it. Raises Invalid with one of `CAUSES`."""
+    params, height = env.context.params, env.context.height
+    stack = CallStack(env.state, params, height, policies.gas, policies.preloads, is_read_only=True)
+    try:
+        for address in policies.contracts:
+            stack.call(sender, address, method, arguments, 0, instead=(ALLOW_TASK, ALLOW_MODEL))
+    except Trapped as trapped:
+        raise stack.refusal(trapped) from None

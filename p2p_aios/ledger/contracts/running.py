@@ -1,0 +1,184 @@
+"""The calls of one transaction: their gas, their nesting, and how they fail.
+
+Two rules make contracts easy to reason about. A contract that is running cannot be called again, so
+nobody sees it in the middle of a change. And a failure cannot be caught, so all calls of a
+transaction take effect, or none.
+"""
+
+from collections.abc import Iterable
+from typing import Final
+
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.errors import Invalid
+from p2p_aios.ledger.contracts.host import ContractHost
+from p2p_aios.ledger.contracts.records import (
+    CONTRACT_CODES,
+    CONTRACT_NUMBERS,
+    CONTRACTS,
+    ContractCode,
+    ContractPointer,
+    ContractRecord,
+    count_contracts,
+    number_key,
+)
+from p2p_aios.ledger.environment import Reported
+from p2p_aios.ledger.money.accounts import account_of, credit, debit
+from p2p_aios.ledger.state import State
+from p2p_aios.params import Params
+from p2p_aios.types.contracts import (
+    CALL_DEPTH_MAX,
+    CAUSES,
+    GAS_PER_BYTE,
+    INIT,
+    LOAD_BYTES_MAX,
+    PRELOADS_MAX,
+    ContractFailed,
+    ContractFrame,
+    Preload,
+    weight_of_gas,
+)
+from p2p_aios.types.event import Event
+from p2p_aios.types.money import Transferred
+from p2p_aios.units import Address, Amount, Hash, Height
+from p2p_aios.vm import loading
+from p2p_aios.vm.program import check_gas
+from p2p_aios.vm.traps import Meter, Trapped
+
+TRANSFER_GAS: Final = 200_000
+DEPLOY_GAS: Final = 400_000
+
+
+class CallStack:
+    """Runs contracts on a state. If one fails, the caller must undo the changes of all."""
+
+    def __init__(
+        self,
+        state: State,
+        params: Params,
+        height: Height,
+        gas: int,
+        preloads: Iterable[Preload] | None,
+        *,
+        is_read_only: bool = False,
+    ) -> None:
+        """preloads: None in a simulation, which finds out which ones are needed."""
+        self.state, self.params, self.height = state, params, height
+        self.meter = Meter(gas)
+        self.is_read_only = is_read_only
+        self.events: list[Event] = []
+        self.loaded: dict[Hash, int] = {}
+        """By code: the weight that preloads have paid."""
+        self._is_simulated = preloads is None
+        self._paid = {preload.code: preload.weight * GAS_PER_BYTE for preload in preloads or ()}
+        self._frames: list[ContractFrame] = []
+
+    def call(
+        self,
+        caller: Address,
+        contract: Address,
+        method: str,
+        arguments: bytes,
+        value: int,
+        instead: Iterable[str] = (),
+    ) -> bytes:
+        """Returns the output of the method. Raises Trapped.
+
+        instead: a contract with one of these methods need not have `method`. Then nothing runs.
+        """
+        is_running = any(frame.contract == contract for frame in self._frames)
+        self._frames.append(ContractFrame(contract, method))
+        if is_running:
+            raise Trapped("reentrancy")
+        if len(self._frames) > CALL_DEPTH_MAX:
+            raise Trapped("calls_too_deep")
+        compiled = self._load(contract)
+        methods, output = compiled.program.methods, b""
+        if method in methods and method != INIT:
+            output = self._run(compiled, caller, arguments, value)
+        elif not any(other in methods for other in instead):
+            raise Trapped("unknown_method")
+        self._frames.pop()
+        return output
+
+    def deploy(
+        self, deployer: Address, address: Address, wasm: bytes, arguments: bytes, value: int
+    ) -> ContractRecord:
+        """Raises Trapped, and Invalid as `loading.check`."""
+        state, code = self.state, sha256(wasm)
+        self._frames.append(ContractFrame(address, INIT))
+        self.meter.charge(DEPLOY_GAS)
+        self._pay_load(code, check_gas(wasm))
+        load_gas = loading.check(wasm).load_gas
+        number = count_contracts(state) + 1
+        record = ContractRecord(address, number, deployer, self.height, code, load_gas)
+        state.put(CONTRACTS, address, record)
+        state.put(CONTRACT_CODES, code, ContractCode(wasm))
+        for key in (b"", number_key(number)):
+            state.put(CONTRACT_NUMBERS, key, ContractPointer(address))
+        compiled = self._load(address)
+        if INIT in compiled.program.methods:
+            self._run(compiled, deployer, arguments, value)
+        elif arguments or value:
+            raise Trapped("value_unread" if value else "unknown_method")
+        self._frames.pop()
+        return record
+
+    def _load(self, contract: Address) -> "loading.Compiled":
+        """Pay for the code of a contract, and compile it if this process has not done so."""
+        record = self.state.get(CONTRACTS, contract)
+        if record is None:
+            raise Trapped("unknown_contract")
+        self._pay_load(record.code, record.load_gas)
+        return loading.load(
+            record.code, lambda: self.state.require(CONTRACT_CODES, record.code).wasm
+        )
+
+    def pay(self, sender: Address, recipient: Address, amount: int) -> None:
+        """Raises Trapped."""
+        if not amount:
+            return
+        self.require_writable()
+        self.meter.charge(TRANSFER_GAS)
+        if account_of(self.state, sender).balance < amount:
+            raise Trapped("funds_insufficient")
+        debit(self.state, sender, amount)
+        credit(self.state, recipient, amount)
+        self.events.append(Transferred(sender, recipient, Amount(amount)))
+
+    def require_writable(self) -> None:
+        if self.is_read_only:
+            raise Trapped("read_only")
+
+    def failure(self, trapped: Trapped) -> ContractFailed:
+        return ContractFailed(tuple(self._frames), trapped.cause, trapped.message)
+
+    def refusal(self, trapped: Trapped) -> Invalid:
+        """The error of a rule. Its receipt names the calls and the cause."""
+        return Reported(trapped.cause, CAUSES[trapped.cause]).showing(self.failure(trapped))
+
+    def _run(
+        self, compiled: "loading.Compiled", caller: Address, arguments: bytes, value: int
+    ) -> bytes:
+        frame = self._frames[-1]
+        self.meter.charge(compiled.program.start_gas)
+        self.pay(caller, frame.contract, value)
+        instance = compiled.instance(self.meter)
+        host = ContractHost(self, instance, frame.contract, caller, arguments, value)
+        instance.run(frame.method, host)
+        # Coins that a method has not looked at would be lost for good.
+        if value and not host.has_read_value:
+            raise Trapped("value_unread")
+        return host.result
+
+    def _pay_load(self, code: Hash, gas: int) -> None:
+        """Each transaction pays as if nothing were compiled: gas must not depend on a cache."""
+        weight = weight_of_gas(gas)
+        if self._is_simulated:
+            wanted = self.loaded | {code: max(weight, self.loaded.get(code, 0))}
+            if len(wanted) <= PRELOADS_MAX and sum(wanted.values()) <= LOAD_BYTES_MAX:
+                self.loaded = wanted
+                return
+        paid = self._paid.get(code, 0)
+        if gas > paid:
+            self.meter.charge(gas - paid)
+            self._paid[code] = gas

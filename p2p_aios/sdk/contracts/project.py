@@ -1,0 +1,163 @@
+"""The folder of a contract: its source, its ABI, and the module that is built from them.
+
+C is compiled by the Clang in the package `ziglang`, and AssemblyScript by its own compiler. Nothing
+of the machine gets into the module: no path, no time, no header of the system.
+"""
+
+import os
+import shutil
+import subprocess
+import tempfile
+from importlib.util import find_spec
+from pathlib import Path
+from typing import Final
+
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, decode_text, read_file
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.sdk.contracts.abi import ABI_SECTION, parse_abi, read_abi
+from p2p_aios.system.terminal import join_lines
+from p2p_aios.vm import loading
+from p2p_aios.vm.binary import find_custom, read_function_names, with_only_custom
+from p2p_aios.vm.program import read_program
+
+TEMPLATES: Final = Path(__file__).with_name("templates")
+HEADER: Final = "aios.h"
+MODULE: Final = "contract.wasm"
+ABI: Final = "contract.abi"
+SCRIPT: Final = "contract.ts"
+FILE_BYTES_MAX: Final = 16 << 20
+"""A module may be larger than the chain allows, as long as it has its debugging information."""
+COMPILE_S_MAX: Final = 60
+OUTPUT_LINES_MAX: Final = 40
+INSTALL: Final = 'install AIOS with its extra `contracts`: pip install ".[contracts]" in its folder'
+_CLANG: Final = (
+    *("clang", "--target=wasm32", "-mcpu=mvp", "-msign-ext", "-mbulk-memory-opt", "-std=c23"),
+    *("-Oz", "-ffreestanding", "-nostdinc", "-fwrapv", "-fno-strict-aliasing", "-Wall", "-Werror"),
+    *("-Wdate-time", "-fno-color-diagnostics", "-c"),
+)
+_LINKER: Final = ("wasm-ld", "--no-entry", "--stack-first", "-z", "stack-size=16384", "-O2")
+_ASC: Final = ("--runtime", "stub", "--use", "abort=", "-Oz", "--debug", "--noColors")
+
+
+def list_templates() -> list[str]:
+    return sorted(path.parent.name for path in TEMPLATES.glob(f"*/{ABI}"))
+
+
+def create_contract(folder: str | os.PathLike[str], template: str = "token") -> list[Path]:
+    """Copy a template into a new or empty folder. Returns its files.
+
+    Raises Invalid: `unknown_template`, `file_exists`; OSError.
+    """
+    folder, source = Path(folder), _find_template(template)
+    if os.path.lexists(folder) and (not folder.is_dir() or any(folder.iterdir())):
+        raise Invalid("file_exists", f"{folder} exists and is no empty folder; choose another name")
+    files = sorted(path for path in source.iterdir() if path.is_file())
+    files += [TEMPLATES / HEADER] if any(file.suffix == ".c" for file in files) else []
+    folder.mkdir(parents=True, exist_ok=True)
+    return [Path(shutil.copyfile(file, folder / file.name)) for file in files]
+
+
+def build_contract(folder: str | os.PathLike[str]) -> bytes:
+    """Compile a folder, and check the module as a node would. The same source gives the same bytes.
+
+    Raises Invalid: `source_missing`, `compile_failed`, and as `read_contract`;
+    Unavailable(`compiler_missing`).
+    """
+    folder = Path(folder).absolute()
+    sources = sorted(path.name for path in folder.glob("[!.]*.c"))
+    if not sources and not (folder / SCRIPT).exists():
+        why = f"{folder} is no folder with a .c file or {SCRIPT}; `aios contract new` makes one"
+        raise Invalid("source_missing", why)
+    with tempfile.TemporaryDirectory(prefix="aios-contract-") as scratch:
+        module = Path(scratch) / MODULE
+        if sources:
+            zig, objects = _find_zig(), [f"{scratch}/{n}.o" for n in range(len(sources))]
+            for source, made in zip(sources, objects, strict=True):
+                _compile(folder, zig, *_CLANG, f"./{source}", "-o", made)
+            _compile(folder, zig, *_LINKER, *objects, "-o", module)
+        else:
+            _compile(folder, _find_asc(folder), SCRIPT, *_ASC, "-o", module)
+        return _finish(module.read_bytes(), folder / ABI)
+
+
+def build_template(template: str) -> bytes:
+    """The module of a template. Raises Invalid(`unknown_template`), and as `build_contract`."""
+    with tempfile.TemporaryDirectory(prefix="aios-template-") as folder:
+        create_contract(folder, template)
+        return build_contract(folder)
+
+
+def read_contract(path: str | os.PathLike[str]) -> bytes:
+    """A module that nodes accept: built from a folder, or read from a file.
+
+    A file with an ABI in it stays as it is. Another one gets that of the `.abi` file beside it, if
+    there is one. Raises Invalid: `file_unreadable`, `abi_malformed`, and as `vm.loading.check`.
+    """
+    path = Path(path)
+    if path.is_dir():
+        return build_contract(path)
+    wasm = _read(path)
+    if find_custom(wasm, ABI_SECTION) is None and path.with_suffix(".abi").exists():
+        return _finish(wasm, path.with_suffix(".abi"))
+    loading.check(wasm)
+    return wasm
+
+
+def _finish(wasm: bytes, abi_file: Path) -> bytes:
+    """The module with its ABI, and without names and other custom sections."""
+    try:
+        abi = parse_abi(decode_text(_read(abi_file)))
+    except FileMalformed as fault:
+        raise Invalid("abi_malformed", f"{abi_file}: {fault}") from None
+    finished = with_only_custom(wasm, ABI_SECTION, str(abi).encode())
+    read_program(finished, read_function_names(wasm))
+    exported, described = loading.check(finished).methods, read_abi(finished).methods
+    for name in sorted({*exported} ^ {*described}):
+        where = "the code, but not in" if name in exported else "no code, but it is in"
+        raise Invalid("abi_malformed", f"the method `{name}` is in {where} {abi_file.name}")
+    return finished
+
+
+def _read(path: Path) -> bytes:
+    try:
+        return read_file(path, FILE_BYTES_MAX)
+    except (FileMissing, FileUnreadable) as fault:
+        raise Invalid("file_unreadable", str(fault)) from None
+    except FileMalformed as fault:
+        raise Invalid("code_too_large", f"{path}: {fault}") from None
+
+
+def _find_template(name: str) -> Path:
+    if name not in list_templates():
+        why = f"there is no template {name[:40]!r}; choose one of {', '.join(list_templates())}"
+        raise Invalid("unknown_template", why)
+    return TEMPLATES / name
+
+
+def _find_zig() -> Path:
+    package = find_spec("ziglang")
+    if package is None or package.origin is None:
+        raise Unavailable("compiler_missing", f"to compile C, {INSTALL}")
+    return Path(package.origin).with_name("zig")
+
+
+def _find_asc(folder: Path) -> str:
+    places = os.pathsep.join((str(folder / "node_modules" / ".bin"), *os.get_exec_path()))
+    found = shutil.which("asc", path=places)
+    if found is None:
+        raise Unavailable("compiler_missing", f"to compile {SCRIPT}, run `npm install` in {folder}")
+    return found
+
+
+def _compile(folder: Path, *command: str | Path) -> None:
+    try:
+        # Variables such as CPATH would change what the compiler does.
+        done = subprocess.run(
+            command, cwd=folder, env={"PATH": os.pathsep.join(os.get_exec_path())},
+            stdin=subprocess.DEVNULL, capture_output=True, timeout=COMPILE_S_MAX, check=False,
+        )  # fmt: skip
+    except subprocess.TimeoutExpired:
+        raise Invalid("compile_failed", f"the compiler took over {COMPILE_S_MAX} s") from None
+    if done.returncode:
+        said = (done.stderr or done.stdout).decode(errors="replace").expandtabs().splitlines()
+        raise Invalid("compile_failed", join_lines("the compiler says:", *said[:OUTPUT_LINES_MAX]))
