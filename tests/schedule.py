@@ -30,7 +30,18 @@ CALCULATIONS = {
 """Their slow tests only calculate, and wait for nothing. They run beside the large ones."""
 CALCULATION_S_MAX = 1800
 QUICK = (
-    *("codec", "crypto", "types", "trie", "ledger", "consensus", "mempool", "sync", "transcripts"),
+    *(
+        "codec",
+        "crypto",
+        "types",
+        "trie",
+        "vm",
+        "ledger",
+        "consensus",
+        "mempool",
+        "sync",
+        "transcripts",
+    ),
     *("store", "storage", "tables", "sdk", "compute/exact", "compute/aggregation"),
     "live/test_first_training.py",
 )

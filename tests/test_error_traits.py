@@ -19,6 +19,7 @@ BY_CODE = {
     "p2p_aios/cli/account/commands.py": "a receipt's code",
     "p2p_aios/cli/doctor/diagnosis.py": "names the remedy for a damaged file",
     "p2p_aios/cli/key/commands.py": "says which damage of a file it repairs",
+    "p2p_aios/ledger/contracts/queries.py": "the code of a contract",
     "p2p_aios/rpc/accounts/blocks.py": "a receipt's code",
     "p2p_aios/rpc/http/bodies.py": "the HTTP status that a code is told with",
     "p2p_aios/rpc/jsonrpc/faults.py": "the JSON-RPC number that a code is told with",
@@ -26,6 +27,7 @@ BY_CODE = {
     "compute/contributor/refusals.py": "lists the causes that may become public",
     "p2p_aios/rpc/jsonrpc/registry.py": "tells a misfit of the schema as one of the parameters",
     "p2p_aios/sdk/transactions.py": "a receipt's code",
+    "testnet/lab/bench/ledger/contracts.py": "a receipt's code",
     "testnet/demo/view.py": "why an update was paid, or not",
 }
 

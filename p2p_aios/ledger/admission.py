@@ -5,6 +5,7 @@
 behind the others, a transaction can be too early only for this node.
 """
 
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Final
 
@@ -23,6 +24,7 @@ from p2p_aios.ledger.money.records import Account
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.params import Params
+from p2p_aios.types.contracts import Preload
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Height
 
@@ -40,6 +42,7 @@ class Admissible:
     """Most units that the transaction can take from this account, including the fee."""
     weight: int
     """The space that it takes in a block."""
+    preloads: Sequence[Preload] = ()
 
 
 def check_admission(
@@ -79,4 +82,4 @@ def check_admission(
     # missing coins only from the receipt, after paying the fee.
     cost = body.fee + rule.spends(here, sender, body.action)
     check_funds(account, cost)
-    return Admissible(account, cost, weight)
+    return Admissible(account, cost, weight, rule.preloads(body.action))

@@ -41,6 +41,7 @@ from p2p_aios.types.contracts import Preload
 from p2p_aios.types.event import Event
 from p2p_aios.types.receipt import SUCCESS, Receipt
 from p2p_aios.types.transaction import CheckedTransaction
+from p2p_aios.vm.traps import EngineFailed
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,8 +81,8 @@ def execute_block(
     Raises Invalid if the block is invalid: `height_wrong`, `epoch_wrong`, `unknown_proposer`,
     `beacon_reveal_wrong`, `block_too_many_transactions`, `block_too_large`; for a transaction also
     `too_large`, `expired`, `expires_too_far`, `nonce_too_low`, `nonce_too_high`, `unknown_action`,
-    `fee_too_low`, `funds_insufficient`, and for a free one the codes of its action. Raises
-    Outdated if the chain uses a chapter that `rulebook` does not contain.
+    `fee_too_low`, `funds_insufficient`, `engine_failed`, and for a free one the codes of its
+    action. Raises Outdated if the chain uses a chapter that `rulebook` does not contain.
     """
     params = context.params
     if len(transactions) > params.block_transactions_max:
@@ -211,11 +212,17 @@ def _include(
         check_payable(here, rule, transaction, account)
     except Unavailable as error:
         raise Invalid(error.code, error.message, *error.traits) from None
+    unpaid = state.savepoint()
     take_fee_and_nonce(env, sender, account, body.fee)
     env.transaction = transaction.id
     mark, code = state.savepoint(), SUCCESS
     try:
         rule.apply(env, sender, body.action)
+    except EngineFailed as error:
+        state.rollback(unpaid)
+        env.fees -= body.fee
+        env.events.clear()
+        raise Invalid(error.code, error.message) from None
     except (Invalid, Unavailable) as error:
         state.rollback(mark)
         env.events[:] = error.events if isinstance(error, Reported) else ()

@@ -21,7 +21,7 @@ the nonce, before `add`.
 """
 
 from collections import OrderedDict
-from collections.abc import Callable, Iterable, Mapping
+from collections.abc import Callable, Iterable, Mapping, Sequence
 from dataclasses import dataclass
 from enum import IntEnum
 from typing import Final
@@ -31,6 +31,7 @@ from p2p_aios.mempool.entrance import check_client_nonce, check_gap, check_means
 from p2p_aios.mempool.eviction import cheapest, last_of_greediest
 from p2p_aios.mempool.lanes import Lane, Limits, Priority, is_free, price_weight
 from p2p_aios.mempool.queue import Entry, Queue, Rank, Ranking, choose
+from p2p_aios.types.contracts import Preload
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Address, Hash, Height
 
@@ -131,11 +132,13 @@ class Mempool:
         cost: int = 0,
         balance: int = 0,
         weight: int | None = None,
+        preloads: Sequence[Preload] = (),
     ) -> Added:
         """Add a transaction.
 
         cost: the largest amount that it can take from the sender's account.
         weight: the space that it takes in a block. By default, its bytes.
+        preloads: further weight, which it shares with all that have the same. Its price counts it.
         account_nonce, balance: those of the sender in the finalized state.
         is_heard: whether it came by gossip. Otherwise it came from a client, and this node sends it
         to others. replaces: id of a waiting transaction that the client wants to replace.
@@ -162,7 +165,7 @@ class Mempool:
             check_replacement(replaced.transaction, transaction)
         check_means(queue, replaced, cost, balance)
         weight = weight or len(transaction.raw)
-        rank = self._rank(transaction, weight)
+        rank = self._rank(transaction, weight + sum(preload.weight for preload in preloads))
         is_ready = nonce <= pending_nonce
         displaced = self._make_room(transaction, rank[0] if is_ready else WAITING_PRICE, replaced)
         # The gossip message itself is passed on, so this node need not send the transaction again.
@@ -170,6 +173,7 @@ class Mempool:
         entry = Entry(
             transaction, rank, weight, cost, is_told, now_height + REPEAT_BLOCKS, REPEAT_BLOCKS
         )
+        entry.preloads = frozenset(preloads)
         self._insert(entry, account_nonce)
         if is_ready:
             self._tell(self._queues[sender], nonce)

@@ -8,6 +8,7 @@ from itertools import islice
 from typing import Final
 
 from p2p_aios.mempool.lanes import is_free
+from p2p_aios.types.contracts import Preload
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Address
 
@@ -77,6 +78,8 @@ class Entry:
     """Height from which on it may be sent again."""
     pause: int
     """Number of blocks between the last two times."""
+    preloads: frozenset[Preload] = frozenset()
+    """They take space, too, unless another transaction of the block has the same."""
 
 
 @dataclass(slots=True)
@@ -150,7 +153,7 @@ def choose(
     begun = {transaction.sender: transaction.body.nonce + 1 for transaction in chosen}
     for account, nonce in begun.items():
         _take_turn(queues[account], nonce, turns, entry_of)
-    coming, misfits = iter(heads), 0
+    coming, misfits, preloads = iter(heads), 0, set[Preload]()
     head = next(coming, None)
     while len(chosen) < count_max and misfits < MISFITS_MAX:
         if head is not None and (not turns or head < turns[0]):
@@ -166,9 +169,15 @@ def choose(
         if entry.weight > weight_max:
             misfits += 1
             continue
+        weight = entry.weight
+        if entry.preloads:
+            weight += sum(preload.weight for preload in entry.preloads - preloads)
+            if weight > weight_max:
+                continue  # no misfit: most of the block may still be empty
+            preloads |= entry.preloads
         transaction = entry.transaction
         chosen.append(transaction)
-        weight_max -= entry.weight
+        weight_max -= weight
         queue = queues[transaction.sender]
         _take_turn(queue, transaction.body.nonce + 1, turns, entry_of)
     return chosen

@@ -25,6 +25,7 @@ from p2p_aios.ledger.learning.queries import GetTask, get_task
 from p2p_aios.ledger.money.queries import GetAccount, get_account
 from p2p_aios.ledger.query import Query
 from p2p_aios.node.genesis import ValidatorKeys, make_genesis, params_of
+from p2p_aios.params import Params
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.contracts import CallResult, Contract, deploy_contract, name_policies
 from p2p_aios.sdk.contracts.project import build_template
@@ -89,11 +90,11 @@ _TASK: Final = SubmitTask(
 class _Runner:
     """Calls into the thread of the node."""
 
-    token: TrioToken
+    loop: TrioToken
 
     def __call__(self, function: Callable[..., Awaitable[V]], *arguments: Any) -> V:
         try:
-            return trio.from_thread.run(function, *arguments, trio_token=self.token)
+            return trio.from_thread.run(function, *arguments, trio_token=self.loop)
         except AiosError as fault:
             raise fault.again() from None  # the report of a test shows only the test
 
@@ -107,6 +108,9 @@ class _SoloClient:
     async def read(self, query: Query[P, V], asked: P, height: Height | None = None) -> V:
         found = await self._solo.read(query, asked, height)
         return query.require(found, asked)
+
+    async def params(self) -> Params:
+        return self._solo.chain.params
 
     async def send_and_wait(self, key: KeyPair, action: Action, **_: Any) -> TransactionStatus:
         (id,) = await self._solo.act((key, action))

@@ -10,7 +10,6 @@ import weakref
 from collections.abc import Callable
 from contextvars import ContextVar
 from ctypes import byref, c_bool, c_size_t, c_void_p
-from functools import cache
 from struct import Struct
 from typing import Any, Final
 
@@ -24,14 +23,13 @@ from p2p_aios.vm.binary import malformed
 from p2p_aios.vm.interface import HOST_FUNCTIONS, HOST_MODULE
 from p2p_aios.vm.metering import FunctionType
 from p2p_aios.vm.opcodes import I32
-from p2p_aios.vm.program import Program
-from p2p_aios.vm.traps import Meter, Trapped
+from p2p_aios.vm.program import MeteredProgram
+from p2p_aios.vm.traps import EngineFailed, Meter, Trapped
 
 NATIVE_STACK_BYTES: Final = 2 << 20
 """Several times what `metering.STACK_ROOM` can take, so that this limit is never the one."""
 _SINGLE_PASS: Final = 1
 _TRAPS: Final = {
-    wasmtime.TrapCode.STACK_OVERFLOW.value: "stack_exhausted",
     wasmtime.TrapCode.MEMORY_OUT_OF_BOUNDS.value: "memory_out_of_bounds",
     wasmtime.TrapCode.TABLE_OUT_OF_BOUNDS.value: "indirect_call_wrong",
     wasmtime.TrapCode.INDIRECT_CALL_TO_NULL.value: "indirect_call_wrong",
@@ -81,33 +79,33 @@ class _Linker(wasmtime.Linker):
 
 
 class Compiled:
-    def __init__(self, program: Program, linked: wasmtime.InstancePre) -> None:
+    def __init__(self, program: MeteredProgram, linked: wasmtime.InstancePre) -> None:
         self.program, self.linked = program, linked._consume()
         weakref.finalize(self, _delete_linked, self.linked).atexit = False
 
-    def instance(self, meter: Meter) -> "Instance":
-        return Instance(self, meter)
+    def instance(self, meter: Meter) -> "RunningCall":
+        return RunningCall(self, meter)
 
 
 def validate(wasm: bytes) -> None:
     """Check the types of a module as its author wrote it. Only this keeps it from naming the
     globals and labels that rewriting adds. Raises Invalid(`code_malformed`)."""
     try:
-        wasmtime.Module.validate(_engine(), wasm)
+        wasmtime.Module.validate(_ENGINE, wasm)
     except wasmtime.WasmtimeError as error:
         raise malformed(" ".join(str(error).split())[:200]) from None
 
 
-def compile_program(program: Program) -> Compiled:
-    """For a program whose module is valid. Raises Invalid(`code_malformed`)."""
+def compile_program(program: MeteredProgram) -> Compiled:
+    """For a program whose module is valid. Raises EngineFailed."""
     try:
-        module = wasmtime.Module(_engine(), program.metered)
-        return Compiled(program, _linker()[0].instantiate_pre(module))
-    except wasmtime.WasmtimeError as error:
-        raise malformed(" ".join(str(error).split())[:200]) from None
+        module = wasmtime.Module(_ENGINE, program.metered)
+        return Compiled(program, _LINKER.instantiate_pre(module))
+    except wasmtime.WasmtimeError:
+        raise _failed("compile a valid module") from None
 
 
-class Instance:
+class RunningCall:
     """One call of a method. It is the memory that host functions read and write."""
 
     def __init__(self, compiled: Compiled, meter: Meter) -> None:
@@ -119,10 +117,10 @@ class Instance:
         """Run a method of the program, and take its gas from the meter.
 
         host: has a method for each of `HOST_FUNCTIONS`. These get unsigned integers, and may use
-        the meter, also for other instances. Raises Trapped, and whatever they raise.
+        the meter, also for other instances. Raises Trapped, EngineFailed, and what they raise.
         """
         self._host = host
-        store, token = _new_store(_engine().ptr(), None, None), _RUNNING.set(self)
+        store, token = _new_store(_ENGINE.ptr(), None, None), _RUNNING.set(self)
         try:
             self._context = _context_of(store)
             function = self._start(self._compiled.program.methods.index(method))
@@ -157,8 +155,8 @@ class Instance:
         made, trap = bindings.wasmtime_instance_t(), c_void_p()
         error = _instantiate(self._compiled.linked, self._context, byref(made), byref(trap))
         if error or trap:
-            # A checked program can always start. This must not become the result of a call.
-            raise MemoryError("wasmtime cannot make an instance")
+            _release(error, trap)
+            raise _failed("make an instance")
         name, length = byref(c_void_p()), byref(c_size_t())
 
         def export(place: int) -> Any:
@@ -185,14 +183,15 @@ class Instance:
     def _cause(self, error: int | None, trap: c_void_p) -> BaseException:
         code = ctypes.c_uint8()
         is_coded = bool(trap) and _trap_code(trap, byref(code))
-        _delete_trap(trap) if trap else _delete_error(error)
+        _release(error, trap)
         if self._error is not None:
             return self._error
         if self._get(self._gas) < 0:
             return Trapped("out_of_gas")
         if self._get(self._room) < 0:
             return Trapped("stack_exhausted")
-        invariant(is_coded and code.value in _TRAPS, "allowed instructions have no other traps")
+        if not is_coded or code.value not in _TRAPS:
+            return _failed("run a contract to its end")
         return Trapped(_TRAPS[code.value])
 
     def _get(self, counter: Any) -> int:
@@ -204,11 +203,21 @@ class Instance:
         _set_global(self._context, counter, byref(self._value))
 
 
-_RUNNING: Final[ContextVar[Instance]] = ContextVar("instance")
+_RUNNING: Final[ContextVar[RunningCall]] = ContextVar("instance")
 
 
-@cache
-def _engine() -> wasmtime.Engine:
+def _failed(what: str) -> EngineFailed:
+    return EngineFailed("engine_failed", f"wasmtime could not {what}")
+
+
+def _release(error: int | None, trap: c_void_p) -> None:
+    if trap:
+        _delete_trap(trap)
+    else:
+        _delete_error(error)
+
+
+def _make_engine() -> wasmtime.Engine:
     """A wrong combination of these settings ends the process."""
     config = wasmtime.Config()
     for feature in _UNUSED_FEATURES:
@@ -226,18 +235,15 @@ def _engine() -> wasmtime.Engine:
     return _Engine(config)
 
 
-@cache
-def _linker() -> tuple[wasmtime.Linker, list[Any]]:
-    """The linker, and its callbacks, which must live as long."""
-    linker, callbacks = _Linker(_engine()), []
+def _make_linker(engine: wasmtime.Engine) -> wasmtime.Linker:
+    linker = _Linker(engine)
     module = HOST_MODULE.encode()
     for name, kind in HOST_FUNCTIONS.items():
-        callbacks.append(_CALLBACK(_callback(name, kind)))
         signature = wasmtime.FuncType(*(list(map(_value_type, codes)) for codes in kind))
         named = (module, len(module), name.encode(), len(name))
-        error = _define(linker.ptr(), *named, signature.ptr(), callbacks[-1], None, None)
+        error = _define(linker.ptr(), *named, signature.ptr(), _CALLBACKS[name], None, None)
         invariant(not error, "each host function is defined once")
-    return linker, callbacks
+    return linker
 
 
 def _value_type(code: int) -> wasmtime.ValType:
@@ -254,9 +260,17 @@ def _callback(name: str, kind: FunctionType) -> Callable[..., int]:
             result = instance._serve(name, slots.unpack(ctypes.string_at(values, slots.size)))
             if result is not None:
                 result_at(values).value = result
-        except BaseException as error:  # noqa: BLE001 - `Instance.run` raises it again
+        except BaseException as error:  # noqa: BLE001 - `RunningCall.run` raises it again
             instance._error = error
             return int(_new_trap(b"host", 4))
         return 0
 
     return serve
+
+
+# Made at the import, because only one thread at a time can import a module.
+_CALLBACKS: Final = {
+    name: _CALLBACK(_callback(name, kind)) for name, kind in HOST_FUNCTIONS.items()
+}
+_ENGINE: Final = _make_engine()
+_LINKER: Final = _make_linker(_ENGINE)

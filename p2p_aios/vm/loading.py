@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Final
 
 from p2p_aios.errors import Invalid
 from p2p_aios.units import Hash
-from p2p_aios.vm.program import Program, read_program
+from p2p_aios.vm.program import MeteredProgram, read_program
 
 if TYPE_CHECKING:
     from p2p_aios.vm.engine import Compiled as Compiled
@@ -18,7 +18,7 @@ PROGRAMS_MAX: Final = 256
 """More than a block can pay for. A block counts the work for each only once."""
 
 
-def check(wasm: bytes) -> Program:
+def check(wasm: bytes) -> MeteredProgram:
     """The verdict of every node. Raises Invalid as `read_program` and `engine.validate`."""
     verdict = _judge(wasm)
     if isinstance(verdict, Invalid):
@@ -49,7 +49,7 @@ def _place(_: Hash) -> list["Compiled"]:
 
 
 @lru_cache(PROGRAMS_MAX)
-def _judge(wasm: bytes) -> Program | Invalid:
+def _judge(wasm: bytes) -> MeteredProgram | Invalid:
     from p2p_aios.vm.engine import validate
 
     try:

@@ -25,13 +25,16 @@ LOCALS_MAX: Final = 128
 """Of one function, with its parameters."""
 STACK_ROOM: Final = 32_768
 """What the frames of all running functions may take together. A frame takes FRAME_BASE, and one
-for each local, instruction and argument of a call: a compiler may give each its own place."""
+for each local, instruction, argument of a call, and pair of a local and a block: a compiler may
+give each its own place."""
 FRAME_BASE: Final = 16
 PAGE_GAS: Final = 100_000
 """For 64 KiB of memory."""
 BYTE_GAS: Final = 1
 """For each byte of `memory.copy` and `memory.fill`."""
 ENTRY_GAS: Final = 8
+MERGE_GAS: Final = 2
+"""For each pair of a branch and a local: the compiled code may copy all locals there."""
 FUNCTION_LOAD: Final = 130_000
 VALUE_LOAD: Final = 2_000
 """For each local, each argument of a call, and each label of a `br_table`."""
@@ -53,7 +56,7 @@ class FunctionType(NamedTuple):
 
 
 @dataclass(frozen=True, slots=True)
-class Surroundings:
+class ModuleIndex:
     """What a function needs to know of its module."""
 
     types: list[FunctionType]
@@ -84,7 +87,7 @@ def check_widths(types: bytes) -> None:
         raise forbidden("has a value that is no integer, such as a floating-point number")
 
 
-def meter_function(body: bytes, signature: FunctionType, module: Surroundings) -> tuple[bytes, int]:
+def meter_function(body: bytes, signature: FunctionType, module: ModuleIndex) -> tuple[bytes, int]:
     """The new entry of the code section, and the gas to compile it.
 
     The body may be invalid: only a validator of the original notices all faults. Raises Invalid:
@@ -122,9 +125,10 @@ def meter_function(body: bytes, signature: FunctionType, module: Surroundings) -
 class _Rewriter:
     """One pass through the instructions of a function."""
 
-    def __init__(self, module: Surroundings, cursor: Cursor, results: int, scratch: int) -> None:
-        """scratch: index of an added local."""
-        self._module, self._cursor, self._scratch = module, cursor, leb(scratch)
+    def __init__(self, module: ModuleIndex, cursor: Cursor, results: int, count: int) -> None:
+        """count: of its locals. One more is added for the sizes of operations on memory."""
+        self._locals = count
+        self._module, self._cursor, self._scratch = module, cursor, leb(count)
         self._labels = [_Label(0, results)]
         self._copied = cursor.at
         self._height = self._loops = 0
@@ -164,7 +168,10 @@ class _Rewriter:
     def _control(self, opcode: int, start: int) -> None:
         cursor, labels = self._cursor, self._labels
         if op.BLOCK <= opcode <= op.BR_TABLE:
-            self.branches += INSTRUCTIONS[opcode].edges
+            edges = INSTRUCTIONS[opcode].edges
+            self.branches += edges
+            self.gas += MERGE_GAS * self._locals * edges
+            self.size += self._locals * (opcode <= op.IF)
         match opcode:
             case op.BLOCK | op.LOOP | op.IF:
                 self._open(opcode == op.LOOP, cursor.byte())

@@ -17,7 +17,7 @@ from p2p_aios.vm.interface import HOST_FUNCTIONS, HOST_MODULE
 from p2p_aios.vm.metering import (
     PAGE_GAS,
     FunctionType,
-    Surroundings,
+    ModuleIndex,
     check_widths,
     forbidden,
     meter_function,
@@ -53,12 +53,11 @@ _OF_FUNCTION, _OF_MEMORY, _OF_GLOBAL = 0, 2, 3
 
 
 @dataclass(frozen=True, slots=True)
-class Program:
+class MeteredProgram:
     """A module that keeps to the limits. It may still be invalid: see `engine.validate`."""
 
     metered: bytes = field(repr=False)
     methods: tuple[str, ...]
-    imports: tuple[str, ...]
     pages: int
     load_gas: int
     """To check and compile it."""
@@ -67,11 +66,11 @@ class Program:
 
 
 def check_gas(wasm: bytes) -> int:
-    """The part of `Program.load_gas` that pays for `read_program`."""
+    """The part of `MeteredProgram.load_gas` that pays for `read_program`."""
     return MODULE_LOAD + BYTE_LOAD * len(wasm)
 
 
-def read_program(wasm: bytes, names: dict[int, str] | None = None) -> Program:
+def read_program(wasm: bytes, names: dict[int, str] | None = None) -> MeteredProgram:
     """names: of functions, for messages, if the module itself has lost them.
 
     Raises Invalid: `code_too_large`, `code_malformed`, `code_forbidden`, `code_too_complex`.
@@ -103,7 +102,7 @@ def read_program(wasm: bytes, names: dict[int, str] | None = None) -> Program:
     start = START_GAS + PAGE_GAS * parts.pages + ENTRY_START_GAS * parts.entries
     start += len(parts.sections.get(DATA, b""))
     metered = parts.write(bodies)
-    return Program(metered, tuple(parts.methods), tuple(parts.imports), parts.pages, load, start)
+    return MeteredProgram(metered, tuple(parts.methods), parts.pages, load, start)
 
 
 def _split(wasm: bytes) -> dict[int, bytes]:
@@ -149,7 +148,7 @@ class _Parts:
             raise malformed("the numbers of functions and of their bodies differ")
         if not self.methods:
             raise forbidden("the module exports no method, so nobody could call it")
-        self.module = Surroundings(self._types, self._functions, len(self._globals))
+        self.module = ModuleIndex(self._types, self._functions, len(self._globals))
         self.value_types = b"".join(
             (*(b"".join(kind) for kind in self._types), *(entry[:1] for entry in self._globals))
         )

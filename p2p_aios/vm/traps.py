@@ -2,6 +2,7 @@
 
 from dataclasses import dataclass
 
+from p2p_aios.errors import Unavailable
 from p2p_aios.vm.metering import STACK_ROOM
 
 
@@ -14,6 +15,11 @@ class Trapped(Exception):
         """One of `types.contracts.CAUSES`."""
         self.message = message
         """The contract's own words."""
+
+
+class EngineFailed(Unavailable):
+    """Wasmtime could not do what the rules allow. Another version or machine perhaps could, so this
+    must never become a result: a node neither proposes nor accepts a block in which it happens."""
 
 
 @dataclass(slots=True)

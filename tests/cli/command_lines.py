@@ -19,6 +19,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.crypto.pkcs8 import encode_pem
 from p2p_aios.node.chain.local_chain import open_chain
+from p2p_aios.sdk.contracts import create_contract
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.writer import SerialWriter
 from p2p_aios.types.genesis import chain_id
@@ -94,6 +95,14 @@ SAMPLES: Final[dict[str, str]] = {
     "TARGET": "copy.db",
     "pump in DATASET": "made",
     "EPOCH": "0",
+    "contract new FOLDER": "coin",
+    "contract build FOLDER": "contract",
+    "contract test FOLDER": "contract",
+    "FOLDER|FILE": "contract",
+    "CONTRACT": "1",
+    "METHOD": "supply",
+    "[ARGUMENTS]": "1",
+    "[-- OPTIONS]": "test_none.py",
     "--owner": "bob",
     "--mnist": "mnist",
     "OLD": "node.toml",
@@ -171,6 +180,7 @@ def fill(folder: Path) -> None:
     (folder / "bob.pem").chmod(0o600)
     (folder / "transfers.csv").write_text("to,amount\nbob,1\n")
     (folder / "task.toml").write_text(example_task().replace("[64, 64, 10]", "[6, 8, 3]"))
+    create_contract(folder / "contract")
     (folder / "base.bin").write_bytes(BASE)
     (folder / "test.bin").write_bytes(SHARD)
     save_local_data(folder / "data.npz", rows(1))

@@ -19,6 +19,7 @@ from p2p_aios.types.compute import (
     WorkerLeft,
     WorkerRegistered,
 )
+from p2p_aios.types.contracts import ContractFailed
 from p2p_aios.types.contribution import EpochClosed, EpochPaid, RewardPaid
 from p2p_aios.types.event import Event
 from p2p_aios.types.genesis import Genesis
@@ -110,7 +111,7 @@ class Books:
             if receipt.code == "ok":
                 self._enter_order(transaction)
             else:
-                assert receipt.events == ()
+                assert all(isinstance(event, ContractFailed) for event in receipt.events)
             for event in receipt.events:
                 self._enter_event(event)
         for event in execution.events:

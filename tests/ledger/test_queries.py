@@ -17,6 +17,7 @@ from p2p_aios.ledger.compute.queries import (
     list_workers,
 )
 from p2p_aios.ledger.compute.records import JobStatus
+from p2p_aios.ledger.contracts import queries as contracts
 from p2p_aios.ledger.datasets.checks import get_check
 from p2p_aios.ledger.datasets.queries import GetDataset, GetLineage, get_dataset, get_lineage
 from p2p_aios.ledger.fairness import queries as fairness
@@ -238,6 +239,8 @@ def test_what_does_not_exist_is_refused_with_a_reason() -> None:
         fairness.get_report: (GetModel(1), "unknown_report"),
         fairness.get_standard: (fairness.GetStandard(1), "unknown_standard"),
         fairness.get_verdict: (fairness.GetVerdict(1, 1), "unknown_audit"),
+        contracts.get_contract: (contracts.GetContract(ALICE.address), "unknown_contract"),
+        contracts.get_code: (contracts.GetContractCode(none), "unknown_code"),
         get_oracle: (NoParameters(), "oracle_absent"),
         get_rewards: (GetRewards(Epoch(99)), "unknown_rewards"),
         get_dataset: (GetDataset(none), "unknown_dataset"),

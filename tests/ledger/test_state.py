@@ -21,6 +21,7 @@ from p2p_aios.types.model_records import ImportModel
 from p2p_aios.types.registry import RetireValidator
 from p2p_aios.units import Amount, Epoch, Hash, Height
 from tests.ledger.compute.test_audits import finish_job
+from tests.ledger.contracts.deploying import COUNTER, Deployed
 from tests.ledger.datasets.test_checks import order as order_check
 from tests.ledger.datasets.test_datasets import register
 from tests.ledger.fairness import test_standards
@@ -141,6 +142,7 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     cloud.world.state |= {key: value for key, value in left.writes().items() if value}
     audited = test_standards.new_world()
     test_standards.settle(audited, test_standards.FAIR)
+    Deployed(audited, COUNTER).call("run")
     found |= check_records(cloud.world) | check_records(audited)
     assert found | {INFLUENCE_UNITS.prefix} == RULEBOOK.tables.keys()
 

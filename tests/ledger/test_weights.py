@@ -29,6 +29,8 @@ UNMEASURED: Final = {
     *("OfferRows", "WithdrawRows", "ImportModel"),
 }
 """With these, a stranger reaches only small records, or the same one in the whole block."""
+METERED: Final = {"DeployContract", "CallContract"}
+"""Their work is not that of Python. `aios bench contracts` measures it."""
 EXTEND = ExtendStorage(ZERO_HASH, 1)
 
 
@@ -67,7 +69,7 @@ def test_no_action_works_much_more_than_it_weighs() -> None:
             too_light[type(actions[0]).__name__] = steps
     assert not too_light
     known = {rule.action.__name__ for chapter in RULEBOOK.chapters for rule in chapter.rules}
-    assert known - {type(action).__name__ for action in chain.actions(0)} == UNMEASURED
+    assert known - {type(action).__name__ for action in chain.actions(0)} == UNMEASURED | METERED
 
 
 def test_a_few_heavy_transactions_fill_a_block() -> None:

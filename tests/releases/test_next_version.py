@@ -10,6 +10,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.activation.records import ACTIVE, active_version
 from p2p_aios.ledger.audit import audit_supply
 from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.contracts.records import CONTRACT_VALUES, value_key
 from p2p_aios.ledger.fairness.queries import AuditStatus, GetVerdict, get_verdict
 from p2p_aios.ledger.inclusion import least_fee
 from p2p_aios.ledger.jury import answer_seal
@@ -19,10 +20,12 @@ from p2p_aios.node.chain.replay import replay_chain
 from p2p_aios.sdk import Client
 from p2p_aios.types.activation import Edition
 from p2p_aios.types.compute import JobKind, SubmitJob
+from p2p_aios.types.contracts import contract_address
 from p2p_aios.types.learning_events import RoundSettled
 from p2p_aios.types.standards import OrderAudit, ReportAudit, SealAudit
 from p2p_aios.types.transaction import check_transaction
 from p2p_aios.units import AIOS
+from tests.ledger.contracts.deploying import COUNTER, call_of, deployment
 from tests.ledger.fairness.test_standards import FAIR, MODEL, STANDARD
 from tests.node.chain_backend import ChainBackend
 from tests.releases.freezing.frozen import RELEASES, thaw
@@ -65,15 +68,21 @@ async def test_the_open_task_and_the_voted_parameters_stay(release: str, tmp_pat
 
 @pytest.mark.slow
 @pytest.mark.parametrize("release", RELEASES)
-async def test_it_adopts_fairness_and_audits_a_model(release: str, tmp_path: Path) -> None:
+async def test_it_adopts_contracts_and_fairness(release: str, tmp_path: Path) -> None:
     frozen = thaw(tmp_path / "frozen", release)
     async with frozen.scripted() as stage:
         alice = KEYS["alice"]
-        with pytest.raises(Invalid, match="unknown_action"):
-            RULEBOOK.rules(stage.state).find(STANDARD)
-        for edition in (Edition("learning", 2), Edition("fairness", 1)):
+        for action in (STANDARD, deployment(COUNTER)):
+            with pytest.raises(Invalid, match="unknown_action"):
+                RULEBOOK.rules(stage.state).find(action)
+        for edition in (Edition("learning", 2), Edition("fairness", 1), Edition("contracts", 1)):
             await vote(stage, edition)
-        await stage.until(lambda: active_version(stage.state, "fairness"))
+        await stage.until(lambda: active_version(stage.state, "contracts"))
+        contract = contract_address(await stage.submit(alice, deployment(COUNTER)))
+        await stage.do((alice, call_of(contract, COUNTER)))
+        assert stage.state.require(CONTRACT_VALUES, value_key(contract, b"")).value == bytes(
+            [1, 0, 0, 0]
+        )
         for action in (MODEL, STANDARD):
             await stage.do((alice, action))
         audit, chain = await stage.submit(alice, OrderAudit(1, 1)), stage.chain

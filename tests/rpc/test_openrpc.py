@@ -11,6 +11,7 @@ from jsonschema import Draft7Validator
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.codec.limits import Size
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, InvariantBroken
 from p2p_aios.ledger.chapters import RULEBOOK
@@ -24,12 +25,14 @@ from p2p_aios.sdk.socket import open_socket
 from p2p_aios.types.action import Action
 from p2p_aios.types.cardchecks import SEALED_SALT_BYTES, OrderCheck
 from p2p_aios.types.compute import JobKind, SubmitJob
+from p2p_aios.types.contracts import contract_address
 from p2p_aios.types.grants import WRAPPED_BYTES, Grant, GrantFile
 from p2p_aios.types.model_records import ImportModel
 from p2p_aios.types.standards import OrderAudit, ReportAudit, SealAudit
 from p2p_aios.types.storage import OfferStorage, OrderStorage
 from p2p_aios.types.views import BlockSummary, EventNotice, NodeStatus, PeerView, ReceiptNotice
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Hash, Height, Millis
+from tests.ledger.contracts.deploying import COUNTER, deployment
 from tests.ledger.datasets.test_datasets import record
 from tests.ledger.fairness.test_standards import MODEL, STANDARD, UNFAIR
 from tests.ledger.learning.test_examiners import offer
@@ -65,6 +68,7 @@ WITHOUT_PARAMETERS = (
     "supply.history",
     "worker.list",
 )
+OWN_TESTS = ("storage.", "object.", "data.", "fairness.", "contract.")
 
 
 def validator(described: dict[str, Any]) -> Draft7Validator:
@@ -256,7 +260,7 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
         "subscribe",
         "unsubscribe",
         "oracle.get",  # This chain has no oracle.
-    } | {name for name in METHODS if name.startswith(("storage.", "object.", "data.", "fair"))}
+    } | {name for name in METHODS if name.startswith(OWN_TESTS)}
     assert {*questions, *submissions} == set(METHODS) - elsewhere
 
 
@@ -275,6 +279,27 @@ async def test_answers_about_fairness_satisfy_their_schemas() -> None:
             "fairness.verdict": {"model": 1, "standard": 1},
         }.items():
             check(name, asked, (await served.call(name, asked))["result"])
+
+
+async def test_answers_about_contracts_satisfy_their_schemas() -> None:
+    async with serving() as served:
+        (id,) = await served.backend.act((ALICE, deployment(COUNTER)))
+        address = format_address(contract_address(id))
+        for name, asked in (
+            ("contract.get", {"address": address}),
+            ("contract.list", {}),
+            ("contract.code", {"code": sha256(COUNTER).hex()}),
+            ("contract.value", {"address": address, "key": ""}),
+            ("contract.simulate", {"contract": address, "method_name": "run"}),
+            ("contract.simulate", {"contract": address, "method_name": "other", "height": 1}),
+            ("contract.simulate_deploy", {"code": COUNTER.hex()}),
+        ):
+            check(name, asked, (await served.call(name, asked))["result"])
+
+
+def test_no_query_has_a_parameter_that_the_client_cannot_pass() -> None:
+    names = {field.name for query in RULEBOOK.queries for field in fields(query.parameters)}
+    assert not names & {"method", "result", "height"}
 
 
 async def test_proofs_satisfy_their_schemas(tmp_path: Path) -> None:

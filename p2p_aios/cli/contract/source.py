@@ -14,7 +14,7 @@ from p2p_aios.cli.shell.session import current
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, Unavailable
 
-FolderArgument = Annotated[Path, typer.Argument(metavar="FOLDER", help="Folder of the contract.")]
+ProjectArgument = Annotated[Path, typer.Argument(metavar="FOLDER", help="Folder of the contract.")]
 CodeArgument = Annotated[
     Path, typer.Argument(metavar="FOLDER|FILE", help="A folder, which is built, or a .wasm file.")
 ]
@@ -23,7 +23,7 @@ _NO_TESTS = 5
 
 
 def new(
-    folder: FolderArgument,
+    folder: ProjectArgument,
     template: Annotated[
         str,
         typer.Option(
@@ -46,7 +46,7 @@ def new(
     emit_fields({"folder": str(folder), "files": [file.name for file in files]})
 
 
-def build(folder: FolderArgument) -> None:
+def build(folder: ProjectArgument) -> None:
     """Compile a folder to contract.wasm. The same source always gives the same bytes.
 
     \b
@@ -72,7 +72,7 @@ def check(code: CodeArgument) -> None:
 
 
 def run_tests(
-    folder: FolderArgument,
+    folder: ProjectArgument,
     options: Annotated[
         list[str] | None, typer.Argument(metavar="[-- OPTIONS]", help="For pytest.")
     ] = None,

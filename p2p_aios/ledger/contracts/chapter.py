@@ -8,6 +8,7 @@ from typing import Final
 
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.ledger.chapter import Chapter, Rule, Situation
+from p2p_aios.ledger.contracts.context import CallContext
 from p2p_aios.ledger.contracts.queries import QUERIES
 from p2p_aios.ledger.contracts.records import (
     CONTRACT_CODES,
@@ -28,7 +29,7 @@ from p2p_aios.types.contracts import (
     weight_of_gas,
 )
 from p2p_aios.units import Address
-from p2p_aios.vm.traps import Trapped
+from p2p_aios.vm.traps import Meter, Trapped
 
 NAME: Final = "contracts"
 CONTRACT_BYTES: Final = 256
@@ -42,8 +43,8 @@ def deploy_contract(env: Environment, sender: Address, action: DeployContract) -
         record = stack.deploy(sender, address, action.code, action.arguments, action.value)
     except Trapped as trapped:
         raise stack.refusal(trapped) from None
-    used = action.gas - stack.meter.gas
-    env.events += (*stack.events, ContractDeployed(address, sender, record.code, used))
+    used = action.gas - stack.context.meter.gas
+    env.events += (*stack.context.events, ContractDeployed(address, sender, record.code, used))
 
 
 def call_contract(env: Environment, sender: Address, action: CallContract) -> None:
@@ -53,8 +54,11 @@ def call_contract(env: Environment, sender: Address, action: CallContract) -> No
         output = stack.call(sender, action.contract, action.method, action.arguments, action.value)
     except Trapped as trapped:
         raise stack.refusal(trapped) from None
-    used = action.gas - stack.meter.gas
-    env.events += (*stack.events, ContractReturned(action.contract, action.method, output, used))
+    used = action.gas - stack.context.meter.gas
+    env.events += (
+        *stack.context.events,
+        ContractReturned(action.contract, action.method, output, used),
+    )
 
 
 def _check_call(here: Situation, _: Address, action: CallContract) -> None:
@@ -64,7 +68,8 @@ def _check_call(here: Situation, _: Address, action: CallContract) -> None:
 
 
 def _stack(env: Environment, action: DeployContract | CallContract) -> CallStack:
-    return CallStack(env.state, env.context.params, env.context.height, action.gas, action.preloads)
+    context = CallContext(env.state, env.context.params, env.context.height, Meter(action.gas))
+    return CallStack(context, action.preloads)
 
 
 def _weigh(action: DeployContract | CallContract) -> int:

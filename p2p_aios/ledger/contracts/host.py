@@ -3,12 +3,14 @@
 docs/reference/host.md describes them. Each takes its gas before it works.
 """
 
+from collections.abc import Callable
 from typing import TYPE_CHECKING, Final
 
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import address_of, is_signed
 from p2p_aios.ledger.contracts import readings
-from p2p_aios.ledger.contracts.records import CONTRACT_VALUES, ContractValue
+from p2p_aios.ledger.contracts.context import CallContext
+from p2p_aios.ledger.contracts.records import CONTRACT_VALUES, ContractValue, value_key
 from p2p_aios.ledger.money.accounts import account_of
 from p2p_aios.types.contracts import (
     DATA_BYTES_MAX,
@@ -22,8 +24,7 @@ from p2p_aios.vm.program import METHOD_NAME
 from p2p_aios.vm.traps import Trapped
 
 if TYPE_CHECKING:
-    from p2p_aios.ledger.contracts.running import CallStack
-    from p2p_aios.vm.engine import Instance
+    from p2p_aios.vm.engine import RunningCall
 
 HOST_GAS: Final = 12_000
 """For each call of a host function. The other prices come on top."""
@@ -41,14 +42,17 @@ class ContractHost:
 
     def __init__(
         self,
-        stack: "CallStack",
-        memory: "Instance",
+        context: CallContext,
+        call: Callable[[Address, Address, str, bytes, int], bytes],
+        memory: "RunningCall",
         contract: Address,
         caller: Address,
         arguments: bytes,
         value: int,
     ) -> None:
-        self._stack, self._memory, self._state = stack, memory, stack.state
+        """call: `CallStack.call`."""
+        self._context, self._call = context, call
+        self._memory, self._state = memory, context.state
         self._contract, self._caller = contract, caller
         self._arguments, self._value = arguments, value
         self.result = b""
@@ -82,7 +86,7 @@ class ContractHost:
 
     def height(self) -> int:
         self._charge()
-        return self._stack.height
+        return self._context.height
 
     def storage_read(self, key_at: int, key_size: int, buffer_at: int, capacity: int) -> int:
         self._charge(READ_GAS)
@@ -90,7 +94,7 @@ class ContractHost:
         return ABSENT if stored is None else self._offer(stored.value, buffer_at, capacity)
 
     def storage_write(self, key_at: int, key_size: int, data_at: int, size: int) -> None:
-        self._stack.require_writable()
+        self._context.require_writable()
         self._charge(WRITE_GAS + _kept(key_size) + _kept(size))
         key, data = self._key(key_at, key_size), self._data(data_at, size)
         self._state.put(CONTRACT_VALUES, key, ContractValue(data) if data else None)
@@ -101,13 +105,13 @@ class ContractHost:
 
     def transfer(self, address_at: int, amount: int) -> None:
         self._charge()
-        self._stack.pay(self._contract, self._address(address_at), amount)
+        self._context.pay(self._contract, self._address(address_at), amount)
 
     def emit(self, name_at: int, name_size: int, data_at: int, size: int) -> None:
-        self._stack.require_writable()
+        self._context.require_writable()
         self._charge(EVENT_GAS + _kept(name_size) + _kept(size))
         name, data = self._name(name_at, name_size), self._data(data_at, size)
-        self._stack.events.append(ContractEmitted(self._contract, name, data))
+        self._context.events.append(ContractEmitted(self._contract, name, data))
 
     def call(
         self,
@@ -122,7 +126,7 @@ class ContractHost:
     ) -> int:
         self._charge(CALL_GAS)
         callee, method = self._address(address_at), self._name(name_at, name_size)
-        output = self._stack.call(self._contract, callee, method, self._data(data_at, size), value)
+        output = self._call(self._contract, callee, method, self._data(data_at, size), value)
         return self._offer(output, buffer_at, capacity)
 
     def sha256(self, data_at: int, size: int, hash_at: int) -> None:
@@ -140,31 +144,31 @@ class ContractHost:
 
     def read_task(self, id_at: int, record_at: int) -> int:
         self._charge()
-        return self._give(readings.task(self._stack, self._memory.read(id_at, 32)), record_at)
+        return self._give(readings.task(self._context, self._memory.read(id_at, 32)), record_at)
 
     def read_model(self, number: int, record_at: int) -> int:
         self._charge()
-        return self._give(readings.model(self._stack, number), record_at)
+        return self._give(readings.model(self._context, number), record_at)
 
     def read_metric(self, number: int, name_at: int, name_size: int, value_at: int) -> int:
         self._charge()
         name = self._name(name_at, name_size)
-        return self._give(readings.metric(self._stack, number, name), value_at)
+        return self._give(readings.metric(self._context, number, name), value_at)
 
     def read_fairness(self, number: int, standard: int, record_at: int) -> int:
         self._charge()
-        return self._give(readings.fairness(self._stack, number, standard), record_at)
+        return self._give(readings.fairness(self._context, number, standard), record_at)
 
     def read_dataset(self, id_at: int, record_at: int) -> int:
         self._charge()
-        return self._give(readings.dataset(self._stack, self._memory.read(id_at, 32)), record_at)
+        return self._give(readings.dataset(self._context, self._memory.read(id_at, 32)), record_at)
 
     def read_score(self, address_at: int, record_at: int) -> None:
         self._charge()
-        self._give(readings.score(self._stack, self._address(address_at)), record_at)
+        self._give(readings.score(self._context, self._address(address_at)), record_at)
 
     def _charge(self, gas: int = 0) -> None:
-        self._stack.meter.charge(HOST_GAS + gas)
+        self._context.meter.charge(HOST_GAS + gas)
 
     def _data(self, pointer: int, size: int, most: int = DATA_BYTES_MAX) -> bytes:
         if size > most:
@@ -172,7 +176,7 @@ class ContractHost:
         return self._memory.read(pointer, size)
 
     def _key(self, pointer: int, size: int) -> bytes:
-        return self._contract + self._data(pointer, size, KEY_BYTES_MAX)
+        return value_key(self._contract, self._data(pointer, size, KEY_BYTES_MAX))
 
     def _address(self, pointer: int) -> Address:
         return Address(self._memory.read(pointer, 20))

@@ -1,12 +1,13 @@
 """Policies: contracts that may refuse what another chapter is about to do."""
 
+from p2p_aios.ledger.contracts.context import CallContext
 from p2p_aios.ledger.contracts.records import CONTRACTS, no_contract
 from p2p_aios.ledger.contracts.running import CallStack
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.state import State
 from p2p_aios.types.contracts import ALLOW_MODEL, ALLOW_TASK, Policies, weight_of_gas
 from p2p_aios.units import Address
-from p2p_aios.vm.traps import Trapped
+from p2p_aios.vm.traps import Meter, Trapped
 
 
 def weigh_policies(policies: Policies | None) -> int:
@@ -24,7 +25,8 @@ def ask_policies(
 ) -> None:
     """Call `method` of each policy that has it. Raises Invalid with one of `CAUSES`."""
     params, height = env.context.params, env.context.height
-    stack = CallStack(env.state, params, height, policies.gas, policies.preloads, is_read_only=True)
+    context = CallContext(env.state, params, height, Meter(policies.gas), is_read_only=True)
+    stack = CallStack(context, policies.preloads)
     try:
         for address in policies.contracts:
             stack.call(sender, address, method, arguments, 0, instead=(ALLOW_TASK, ALLOW_MODEL))

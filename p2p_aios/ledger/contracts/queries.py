@@ -6,6 +6,7 @@ from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.contracts.context import CallContext
 from p2p_aios.ledger.contracts.records import (
     CONTRACT_CODES,
     CONTRACT_NUMBERS,
@@ -18,6 +19,7 @@ from p2p_aios.ledger.contracts.records import (
     count_contracts,
     no_contract,
     number_key,
+    value_key,
 )
 from p2p_aios.ledger.contracts.running import CallStack
 from p2p_aios.ledger.query import query
@@ -39,7 +41,7 @@ from p2p_aios.types.contracts import (
 from p2p_aios.types.event import Events
 from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.units import ZERO_HASH, Address, Amount, Hash, Height
-from p2p_aios.vm.traps import Trapped
+from p2p_aios.vm.traps import Meter, Trapped
 
 NOBODY: Final = Address(bytes(20))
 NO_COINS: Final = Amount(0)
@@ -127,7 +129,7 @@ def get_code(state: State, _: Params, asked: GetContractCode) -> ContractCode | 
 @query("contract.value", GetContractValue, ContractValue)
 def get_value(state: State, _: Params, asked: GetContractValue) -> ContractValue:
     """What a contract has stored under a key. Empty if there is nothing."""
-    return state.get(CONTRACT_VALUES, asked.address + asked.key) or ContractValue(b"")
+    return state.get(CONTRACT_VALUES, value_key(asked.address, asked.key)) or ContractValue(b"")
 
 
 @query("contract.simulate", SimulateCall, CallOutcome, is_slow=True)
@@ -155,7 +157,8 @@ def simulate_deploy(state: State, params: Params, asked: SimulateDeploy) -> Call
 
 
 def _simulate(state: State, params: Params, run: Callable[[CallStack], bytes]) -> CallOutcome:
-    stack = CallStack(state, params, Height(state.require(CHAIN).height + 1), GAS_MAX, None)
+    context = CallContext(state, params, Height(state.require(CHAIN).height + 1), Meter(GAS_MAX))
+    stack = CallStack(context, None)
     mark, output, failure = state.savepoint(), b"", None
     try:
         output = run(stack)
@@ -166,7 +169,7 @@ def _simulate(state: State, params: Params, run: Callable[[CallStack], bytes]) -
     preloads = tuple(Preload(code, weight) for code, weight in stack.loaded.items())
     if failure is not None:
         return CallOutcome(b"", (), 0, preloads, failure)
-    return CallOutcome(output, tuple(stack.events), GAS_MAX - stack.meter.gas, preloads, None)
+    return CallOutcome(output, tuple(context.events), GAS_MAX - context.meter.gas, preloads, None)
 
 
 QUERIES: Final = (get_contract, list_contracts, get_code, get_value, simulate_call, simulate_deploy)

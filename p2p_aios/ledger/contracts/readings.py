@@ -6,8 +6,9 @@ gets a few fields in a fixed layout, which is part of the host interface. None: 
 
 from collections.abc import Iterable
 from struct import Struct
-from typing import TYPE_CHECKING, Final
+from typing import Final
 
+from p2p_aios.ledger.contracts.context import CallContext
 from p2p_aios.ledger.datasets.records import DATASETS
 from p2p_aios.ledger.environment import epoch_of
 from p2p_aios.ledger.fairness.intervals import Estimate
@@ -20,9 +21,6 @@ from p2p_aios.ledger.registry.backing import contribution_of
 from p2p_aios.ledger.shares.influence import decayed
 from p2p_aios.types.model_records import ModelRecord
 from p2p_aios.units import UINT64_MAX, ZERO_HASH, Address
-
-if TYPE_CHECKING:
-    from p2p_aios.ledger.contracts.running import CallStack
 
 RECORD_GAS: Final = 150_000
 ENTRY_GAS: Final = 5_000
@@ -42,13 +40,13 @@ DATASET_LAYOUT: Final = Struct("<4Q20s4x32s")
 SCORE_LAYOUT: Final = Struct("<2Q")
 
 
-def task(stack: "CallStack", id: bytes) -> bytes | None:
-    stack.meter.charge(RECORD_GAS)
-    record = stack.state.get(TASKS, id)
+def task(context: CallContext, id: bytes) -> bytes | None:
+    context.meter.charge(RECORD_GAS)
+    record = context.state.get(TASKS, id)
     if record is None:
         return None
     spec = record.spec
-    stack.meter.charge(ENTRY_GAS * (len(spec.contributors) + len(record.best_tallies)))
+    context.meter.charge(ENTRY_GAS * (len(spec.contributors) + len(record.best_tallies)))
     datasets, purpose = (spec.data.datasets, spec.data.purpose) if spec.data else ((), 0)
     is_finished = record.status is TaskStatus.FINISHED
     models = (record.record or 0, spec.parent or 0)
@@ -56,64 +54,67 @@ def task(stack: "CallStack", id: bytes) -> bytes | None:
     return TASK_LAYOUT.pack(*counts, record.submitter, b"".join(datasets))
 
 
-def model(stack: "CallStack", number: int) -> bytes | None:
-    record = _model(stack, number)
+def model(context: CallContext, number: int) -> bytes | None:
+    record = _model(context, number)
     if record is None:
         return None
     counts = (record.height, record.parent or 0, record.score.rows if record.score else 0)
     return MODEL_LAYOUT.pack(*counts, record.owner, record.task or ZERO_HASH)
 
 
-def metric(stack: "CallStack", number: int, name: str) -> bytes | None:
-    record = _model(stack, number)
+def metric(context: CallContext, number: int, name: str) -> bytes | None:
+    record = _model(context, number)
     values = [metric.value for metric in (record.metrics if record else ()) if metric.name == name]
     return METRIC_LAYOUT.pack(values[0]) if values else None
 
 
-def fairness(stack: "CallStack", number: int, standard: int) -> bytes | None:
+def fairness(context: CallContext, number: int, standard: int) -> bytes | None:
     """By the latest audit under a standard. Standard 0: by the test rows of the model's task."""
     if not standard:
-        record = _model(stack, number)
+        record = _model(context, number)
         if record is None or record.fairness is None:
             return None
-        _charge_report(stack, len(record.tallies))
+        _charge_report(context, len(record.tallies))
         return _report(0, make_report(record.fairness, record.model.objective, record.tallies))
-    stack.meter.charge(AUDIT_GAS)
-    audit = latest_audit(stack.state, number, standard)
+    context.meter.charge(AUDIT_GAS)
+    audit = latest_audit(context.state, number, standard)
     if audit is None:
         return None
-    _charge_report(stack, len(audit.finding.tallies if audit.finding else ()))
-    verdict = judge_audit(audit, stack.state.require(STANDARDS, standard_key(standard)))
+    _charge_report(context, len(audit.finding.tallies if audit.finding else ()))
+    verdict = judge_audit(audit, context.state.require(STANDARDS, standard_key(standard)))
     return _report(verdict.status, verdict.report)
 
 
-def dataset(stack: "CallStack", id: bytes) -> bytes | None:
-    stack.meter.charge(RECORD_GAS)
-    record = stack.state.get(DATASETS, id)
+def dataset(context: CallContext, id: bytes) -> bytes | None:
+    context.meter.charge(RECORD_GAS)
+    record = context.state.get(DATASETS, id)
     if record is None:
         return None
-    stack.meter.charge(ENTRY_GAS * len(record.terms.users or ()))
+    context.meter.charge(ENTRY_GAS * len(record.terms.users or ()))
     terms = sum({1 << code for code in record.terms.codes})
     counts = (terms, record.height, record.uses, record.next is not None)
     return DATASET_LAYOUT.pack(*counts, record.owner, record.metadata)
 
 
-def score(stack: "CallStack", address: Address) -> bytes:
-    stack.meter.charge(RECORD_GAS)
-    record, epoch = contribution_of(stack.state, address), epoch_of(stack.height, stack.params)
-    influence = decayed(stack.state, epoch, address, record.influence)
+def score(context: CallContext, address: Address) -> bytes:
+    context.meter.charge(RECORD_GAS)
+    record, epoch = (
+        contribution_of(context.state, address),
+        epoch_of(context.height, context.params),
+    )
+    influence = decayed(context.state, epoch, address, record.influence)
     return SCORE_LAYOUT.pack(min(influence, UINT64_MAX), min(record.pash, UINT64_MAX))
 
 
-def _model(stack: "CallStack", number: int) -> ModelRecord | None:
-    stack.meter.charge(RECORD_GAS)
-    record = stack.state.get(MODELS, model_key(number))
-    stack.meter.charge(ENTRY_GAS * len(record.tallies if record else ()))
+def _model(context: CallContext, number: int) -> ModelRecord | None:
+    context.meter.charge(RECORD_GAS)
+    record = context.state.get(MODELS, model_key(number))
+    context.meter.charge(ENTRY_GAS * len(record.tallies if record else ()))
     return record
 
 
-def _charge_report(stack: "CallStack", groups: int) -> None:
-    stack.meter.charge(groups * (GROUP_GAS + groups * PAIR_GAS))
+def _charge_report(context: CallContext, groups: int) -> None:
+    context.meter.charge(groups * (GROUP_GAS + groups * PAIR_GAS))
 
 
 def _report(status: int, report: FairnessReport | None) -> bytes:

@@ -4,6 +4,7 @@ from dataclasses import dataclass, field
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import Count, table
@@ -48,13 +49,18 @@ CONTRACTS: Final = table(b"\x44", ContractRecord, remembered=256)
 CONTRACT_CODES: Final = table(b"\x45", ContractCode)
 """By sha256."""
 CONTRACT_VALUES: Final = table(b"\x46", ContractValue)
-"""By the address of the contract, followed by its key."""
+"""By `value_key`."""
 CONTRACT_NUMBERS: Final = table(b"\x47", ContractPointer)
 """By `number_key`. The empty key has the newest contract."""
 
 
 def number_key(number: int) -> bytes:
     return number.to_bytes(8, "big")
+
+
+def value_key(contract: Address, key: bytes) -> bytes:
+    """Hashed, because proofs can have keys of at most 64 bytes."""
+    return contract + sha256(key)
 
 
 def count_contracts(state: State) -> int:

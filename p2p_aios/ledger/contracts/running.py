@@ -10,6 +10,7 @@ from typing import Final
 
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.contracts.context import CallContext
 from p2p_aios.ledger.contracts.host import ContractHost
 from p2p_aios.ledger.contracts.records import (
     CONTRACT_CODES,
@@ -22,9 +23,6 @@ from p2p_aios.ledger.contracts.records import (
     number_key,
 )
 from p2p_aios.ledger.environment import Reported
-from p2p_aios.ledger.money.accounts import account_of, credit, debit
-from p2p_aios.ledger.state import State
-from p2p_aios.params import Params
 from p2p_aios.types.contracts import (
     CALL_DEPTH_MAX,
     CAUSES,
@@ -37,35 +35,21 @@ from p2p_aios.types.contracts import (
     Preload,
     weight_of_gas,
 )
-from p2p_aios.types.event import Event
-from p2p_aios.types.money import Transferred
-from p2p_aios.units import Address, Amount, Hash, Height
+from p2p_aios.units import Address, Hash
 from p2p_aios.vm import loading
 from p2p_aios.vm.program import check_gas
-from p2p_aios.vm.traps import Meter, Trapped
+from p2p_aios.vm.traps import Trapped
 
-TRANSFER_GAS: Final = 200_000
 DEPLOY_GAS: Final = 400_000
 
 
 class CallStack:
     """Runs contracts on a state. If one fails, the caller must undo the changes of all."""
 
-    def __init__(
-        self,
-        state: State,
-        params: Params,
-        height: Height,
-        gas: int,
-        preloads: Iterable[Preload] | None,
-        *,
-        is_read_only: bool = False,
-    ) -> None:
+    def __init__(self, context: CallContext, preloads: Iterable[Preload] | None) -> None:
         """preloads: None in a simulation, which finds out which ones are needed."""
-        self.state, self.params, self.height = state, params, height
-        self.meter = Meter(gas)
-        self.is_read_only = is_read_only
-        self.events: list[Event] = []
+        self.context = context
+        self._state, self._meter = context.state, context.meter
         self.loaded: dict[Hash, int] = {}
         """By code: the weight that preloads have paid."""
         self._is_simulated = preloads is None
@@ -104,13 +88,13 @@ class CallStack:
         self, deployer: Address, address: Address, wasm: bytes, arguments: bytes, value: int
     ) -> ContractRecord:
         """Raises Trapped, and Invalid as `loading.check`."""
-        state, code = self.state, sha256(wasm)
+        state, code = self._state, sha256(wasm)
         self._frames.append(ContractFrame(address, INIT))
-        self.meter.charge(DEPLOY_GAS)
+        self._meter.charge(DEPLOY_GAS)
         self._pay_load(code, check_gas(wasm))
         load_gas = loading.check(wasm).load_gas
         number = count_contracts(state) + 1
-        record = ContractRecord(address, number, deployer, self.height, code, load_gas)
+        record = ContractRecord(address, number, deployer, self.context.height, code, load_gas)
         state.put(CONTRACTS, address, record)
         state.put(CONTRACT_CODES, code, ContractCode(wasm))
         for key in (b"", number_key(number)):
@@ -125,29 +109,13 @@ class CallStack:
 
     def _load(self, contract: Address) -> "loading.Compiled":
         """Pay for the code of a contract, and compile it if this process has not done so."""
-        record = self.state.get(CONTRACTS, contract)
+        record = self._state.get(CONTRACTS, contract)
         if record is None:
             raise Trapped("unknown_contract")
         self._pay_load(record.code, record.load_gas)
         return loading.load(
-            record.code, lambda: self.state.require(CONTRACT_CODES, record.code).wasm
+            record.code, lambda: self._state.require(CONTRACT_CODES, record.code).wasm
         )
-
-    def pay(self, sender: Address, recipient: Address, amount: int) -> None:
-        """Raises Trapped."""
-        if not amount:
-            return
-        self.require_writable()
-        self.meter.charge(TRANSFER_GAS)
-        if account_of(self.state, sender).balance < amount:
-            raise Trapped("funds_insufficient")
-        debit(self.state, sender, amount)
-        credit(self.state, recipient, amount)
-        self.events.append(Transferred(sender, recipient, Amount(amount)))
-
-    def require_writable(self) -> None:
-        if self.is_read_only:
-            raise Trapped("read_only")
 
     def failure(self, trapped: Trapped) -> ContractFailed:
         return ContractFailed(tuple(self._frames), trapped.cause, trapped.message)
@@ -160,10 +128,12 @@ class CallStack:
         self, compiled: "loading.Compiled", caller: Address, arguments: bytes, value: int
     ) -> bytes:
         frame = self._frames[-1]
-        self.meter.charge(compiled.program.start_gas)
-        self.pay(caller, frame.contract, value)
-        instance = compiled.instance(self.meter)
-        host = ContractHost(self, instance, frame.contract, caller, arguments, value)
+        self._meter.charge(compiled.program.start_gas)
+        self.context.pay(caller, frame.contract, value)
+        instance = compiled.instance(self._meter)
+        host = ContractHost(
+            self.context, self.call, instance, frame.contract, caller, arguments, value
+        )
         instance.run(frame.method, host)
         # Coins that a method has not looked at would be lost for good.
         if value and not host.has_read_value:
@@ -180,5 +150,5 @@ class CallStack:
                 return
         paid = self._paid.get(code, 0)
         if gas > paid:
-            self.meter.charge(gas - paid)
+            self._meter.charge(gas - paid)
             self._paid[code] = gas

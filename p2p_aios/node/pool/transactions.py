@@ -300,6 +300,7 @@ class TransactionPool:
             replaces=replaces,
             cost=found.cost,
             weight=found.weight,
+            preloads=found.preloads,
             balance=found.account.balance,
         )
         if added.admission is AddStatus.READY:

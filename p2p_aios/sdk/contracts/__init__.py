@@ -1,7 +1,7 @@
 """Builds, deploys and calls contracts: `aios contract`, for programs.
 
 Only the names in `__all__` are public. Read `client` first. `abi` turns values into the bytes of a
-call, `project` is a folder with source, and `templates` has the contracts that come with AIOS.
+call, `project` is a folder with source, and templates/ has the contracts that come with AIOS.
 """
 
 from p2p_aios.sdk.contracts.client import (

@@ -25,6 +25,7 @@ from p2p_aios.sdk.contracts.abi import Abi, AbiMethod, decode_fields, read_abi
 from p2p_aios.sdk.transactions import explain_failure
 from p2p_aios.types.contracts import (
     GAS_MAX,
+    GAS_PER_BYTE,
     INIT,
     POLICIES_MAX,
     POLICY_GAS,
@@ -45,6 +46,8 @@ from p2p_aios.vm import loading
 
 SPARE_PERCENT: Final = 25
 """Gas beyond the estimate, because the state can change before the transaction runs."""
+ENVELOPE_BYTES: Final = 512
+"""More than a deployment has besides its code and arguments."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -237,7 +240,11 @@ async def prepare_deployment(
     outcome = await client.read(queries.simulate_deploy, asked)
     if outcome.failure is not None and gas is None:
         raise explain_failure(outcome.failure)
-    gas = with_spare(outcome) if gas is None else gas
+    if gas is None:
+        room = (
+            (await client.params()).transaction_bytes_max - len(wasm) - len(data) - ENVELOPE_BYTES
+        )
+        gas = max(outcome.gas_used, min(with_spare(outcome), room * GAS_PER_BYTE))
     return DeployContract(wasm, data, Amount(value), gas, outcome.preloads)
 
 
