@@ -188,9 +188,9 @@ def flatter(truth):
     return replace(truth, height=truth.height + 1)
 
 
-def lying(solo, lie):
+def lying(solo, lie, subject="fairness."):
     async def read(query, *arguments, **options):
         truth = await type(solo).read(solo, query, *arguments, **options)
-        return lie(truth) if truth and query.name.startswith("fairness.") else truth
+        return lie(truth) if truth and query.name.startswith(subject) else truth
 
     return read

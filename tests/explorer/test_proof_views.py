@@ -21,6 +21,7 @@ from p2p_aios.types.proof import FinalityProof, StateProof
 from p2p_aios.units import Amount, Height
 from tests.codec.test_versions import KNOWN, OTHER, Box, Colour, Grown, Postcard, Stamp
 from tests.explorer.proving import CHROMIUM, PROVEN, proving, verdicts
+from tests.explorer.test_contract_pages import contract_reads
 from tests.explorer.test_fairness_pages import FAIRNESS_READS
 from tests.explorer.test_model_pages import MODEL_READS
 from tests.node.chain_backend import ChainBackend
@@ -88,6 +89,8 @@ def reads_of(full: FullChain, transfer: str) -> list[tuple[str, dict[str, Any]]]
         ("data.lineage", {"id": full.dataset.hex()}),
         ("data.lineage", {"id": full.dataset.hex(), "limit": 2}),
         ("fairness.standards", {}),
+        ("contract.list", {}),
+        ("contract.value", {**accounts[0], "key": ""}),
         ("chapter.list", {}),
         ("chain.genesis", {}),
         ("block.get", {"height": 9, "transactions": True, "outcome": True}),
@@ -106,8 +109,9 @@ async def test_every_read_of_the_ledger_is_proven(chain: Chain, tmp_path: Path) 
     await FOUNDERS.extend(chain, transfer)
     reads = reads_of(full, transfer.id.hex())
     absent = ("learn.offer", {"id": "00" * 32})
-    # This chain follows version 1 of `learning`, which has no models to audit.
-    assert {method for method, _ in (*reads, absent, *MODEL_READS, *FAIRNESS_READS)} >= PROVEN
+    # This chain has no contracts, and its version 1 of `learning` has no models to audit.
+    elsewhere = (*MODEL_READS, *FAIRNESS_READS, *contract_reads(ALICE.address))
+    assert {method for method, _ in (*reads, absent, *elsewhere)} >= PROVEN
     trusted = schema.to_json(trust_genesis(FOUNDERS.genesis))
     async with proving(tmp_path / "browser", ChainBackend(chain)) as browser:
         found = await browser.run(

@@ -1,6 +1,6 @@
 // Events of the ledger in plain words. An event that has none here is shown by its name.
 
-import { amount, words } from "./format.js";
+import { amount, count, words } from "./format.js";
 
 const coins = (units) => `${amount(units)} AIOS`;
 const kept = ({ escrow, end }) => `Until epoch ${end}, for ${coins(escrow)}`;
@@ -8,6 +8,26 @@ const returned = ({ bond }) => `${coins(bond)} came back`;
 const round = (event) => `Round ${event.round}`;
 const audited = ({ model, standard }) => `Model ${model} under standard ${standard}`;
 const until = ({ deadline }) => `Until block ${deadline}`;
+const gas = ({ gas_used: used }) => `${count(used)} gas`;
+
+/** Why a contract has failed: `CAUSES` in `types/contracts.py`. */
+export const CAUSES = new Map(Object.entries({
+  contract_refused: "The contract has refused",
+  out_of_gas: "The gas was used up",
+  stack_exhausted: "Its functions have called each other too deeply",
+  memory_out_of_bounds: "It has used an address outside its memory",
+  division_undefined: "It has divided by zero, or the smallest integer by -1",
+  indirect_call_wrong: "It has called a pointer that leads to no function of this type",
+  unreachable_reached: "It has reached the instruction `unreachable`",
+  host_argument_wrong: "It has given the host too many bytes, or a wrong name",
+  funds_insufficient: "The account does not have these coins",
+  unknown_contract: "There is no contract at this address",
+  unknown_method: "The contract has no such method",
+  reentrancy: "This contract is already running, and cannot be called again",
+  calls_too_deep: "More than 8 contracts would run at the same time",
+  value_unread: "The method takes no coins",
+  read_only: "A policy cannot change anything while it decides",
+}));
 
 /** By the type of the event: what happened, and the detail that a person asks for first. */
 const HAPPENINGS = {
@@ -63,6 +83,10 @@ const HAPPENINGS = {
   StandardPublished: ["A fairness standard was published", ({ name, number }) => `${name}, number ${number}`],
   AuditOrdered: ["A fairness audit was ordered", (event) => `${audited(event)}, for ${coins(event.price)}`],
   AuditEnded: ["A fairness audit has ended", (event) => `${audited(event)}${event.is_settled ? "" : ": validators did not agree in time"}`],
+  ContractDeployed: ["A contract was deployed", gas],
+  ContractReturned: ["A contract has finished a call", (event) => `${event.method}, for ${gas(event)}`],
+  ContractEmitted: ["A contract has reported an event", ({ name }) => name],
+  ContractFailed: ["A contract has failed, so only the fee was paid", ({ cause }) => CAUSES.get(cause) ?? words(cause)],
   DatasetRegistered: ["A dataset was registered"],
   CheckOrdered: ["A check of a data card was ordered", ({ surcharge, deposit }) => `For ${coins(surcharge)}, deposit ${coins(deposit)}`],
   CheckersDrawn: ["Validators were drawn to check a data card"],

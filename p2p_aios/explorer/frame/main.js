@@ -11,6 +11,7 @@ import { AccountPage } from "../pages/account.js";
 import { BlockPage } from "../pages/block.js";
 import { BlocksPage } from "../pages/blocks.js";
 import { ChecksPage } from "../pages/checks.js";
+import { ContractPage, ContractsPage } from "../pages/contracts.js";
 import { DataPage } from "../pages/data/data.js";
 import { DatasetPage } from "../pages/data/dataset.js";
 import { EpochPage } from "../pages/epoch.js";
@@ -50,6 +51,8 @@ const PAGES = {
   standards: [StandardsPage, "standards"],
   standard: [StandardPage, "standards"],
   verdict: [VerdictPage, "standards"],
+  contracts: [ContractsPage, "contracts"],
+  contract: [ContractPage, "contracts"],
   work: [WorkPage, "work"],
   job: [JobPage, "work"],
   data: [DataPage, "data"],
@@ -69,8 +72,8 @@ const PAGES = {
 };
 const NAVIGATION = [
   ["overview", "Overview"], ["blocks", "Blocks"], ["learning", "Learning"], ["models", "Models"],
-  ["standards", "Fairness"], ["work", "Jobs and workers"], ["data", "Data"], ["storage", "Storage"],
-  ["validators", "Validators"], ["epoch", "Epochs"],
+  ["standards", "Fairness"], ["contracts", "Contracts"], ["work", "Jobs and workers"], ["data", "Data"],
+  ["storage", "Storage"], ["validators", "Validators"], ["epoch", "Epochs"],
   ["supply", "Supply"], ["rules", "Rules"], ["node", "This node"], ["reads", "All reads"],
 ];
 const THEMES = ["auto", "light", "dark"];

@@ -1,7 +1,8 @@
 // Shows any answer of the node, whatever its shape: so a new chapter of the ledger needs no code here.
 
+import { CallData } from "./call_data.js";
 import { allMillionths, bytes, count, duration, words } from "./format.js";
-import { detail, happening } from "./happenings.js";
+import { CAUSES, detail, happening } from "./happenings.js";
 import { Amount, Height, Id, Moment, Plain } from "./parts.js";
 import { to } from "./router.js";
 import { html } from "./view.js";
@@ -24,7 +25,11 @@ const WORDS = new Set(["state", "status", "phase", "kind", "verdict", "objective
 /** Texts that people chose: never read as an amount. */
 const TEXTS = new Set(["network", "version", "code", "type", "kind", "chapter"]);
 /** Free texts, such as the names of columns, groups and classes: shown as they are, whatever they look like. */
-const VERBATIM = new Set(["name", "detail", "column", "group", "values", "positive"]);
+const VERBATIM = new Set(["name", "detail", "column", "group", "values", "positive", "method"]);
+/** Fields with bytes that only a contract understands. They can look like an amount. */
+const CALL_DATA = new Set(["arguments", "output", "data"]);
+const HEX = /^[0-9a-f]*$/;
+const CONTRACTS = new Set(["contract", "contracts"]);
 /** Longer texts without spaces are no ids, but whole documents. */
 const ID_MAX = 256;
 /** Rows of a long list that are drawn; the count says how many there are. */
@@ -41,8 +46,8 @@ export function Value({ value, name = "" }) {
 
 const Fieldset = ({ record }) => html`
   <dl class="fields">
-    ${Object.entries(record).filter(([key]) => key !== "type").map(([key, value]) => html`
-      <div key=${key}><dt>${words(key)}</dt><dd><${Value} value=${value} name=${key} /></dd></div>
+    ${Object.entries(record).filter(([key]) => key !== "type").map(([key]) => html`
+      <div key=${key}><dt>${words(key)}</dt><dd>${readField(record, key)}</dd></div>
     `)}
     ${record.type === "StandardPublished" && html`
       <div><dt>Terms</dt><dd><a href=${to("standard", record.number)}>Of this standard</a></dd></div>
@@ -52,6 +57,15 @@ const Fieldset = ({ record }) => html`
     `}
   </dl>
 `;
+
+function readField(record, key) {
+  const value = record[key];
+  // What a contract has stored is a record with only a `value`.
+  const isCallData = CALL_DATA.has(key) || Object.keys(record).join() === "value";
+  if (isCallData && typeof value === "string" && HEX.test(value)) return html`<${CallData} record=${record} part=${key} />`;
+  if (key === "message" && record.cause && value) return html`<q><bdi>${value}</bdi></q> <span class="note">in the contract's own words</span>`;
+  return html`<${Value} value=${value} name=${key} />`;
+}
 
 function List({ values, name }) {
   if (values.length === 0) return "None";
@@ -81,7 +95,8 @@ function readNumber(value, name) {
 
 function readText(value, name) {
   if (VERBATIM.has(name)) return value || "–";
-  if (ADDRESS.test(value)) return html`<${Id} page="account" id=${value} />`;
+  if (name === "cause" && CAUSES.has(value)) return CAUSES.get(value);
+  if (ADDRESS.test(value)) return html`<${Id} page=${CONTRACTS.has(name) ? "contract" : "account"} id=${value} />`;
   if (UNITS.test(value) && !TEXTS.has(name)) return html`<${Amount} units=${value} />`;
   if (!OPAQUE.test(value)) return value === "" ? "–" : WORDS.has(name) ? words(value) : value;
   if (value.length > ID_MAX) return `${bytes(value.length / 2)} of data`;
@@ -98,7 +113,7 @@ export const Events = ({ events }) => (
     : html`<ol class="events">
       ${events.map((event, index) => html`
         <li key=${index}><details open=${events.length < 4}>
-          <summary>${happening(event.type)} <span class="note">${detail(event)}</span></summary>
+          <summary>${happening(event.type)} <span class="note breaks">${detail(event)}</span></summary>
           <${Value} value=${event} />
         </details></li>
       `)}

@@ -48,18 +48,24 @@ function Files({ owner }) {
 /** The card of contributions shows the influence. */
 const withoutShare = ({ influence_share: _, ...validator }) => validator;
 
-/** Validator, worker, submitter of tasks: found in the lists that the node keeps. */
+/** Contract, validator, worker, submitter of tasks: found in the lists that the node keeps. */
 function Roles({ address }) {
   const { value: validators = [], mark } = useRead("validator.list");
   const { value: workers = [], mark: workersMark } = useRead("worker.list");
   const { value: learning = [], mark: learningMark } = useRead("learn.list");
   const { value: provider, mark: providerMark } = useRead("storage.provider", { address });
+  const { value: contract, mark: contractMark } = useRead("contract.get", { address });
   const tasks = learning.filter((each) => each.submitter === address);
   const validator = validators.find((each) => each.address === address);
   const owned = validators.filter((each) => each.owner === address);
   const worker = workers.find((each) => each.address === address);
   return html`
     <div class="grid">
+      ${contract && html`
+        <${Card} title="Contract" mark=${contractMark}>
+          <p>Nobody has a key for this account. Only <a class="in-text" href=${to("contract", address)}>contract ${contract.number}</a> can spend its coins.</p>
+        <//>
+      `}
       ${validator && html`<${Card} title="Validator" mark=${mark}><${Value} value=${withoutShare(validator)} /><//>`}
       ${worker && html`<${Card} title="Worker" mark=${workersMark}><${Value} value=${worker} /><//>`}
       ${provider && html`

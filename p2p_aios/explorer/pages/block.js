@@ -1,6 +1,6 @@
 // One block: its header, who signed it, its transactions and what it did.
 
-import { count } from "../frame/format.js";
+import { count, words } from "../frame/format.js";
 import { Amount, Answer, Card, Fields, Id, Moment, Page, Plain, State, Table } from "../frame/parts.js";
 import { useRead } from "../frame/reading.js";
 import { to } from "../frame/router.js";
@@ -56,7 +56,7 @@ function Block({ block: { hash, header, transactions, transaction_ids: ids, cert
 
 const COLUMNS = [
   ["Transaction", ({ id }) => html`<${Id} page="transaction" id=${id} />`],
-  ["Action", ({ action }) => action.type.replace(/(?<=[a-z])(?=[A-Z])/g, " ")],
+  ["Action", ({ action }) => html`<span class="breaks">${words(action.type)} ${action.type === "CallContract" && html`<code>${action.method}</code>`}</span>`],
   ["Result", ({ receipt }) => html`<${State} name=${receipt.code} kind=${receipt.code === "ok" ? "good" : "bad"} />`],
   ["Fee", ({ receipt }) => html`<${Amount} units=${receipt.fee} />`, "number"],
 ];

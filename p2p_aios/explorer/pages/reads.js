@@ -31,7 +31,7 @@ const Summary = ({ text }) => (
 );
 
 const COLUMNS = [
-  ["Read", ({ name }) => html`<a href=${to("read", name)}><code>${name}</code></a>`],
+  ["Read", ({ name }) => html`<a href=${to("read", name)}><code>${name.split(/(?<=\.)/).map((part) => html`${part}<wbr />`)}</code></a>`],
   ["Answer", ({ summary }) => html`<${Summary} text=${summary} />`],
 ];
 

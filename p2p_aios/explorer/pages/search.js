@@ -1,5 +1,5 @@
-// Finds whatever has an id: a block, a transaction, an account, a task, a job, a dataset, a file or a peer,
-// and models by their names.
+// Finds whatever has an id: a block, a transaction, an account, a task, a job, a dataset, a file, a contract
+// or a peer, and models by their names.
 
 import { connection } from "../frame/connection.js";
 import { Card, Page } from "../frame/parts.js";
@@ -39,14 +39,14 @@ export function SearchPage({ path: [given = ""] }) {
 
 const Nothing = () => html`
   <p>This node knows nothing with this id. You can search for the height or hash of a block, the id of
-  a transaction, a task, a job, a dataset or a stored file, the address of an account, the id of a peer, and the name of a model.</p>
+  a transaction, a task, a job, a dataset or a stored file, the address of an account or a contract, the id of a peer, and the name of a model.</p>
 `;
 
 async function find(text) {
   if (/^\d{1,15}$/.test(text)) return [{ name: "Block", path: ["block", text] }];
   const named = MODEL_NAME.exec(text.toLowerCase());
   if (named?.groups.owner) return findModels(named.groups);
-  if (/^aios1/i.test(text)) return [{ name: "Account", path: ["account", text.toLowerCase()] }];
+  if (/^aios1/i.test(text)) return findAddress(text.toLowerCase());
   const hash = text.toLowerCase().replace(/^0x/, "");
   if (!/^[0-9a-f]{64}$/.test(hash)) return [...await findPeer(text), ...(named ? await findModels(named.groups) : [])];
   const hits = await Promise.all(BY_HASH.map(async ([method, parameter, page, name]) => {
@@ -58,6 +58,11 @@ async function find(text) {
     }
   }));
   return hits.flat();
+}
+
+async function findAddress(address) {
+  const contract = await connection.call("contract.get", { address }).catch(() => null);
+  return [contract ? { name: "Contract", path: ["contract", address] } : { name: "Account", path: ["account", address] }];
 }
 
 /** Names belong to accounts, so each hit says whose model it is. */

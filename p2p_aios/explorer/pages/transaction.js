@@ -1,5 +1,6 @@
 // One transaction, and what became of it.
 
+import { WithContract, WithModule } from "../frame/call_data.js";
 import { count, words } from "../frame/format.js";
 import { Amount, Answer, Card, Fields, Height, Id, Page, Plain, State } from "../frame/parts.js";
 import { onBlock, useRead } from "../frame/reading.js";
@@ -35,10 +36,20 @@ function Transaction({ status: { id, state, transaction, height, receipt, replac
           ]} />
         <//>
       </div>
-      <${Card} title="Action"><${Value} value=${body.action} /><//>
-      ${receipt && html`<${Card} title="What it did"><${Events} events=${receipt.events} /><//>`}
+      <${WithAbi} action=${body.action} receipt=${receipt}>
+        <${Card} title="Action"><${Value} value=${body.action} /><//>
+        ${receipt && html`<${Card} title="What it did"><${Events} events=${receipt.events} /><//>`}
+      <//>
     <//>
   `;
+}
+
+/** Explains the bytes of the contract that the action calls or deploys. Those of other contracts stay hex. */
+function WithAbi({ action, receipt, children }) {
+  if (action.type === "CallContract") return html`<${WithContract} address=${action.contract}>${children}<//>`;
+  if (action.type !== "DeployContract") return children;
+  const address = receipt?.events.find(({ type }) => type === "ContractDeployed")?.contract;
+  return html`<${WithModule} address=${address} wasm=${action.code}>${children}<//>`;
 }
 
 /** The account of a public key. A transaction names only the key. */

@@ -7,6 +7,7 @@
 
 import { bytesToHex, concatBytes, eightBytes, hexToBytes, parseAddress, parseCid, sha256, utf8ToBytes } from "./codec.js";
 import { findObjections, makeReport } from "./fairness.js";
+import { viewSupply } from "./supply.js";
 
 const LISTING_MAX = 4096;
 const PAGE_MAX = 100;
@@ -91,6 +92,16 @@ export const VIEWS = {
   "fairness.standard": (state, { number }) => state.get("Standard", eightBytes(number)),
   "fairness.standards": async (state, asked) => getNewest(state, "Standard", (await state.get("FairnessIndex"))?.standards, asked),
   "fairness.verdict": viewVerdict,
+  "contract.get": (state, { address }) => getContract(state, address),
+  "contract.list": async (state, asked) => {
+    const newest = await state.get("ContractPointer");
+    const pointers = await getNewest(state, "ContractPointer", newest && (await getContract(state, newest.address)).number, asked);
+    return Promise.all(pointers.map(({ address }) => getContract(state, address)));
+  },
+  "contract.code": (state, { code }) => state.get("ContractCode", hexToBytes(code)),
+  "contract.value": async (state, { address, key }) => (
+    await state.get("ContractValue", concatBytes(parseAddress(address), hexToBytes(key))) ?? { value: "" }
+  ),
 };
 
 /** The whole numbers from `first` up to, but not including, `end`. */
@@ -117,28 +128,7 @@ const getRound = (state, task, number) => (
 
 const getModel = (state, number) => state.get("ModelRecord", eightBytes(number));
 
-async function viewSupply(state) {
-  const supply = await state.get("Supply");
-  const { height } = await state.get("ChainState");
-  const sum = (...values) => values.reduce((total, each) => total + BigInt(each), 0n);
-  const held = sum(...supply.held.map((each) => each.amount));
-  const balances = sum(...supply.held.filter(({ table }) => table === state.tables.Account).map((each) => each.amount));
-  const circulating = sum(held, supply.accrued, supply.fees, supply.treasury);
-  const target = 1000n * BigInt(supply.dormant_sat);
-  return {
-    height,
-    dormant_sat: supply.dormant_sat,
-    target: String(target),
-    circulating: String(circulating),
-    reserve: supply.reserve,
-    burn_debt: supply.burn_debt,
-    treasury: supply.treasury,
-    escrowed: String(held - balances),
-    block_reward: supply.reward,
-    pool: String(sum(supply.accrued, supply.fees)),
-    is_balanced: sum(circulating, supply.reserve) - BigInt(supply.burn_debt) === target,
-  };
-}
+const getContract = (state, address) => state.get("ContractRecord", parseAddress(address));
 
 async function viewChapters(state) {
   const { active, coming } = await state.get("ActiveChapters");

@@ -124,6 +124,9 @@ const Terms = ({ task: { specification: asked, submitter, model } }) => html`
       <ul class="flat">${asked.data.datasets.map((id) => html`<li key=${id}><${DatasetName} id=${id} /></li>`)}</ul>
     `],
     ["Purpose", asked.data && words(asked.data.purpose)],
+    ["Policies", asked.policies && html`
+      <ul class="flat">${asked.policies.contracts.map((id) => html`<li><${Id} page="contract" id=${id} /></li>`)}</ul>
+    `],
     ["Aggregation", described(asked.aggregation)],
     ["Training in a round", `${asked.plan.epochs === 1 ? "1 pass" : `${asked.plan.epochs} passes`}, batches of ${asked.plan.batch}${asked.momentum ? `, momentum ${asked.momentum / 1e9}` : ""}`],
     ["Bond of each worker", html`<${Amount} units=${asked.bond} />`],
