@@ -100,7 +100,7 @@ export const VIEWS = {
   },
   "contract.code": (state, { code }) => state.get("ContractCode", hexToBytes(code)),
   "contract.value": async (state, { address, key }) => (
-    await state.get("ContractValue", concatBytes(parseAddress(address), hexToBytes(key))) ?? { value: "" }
+    await state.get("ContractValue", concatBytes(parseAddress(address), sha256(hexToBytes(key)))) ?? { value: "" }
   ),
 };
 
