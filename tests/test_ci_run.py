@@ -11,7 +11,7 @@ import pytest
 from tests.schedule import PATIENT, QUICK, TESTS
 
 ROOT = Path(__file__).parent.parent
-STEPS = ("python", "torch", "helia", "conda", "compiler", "programs", "wheel", "dataclasses")
+STEPS = ("python", "torch", "helia", "asc", "conda", "compiler", "programs", "wheel", "dataclasses")
 README = """# A project
 
 ## Run it

@@ -164,6 +164,9 @@ def _take_policies(values: dict[str, Any]) -> None:
     """Read the keys `policies` and `policy_gas`. The node is asked for the preloads later."""
     if isinstance(values.get("policies"), list):
         contracts, gas = values.pop("policies"), values.pop("policy_gas", 0)
+        if not all(str(address).lower().startswith("aios1") for address in contracts):
+            why = 'policies are addresses, as in ["aios1..."]; `aios contract list` shows them'
+            raise Invalid("task_malformed", why)
         if contracts:
             values["policies"] = {"contracts": contracts, "gas": gas, "preloads": []}
 

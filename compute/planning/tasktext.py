@@ -50,6 +50,7 @@ test_shard_file = "test.bin"  # test shard, from `aios learn shard`; or: test_sh
 # contributors = ["aios1..."] # only these take part; or [{{ address = "aios1...", rows = 500 }}]
 # patience = 3                # stop after so many rounds without a better model
 # mitigation = "reweighing"   # or "penalty", if the features name groups: see --group
+# policies = ["aios1..."]     # contracts that must accept the task: see `aios contract`
 # start_from = "digits"       # an earlier model, in place of base_file, features and [model]
 
 # Instead of a public test shard: offers of secret test rows, from at least three examiners. Then

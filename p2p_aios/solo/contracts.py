@@ -204,6 +204,8 @@ class ContractChain:
 
     def finish_task(self, task: Hash, **metrics: int) -> int:
         """Settle its round with such metrics as `accuracy=900_000`. Returns the model's number."""
+        if not all(isinstance(value, int) for value in metrics.values()):
+            raise TypeError("metrics are whole numbers of millionths, such as 900_000 for 0.9")
         figures = tuple(Metric(name, value) for name, value in metrics.items())
         correct = metrics.get("accuracy", 0) * _TASK.test_rows // METRIC_ONE
         score = Score(1, correct, _TASK.test_rows)

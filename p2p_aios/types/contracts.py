@@ -44,7 +44,7 @@ CAUSES: Final = {
     "indirect_call_wrong": "it has called a pointer that leads to no function of this type",
     "unreachable_reached": "it has reached the instruction `unreachable`",
     "host_argument_wrong": "it has given the host too many bytes, or a wrong name",
-    "funds_insufficient": "the account does not have these coins",
+    "funds_insufficient": "the sender or the contract does not have the coins that it sends",
     "unknown_contract": "there is no contract at this address",
     "unknown_method": "the contract has no such method",
     "reentrancy": "this contract is already running, and cannot be called again",

@@ -16,6 +16,7 @@ from tests.ledger.contracts.deploying import READ_INPUT, host
 from tests.live.test_gateway_ray import BASE, SHARD
 from tests.rpc.world import BOB
 
+COMPILER = os.environ.get("AIOS_ASSEMBLYSCRIPT")
 ECHO = module(host("output", 0, host("input", 0, 4096)))
 TYPES = "a: bool, b: i64, c: amount, d: millionths, e: address[], f: text, g: bytes"
 
@@ -64,16 +65,16 @@ def test_a_failure_costs_nothing_unless_it_is_forced(aios):
 def test_values_come_back_as_they_were_typed(aios):
     deploy(aios, ECHO, f"run({TYPES}) -> ({TYPES})")
     words, bob = (
-        "1 run -- Yes -5 12.5 -0.25 bob,bob 'é \x1b[2J' 0x00ff",
+        "1 run -- Yes -5 12.5 -0.250049 bob,bob 'é \x1b[2J' 0x00ff",
         format_address(BOB.address),
     )
-    values = (True, "-5", "1250000000", "-250000", [bob, bob], "é \x1b[2J", "00ff")
+    values = (True, "-5", "1250000000", "-250049", [bob, bob], "é \x1b[2J", "00ff")
     assert aios(f"contract view --json {words}").json["output"] == dict(
         zip("abcdefg", values, strict=True)
     )
     for command in ("view", "call"):
         told = aios(f"contract {command} {words}").out
-        assert all(part in told for part in ("12.5 AIOS", "-0.25", f"{bob}, {bob}", "é "))
+        assert all(part in told for part in ("12.5 AIOS", "-0.250049", f"{bob}, {bob}", "é "))
         assert "\x1b" not in told
 
 
@@ -104,6 +105,9 @@ def test_without_a_fitting_abi_there_are_bytes_and_words_stay_text(aios):
     assert (
         aios(f"contract view {deploy(aios, ECHO, 'run(a: u32) -> u64')} run 1").out == "01000000\n"
     )
+    assert aios("contract view 1 run").out == "\n"
+    assert "does not fit the ABI" in aios("contract view 2 run 1").err
+    assert "its methods: run" in aios("contract show 1").out
     shouting = deploy(aios, module(READ_INPUT + host("fail", 0, 6)))
     told = aios(f"contract view {shouting} run 611b5b324a0a", 1).err
     assert "\x1b" not in told
@@ -133,12 +137,11 @@ def test_a_task_file_names_policies(aios):
 
 
 @pytest.mark.slow
+@pytest.mark.skipif(not COMPILER, reason="AIOS_ASSEMBLYSCRIPT names no folder with its compiler")
 def test_assemblyscript_uses_the_same_interface(aios, monkeypatch):
-    if not (folder := os.environ.get("AIOS_ASSEMBLYSCRIPT")):
-        pytest.skip("AIOS_ASSEMBLYSCRIPT names no folder in which its compiler is installed")
     aios("contract new counter --from counter-ts")
     monkeypatch.setenv("PYTEST_ADDOPTS", "")
-    Path("counter/node_modules").symlink_to(Path(folder) / "node_modules")
+    Path("counter/node_modules").symlink_to(Path(COMPILER) / "node_modules")
     aios("contract test counter")
     built = aios("contract build counter --json").json["code"]
     aios("contract deploy counter")

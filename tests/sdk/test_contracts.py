@@ -1,6 +1,7 @@
 """Contracts from Python: the ABI, builds, the contracts that come with AIOS, and proven reads."""
 
 import os
+import random
 import subprocess
 import sys
 from dataclasses import replace
@@ -14,10 +15,11 @@ from p2p_aios.ledger.contracts.records import CONTRACT_VALUES, value_key
 from p2p_aios.sdk import Client, contracts
 from p2p_aios.sdk.contracts import project
 from p2p_aios.sdk.contracts.abi import decode_fields, parse_abi, read_abi
+from p2p_aios.solo.contracts import open_contract_chain
 from p2p_aios.vm.binary import with_only_custom
 from tests.ledger.contracts.deploying import COUNTER
 from tests.rpc.serving import serving
-from tests.rpc.world import ALICE, BOB, GENESIS
+from tests.rpc.world import ALICE, BOB, GENESIS, await_histories, keeping_histories
 
 EVERY = "all(a: bool, b: u32, c: i64, d: address, e: text, f: bytes, g: u64[], h: hash)"
 VALUES = (True, 7, -2, bytes(20), "é", b"\x01", [1, 2**64 - 1], bytes(32))
@@ -67,11 +69,17 @@ def test_a_build_depends_only_on_the_source(tmp_path, monkeypatch):
 @pytest.mark.parametrize(
     ("file", "line", "told"),
     [
-        ("contract.c", "#include <stdio.h>", "compile_failed.*stdio.h"),
+        ("contract.c", "#include <stdio.h>", "compile_failed.*no C library.*stdio.h"),
         ("contract.c", "const char *when = __TIME__;", "compile_failed.*reproducible"),
         ("contract.c", "void gone(void); METHOD(more) { gone(); }", "compile_failed.*gone"),
-        ("contract.c", "METHOD(more) {}", "abi_malformed.*`more` is in the code"),
-        ("contract.abi", "more()", "abi_malformed.*`more` is in no code"),
+        ("contract.c", "METHOD(more) {}", "abi_malformed.*code has the method `more`"),
+        ("contract.abi", "more()", "abi_malformed.*`more`, but the code does not"),
+        (
+            "contract.c",
+            "void more(Slice key) { ERASE(key); }",
+            "compile_failed.*a pointer or Slice",
+        ),
+        ("contract.c", "void more(Address *key) { ERASE(key); }", "compile_failed.*a pointer or"),
         (
             "contract.c",
             "[[gnu::noinline]] u64 half(u64 n) { return n * 0.5; }"
@@ -100,6 +108,41 @@ def test_a_module_of_another_compiler_gets_the_abi_beside_it(tmp_path, monkeypat
         project.build_template("token")
 
 
+WIDE = """#include <stdint.h>
+#include "aios.h"
+METHOD(run) {
+    uint64_t a = arg_u64(), b = arg_u64(), c = arg_u64(), low;
+    u128 product = (u128)a * b, divisor = (u128)c * c + 1;
+    bool is_over = __builtin_mul_overflow(a, b, &low);
+    u128 out[] = {product * a, product / divisor, product % divisor, is_over};
+    OUTPUT(out);
+}
+METHOD(pay) {
+    Address token = arg_address();
+    PACKED { Address to; u64 count; } transfer = {caller(), SAME(token, token)};
+    CALL(token, "transfer", transfer);
+}"""
+
+
+def test_wide_integers_and_events_of_other_contracts(tmp_path):
+    contracts.create_contract(tmp_path)
+    (tmp_path / "contract.c").write_text(WIDE)
+    (tmp_path / "contract.abi").write_text("run(a: u64, b: u64, c: u64)\npay(token: address)")
+    rng = random.Random(1)
+    with open_contract_chain() as chain:
+        wide, token = (
+            chain.deploy(contracts.build_contract(tmp_path)),
+            chain.deploy(token_code(), 5),
+        )
+        for _ in range(200):
+            a, b, c = (rng.choice((rng.getrandbits(rng.randint(0, 64)), 2**64 - 1)) for _ in "abc")
+            expected = (a * b * a % 2**128, *divmod(a * b, c * c + 1), a * b >= 2**64)
+            assert wide.view("run", a, b, c) == b"".join(n.to_bytes(16, "little") for n in expected)
+        token.call("transfer", wide, 2)
+        (event,) = wide.call("pay", token).events
+        assert (event.contract, event.values["count"]) == (token.address, 1)
+
+
 def run_own_tests(*folders):
     options = (
         "--disable-plugin-autoload",
@@ -122,13 +165,14 @@ def test_the_contracts_in_c_pass_their_own_tests(tmp_path):
     names = [name for name in project.list_templates() if name != "counter-ts"]
     for name in names:
         contracts.create_contract(tmp_path / name, name)
-    assert "12 passed" in run_own_tests(*(tmp_path / name for name in names))
+    assert "14 passed" in run_own_tests(*(tmp_path / name for name in names))
 
 
-async def test_a_client_that_checks_runs_the_contract_itself(monkeypatch):
+async def test_a_client_that_checks_runs_the_contract_itself(monkeypatch, tmp_path):
     monkeypatch.setattr("p2p_aios.sdk.light.TRUSTING_MS", 2**62)  # the chain's time is years ago
     async with (
         serving() as served,
+        keeping_histories(served.backend, tmp_path),
         Client(served.url, checked=GENESIS) as client,
         trio.open_nursery() as nursery,
     ):
@@ -139,6 +183,11 @@ async def test_a_client_that_checks_runs_the_contract_itself(monkeypatch):
             assert (await anext(events),) == sent.events
         assert await token.view("balance_of", BOB) == 10
         assert await token.view("balance_of", BOB, height=sent.status.height - 1) == 0
+        await await_histories(served.backend)
+        assert await token.events(first=sent.status.height) == [*sent.events]
+        assert await token.events(first=sent.status.height + 1) == []
+        with pytest.raises(Invalid, match="is no policy"):
+            await contracts.name_policies(client, [token.address])
         prove = served.backend.prove_state
 
         async def lie(key, height):

@@ -27,7 +27,7 @@ from testnet.ensemble.state import EnsembleState
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import layout_at
 from testnet.lab.bench.data import pump
-from testnet.lab.bench.ledger import chain, committee, execute, state
+from testnet.lab.bench.ledger import chain, committee, contracts, execute, state
 from testnet.lab.bench.ledger.growth import by_size, exponent, growth_figures, sizes_up_to
 from testnet.lab.bench.network import tx
 from testnet.lab.bench.usage import node_pids, usage_of
@@ -184,3 +184,15 @@ def test_the_pump_is_compared_within_each_turn() -> None:
     found = pump.summarize(turns)
     assert (found["dlt_postgres_ratio"], found["dlt_postgres_cpu_ratio"]) == (0.5, 0.5)
     assert (found["postgres_s"], found["dlt_postgres_s"], found["postgres_ratio"]) == (40, 11, 1)
+
+
+@pytest.mark.slow
+def test_the_blocks_of_contracts_do_what_is_measured(monkeypatch: pytest.MonkeyPatch) -> None:
+    """The benchmark itself checks the receipts of each block."""
+    for size in ("ACCOUNTS", "RECIPIENTS", "TRANSFERS"):
+        monkeypatch.setattr(execute, size, 300)
+    shapes: list[str] = []
+    figures, _ = contracts.measure(blocks=1, report=shapes.append)
+    assert 100 < figures["calls_per_block"] < 299
+    assert all(value > 1 for value in figures.values())
+    assert len(shapes) > 40

@@ -1,5 +1,6 @@
 """`aios contract`: the group, and the commands that use a node."""
 
+from dataclasses import replace
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
@@ -127,7 +128,8 @@ def call(
     if status is None:
         emit_fields(_tell_sent(id, status))
     else:
-        _tell_result(contract, method, contract.result(status), _tell_sent(id, status))
+        result = ask(lambda client: replace(contract, client=client).result(status))
+        _tell_result(contract, method, result, _tell_sent(id, status))
 
 
 @app.command()
@@ -189,10 +191,17 @@ def events(
     aios contract events 1 --name Transfer --follow
     """
 
+    trusted = current().read_trusted()
+
     async def run(client: "Client") -> None:
         contract, seen = await _open(client, which), 0
+        if name and contract.abi.events and name not in contract.abi.events:
+            warn(f"warning: its ABI has only these events: {', '.join(contract.abi.events)}")
         if not is_followed:
-            for event in (found := await contract.events(name, count or 100)):
+            first = trusted.committee.epoch * trusted.epoch_blocks + 1 if trusted else 0
+            if first > contract.record.height:
+                warn(f"the checkpoint proves only events from height {first} on")
+            for event in (found := await contract.events(name, count or 100, first)):
                 _print_event(contract, event)
             if not found:
                 warn("no events")
@@ -214,6 +223,7 @@ def show(which: ContractArgument) -> None:
     \b
     aios contract show 1
     """
+    from p2p_aios.vm.loading import check
 
     async def run(client: "Client") -> tuple["Contract", Amount]:
         contract = await _open(client, which)
@@ -224,7 +234,9 @@ def show(which: ContractArgument) -> None:
     told = schema.to_json(contract.record) | {"balance": _amount(balance)}
     emit_fields(told | {"abi": abi} if current().is_json else told)
     if not current().is_json:
-        say("", *(abi or ["it has no ABI"]))
+        say(
+            "", *(abi or [f"it has no ABI; its methods: {', '.join(check(contract.wasm).methods)}"])
+        )
 
 
 @app.command("list")
@@ -297,7 +309,7 @@ def _tell_result(
     output = show_output(contract.abi.method(method), result.output, is_json)
     told = {"output": output, "gas_used": result.gas_used} | more
     if is_json:
-        emit_json(told | {"events": [_describe_event(contract, event) for event in result.events]})
+        emit_json(told | {"events": [_describe_event(event) for event in result.events]})
         return
     emit_fields(told | {"output": _pairs(output) if isinstance(output, dict) else output})
     for event in result.events:
@@ -306,17 +318,17 @@ def _tell_result(
 
 def _print_event(contract: "Contract", event: "ContractEvent") -> None:
     if current().is_json:
-        emit_json(_describe_event(contract, event))
+        emit_json(_describe_event(event))
     else:
         say(f"height {event.height}  {_event_text(contract, event)}")
 
 
-def _describe_event(contract: "Contract", event: "ContractEvent") -> dict[str, Any]:
+def _describe_event(event: "ContractEvent") -> dict[str, Any]:
     from p2p_aios.cli.contract.values import show_fields
 
     values = event.values
     if values is not None:
-        values = show_fields(contract.abi.events[event.name], values, current().is_json)
+        values = show_fields(event.types, values, current().is_json)
     return {
         "contract": format_address(event.contract),
         "name": event.name,
@@ -328,7 +340,7 @@ def _describe_event(contract: "Contract", event: "ContractEvent") -> dict[str, A
 
 
 def _event_text(contract: "Contract", event: "ContractEvent") -> str:
-    told = _describe_event(contract, event)
+    told = _describe_event(event)
     origin = "" if event.contract == contract.address else f" of {told['contract']}"
     content = told["data"] if told["values"] is None else _pairs(told["values"])
     return f"{event.name}{origin}  {content}".rstrip()

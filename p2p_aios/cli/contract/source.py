@@ -4,7 +4,7 @@ import subprocess
 import sys
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Annotated
+from typing import Annotated, Final
 
 import typer
 
@@ -18,8 +18,7 @@ ProjectArgument = Annotated[Path, typer.Argument(metavar="FOLDER", help="Folder 
 CodeArgument = Annotated[
     Path, typer.Argument(metavar="FOLDER|FILE", help="A folder, which is built, or a .wasm file.")
 ]
-_NO_TESTS = 5
-"""The status of pytest."""
+_STATUSES: Final = {1: "not all tests have passed", 5: "pytest has found no test in test_*.py"}
 
 
 def new(
@@ -98,10 +97,8 @@ def run_tests(
     command = [sys.executable, "-P", "-m", "pytest", *plugins, "--tb=short", *(options or ())]
     out = sys.stderr if current().is_json else None
     status = subprocess.run(command, cwd=folder, stdout=out, check=False).returncode
-    if status == _NO_TESTS:
-        raise Invalid("tests_failed", f"no test has run; pytest looks for test_*.py in {folder}")
     if status:
-        raise Invalid("tests_failed", "not all tests have passed")
+        raise Invalid("tests_failed", _STATUSES.get(status, "pytest could not run the tests"))
     if current().is_json:
         emit_fields({"verdict": "passed"})
 

@@ -2,14 +2,15 @@
 
 import re
 from collections.abc import Sequence
+from decimal import Decimal
 from typing import Any
 
 from p2p_aios.cli.shell.arguments import parse_id, parse_owner
-from p2p_aios.cli.shell.display import plain_text
+from p2p_aios.cli.shell.display import plain_text, warn
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
-from p2p_aios.scales import format_scaled, parse_scaled
-from p2p_aios.sdk.contracts.abi import AbiFields, AbiMethod
+from p2p_aios.scales import parse_scaled
+from p2p_aios.sdk.contracts.abi import AbiFields, AbiMethod, MisfitOutput
 from p2p_aios.types.learning import METRIC_ONE
 from p2p_aios.units import format_amount, parse_amount
 
@@ -18,11 +19,13 @@ def parse_arguments(method: AbiMethod, words: Sequence[str]) -> list[Any]:
     """Raises Invalid(`arguments_wrong`), and as `parse_owner`."""
     method.check_count(len(words))
     values = []
-    for (name, kind), word in zip(method.parameters.items(), words, strict=True):
+    for (name, kind), word in zip(method.parameters.items(), words, strict=False):
         try:
             values.append(_parse(kind, word))
         except ValueError:
-            raise Invalid("arguments_wrong", f"`{name}` of {method} is no {kind}") from None
+            why = f"`{name}` of {method} is no {kind}"
+            bare = "the contract has no ABI, so its argument is hexadecimal digits"
+            raise Invalid("arguments_wrong", bare if kind == "raw" else why) from None
         except Invalid as fault:
             raise Invalid(fault.code, f"`{name}` of {method}: {fault.message}") from None
     return values
@@ -35,6 +38,11 @@ def _parse(kind: str, word: str) -> Any:
         case "text":
             return word
         case "address":
+            if word.isdecimal():
+                why = (
+                    "write an address, not a number; `aios contract list` shows those of contracts"
+                )
+                raise Invalid("address_malformed", why)
             return parse_owner(word)
         case "hash":
             return parse_id(word)
@@ -64,7 +72,7 @@ def show_value(kind: str, value: Any, is_json: bool) -> Any:
     if kind == "amount":
         return f"{format_amount(value)} AIOS"
     if kind == "millionths":
-        return "-" * (value < 0) + format_scaled(abs(value), METRIC_ONE)
+        return f"{Decimal(value) / METRIC_ONE:f}"
     return plain_text(value)
 
 
@@ -77,6 +85,7 @@ def show_output(method: AbiMethod, output: Any, is_json: bool) -> Any:
     if isinstance(output, dict):
         return show_fields(method.results, output, is_json)
     kind = method.results.get("", "raw")
-    if isinstance(output, bytes) and len(output) != 20:
-        kind = "raw"  # it may not fit the ABI
+    if isinstance(output, MisfitOutput):
+        warn("warning: the result does not fit the ABI of the contract; these are its bytes")
+        kind = "raw"
     return None if output is None else show_value(kind, output, is_json)

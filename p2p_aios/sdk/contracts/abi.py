@@ -35,6 +35,12 @@ _LINE: Final = re.compile(rf"(event )?({_NAME}) ?\(([^()]*)\)(?: ?-> ?(?:\(([^()
 _FIELD: Final = re.compile(rf" ?({_NAME}) ?: ?(\S+) ?")
 AbiFields = dict[str, str]
 """Types by name, in order."""
+RAW: Final = {"data": "raw"}
+"""The parameters of a method without an ABI: any bytes, or none."""
+
+
+class MisfitOutput(bytes):
+    """The output of a method whose ABI says something else."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -52,7 +58,7 @@ class AbiMethod:
         """Raises Invalid(`arguments_wrong`)."""
         self.check_count(len(values))
         data = b""
-        for (name, kind), value in zip(self.parameters.items(), values, strict=True):
+        for (name, kind), value in zip(self.parameters.items(), values, strict=False):
             try:
                 data += _encode(kind, value)
             except (TypeError, ValueError, OverflowError):
@@ -64,14 +70,14 @@ class AbiMethod:
 
     def check_count(self, count: int) -> None:
         """Raises Invalid(`arguments_wrong`)."""
-        if count != len(self.parameters):
+        if count != len(self.parameters) and (count or self.parameters != RAW):
             needed = f"{len(self.parameters)} argument{'s' * (len(self.parameters) != 1)}"
             raise Invalid("arguments_wrong", f"{self} takes {needed}, not {count}")
 
     def decode(self, output: bytes) -> Any:
         """None, one value, or several by name. What does not fit the ABI stays bytes."""
         values = decode_fields(self.results, output)
-        return output if values is None else values.get("", values or None)
+        return MisfitOutput(output) if values is None else values.get("", values or None)
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,7 +95,7 @@ class Abi:
         Raises Invalid(`unknown_method`).
         """
         if not self.methods and re.fullmatch(_NAME, name):
-            return AbiMethod(name, {"data": "raw"}, {"": "raw"})
+            return AbiMethod(name, RAW, {"": "raw"})
         if name not in self.methods:
             why = f"the contract has no method {name[:64]!r}; it has: {', '.join(self.methods)}"
             raise Invalid("unknown_method", why)

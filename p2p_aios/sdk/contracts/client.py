@@ -21,9 +21,11 @@ from p2p_aios.ledger.contracts.queries import NOBODY, CallOutcome, SimulateCall,
 from p2p_aios.ledger.contracts.records import ContractRecord
 from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.sdk.client import Client
-from p2p_aios.sdk.contracts.abi import Abi, AbiMethod, decode_fields, read_abi
+from p2p_aios.sdk.contracts.abi import Abi, AbiFields, AbiMethod, decode_fields, read_abi
 from p2p_aios.sdk.transactions import explain_failure
 from p2p_aios.types.contracts import (
+    ALLOW_MODEL,
+    ALLOW_TASK,
     GAS_MAX,
     GAS_PER_BYTE,
     INIT,
@@ -55,7 +57,8 @@ class ContractEvent:
     contract: Address
     name: str
     values: dict[str, Any] | None
-    """None if its ABI does not describe it, or if another contract has emitted it."""
+    """None if its ABI does not describe it."""
+    types: AbiFields
     data: bytes
     height: Height | None = None
     transaction: Hash | None = None
@@ -103,7 +106,7 @@ class Contract:
         """What a call would do after the block at `height`."""
         _, outcome = await self._simulate(method, arguments, caller, value, height)
         output = self.abi.method(method).decode(outcome.output)
-        return CallResult(output, self._emitted(outcome.events), outcome.gas_used, None)
+        return CallResult(output, await self._emitted(outcome.events), outcome.gas_used, None)
 
     async def prepare(
         self, caller: Address, method: str, *arguments: Any, value: int = 0, gas: int | None = None
@@ -125,27 +128,30 @@ class Contract:
     ) -> CallResult:
         """Send a call, and wait until it is final. Raises also as `Client.send_and_wait`."""
         action = await self.prepare(key.address, method, *arguments, value=value, gas=gas)
-        return self.result(
+        return await self.result(
             await self.client.send_and_wait(key, action, fee=fee, timeout_s=timeout_s)
         )
 
-    def result(self, status: TransactionStatus) -> CallResult:
+    async def result(self, status: TransactionStatus) -> CallResult:
         """Of a call that was successful."""
         events = require(status.receipt, "a final transaction has a receipt").events
         returned = next(event for event in events if isinstance(event, ContractReturned))
         output = self.abi.method(returned.method).decode(returned.output)
-        emitted = self._emitted(events, status.height, status.id)
+        emitted = await self._emitted(events, status.height, status.id)
         return CallResult(output, emitted, returned.gas_used, status)
 
-    async def events(self, name: str | None = None, limit: int = 100) -> list[ContractEvent]:
+    async def events(
+        self, name: str | None = None, limit: int = 100, first: int = 0
+    ) -> list[ContractEvent]:
         """Its latest events, the oldest first. Each can be proven, but not that none is missing.
 
-        Raises as `Client.history`.
+        first: the earliest height. Raises as `Client.history`.
         """
         found: list[ContractEvent] = []
         before: HistoryPlace | None = None
         while len(found) < limit:
-            entries = (await self.client.history(self.address, before)).entries
+            page = (await self.client.history(self.address, before)).entries
+            entries = [entry for entry in page if entry.place.height >= first]
             if not entries:
                 break
             before = entries[-1].place
@@ -153,7 +159,9 @@ class Contract:
                 if len(found) < limit:
                     status = await self.client.transaction(id)
                     events = status.receipt.events if status.receipt else ()
-                    found += reversed(self._own(self._emitted(events, status.height, id), name))
+                    found += reversed(
+                        await self._emitted(self._own(events, name), status.height, id)
+                    )
         return found[:limit][::-1]
 
     @asynccontextmanager
@@ -164,8 +172,8 @@ class Contract:
             events = (
                 event
                 async for notice in notices
-                for event in self._own(
-                    self._emitted([notice.event], notice.height, notice.transaction), name
+                for event in await self._emitted(
+                    self._own([notice.event], name), notice.height, notice.transaction
                 )
             )
             try:
@@ -189,20 +197,24 @@ class Contract:
             raise explain_failure(outcome.failure)
         return data, outcome
 
-    def _emitted(
+    async def _emitted(
         self, events: Iterable[Event], height: Height | None = None, id: Hash | None = None
     ) -> tuple[ContractEvent, ...]:
-        def describe(event: ContractEmitted) -> ContractEvent:
-            fields = self.abi.events.get(event.name) if event.contract == self.address else None
-            values = None if fields is None else decode_fields(fields, event.data)
-            return ContractEvent(event.contract, event.name, values, event.data, height, id)
+        """Each by the ABI of the contract that has emitted it."""
+        abis, found = {self.address: self.abi}, []
+        for event in events:
+            if isinstance(event, ContractEmitted):
+                if event.contract not in abis:
+                    abis[event.contract] = (await open_contract(self.client, event.contract)).abi
+                types = abis[event.contract].events.get(event.name)
+                values = None if types is None else decode_fields(types, event.data)
+                told = (event.contract, event.name, values, types or {}, event.data)
+                found.append(ContractEvent(*told, height, id))
+        return tuple(found)
 
-        return tuple(describe(event) for event in events if isinstance(event, ContractEmitted))
-
-    def _own(self, events: Iterable[ContractEvent], name: str | None) -> list[ContractEvent]:
-        return [
-            each for each in events if each.contract == self.address and name in (None, each.name)
-        ]
+    def _own(self, events: Iterable[Event], name: str | None) -> list[Event]:
+        own = (e for e in events if isinstance(e, ContractEmitted) and e.contract == self.address)
+        return [event for event in own if name in (None, event.name)]
 
 
 async def open_contract(client: Client, which: Address | int) -> Contract:
@@ -265,17 +277,22 @@ async def deploy_contract(
 
 
 async def name_policies(client: Client, contracts: Sequence[Address], gas: int = 0) -> Policies:
-    """The value for `SubmitTask.policies`. Raises Invalid: `unknown_contract`, `task_malformed`.
+    """The value for `SubmitTask.policies`.
 
-    gas: for all together. Default: POLICY_GAS for each.
+    gas: for all together. Default: POLICY_GAS for each. Raises Invalid: `unknown_contract`,
+    `unknown_method`, `task_malformed`.
     """
     if not 0 < len(contracts) <= POLICIES_MAX:
         raise Invalid("task_malformed", f"a task can name 1 to {POLICIES_MAX} policies")
-    records = [await client.read(queries.get_contract, queries.GetContract(c)) for c in contracts]
+    opened = [await open_contract(client, address) for address in dict.fromkeys(contracts)]
+    for contract in opened:
+        if not {ALLOW_TASK, ALLOW_MODEL} & {*loading.check(contract.wasm).methods}:
+            why = f"{format_address(contract.address)} is no policy: it has neither `{ALLOW_TASK}`"
+            raise Invalid("unknown_method", f"{why} nor `{ALLOW_MODEL}`")
+    records = [contract.record for contract in opened]
     preloads = (Preload(record.code, weight_of_gas(record.load_gas)) for record in records)
-    return Policies(
-        tuple(contracts), gas or POLICY_GAS * len(contracts), tuple(dict.fromkeys(preloads))
-    )
+    addresses = tuple(record.address for record in records)
+    return Policies(addresses, gas or POLICY_GAS * len(addresses), tuple(dict.fromkeys(preloads)))
 
 
 def with_spare(outcome: CallOutcome) -> int:

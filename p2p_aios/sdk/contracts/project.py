@@ -16,11 +16,13 @@ from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, decod
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.sdk.contracts.abi import ABI_SECTION, parse_abi, read_abi
 from p2p_aios.system.terminal import join_lines
+from p2p_aios.types.contracts import CODE_BYTES_MAX
 from p2p_aios.vm import loading
 from p2p_aios.vm.binary import find_custom, read_function_names, with_only_custom
 from p2p_aios.vm.program import read_program
 
 TEMPLATES: Final = Path(__file__).with_name("templates")
+RUNTIME: Final = TEMPLATES / "runtime.c"
 HEADER: Final = "aios.h"
 MODULE: Final = "contract.wasm"
 ABI: Final = "contract.abi"
@@ -71,9 +73,11 @@ def build_contract(folder: str | os.PathLike[str]) -> bytes:
     with tempfile.TemporaryDirectory(prefix="aios-contract-") as scratch:
         module = Path(scratch) / MODULE
         if sources:
-            zig, objects = _find_zig(), [f"{scratch}/{n}.o" for n in range(len(sources))]
+            zig, sources = _find_zig(), [*(f"./{name}" for name in sources), str(RUNTIME)]
+            objects = [f"{scratch}/{number}.o" for number in range(len(sources))]
+            headers = ("-isystem", zig.parent / "lib" / "include")  # such as stdint.h
             for source, made in zip(sources, objects, strict=True):
-                _compile(folder, zig, *_CLANG, f"./{source}", "-o", made)
+                _compile(folder, zig, *_CLANG, *headers, source, "-o", made)
             _compile(folder, zig, *_LINKER, *objects, "-o", module)
         else:
             _compile(folder, _find_asc(folder), SCRIPT, *_ASC, "-o", module)
@@ -113,8 +117,8 @@ def _finish(wasm: bytes, abi_file: Path) -> bytes:
     read_program(finished, read_function_names(wasm))
     exported, described = loading.check(finished).methods, read_abi(finished).methods
     for name in sorted({*exported} ^ {*described}):
-        where = "the code, but not in" if name in exported else "no code, but it is in"
-        raise Invalid("abi_malformed", f"the method `{name}` is in {where} {abi_file.name}")
+        has, lacks = ("the code", abi_file.name)[:: 1 if name in exported else -1]
+        raise Invalid("abi_malformed", f"{has} has the method `{name}`, but {lacks} does not")
     return finished
 
 
@@ -123,8 +127,9 @@ def _read(path: Path) -> bytes:
         return read_file(path, FILE_BYTES_MAX)
     except (FileMissing, FileUnreadable) as fault:
         raise Invalid("file_unreadable", str(fault)) from None
-    except FileMalformed as fault:
-        raise Invalid("code_too_large", f"{path}: {fault}") from None
+    except FileMalformed:
+        why = f"{path} is far too large; a module has at most {CODE_BYTES_MAX:,} bytes"
+        raise Invalid("code_too_large", why) from None
 
 
 def _find_template(name: str) -> Path:
@@ -160,4 +165,6 @@ def _compile(folder: Path, *command: str | Path) -> None:
         raise Invalid("compile_failed", f"the compiler took over {COMPILE_S_MAX} s") from None
     if done.returncode:
         said = (done.stderr or done.stdout).decode(errors="replace").expandtabs().splitlines()
-        raise Invalid("compile_failed", join_lines("the compiler says:", *said[:OUTPUT_LINES_MAX]))
+        is_lacking = any("file not found" in line or "undefined symbol" in line for line in said)
+        head = "contracts have no C library; " * is_lacking + "the compiler says:"
+        raise Invalid("compile_failed", join_lines(head, *said[:OUTPUT_LINES_MAX]))

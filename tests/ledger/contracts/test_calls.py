@@ -133,6 +133,7 @@ def test_one_after_the_other_is_no_reentrancy():
     )
     twice = Deployed(world, module(READ_INPUT + once * 2 + host("output", 99, 4), more=NAME))
     assert twice.output(counter.address) == pack("<I", 2)
+    assert world.events[-1].gas_used == 1_276_542
 
 
 def test_contracts_share_the_stack():

@@ -135,6 +135,7 @@ def test_models_and_their_fairness():
     audits.settle(world, audits.UNFAIR)
     report = get_verdict.answer(world.state, PARAMS, GetVerdict(1, 1)).report
     assert unpack("<10Q", fairness(pack("<2Q", 1, 1))) == (3, *figures_of(report))
+    assert world.events[-1].gas_used == 1_332_087
 
     state, metrics = State(world.state), (Metric("r2", -5),)
     scored = replace(state.require(MODELS, model_key(1)), metrics=metrics, fairness=audits.TERMS)
@@ -142,6 +143,7 @@ def test_models_and_their_fairness():
     world.state |= state.writes()
     report = get_report.answer(world.state, PARAMS, GetModel(1))
     assert unpack("<10Q", fairness(pack("<2Q", 1, 0))) == (0, *figures_of(report))
+    assert world.events[-1].gas_used == 897_087
     metric = reader(world, host("read_metric", NUMBER, 8, 2, 5000), 8)
     assert (metric(pack("<Q2s", 1, b"r2")), metric(pack("<Q2s", 1, b"f1"))) == (
         pack("<q", -5),

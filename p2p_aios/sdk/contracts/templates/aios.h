@@ -5,6 +5,7 @@
 typedef unsigned char u8;
 typedef unsigned int u32;
 typedef unsigned long long u64;
+typedef unsigned __int128 u128;
 typedef int i32;
 typedef long long i64;
 typedef struct { u8 bytes[20]; } Address;
@@ -79,21 +80,27 @@ void HOST(read_score)(const Address *account, Score *score);
 #define TEXT(literal) "" literal, sizeof(literal) - 1
 // Ends the transaction, and undoes all of it, unless the condition holds.
 #define REQUIRE(condition, why) ((condition) ? (void)0 : aios_fail(TEXT(why)))
+// Address and size of a variable. A pointer or a Slice would mean its own bytes, so it is refused.
+#define BYTES(variable) &(variable), sizeof(variable) + 0 * sizeof(struct { char unused; \
+    static_assert(!_Generic((variable), Slice: 1, default: 0) && \
+        (__builtin_classify_type(variable) != 5 || \
+         !__builtin_types_compatible_p(typeof(variable), typeof(((void)0, variable)))), \
+        "a pointer or Slice: write *pointer, use hash_of(slice) as key, or call the host"); })
 // Whether something is stored. If not, the value stays as it is.
-#define LOAD(key, value) (aios_storage_read(&(key), sizeof(key), &(value), sizeof(value)) >= 0)
-#define STORE(key, value) aios_storage_write(&(key), sizeof(key), &(value), sizeof(value))
-#define ERASE(key) aios_storage_write(&(key), sizeof(key), 0, 0)
-#define EMIT(name, data) aios_emit(TEXT(name), &(data), sizeof(data))
-// Sets the result of the method. It does not return.
-#define OUTPUT(value) aios_output(&(value), sizeof(value))
+#define LOAD(key, value) (aios_storage_read(BYTES(key), BYTES(value)) >= 0)
+#define STORE(key, value) aios_storage_write(BYTES(key), BYTES(value))
+#define ERASE(key) aios_storage_write(BYTES(key), 0, 0)
+#define EMIT(name, data) aios_emit(TEXT(name), BYTES(data))
+// Sets the result of the method. The method goes on, and its last OUTPUT counts.
+#define OUTPUT(value) aios_output(BYTES(value))
 // Calls another contract without coins, and ignores its result.
-#define CALL(contract, method, data) aios_call(&(contract), TEXT(method), &(data), sizeof(data), 0, 0, 0)
-#define SAME(a, b) (sizeof(a) == sizeof(b) && same_bytes(&(a), &(b), sizeof(a)))
+#define CALL(contract, method, data) aios_call(&(contract), TEXT(method), BYTES(data), 0, 0, 0)
+#define SAME(a, b) (sizeof(a) == sizeof(b) && !__builtin_memcmp(&(a), BYTES(b)))
 
-static inline bool same_bytes(const void *a, const void *b, u32 size) {
-    while (size--)
-        if (((const u8 *)a)[size] != ((const u8 *)b)[size]) return false;
-    return true;
+static inline Hash hash_of(Slice slice) {
+    Hash hash;
+    aios_sha256(slice.bytes, slice.size, &hash);
+    return hash;
 }
 
 static inline Address caller(void) {

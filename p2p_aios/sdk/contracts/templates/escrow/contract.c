@@ -1,8 +1,10 @@
 // Holds coins, and pays them if the model of a task reaches a score before a deadline.
 //
 // It names a task, and not any model, because a task chooses its own test rows: look at them before
-// you deploy this. A larger value of the metric must be better, as for accuracy, auc, f1 and r2.
+// you deploy this. Each of its policies needs the method allow_model.
 #include "aios.h"
+
+#define IS(text, name) (text.size == sizeof name - 1 && !__builtin_memcmp(text.bytes, TEXT(name)))
 
 static const u8 TERMS = 0;
 static PACKED {
@@ -22,9 +24,11 @@ METHOD(init) {
     Task task;
     REQUIRE(aios_read_task(&terms.task, &task), "there is no such task");
     Slice metric = arg_bytes();
-    REQUIRE(metric.size && metric.size <= sizeof terms.metric, "no metric has such a name");
+    REQUIRE(IS(metric, "accuracy") || IS(metric, "auc") || IS(metric, "f1") || IS(metric, "r2"),
+            "the metric is accuracy, auc, f1 or r2");
     __builtin_memcpy(terms.metric, metric.bytes, terms.metric_size = metric.size);
     terms.least = arg_i64();
+    REQUIRE(terms.least <= 1000000, "no score is above 1; write 85 % as 0.85");
     terms.payee = arg_address();
     terms.deadline = aios_height() + arg_u32();
     terms.policy_count = arg_u32();

@@ -39,6 +39,12 @@ def test_the_sponsor_gets_it_back_after_the_deadline(chain, code):
     assert chain.balance(chain.alice) == before + PRIZE
 
 
+@pytest.mark.parametrize(("metric", "least"), [("acuracy", 900_000), ("accuracy", 90_000_000)])
+def test_terms_that_no_model_can_meet_are_refused(chain, code, metric, least):
+    with pytest.raises(Invalid, match="contract_refused"):
+        chain.deploy(code, chain.submit_task(), metric, least, chain.bob, 20, [], value=PRIZE)
+
+
 def test_its_policies_must_agree(chain, code):
     reviewers = chain.deploy(chain.template("reviewers"), 1, [chain.carol])
     task = chain.submit_task()

@@ -5,13 +5,14 @@
 // 46 non-commercial, 19 publication, 20 collaboration, 21 ethics approval, 29 return to the owner.
 #include "aios.h"
 
+static const u64 KNOWN = 1 << 4 | 1 << 6 | 7 << 19 | 1 << 29 | 1ULL << 42 | 1ULL << 46;
 static const u8 ACCEPTED = 0;
 
 METHOD(init) {
     u64 accepted = 0;
     for (u32 count = arg_u32(); count; count--) {
         u32 term = arg_u32();
-        REQUIRE(term < 64, "there is no such term");
+        REQUIRE(term < 64 && KNOWN >> term & 1, "there is no such term; see contract.c");
         accepted |= 1ULL << term;
     }
     STORE(ACCEPTED, accepted);
