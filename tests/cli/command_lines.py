@@ -102,7 +102,6 @@ SAMPLES: Final[dict[str, str]] = {
     "CONTRACT": "1",
     "METHOD": "supply",
     "[ARGUMENTS]": "1",
-    "[-- OPTIONS]": "test_none.py",
     "--owner": "bob",
     "--mnist": "mnist",
     "OLD": "node.toml",

@@ -12,13 +12,14 @@ from p2p_aios.cli.shell.display import emit_fields, warn
 from p2p_aios.cli.shell.files import write_file
 from p2p_aios.cli.shell.session import current
 from p2p_aios.crypto.hashing import sha256
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid, Unavailable, require
+from p2p_aios.system.terminal import say
 
 ProjectArgument = Annotated[Path, typer.Argument(metavar="FOLDER", help="Folder of the contract.")]
 CodeArgument = Annotated[
     Path, typer.Argument(metavar="FOLDER|FILE", help="A folder, which is built, or a .wasm file.")
 ]
-_STATUSES: Final = {1: "not all tests have passed", 5: "pytest has found no test in test_*.py"}
+_STATUSES: Final = {1: "not all tests have passed", 5: "pytest has found no such test in test_*.py"}
 
 
 def new(
@@ -72,15 +73,15 @@ def check(code: CodeArgument) -> None:
 
 def run_tests(
     folder: ProjectArgument,
-    options: Annotated[
-        list[str] | None, typer.Argument(metavar="[-- OPTIONS]", help="For pytest.")
-    ] = None,
+    only: Annotated[
+        str, typer.Option(metavar="WORD", help="Run only the tests with this word in their name.")
+    ] = "",
 ) -> None:
     """Build a contract, and run its Python tests against a chain in one process.
 
     \b
     aios contract test coin
-    aios contract test coin -- -k allowance
+    aios contract test coin --only allowance
     """
     from p2p_aios.sdk.contracts.project import INSTALL, build_contract
 
@@ -94,9 +95,13 @@ def run_tests(
         "-p",
         "no:cacheprovider",
     )
-    command = [sys.executable, "-P", "-m", "pytest", *plugins, "--tb=short", *(options or ())]
-    out = sys.stderr if current().is_json else None
-    status = subprocess.run(command, cwd=folder, stdout=out, check=False).returncode
+    command = [sys.executable, "-P", "-m", "pytest", *plugins, "-v", "--tb=short", "-k", only]
+    with subprocess.Popen(
+        command, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+    ) as run:
+        for line in require(run.stdout, "it is a pipe"):
+            say(line.decode(errors="replace").rstrip(), is_aside=current().is_json)
+    status = run.returncode
     if status:
         raise Invalid("tests_failed", _STATUSES.get(status, "pytest could not run the tests"))
     if current().is_json:

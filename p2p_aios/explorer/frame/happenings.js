@@ -20,7 +20,7 @@ export const CAUSES = new Map(Object.entries({
   indirect_call_wrong: "It has called a pointer that leads to no function of this type",
   unreachable_reached: "It has reached the instruction `unreachable`",
   host_argument_wrong: "It has given the host too many bytes, or a wrong name",
-  funds_insufficient: "The account does not have these coins",
+  funds_insufficient: "The sender or the contract does not have the coins that it sends",
   unknown_contract: "There is no contract at this address",
   unknown_method: "The contract has no such method",
   reentrancy: "This contract is already running, and cannot be called again",

@@ -13,6 +13,8 @@ from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from typing import Any, Final
 
+import trio
+
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Trait, require
 from p2p_aios.ledger.contracts import queries
@@ -48,6 +50,8 @@ from p2p_aios.vm import loading
 
 SPARE_PERCENT: Final = 25
 """Gas beyond the estimate, because the state can change before the transaction runs."""
+INDEX_WAIT_S: Final = 5.0
+"""Longest wait for the histories of a node, which follow its chain a moment later."""
 ENVELOPE_BYTES: Final = 512
 """More than a deployment has besides its code and arguments."""
 
@@ -147,6 +151,10 @@ class Contract:
 
         first: the earliest height. Raises as `Client.history`.
         """
+        latest = (await self.client.block()).header.height
+        with trio.move_on_after(INDEX_WAIT_S):
+            while (await self.client.history(self.address, limit=1)).last < latest:
+                await trio.sleep(INDEX_WAIT_S / 50)
         found: list[ContractEvent] = []
         before: HistoryPlace | None = None
         while len(found) < limit:

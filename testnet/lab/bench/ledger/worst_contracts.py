@@ -20,7 +20,10 @@ RANDOM: Final = (
 COUNT: Final = "(i32.store (i32.const 0) (i32.add (i32.load (i32.const 0)) (i32.const 1))) "
 """Makes the bytes at address 0 differ from turn to turn."""
 LOCALS: Final = 120
-SHIFT: Final = " ".join(f"local.get {n + 1} local.set {n}" for n in range(1, LOCALS - 1))
+SHIFT: Final = (
+    " ".join(f"local.get {n + 1} local.set {n}" for n in range(1, LOCALS - 1))
+    + f" {G} local.set {LOCALS - 1}"
+)
 USE: Final = " ".join(f"local.get {n} global.set $g" for n in range(LOCALS))
 NAME_AT, TASK_AT, DATASET_AT, CALLEE_AT, SIGNED_AT, OUT_AT = range(256, 1792, 256)
 
@@ -59,8 +62,8 @@ def instruction_loops() -> Iterator[tuple[str, bytes]]:
     for name, turn in turns.items():
         yield name, module(f"(loop {turn} br 0)", pages=16)
     # Each end of a block is reached by two ways, on one of which all locals may have changed.
-    table = f"block (br_table {' '.join(map(str, range(1, 31)))} 0 (local.get 0)) end"
-    merges = f"{'block ' * 30} {table} loop {SHIFT} end {'end ' * 30}"
+    table = f"block (br_table {' '.join(map(str, range(1, 101)))} 0 (local.get 0)) end"
+    merges = f"{'block ' * 100} {table} loop {SHIFT} end {'end ' * 100}"
     yield (
         "merges",
         module(f"loop {merges} (br_if 0 (i32.eqz (local.get 0))) end {USE}", count=LOCALS),
@@ -126,7 +129,7 @@ def slow_to_compile() -> Iterator[tuple[str, Callable[..., bytes]]]:
     loops = "".join(
         f"loop (br_if {min(n, 1)} {never}) " + f"(br_if 0 {never})" * 12 for n in range(8)
     )
-    merges = f"{loops} {SHIFT} {G} local.set {LOCALS - 1} (br_if 0 {never}) {'end ' * 8} {USE}"
+    merges = f"{loops} {SHIFT} (br_if 0 {never}) {'end ' * 8} {USE}"
     yield "smallest", partial(module, "")
     yield "loads", partial(module, G + "i32.load16_s offset=9999 " * 500 + "drop")
     yield "comparisons", partial(module, G + "i32.eqz " * 3000 + "global.set $g")
