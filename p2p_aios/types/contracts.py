@@ -46,7 +46,7 @@ CAUSES: Final = {
     "host_argument_wrong": "it has given the host too many bytes, or a wrong name",
     "funds_insufficient": "the sender or the contract does not have the coins that it sends",
     "unknown_contract": "there is no contract at this address",
-    "unknown_method": "the contract has no such method",
+    "method_missing": "the contract has no such method",
     "reentrancy": "this contract is already running, and cannot be called again",
     "calls_too_deep": f"more than {CALL_DEPTH_MAX} contracts would run at the same time",
     "value_unread": "the method takes no coins",

@@ -12,11 +12,11 @@ _FUNCTION_NAMES: Final = 1
 
 
 def malformed(why: str) -> Invalid:
-    return Invalid("code_malformed", f"this is no valid WebAssembly module: {why}")
+    return Invalid("wasm_malformed", f"this is no valid WebAssembly module: {why}")
 
 
 class Cursor:
-    """Reads from the front of some bytes. All methods raise Invalid(`code_malformed`)."""
+    """Reads from the front of some bytes. All methods raise Invalid(`wasm_malformed`)."""
 
     __slots__ = ("at", "data")
 
@@ -64,7 +64,7 @@ class Cursor:
 
 
 def read_sections(wasm: bytes) -> Iterator[tuple[int, bytes]]:
-    """Id and content of each section. Raises Invalid(`code_malformed`)."""
+    """Id and content of each section. Raises Invalid(`wasm_malformed`)."""
     if not wasm.startswith(HEADER):
         raise malformed("it does not begin like one")
     cursor = Cursor(wasm[len(HEADER) :])

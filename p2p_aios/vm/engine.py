@@ -89,7 +89,7 @@ class Compiled:
 
 def validate(wasm: bytes) -> None:
     """Check the types of a module as its author wrote it. Only this keeps it from naming the
-    globals and labels that rewriting adds. Raises Invalid(`code_malformed`)."""
+    globals and labels that rewriting adds. Raises Invalid(`wasm_malformed`)."""
     try:
         wasmtime.Module.validate(_ENGINE, wasm)
     except wasmtime.WasmtimeError as error:

@@ -91,7 +91,7 @@ def meter_function(body: bytes, signature: FunctionType, module: ModuleIndex) ->
     """The new entry of the code section, and the gas to compile it.
 
     The body may be invalid: only a validator of the original notices all faults. Raises Invalid:
-    `code_malformed`; `code_forbidden` and `code_too_complex`, whose messages lack their subject.
+    `wasm_malformed`; `code_forbidden` and `code_too_complex`, whose messages lack their subject.
     """
     cursor = Cursor(body)
     groups = [(cursor.number(), cursor.byte()) for _ in range(cursor.number())]

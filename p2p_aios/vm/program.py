@@ -73,7 +73,7 @@ def check_gas(wasm: bytes) -> int:
 def read_program(wasm: bytes, names: dict[int, str] | None = None) -> MeteredProgram:
     """names: of functions, for messages, if the module itself has lost them.
 
-    Raises Invalid: `code_too_large`, `code_malformed`, `code_forbidden`, `code_too_complex`.
+    Raises Invalid: `code_too_large`, `wasm_malformed`, `code_forbidden`, `code_too_complex`.
     """
     if len(wasm) > CODE_BYTES_MAX:
         why = f"the module has {len(wasm):,} bytes, but the limit is {CODE_BYTES_MAX:,}"

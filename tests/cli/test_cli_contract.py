@@ -84,7 +84,7 @@ def test_values_come_back_as_they_were_typed(aios):
         ("view 2 run 1", "unknown_contract"),
         ("view 0 run 1", "unknown_contract"),
         ("view coin run 1", "address_malformed"),
-        ("view 1 walk", "unknown_method"),
+        ("view 1 walk", "method_missing"),
         ("view 1 run", "arguments_wrong"),
         ("view 1 run 1.5", "arguments_wrong"),
         ("view 1 run 4294967296", "arguments_wrong"),

@@ -12,12 +12,13 @@ from p2p_aios.ledger.learning.phases import TRANSITIONS
 from p2p_aios.ledger.learning.records import Ending, RoundPhase
 from p2p_aios.system.refusal import REASONS
 from p2p_aios.types.block import Header
+from p2p_aios.types.contracts import CAUSES
 from p2p_aios.types.learning import Verdict
 from p2p_aios.types.receipt import SUCCESS
 from tests.sources import PACKAGES, ROOT, python_files, tree
 
 pytestmark = pytest.mark.xdist_group("sources")
-ERRORS = {"Invalid", "Unavailable", "Corrupt", "Outdated"}
+ERRORS = {"Invalid", "Unavailable", "Corrupt", "Outdated", "EngineFailed", "Trapped"}
 CARRIERS = {
     *("void_round", "refund_job", "forfeit_bond", "RoundVoided", "JobRefunded", "UpdateRefused"),
     *(
@@ -88,7 +89,7 @@ def told_by(node: ast.expr) -> Iterator[str]:
 def source_codes() -> frozenset[str]:
     found = {SUCCESS, *(code for code, _ in REASONS.values())}
     found |= {cause.value for (_, cause), end in TRANSITIONS.items() if end is RoundPhase.VOIDED}
-    found |= {ending.value for ending in Ending}
+    found |= {ending.value for ending in Ending} | set(CAUSES)
     for path in python_files(*PACKAGES):
         for code in codes_in(tree(path)):
             if "{" in code:

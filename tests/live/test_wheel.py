@@ -121,7 +121,7 @@ def test_all_files_are_installed_outside_the_checkout(user):
     assert [file for file in source_files() if not (package.parent / file).is_file()] == []
 
 
-def test_only_the_pump_and_pytorch_need_an_extra_to_be_imported(user):
+def test_only_the_pump_pytorch_and_tests_of_contracts_need_an_extra_to_be_imported(user):
     """The programs in `bench/peers` run in environments of their own."""
     modules = [
         ".".join(file.with_suffix("").parts).removesuffix(".__init__")
@@ -130,6 +130,9 @@ def test_only_the_pump_and_pytorch_need_an_extra_to_be_imported(user):
     ]
     missing = json.loads(user.run("python", "-c", IMPORT_ALL, *modules))
     others = {module: name for module, name in missing.items() if name not in LIBRARIES}
+    others = {module: name for module, name in others.items() if name != "pytest"}
+    of_tests = {module.rpartition(".")[2] for module, name in missing.items() if name == "pytest"}
+    assert of_tests == {"fixtures", "test_contract"}
     assert set(others.values()) <= {"torch"}
     assert all(".pytorch." in module or module.endswith(".train_cnn") for module in others), others
 

@@ -8,7 +8,7 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 
 import pytest
-from hypothesis import given
+from hypothesis import example, given
 
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.compute.records import (
@@ -84,7 +84,8 @@ def check_duties(world: World) -> None:
     assert {*held, *seats} <= workers.keys()
     for address, worker in workers.items():
         assert (worker.held, worker.seats) == (held[address], seats[address])
-        assert worker.kinds or worker.held or worker.seats, "it has left, and its bond has not"
+        duties = worker.held + worker.seats + worker.audits
+        assert worker.kinds or duties, "it has left, and its bond has not"
     offering = {(each.address, each.bond) for each in workers.values() if each.kinds}
     places = WORKER_INDEX.decode(world.state[WORKER_INDEX.prefix]).places
     assert {(place.address, place.bond) for place in places} == offering
@@ -95,6 +96,15 @@ def check_duties(world: World) -> None:
     assert len(tasks.open) <= PLACES["learning.submission.TASKS_OPEN_MAX"]
 
 
+IDLE = (False, [])
+RETIRES_BEFORE_AN_AUDIT = [
+    *((False, [(0, 3, 1)]), IDLE, IDLE, IDLE, IDLE),
+    *((False, [(4, 2, 31)]), IDLE, IDLE, (False, [(2, 2, 0), (2, 4, 0)])),
+]
+"""A retired worker delivers its last job. Its bond stays until the next block has drawn audits."""
+
+
+@example(RETIRES_BEFORE_AN_AUDIT)
 @given(blocks)
 @examples(15)
 def test_whoever_is_displaced_gets_back_what_is_theirs(

@@ -72,17 +72,17 @@ REFUSED = [
     ("code_too_complex", "8 loops", module("(loop " * 9 + ")" * 9)),
     ("code_too_complex", "too long for the stack", module("nop " * 17_000)),
     ("code_too_complex", "compiling the module costs", module(f"{G} {'i32.load ' * 6000} drop")),
-    ("code_malformed", "does not begin", b"\x7fELF"),
-    ("code_malformed", "ends too early", wat(RUN)[:-1]),
-    ("code_malformed", "does not fit", wat(f'{RUN} (memory 1) (data (i32.const 65535) "xy")')),
-    ("code_malformed", "does not fit", wat(f'{RUN} (memory 1) (data (i32.const -1) "x")')),
-    ("code_malformed", "do not fit", wat(f"{RUN} (table 1 funcref) (elem (i32.const 1) 0)")),
-    ("code_malformed", "type mismatch", module("(drop (i32.eqz (i64.const 1)))")),
+    ("wasm_malformed", "does not begin", b"\x7fELF"),
+    ("wasm_malformed", "ends too early", wat(RUN)[:-1]),
+    ("wasm_malformed", "does not fit", wat(f'{RUN} (memory 1) (data (i32.const 65535) "xy")')),
+    ("wasm_malformed", "does not fit", wat(f'{RUN} (memory 1) (data (i32.const -1) "x")')),
+    ("wasm_malformed", "do not fit", wat(f"{RUN} (table 1 funcref) (elem (i32.const 1) 0)")),
+    ("wasm_malformed", "type mismatch", module("(drop (i32.eqz (i64.const 1)))")),
     # After rewriting, these would be the counter, the local and the block that a node adds.
-    ("code_malformed", "unknown global", module("(global.set 1 (i64.const 1000000000))")),
-    ("code_malformed", "unknown local", module("(drop (local.get 2))")),
-    ("code_malformed", "unknown label", module("br 1")),
-    ("code_malformed", "unknown memory", wat('(func (export "run") (drop (memory.size)))')),
+    ("wasm_malformed", "unknown global", module("(global.set 1 (i64.const 1000000000))")),
+    ("wasm_malformed", "unknown local", module("(drop (local.get 2))")),
+    ("wasm_malformed", "unknown label", module("br 1")),
+    ("wasm_malformed", "unknown memory", wat('(func (export "run") (drop (memory.size)))')),
 ]
 
 
@@ -113,7 +113,7 @@ def test_a_damaged_module_is_refused_or_can_be_compiled():
         else:
             assert engine.compile_program(program), f"seed {seed}"
             verdicts["accepted"] += 1
-    assert set(verdicts) == {"accepted", "code_malformed", "code_forbidden", "code_too_complex"}
+    assert set(verdicts) == {"accepted", "wasm_malformed", "code_forbidden", "code_too_complex"}
 
 
 def test_no_instruction_of_floats_is_allowed():

@@ -1,7 +1,6 @@
 """`aios contract new`, `build`, `check` and `test`. They need no node."""
 
 import subprocess
-import sys
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Annotated, Final
@@ -13,6 +12,7 @@ from p2p_aios.cli.shell.files import write_file
 from p2p_aios.cli.shell.session import current
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, Unavailable, require
+from p2p_aios.system.children import public_environment, python_command
 from p2p_aios.system.terminal import say
 
 ProjectArgument = Annotated[Path, typer.Argument(metavar="FOLDER", help="Folder of the contract.")]
@@ -95,9 +95,13 @@ def run_tests(
         "-p",
         "no:cacheprovider",
     )
-    command = [sys.executable, "-P", "-m", "pytest", *plugins, "-v", "--tb=short", "-k", only]
+    command = python_command("pytest", *plugins, "-v", "--tb=short", "-k", only)
     with subprocess.Popen(
-        command, cwd=folder, stdout=subprocess.PIPE, stderr=subprocess.STDOUT
+        command,
+        cwd=folder,
+        env=public_environment(),
+        stdout=subprocess.PIPE,
+        stderr=subprocess.STDOUT,
     ) as run:
         for line in require(run.stdout, "it is a pipe"):
             say(line.decode(errors="replace").rstrip(), is_aside=current().is_json)

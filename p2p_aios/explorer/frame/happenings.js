@@ -22,7 +22,7 @@ export const CAUSES = new Map(Object.entries({
   host_argument_wrong: "It has given the host too many bytes, or a wrong name",
   funds_insufficient: "The sender or the contract does not have the coins that it sends",
   unknown_contract: "There is no contract at this address",
-  unknown_method: "The contract has no such method",
+  method_missing: "The contract has no such method",
   reentrancy: "This contract is already running, and cannot be called again",
   calls_too_deep: "More than 8 contracts would run at the same time",
   value_unread: "The method takes no coins",

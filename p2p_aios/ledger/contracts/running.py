@@ -80,7 +80,7 @@ class CallStack:
         if method in methods and method != INIT:
             output = self._run(compiled, caller, arguments, value)
         elif not any(other in methods for other in instead):
-            raise Trapped("unknown_method")
+            raise Trapped("method_missing")
         self._frames.pop()
         return output
 
@@ -103,7 +103,7 @@ class CallStack:
         if INIT in compiled.program.methods:
             self._run(compiled, deployer, arguments, value)
         elif arguments or value:
-            raise Trapped("value_unread" if value else "unknown_method")
+            raise Trapped("value_unread" if value else "method_missing")
         self._frames.pop()
         return record
 

@@ -92,13 +92,13 @@ class Abi:
     def method(self, name: str) -> AbiMethod:
         """Without an ABI, each method takes and returns raw bytes.
 
-        Raises Invalid(`unknown_method`).
+        Raises Invalid(`method_missing`).
         """
         if not self.methods and re.fullmatch(_NAME, name):
             return AbiMethod(name, RAW, {"": "raw"})
         if name not in self.methods:
             why = f"the contract has no method {name[:64]!r}; it has: {', '.join(self.methods)}"
-            raise Invalid("unknown_method", why)
+            raise Invalid("method_missing", why)
         return self.methods[name]
 
 

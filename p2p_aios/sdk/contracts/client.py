@@ -81,7 +81,7 @@ class CallResult:
 
 @dataclass(frozen=True, slots=True)
 class Contract:
-    """A contract on a chain. Methods that run it raise Invalid: `unknown_method`,
+    """A contract on a chain. Methods that run it raise Invalid: `method_missing`,
     `arguments_wrong`, and the cause of a failure, such as `contract_refused`."""
 
     client: Client
@@ -288,7 +288,7 @@ async def name_policies(client: Client, contracts: Sequence[Address], gas: int =
     """The value for `SubmitTask.policies`.
 
     gas: for all together. Default: POLICY_GAS for each. Raises Invalid: `unknown_contract`,
-    `unknown_method`, `task_malformed`.
+    `method_missing`, `task_malformed`.
     """
     if not 0 < len(contracts) <= POLICIES_MAX:
         raise Invalid("task_malformed", f"a task can name 1 to {POLICIES_MAX} policies")
@@ -296,7 +296,7 @@ async def name_policies(client: Client, contracts: Sequence[Address], gas: int =
     for contract in opened:
         if not {ALLOW_TASK, ALLOW_MODEL} & {*loading.check(contract.wasm).methods}:
             why = f"{format_address(contract.address)} is no policy: it has neither `{ALLOW_TASK}`"
-            raise Invalid("unknown_method", f"{why} nor `{ALLOW_MODEL}`")
+            raise Invalid("method_missing", f"{why} nor `{ALLOW_MODEL}`")
     records = [contract.record for contract in opened]
     preloads = (Preload(record.code, weight_of_gas(record.load_gas)) for record in records)
     addresses = tuple(record.address for record in records)

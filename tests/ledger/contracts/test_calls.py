@@ -110,7 +110,7 @@ def test_a_failure_leaves_only_the_fee_and_names_the_calls(cause):
 
 
 def test_each_cause_is_tested():
-    others = {"unknown_contract", "unknown_method", "reentrancy", "calls_too_deep"}
+    others = {"unknown_contract", "method_missing", "reentrancy", "calls_too_deep"}
     assert {*FAILURES, *others, "value_unread", "read_only"} == set(CAUSES)
 
 
@@ -173,7 +173,7 @@ def test_init_runs_once_and_its_failure_leaves_no_contract():
     assert queries.list_contracts.answer(world.state, PARAMS, queries.ListContracts()) == ()
     contract = Deployed(world, wasm)
     assert world.found(ContractEmitted) == [ContractEmitted(contract.address, "run", b"\0")]
-    assert [contract.call(name).code for name in ("init", "nothing")] == ["unknown_method"] * 2
+    assert [contract.call(name).code for name in ("init", "nothing")] == ["method_missing"] * 2
 
 
 def test_the_estimate_is_just_enough():

@@ -60,7 +60,7 @@ def test_each_policy_sees_the_task_and_can_refuse_it():
         (policy(host("emit", 5000, 2, 0, 0)), "read_only"),
         (policy(host("transfer", 0, "1L")), "read_only"),
         (policy("(loop br 0)"), "out_of_gas"),
-        (COUNTER, "unknown_method"),
+        (COUNTER, "method_missing"),
     ],
     ids=lambda value: value if isinstance(value, str) else "",
 )
