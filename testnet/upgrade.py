@@ -14,11 +14,13 @@ from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.activation.chapter import ACTIVATION
 from p2p_aios.ledger.activation.queries import ChaptersView, list_chapters
 from p2p_aios.ledger.chapters import FIRST_EDITIONS
+from p2p_aios.ledger.governance.records import NAME as GOVERNANCE
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.sdk import Client
 from p2p_aios.types.activation import AdoptChapter, Edition
 from p2p_aios.types.views import NodeStatus
 from p2p_aios.units import Epoch
+from testnet.folder.governance import QUICK_PRESET, quicken
 from testnet.folder.layout import Layout, read_plan
 from testnet.health.inspection import wait_height
 from testnet.health.status import ask_all, open_clients
@@ -53,6 +55,9 @@ async def upgrade_testnet(layout: Layout, tell: Tell, *, waits: bool) -> list[Ch
         client = clients[plan.nodes[0].name]
         chapters = await _read(client)
         upgrades = []
+        if plan.preset == QUICK_PRESET and GOVERNANCE not in _active(chapters):
+            params = await client.params()
+            offered = [quicken(edition, params) for edition in offered]
         for edition in missing_editions(chapters, offered):
             tell(f"voting for {edition.chapter} {edition.version}")
             epoch = await _adopt(client, keys, edition)
@@ -107,7 +112,7 @@ async def _adopt(client: Client, keys: Sequence[KeyPair], edition: Edition) -> E
             return epoch
         # The vote replaces what was adopted for this chapter, so it takes over those parameters.
         coming = {dated.edition.chapter: dated.edition.parameters for dated in chapters.coming}
-        wanted = replace(edition, parameters=coming.get(edition.chapter, b""))
+        wanted = replace(edition, parameters=coming.get(edition.chapter, edition.parameters))
         try:
             await client.send_and_wait(key, AdoptChapter(wanted, chapters.epoch_min))
         except Invalid as refusal:

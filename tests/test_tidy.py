@@ -26,7 +26,7 @@ MODULE_LINES_NOTED = 300
 FUNCTION_LINES_MAX = 70
 VAGUE_NAMES = {"util", "utils", "helper", "helpers", "common", "misc", "manager", "managers"}
 CORE = (
-    *("errors.py", "units.py", "params.py", "codec", "types", "trie", "ledger"),
+    *("errors.py", "units.py", "params.py", "codec", "types", "trie", "vm", "ledger"),
     *("consensus", "mempool", "sync"),
 )
 UNDETERMINED = {"float", "hash", "id", "input", "open", "print", "eval", "exec", "__import__"}

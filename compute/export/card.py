@@ -25,7 +25,7 @@ from p2p_aios.types.learning import Verdict
 _MARKUP: Final = re.compile(r"[\\`*_\[\]<>|&#~!$:@]")
 _ENDINGS: Final[dict[str | None, str]] = {
     Ending.STOPPED_EARLY: " The task stopped early, because the model no longer improved.",
-    Ending.CANCELLED: " Its submitter cancelled the task.",
+    Ending.CANCELLED: " The task was cancelled.",
     Ending.NO_WORKERS: " The task ended early, because it found too few contributors.",
 }
 _TRAINING: Final = """\

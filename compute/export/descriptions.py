@@ -21,7 +21,7 @@ if TYPE_CHECKING:
 METRIC_TITLES: Final = {"auc": "AUC", "f1": "F1", "rmse": "RMSE", "r2": "R²"}
 UNCHECKED: Final = "imported, so no task has scored or checked it"
 _ENDINGS: Final[dict[str, str]] = {
-    Ending.CANCELLED: "its submitter has cancelled it",
+    Ending.CANCELLED: "its submitter or the DAO has cancelled it",
     Ending.STOPPED_EARLY: "the last rounds brought no better model",
     Ending.NO_WORKERS: "too few contributors took part",
     "task_unfit": "the validators cannot use its model or its test rows",
@@ -59,7 +59,7 @@ REASONS: Final = {
     "no_quorum": "The validators did not agree in time, so the round has no result.",
     "task_unfit": "The model or the test data of the task cannot be used. Accepted updates are "
     "paid equally.",
-    "task_cancelled": "The submitter ended the task before any update was public.",
+    "task_cancelled": "The task was cancelled before any update was public.",
     "task_displaced": "Another task took the place of this one. Updates that were already public "
     "are paid equally.",
 }

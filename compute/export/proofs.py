@@ -30,10 +30,11 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
 from p2p_aios.consensus.committee import last_height
 from p2p_aios.errors import Invalid, Trait, Unavailable
-from p2p_aios.ledger.learning.models import MODELS, GetModel, get_model, model_key
+from p2p_aios.ledger.learning.models import MODELS, GetModel, get_model
 from p2p_aios.ledger.learning.queries import RoundView, view_round
 from p2p_aios.ledger.learning.records import ROUNDS, TASKS, LearningTask, TaskStatus, round_key
 from p2p_aios.ledger.state import State
+from p2p_aios.ledger.table import number_key
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.proofs import Trusted, check_finality, check_succession, trust_genesis
 from p2p_aios.trie.roots import verify_record
@@ -158,7 +159,7 @@ def check_proofs(proofs: ModelProofs, source: ModelSource) -> ProvenModel:
     state = State(_ProvenRecords(header, proofs.records))
 
     def model(number: int | None) -> ModelRecord | None:
-        return None if number is None else _present(state.get(MODELS, model_key(number)))
+        return None if number is None else _present(state.get(MODELS, number_key(number)))
 
     if isinstance(source, int):
         record = _present(model(source))
@@ -230,7 +231,7 @@ def _present(record: Record | None) -> Record:
 
 
 def _key_of(source: ModelSource) -> bytes:
-    return MODELS.prefix + model_key(source) if isinstance(source, int) else TASKS.prefix + source
+    return MODELS.prefix + number_key(source) if isinstance(source, int) else TASKS.prefix + source
 
 
 async def _fetch_keys(client: Client, source: ModelSource, height: Height) -> list[bytes]:

@@ -7,8 +7,9 @@ import matplotlib as mpl
 from matplotlib.figure import Figure
 from matplotlib.ticker import MaxNLocator
 
-from compute.fairness.words import GAPS, RATES, Course, describe_selection, estimate_text
+from compute.fairness.words import RATES, Course, describe_selection, estimate_text
 from p2p_aios.ledger.fairness.report import ColumnFigures, FairnessReport
+from p2p_aios.ledger.fairness.words import GAPS
 from p2p_aios.system.pictures import INK, STYLE, encode_figure
 from p2p_aios.system.terminal import escape
 from p2p_aios.types.learning import METRIC_ONE

@@ -6,29 +6,21 @@ The texts of users are not escaped here: a terminal and Markdown each need their
 from collections.abc import Mapping, Sequence
 from typing import Final
 
-from p2p_aios.ledger.fairness.gate import GateFault, Objection
 from p2p_aios.ledger.fairness.intervals import Estimate
 from p2p_aios.ledger.fairness.report import ColumnFigures, FairnessReport, make_report
+from p2p_aios.ledger.fairness.words import GAPS, number_text
 from p2p_aios.types.fairness import REST, FairnessTerms, GroupTally, Mitigation
 from p2p_aios.types.learning import METRIC_ONE, SubmitTask
 from p2p_aios.types.model import Objective
-from p2p_aios.types.standards import GateLimits
 from p2p_aios.units import FIXED_ONE
 
-GAPS: Final = {
-    "parity_difference": "parity gap",
-    "equalized_odds_difference": "odds gap",
-    "error_difference": "error gap",
-}
-"""The fields of `ColumnFigures`, and their titles."""
-LIMITS: Final = GAPS | {"f_normalised": "F per row"}
 RATES: Final = {
     "selection_rate": "selected",
     "true_positive_rate": "true positive rate",
     "false_positive_rate": "false positive rate",
     "error": "error",
 }
-"""The same for `GroupFigures`."""
+"""The fields of `GroupFigures`, and their titles."""
 Course = Mapping[int, FairnessReport]
 """The report of each settled round of a task, by its number."""
 
@@ -38,11 +30,6 @@ def report_round(task: SubmitTask, tallies: Sequence[GroupTally]) -> FairnessRep
     if task.fairness is None or not tallies:
         return None
     return make_report(task.fairness, task.model.objective, tallies)
-
-
-def number_text(millionths: int) -> str:
-    value = millionths / METRIC_ONE
-    return f"{value:,.0f}" if value >= 1000 else f"{value:.3f}"
 
 
 def estimate_text(estimate: Estimate | None) -> str:
@@ -127,26 +114,6 @@ def describe_mitigation(mitigation: Mitigation | None) -> str:
     if mitigation and mitigation.penalty:
         parts.append(f"penalty={mitigation.penalty / FIXED_ONE:g}")
     return ",".join(parts) or "none"
-
-
-def describe_limits(limits: GateLimits) -> str:
-    values = ((title, getattr(limits, name)) for name, title in LIMITS.items())
-    return ", ".join(f"{title} ≤ {number_text(v)}" for title, v in values if v is not None)
-
-
-def describe_objection(objection: Objection) -> str:
-    place, found = f"{objection.column}: " if objection.column else "", objection.found
-    if objection.fault is GateFault.GROUP_MISSING:
-        return f"{place}no audit row is of the group {objection.group}"
-    if objection.fault is GateFault.GROUP_TOO_SMALL:
-        return f"{place}{objection.group} has {found} rows, but {objection.limit} are needed"
-    title, limit = LIMITS[objection.fault.name.lower()], number_text(objection.limit)
-    if found is None:
-        return f"{place}the audit rows give no {title}"
-    shown = number_text(found)
-    if shown == limit:
-        shown = f"{found / METRIC_ONE:.6f}"
-    return f"{place}the {title} may be as large as {shown}, but at most {limit} is allowed"
 
 
 def _value_text(estimate: Estimate | None) -> str:

@@ -17,6 +17,7 @@ from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.learning import models
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.governance import promoted_model
 from p2p_aios.types.model_records import ModelRecord, check_name
 from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.units import Address, Hash
@@ -24,6 +25,8 @@ from p2p_aios.units import Address, Hash
 SEARCHED_MAX: Final = 2000
 """Only so many of the newest models are searched for the name of somebody else."""
 CANDIDATES_SHOWN: Final = 5
+PROMOTED: Final = "dao/"
+"""Before the name of a channel: the model that the DAO has promoted in it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,7 +45,7 @@ async def find_model(
     *,
     on_warning: OnWarning = log.warning,
 ) -> ModelRecord:
-    """The record of `[OWNER/]NAME[@VERSION]`, or of a number, a task id or a model folder.
+    """The record of `[OWNER/]NAME[@VERSION]`, `dao/CHANNEL`, a number, a task id or a folder.
 
     owner: whose names go first. on_warning: is told if a bare name led to somebody else's model.
 
@@ -91,6 +94,8 @@ async def find_source(
             return Hash(id)
     if (number := _parse_number(text, 2**64 - 1)) is not None:
         return number
+    if text.lower().startswith(PROMOTED):
+        return await _find_promoted(client, text.lower().removeprefix(PROMOTED))
     keys = owner if isinstance(owner, OwnKeys) else OwnKeys(lambda: [[owner] if owner else []])
     named, name, version = _parse_name(text, keys)
     if named is None:
@@ -133,6 +138,14 @@ def _parse_name(text: str, keys: OwnKeys) -> tuple[Address | None, str, int | No
         "MODEL is no model folder, task id or number, and no name such as income, income@2 or "
         "OWNER/income, where OWNER is an address or one of your keys"
     )
+
+
+async def _find_promoted(client: Client, channel: str) -> int:
+    check_name(channel)
+    number = await promoted_model(client, channel)
+    if number is None:
+        raise _unknown(f"the DAO's channel {channel} has no model now; see `aios gov status`")
+    return number
 
 
 async def _find(

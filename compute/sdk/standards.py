@@ -9,7 +9,6 @@ import numpy as np
 
 from compute.fairness.audit_rows import write_audit_rows
 from compute.fairness.tally import Decisions, tally
-from compute.fairness.words import LIMITS, describe_objection, number_text
 from compute.features.cells import value_key
 from compute.features.columns import TableColumns
 from compute.features.document import ClassLabel, FeatureLabel
@@ -25,6 +24,7 @@ from p2p_aios.ledger.fairness.chapter import check_standard
 from p2p_aios.ledger.fairness.gate import find_objections
 from p2p_aios.ledger.fairness.intervals import estimate_gap, estimate_share
 from p2p_aios.ledger.fairness.report import GROUP_ROWS_MIN, FairnessReport, make_report
+from p2p_aios.ledger.fairness.words import LIMITS, describe_objection, number_text
 from p2p_aios.tables.names import listed, quoted
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.types.fairness import DEVIATION_MAX

@@ -53,6 +53,7 @@ HEADINGS: Final = {
         "account": "Show balances, histories and the supply.",
         "tx": "Send coins, and look at transactions.",
         "contract": "Write, test, deploy and call contracts.",
+        "gov": "Propose changes, and vote on them: the DAO.",
         "pash": "Show contributions and their rewards.",
         "supply": "Show the token supply of the past and of the next years.",
         "block": "Show finalized blocks.",

@@ -151,6 +151,8 @@ class Chapter:
     """Whether the fields of `parameters` replace the genesis parameters of the same names. Rules
     find the result in `BlockContext.params`. An edition without parameters replaces nothing. Only
     fields in `params.ADJUSTABLE` can be replaced, and each of them by one chapter only."""
+    has_defaults: bool = False
+    """Whether an edition may leave out its parameters, because all of them have defaults."""
     first_records: Callable[[State], None] = _do_nothing
     """Writes all records that the rules expect, in a state without this chapter: at genesis, or in
     the first block after its adoption."""

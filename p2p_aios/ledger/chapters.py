@@ -7,6 +7,7 @@ from p2p_aios.ledger.compute.chapter import COMPUTE, COMPUTE_2
 from p2p_aios.ledger.contracts.chapter import CONTRACT_CHAPTER
 from p2p_aios.ledger.datasets.chapter import PROVENANCE
 from p2p_aios.ledger.fairness.chapter import FAIRNESS
+from p2p_aios.ledger.governance.chapter import GOVERNANCE
 from p2p_aios.ledger.learning.chapter import LEARNING
 from p2p_aios.ledger.learning.chapter_2 import LEARNING_2
 from p2p_aios.ledger.money.chapter import MONEY
@@ -29,6 +30,7 @@ CHAPTERS: Final = (
     CONTRACT_CHAPTER,
     STORAGE,
     SCORES,
+    GOVERNANCE,
 )
 RULEBOOK: Final = Rulebook(ACTIVATION, CHAPTERS)
 FIRST_EDITIONS: Final = tuple(

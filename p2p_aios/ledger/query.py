@@ -107,3 +107,20 @@ def page(ascending: Sequence[Key], asked: Paged[Key]) -> Sequence[Key]:
     """The keys of one page."""
     first = 0 if asked.after is None else bisect_right(ascending, asked.after)
     return ascending[first : first + asked.limit]
+
+
+class Numbered(Protocol):
+    """Parameters of a list of records that have numbers."""
+
+    @property
+    def before(self) -> int | None:
+        """Last number of the previous page. None for the first page."""
+
+    @property
+    def limit(self) -> int: ...
+
+
+def newest_first(count: int, asked: Numbered) -> range:
+    """The numbers of one page, of the records from 1 to `count`."""
+    newest = count if asked.before is None else min(count, asked.before - 1)
+    return range(newest, max(0, newest - asked.limit), -1)

@@ -151,8 +151,8 @@ class Rulebook:
         try:
             if chapter.adjusts_genesis:
                 check_params(replace(genesis, **self._adjustments(edition)))
-                if not edition.parameters:
-                    return True
+            if not edition.parameters and (chapter.adjusts_genesis or chapter.has_defaults):
+                return True
             parameters: Any = schema.decode(chapter.parameters, edition.parameters)
         except Invalid:
             return False

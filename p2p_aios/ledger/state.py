@@ -59,6 +59,19 @@ class State:
             self._before[full] = self._records[full] = self._first[full] = record
         return record  # type: ignore[no-any-return]
 
+    def before(self, table: Table[Any], key: bytes) -> bytes | None:
+        """The encoded record at `key`, as it was before this block."""
+        full = table.prefix + key
+        if full not in self._before:
+            self._before[full] = self._reader.get(full)
+        data: bytes | None = self._before[full]
+        return data
+
+    def written(self, table: Table[Any]) -> list[bytes]:
+        """The keys of a table that this block has written, also if that was undone."""
+        skipped = len(table.prefix)
+        return [full[skipped:] for full, owner in self._written.items() if owner is table]
+
     def require(self, table: Table[Record], key: bytes = b"") -> Record:
         """The record at `key`. Raises Corrupt(`state_missing`) if there is none."""
         record = self.get(table, key)

@@ -40,6 +40,11 @@ class Table(Generic[Record]):
         return self.kind.__name__
 
 
+def number_key(number: int) -> bytes:
+    """The key of a record that has a number."""
+    return number.to_bytes(8, "big")
+
+
 def table(
     prefix: bytes,
     kind: type[Record],

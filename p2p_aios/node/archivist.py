@@ -9,15 +9,16 @@ import threading
 from collections import deque
 from collections.abc import Iterable, Iterator, Sequence
 from dataclasses import fields, is_dataclass
-from typing import Final
+from typing import Any, Final
 
 from p2p_aios.codec.cid import is_cid
-from p2p_aios.ledger.fairness.records import STANDARDS, standard_key
-from p2p_aios.ledger.learning.models import MODELS, model_key
+from p2p_aios.ledger.fairness.records import STANDARDS
+from p2p_aios.ledger.governance.records import CHANNELS, channel_key, channel_names
+from p2p_aios.ledger.learning.models import MODELS
 from p2p_aios.ledger.learning.records import TASK_INDEX, TASKS, LearningTask, RoundPhase, TaskStatus
 from p2p_aios.ledger.lookup import read_round, read_task
 from p2p_aios.ledger.state import State, StateReader
-from p2p_aios.ledger.table import Record, Table
+from p2p_aios.ledger.table import Record, Table, number_key
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.config import StoreSection
 from p2p_aios.storage.blobs import BlobStore
@@ -34,6 +35,8 @@ ROUNDS_DAYS: Final = 30
 from every contributor."""
 TESTNET_PREFIX: Final = "testnet-"
 """`aios testnet up` begins the name of its network with this, in all releases."""
+RENEWALS: Final = 16
+"""So often in its period, the time of a promoted model begins anew."""
 FINISHED_MAX: Final = 256
 """Largest number of models that wait to be fetched."""
 
@@ -73,6 +76,7 @@ class Archivist:
         with self._lock:
             self._record(ids)
             self._record_imports()
+            self._record_promoted()
         self._store.collect(height, self._chain.tip.timestamp_ms)
 
     def retention(self, cids: Sequence[Cid]) -> Retention:
@@ -82,6 +86,7 @@ class Archivist:
             if cids and self._looked != tip.height:
                 self._record(self._latest_tasks())
                 self._record_imports()
+                self._record_promoted()
                 self._looked = tip.height
 
         def time_of(height: Height) -> Millis:
@@ -113,13 +118,28 @@ class Archivist:
     def _record_imports(self) -> None:
         """An imported model, or a standard, counts as a task that ends at once. Its blobs are not
         fetched: its fee does not pay for the space of every node."""
-        while record := self._read(MODELS, key := model_key(self._models_seen + 1)):
+        while record := self._read(MODELS, key := number_key(self._models_seen + 1)):
             if record.task is None:
                 self._record_once(key, record)
             self._models_seen += 1
-        while standard := self._read(STANDARDS, key := standard_key(self._standards_seen + 1)):
+        while standard := self._read(STANDARDS, key := number_key(self._standards_seen + 1)):
             self._record_once(STANDARDS.prefix + key, standard)
             self._standards_seen += 1
+
+    def _record_promoted(self) -> None:
+        """The time of the models and the standard of a channel does not run while it has them."""
+        with self._chain.state() as reader:
+            state = State(reader)
+            channels = [state.require(CHANNELS, channel_key(name)) for name in channel_names(state)]
+        used: list[tuple[Table[Any], int]] = [(STANDARDS, c.gate.standard) for c in channels]
+        used += ((MODELS, number) for channel in channels for number in channel.promoted)
+        now_ms, period_ms = self._chain.tip.timestamp_ms, self._store.periods.models_ms
+        for table, number in used:
+            id = CHANNELS.prefix + table.prefix + number_key(number)
+            known = self._recorded.get(id)
+            if known is None or (period_ms and now_ms - known.since_ms > period_ms // RENEWALS):
+                self._recorded.pop(id, None)
+                self._record_once(id, self._read(table, number_key(number)))
 
     def _read(self, table: Table[Record], key: bytes) -> Record | None:
         with self._chain.state() as state:

@@ -27,7 +27,7 @@ from p2p_aios.sdk import Client
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, Address, Amount
 from testnet.demo.figures import verdict
-from testnet.demo.network import open_folder, open_network, tell_kept, tell_start
+from testnet.demo.network import DemoPlace, open_folder, open_network, tell_kept, tell_start
 from testnet.demo.owner import LABEL, DataOwner, StoredDataset, use_of
 from testnet.demo.programs import run_aios
 from testnet.demo.progress import Progress
@@ -189,30 +189,20 @@ class DataStory:
         self.console.print(draw_trace(trace, notes), soft_wrap=True)
 
 
-@dataclass(frozen=True, slots=True)
-class DataWish:
-    """The options of this demo."""
-
-    rounds: int = 4
-    preset: str = "fast"
-    root: Path | None = None
-    is_kept: bool = False
-    is_opened: bool = False
-    """As in `DemoOptions`."""
-
-
-async def run_data_demo(wish: DataWish, console: Console) -> DataFigures:
+async def run_data_demo(
+    rounds: int, preset: str, place: DemoPlace, console: Console
+) -> DataFigures:
     """Run it, and print its steps. Raises the errors of the testnet and of the commands."""
     require_libraries()
     begun_s = trio.current_time()
     progress = Progress()
     names: dict[Address, str] = {}
-    with open_folder(wish.root, wish.is_kept, console) as layout:
-        asked = Asked(NODES, 0, wish.preset, True, 0)
+    with open_folder(place.root, place.is_kept, console) as layout:
+        asked = Asked(NODES, 0, preset, True, 0)
         plan = await trio.to_thread.run_sync(prepare, layout, asked)
-        with open_view(console, progress, names, wish.rounds) as view:
+        with open_view(console, progress, names, rounds) as view:
             story = DataStory(layout, plan, progress, view, console)
-            await _play(story, wish, names)
+            await _play(story, rounds, place, names)
     figures = story.figures
     figures.verified = not figures.problems
     figures.total_s = round(trio.current_time() - begun_s, 1)
@@ -221,24 +211,24 @@ async def run_data_demo(wish: DataWish, console: Console) -> DataFigures:
     if figures.verified:
         console.print(verdict(True, "each step from the model to the data was confirmed"))
     console.print(f"{figures.total_s:.0f} s in all", highlight=False)
-    if wish.is_kept:
+    if place.is_kept:
         tell_kept(console, layout, plan)
     return figures
 
 
-async def _play(story: DataStory, wish: DataWish, names: dict[Address, str]) -> None:
+async def _play(story: DataStory, rounds: int, place: DemoPlace, names: dict[Address, str]) -> None:
     layout, plan = story.layout, story.plan
     victim, *alive = plan.nodes
     assert plan.ray is not None
     story.view.doing(f"starting {NODES} nodes in {layout.root}")
-    async with open_network(layout, wish.is_kept, partial(tell_start, story.view)):
+    async with open_network(layout, place.is_kept, partial(tell_start, story.view)):
         story.done("start", "aios testnet up", f"{NODES} nodes run, and store files for others")
-        if wish.is_opened:
+        if place.is_opened:
             await trio.to_thread.run_sync(webbrowser.open, f"{alive[0].url}/")
         await story.prepare_data()
         grown, guests = await story.invite(plan.ray, alive)
         named = zip(guests, grown.workers, strict=True)
-        names.update({guest.key.address: place.name for guest, place in named})
+        names.update({guest.key.address: worker.name for guest, worker in named})
         with ExitStack() as off:
             killed = off.enter_context(kept_down(layout, victim.name))
             story.figures.killed = victim.name
@@ -255,10 +245,10 @@ async def _play(story: DataStory, wish: DataWish, names: dict[Address, str]) -> 
                 off.close()
                 await _wait_back(client, victim)
                 story.done("return", "", f"{victim.name} is back, and has caught up")
-                await story.learn(grown, wish.rounds)
+                await story.learn(grown, rounds)
         await story.verify(alive[0].url)
         story.figures.problems += await compare_nodes(plan.nodes)
-        if not wish.is_kept:
+        if not place.is_kept:
             story.view.doing("stopping the network")
 
 

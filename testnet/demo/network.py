@@ -2,6 +2,7 @@
 
 from collections.abc import AsyncIterator, Iterator
 from contextlib import asynccontextmanager, contextmanager
+from dataclasses import dataclass
 from pathlib import Path
 
 import trio
@@ -18,6 +19,15 @@ from testnet.ensemble.control import (
 from testnet.ensemble.state import EnsembleState
 from testnet.ensemble.temporary import temporary_layout
 from testnet.folder.layout import DEFAULT_ROOT, Layout, Plan, invite, layout_at
+
+
+@dataclass(frozen=True, slots=True)
+class DemoPlace:
+    """As in `DemoOptions`."""
+
+    root: Path | None = None
+    is_kept: bool = False
+    is_opened: bool = False
 
 
 @contextmanager

@@ -31,6 +31,7 @@ from p2p_aios.params import Params
 from p2p_aios.units import Address, Amount
 from testnet.bitcoin.years import blocks_of, write_years
 from testnet.folder.digits import write_digits
+from testnet.folder.governance import QUICK_PRESET, VOTING_S, quicken
 from testnet.folder.layout import (
     EXAMINERS,
     MIGRATED,
@@ -87,6 +88,8 @@ class Wish:
     """As in `Plan`. The caller writes the tables."""
     search_path: tuple[str, ...] = ()
     """As in `Plan`."""
+    voting_s: float = VOTING_S
+    """How long a vote of the DAO takes, with the preset `fast`."""
 
 
 def create(layout: Layout, wish: Wish) -> Plan:
@@ -102,6 +105,8 @@ def create(layout: Layout, wish: Wish) -> Plan:
     if wish.bitcoin:
         years = write_years(Path(wish.bitcoin), layout.bitcoin)
         dormant_sat, chapters = years.dormant_sat, years.chapters
+    if wish.preset == QUICK_PRESET:
+        chapters = tuple(quicken(edition, params, wish.voting_s) for edition in chapters)
     plan = _make_plan(wish)
     validators = {node.name: make_validator_keys() for node in plan.nodes}
     wallets = {name: generate_key() for name in WALLETS}

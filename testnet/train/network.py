@@ -26,6 +26,7 @@ from testnet.ensemble.logs import tail
 from testnet.ensemble.readiness import LOG_LINES
 from testnet.ensemble.state import is_supervised, read_state
 from testnet.folder.creation import Wish, create
+from testnet.folder.governance import VOTING_S
 from testnet.folder.layout import Layout, Plan
 from testnet.train.preparation import PreparedTraining
 
@@ -44,7 +45,7 @@ RESTARTS_MAX: Final = 2
 WATCH_S: Final = 1.0
 
 
-def create_network(layout: Layout, prepared: PreparedTraining) -> Plan:
+def create_network(layout: Layout, prepared: PreparedTraining, voting_s: float = VOTING_S) -> Plan:
     """Make the folder, with the table of each contributor. Raises as `create`; OSError."""
     request, tables = prepared.request, [part.table for part in prepared.parts]
     features = prepared.planned.features
@@ -62,6 +63,7 @@ def create_network(layout: Layout, prepared: PreparedTraining) -> Plan:
             (*options, *(() if is_by_order else _reading_of(table))) for table in tables
         ),
         search_path=_search_path() if request.code else (),
+        voting_s=voting_s,
     )
     layout.root.mkdir(mode=0o700, parents=True, exist_ok=True)
     plan = create(layout, wish)

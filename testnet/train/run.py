@@ -64,7 +64,7 @@ async def run_training(
         tell(TrainingNews("choice", f"validators: {len(plan.nodes)} (--validators)"))
         tell(note("starting the network"))
         client = await stack.enter_async_context(Client(plan.nodes[0].url))
-        run = _TrainingRun(prepared, layout, plan, client, tell)
+        run = TrainingRun(prepared, layout, plan, client, tell)
         with interruption:
             await stack.enter_async_context(open_network(layout, keep is not None, lambda _: None))
             ready_s = round(trio.current_time() - begun_s, 1)
@@ -87,7 +87,7 @@ async def run_training(
         return model
 
 
-class _TrainingRun:
+class TrainingRun:
     def __init__(
         self,
         prepared: PreparedTraining,

@@ -23,6 +23,7 @@ from p2p_aios.types.contracts import ContractFailed
 from p2p_aios.types.contribution import EpochClosed, EpochPaid, RewardPaid
 from p2p_aios.types.event import Event
 from p2p_aios.types.genesis import Genesis
+from p2p_aios.types.governance import TreasuryFunded
 from p2p_aios.types.learning import CommitUpdate, SubmitTask
 from p2p_aios.types.learning_events import (
     RoundOpened,
@@ -36,6 +37,7 @@ from p2p_aios.types.learning_events import (
 )
 from p2p_aios.types.money import Transferred
 from p2p_aios.types.oracle import SupplyFollowed
+from p2p_aios.types.proposals import DAO_ADDRESS, TreasurySpent
 from p2p_aios.types.registry import EvidenceRecorded, ValidatorLeft, ValidatorRegistered
 from p2p_aios.types.rows import RowsOffered, RowsRefused, RowsUsed, RowsWithdrawn
 from p2p_aios.types.standards import AuditOrdered
@@ -103,7 +105,7 @@ class Books:
                 self._follow(event)
         self._accrue()
         for event in execution.events:
-            if not isinstance(event, EpochClosed):
+            if not isinstance(event, EpochClosed | TreasuryFunded):
                 self._enter_event(event)
         for transaction, receipt in zip(transactions, execution.receipts, strict=True):
             self.balances[transaction.sender] -= receipt.fee
@@ -117,6 +119,9 @@ class Books:
         for event in execution.events:
             if isinstance(event, EpochClosed):
                 self._enter_event(event)
+            elif isinstance(event, TreasuryFunded):
+                self.balances[DAO_ADDRESS] -= event.amount
+                self.treasury += event.amount
         assert min(self.balances.values()) >= 0
 
     def totals(self) -> tuple[int, ...]:
@@ -177,6 +182,9 @@ class Books:
         match event:
             case Transferred(sender, recipient, amount):
                 self.balances[sender] -= amount
+                self.balances[recipient] += amount
+            case TreasurySpent(recipient, amount):
+                self.treasury -= amount
                 self.balances[recipient] += amount
             case JobSubmitted(id, payer, escrow):
                 assert (self.payers[id], self.escrow[id]) == (payer, escrow)

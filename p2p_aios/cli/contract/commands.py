@@ -6,22 +6,21 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2p_aios.cli.contract import source
+from p2p_aios.cli.contract.values import open_named, parse_arguments, show_fields, show_output
 from p2p_aios.cli.model.options import BeforeOption
-from p2p_aios.cli.shell.arguments import checked, parse_owner, signing_name
-from p2p_aios.cli.shell.display import emit_fields, emit_json, emit_table, text_of, warn
+from p2p_aios.cli.shell.arguments import checked, parse_owner
+from p2p_aios.cli.shell.display import emit_fields, emit_json, emit_table, warn
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
-from p2p_aios.cli.shell.signing import Signing
+from p2p_aios.cli.shell.signing import Signing, describe_sent, quote_fee, send, show_amount
 from p2p_aios.cli.shell.streams import ends_with_reader
 from p2p_aios.codec import schema
-from p2p_aios.crypto.keys import format_address, parse_address
-from p2p_aios.errors import Invalid
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.contracts import queries
 from p2p_aios.system.terminal import say
-from p2p_aios.types.contracts import GAS_MAX, CallContract, DeployContract, contract_address
-from p2p_aios.types.views import TransactionStatus
-from p2p_aios.units import Address, Amount, Hash, Height, parse_amount
+from p2p_aios.types.contracts import GAS_MAX, CallContract, contract_address
+from p2p_aios.units import Amount, Height, parse_amount
 
 if TYPE_CHECKING:
     from p2p_aios.sdk import Client
@@ -71,26 +70,25 @@ def deploy(
     aios contract deploy coin 1000 --key alice
     aios contract deploy coin/contract.wasm 1000 --dry-run
     """
-    from p2p_aios.cli.contract.values import parse_arguments
     from p2p_aios.sdk.contracts import open_contract, read_contract
     from p2p_aios.sdk.contracts.client import init_method, prepare_deployment
 
     wasm = read_contract(code)
-    arguments, sender = parse_arguments(init_method(wasm), words or ()), _address_of(signing)
+    arguments, sender = parse_arguments(init_method(wasm), words or ()), signing.address
     action = ask(
         lambda client: prepare_deployment(
             client, sender, wasm, *arguments, value=value or 0, gas=gas
         )
     )
     if is_dry:
-        emit_fields(_price(action))
+        emit_fields({"gas": action.gas, "fee": quote_fee(action)})
         return
-    id, status = _send(signing, action)
+    id, status = send(signing, action)
     address = contract_address(id)
     told: dict[str, Any] = {"contract": format_address(address)}
     if status is not None:
         told["number"] = ask(lambda client: open_contract(client, address)).record.number
-    emit_fields(told | _tell_sent(id, status))
+    emit_fields(told | describe_sent(id, status))
 
 
 @app.command()
@@ -110,26 +108,25 @@ def call(
     aios contract call 1 transfer bob 10 --key alice
     aios contract call aios1... claim --dry-run
     """
-    from p2p_aios.cli.contract.values import parse_arguments
 
-    sender, coins = _address_of(signing), value or 0
+    sender, coins = signing.address, value or 0
 
     async def prepare(client: "Client") -> tuple["Contract", CallContract, "CallResult | None"]:
-        contract = await _open(client, which)
+        contract = await open_named(client, which)
         given = (method, *parse_arguments(contract.abi.method(method), words or ()))
         trial = await contract.simulate(*given, caller=sender, value=coins) if is_dry else None
         return contract, await contract.prepare(sender, *given, value=coins, gas=gas), trial
 
     contract, action, trial = ask(prepare)
     if trial is not None:
-        _tell_result(contract, method, trial, _price(action))
+        _tell_result(contract, method, trial, {"gas": action.gas, "fee": quote_fee(action)})
         return
-    id, status = _send(signing, action)
+    id, status = send(signing, action)
     if status is None:
-        emit_fields(_tell_sent(id, status))
+        emit_fields(describe_sent(id, status))
     else:
         result = ask(lambda client: replace(contract, client=client).result(status))
-        _tell_result(contract, method, result, _tell_sent(id, status))
+        _tell_result(contract, method, result, describe_sent(id, status))
 
 
 @app.command()
@@ -151,13 +148,12 @@ def view(
     \b
     aios contract view 1 balance_of bob
     """
-    from p2p_aios.cli.contract.values import parse_arguments, show_output
 
     seen = queries.NOBODY if caller is None else parse_owner(caller)
     at = None if height is None else Height(height)
 
     async def run(client: "Client") -> Any:
-        contract = await _open(client, which)
+        contract = await open_named(client, which)
         described = contract.abi.method(method)
         arguments = parse_arguments(described, words or ())
         output = await contract.view(method, *arguments, caller=seen, height=at)
@@ -194,7 +190,7 @@ def events(
     trusted = current().read_trusted()
 
     async def run(client: "Client") -> None:
-        contract, seen = await _open(client, which), 0
+        contract, seen = await open_named(client, which), 0
         if name and contract.abi.events and name not in contract.abi.events:
             warn(f"warning: its ABI has only these events: {', '.join(contract.abi.events)}")
         if not is_followed:
@@ -226,12 +222,12 @@ def show(which: ContractArgument) -> None:
     from p2p_aios.vm.loading import check
 
     async def run(client: "Client") -> tuple["Contract", Amount]:
-        contract = await _open(client, which)
+        contract = await open_named(client, which)
         return contract, (await client.account(contract.address)).balance
 
     contract, balance = ask(run)
     abi = str(contract.abi).splitlines()
-    told = schema.to_json(contract.record) | {"balance": _amount(balance)}
+    told = schema.to_json(contract.record) | {"balance": show_amount(balance)}
     emit_fields(told | {"abi": abi} if current().is_json else told)
     if not current().is_json:
         say(
@@ -250,60 +246,9 @@ def list_all(before: BeforeOption = None) -> None:
     emit_table(found, queries.ContractRecords, ("number", "address", "deployer", "height"))
 
 
-async def _open(client: "Client", which: str) -> "Contract":
-    from p2p_aios.sdk.contracts import open_contract
-
-    if which.isascii() and which.isdigit() and len(which) < 19:
-        return await open_contract(client, int(which))
-    if not which.lower().startswith("aios1"):
-        why = "name a contract by its address or number; `aios contract list` shows them"
-        raise Invalid("address_malformed", why)
-    return await open_contract(client, parse_address(which))
-
-
-def _address_of(signing: Signing) -> Address:
-    from p2p_aios.cli.shell.keyring import key_address
-
-    return key_address(signing_name(signing.key))
-
-
-def _price(action: DeployContract | CallContract) -> dict[str, Any]:
-    from p2p_aios.ledger.signing import choose_terms
-
-    async def find_fee(client: "Client") -> Amount:
-        chain, _ = await client.chain()
-        return choose_terms(chain, await client.params(), Height(0), 0, action).fee
-
-    warn("nothing was sent")
-    return {"gas": action.gas, "fee": _amount(ask(find_fee))}
-
-
-def _send(
-    signing: Signing, action: DeployContract | CallContract
-) -> tuple[Hash, TransactionStatus | None]:
-    key, fee = signing.unlock(), signing.amount
-    if signing.no_wait:
-        return ask(lambda client: client.send(key, action, fee=fee)), None
-    status = ask(
-        lambda client: client.send_and_wait(key, action, fee=fee, timeout_s=signing.timeout_s)
-    )
-    return status.id, status
-
-
-def _tell_sent(id: Hash, status: TransactionStatus | None) -> dict[str, Any]:
-    if status is None or status.receipt is None:
-        return {"id": id.hex()}
-    return {"id": id.hex(), "height": status.height, "fee": _amount(status.receipt.fee)}
-
-
-def _amount(units: Amount) -> Any:
-    return schema.to_json(units, Amount) if current().is_json else text_of(units, Amount)
-
-
 def _tell_result(
     contract: "Contract", method: str, result: "CallResult", more: dict[str, Any]
 ) -> None:
-    from p2p_aios.cli.contract.values import show_output
 
     is_json = current().is_json
     output = show_output(contract.abi.method(method), result.output, is_json)
@@ -324,7 +269,6 @@ def _print_event(contract: "Contract", event: "ContractEvent") -> None:
 
 
 def _describe_event(event: "ContractEvent") -> dict[str, Any]:
-    from p2p_aios.cli.contract.values import show_fields
 
     values = event.values
     if values is not None:

@@ -1,18 +1,34 @@
-"""The values of an ABI as people type and read them."""
+"""Contracts, and the values of an ABI, as people type and read them."""
 
 import re
 from collections.abc import Sequence
 from decimal import Decimal
-from typing import Any
+from typing import TYPE_CHECKING, Any
 
 from p2p_aios.cli.shell.arguments import parse_id, parse_owner
 from p2p_aios.cli.shell.display import plain_text, warn
-from p2p_aios.crypto.keys import format_address
+from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.errors import Invalid
 from p2p_aios.scales import parse_scaled
 from p2p_aios.sdk.contracts.abi import AbiFields, AbiMethod, MisfitOutput
 from p2p_aios.types.learning import METRIC_ONE
 from p2p_aios.units import format_amount, parse_amount
+
+if TYPE_CHECKING:
+    from p2p_aios.sdk import Client
+    from p2p_aios.sdk.contracts import Contract
+
+
+async def open_named(client: "Client", which: str) -> "Contract":
+    """The contract with this number or address."""
+    from p2p_aios.sdk.contracts import open_contract
+
+    if which.isascii() and which.isdigit() and len(which) < 19:
+        return await open_contract(client, int(which))
+    if not which.lower().startswith("aios1"):
+        why = "name a contract by its address or number; `aios contract list` shows them"
+        raise Invalid("address_malformed", why)
+    return await open_contract(client, parse_address(which))
 
 
 def parse_arguments(method: AbiMethod, words: Sequence[str]) -> list[Any]:

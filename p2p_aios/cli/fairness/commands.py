@@ -15,6 +15,7 @@ from p2p_aios.cli.fairness.options import (
     RecordArgument,
     StandardOption,
     find_number,
+    parse_limit,
 )
 from p2p_aios.cli.learn.options import GoalOption, TaskOptions
 from p2p_aios.cli.model.options import BeforeOption
@@ -28,8 +29,6 @@ from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.ledger.fairness import queries
 from p2p_aios.ledger.fairness.chapter import NAME
 from p2p_aios.ledger.fairness.queries import AuditStatus, FairnessVerdict
-from p2p_aios.scales import parse_scaled
-from p2p_aios.types.learning import METRIC_ONE
 from p2p_aios.types.standards import GateLimits
 from p2p_aios.units import format_amount
 
@@ -84,13 +83,13 @@ def publish(
     from compute.sdk.fairness import draft_standard, publish_standard
     from p2p_aios.sdk.chapters import require_chapter
 
-    if deviation is not None and _parse_limit(deviation, "--f-per-row") is None:
+    if deviation is not None and parse_limit(deviation, "--f-per-row") is None:
         raise typer.BadParameter("without --f-per-row, a model that selects nobody would pass")
     limits = GateLimits(
-        _parse_limit(parity, "--parity-gap"),
-        _parse_limit(odds, "--odds-gap"),
-        _parse_limit(errors, "--error-gap"),
-        _parse_limit(deviation or "none", "--f-per-row"),
+        parse_limit(parity, "--parity-gap"),
+        parse_limit(odds, "--odds-gap"),
+        parse_limit(errors, "--error-gap"),
+        parse_limit(deviation or "none", "--f-per-row"),
     )
     draft = draft_standard(
         name, file, label, options.groups or (), limits, ideal=options.ideal(),
@@ -193,8 +192,3 @@ def audit(
         verdict = ask(run)
     showing.tell_audit(verdict, subject, plot)
     raise typer.Exit(EXITS.get(verdict.status, 0))
-
-
-def _parse_limit(text: str, flag: str) -> int | None:
-    """Raises Invalid(`number_malformed`)."""
-    return None if text.strip().lower() == "none" else parse_scaled(text, METRIC_ONE, flag)

@@ -11,6 +11,8 @@ from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.display import warn
 from p2p_aios.cli.shell.files import picture_format
 from p2p_aios.ledger.fairness.report import GROUP_ROWS_MIN
+from p2p_aios.scales import parse_scaled
+from p2p_aios.types.learning import METRIC_ONE
 
 if TYPE_CHECKING:
     from p2p_aios.sdk import Client
@@ -30,6 +32,11 @@ async def find_number(client: "Client", model: str) -> int:
     from compute.sdk.naming import find_model
 
     return (await find_model(client, model, own_keys(), on_warning=warn)).number
+
+
+def parse_limit(text: str, flag: str) -> int | None:
+    """Raises Invalid(`number_malformed`)."""
+    return None if text.strip().lower() == "none" else parse_scaled(text, METRIC_ONE, flag)
 
 
 def _picture(file: Path | None) -> Path | None:

@@ -15,6 +15,7 @@ from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.fairness.queries import AuditStatus, FairnessVerdict
 from p2p_aios.ledger.fairness.records import Standard
 from p2p_aios.ledger.fairness.report import FairnessReport
+from p2p_aios.ledger.fairness.words import describe_limits, describe_objection
 from p2p_aios.system.terminal import say
 from p2p_aios.types.standards import PublishStandard
 
@@ -71,7 +72,7 @@ def tell_audit(outcome: "FairnessVerdict | AuditPreview", subject: str, plot: Pa
         tell_report(outcome.report, {})
         say()
         for objection in outcome.objections:
-            say(f"✗ {words.describe_objection(objection)}", colour="red")
+            say(f"✗ {describe_objection(objection)}", colour="red")
         if outcome.objections:
             say(f"{word}: {subject}")
         else:
@@ -117,7 +118,7 @@ def tell_standards(standards: Sequence[Standard], statuses: Mapping[int, str] | 
             standard.spec.name,
             keys.get(standard.owner) or format_address(standard.owner),
             ", ".join(column.name for column in standard.spec.terms.columns),
-            words.describe_limits(standard.spec.limits),
+            describe_limits(standard.spec.limits),
             *(() if statuses is None else (statuses.get(standard.number, "not audited"),)),
         )
         for standard in standards
@@ -134,7 +135,7 @@ def _describe(spec: PublishStandard) -> dict[str, str]:
         "audit_rows": f"{spec.row_count:,} in {format_cid(spec.rows)}",
         "groups": words.describe_groups(spec.terms),
         "selected": words.describe_selection(spec.objective, spec.terms.positive),
-        "limits": words.describe_limits(spec.limits),
+        "limits": describe_limits(spec.limits),
         "group_rows": f"at least {spec.group_rows_min:,}",
     }
 

@@ -10,7 +10,7 @@ from compute.export.descriptions import short_address
 from compute.planning.protection import describe_protection
 from p2p_aios.cli.learn.rounds import some_of, tell_rounds
 from p2p_aios.cli.model.owners import own_keys
-from p2p_aios.cli.shell.arguments import IdArgument, signing_name
+from p2p_aios.cli.shell.arguments import IdArgument
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, submit
@@ -18,7 +18,7 @@ from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.system.terminal import say, warn
 from p2p_aios.types.learning import CancelTask, SubmitTask
 from p2p_aios.types.model import is_exact
-from p2p_aios.units import FIXED_ONE, Address, Hash, format_amount
+from p2p_aios.units import FIXED_ONE, Hash, format_amount
 
 if TYPE_CHECKING:
     from compute.sdk.learning import TaskPreview
@@ -67,7 +67,7 @@ def submit_task(
     from compute.sdk.learning import check_draft, find_parent, preview_task
 
     def find(name: str) -> ParentModel:
-        return ask(lambda client: find_parent(client, name, own_keys(_address_of(signing)), warn))
+        return ask(lambda client: find_parent(client, name, own_keys(signing.address), warn))
 
     written = read_task(file, find, warn)
     if save is not None:
@@ -76,7 +76,7 @@ def submit_task(
         check_place(save)
     draft = ask(lambda client: check_draft(client, written))
     if not current().is_json:
-        submitter = _address_of(signing)
+        submitter = signing.address
         if not draft.task.examiners:
             tell_trust(draft.task)
         _tell_terms(draft.task, ask(lambda client: preview_task(client, submitter, draft)))
@@ -152,13 +152,6 @@ def _tell_terms(task: SubmitTask, preview: "TaskPreview") -> None:
         by_obstacle[why].append(short_address(address))
     for why, addresses in by_obstacle.items():
         warn(f"cannot, because {why}: {some_of(addresses)}")
-
-
-def _address_of(signing: Signing) -> Address:
-    """It needs no passphrase, so the terms are printed before that is asked for."""
-    from p2p_aios.cli.shell.keyring import key_address
-
-    return key_address(signing_name(signing.key))
 
 
 def _save(id: Hash, folder: Path, is_required: bool) -> None:

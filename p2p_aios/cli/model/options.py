@@ -18,7 +18,9 @@ if TYPE_CHECKING:
     from p2p_aios.sdk import Client
 
 T = TypeVar("T")
-ON_CHAIN: Final = "a name (income, income@2, OWNER/income), a number, or the id of a task."
+ON_CHAIN: Final = (
+    "a name (income, income@2, OWNER/income, dao/income), a number, or the id of a task."
+)
 ModelArgument = Annotated[str, typer.Argument(metavar="MODEL", help=f"A model folder, {ON_CHAIN}")]
 BeforeOption = Annotated[
     int | None,

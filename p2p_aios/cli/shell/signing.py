@@ -2,7 +2,7 @@
 
 from collections.abc import Sequence
 from dataclasses import dataclass
-from typing import TYPE_CHECKING, Annotated
+from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
@@ -11,10 +11,12 @@ from p2p_aios.cli.shell.arguments import (
     KeyOption,
     PassphraseOption,
     TimeoutOption,
+    signing_name,
     unlock,
 )
 from p2p_aios.cli.shell.display import emit, emit_fields, text_of
 from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.ledger.compute.queries import WorkerView
 from p2p_aios.ledger.learning.seating import obstacle_of
@@ -23,7 +25,7 @@ from p2p_aios.types.action import Action
 from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.views import TransactionStatus
-from p2p_aios.units import Address, Amount, Hash
+from p2p_aios.units import Address, Amount, Hash, Height
 
 if TYPE_CHECKING:
     from p2p_aios.sdk.client import Client
@@ -48,6 +50,13 @@ class Signing:
     def amount(self) -> Amount | None:
         """The fee, as the SDK takes it."""
         return None if self.fee is None else Amount(self.fee)
+
+    @property
+    def address(self) -> Address:
+        """Of the key. It needs no passphrase."""
+        from p2p_aios.cli.shell.keyring import key_address
+
+        return key_address(signing_name(self.key))
 
     def unlock(self) -> KeyPair:
         """The signing key. Raises as `arguments.unlock`."""
@@ -91,6 +100,39 @@ def submit(
     else:
         _print_final(status)
     return id
+
+
+def send(signing: Signing, action: Action) -> tuple[Hash, TransactionStatus | None]:
+    """As `submit`, but it prints nothing. The status is None with --no-wait."""
+    key, fee = signing.unlock(), signing.amount
+    if signing.no_wait:
+        return ask(lambda client: client.send(key, action, fee=fee)), None
+    status = ask(
+        lambda client: client.send_and_wait(key, action, fee=fee, timeout_s=signing.timeout_s)
+    )
+    return status.id, status
+
+
+def describe_sent(id: Hash, status: TransactionStatus | None) -> dict[str, Any]:
+    if status is None or status.receipt is None:
+        return {"id": id.hex()}
+    return {"id": id.hex(), "height": status.height, "fee": show_amount(status.receipt.fee)}
+
+
+def quote_fee(action: Action) -> Any:
+    """For --dry-run: the fee, as `show_amount` gives it."""
+    from p2p_aios.ledger.signing import choose_terms
+
+    async def find_fee(client: "Client") -> Amount:
+        chain, _ = await client.chain()
+        return choose_terms(chain, await client.params(), Height(0), 0, action).fee
+
+    warn("nothing was sent")
+    return show_amount(ask(find_fee))
+
+
+def show_amount(units: Amount) -> Any:
+    return schema.to_json(units, Amount) if current().is_json else text_of(units, Amount)
 
 
 async def deliver(

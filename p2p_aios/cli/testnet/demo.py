@@ -1,8 +1,8 @@
 """`aios testnet demo`."""
 
-from dataclasses import asdict
+from dataclasses import asdict, astuple
 from pathlib import Path
-from typing import Annotated, Final
+from typing import Annotated, Any, Final
 
 import typer
 
@@ -45,6 +45,14 @@ def demo(
             "4 validators and 3 contributors.",
         ),
     ] = False,
+    is_governed: Annotated[
+        bool,
+        typer.Option("--govern", help="Let the DAO refuse one model, and promote a fairer one."),
+    ] = False,
+    census: Annotated[
+        Path | None,
+        typer.Option(metavar="FOLDER", help="For --govern: has adult.data and adult.test."),
+    ] = None,
     as_json: JsonOption = False,
 ) -> None:
     """Train a neural network on a local network, then check the results.
@@ -57,43 +65,43 @@ def demo(
     aios testnet demo --workers 10 --hostile 2
     aios testnet demo --open
     aios testnet demo --data
+    aios testnet demo --govern --census adult
     aios testnet demo --keep && aios testnet status
     """
     import trio
 
     from p2p_aios.cli.shell.console import TextConsole
-
-    if has_data:
-        if (nodes, workers, hostile) != (4, 4, None):
-            raise typer.BadParameter("--data does not go with --nodes, --workers and --hostile")
-        _show_data(rounds, preset, root, keep or is_opened, is_opened, as_json)
-        return
-    from testnet.demo.figures import figures_json
-    from testnet.demo.story import DemoOptions, run_demo
-
-    if hostile is None:
-        hostile = 1 if workers >= 4 else 0
-    wish = DemoOptions(rounds, nodes, workers, hostile, preset, root, keep or is_opened, is_opened)
-    is_json = as_json or current().is_json
-    outcome = trio.run(run_demo, wish, TextConsole(stderr=is_json))
-    if is_json:
-        emit_json(figures_json(outcome.figures))
-    if outcome.problems:
-        raise typer.Exit(EXIT_SHORT)
-
-
-def _show_data(
-    rounds: int, preset: str, root: Path | None, is_kept: bool, is_opened: bool, as_json: bool
-) -> None:
-    import trio
-
-    from p2p_aios.cli.shell.console import TextConsole
-    from testnet.demo.data_story import DataWish, run_data_demo
+    from testnet.demo.network import DemoPlace
 
     is_json = as_json or current().is_json
-    wish = DataWish(rounds, preset, root, is_kept, is_opened)
-    found = trio.run(run_data_demo, wish, TextConsole(stderr=is_json))
+    console, place = TextConsole(stderr=is_json), DemoPlace(root, keep or is_opened, is_opened)
+    if census is not None and not is_governed:
+        raise typer.BadParameter("--census needs --govern")
+    if (has_data or is_governed) and (nodes, workers, hostile) != (4, 4, None):
+        flag = "--data" if has_data else "--govern"
+        raise typer.BadParameter(f"{flag} does not go with --nodes, --workers and --hostile")
+    if is_governed:
+        from testnet.govern.story import run_govern_demo
+
+        if has_data or preset != "fast":
+            raise typer.BadParameter("--govern does not go with --data and --preset")
+        _finish(asdict(trio.run(run_govern_demo, census, rounds, place, console)), is_json)
+    elif has_data:
+        from testnet.demo.data_story import run_data_demo
+
+        _finish(asdict(trio.run(run_data_demo, rounds, preset, place, console)), is_json)
+    else:
+        from testnet.demo.figures import figures_json
+        from testnet.demo.story import DemoOptions, run_demo
+
+        spoiling = int(workers >= 4) if hostile is None else hostile
+        wish = DemoOptions(rounds, nodes, workers, spoiling, preset, *astuple(place))
+        outcome = trio.run(run_demo, wish, console)
+        _finish(figures_json(outcome.figures), is_json, bool(outcome.problems))
+
+
+def _finish(figures: dict[str, Any], is_json: bool, is_short: bool = False) -> None:
     if is_json:
-        emit_json(asdict(found))
-    if found.problems:
+        emit_json(figures)
+    if is_short or figures.get("problems"):
         raise typer.Exit(EXIT_SHORT)

@@ -8,7 +8,6 @@ from typing import Final
 
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.ledger.chapter import Chapter, Rule, Situation
-from p2p_aios.ledger.contracts.context import CallContext
 from p2p_aios.ledger.contracts.queries import QUERIES
 from p2p_aios.ledger.contracts.records import (
     CONTRACT_CODES,
@@ -16,7 +15,7 @@ from p2p_aios.ledger.contracts.records import (
     CONTRACT_VALUES,
     CONTRACTS,
 )
-from p2p_aios.ledger.contracts.running import CallStack
+from p2p_aios.ledger.contracts.running import open_stack
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.types.contracts import (
     CallContract,
@@ -29,7 +28,7 @@ from p2p_aios.types.contracts import (
     weight_of_gas,
 )
 from p2p_aios.units import Address
-from p2p_aios.vm.traps import Meter, Trapped
+from p2p_aios.vm.traps import Trapped
 
 NAME: Final = "contracts"
 CONTRACT_BYTES: Final = 256
@@ -38,7 +37,7 @@ CONTRACT_BYTES: Final = 256
 
 def deploy_contract(env: Environment, sender: Address, action: DeployContract) -> None:
     """Raises Invalid: one of `CAUSES`, and as `vm.loading.check`."""
-    stack, address = _stack(env, action), contract_address(env.transaction)
+    stack, address = open_stack(env, action.gas, action.preloads), contract_address(env.transaction)
     try:
         record = stack.deploy(sender, address, action.code, action.arguments, action.value)
     except Trapped as trapped:
@@ -49,7 +48,7 @@ def deploy_contract(env: Environment, sender: Address, action: DeployContract) -
 
 def call_contract(env: Environment, sender: Address, action: CallContract) -> None:
     """Raises Invalid with one of `CAUSES`."""
-    stack = _stack(env, action)
+    stack = open_stack(env, action.gas, action.preloads)
     try:
         output = stack.call(sender, action.contract, action.method, action.arguments, action.value)
     except Trapped as trapped:
@@ -65,11 +64,6 @@ def _check_call(here: Situation, _: Address, action: CallContract) -> None:
     if here.state.get(CONTRACTS, action.contract) is None:
         why = "there is no contract at this address at this height"
         raise Unavailable("unknown_contract", why, Trait.EARLY)
-
-
-def _stack(env: Environment, action: DeployContract | CallContract) -> CallStack:
-    context = CallContext(env.state, env.context.params, env.context.height, Meter(action.gas))
-    return CallStack(context, action.preloads)
 
 
 def _weigh(action: DeployContract | CallContract) -> int:

@@ -1,13 +1,14 @@
 """Policies: contracts that may refuse what another chapter is about to do."""
 
-from p2p_aios.ledger.contracts.context import CallContext
+from collections.abc import Iterable
+
 from p2p_aios.ledger.contracts.records import CONTRACTS, no_contract
-from p2p_aios.ledger.contracts.running import CallStack
+from p2p_aios.ledger.contracts.running import CallStack, open_stack
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.state import State
 from p2p_aios.types.contracts import ALLOW_MODEL, ALLOW_TASK, Policies, weight_of_gas
 from p2p_aios.units import Address
-from p2p_aios.vm.traps import Meter, Trapped
+from p2p_aios.vm.traps import Trapped
 
 
 def weigh_policies(policies: Policies | None) -> int:
@@ -23,12 +24,18 @@ def check_policies(state: State, policies: Policies | None) -> None:
 def ask_policies(
     env: Environment, sender: Address, policies: Policies, method: str, arguments: bytes
 ) -> None:
-    """Call `method` of each policy that has it. Raises Invalid with one of `CAUSES`."""
-    params, height = env.context.params, env.context.height
-    context = CallContext(env.state, params, height, Meter(policies.gas), is_read_only=True)
-    stack = CallStack(context, policies.preloads)
+    """As `run_policies`. Raises Invalid with one of `CAUSES`."""
+    stack = open_stack(env, policies.gas, policies.preloads)
     try:
-        for address in policies.contracts:
-            stack.call(sender, address, method, arguments, 0, instead=(ALLOW_TASK, ALLOW_MODEL))
+        run_policies(stack, sender, policies.contracts, method, arguments)
     except Trapped as trapped:
         raise stack.refusal(trapped) from None
+
+
+def run_policies(
+    stack: CallStack, sender: Address, contracts: Iterable[Address], method: str, arguments: bytes
+) -> None:
+    """Call `method` of each policy that has it. Raises Trapped."""
+    reading = stack.read_only()
+    for address in contracts:
+        reading.call(sender, address, method, arguments, 0, instead=(ALLOW_TASK, ALLOW_MODEL))

@@ -6,7 +6,6 @@ from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.contracts.context import CallContext
 from p2p_aios.ledger.contracts.records import (
     CONTRACT_CODES,
     CONTRACT_NUMBERS,
@@ -18,13 +17,12 @@ from p2p_aios.ledger.contracts.records import (
     ContractValue,
     count_contracts,
     no_contract,
-    number_key,
     value_key,
 )
-from p2p_aios.ledger.contracts.running import CallStack
-from p2p_aios.ledger.query import query
-from p2p_aios.ledger.registry.records import CHAIN
+from p2p_aios.ledger.contracts.running import CallStack, open_simulation
+from p2p_aios.ledger.query import newest_first, query
 from p2p_aios.ledger.state import State
+from p2p_aios.ledger.table import number_key
 from p2p_aios.params import Params
 from p2p_aios.types.contracts import (
     GAS_MAX,
@@ -33,15 +31,14 @@ from p2p_aios.types.contracts import (
     ContractFailed,
     Gas,
     MethodName,
-    Preload,
     Preloads,
     Wasm,
     contract_address,
 )
 from p2p_aios.types.event import Events
 from p2p_aios.types.views import PAGE_MAX
-from p2p_aios.units import ZERO_HASH, Address, Amount, Hash, Height
-from p2p_aios.vm.traps import Meter, Trapped
+from p2p_aios.units import ZERO_HASH, Address, Amount, Hash
+from p2p_aios.vm.traps import Trapped
 
 NOBODY: Final = Address(bytes(20))
 NO_COINS: Final = Amount(0)
@@ -113,9 +110,7 @@ def get_contract(state: State, _: Params, asked: GetContract) -> ContractRecord 
 @query("contract.list", ListContracts, ContractRecords)
 def list_contracts(state: State, _: Params, asked: ListContracts) -> tuple[ContractRecord, ...]:
     """Contracts, the newest first."""
-    count = count_contracts(state)
-    newest = count if asked.before is None else min(count, asked.before - 1)
-    numbers = range(newest, max(0, newest - asked.limit), -1)
+    numbers = newest_first(count_contracts(state), asked)
     pointers = (state.require(CONTRACT_NUMBERS, number_key(number)) for number in numbers)
     return tuple(state.require(CONTRACTS, pointer.address) for pointer in pointers)
 
@@ -157,8 +152,8 @@ def simulate_deploy(state: State, params: Params, asked: SimulateDeploy) -> Call
 
 
 def _simulate(state: State, params: Params, run: Callable[[CallStack], bytes]) -> CallOutcome:
-    context = CallContext(state, params, Height(state.require(CHAIN).height + 1), Meter(GAS_MAX))
-    stack = CallStack(context, None)
+    stack = open_simulation(state, params)
+    context = stack.context
     mark, output, failure = state.savepoint(), b"", None
     try:
         output = run(stack)
@@ -166,7 +161,7 @@ def _simulate(state: State, params: Params, run: Callable[[CallStack], bytes]) -
         failure = stack.failure(trapped)
     finally:
         state.rollback(mark)
-    preloads = tuple(Preload(code, weight) for code, weight in stack.loaded.items())
+    preloads = stack.preloads
     if failure is not None:
         return CallOutcome(b"", (), 0, preloads, failure)
     return CallOutcome(output, tuple(context.events), GAS_MAX - context.meter.gas, preloads, None)

@@ -13,12 +13,13 @@ from p2p_aios.ledger.datasets.records import DATASETS
 from p2p_aios.ledger.environment import epoch_of
 from p2p_aios.ledger.fairness.intervals import Estimate
 from p2p_aios.ledger.fairness.queries import judge_audit
-from p2p_aios.ledger.fairness.records import STANDARDS, latest_audit, standard_key
+from p2p_aios.ledger.fairness.records import STANDARDS, latest_audit
 from p2p_aios.ledger.fairness.report import FairnessReport, make_report
-from p2p_aios.ledger.learning.models import MODELS, model_key
+from p2p_aios.ledger.learning.models import MODELS
 from p2p_aios.ledger.learning.records import TASKS, TaskStatus
 from p2p_aios.ledger.registry.backing import contribution_of
 from p2p_aios.ledger.shares.influence import decayed
+from p2p_aios.ledger.table import number_key
 from p2p_aios.types.model_records import ModelRecord
 from p2p_aios.units import UINT64_MAX, ZERO_HASH, Address
 
@@ -74,14 +75,14 @@ def fairness(context: CallContext, number: int, standard: int) -> bytes | None:
         record = _model(context, number)
         if record is None or record.fairness is None:
             return None
-        _charge_report(context, len(record.tallies))
+        charge_report(context, len(record.tallies))
         return _report(0, make_report(record.fairness, record.model.objective, record.tallies))
     context.meter.charge(AUDIT_GAS)
     audit = latest_audit(context.state, number, standard)
     if audit is None:
         return None
-    _charge_report(context, len(audit.finding.tallies if audit.finding else ()))
-    verdict = judge_audit(audit, context.state.require(STANDARDS, standard_key(standard)))
+    charge_report(context, len(audit.finding.tallies if audit.finding else ()))
+    verdict = judge_audit(audit, context.state.require(STANDARDS, number_key(standard)))
     return _report(verdict.status, verdict.report)
 
 
@@ -108,12 +109,12 @@ def score(context: CallContext, address: Address) -> bytes:
 
 def _model(context: CallContext, number: int) -> ModelRecord | None:
     context.meter.charge(RECORD_GAS)
-    record = context.state.get(MODELS, model_key(number))
+    record = context.state.get(MODELS, number_key(number))
     context.meter.charge(ENTRY_GAS * len(record.tallies if record else ()))
     return record
 
 
-def _charge_report(context: CallContext, groups: int) -> None:
+def charge_report(context: CallContext, groups: int) -> None:
     context.meter.charge(groups * (GROUP_GAS + groups * PAIR_GAS))
 
 

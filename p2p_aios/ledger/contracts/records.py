@@ -54,10 +54,6 @@ CONTRACT_NUMBERS: Final = table(b"\x47", ContractPointer)
 """By `number_key`. The empty key has the newest contract."""
 
 
-def number_key(number: int) -> bytes:
-    return number.to_bytes(8, "big")
-
-
 def value_key(contract: Address, key: bytes) -> bytes:
     """Hashed, because proofs can have keys of at most 64 bytes."""
     return contract + sha256(key)

@@ -6,6 +6,8 @@ transaction take effect, or none.
 """
 
 from collections.abc import Iterable
+from copy import copy
+from dataclasses import replace
 from typing import Final
 
 from p2p_aios.crypto.hashing import sha256
@@ -20,12 +22,16 @@ from p2p_aios.ledger.contracts.records import (
     ContractPointer,
     ContractRecord,
     count_contracts,
-    number_key,
 )
-from p2p_aios.ledger.environment import Reported
+from p2p_aios.ledger.environment import Environment, Reported
+from p2p_aios.ledger.registry.records import CHAIN
+from p2p_aios.ledger.state import State
+from p2p_aios.ledger.table import number_key
+from p2p_aios.params import Params
 from p2p_aios.types.contracts import (
     CALL_DEPTH_MAX,
     CAUSES,
+    GAS_MAX,
     GAS_PER_BYTE,
     INIT,
     LOAD_BYTES_MAX,
@@ -35,10 +41,10 @@ from p2p_aios.types.contracts import (
     Preload,
     weight_of_gas,
 )
-from p2p_aios.units import Address, Hash
+from p2p_aios.units import Address, Hash, Height
 from p2p_aios.vm import loading
 from p2p_aios.vm.program import check_gas
-from p2p_aios.vm.traps import Trapped
+from p2p_aios.vm.traps import Meter, Trapped
 
 DEPLOY_GAS: Final = 400_000
 
@@ -50,11 +56,16 @@ class CallStack:
         """preloads: None in a simulation, which finds out which ones are needed."""
         self.context = context
         self._state, self._meter = context.state, context.meter
-        self.loaded: dict[Hash, int] = {}
+        self._loaded: dict[Hash, int] = {}
         """By code: the weight that preloads have paid."""
         self._is_simulated = preloads is None
         self._paid = {preload.code: preload.weight * GAS_PER_BYTE for preload in preloads or ()}
         self._frames: list[ContractFrame] = []
+
+    @property
+    def preloads(self) -> tuple[Preload, ...]:
+        """Those that a simulation has needed so far."""
+        return tuple(Preload(code, weight) for code, weight in self._loaded.items())
 
     def call(
         self,
@@ -122,7 +133,14 @@ class CallStack:
 
     def refusal(self, trapped: Trapped) -> Invalid:
         """The error of a rule. Its receipt names the calls and the cause."""
-        return Reported(trapped.cause, CAUSES[trapped.cause]).showing(self.failure(trapped))
+        refusal = Reported(trapped.cause, CAUSES[trapped.cause])
+        return refusal.showing(self.failure(trapped)) if self._frames else refusal
+
+    def read_only(self) -> "CallStack":
+        """For calls that must not change anything. They share gas, code and frames with this."""
+        reading = copy(self)
+        reading.context = replace(self.context, is_read_only=True)
+        return reading
 
     def _run(
         self, compiled: "loading.Compiled", caller: Address, arguments: bytes, value: int
@@ -144,11 +162,23 @@ class CallStack:
         """Each transaction pays as if nothing were compiled: gas must not depend on a cache."""
         weight = weight_of_gas(gas)
         if self._is_simulated:
-            wanted = self.loaded | {code: max(weight, self.loaded.get(code, 0))}
+            wanted = self._loaded | {code: max(weight, self._loaded.get(code, 0))}
             if len(wanted) <= PRELOADS_MAX and sum(wanted.values()) <= LOAD_BYTES_MAX:
-                self.loaded = wanted
+                self._loaded.update(wanted)
                 return
         paid = self._paid.get(code, 0)
         if gas > paid:
             self._meter.charge(gas - paid)
             self._paid[code] = gas
+
+
+def open_stack(env: Environment, gas: int, preloads: Iterable[Preload]) -> CallStack:
+    """For the current transaction."""
+    context = CallContext(env.state, env.context.params, env.context.height, Meter(gas))
+    return CallStack(context, preloads)
+
+
+def open_simulation(state: State, params: Params) -> CallStack:
+    """As for the first transaction of the next block, with all the gas that one can have."""
+    height = Height(state.require(CHAIN).height + 1)
+    return CallStack(CallContext(state, params, height, Meter(GAS_MAX)), None)

@@ -26,7 +26,6 @@ from p2p_aios.ledger.fairness.records import (
     find_subjects,
     index_of,
     latest_audit,
-    standard_key,
 )
 from p2p_aios.ledger.jury import (
     Jury,
@@ -41,6 +40,7 @@ from p2p_aios.ledger.money.accounts import debit
 from p2p_aios.ledger.money.supply import add
 from p2p_aios.ledger.schedule import Due, overdue, with_due, without_due
 from p2p_aios.ledger.state import State
+from p2p_aios.ledger.table import number_key
 from p2p_aios.types.fairness import are_sound, check_terms
 from p2p_aios.types.model import Objective, is_exact
 from p2p_aios.types.model_records import ModelRecord, check_name
@@ -82,7 +82,7 @@ def publish_standard(env: Environment, sender: Address, spec: PublishStandard) -
     number = index.standards + 1
     env.state.put(FAIRNESS_INDEX, b"", replace(index, standards=number))
     standard = Standard(number, sender, env.context.height, spec)
-    env.state.put(STANDARDS, standard_key(number), standard)
+    env.state.put(STANDARDS, number_key(number), standard)
     env.events.append(StandardPublished(number, sender, spec.name))
 
 
@@ -157,7 +157,7 @@ def check_report(
     audit, finding = _find(state, action.audit), action.finding
     seal = answer_seal(chain_id, audit.id, sender, finding, action.salt)
     check_answering(state, audit.jury, sender, seal)
-    terms = state.require(STANDARDS, standard_key(audit.standard)).spec.terms
+    terms = state.require(STANDARDS, number_key(audit.standard)).spec.terms
     if not are_sound(terms if finding.unfit is None else None, finding.tallies):
         raise Invalid("tallies_malformed", "no rows can give these counts for these groups")
     return audit

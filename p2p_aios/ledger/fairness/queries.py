@@ -14,12 +14,12 @@ from p2p_aios.ledger.fairness.records import (
     index_of,
     latest_audit,
     no_standard,
-    standard_key,
 )
 from p2p_aios.ledger.fairness.report import FairnessReport, make_report
-from p2p_aios.ledger.learning.models import MODELS, GetModel, model_key
-from p2p_aios.ledger.query import query
+from p2p_aios.ledger.learning.models import MODELS, GetModel
+from p2p_aios.ledger.query import newest_first, query
 from p2p_aios.ledger.state import State
+from p2p_aios.ledger.table import number_key
 from p2p_aios.params import Params
 from p2p_aios.types.fairness import GROUPS_MAX
 from p2p_aios.types.learning import ModelNumber
@@ -87,7 +87,7 @@ def _no_audit(asked: GetVerdict) -> Invalid:
 @query("fairness.report", GetModel, FairnessReport, absent=_no_report)
 def get_report(state: State, _: Params, asked: GetModel) -> FairnessReport | None:
     """The fairness of a model on the test rows of its task."""
-    record = state.get(MODELS, model_key(asked.number))
+    record = state.get(MODELS, number_key(asked.number))
     if record is None or record.fairness is None:
         return None
     return make_report(record.fairness, record.model.objective, record.tallies)
@@ -96,16 +96,14 @@ def get_report(state: State, _: Params, asked: GetModel) -> FairnessReport | Non
 @query("fairness.standard", GetStandard, Standard, absent=lambda asked: no_standard(asked.number))
 def get_standard(state: State, _: Params, asked: GetStandard) -> Standard | None:
     """A standard: its audit rows, groups and limits."""
-    return state.get(STANDARDS, standard_key(asked.number))
+    return state.get(STANDARDS, number_key(asked.number))
 
 
 @query("fairness.standards", ListStandards, Standards)
 def list_standards(state: State, _: Params, asked: ListStandards) -> tuple[Standard, ...]:
     """Standards, the newest first."""
-    count = index_of(state).standards
-    newest = count if asked.before is None else min(count, asked.before - 1)
-    numbers = range(newest, max(0, newest - asked.limit), -1)
-    return tuple(state.require(STANDARDS, standard_key(number)) for number in numbers)
+    numbers = newest_first(index_of(state).standards, asked)
+    return tuple(state.require(STANDARDS, number_key(number)) for number in numbers)
 
 
 @query("fairness.verdict", GetVerdict, FairnessVerdict, absent=_no_audit)
@@ -114,7 +112,7 @@ def get_verdict(state: State, _: Params, asked: GetVerdict) -> FairnessVerdict |
     audit = latest_audit(state, asked.model, asked.standard)
     if audit is None:
         return None
-    return judge_audit(audit, state.require(STANDARDS, standard_key(asked.standard)))
+    return judge_audit(audit, state.require(STANDARDS, number_key(asked.standard)))
 
 
 def judge_audit(audit: FairnessAudit, standard: Standard) -> FairnessVerdict:

@@ -6,10 +6,10 @@ from typing import Annotated, Final
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid, require
 from p2p_aios.ledger.jury import Jury
-from p2p_aios.ledger.learning.models import MODELS, GetModel, model_key, no_model
+from p2p_aios.ledger.learning.models import MODELS, GetModel, no_model
 from p2p_aios.ledger.schedule import Due
 from p2p_aios.ledger.state import State
-from p2p_aios.ledger.table import Count, table
+from p2p_aios.ledger.table import Count, number_key, table
 from p2p_aios.types.learning import ModelNumber
 from p2p_aios.types.model_records import ModelRecord
 from p2p_aios.types.standards import (
@@ -58,7 +58,7 @@ class FairnessIndex:
 
 
 STANDARDS: Final = table(b"\x40", Standard)
-"""By `standard_key`."""
+"""By `number_key`."""
 FAIRNESS_AUDITS: Final = table(b"\x41", FairnessAudit)
 """By id."""
 LATEST_AUDITS: Final = table(b"\x42", AuditPointer)
@@ -66,12 +66,8 @@ LATEST_AUDITS: Final = table(b"\x42", AuditPointer)
 FAIRNESS_INDEX: Final = table(b"\x43", FairnessIndex, remembered=4)
 
 
-def standard_key(number: int) -> bytes:
-    return number.to_bytes(8, "big")
-
-
 def audit_key(model: int, standard: int) -> bytes:
-    return model_key(model) + standard_key(standard)
+    return number_key(model) + number_key(standard)
 
 
 def index_of(state: State) -> FairnessIndex:
@@ -89,10 +85,10 @@ def no_standard(number: int) -> Invalid:
 
 def find_subjects(state: State, model: int, standard: int) -> tuple[ModelRecord, Standard]:
     """Raises Invalid: `unknown_model`, `unknown_standard`."""
-    record = state.get(MODELS, model_key(model))
+    record = state.get(MODELS, number_key(model))
     if record is None:
         raise no_model(GetModel(model))
-    published = state.get(STANDARDS, standard_key(standard))
+    published = state.get(STANDARDS, number_key(standard))
     if published is None:
         raise no_standard(standard)
     return record, published

@@ -1,4 +1,4 @@
-"""A submitter ends its task, or a contributor gives up its seat."""
+"""A submitter or the DAO ends a task, or a contributor gives up its seat."""
 
 import re
 from dataclasses import replace
@@ -12,7 +12,7 @@ from p2p_aios.ledger.learning.records import TASKS, Ending, LearningTask, RoundP
 from p2p_aios.ledger.learning.rounds import advance_commit, check_commit, with_seat
 from p2p_aios.ledger.learning.tasks import finish_task
 from p2p_aios.ledger.state import State
-from p2p_aios.types.learning import CancelTask, DeclineSeat
+from p2p_aios.types.learning import CancelTask, DeclineSeat, TaskId
 from p2p_aios.types.learning_events import SeatDeclined
 from p2p_aios.units import Address
 
@@ -20,29 +20,44 @@ DECLINED_MAX: Final = 256
 _CODE: Final = re.compile(r"[a-z][a-z0-9_]*")
 
 
-def check_cancel(state: State, sender: Address, action: CancelTask) -> LearningTask:
-    """Raises Invalid: `unknown_task`, `not_submitter`, `task_over`."""
+def check_cancel(state: State, sender: Address | None, action: CancelTask) -> LearningTask:
+    """sender: None for the DAO.
+
+    Raises Invalid: `unknown_task`, `not_submitter`, `task_over`, `action_too_new`.
+    """
     task = state.get(TASKS, action.task)
     if task is None:
         raise Invalid("unknown_task", "the task does not exist at this height")
-    if task.submitter != sender:
+    if sender not in (None, task.submitter):
         raise Invalid("not_submitter", "only the submitter of a task can cancel it")
     if task.status is TaskStatus.FINISHED or task.ending is not None:
         raise Invalid("task_over", "the task is finished, or ends with its current round")
+    if task.version < 2:
+        raise Invalid("action_too_new", "a task of version 1 cannot be cancelled")
     return task
 
 
 def cancel_task(env: Environment, sender: Address, action: CancelTask) -> None:
-    """End the task now, or after a round whose updates can be public. Raises as `check_cancel`."""
-    task = replace(check_cancel(env.state, sender, action), ending=Ending.CANCELLED.value)
+    """Raises as `check_cancel`."""
+    end_cancelled(env, mark_cancelled(env.state, action.task, sender).id)
+
+
+def mark_cancelled(state: State, id: TaskId, sender: Address | None = None) -> LearningTask:
+    """`end_cancelled` must follow. Raises as `check_cancel`."""
+    task = replace(check_cancel(state, sender, CancelTask(id)), ending=Ending.CANCELLED.value)
+    state.put(TASKS, id, task)
+    return task
+
+
+def end_cancelled(env: Environment, id: TaskId) -> None:
+    """End the task now, or after a round whose updates can be public."""
+    task = env.state.require(TASKS, id)
     if task.status is TaskStatus.WAITING:
         finish_task(env, task)
         return
     _, learning_round = find_round(env.state, task.id, task.round)
     if learning_round.phase is RoundPhase.COMMIT:
         void_round(env, task, learning_round, Cause.CANCELLED)
-    else:
-        env.state.put(TASKS, task.id, task)
 
 
 def check_decline(state: State, sender: Address, action: DeclineSeat) -> int:

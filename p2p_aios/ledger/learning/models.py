@@ -9,9 +9,9 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.learning.records import LearningTask
-from p2p_aios.ledger.query import query
+from p2p_aios.ledger.query import newest_first, query
 from p2p_aios.ledger.state import State
-from p2p_aios.ledger.table import Count, table
+from p2p_aios.ledger.table import Count, number_key, table
 from p2p_aios.params import Params
 from p2p_aios.types.learning import ModelName, ModelNumber, SubmitTask
 from p2p_aios.types.model import check_model
@@ -35,14 +35,10 @@ class ModelPointer:
 
 
 MODELS: Final = table(b"\x16", ModelRecord)
-"""By `model_key`."""
+"""By `number_key`."""
 MODEL_NAMES: Final = table(b"\x17", ModelPointer)
 """By `_name_key`. The empty key has the newest model of the chain."""
 Models = Annotated[tuple[ModelRecord, ...], Size(0, PAGE_MAX)]
-
-
-def model_key(number: int) -> bytes:
-    return number.to_bytes(8, "big")
 
 
 def record_task(env: Environment, task: LearningTask) -> ModelNumber:
@@ -103,7 +99,7 @@ def check_parent(state: State, task: SubmitTask) -> None:
     """Raises Invalid: `unknown_model`, `parent_differs`."""
     if task.parent is None:
         return
-    parent = state.get(MODELS, model_key(task.parent))
+    parent = state.get(MODELS, number_key(task.parent))
     if parent is None:
         raise no_model(GetModel(task.parent))
     is_alike = (parent.model, parent.features) == (task.model, task.features)
@@ -118,7 +114,7 @@ def _record(env: Environment, draft: ModelRecord) -> ModelNumber:
     state, owner, name = env.state, draft.owner, draft.name
     earlier = _follow(state, _name_key(owner, name, 0))
     number, version = _count(state) + 1, 1 if earlier is None else earlier.version + 1
-    state.put(MODELS, model_key(number), replace(draft, number=number, version=version))
+    state.put(MODELS, number_key(number), replace(draft, number=number, version=version))
     for key in (b"", _name_key(owner, name, 0), _name_key(owner, name, version)):
         state.put(MODEL_NAMES, key, ModelPointer(number))
     env.events.append(ModelRecorded(number, owner, name, version, draft.task))
@@ -132,7 +128,7 @@ def _name_key(owner: Address, name: str, version: int) -> bytes:
 
 def _follow(state: State, key: bytes) -> ModelRecord | None:
     pointer = state.get(MODEL_NAMES, key)
-    return None if pointer is None else state.require(MODELS, model_key(pointer.number))
+    return None if pointer is None else state.require(MODELS, number_key(pointer.number))
 
 
 def _count(state: State) -> int:
@@ -171,7 +167,7 @@ def no_name(_: FindModel) -> Invalid:
 @query("model.get", GetModel, ModelRecord, absent=no_model)
 def get_model(state: State, _: Params, asked: GetModel) -> ModelRecord | None:
     """A model: its weights, features and metrics."""
-    return state.get(MODELS, model_key(asked.number))
+    return state.get(MODELS, number_key(asked.number))
 
 
 @query("model.find", FindModel, ModelRecord, absent=no_name)
@@ -183,9 +179,8 @@ def find_model(state: State, _: Params, asked: FindModel) -> ModelRecord | None:
 @query("model.list", ListModels, Models)
 def list_models(state: State, _: Params, asked: ListModels) -> tuple[ModelRecord, ...]:
     """Models, the newest first."""
-    newest = _count(state) if asked.before is None else min(_count(state), asked.before - 1)
-    numbers = range(newest, max(0, newest - asked.limit), -1)
-    return tuple(state.require(MODELS, model_key(number)) for number in numbers)
+    numbers = newest_first(_count(state), asked)
+    return tuple(state.require(MODELS, number_key(number)) for number in numbers)
 
 
 MODEL_QUERIES: Final = (get_model, find_model, list_models)

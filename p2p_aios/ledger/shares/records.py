@@ -114,6 +114,13 @@ def read_unpaid(encoded: bytes) -> Unpaid | None:
     return Unpaid(influence, backed, epoch, pash) if count else None
 
 
+def read_influence(record: Contribution | bytes | None) -> int:
+    """Of a record in any form, without decoding it."""
+    if isinstance(record, bytes):
+        return int.from_bytes(record[_REWARD_AT - SUM_BYTES : _REWARD_AT], "big")
+    return 0 if record is None else record.influence
+
+
 def paid(encoded: bytes, influence: int, reward: int) -> bytes:
     """The encoded record of an unpaid contributor after its payment."""
     sums = _NO_PASH + influence.to_bytes(SUM_BYTES, "big")

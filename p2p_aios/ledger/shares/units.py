@@ -58,6 +58,12 @@ def has_new_units(units: InfluenceUnits, address: Address) -> bool:
     return contribution_path(address) <= contribution_path(units.cursor)
 
 
+def halvings_of(units: InfluenceUnits, address: Address | None = None) -> int:
+    """How often rebases have halved the influence of a participant. None: a `comparable` one."""
+    is_ahead = address is not None and has_new_units(units, address)
+    return (units.base // REBASE_EPOCHS + is_ahead) * REBASE_HALVINGS
+
+
 @dataclass(frozen=True, slots=True)
 class Line:
     """The participants side by side, in the order of the trie, each as wide as its influence.

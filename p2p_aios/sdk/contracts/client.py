@@ -117,7 +117,7 @@ class Contract:
     ) -> CallContract:
         """The action of a call. With `gas`, it is made also if the call would fail now."""
         data, outcome = await self._simulate(method, arguments, caller, value, None, gas is None)
-        gas = with_spare(outcome) if gas is None else gas
+        gas = with_spare(outcome.gas_used) if gas is None else gas
         return CallContract(self.address, method, data, Amount(value), gas, outcome.preloads)
 
     async def call(
@@ -264,7 +264,7 @@ async def prepare_deployment(
         room = (
             (await client.params()).transaction_bytes_max - len(wasm) - len(data) - ENVELOPE_BYTES
         )
-        gas = max(outcome.gas_used, min(with_spare(outcome), room * GAS_PER_BYTE))
+        gas = max(outcome.gas_used, min(with_spare(outcome.gas_used), room * GAS_PER_BYTE))
     return DeployContract(wasm, data, Amount(value), gas, outcome.preloads)
 
 
@@ -303,5 +303,5 @@ async def name_policies(client: Client, contracts: Sequence[Address], gas: int =
     return Policies(addresses, gas or POLICY_GAS * len(addresses), tuple(dict.fromkeys(preloads)))
 
 
-def with_spare(outcome: CallOutcome) -> int:
-    return min(GAS_MAX, outcome.gas_used * (100 + SPARE_PERCENT) // 100)
+def with_spare(gas_used: int) -> int:
+    return min(GAS_MAX, gas_used * (100 + SPARE_PERCENT) // 100)

@@ -10,9 +10,10 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.ledger.contracts import readings
 from p2p_aios.ledger.contracts.host import ContractHost
 from p2p_aios.ledger.fairness.queries import GetVerdict, get_report, get_verdict
-from p2p_aios.ledger.learning.models import MODELS, GetModel, model_key
+from p2p_aios.ledger.learning.models import MODELS, GetModel
 from p2p_aios.ledger.scores.queries import GetContribution, get_contribution
 from p2p_aios.ledger.state import State
+from p2p_aios.ledger.table import number_key
 from p2p_aios.sdk.contracts.project import HEADER, TEMPLATES, build_contract, create_contract
 from p2p_aios.types.datasets import DataUse, Purpose, Use, UseTerms
 from p2p_aios.types.learning import Metric
@@ -138,8 +139,8 @@ def test_models_and_their_fairness():
     assert world.events[-1].gas_used == 1_332_087
 
     state, metrics = State(world.state), (Metric("r2", -5),)
-    scored = replace(state.require(MODELS, model_key(1)), metrics=metrics, fairness=audits.TERMS)
-    state.put(MODELS, model_key(1), replace(scored, tallies=audits.FAIR.tallies))
+    scored = replace(state.require(MODELS, number_key(1)), metrics=metrics, fairness=audits.TERMS)
+    state.put(MODELS, number_key(1), replace(scored, tallies=audits.FAIR.tallies))
     world.state |= state.writes()
     report = get_report.answer(world.state, PARAMS, GetModel(1))
     assert unpack("<10Q", fairness(pack("<2Q", 1, 0))) == (0, *figures_of(report))

@@ -4,7 +4,7 @@ a model, of its ONNX file, and of a training in one place."""
 from dataclasses import dataclass, field, replace
 from importlib import import_module
 from pathlib import Path
-from typing import Any, Final
+from typing import Any
 
 import numpy as np
 import numpy.typing as npt
@@ -27,15 +27,10 @@ from compute.models.local_data import LocalData
 from compute.planning.wishes import TaskWishes
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import load_table
+from testnet.data.census import LABEL, load_adult
 from testnet.lab.bench import TrainWork
 from testnet.lab.bench.learning.train_update import HIDDEN, ROUNDS, fedavg_accuracy
 from testnet.lab.mnist import INK_DEVIATION, INK_MEAN, load_mnist
-
-ADULT_COLUMNS: Final = (
-    *("age", "workclass", "fnlwgt", "education", "education-num", "marital-status", "occupation"),
-    *("relationship", "race", "sex", "capital-gain", "capital-loss", "hours-per-week"),
-    *("native-country", "income"),
-)
 
 
 @dataclass(frozen=True, slots=True)
@@ -53,10 +48,8 @@ def load_work(work: TrainWork, data: Path) -> BenchTable:
     """Raises as `load_table` and `load_mnist`."""
     match work:
         case TrainWork.ADULT:
-            options = TableOptions(names=ADULT_COLUMNS)
-            given = load_table(data / "adult" / "adult.data", options).table
-            unseen = load_table(data / "adult" / "adult.test", options).table
-            return BenchTable(given, unseen, "income")
+            census = load_adult(data / "adult")
+            return BenchTable(census.given, census.unseen, LABEL)
         case TrainWork.WINE:
             return _without_fifth(data / "wine-quality" / "winequality-white.csv", "quality")
         case TrainWork.PENGUINS:

@@ -85,7 +85,7 @@ async def _measure_token(token: bytes, blocks: int) -> dict[str, float]:
             outcome = simulate_call.answer(state, pair.source.params, asked)
         assert outcome is not None
         model = CallContract(
-            contract, "transfer", b"", NO_COINS, with_spare(outcome), outcome.preloads
+            contract, "transfer", b"", NO_COINS, with_spare(outcome.gas_used), outcome.preloads
         )
         # Each sender passes tokens on to the next one, until all who fit into a block have some.
         chained = (

@@ -1,0 +1,1 @@
+"""`aios testnet demo --govern`: the DAO and its gate decide which model is used."""
