@@ -21,6 +21,7 @@ from p2p_aios.ledger.contracts import queries as contracts
 from p2p_aios.ledger.datasets.checks import get_check
 from p2p_aios.ledger.datasets.queries import GetDataset, GetLineage, get_dataset, get_lineage
 from p2p_aios.ledger.fairness import queries as fairness
+from p2p_aios.ledger.governance import queries as governance
 from p2p_aios.ledger.learning.models import FindModel, GetModel, find_model, get_model
 from p2p_aios.ledger.learning.queries import (
     GetRound,
@@ -226,7 +227,8 @@ def test_listings_come_in_pages() -> None:
 
 def test_what_does_not_exist_is_refused_with_a_reason() -> None:
     """A checking client says "it is proven that there is", and goes on with the reason."""
-    world, none = World(chapters=FIRST_EDITIONS), Hash(bytes(32))
+    editions = tuple(edition for edition in FIRST_EDITIONS if edition.chapter != "governance")
+    world, none = World(chapters=editions), Hash(bytes(32))
     strange: dict[Query[Any, Any], tuple[Any, str]] = {
         get_committee: (GetCommittee(Epoch(99)), "unknown_committee"),
         get_job: (GetJob(none), "unknown_job"),
@@ -241,6 +243,10 @@ def test_what_does_not_exist_is_refused_with_a_reason() -> None:
         fairness.get_verdict: (fairness.GetVerdict(1, 1), "unknown_audit"),
         contracts.get_contract: (contracts.GetContract(ALICE.address), "unknown_contract"),
         contracts.get_code: (contracts.GetContractCode(none), "unknown_code"),
+        governance.get_dao: (NoParameters(), "unknown_dao"),
+        governance.get_proposal: (governance.GetProposal(1), "unknown_proposal"),
+        governance.list_votes: (governance.ListVotes(1), "unknown_proposal"),
+        governance.get_channel: (governance.GetChannel("none"), "unknown_channel"),
         get_oracle: (NoParameters(), "oracle_absent"),
         get_rewards: (GetRewards(Epoch(99)), "unknown_rewards"),
         get_dataset: (GetDataset(none), "unknown_dataset"),

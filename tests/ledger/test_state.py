@@ -7,6 +7,7 @@ from p2p_aios.errors import Corrupt
 from p2p_aios.ledger.activation.chapter import ACTIVATION
 from p2p_aios.ledger.chapters import CHAPTERS, FIRST_EDITIONS, RULEBOOK
 from p2p_aios.ledger.compute.records import MISSED_BEFORE
+from p2p_aios.ledger.governance.lifecycle import ProposalState
 from p2p_aios.ledger.marks import keep_marks
 from p2p_aios.ledger.money.records import ACCOUNTS, Account, account_key
 from p2p_aios.ledger.registry.records import CHAIN
@@ -16,8 +17,10 @@ from p2p_aios.ledger.state import State
 from p2p_aios.ledger.storage.records import FAILED_BEFORE
 from p2p_aios.types.activation import AdoptChapter, Edition
 from p2p_aios.types.compute import JobKind, SubmitJob
+from p2p_aios.types.governance import DelegateVotes, Support
 from p2p_aios.types.grants import WRAPPED_BYTES, Grant, GrantFile
 from p2p_aios.types.model_records import ImportModel
+from p2p_aios.types.proposals import RetireModel
 from p2p_aios.types.registry import RetireValidator
 from p2p_aios.units import Amount, Epoch, Hash, Height
 from tests.ledger.compute.test_audits import finish_job
@@ -25,6 +28,7 @@ from tests.ledger.contracts.deploying import COUNTER, Deployed
 from tests.ledger.datasets.test_checks import order as order_check
 from tests.ledger.datasets.test_datasets import register
 from tests.ledger.fairness import test_standards
+from tests.ledger.governance import test_changes
 from tests.ledger.learning.test_examiners import offer
 from tests.ledger.oracle.test_oracle import open_oracle
 from tests.ledger.storage.columns import PROVIDERS_HERE, Cloud
@@ -144,6 +148,15 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     test_standards.settle(audited, test_standards.FAIR)
     Deployed(audited, COUNTER).call("run")
     found |= check_records(cloud.world) | check_records(audited)
+    governed = test_changes.audited(test_standards.FAIR)
+    governed.do((VALIDATORS[3], DelegateVotes(VALIDATORS[0].address)))
+    governed.propose(test_changes.OPEN, test_changes.promote(1), RetireModel("loans", 1))
+    governed.do((VALIDATORS[3], DelegateVotes(None)))
+    governed.blocks(1)
+    governed.vote(1, Support.YES, VALIDATORS[0])
+    governed.reach(1, ProposalState.READY)
+    assert governed.carry_out(1) == "ok"
+    found |= check_records(governed)
     assert found | {INFLUENCE_UNITS.prefix} == RULEBOOK.tables.keys()
 
 

@@ -27,10 +27,11 @@ UNMEASURED: Final = {
     *("AdoptChapter", "RetireValidator", "ReturnValidator", "SetBeaconAnchor"),
     *("SealDormant", "ReportDormant", "ProveStorage", "ReportReads"),
     *("OfferRows", "WithdrawRows", "ImportModel"),
+    *("CastVote", "DelegateVotes", "CancelProposal"),
 }
 """With these, a stranger reaches only small records, or the same one in the whole block."""
-METERED: Final = {"DeployContract", "CallContract"}
-"""Their work is not that of Python. `aios bench contracts` measures it."""
+METERED: Final = {"DeployContract", "CallContract", "SubmitProposal", "ExecuteProposal"}
+"""They pay with gas. `aios bench contracts` measures it, and `governance/test_work.py`."""
 EXTEND = ExtendStorage(ZERO_HASH, 1)
 
 

@@ -82,6 +82,20 @@ def test_a_model_is_followed_back_to_a_database_although_a_node_died(tmp_path: P
     assert find_processes(read_plan(layout_at(root)).id) == ()
 
 
+def test_the_dao_refuses_one_model_and_promotes_and_rolls_back_another(
+    tmp_path: Path, shared: Path
+) -> None:
+    root, census = tmp_path / "net", ["--census", str(shared / "data" / "adult")]
+    command = [*AIOS, "testnet", "demo", "--govern", *census, "--rounds", "2", "--dir", str(root)]
+    done = subprocess.run([*command, "--json"], capture_output=True, text=True, timeout=500)
+    assert done.returncode == 0, done.stderr
+    figures = json.loads(done.stdout.splitlines()[-1])
+    assert (figures["refusal"], figures["promoted"]) == ("gate_refused", [None, 2, None])
+    assert figures["parity_difference"]["fair"] < figures["parity_difference"]["plain"] / 2
+    assert figures["accuracy"]["fair"] > 0.8
+    assert find_processes(read_plan(layout_at(root)).id) == ()
+
+
 def test_an_interrupted_demo_leaves_nothing(tmp_path: Path) -> None:
     root = tmp_path / "net"
     command = [*AIOS, "testnet", "demo", "--dir", str(root)]

@@ -12,16 +12,31 @@ from p2p_aios.node.config import StoreSection, load_config
 from p2p_aios.node.identity import load_genesis
 from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.params import MAINNET
-from p2p_aios.solo.chain import NOBODY
+from p2p_aios.solo.chain import NOBODY, open_solo
 from p2p_aios.solo.rounds import play_round
+from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.storage.retention import DAY_MS, FOR_EVER, RetentionPeriods
+from p2p_aios.types.governance import CastVote, ExecuteProposal, SubmitProposal, Support
 from p2p_aios.types.learning import Reason, RoundResult, Score
 from p2p_aios.types.model_records import ImportModel
+from p2p_aios.types.proposals import RollBackModel
 from p2p_aios.types.retention import BlobRole
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import layout_at
 from tests.compute.export.training import register_worker as register_any_worker
-from tests.rpc.world import ALICE, GENESIS, TASK, WORKER, register_worker
+from tests.ledger.fairness.test_standards import FAIR, MODEL, STANDARD
+from tests.ledger.governance.test_changes import OPEN, promote
+from tests.ledger.governance.voting import GAS, TERMS, editions
+from tests.rpc.world import (
+    ALICE,
+    GENESIS,
+    TASK,
+    VALIDATOR,
+    WORKER,
+    make_blocks,
+    register_worker,
+    settle_audit,
+)
 
 CONFIG = """
 [node]
@@ -147,3 +162,35 @@ async def test_features_and_imported_models_are_kept_as_models(backend):
     kept = archivist.retention([features, weights, others]).blobs
     assert {(blob.role, blob.is_held) for blob in kept} == {(BlobRole.MODEL, True)}
     assert cid_of(b"absent") not in archivist.missing_models
+
+
+async def test_a_promoted_model_and_its_standard_outlive_their_time(tmp_path):
+    genesis = replace(GENESIS, chapters=editions())
+    async with open_solo(genesis, VALIDATOR) as solo:
+        store = BlobStore(tmp_path, blob_bytes_max=9, periods=RetentionPeriods(8000, 8000))
+        weights, features, rows, other = (store.put(bytes([n]), until=1) for n in range(4))
+        archivist = Archivist(solo.chain, store)
+
+        async def live(blocks):
+            for _ in range(blocks):
+                await solo.finalize()
+                archivist.collect(LATE)
+
+        async def enact(number, *changes):
+            await solo.act((VALIDATOR, SubmitProposal("title", "", changes, GAS, ())))
+            await make_blocks(solo, TERMS.delay_blocks)
+            await solo.act((VALIDATOR, CastVote(number, Support.YES)))
+            await make_blocks(solo, TERMS.voting_blocks + TERMS.timelock_blocks)
+            await solo.act((ALICE, ExecuteProposal(number, GAS, ())))
+
+        await solo.act((ALICE, replace(MODEL, weights=weights, features=features)))
+        await solo.act((ALICE, replace(MODEL, weights=other, features=None)))
+        await solo.act((ALICE, replace(STANDARD, rows=rows)))
+        await settle_audit(solo, 1, FAIR)
+        await enact(1, OPEN, promote(1))
+        await live(40)
+        assert set(store) == {weights, features, rows}
+        await enact(2, RollBackModel("loans"))
+        await live(20)
+        assert set(store) == {rows}
+        store.close()

@@ -12,21 +12,35 @@ from p2p_aios.ledger.audit import audit_supply
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.contracts.records import CONTRACT_VALUES, value_key
 from p2p_aios.ledger.fairness.queries import AuditStatus, GetVerdict, get_verdict
+from p2p_aios.ledger.governance.lifecycle import ProposalState
+from p2p_aios.ledger.governance.queries import GetChannel, GetProposal, get_channel, get_proposal
 from p2p_aios.ledger.inclusion import least_fee
 from p2p_aios.ledger.jury import answer_seal
 from p2p_aios.ledger.learning.records import TaskStatus
 from p2p_aios.ledger.lookup import read_task
+from p2p_aios.ledger.registry.backing import influence_of
 from p2p_aios.node.chain.replay import replay_chain
 from p2p_aios.sdk import Client
 from p2p_aios.types.activation import Edition
 from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.contracts import contract_address
+from p2p_aios.types.governance import (
+    CastVote,
+    DelegateVotes,
+    ExecuteProposal,
+    SubmitProposal,
+    Support,
+)
 from p2p_aios.types.learning_events import RoundSettled
+from p2p_aios.types.money import Transfer
+from p2p_aios.types.proposals import SetParameter, SpendTreasury
 from p2p_aios.types.standards import OrderAudit, ReportAudit, SealAudit
 from p2p_aios.types.transaction import check_transaction
 from p2p_aios.units import AIOS
 from tests.ledger.contracts.deploying import COUNTER, call_of, deployment
 from tests.ledger.fairness.test_standards import FAIR, MODEL, STANDARD
+from tests.ledger.governance.test_changes import OPEN, promote
+from tests.ledger.governance.voting import DAO, GAS
 from tests.node.chain_backend import ChainBackend
 from tests.releases.freezing.frozen import RELEASES, thaw
 from tests.releases.freezing.stage import KEYS
@@ -68,16 +82,21 @@ async def test_the_open_task_and_the_voted_parameters_stay(release: str, tmp_pat
 
 @pytest.mark.slow
 @pytest.mark.parametrize("release", RELEASES)
-async def test_it_adopts_contracts_and_fairness(release: str, tmp_path: Path) -> None:
+async def test_it_adopts_contracts_fairness_and_the_dao(release: str, tmp_path: Path) -> None:
     frozen = thaw(tmp_path / "frozen", release)
     async with frozen.scripted() as stage:
         alice = KEYS["alice"]
         for action in (STANDARD, deployment(COUNTER)):
             with pytest.raises(Invalid, match="unknown_action"):
                 RULEBOOK.rules(stage.state).find(action)
-        for edition in (Edition("learning", 2), Edition("fairness", 1), Edition("contracts", 1)):
+        for edition in (
+            Edition("learning", 2),
+            Edition("fairness", 1),
+            Edition("contracts", 1),
+            DAO,
+        ):
             await vote(stage, edition)
-        await stage.until(lambda: active_version(stage.state, "contracts"))
+        await stage.until(lambda: active_version(stage.state, "governance"))
         contract = contract_address(await stage.submit(alice, deployment(COUNTER)))
         await stage.do((alice, call_of(contract, COUNTER)))
         assert stage.state.require(CONTRACT_VALUES, value_key(contract, b"")).value == bytes(
@@ -94,9 +113,39 @@ async def test_it_adopts_contracts_and_fairness(release: str, tmp_path: Path) ->
         await stage.do(*((key, ReportAudit(audit, FAIR, audit)) for key in seals), fee=0)
         verdict = get_verdict.answer(stage.reader, chain.params, GetVerdict(1, 1))
         assert verdict.status is AuditStatus.PASSED
+        await govern(stage)
         assert audit_supply(chain.store.state_items(), RULEBOOK.tables).is_sound
         replay = replay_chain(frozen.genesis, chain.store.snapshot, RULEBOOK, tmp_path / "scratch")
         assert replay.block == chain.tip.hash
+
+
+async def govern(stage) -> None:
+    """Influence that was earned under the release votes, and the voted parameters stay."""
+    alice, params = KEYS["alice"], stage.chain.params
+    before = RULEBOOK.rules(stage.state).params(params)
+    for key in (
+        key for key in KEYS.values() if key is not alice and influence_of(stage.state, key.address)
+    ):
+        await stage.do((alice, Transfer(key.address, AIOS)))
+        await stage.do((key, DelegateVotes(alice.address)))
+    changes = (
+        OPEN,
+        promote(1),
+        SetParameter("worker_bond_min", 7),
+        SpendTreasury(alice.address, 1),
+    )
+    await stage.do((alice, SubmitProposal("title", "", changes, GAS, ())))
+
+    def reached(state: ProposalState) -> bool:
+        return get_proposal.answer(stage.reader, params, GetProposal(1)).state is state
+
+    await stage.until(lambda: reached(ProposalState.ACTIVE))
+    await stage.do((alice, CastVote(1, Support.YES)))
+    await stage.until(lambda: reached(ProposalState.READY))
+    await stage.do((alice, ExecuteProposal(1, GAS, ())))
+    await stage.until(lambda: RULEBOOK.rules(stage.state).params(params) != before)
+    assert RULEBOOK.rules(stage.state).params(params) == replace(before, worker_bond_min=7)
+    assert get_channel.answer(stage.reader, params, GetChannel("loans")).model == 1
 
 
 async def test_the_fee_of_a_client_follows_the_voted_parameters(tmp_path: Path) -> None:

@@ -12,6 +12,7 @@ from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.ledger.jury import answer_seal
 from p2p_aios.node.genesis import ValidatorKeys, make_genesis
 from p2p_aios.params import PRESETS
 from p2p_aios.rpc.accounts.histories import AccountHistories
@@ -25,6 +26,7 @@ from p2p_aios.types.genesis import chain_id
 from p2p_aios.types.learning import Reason, RoundResult, Score, SubmitTask
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, TrainingPlan
 from p2p_aios.types.receipt import BlockOutcome
+from p2p_aios.types.standards import FairnessFinding, OrderAudit, ReportAudit, SealAudit
 from p2p_aios.types.views import GatewayState, NodeStatus, SeatState
 from p2p_aios.units import AIOS, Amount, Epoch, Hash, Height, Millis, View
 
@@ -129,6 +131,14 @@ async def settle_round(solo: Solo, task: Hash, number: int) -> None:
         cid_of(b"model %d" % number), Score(5 << 24, 90, 100), (7,), 7, (Reason.EARNED,)
     )
     await play_round(solo, task, number, [WORKER], cid_of(b"update"), result)
+
+
+async def settle_audit(solo: Solo, model: int, finding: FairnessFinding) -> None:
+    """Under standard 1."""
+    (id,) = await solo.act((ALICE, OrderAudit(model, 1)))
+    seal = answer_seal(solo.chain_id, id, VALIDATOR.address, finding, id)
+    for action in (SealAudit(id, seal), ReportAudit(id, finding, id)):
+        await solo.act((VALIDATOR, action))
 
 
 def waiting_nonces(solo: Solo) -> list[int]:

@@ -9,7 +9,6 @@ from p2p_aios.cli.gov.words import (
     describe_gate,
     describe_model,
     power_text,
-    value_text,
 )
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table
 from p2p_aios.cli.shell.session import current
@@ -18,6 +17,7 @@ from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.governance import queries
 from p2p_aios.ledger.governance.lifecycle import ProposalState, has_quorum, is_passing
+from p2p_aios.ledger.governance.parameters import value_text
 from p2p_aios.ledger.governance.queries import DaoView, PowerView, ProposalSummary, ProposalView
 from p2p_aios.ledger.governance.records import PollVote
 from p2p_aios.sdk.governance.client import describe_duration, find_obstacle

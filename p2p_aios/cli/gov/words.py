@@ -7,7 +7,7 @@ from p2p_aios.cli.contract.values import show_fields
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.fairness.words import describe_limits
-from p2p_aios.ledger.governance.parameters import ParameterUnit, unit_of
+from p2p_aios.ledger.governance.parameters import ParameterUnit, unit_of, value_text
 from p2p_aios.ledger.learning.models import GetModel, get_model
 from p2p_aios.scales import parse_scaled
 from p2p_aios.types import proposals
@@ -30,15 +30,6 @@ def parse_value(name: str, text: str) -> int:
         kind = "a whole number" if one == 1 else "a number with at most 9 decimals"
         raise Invalid("number_malformed", f"{name} must be {kind}, not negative and not huge")
     return value
-
-
-def value_text(name: str, value: int) -> str:
-    match unit_of(name):
-        case ParameterUnit.AMOUNT:
-            return coins_text(Amount(value))
-        case ParameterUnit.FRACTION:
-            return f"{Decimal(value) / FIXED_ONE:f}"
-    return str(value)
 
 
 def coins_text(amount: Amount) -> str:
@@ -100,9 +91,8 @@ async def _describe_move(
         return f"{effect.channel} is promoted from {before} to {after}; {passed}"
     if isinstance(effect, proposals.ModelRolledBack):
         return f"{effect.channel} is rolled back from {before} to {after}"
-    left = f"keeps {after}" if before == after else f"falls back to {after}"
     retired = await describe_model(client, effect.model)
-    return f"{retired} is retired from {effect.channel} for ever, which {left}"
+    return f"{retired} is retired from {effect.channel} for ever; the channel then has {after}"
 
 
 async def _describe_call(client: "Client", effect: ContractEmitted | proposals.DaoCalled) -> str:

@@ -7,10 +7,13 @@ epoch. Changes to different parameters therefore add up.
 
 from collections.abc import Mapping
 from dataclasses import astuple, fields, replace
+from decimal import Decimal
 from enum import IntEnum
-from typing import Any, Final
+from typing import Any, Final, get_args
 
 from p2p_aios.codec import schema
+from p2p_aios.codec.limits import Range
+from p2p_aios.codec.versions import record_fields
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.activation.records import ACTIVE
 from p2p_aios.ledger.bounds import check_params
@@ -25,7 +28,7 @@ from p2p_aios.types.activation import DatedEdition
 from p2p_aios.types.contribution import Kind
 from p2p_aios.types.governance import GovernanceParameters
 from p2p_aios.types.proposals import ParameterChanged, SetParameter
-from p2p_aios.units import Epoch, Fixed
+from p2p_aios.units import FIXED_ONE, Amount, Epoch, Fixed, format_amount
 
 GOVERNED: Final[dict[str, Any]] = {
     "compute": ComputeParameters,
@@ -38,6 +41,12 @@ _TERMS: Final = tuple(
     f"{part.name}.{kind.name.lower()}" for kind in Kind for part in fields(KindTerms)
 )
 """The names for `Params.contributions`, such as `value.updates`, in its order."""
+_RANGES: Final = dict.fromkeys(_TERMS, Range(0, FIXED_ONE)) | {
+    field.name: get_args(getattr(field.annotation, "__supertype__", field.annotation))[1]
+    for kind in GOVERNED.values()
+    if kind is not ScoreParameters
+    for field in record_fields(kind)
+}
 
 
 class ParameterUnit(IntEnum):
@@ -53,6 +62,15 @@ def unit_of(name: str) -> ParameterUnit:
         return ParameterUnit.FRACTION
     is_amount = name in ("work_price", "worker_bond_min")
     return ParameterUnit.AMOUNT if is_amount else ParameterUnit.COUNT
+
+
+def value_text(name: str, value: int) -> str:
+    match unit_of(name):
+        case ParameterUnit.AMOUNT:
+            return f"{format_amount(Amount(value))} AIOS"
+        case ParameterUnit.FRACTION:
+            return f"{Decimal(value) / FIXED_ONE:f}"
+    return str(value)
 
 
 def governance_terms(state: State) -> GovernanceParameters:
@@ -79,12 +97,19 @@ def next_values(state: State, params: Params) -> dict[str, int]:
 
 
 def set_parameter(state: State, params: Params, change: SetParameter) -> ParameterChanged:
-    """Call `check_values` after the last one. Raises Invalid: `unknown_parameter`, `no_change`."""
+    """Call `check_values` after the last one.
+
+    Raises Invalid: `unknown_parameter`, `no_change`, `params_out_of_range`.
+    """
     before = next_values(state, params).get(change.name)
     if before is None:
         raise Invalid("unknown_parameter", "the DAO has no parameter with this name")
     if before == change.value:
         raise Invalid("no_change", f"{change.name} has this value already")
+    bounds = _RANGES[change.name]
+    if not bounds.least <= change.value <= bounds.most:
+        least, most = value_text(change.name, bounds.least), value_text(change.name, bounds.most)
+        raise Invalid("params_out_of_range", f"{change.name} must be from {least} to {most}")
     dao = dao_of(state)
     others = (other for other in dao.scheduled if other.name != change.name)
     state.put(DAO, b"", replace(dao, scheduled=(*others, change)))
@@ -93,17 +118,10 @@ def set_parameter(state: State, params: Params, change: SetParameter) -> Paramet
 
 def check_values(state: State, params: Params) -> None:
     """Whether those of the next epoch fit together. Raises Invalid(`params_out_of_range`)."""
-    values, adjusted = next_values(state, params), dict[str, Any]()
-    for edition in state.require(ACTIVE).editions:
-        if (kind := GOVERNED.get(edition.chapter)) is None:
-            continue
-        record = _gather(kind, values)
-        try:
-            schema.decode(kind, schema.encode(record))
-        except Invalid as fault:
-            raise Invalid("params_out_of_range", fault.message) from None
-        names = ADJUSTABLE.intersection(field.name for field in fields(kind))
-        adjusted |= {name: getattr(record, name) for name in names}
+    values = next_values(state, params)
+    adjusted: dict[str, Any] = {name: values[name] for name in values if name in ADJUSTABLE}
+    if _TERMS[0] in values:
+        adjusted["contributions"] = _gather(ScoreParameters, values).contributions
     check_params(replace(params, **adjusted))
 
 

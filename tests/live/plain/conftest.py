@@ -21,7 +21,10 @@ class SharedTestnet(ExitStack):
 
     def get(self) -> Standing:
         if not self._running:
-            root, wish = self._folders.mktemp("plain") / "net", Wish(workers=0, has_ray=False)
+            root, wish = (
+                self._folders.mktemp("plain") / "net",
+                Wish(workers=0, has_ray=False, voting_s=24),
+            )
             self._running.append(self.enter_context(standing_testnet(root, wish, LAGGING)))
             self.callback(self._running.clear)
         return self._running[0]

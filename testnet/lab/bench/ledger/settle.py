@@ -3,7 +3,8 @@
 Each block pays some of them (`ledger.scores.settlement`). A block contains everything that a node
 calculates: the rewards, the new balances and influences, the new roots of both tries, the events,
 and the check of the supply. The tries are in memory, and storing them is not measured.
-`longest_block_ms` is the longest of all blocks. Times are processor times.
+`longest_block_ms` is the longest of all blocks. Times are processor times. The figures with
+`voting` are for the first payment after a proposal, which keeps everybody's old voting power.
 """
 
 import time
@@ -15,6 +16,8 @@ from p2p_aios.errors import invariant
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.environment import BlockContext, Environment
 from p2p_aios.ledger.genesis import genesis_state
+from p2p_aios.ledger.governance.power import follow_influence
+from p2p_aios.ledger.governance.records import DAO, Dao
 from p2p_aios.ledger.money.records import ACCOUNTS, Account
 from p2p_aios.ledger.registry.records import epoch_key
 from p2p_aios.ledger.scores.records import EPOCH_POOLS, PROGRESS, EpochPool
@@ -28,7 +31,7 @@ from p2p_aios.system.process import spare_collector
 from p2p_aios.trie.roots import NO_ROOTS, Roots, StateChange, update_state
 from p2p_aios.types.contribution import Kind, KindPool
 from p2p_aios.types.receipt import encode_outcome
-from p2p_aios.units import AIOS, ZERO_HASH, Address, Amount, Epoch, Height, Millis, Sum
+from p2p_aios.units import AIOS, UINT64_MAX, ZERO_HASH, Address, Amount, Epoch, Height, Millis, Sum
 from testnet.lab.bench import Measured
 
 NAME: Final = "settle"
@@ -38,13 +41,30 @@ PASH: Final = Sum(AIOS)
 
 def measure(contributors: int = CONTRIBUTORS) -> Measured:
     """Returns (figures, peers). Nothing comparable is available as a package."""
+    block_s, voting_s = _pay(contributors, is_voting=False), _pay(contributors, is_voting=True)
+    figures = {
+        "contributors": float(contributors),
+        "blocks": float(len(block_s)),
+        "settle_100k_s": sum(block_s) * CONTRIBUTORS / contributors,
+        "longest_block_ms": 1000 * max(block_s),
+        "voting_100k_s": sum(voting_s) * CONTRIBUTORS / contributors,
+        "voting_longest_block_ms": 1000 * max(voting_s),
+    }
+    return figures, {}
+
+
+def _pay(contributors: int, *, is_voting: bool) -> list[float]:
+    """The time of each block."""
     ledger = _make_ledger(contributors)
+    dao = Dao(proposals=1, voting_until=UINT64_MAX if is_voting else 0)
+    ledger.write({DAO.prefix: DAO.encode(dao)})
     spare_collector()  # as in a node
     block_s: list[float] = []
     while State(ledger.records).require(PROGRESS).target is not None:
         begun_s = time.process_time()
         env = Environment(_context(len(block_s)), State(ledger.records), shares=ledger.shares)
         pay_rewards(env)
+        follow_influence(env)
         env.state.held_changes()
         writes = env.state.writes()
         change = ledger.change(writes)
@@ -53,13 +73,7 @@ def measure(contributors: int = CONTRIBUTORS) -> Measured:
         ledger.store(writes, change)
     paid = State(ledger.records).require(EPOCH_POOLS, epoch_key(0)).left
     invariant(paid == 0, "everybody is paid")
-    figures = {
-        "contributors": float(contributors),
-        "blocks": float(len(block_s)),
-        "settle_100k_s": sum(block_s) * CONTRIBUTORS / contributors,
-        "longest_block_ms": 1000 * max(block_s),
-    }
-    return figures, {}
+    return block_s
 
 
 def _make_ledger(contributors: int) -> "MemoryLedger":
