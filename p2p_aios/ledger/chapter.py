@@ -23,7 +23,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import Table
 from p2p_aios.params import Params
 from p2p_aios.types.action import Action
-from p2p_aios.types.contracts import Preload
+from p2p_aios.types.contracts import Preload, weigh_preloads
 from p2p_aios.types.event import Event
 from p2p_aios.units import Address, Hash
 
@@ -98,7 +98,7 @@ class Rule(Generic[A]):
 
     def paid_bytes(self, params: Params, action: A) -> int:
         """What the fee pays for, besides the bytes of the transaction."""
-        shared = sum(preload.weight for preload in self.preloads(action))
+        shared = weigh_preloads(self.preloads(action))
         return self.weight(action) + self.stores(params, action) + shared
 
 
@@ -161,6 +161,9 @@ class Chapter:
     end_block: Callable[[Environment], None] = _do_nothing
     end_epoch: Callable[[Environment], None] = _do_nothing
     """Called in the last block of an epoch, after `end_block` of all chapters."""
+    follow_block: Callable[[Environment], None] = _do_nothing
+    """Called after `end_block` and `end_epoch` of all chapters, to follow what the block has
+    changed in their records. It may write only records of its own."""
     queries: tuple[Query[Any, Any], ...] = ()
     """What clients can read from the state of this chapter."""
     upgrade: Callable[[Environment], None] | None = None

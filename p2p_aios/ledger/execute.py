@@ -5,7 +5,7 @@
 2. Each transaction: the sender pays the fee, and the nonce increases. Then the rule of the action
    runs. If the action fails, only fee and nonce have changed.
 3. End: the fees go to the pool. `end_block` of each chapter runs, and in the last block of an epoch
-   also `end_epoch`. Then the supply is counted.
+   also `end_epoch`. Then `follow_block` runs, and the supply is counted.
 
 `p2p_aios.ledger.chapters` defines the chapters and their order.
 
@@ -37,7 +37,7 @@ from p2p_aios.ledger.rulebook import Rulebook, Rules
 from p2p_aios.ledger.shares.view import NO_SHARES, Shares
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.params import ROOM_TRANSACTIONS
-from p2p_aios.types.contracts import Preload
+from p2p_aios.types.contracts import Preload, weigh_preloads
 from p2p_aios.types.event import Event
 from p2p_aios.types.receipt import SUCCESS, Receipt
 from p2p_aios.types.transaction import CheckedTransaction
@@ -93,7 +93,7 @@ def execute_block(
     begun = _take_events(env)
     weights = list(map(rules.weigh, transactions))
     preloads = {preload for each in transactions for preload in rules.preloads(each)}
-    total = sum(weights) + sum(preload.weight for preload in preloads)
+    total = sum(weights) + weigh_preloads(preloads)
     if total > params.block_bytes_max:
         raise Invalid("block_too_large", f"it may weigh at most {params.block_bytes_max} bytes")
     receipts = list(map(partial(_include, env, rules), transactions, weights))
@@ -127,7 +127,7 @@ def build_block(
         if is_full or total + weight > params.block_bytes_max:
             break
         added = set(rules.preloads(transaction)) - preloads
-        shared = sum(preload.weight for preload in added)
+        shared = weigh_preloads(added)
         # Preloads can weigh most of a block. They must not keep out all that comes after them.
         if total + weight + shared > params.block_bytes_max:
             continue
@@ -177,6 +177,8 @@ def _end_block(
     if is_epoch_end(env.context.height, env.context.params):
         for chapter in rules.chapters:
             chapter.end_epoch(env)
+    for chapter in rules.chapters:
+        chapter.follow_block(env)
     count_supply(env)
     return Execution(env.state.writes(), tuple(receipts), begun + _take_events(env))
 

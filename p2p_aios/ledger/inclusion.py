@@ -12,7 +12,7 @@ from p2p_aios.ledger.chapter import Rule, Situation
 from p2p_aios.ledger.money.accounts import check_funds
 from p2p_aios.ledger.money.records import Account
 from p2p_aios.params import Params
-from p2p_aios.types.contracts import LOAD_BYTES_MAX, Preload
+from p2p_aios.types.contracts import LOAD_BYTES_MAX, Preload, weigh_preloads
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Amount, Height, format_amount
 
@@ -46,7 +46,7 @@ def check_form(
 
 def check_preloads(params: Params, preloads: Sequence[Preload], weight: int) -> None:
     """Check that a transaction of this weight fits into a block. Raises Invalid(`too_large`)."""
-    shared = sum(preload.weight for preload in preloads)
+    shared = weigh_preloads(preloads)
     most = min(LOAD_BYTES_MAX, params.block_bytes_max - weight)
     if shared > most:
         raise Invalid("too_large", f"its preloads weigh {shared} bytes; the maximum is {most}")

@@ -31,7 +31,7 @@ from p2p_aios.mempool.entrance import check_client_nonce, check_gap, check_means
 from p2p_aios.mempool.eviction import cheapest, last_of_greediest
 from p2p_aios.mempool.lanes import Lane, Limits, Priority, is_free, price_weight
 from p2p_aios.mempool.queue import Entry, Queue, Rank, Ranking, choose
-from p2p_aios.types.contracts import Preload
+from p2p_aios.types.contracts import Preload, weigh_preloads
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Address, Hash, Height
 
@@ -165,7 +165,7 @@ class Mempool:
             check_replacement(replaced.transaction, transaction)
         check_means(queue, replaced, cost, balance)
         weight = weight or len(transaction.raw)
-        rank = self._rank(transaction, weight + sum(preload.weight for preload in preloads))
+        rank = self._rank(transaction, weight + weigh_preloads(preloads))
         is_ready = nonce <= pending_nonce
         displaced = self._make_room(transaction, rank[0] if is_ready else WAITING_PRICE, replaced)
         # The gossip message itself is passed on, so this node need not send the transaction again.

@@ -8,7 +8,7 @@ from itertools import islice
 from typing import Final
 
 from p2p_aios.mempool.lanes import is_free
-from p2p_aios.types.contracts import Preload
+from p2p_aios.types.contracts import Preload, weigh_preloads
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Address
 
@@ -171,7 +171,7 @@ def choose(
             continue
         weight = entry.weight
         if entry.preloads:
-            weight += sum(preload.weight for preload in entry.preloads - preloads)
+            weight += weigh_preloads(entry.preloads - preloads)
             if weight > weight_max:
                 continue  # no misfit: most of the block may still be empty
             preloads |= entry.preloads

@@ -1,5 +1,6 @@
 """Contracts (paper §4, rule 2): programs in WebAssembly that the chain stores and runs."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Annotated, Final
 
@@ -151,6 +152,10 @@ class ContractFailed(Event, tag=123, since=2):
 def weight_of_gas(gas: int) -> int:
     """In bytes, rounded up."""
     return -(-gas // GAS_PER_BYTE)
+
+
+def weigh_preloads(preloads: Iterable[Preload]) -> int:
+    return sum(preload.weight for preload in preloads)
 
 
 def contract_address(transaction: Hash) -> Address:

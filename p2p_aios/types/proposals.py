@@ -159,6 +159,8 @@ class ModelPromoted(Event, tag=139, since=2):
     after: ModelNumber
     gate: PromotionGate
     """The one that the model has passed."""
+    policies: PolicyContracts = ()
+    """Those of the promotion, which have agreed too."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -191,6 +193,9 @@ class DaoCalled(Event, tag=143, since=2):
 
     call: CallAsDao
     output: CallData
+    earlier: Annotated[int, Range(0, UINT64_MAX)] = 0
+    """Calls of this contract by the DAO so far. So no proposal overwrites what another one has
+    stored there meanwhile."""
 
 
 Effect = Annotated[

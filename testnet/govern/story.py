@@ -44,7 +44,7 @@ MITIGATIONS: Final = {"plain": "none", "fair": "penalty=20"}
 """By the name of the model."""
 VALIDATORS: Final = 3
 CONTRIBUTORS: Final = 3
-VOTING_S: Final = 9.0
+VOTING_S: Final = 12.0
 WAIT_S_MAX: Final = 120.0
 REFUSED_GAS: Final = 5_000_000
 

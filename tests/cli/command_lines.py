@@ -101,6 +101,7 @@ SAMPLES: Final[dict[str, str]] = {
     "FOLDER|FILE": "contract",
     "CONTRACT": "1",
     "PROPOSAL": "1",
+    "gov delegate ADDRESS|KEY": "none",  # another one would succeed only once
     "TITLE": "Title",
     "yes|no|abstain": "yes",
     "METHOD": "supply",

@@ -104,6 +104,14 @@ def test_a_model_is_gated_promoted_named_and_rolled_back(aios, node):
     node.call(world.settle_audit, node.backend, 1, UNFAIR)
     node.call(world.settle_audit, node.backend, 2, FAIR)
     assert "parity gap may be as large as" in aios("gov propose T --promote loans=loans@1", 1).err
+    deploy(aios, module("", more='(func (export "allow_task"))'))
+    assert refusal(aios, "gov propose T --gate loans --gate-policy 1") == "method_missing"
+    deploy(aios, module("", more='(func (export "allow_model"))'))
+    assert ", policy aios1" in aios("gov propose T --promote loans=2 --policy 2 --dry-run").out
+    assert (
+        "parity gap ≤ 0.1004,"
+        in aios("gov propose T --gate loans --parity-gap 0.1004 --dry-run").out
+    )
     assert refusal(aios, "fairness list --model dao/loans") == "unknown_model"
     assert "to model 2 (loans@2)" in enact(aios, "--promote loans=loans")[0]
     assert "passed" in aios("fairness list --model dao/loans").out
@@ -129,7 +137,7 @@ def test_a_call_is_shown_by_its_abi_and_text_stays_text(aios):
     assert paid == f"the treasury pays 1.5 AIOS to {bob}"
     assert emitted.endswith(f"emits Seen(to={bob}, why='a), b')")
     assert called.startswith(f"the DAO calls run(to={bob}, why='a), b') of aios1")
-    assert called.endswith("which returns yes")
+    assert called.endswith("which returns yes; this is its call number 1 there")
     assert aios("account show bob --json").json["balance"] == "150000000"
 
 

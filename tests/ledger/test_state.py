@@ -20,7 +20,7 @@ from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.governance import DelegateVotes, Support
 from p2p_aios.types.grants import WRAPPED_BYTES, Grant, GrantFile
 from p2p_aios.types.model_records import ImportModel
-from p2p_aios.types.proposals import RetireModel
+from p2p_aios.types.proposals import CallAsDao, RetireModel
 from p2p_aios.types.registry import RetireValidator
 from p2p_aios.units import Amount, Epoch, Hash, Height
 from tests.ledger.compute.test_audits import finish_job
@@ -150,7 +150,8 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     found |= check_records(cloud.world) | check_records(audited)
     governed = test_changes.audited(test_standards.FAIR)
     governed.do((VALIDATORS[3], DelegateVotes(VALIDATORS[0].address)))
-    governed.propose(test_changes.OPEN, test_changes.promote(1), RetireModel("loans", 1))
+    call = CallAsDao(Deployed(governed, COUNTER).address, "run", b"", 0)
+    governed.propose(test_changes.OPEN, test_changes.promote(1), RetireModel("loans", 1), call)
     governed.do((VALIDATORS[3], DelegateVotes(None)))
     governed.blocks(1)
     governed.vote(1, Support.YES, VALIDATORS[0])

@@ -1,7 +1,7 @@
 """`rpc.discover` says of every method what the node does, in schemas that its answers satisfy."""
 
 from collections.abc import Iterator
-from dataclasses import MISSING, dataclass, fields
+from dataclasses import MISSING, dataclass, fields, replace
 from pathlib import Path
 from typing import Annotated, Any
 
@@ -15,26 +15,29 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, InvariantBroken
 from p2p_aios.ledger.chapters import RULEBOOK
-from p2p_aios.ledger.jury import answer_seal
+from p2p_aios.ledger.governance.queries import TryChanges
 from p2p_aios.rpc.jsonrpc.jsonschema import Schemas
 from p2p_aios.rpc.jsonrpc.openrpc import describe_interface
 from p2p_aios.rpc.jsonrpc.registry import JSON, read_parameters
 from p2p_aios.rpc.methods import METHODS
 from p2p_aios.sdk import Client, sign_action
 from p2p_aios.sdk.socket import open_socket
+from p2p_aios.solo.chain import open_solo
 from p2p_aios.types.action import Action
 from p2p_aios.types.cardchecks import SEALED_SALT_BYTES, OrderCheck
 from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.contracts import contract_address
+from p2p_aios.types.governance import CastVote, ExecuteProposal, SubmitProposal, Support
 from p2p_aios.types.grants import WRAPPED_BYTES, Grant, GrantFile
 from p2p_aios.types.model_records import ImportModel
-from p2p_aios.types.standards import OrderAudit, ReportAudit, SealAudit
 from p2p_aios.types.storage import OfferStorage, OrderStorage
 from p2p_aios.types.views import BlockSummary, EventNotice, NodeStatus, PeerView, ReceiptNotice
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Hash, Height, Millis
 from tests.ledger.contracts.deploying import COUNTER, deployment
 from tests.ledger.datasets.test_datasets import record
 from tests.ledger.fairness.test_standards import MODEL, STANDARD, UNFAIR
+from tests.ledger.governance.test_changes import OPEN
+from tests.ledger.governance.voting import GAS, TERMS, editions
 from tests.ledger.learning.test_examiners import offer
 from tests.node.chain_backend import ChainBackend
 from tests.node.founders import Founders
@@ -49,6 +52,7 @@ from tests.rpc.world import (
     keeping_histories,
     make_blocks,
     register_worker,
+    settle_audit,
     settle_round,
 )
 from tests.sdk.test_client import GIFT
@@ -68,7 +72,7 @@ WITHOUT_PARAMETERS = (
     "supply.history",
     "worker.list",
 )
-OWN_TESTS = ("storage.", "object.", "data.", "fairness.", "contract.")
+OWN_TESTS = ("gov.", "storage.", "object.", "data.", "fairness.", "contract.")
 
 
 def validator(described: dict[str, Any]) -> Draft7Validator:
@@ -269,14 +273,34 @@ async def test_answers_about_fairness_satisfy_their_schemas() -> None:
     async with serving() as served:
         backend = served.backend
         await backend.act((ALICE, STANDARD), (ALICE, MODEL))
-        (audit,) = await backend.act((ALICE, OrderAudit(1, 1)))
-        seal = answer_seal(backend.chain_id, audit, VALIDATOR.address, UNFAIR, audit)
-        for step in (SealAudit(audit, seal), ReportAudit(audit, UNFAIR, audit)):
-            await backend.act((VALIDATOR, step))
+        await settle_audit(backend, 1, UNFAIR)
         for name, asked in {
             "fairness.standard": {"number": 1},
             "fairness.standards": {},
             "fairness.verdict": {"model": 1, "standard": 1},
+        }.items():
+            check(name, asked, (await served.call(name, asked))["result"])
+
+
+async def test_answers_about_the_dao_satisfy_their_schemas() -> None:
+    genesis = replace(GENESIS, chapters=editions())
+    async with open_solo(genesis, VALIDATOR) as solo, serving(backend=solo) as served:
+        await solo.act((ALICE, STANDARD))
+        await solo.act((VALIDATOR, SubmitProposal("title", "", (OPEN,), GAS, ())))
+        await make_blocks(solo, TERMS.delay_blocks)
+        await solo.act((VALIDATOR, CastVote(1, Support.YES)))
+        await make_blocks(solo, TERMS.voting_blocks + TERMS.timelock_blocks)
+        tried = schema.to_json(TryChanges((OPEN,)))
+        check("gov.try", tried, (await served.call("gov.try", tried))["result"])
+        await solo.act((ALICE, ExecuteProposal(1, GAS, ())))
+        for name, asked in {
+            "gov.try": tried,
+            "gov.status": {},
+            "gov.proposal": {"number": 1},
+            "gov.proposals": {},
+            "gov.votes": {"number": 1},
+            "gov.power": {"address": format_address(VALIDATOR.address)},
+            "gov.channel": {"name": "loans"},
         }.items():
             check(name, asked, (await served.call(name, asked))["result"])
 

@@ -16,7 +16,7 @@ from p2p_aios.ledger.fairness.queries import GetStandard, get_standard
 from p2p_aios.ledger.governance import queries
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.types import proposals
-from p2p_aios.types.contracts import POLICIES_MAX
+from p2p_aios.types.contracts import ALLOW_MODEL, POLICIES_MAX
 from p2p_aios.types.model_records import check_name
 from p2p_aios.types.proposals import Change, PromotionGate
 from p2p_aios.units import Address, Amount, parse_amount
@@ -159,12 +159,18 @@ def _channel(name: str) -> str:
 
 
 async def _policies(client: "Client", names: Sequence[str]) -> tuple[Address, ...]:
-    from p2p_aios.sdk.contracts import name_policies
+    from p2p_aios.vm.loading import check
 
     if len(names) > POLICIES_MAX:
         raise typer.BadParameter(f"name at most {POLICIES_MAX} policies")
-    addresses = [(await open_named(client, name)).address for name in names]
-    return (await name_policies(client, addresses)).contracts if addresses else ()
+    contracts = [await open_named(client, name) for name in names]
+    for contract in contracts:
+        if ALLOW_MODEL not in check(contract.wasm).methods:
+            why = (
+                f"contract {contract.record.number} is no policy for models: it lacks {ALLOW_MODEL}"
+            )
+            raise Invalid("method_missing", why)
+    return tuple(dict.fromkeys(contract.address for contract in contracts))
 
 
 async def _call(client: "Client", text: str, value: Amount) -> proposals.CallAsDao:

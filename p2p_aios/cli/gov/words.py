@@ -1,5 +1,6 @@
 """The effects of a proposal in plain words, and the values of parameters as people write them."""
 
+from dataclasses import replace
 from decimal import Decimal
 from typing import TYPE_CHECKING
 
@@ -61,8 +62,8 @@ async def describe_effect(client: "Client", effect: Effect) -> str:
             values = f"from {value_text(name, before)} to {value_text(name, after)}"
             return f"{name} changes {values}, from the next epoch on"
         case proposals.TreasurySpent(recipient, amount):
-            to = "for the next call" if recipient == DAO_ADDRESS else f"to {_account(recipient)}"
-            return f"the treasury pays {coins_text(amount)} {to}"
+            to = "the DAO's own account" if recipient == DAO_ADDRESS else _account(recipient)
+            return f"the treasury pays {coins_text(amount)} to {to}"
         case proposals.GateChanged(channel, None, gate):
             return f"the channel {channel} opens; its gate is {describe_gate(gate)}"
         case proposals.GateChanged(channel, PromotionGate() as old, gate):
@@ -87,7 +88,8 @@ async def _describe_move(
 ) -> str:
     before, after = [await describe_model(client, n) for n in (effect.before, effect.after)]
     if isinstance(effect, proposals.ModelPromoted):
-        passed = f"it passes {describe_gate(effect.gate)}"
+        gate = replace(effect.gate, policies=(*effect.gate.policies, *effect.policies))
+        passed = f"it passes {describe_gate(gate)}"
         return f"{effect.channel} is promoted from {before} to {after}; {passed}"
     if isinstance(effect, proposals.ModelRolledBack):
         return f"{effect.channel} is rolled back from {before} to {after}"
@@ -117,7 +119,8 @@ async def _describe_call(client: "Client", effect: ContractEmitted | proposals.D
     arguments = values_text(method.parameters if method else None, call.arguments)
     output = values_text(method.results if method else None, effect.output)
     result = f", which returns {output}" if output else ""
-    return f"the DAO calls {call.method}({arguments}) of {_account(call.contract)}{result}"
+    called = f"{call.method}({arguments}) of {_account(call.contract)}"
+    return f"the DAO calls {called}{result}; this is its call number {effect.earlier + 1} there"
 
 
 def _account(address: Address) -> str:

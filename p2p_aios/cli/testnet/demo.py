@@ -1,13 +1,14 @@
 """`aios testnet demo`."""
 
-from dataclasses import asdict, astuple
+from dataclasses import asdict, astuple, dataclass
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import Annotated, Final
 
 import typer
 
 from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.display import emit_json
+from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
 from p2p_aios.params import PRESETS
 
@@ -15,28 +16,29 @@ EXIT_SHORT: Final = 1
 """Exit status of a demo that did not reach what it shows."""
 
 
-def demo(
-    rounds: Annotated[int, typer.Option(min=1, help="Training rounds.")] = 6,
-    nodes: Annotated[int, typer.Option(min=1, help="Validators.")] = 4,
-    workers: Annotated[int, typer.Option(min=1, help="Contributors.")] = 4,
+@dataclass(frozen=True, slots=True)
+class DemoFlags:
+    rounds: Annotated[int, typer.Option(min=1, help="Training rounds.")] = 6
+    nodes: Annotated[int, typer.Option(min=1, help="Validators.")] = 4
+    workers: Annotated[int, typer.Option(min=1, help="Contributors.")] = 4
     hostile: Annotated[
         int | None,
         typer.Option(
             min=0,
             help="How many of them send their updates backwards. Default: 1 of at least 4.",
         ),
-    ] = None,
-    preset: Annotated[str, typer.Option(help=f"Parameters: {', '.join(PRESETS)}.")] = "fast",
+    ] = None
+    preset: Annotated[str, typer.Option(help=f"Parameters: {', '.join(PRESETS)}.")] = "fast"
     root: Annotated[
         Path | None, typer.Option("--dir", help="Folder. Default: a temporary one.")
-    ] = None,
-    keep: Annotated[
-        bool, typer.Option("--keep", help="Do not stop the network at the end.")
-    ] = False,
+    ] = None
+    keep: Annotated[bool, typer.Option("--keep", help="Do not stop the network at the end.")] = (
+        False
+    )
     is_opened: Annotated[
         bool,
         typer.Option("--open", help="Show the network in your browser. It keeps running."),
-    ] = False,
+    ] = False
     has_data: Annotated[
         bool,
         typer.Option(
@@ -44,15 +46,20 @@ def demo(
             help="Take the data from a database, and follow the model back to it. There are always "
             "4 validators and 3 contributors.",
         ),
-    ] = False,
+    ] = False
     is_governed: Annotated[
         bool,
         typer.Option("--govern", help="Let the DAO refuse one model, and promote a fairer one."),
-    ] = False,
+    ] = False
     census: Annotated[
         Path | None,
         typer.Option(metavar="FOLDER", help="For --govern: has adult.data and adult.test."),
-    ] = None,
+    ] = None
+
+
+@spread
+def demo(
+    flags: DemoFlags,
     as_json: JsonOption = False,
 ) -> None:
     """Train a neural network on a local network, then check the results.
@@ -73,35 +80,40 @@ def demo(
     from p2p_aios.cli.shell.console import TextConsole
     from testnet.demo.network import DemoPlace
 
+    _check(flags)
     is_json = as_json or current().is_json
-    console, place = TextConsole(stderr=is_json), DemoPlace(root, keep or is_opened, is_opened)
-    if census is not None and not is_governed:
-        raise typer.BadParameter("--census needs --govern")
-    if (has_data or is_governed) and (nodes, workers, hostile) != (4, 4, None):
-        flag = "--data" if has_data else "--govern"
-        raise typer.BadParameter(f"{flag} does not go with --nodes, --workers and --hostile")
-    if is_governed:
+    console, rounds, preset = TextConsole(stderr=is_json), flags.rounds, flags.preset
+    place = DemoPlace(flags.root, flags.keep or flags.is_opened, flags.is_opened)
+    if flags.is_governed:
         from testnet.govern.story import run_govern_demo
 
-        if has_data or preset != "fast":
-            raise typer.BadParameter("--govern does not go with --data and --preset")
-        _finish(asdict(trio.run(run_govern_demo, census, rounds, place, console)), is_json)
-    elif has_data:
+        figures = asdict(trio.run(run_govern_demo, flags.census, rounds, place, console))
+        problems = figures["problems"]
+    elif flags.has_data:
         from testnet.demo.data_story import run_data_demo
 
-        _finish(asdict(trio.run(run_data_demo, rounds, preset, place, console)), is_json)
+        figures = asdict(trio.run(run_data_demo, rounds, preset, place, console))
+        problems = figures["problems"]
     else:
         from testnet.demo.figures import figures_json
         from testnet.demo.story import DemoOptions, run_demo
 
-        spoiling = int(workers >= 4) if hostile is None else hostile
-        wish = DemoOptions(rounds, nodes, workers, spoiling, preset, *astuple(place))
+        hostile = int(flags.workers >= 4) if flags.hostile is None else flags.hostile
+        wish = DemoOptions(rounds, flags.nodes, flags.workers, hostile, preset, *astuple(place))
         outcome = trio.run(run_demo, wish, console)
-        _finish(figures_json(outcome.figures), is_json, bool(outcome.problems))
-
-
-def _finish(figures: dict[str, Any], is_json: bool, is_short: bool = False) -> None:
+        figures, problems = figures_json(outcome.figures), outcome.problems
     if is_json:
         emit_json(figures)
-    if is_short or figures.get("problems"):
+    if problems:
         raise typer.Exit(EXIT_SHORT)
+
+
+def _check(flags: DemoFlags) -> None:
+    is_sized = (flags.nodes, flags.workers, flags.hostile) != (4, 4, None)
+    if flags.has_data and is_sized:
+        raise typer.BadParameter("--data does not go with --nodes, --workers and --hostile")
+    if flags.is_governed and (is_sized or flags.has_data or flags.preset != "fast"):
+        why = "--govern does not go with --nodes, --workers, --hostile, --preset and --data"
+        raise typer.BadParameter(why)
+    if flags.census is not None and not flags.is_governed:
+        raise typer.BadParameter("--census needs --govern")

@@ -1,6 +1,6 @@
 """Policies: contracts that may refuse what another chapter is about to do."""
 
-from collections.abc import Iterable
+from collections.abc import Collection, Iterable
 
 from p2p_aios.ledger.contracts.records import CONTRACTS, no_contract
 from p2p_aios.ledger.contracts.running import CallStack, open_stack
@@ -24,18 +24,25 @@ def check_policies(state: State, policies: Policies | None) -> None:
 def ask_policies(
     env: Environment, sender: Address, policies: Policies, method: str, arguments: bytes
 ) -> None:
-    """As `run_policies`. Raises Invalid with one of `CAUSES`."""
+    """Call `method` of each policy that has it. Raises Invalid with one of `CAUSES`."""
     stack = open_stack(env, policies.gas, policies.preloads)
     try:
-        run_policies(stack, sender, policies.contracts, method, arguments)
+        run_policies(
+            stack, sender, policies.contracts, method, arguments, (ALLOW_TASK, ALLOW_MODEL)
+        )
     except Trapped as trapped:
         raise stack.refusal(trapped) from None
 
 
 def run_policies(
-    stack: CallStack, sender: Address, contracts: Iterable[Address], method: str, arguments: bytes
+    stack: CallStack,
+    sender: Address,
+    contracts: Iterable[Address],
+    method: str,
+    arguments: bytes,
+    instead: Collection[str] = (),
 ) -> None:
-    """Call `method` of each policy that has it. Raises Trapped."""
+    """instead: as for `CallStack.call`. Raises Trapped."""
     reading = stack.read_only()
     for address in contracts:
-        reading.call(sender, address, method, arguments, 0, instead=(ALLOW_TASK, ALLOW_MODEL))
+        reading.call(sender, address, method, arguments, 0, instead)

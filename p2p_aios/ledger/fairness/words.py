@@ -22,7 +22,7 @@ def number_text(millionths: int) -> str:
 
 def describe_limits(limits: GateLimits) -> str:
     values = ((title, getattr(limits, name)) for name, title in LIMITS.items())
-    return ", ".join(f"{title} ≤ {number_text(v)}" for title, v in values if v is not None)
+    return ", ".join(f"{title} ≤ {_limit_text(v)}" for title, v in values if v is not None)
 
 
 def describe_objection(objection: Objection) -> str:
@@ -31,10 +31,16 @@ def describe_objection(objection: Objection) -> str:
         return f"{place}no audit row is of the group {objection.group}"
     if objection.fault is GateFault.GROUP_TOO_SMALL:
         return f"{place}{objection.group} has {found} rows, but {objection.limit} are needed"
-    title, limit = LIMITS[objection.fault.name.lower()], number_text(objection.limit)
+    title, limit = LIMITS[objection.fault.name.lower()], _limit_text(objection.limit)
     if found is None:
         return f"{place}the audit rows give no {title}"
     shown = number_text(found)
-    if shown == limit:
+    if Decimal(shown.replace(",", "")) <= Decimal(limit):
         shown = f"{Decimal(found).scaleb(-6):.6f}"
     return f"{place}the {title} may be as large as {shown}, but at most {limit} is allowed"
+
+
+def _limit_text(millionths: int) -> str:
+    """Exact, so that two limits never look alike."""
+    whole, part = divmod(millionths, 10**6)
+    return f"{whole}.{f'{part:06}'.rstrip('0'):0<3}"

@@ -9,6 +9,7 @@ from p2p_aios.ledger import weights
 from p2p_aios.ledger.contracts.running import CallStack
 from p2p_aios.ledger.governance import channels
 from p2p_aios.ledger.governance.parameters import check_values, set_parameter
+from p2p_aios.ledger.governance.records import DAO_CALLS, DaoCalls
 from p2p_aios.ledger.learning.cancelling import mark_cancelled
 from p2p_aios.ledger.learning.chapter import TASK_WEIGHT
 from p2p_aios.ledger.money.accounts import credit
@@ -90,11 +91,19 @@ def _apply(stack: CallStack, change: Change) -> Effect:
             return channels.retire_model(state, context.height, change)
         case StopTask():
             return TaskStopped(change.task, mark_cancelled(state, change.task).submitter)
-        case CallAsDao(contract, method, arguments, value):
-            if value:
-                context.events.append(_spend(state, DAO_ADDRESS, value))
-            return DaoCalled(change, stack.call(DAO_ADDRESS, contract, method, arguments, value))
+        case CallAsDao():
+            return _call(stack, change)
     assert_never(change)
+
+
+def _call(stack: CallStack, call: CallAsDao) -> DaoCalled:
+    state = stack.context.state
+    earlier = (state.get(DAO_CALLS, call.contract) or DaoCalls(0)).count
+    state.put(DAO_CALLS, call.contract, DaoCalls(earlier + 1))
+    if call.value:
+        stack.context.events.append(_spend(state, DAO_ADDRESS, call.value))
+    output = stack.call(DAO_ADDRESS, call.contract, call.method, call.arguments, call.value)
+    return DaoCalled(call, output, earlier)
 
 
 def _spend(state: State, recipient: Address, amount: Amount) -> TreasurySpent:

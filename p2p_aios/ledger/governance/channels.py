@@ -85,7 +85,7 @@ def promote_model(stack: CallStack, change: PromoteModel) -> ModelPromoted:
     policies = (*channel.gate.policies, *change.policies)
     run_policies(stack, DAO_ADDRESS, policies, ALLOW_MODEL, model.to_bytes(8, "little"))
     _stack_up(state, channel, (*_without(channel, model), model)[-PROMOTED_MAX:])
-    return ModelPromoted(channel.name, channel.model, model, channel.gate)
+    return ModelPromoted(channel.name, channel.model, model, channel.gate, change.policies)
 
 
 def roll_back_model(state: State, change: RollBackModel) -> ModelRolledBack:

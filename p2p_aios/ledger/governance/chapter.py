@@ -13,7 +13,7 @@ from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger import weights
 from p2p_aios.ledger.chapter import A, Chapter, Rule, RuleCheck, on_state
 from p2p_aios.ledger.contracts.running import open_stack
-from p2p_aios.ledger.environment import Environment, is_epoch_end
+from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.governance import power, records
 from p2p_aios.ledger.governance.changes import EFFECTS_BYTES_MAX, apply_changes, try_changes
 from p2p_aios.ledger.governance.lifecycle import (
@@ -158,14 +158,7 @@ def _poll_in(state: State, number: int, wanted: ProposalState, height: int) -> P
     return poll
 
 
-def _end_block(env: Environment) -> None:
-    if not is_epoch_end(env.context.height, env.context.params):
-        power.follow_influence(env)
-
-
 def _end_epoch(env: Environment) -> None:
-    """The end of an epoch changes influence, too. So this chapter must be the last one."""
-    power.follow_influence(env)
     begin_scheduled(env)
     if given := account_of(env.state, proposals.DAO_ADDRESS).balance:
         debit(env.state, proposals.DAO_ADDRESS, given)
@@ -251,11 +244,12 @@ GOVERNANCE: Final = Chapter(
         records.CHANNELS,
         records.CHANNEL_INDEX,
         records.RETIREMENTS,
+        records.DAO_CALLS,
     ),
     parameters=governance.GovernanceParameters,
     has_defaults=True,
     begin_block=power.count_total,
-    end_block=_end_block,
     end_epoch=_end_epoch,
+    follow_block=power.follow_influence,
     queries=QUERIES,
 )

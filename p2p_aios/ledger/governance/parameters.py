@@ -15,7 +15,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range
 from p2p_aios.codec.versions import record_fields
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.activation.records import ACTIVE
+from p2p_aios.ledger.activation.records import ACTIVE, ActiveChapters
 from p2p_aios.ledger.bounds import check_params
 from p2p_aios.ledger.compute.records import ComputeParameters
 from p2p_aios.ledger.environment import Environment
@@ -69,7 +69,7 @@ def value_text(name: str, value: int) -> str:
         case ParameterUnit.AMOUNT:
             return f"{format_amount(Amount(value))} AIOS"
         case ParameterUnit.FRACTION:
-            return f"{Decimal(value) / FIXED_ONE:f}"
+            return f"{Decimal(value).scaleb(-9).normalize():f}"
     return str(value)
 
 
@@ -123,6 +123,15 @@ def check_values(state: State, params: Params) -> None:
     if _TERMS[0] in values:
         adjusted["contributions"] = _gather(ScoreParameters, values).contributions
     check_params(replace(params, **adjusted))
+    for chapter, record in _changed_records(state, params).items():
+        try:  # a genesis can have values that no edition can hold
+            schema.decode(GOVERNED[chapter], schema.encode(record))
+        except Invalid as fault:
+            raise Invalid("params_out_of_range", fault.message) from None
+    shortest = max(values.get("reveal_blocks_min", 0), values.get("attest_blocks_min", 0))
+    if shortest > values.get("window_blocks_max", shortest):
+        why = "reveal_blocks_min and attest_blocks_min must not exceed window_blocks_max"
+        raise Invalid("params_out_of_range", why)
 
 
 def begin_scheduled(env: Environment) -> None:
@@ -130,18 +139,32 @@ def begin_scheduled(env: Environment) -> None:
     state, dao = env.state, dao_of(env.state)
     if not dao.scheduled:
         return
-    params, active = env.context.params, state.require(ACTIVE)
-    before, after = current_values(state, params), next_values(state, params)
-
-    def renew(dated: DatedEdition) -> DatedEdition:
-        kind = GOVERNED.get(dated.edition.chapter)
-        if kind is None or _gather(kind, before) == _gather(kind, after):
-            return dated
-        edition = replace(dated.edition, parameters=schema.encode(_gather(kind, after)))
-        return DatedEdition(edition, Epoch(env.context.epoch + 1))
-
-    state.put(ACTIVE, b"", replace(active, active=tuple(map(renew, active.active))))
+    chapters, changed = state.require(ACTIVE), _changed_records(state, env.context.params)
+    renewed = {
+        edition: replace(edition, parameters=schema.encode(changed[edition.chapter]))
+        for edition in chapters.editions
+        if edition.chapter in changed
+    }
+    epoch = Epoch(env.context.epoch + 1)
+    active = (
+        DatedEdition(renewed[dated.edition], epoch) if dated.edition in renewed else dated
+        for dated in chapters.active
+    )
+    # Validators adopt the active edition to call an upgrade off. That must not undo these changes.
+    coming = (replace(v, edition=renewed.get(v.edition, v.edition)) for v in chapters.coming)
+    state.put(ACTIVE, b"", ActiveChapters(tuple(active), tuple(coming)))
     state.put(DAO, b"", replace(dao, scheduled=()))
+
+
+def _changed_records(state: State, params: Params) -> dict[str, Any]:
+    """By chapter: its parameters in the next epoch, if they differ."""
+    before, after = current_values(state, params), next_values(state, params)
+    active = {edition.chapter for edition in state.require(ACTIVE).editions}
+    return {
+        chapter: _gather(kind, after)
+        for chapter, kind in GOVERNED.items()
+        if chapter in active and _gather(kind, after) != _gather(kind, before)
+    }
 
 
 def _flatten(kind: Any, source: Any) -> dict[str, int]:

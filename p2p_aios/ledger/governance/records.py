@@ -126,6 +126,11 @@ class Retirement:
     height: Height
 
 
+@dataclass(frozen=True, slots=True)
+class DaoCalls:
+    count: Count
+
+
 DAO: Final = table(b"\x48", Dao, remembered=4)
 PROPOSALS: Final = table(b"\x49", Proposal)
 """By `number_key`."""
@@ -142,6 +147,8 @@ CHANNELS: Final = table(b"\x4e", ModelChannel)
 CHANNEL_INDEX: Final = table(b"\x4f", ChannelIndex)
 RETIREMENTS: Final = table(b"\x50", Retirement)
 """By `channel_key` and the `number_key` of the model."""
+DAO_CALLS: Final = table(b"\x51", DaoCalls)
+"""By the address of the contract."""
 
 
 def voter_key(voter: Address, number: int) -> bytes:

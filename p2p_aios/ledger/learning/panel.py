@@ -33,7 +33,7 @@ def panel_weights(state: State, learning_round: LearningRound) -> dict[Address, 
 
 def is_agreed(weights: dict[Address, int], members: Iterable[Address]) -> bool:
     """Whether these members of the panel have more than 2/3 of its weight."""
-    return is_quorum(sum(weights[member] for member in members), sum(weights.values()))
+    return is_quorum(sum(weights.get(member, 0) for member in members), sum(weights.values()))
 
 
 def check_member(state: State, learning_round: LearningRound, sender: Address) -> None:

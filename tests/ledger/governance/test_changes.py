@@ -36,11 +36,22 @@ from p2p_aios.types.proposals import (
 from p2p_aios.types.standards import FairnessFinding, GateLimits, OrderAudit
 from p2p_aios.units import AIOS, FIXED_ONE, ZERO_HASH
 from testnet.lab.bench.ledger.worst_contracts import module
-from tests.ledger.contracts.deploying import COUNTER, Deployed, data, host
+from tests.ledger.contracts.deploying import COUNTER, READ_INPUT, Deployed, data, host
 from tests.ledger.fairness.test_gate import LIMITS, NOBODY, group
 from tests.ledger.fairness.test_standards import FAIR, MODEL, STANDARD, UNFAIR, report, seal
 from tests.ledger.governance.voting import DaoWorld
-from tests.ledger.world import ALICE, BOB, VALIDATORS, make_task
+from tests.ledger.world import (
+    ALICE,
+    BOB,
+    VALIDATORS,
+    WORKERS,
+    Update,
+    attest,
+    cid,
+    inspect,
+    make_task,
+    reveal,
+)
 
 GATE = PromotionGate(1, LIMITS)
 OPEN = SetGate("loans", GATE)
@@ -132,6 +143,44 @@ def test_a_waiting_edition_of_the_validators_is_not_lost():
     assert [dated.edition for dated in world.read(list_chapters).coming] == [vote.edition]
 
 
+def test_calling_an_upgrade_off_does_not_undo_a_change():
+    world = DaoWorld(epoch_blocks=20)
+    world.say(AdoptChapter(Edition("learning", 3), 3), 0, 1, 2)
+    world.say(AdoptChapter(Edition("learning", 2), 3), 0, 1, 2)
+    world.enact(SetParameter("work_price", 7))
+    world.blocks(60)
+    assert (world.read(list_chapters).coming, current(world).work_price) == ((), 7)
+
+
+def test_a_value_of_the_genesis_that_no_edition_can_hold_must_be_changed_too():
+    world, price = DaoWorld(task_seats_max=1000), SetParameter("work_price", 7)
+    assert world.try_propose(price) == "params_out_of_range"
+    assert world.try_propose(price, SetParameter("task_seats_max", 256)) == "ok"
+
+
+@pytest.mark.parametrize("phase", ["inspect", "seal", "attest"])
+def test_a_round_ends_although_a_shorter_window_has_removed_its_panel(phase):
+    world = DaoWorld(epoch_blocks=10)
+    world.register_workers()
+    task = world.last_id(ALICE, make_task(attest_blocks=120, rounds=1))
+    world.block()
+    updates = [Update(worker, cid(worker.address.hex())) for worker in WORKERS]
+    world.do(*((u.worker, world.commit(task, 0, u)) for u in updates))
+    world.do(*((u.worker, reveal(task, 0, u)) for u in updates))
+    world.say(inspect(task), *((0,) if phase == "inspect" else (0, 1, 2)))
+    world.block()
+    if phase != "inspect":
+        world.block(
+            *(world.seal(seat, attest(task)) for seat in range(1 if phase == "seal" else 3))
+        )
+    if phase == "attest":
+        world.say(attest(task), 0)
+    world.audit_each_block = False
+    world.enact(SetParameter("window_blocks_max", 2))
+    world.blocks(260)
+    assert read_task(world.state, task).status is TaskStatus.FINISHED
+
+
 def test_shares_that_fit_alone_but_not_together_fail():
     world = DaoWorld()
     world.propose(SetParameter("share.data", 150_000_000))
@@ -166,6 +215,7 @@ def test_every_parameter_can_be_set_to_its_limits_or_is_refused():
         (SetParameter("quorum", FIXED_ONE), "params_out_of_range"),
         (SetParameter("value.updates", FIXED_ONE), "params_out_of_range"),
         (SetParameter("value.data", 2**64 - 1), "params_out_of_range"),
+        (SetParameter("window_blocks_max", 1), "params_out_of_range"),
         (SpendTreasury(BOB.address, 1), "treasury_insufficient"),
         (SpendTreasury(BOB.address, 0), "no_change"),
         (SetGate("Loans", GATE), "name_malformed"),
@@ -251,6 +301,8 @@ def test_policies_of_the_gate_and_of_the_promotion_are_asked_and_change_nothing(
     world.enact(SetGate("loans", replace(GATE, policies=(picky,))))
     assert world.try_propose(promote(2)) == "unreachable_reached"
     assert world.try_propose(promote(1, writing)) == "read_only"
+    for_tasks = Deployed(world, module("", more='(func (export "allow_task"))')).address
+    assert world.try_propose(promote(1, for_tasks)) == "method_missing"
     counter = CallAsDao(Deployed(world, COUNTER).address, "run", b"", 0)
     assert len(world.enact(promote(1, picky), counter)) == 2, "later calls may write again"
 
@@ -278,6 +330,13 @@ def test_a_contract_that_answers_differently_undoes_the_whole_proposal():
     assert world.carry_out(1) == "effects_changed"
     assert counter.output() == bytes([2, 0, 0, 0])
     assert world.balance(VALIDATORS[3].address) < before
+
+
+def test_two_proposals_do_not_overwrite_each_other_in_a_contract():
+    world = DaoWorld()
+    setter = Deployed(world, module(READ_INPUT + host("storage_write", 8, 1, 0, 1))).address
+    world.accept(*(world.propose(CallAsDao(setter, "run", value, 0)) for value in (b"5", b"7")))
+    assert (world.carry_out(2), world.carry_out(1)) == ("ok", "effects_changed")
 
 
 def test_a_proposal_with_too_many_effects_is_refused():

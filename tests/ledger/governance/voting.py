@@ -33,8 +33,8 @@ def editions(terms=TERMS):
 
 
 class DaoWorld(World):
-    def __init__(self, terms=TERMS, epoch_blocks=1200):
-        params = replace(PARAMS, epoch_blocks=epoch_blocks, era_epochs=20)
+    def __init__(self, terms=TERMS, **changes):
+        params = replace(PARAMS, **{"epoch_blocks": 1200, "era_epochs": 20} | changes)
         super().__init__(params, chapters=editions(terms))
         self.fund(*VALIDATORS)
 
