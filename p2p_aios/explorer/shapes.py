@@ -25,10 +25,12 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Variants
 from p2p_aios.codec.tagged import Opaque, Vocabulary, is_family
 from p2p_aios.codec.versions import RecordField, record_fields
+from p2p_aios.ledger.governance.parameters import GOVERNED
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.types.block import Header
 from p2p_aios.types.committee import CommitteePair
 from p2p_aios.types.genesis import Genesis
+from p2p_aios.types.governance import GovernanceParameters
 from p2p_aios.types.receipt import BlockOutcome
 from p2p_aios.types.transaction import Transaction
 from p2p_aios.types.vote import Certificate
@@ -44,6 +46,8 @@ def describe_shapes(rulebook: Rulebook) -> dict[str, Any]:
     """`types` by name, and `tables`: the prefix of each table in hex, by the name of its record.
 
     Tables that share a type of record are left out: its name does not say which one is meant.
+    `governed` has the record of parameters of each chapter in which the DAO can set them. Until an
+    edition has parameters, their `defaults` count, or else those of the genesis.
     """
     shapes = Shapes(rulebook.vocabulary)
     for kind in MESSAGES:
@@ -56,7 +60,9 @@ def describe_shapes(rulebook: Rulebook) -> dict[str, Any]:
     }
     for table in rulebook.tables.values():
         shapes.of(table.kind)
-    return {"types": shapes.named, "tables": tables}
+    governed = {chapter: {"kind": shapes.of(kind)} for chapter, kind in GOVERNED.items()}
+    governed["governance"]["defaults"] = schema.to_json(GovernanceParameters())
+    return {"types": shapes.named, "tables": tables, "governed": governed}
 
 
 class Shapes:

@@ -12,9 +12,8 @@ from testnet.lab.browser import Browser, find_chromium, open_browser
 from tests.rpc.serving import serving
 
 CHROMIUM = find_chromium()
-PROVEN = frozenset(
-    re.findall(r'^  "(\w+\.\w+)":', read_files()["proof/views.js"].content.decode(), re.M)
-)
+VIEWS = b"".join(read_files()[f"proof/{name}.js"].content for name in ("views", "governance"))
+PROVEN = frozenset(re.findall(r'^  "(\w+\.\w+)":', VIEWS.decode(), re.M))
 """Reads of the state that the page calculates again. It marks all others as reported."""
 LOAD = """(async () => {
     const names = ["certificates", "checker", "codec", "light", "shapes", "trie", "trust"];

@@ -19,6 +19,7 @@ pytestmark = [pytest.mark.slow, pytest.mark.timeout(300), needs_chromium]
 
 LOOKS = ((1280, "light"), (1280, "dark"), (760, "light"), (390, "dark"), (320, "light"))
 PHONE = 390
+AXE_SCRIPT = files("axe_playwright_python").joinpath("axe.min.js")
 AXE = """
 axe.run(document, {resultTypes: ["violations"], rules: {"target-size": {enabled: true}}}).then(
   ({violations}) => JSON.stringify(violations.map(({id, nodes}) => (
@@ -74,7 +75,7 @@ async def ask(browser: Browser, script: str) -> Any:
 async def test_every_page_is_accessible(tmp_path: Path) -> None:
     """axe-core finds nothing; on a phone nothing is cut off, and a finger hits what it wants."""
     async with living(tmp_path) as (browser, pages):
-        await browser.run(files("axe_playwright_python").joinpath("axe.min.js").read_text())
+        await browser.run(AXE_SCRIPT.read_text())
         await browser.run("void document.body.append(document.createElement('button'))")
         assert [id for id, _ in await ask(browser, AXE)] == ["button-name"], "axe does look"
         await browser.run("document.body.lastElementChild.remove()")

@@ -18,6 +18,7 @@ from p2p_aios.units import AIOS, Amount, format_amount
 from testnet.lab.browser import Browser, find_chromium, open_browser
 from tests.explorer.auditing import STANDARD, audit, tallies_of, train_fairly
 from tests.explorer.deploying import deploy_token
+from tests.explorer.governing import GRANT, proposing
 from tests.explorer.memory import register_family, store_file
 from tests.rpc.world import ALICE, BOB, GENESIS, TASK, WORKER, make_blocks
 
@@ -54,6 +55,7 @@ async def make_life(solo: Solo) -> dict[str, str]:
     await solo.act((WORKER, STANDARD))
     await audit(solo, 1, 1, FairnessFinding(tallies_of(0)))
     token, _, _ = await deploy_token(solo)
+    await solo.act((solo.key, proposing(GRANT, description="For the audit rows.")))
     height = await solo.height()
     account = await solo.read(get_account, GetAccount(ALICE.address))
     assert account is not None
@@ -74,6 +76,8 @@ async def make_life(solo: Solo) -> dict[str, str]:
         "verdict/1/1": "Model 1 under standard 1",
         "contracts": "Contracts",
         f"contract/{format_address(token)}": "Contract 1",
+        "dao": "DAO",
+        "proposal/1": "A grant",
         "work": "Jobs and workers",
         f"job/{job.hex()}": "Evaluate",
         f"account/{format_address(ALICE.address)}": f"{format_amount(account.balance)} AIOS",

@@ -1,7 +1,7 @@
 // The bytes that go into a contract and come out of it: as named values where its ABI fits, else in hex.
 
 import { allMillionths, bytes, count } from "./format.js";
-import { Amount, Id, Plain } from "./parts.js";
+import { Amount, Id, Plain, Quote } from "./parts.js";
 import { useModule, useRead } from "./reading.js";
 import { createContext, html, useContext, useMemo } from "./view.js";
 
@@ -54,5 +54,5 @@ const SHOWN = {
   address: (id) => html`<${Id} page="account" id=${id} />`,
   hash: (id) => html`<${Plain} id=${id} />`,
   bytes: hex,
-  text: (text) => html`<q><bdi>${text}</bdi></q>`,
+  text: (text) => html`<${Quote} text=${text} />`,
 };

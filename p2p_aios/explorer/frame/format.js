@@ -75,6 +75,6 @@ export const leaves = (number) => bytes(1_024 * number);
 
 /** "burn_debt" and "RoundOpened" as people write them. */
 export function words(name) {
-  const spaced = name.replaceAll("_", " ").replace(/(?<=[a-z])(?=[A-Z])/g, " ").toLowerCase();
+  const spaced = name.replaceAll("_", " ").replace(/(?<=[a-z])(?=[A-Z])/g, " ").toLowerCase().replace(/\bdao\b/, "DAO");
   return spaced.charAt(0).toUpperCase() + spaced.slice(1);
 }

@@ -1,5 +1,6 @@
 // Events of the ledger in plain words. An event that has none here is shown by its name.
 
+import { parameterText, powerText } from "./dao.js";
 import { amount, count, words } from "./format.js";
 
 const coins = (units) => `${amount(units)} AIOS`;
@@ -8,6 +9,9 @@ const returned = ({ bond }) => `${coins(bond)} came back`;
 const round = (event) => `Round ${event.round}`;
 const audited = ({ model, standard }) => `Model ${model} under standard ${standard}`;
 const until = ({ deadline }) => `Until block ${deadline}`;
+const proposal = (event) => `Proposal ${event.proposal}`;
+const channel = (event) => `dao/${event.channel}`;
+const moved = (event) => `${channel(event)} has ${event.after === null ? "no model" : `model ${event.after}`}`;
 const gas = ({ gas_used: used }) => `${count(used)} gas`;
 
 /** Why a contract has failed: `CAUSES` in `types/contracts.py`. */
@@ -87,6 +91,21 @@ const HAPPENINGS = {
   ContractReturned: ["A contract has finished a call", (event) => `${event.method}, for ${gas(event)}`],
   ContractEmitted: ["A contract has reported an event", ({ name }) => name],
   ContractFailed: ["A contract has failed, so only the fee was paid", ({ cause }) => CAUSES.get(cause) ?? words(cause)],
+  ProposalSubmitted: ["A proposal was made", proposal],
+  VoteCast: ["A vote was cast", (event) => `${proposal(event)}: ${event.support}, with ${powerText(event.power)}`],
+  VotesDelegated: ["An account has chosen who votes with its influence", ({ delegate }) => (delegate === null ? "It votes itself" : "")],
+  ProposalExtended: ["A late vote has extended the time to vote", (event) => `${proposal(event)}, until block ${event.deadline}`],
+  ProposalCancelled: ["A proposal was taken back", proposal],
+  ProposalExecuted: ["A proposal was executed", proposal],
+  TreasuryFunded: ["Coins for the DAO went to the treasury", ({ amount: units }) => coins(units)],
+  TreasurySpent: ["The treasury has paid", ({ amount: units }) => coins(units)],
+  ParameterChanged: ["The DAO has changed a parameter", ({ name, after }) => `${name} is ${parameterText(name, after)} from the next epoch on`],
+  GateChanged: ["The DAO has set the gate of a channel", channel],
+  ModelPromoted: ["The DAO has promoted a model", moved],
+  ModelRolledBack: ["The DAO has rolled a model back", moved],
+  ModelRetired: ["The DAO has retired a model", (event) => `Model ${event.model}, from ${channel(event)}`],
+  TaskStopped: ["The DAO has cancelled a learning task"],
+  DaoCalled: ["The DAO has called a contract", ({ call }) => call.method],
   DatasetRegistered: ["A dataset was registered"],
   CheckOrdered: ["A check of a data card was ordered", ({ surcharge, deposit }) => `For ${coins(surcharge)}, deposit ${coins(deposit)}`],
   CheckersDrawn: ["Validators were drawn to check a data card"],

@@ -12,6 +12,7 @@ import { BlockPage } from "../pages/block.js";
 import { BlocksPage } from "../pages/blocks.js";
 import { ChecksPage } from "../pages/checks.js";
 import { ContractPage, ContractsPage } from "../pages/contracts.js";
+import { DaoPage } from "../pages/dao/dao.js";
 import { DataPage } from "../pages/data/data.js";
 import { DatasetPage } from "../pages/data/dataset.js";
 import { EpochPage } from "../pages/epoch.js";
@@ -21,6 +22,7 @@ import { LearningPage } from "../pages/learning/learning.js";
 import { ModelPage, ModelsPage } from "../pages/learning/models.js";
 import { NodePage } from "../pages/node.js";
 import { OverviewPage } from "../pages/overview.js";
+import { ProposalPage } from "../pages/dao/proposal.js";
 import { ProviderPage } from "../pages/data/provider.js";
 import { ReadPage, ReadsPage } from "../pages/reads.js";
 import { RoundPage } from "../pages/learning/round.js";
@@ -53,6 +55,8 @@ const PAGES = {
   verdict: [VerdictPage, "standards"],
   contracts: [ContractsPage, "contracts"],
   contract: [ContractPage, "contracts"],
+  dao: [DaoPage, "dao"],
+  proposal: [ProposalPage, "dao"],
   work: [WorkPage, "work"],
   job: [JobPage, "work"],
   data: [DataPage, "data"],
@@ -72,8 +76,8 @@ const PAGES = {
 };
 const NAVIGATION = [
   ["overview", "Overview"], ["blocks", "Blocks"], ["learning", "Learning"], ["models", "Models"],
-  ["standards", "Fairness"], ["contracts", "Contracts"], ["work", "Jobs and workers"], ["data", "Data"],
-  ["storage", "Storage"], ["validators", "Validators"], ["epoch", "Epochs"],
+  ["standards", "Fairness"], ["contracts", "Contracts"], ["dao", "DAO"], ["work", "Jobs and workers"],
+  ["data", "Data"], ["storage", "Storage"], ["validators", "Validators"], ["epoch", "Epochs"],
   ["supply", "Supply"], ["rules", "Rules"], ["node", "This node"], ["reads", "All reads"],
 ];
 const THEMES = ["auto", "light", "dark"];

@@ -1,5 +1,6 @@
 // Parts that pages share.
 
+import { DAO_ADDRESS } from "./dao.js";
 import { amount, moment, short, words } from "./format.js";
 import { Faults, Mark, Marked, Provenance } from "./provenance.js";
 import { to } from "./router.js";
@@ -86,7 +87,7 @@ export const Table = ({ columns, rows, keyOf, empty = "There are none.", label, 
 export const Id = ({ page, id }) => (
   id === null || id === undefined
     ? "–"
-    : html`<a class="id" href=${to(page, id)} title=${id}>${short(id)}</a>`
+    : html`<a class="id" href=${to(page, id)} title=${id}>${id === DAO_ADDRESS ? "DAO" : short(id)}</a>`
 );
 
 /** An id that has no page. */
@@ -99,6 +100,9 @@ export const Height = ({ height }) => (
 export const Amount = ({ units, decimals }) => html`
   <span class="amount" title=${`${amount(units)} AIOS`}>${amount(units, decimals)} <small>AIOS</small></span>
 `;
+
+/** Words of a stranger. Their direction of writing cannot turn the text around them. */
+export const Quote = ({ text }) => html`<q class="breaks"><bdi>${text}</bdi></q>`;
 
 export const Moment = ({ ms }) => html`<time>${moment(ms)}</time>`;
 

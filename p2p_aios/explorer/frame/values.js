@@ -1,9 +1,10 @@
 // Shows any answer of the node, whatever its shape: so a new chapter of the ledger needs no code here.
 
 import { CallData } from "./call_data.js";
+import { parameterText, powerText } from "./dao.js";
 import { allMillionths, bytes, count, duration, words } from "./format.js";
 import { CAUSES, detail, happening } from "./happenings.js";
-import { Amount, Height, Id, Moment, Plain } from "./parts.js";
+import { Amount, Height, Id, Moment, Plain, Quote } from "./parts.js";
 import { to } from "./router.js";
 import { html } from "./view.js";
 
@@ -17,19 +18,24 @@ const PAGES = {
   dataset: "dataset", datasets: "dataset", sources: "dataset", previous: "dataset", audit: "transaction",
 };
 /** Fields with the number of something that has a page of that name. */
-const NUMBERED = new Set(["model", "standard"]);
+const NUMBERED = new Set(["model", "standard", "proposal"]);
 const MILLIONTHS = new Set(["parity_difference", "equalized_odds_difference", "error_difference", "f_normalised", "deviation", "norm"]);
-const HEIGHTS = new Set(["height", "deadline", "expires", "opened", "closed"]);
+const HEIGHTS = new Set(["height", "deadline", "expires", "opened", "closed", "executed", "ready_from", "ready_until"]);
+const POWERS = new Set(["power", "own", "received", "yes", "no", "abstain", "quorum"]);
 /** Words of the chain for a state or a kind. */
-const WORDS = new Set(["state", "status", "phase", "kind", "verdict", "objective", "fault"]);
+const WORDS = new Set(["state", "status", "phase", "kind", "verdict", "objective", "fault", "support"]);
 /** Texts that people chose: never read as an amount. */
 const TEXTS = new Set(["network", "version", "code", "type", "kind", "chapter"]);
 /** Free texts, such as the names of columns, groups and classes: shown as they are, whatever they look like. */
-const VERBATIM = new Set(["name", "detail", "column", "group", "values", "positive", "method"]);
+const VERBATIM = new Set(["name", "detail", "column", "group", "values", "positive", "method", "channel"]);
+/** What a proposer has written. */
+const QUOTED = new Set(["title", "description"]);
 /** Fields with bytes that only a contract understands. They can look like an amount. */
 const CALL_DATA = new Set(["arguments", "output", "data"]);
 const HEX = /^[0-9a-f]*$/;
-const CONTRACTS = new Set(["contract", "contracts"]);
+const CONTRACTS = new Set(["contract", "contracts", "policies"]);
+const CHANGED = new Set(["before", "after", "value", "coming"]);
+const PARAMETERS = new Set(["SetParameter", "ParameterChanged"]);
 /** Longer texts without spaces are no ids, but whole documents. */
 const ID_MAX = 256;
 /** Rows of a long list that are drawn; the count says how many there are. */
@@ -62,8 +68,14 @@ function readField(record, key) {
   const value = record[key];
   // What a contract has stored is a record with only a `value`.
   const isCallData = CALL_DATA.has(key) || Object.keys(record).join() === "value";
-  if (isCallData && typeof value === "string" && HEX.test(value)) return html`<${CallData} record=${record} part=${key} />`;
-  if (key === "message" && record.cause && value) return html`<q><bdi>${value}</bdi></q> <span class="note">in the contract's own words</span>`;
+  if (isCallData && typeof value === "string" && HEX.test(value)) return html`<${CallData} record=${{ ...record, ...record.call }} part=${key} />`;
+  if (key === "message" && record.cause && value) return html`<${Quote} text=${value} /> <span class="note">in the contract's own words</span>`;
+  if ((QUOTED.has(key) || (key === "reason" && record.support)) && value) return html`<${Quote} text=${value} />`;
+  // What the DAO changes is a model of a channel, or the value of a parameter.
+  if (typeof value === "number" && CHANGED.has(key)) {
+    if (record.channel) return readNumber(value, "model");
+    if (record.unit || PARAMETERS.has(record.type)) return parameterText(record.name, value);
+  }
   return html`<${Value} value=${value} name=${key} />`;
 }
 
@@ -89,6 +101,7 @@ function readNumber(value, name) {
   if (HEIGHTS.has(name)) return html`<${Height} height=${value} />`;
   if (NUMBERED.has(name)) return html`<a class="number" href=${to(name, value)}>${value}</a>`;
   if (MILLIONTHS.has(name)) return allMillionths(value);
+  if (POWERS.has(name)) return powerText(value);
   if (name === "timestamp_ms") return html`<${Moment} ms=${value} />`;
   return name.endsWith("_ms") ? duration(value) : count(value);
 }

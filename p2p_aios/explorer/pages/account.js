@@ -1,5 +1,6 @@
 // One account: its money, and what else its address stands for.
 
+import { DAO_ADDRESS } from "../frame/dao.js";
 import { amount, count, leaves } from "../frame/format.js";
 import { Answer, Card, Command, Fields, Figure, Figures, Id, Page, Table } from "../frame/parts.js";
 import { REPORTED } from "../frame/provenance.js";
@@ -8,6 +9,7 @@ import { to } from "../frame/router.js";
 import { Value } from "../frame/values.js";
 import { html } from "../frame/view.js";
 import { Contribution } from "./contribution.js";
+import { VotingPower } from "./dao/votes.js";
 import { fileColumns } from "./data/files.js";
 import { History } from "./history.js";
 import { taskColumns } from "./learning/learning.js";
@@ -21,13 +23,14 @@ export function AccountPage({ path: [address = ""] }) {
 
 function Account({ account: { address, balance, nonce, next_nonce: next, height } }) {
   return html`
-    <${Page} kind="Account" title=${html`${amount(balance)} <small>AIOS</small>`} id=${address}>
+    <${Page} kind=${address === DAO_ADDRESS ? "Account of the DAO" : "Account"} title=${html`${amount(balance)} <small>AIOS</small>`} id=${address}>
       <${Figures}>
         <${Figure} name="Final transactions" value=${count(nonce)} note="Sent by this account" />
         <${Figure} name="Waiting" mark=${REPORTED} value=${count(next - nonce)} note="In the mempool of this node" />
       <//>
       <${Roles} address=${address} />
       <${Contribution} address=${address} />
+      <${VotingPower} address=${address} />
       <${Files} owner=${address} />
       <${History} address=${address} height=${height} />
       <${Card} title="Send coins to this account" mark=${null}><${Command} text=${`aios tx send ${address} 1`} /><//>
@@ -61,6 +64,11 @@ function Roles({ address }) {
   const worker = workers.find((each) => each.address === address);
   return html`
     <div class="grid">
+      ${address === DAO_ADDRESS && html`
+        <${Card} title="DAO" mark=${null}>
+          <p>Nobody has a key for this account. <a class="in-text" href=${to("dao")}>The DAO</a> calls contracts from it, and moves its coins to the treasury at the end of each epoch.</p>
+        <//>
+      `}
       ${contract && html`
         <${Card} title="Contract" mark=${contractMark}>
           <p>Nobody has a key for this account. Only <a class="in-text" href=${to("contract", address)}>contract ${contract.number}</a> can spend its coins.</p>

@@ -54,9 +54,19 @@ function Block({ block: { hash, header, transactions, transaction_ids: ids, cert
   `;
 }
 
+function Action({ action, receipt }) {
+  const { proposal } = [action, ...receipt.events].find((each) => each.proposal) ?? {};
+  return html`
+    <p class="breaks">
+      ${words(action.type)} ${action.type === "CallContract" && html`<code>${action.method}</code>`}
+      ${proposal && html`<a class="in-text" href=${to("proposal", proposal)}>${action.type === "CastVote" && "on proposal "}${proposal}</a>`}
+    </p>
+  `;
+}
+
 const COLUMNS = [
   ["Transaction", ({ id }) => html`<${Id} page="transaction" id=${id} />`],
-  ["Action", ({ action }) => html`<span class="breaks">${words(action.type)} ${action.type === "CallContract" && html`<code>${action.method}</code>`}</span>`],
+  ["Action", (row) => html`<${Action} ...${row} />`],
   ["Result", ({ receipt }) => html`<${State} name=${receipt.code} kind=${receipt.code === "ok" ? "good" : "bad"} />`],
   ["Fee", ({ receipt }) => html`<${Amount} units=${receipt.fee} />`, "number"],
 ];

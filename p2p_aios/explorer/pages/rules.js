@@ -3,6 +3,7 @@
 import { count, words } from "../frame/format.js";
 import { Answer, Card, Command, Id, Page, Table } from "../frame/parts.js";
 import { onBlock, useRead } from "../frame/reading.js";
+import { to } from "../frame/router.js";
 import { html } from "../frame/view.js";
 
 export function RulesPage() {
@@ -12,6 +13,9 @@ export function RulesPage() {
       <${Answer} of=${found}>${({ active, coming, votes }) => html`
         <${Card} title="In force">
           <${Table} isNarrow label="Chapters in force" rows=${active} columns=${EDITIONS} keyOf=${({ edition }) => edition.chapter} />
+          ${active.some(({ edition }) => edition.chapter === "governance") && html`
+            <p>The page of <a class="in-text" href=${to("dao")}>the DAO</a> has the parameters that proposals can change.</p>
+          `}
         <//>
         <${Card} title="Coming">
           <${Table} isNarrow label="Chapters to come" rows=${coming} columns=${EDITIONS} keyOf=${({ edition }) => edition.chapter}

@@ -1,5 +1,5 @@
 // Finds whatever has an id: a block, a transaction, an account, a task, a job, a dataset, a file, a contract
-// or a peer, and models by their names.
+// or a peer, models by their names, and proposals by their numbers.
 
 import { connection } from "../frame/connection.js";
 import { Card, Page } from "../frame/parts.js";
@@ -39,11 +39,14 @@ export function SearchPage({ path: [given = ""] }) {
 
 const Nothing = () => html`
   <p>This node knows nothing with this id. You can search for the height or hash of a block, the id of
-  a transaction, a task, a job, a dataset or a stored file, the address of an account or a contract, the id of a peer, and the name of a model.</p>
+  a transaction, a task, a job, a dataset or a stored file, the address of an account or a contract, the id of a peer, the name of a model, a channel such as <code>dao/income</code>, and a proposal such as <code>proposal 3</code>.</p>
 `;
 
 async function find(text) {
   if (/^\d{1,15}$/.test(text)) return [{ name: "Block", path: ["block", text] }];
+  const [, proposal] = /^proposal\s*#?(\d{1,15})$/i.exec(text) ?? [];
+  if (proposal) return [{ name: "Proposal", path: ["proposal", proposal] }];
+  if (/^dao\//i.test(text)) return findChannel(text.toLowerCase().slice("dao/".length));
   const named = MODEL_NAME.exec(text.toLowerCase());
   if (named?.groups.owner) return findModels(named.groups);
   if (/^aios1/i.test(text)) return findAddress(text.toLowerCase());
@@ -63,6 +66,13 @@ async function find(text) {
 async function findAddress(address) {
   const contract = await connection.call("contract.get", { address }).catch(() => null);
   return [contract ? { name: "Contract", path: ["contract", address] } : { name: "Account", path: ["account", address] }];
+}
+
+/** Its promoted model. If it has none, the page of the DAO says so. */
+async function findChannel(name) {
+  const channel = await connection.call("gov.channel", { name }).catch(() => null);
+  const model = channel?.promoted.at(-1);
+  return channel ? [{ name: "Channel", path: model ? ["model", model] : ["dao"] }] : [];
 }
 
 /** Names belong to accounts, so each hit says whose model it is. */

@@ -44,9 +44,11 @@ function Transaction({ status: { id, state, transaction, height, receipt, replac
   `;
 }
 
-/** Explains the bytes of the contract that the action calls or deploys. Those of other contracts stay hex. */
+/** Explains the bytes of the first contract that the action calls or deploys. Those of others stay hex. */
 function WithAbi({ action, receipt, children }) {
-  if (action.type === "CallContract") return html`<${WithContract} address=${action.contract}>${children}<//>`;
+  const calls = [action, ...action.changes ?? [], ...receipt?.events.map(({ call }) => call) ?? []];
+  const called = calls.find((each) => each?.contract && each.method);
+  if (called) return html`<${WithContract} address=${called.contract}>${children}<//>`;
   if (action.type !== "DeployContract") return children;
   const address = receipt?.events.find(({ type }) => type === "ContractDeployed")?.contract;
   return html`<${WithModule} address=${address} wasm=${action.code}>${children}<//>`;

@@ -1,15 +1,15 @@
 // Checks what the node says of blocks and transactions: `sdk/proofs.py` and `sdk/checking.py`.
 
 import { blockHash } from "./certificates.js";
-import { addressOf, bytesToHex, hexToBytes, merkleRoot, sha256, signingDigest } from "./codec.js";
+import { addressOf, bytesToHex, hexToBytes, merkleRoot, signingDigest } from "./codec.js";
 import { ProofFault } from "./fault.js";
 import { compare, differ, proven, reported } from "./marks.js";
 
 /** By the name of the read: the mark of its answer. They throw ProofFault. */
 export const CHAIN_READS = {
   "chain.genesis": async (light, _, genesis) => {
-    if (bytesToHex(sha256(light.shapes.encode("Genesis", genesis))) === light.first.chain_id) return proven(0);
-    throw new ProofFault("genesis_wrong", "the genesis does not match the chain id");
+    light.checkGenesis(genesis);
+    return proven(0);
   },
   "block.get": async (light, { height, hash }, view) => {
     const isAsked = (hash ?? view.hash) === view.hash && (height ?? view.header.height) === view.header.height;

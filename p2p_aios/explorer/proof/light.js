@@ -1,7 +1,7 @@
 // A light client: it believes a node only what a trusted committee signed. `p2p_aios/sdk/light.py`.
 
 import { checkFinality, checkSuccession } from "./certificates.js";
-import { bytesToHex, concatBytes, hexToBytes } from "./codec.js";
+import { bytesToHex, concatBytes, hexToBytes, sha256 } from "./codec.js";
 import { ProofFault } from "./fault.js";
 import { readProof } from "./trie.js";
 
@@ -27,6 +27,7 @@ export class LightClient {
   #walks = new Map();
   /** Height of the newest proven block. */
   #seen = 0;
+  #params = null;
 
   constructor(shapes, call, trusted, onTrusted = () => {}) {
     this.shapes = shapes;
@@ -82,6 +83,18 @@ export class LightClient {
       throw new ProofFault("proof_value_differs", "the value in the state differs from the node's answer");
     }
     return value && this.shapes.decode(kind, value);
+  }
+
+  /** Returns it. Throws ProofFault(`genesis_wrong`). */
+  checkGenesis(genesis) {
+    if (bytesToHex(sha256(this.shapes.encode("Genesis", genesis))) === this.first.chain_id) return genesis;
+    throw new ProofFault("genesis_wrong", "the genesis does not match the chain id");
+  }
+
+  /** Those of the proven genesis. */
+  async params() {
+    this.#params ??= this.checkGenesis(await this.call("chain.genesis")).params;
+    return this.#params;
   }
 
   async #prove(height) {

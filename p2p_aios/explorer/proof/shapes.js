@@ -22,13 +22,14 @@ const SCALARS = {
 };
 
 /** Numbers where they are exact, as the decoder gives them. */
-const smallest = (value) => (value <= Number.MAX_SAFE_INTEGER ? Number(value) : value);
+export const smallest = (value) => (value <= Number.MAX_SAFE_INTEGER ? Number(value) : value);
 
 export class Shapes {
   /** `described`: the answer of /explorer/proof/shapes.json. */
-  constructor({ types, tables }) {
+  constructor({ types, tables, governed }) {
     this.types = types;
     this.tables = tables;
+    this.governed = governed;
   }
 
   /** Canonical bytes of a value in its JSON form. Throws ProofFault(`schema_mismatch`). */

@@ -58,7 +58,7 @@ export function readProof({ state_root, pash_root }, key, nodes) {
 }
 
 /** `state_path` in `p2p_aios/trie/codec.py`. */
-function statePath(key) {
+export function statePath(key) {
   if (areEqual(key, ROOT_KEY)) return new Uint8Array();
   return concatBytes(sha256(key.subarray(1)).subarray(0, HASH_BYTES - 1), key.subarray(0, 1));
 }

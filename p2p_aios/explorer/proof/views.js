@@ -7,10 +7,11 @@
 
 import { bytesToHex, concatBytes, eightBytes, hexToBytes, parseAddress, parseCid, sha256, utf8ToBytes } from "./codec.js";
 import { findObjections, makeReport } from "./fairness.js";
+import { GOVERNANCE_VIEWS } from "./governance.js";
+import { count, getNewest, PAGE_MAX } from "./lists.js";
 import { viewSupply } from "./supply.js";
 
 const LISTING_MAX = 4096;
-const PAGE_MAX = 100;
 const LINEAGE_MAX = 256;
 /** Between the last vote for an edition and its first block. */
 const NOTICE_EPOCHS = 2;
@@ -102,10 +103,8 @@ export const VIEWS = {
   "contract.value": async (state, { address, key }) => (
     await state.get("ContractValue", concatBytes(parseAddress(address), sha256(hexToBytes(key)))) ?? { value: "" }
   ),
+  ...GOVERNANCE_VIEWS,
 };
-
-/** The whole numbers from `first` up to, but not including, `end`. */
-const count = (first, end) => Array.from({ length: Math.max(0, end - first) }, (_, index) => first + index);
 
 const hexOf = (address) => bytesToHex(parseAddress(address));
 
@@ -114,12 +113,6 @@ function getPage(state, kind, ids, toKey, { after = null, limit }, most) {
   const order = (id) => bytesToHex(toKey(id));
   const first = after === null ? 0 : ids.filter((id) => order(id) <= order(after)).length;
   return Promise.all(ids.slice(first, first + (limit ?? most)).map((id) => state.get(kind, toKey(id))));
-}
-
-/** One page of the records with the numbers from 1 to `last`, the newest first. */
-function getNewest(state, kind, last, { before = null, limit = PAGE_MAX }) {
-  const end = Math.min((last ?? 0) + 1, before ?? Infinity);
-  return Promise.all(count(Math.max(1, end - limit), end).reverse().map((number) => state.get(kind, eightBytes(number))));
 }
 
 const getRound = (state, task, number) => (

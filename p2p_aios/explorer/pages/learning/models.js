@@ -5,6 +5,7 @@ import { Answer, Card, Command, Fields, Figures, Height, Id, Page, Plain, State,
 import { useRead } from "../../frame/reading.js";
 import { to } from "../../frame/router.js";
 import { html, useState } from "../../frame/view.js";
+import { Promotions } from "../dao/channels.js";
 import { ModelFairness } from "../fairness/report.js";
 import { ModelVerdicts } from "../fairness/verdicts.js";
 import { shapeOf } from "./learning.js";
@@ -47,6 +48,7 @@ export function ModelPage({ path: [number = ""] }) {
 
 const Model = ({ record, isWrong }) => html`
   <${Page} kind=${`Model number ${record.number}`} title=${labelOf(record)}>
+    <${Promotions} number=${record.number} />
     ${record.task === null
       ? html`<${Card} title="Not scored"><p>This model was imported. No task has scored or checked it.</p><//>`
       : html`

@@ -66,7 +66,7 @@ function Task({ task }) {
 
 const ENDINGS = new Map([
   ["stopped_early", "Stopped early: the model no longer improved"],
-  ["task_cancelled", "Cancelled by its submitter"],
+  ["task_cancelled", "Cancelled by its submitter or by the DAO"],
   ["too_few_workers", "Ended: too few workers took part"],
 ]);
 

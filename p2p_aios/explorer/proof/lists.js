@@ -1,0 +1,14 @@
+// Pages of numbered records: `p2p_aios/ledger/query.py`.
+
+import { eightBytes } from "./codec.js";
+
+export const PAGE_MAX = 100;
+
+/** The whole numbers from `first` up to, but not including, `end`. */
+export const count = (first, end) => Array.from({ length: Math.max(0, end - first) }, (_, index) => first + index);
+
+/** One page of the records with the numbers from 1 to `last`, the newest first. */
+export function getNewest(state, kind, last, { before = null, limit = PAGE_MAX }) {
+  const end = Math.min((last ?? 0) + 1, before ?? Infinity);
+  return Promise.all(count(Math.max(1, end - limit), end).reverse().map((number) => state.get(kind, eightBytes(number))));
+}
