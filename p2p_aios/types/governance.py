@@ -9,7 +9,7 @@ from p2p_aios.codec.limits import Range, Size
 from p2p_aios.types.action import Action
 from p2p_aios.types.contracts import Gas, Preloads
 from p2p_aios.types.event import Event, Payment
-from p2p_aios.types.proposals import DAO_ADDRESS, Changes
+from p2p_aios.types.proposals import Changes
 from p2p_aios.units import FIXED_ONE, Address, Amount, Height
 
 TITLE_BYTES_MAX: Final = 120
@@ -21,7 +21,7 @@ DAY_BLOCKS: Final = 172_800
 ProposalNumber = Annotated[int, Range(1, 2**64 - 1)]
 """Place of a proposal among all of the chain, from 1."""
 ProposalTitle = Annotated[str, Size(1, TITLE_BYTES_MAX)]
-Description = Annotated[str, Size(0, DESCRIPTION_BYTES_MAX)]
+ProposalText = Annotated[str, Size(0, DESCRIPTION_BYTES_MAX)]
 VoteReason = Annotated[str, Size(0, REASON_BYTES_MAX)]
 VotingPower = Annotated[int, Range(0, FIXED_ONE)]
 """A share of all influence, in units of 10^-9, rounded down."""
@@ -61,7 +61,7 @@ class SubmitProposal(Action, tag=128, since=2):
     """Ask the DAO for some changes. They are tried, and it fails if they would fail now."""
 
     title: ProposalTitle
-    description: Description
+    description: ProposalText
     changes: Changes
     """All take effect in this order, or none."""
     gas: Gas
@@ -146,7 +146,8 @@ class ProposalExtended(Event, tag=133, since=2):
 class TreasuryFunded(Event, tag=134, since=2):
     """What was sent to the address of the DAO in this epoch has gone to the treasury."""
 
+    account: Address
     amount: Amount
 
     def payments(self) -> Iterable[Payment]:
-        return ((DAO_ADDRESS, -self.amount),)
+        return ((self.account, -self.amount),)

@@ -104,7 +104,7 @@ class CallAsDao:
     """Coins for the contract, from the treasury."""
 
 
-Change = Annotated[
+ProposedChange = Annotated[
     SetParameter
     | SpendTreasury
     | SetGate
@@ -126,7 +126,7 @@ Change = Annotated[
         }
     ),
 ]
-Changes = Annotated[tuple[Change, ...], Size(1, CHANGES_MAX)]
+Changes = Annotated[tuple[ProposedChange, ...], Size(1, CHANGES_MAX)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,7 +142,9 @@ class TreasurySpent(Event, tag=137, since=2):
     amount: Amount
 
     def payments(self) -> Iterable[Payment]:
-        return ((self.recipient, self.amount),)
+        """The coins pass through the DAO's account, so that histories name it as the payer."""
+        passing = ((DAO_ADDRESS, self.amount), (DAO_ADDRESS, -self.amount))
+        return (*passing, (self.recipient, self.amount))
 
 
 @dataclass(frozen=True, slots=True)
@@ -174,7 +176,6 @@ class ModelRolledBack(Event, tag=140, since=2):
 class ModelRetired(Event, tag=141, since=2):
     channel: ChannelName
     model: ModelNumber
-    before: ModelNumber | None
     after: ModelNumber | None
     """The model of the channel from now on."""
 

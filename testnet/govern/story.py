@@ -26,7 +26,13 @@ from p2p_aios.sdk.client import require_success
 from p2p_aios.sdk.governance.client import wait_for_state
 from p2p_aios.types.governance import CastVote, DelegateVotes, SubmitProposal, Support
 from p2p_aios.types.learning import METRIC_ONE
-from p2p_aios.types.proposals import Change, PromoteModel, PromotionGate, RollBackModel, SetGate
+from p2p_aios.types.proposals import (
+    PromoteModel,
+    PromotionGate,
+    ProposedChange,
+    RollBackModel,
+    SetGate,
+)
 from p2p_aios.units import FIXED_ONE
 from testnet.data.census import LABEL, Census, invent_census, load_adult
 from testnet.demo.figures import verdict
@@ -135,7 +141,7 @@ class GovernStory:
         if code != "gate_refused":
             self.figures.problems.append("the gate has not refused the plain model")
 
-    async def decide(self, title: str, change: Change) -> None:
+    async def decide(self, title: str, change: ProposedChange) -> None:
         """Alice and the second validator vote yes, and the third one no."""
         client, alice = self.client, self.alice
         self.console.print()

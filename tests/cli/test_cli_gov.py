@@ -147,7 +147,7 @@ def test_bad_input_is_refused_before_anything_is_sent(aios):
         "--set nothing=1": "unknown_parameter",
         "--set task_seats_max=1.5": "number_malformed",
         "--set task_seats_max=-1": "number_malformed",
-        "--set quorum=40%": "number_malformed",
+        "--set quorum=a%": "number_malformed",
         "--set quorum=nan": "number_malformed",
         "--set quorum=40": "params_out_of_range",
         "--set work_price=1,5": "amount_malformed",
@@ -165,7 +165,10 @@ def test_bad_input_is_refused_before_anything_is_sent(aios):
         aios(f"gov propose T {options}", 2)
     assert refusal(aios, "gov propose ' ' --set quorum=0.5") == "proposal_malformed"
     assert refusal(aios, "gov vote 1 yes") == refusal(aios, "gov show 1") == "unknown_proposal"
-    assert aios("gov propose T --set quorum=0.5 --dry-run --json").json["effects"][0]["after"]
+    assert "did you mean work_price?" in aios("gov propose T --set workprice=1", 1).err
+    tried = aios("gov propose T --set quorum=50% --set voting_blocks=8 --dry-run --json").json
+    assert tried["effects"][0]["after"] == 500_000_000
+    assert "from 40 to 8 (about 4 s)" in tried["words"][1]
     assert aios("account show alice --json").json["nonce"] == 0
 
 

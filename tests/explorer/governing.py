@@ -23,7 +23,7 @@ from p2p_aios.types.governance import (
 from p2p_aios.types.learning import METRIC_ONE
 from p2p_aios.types.model_records import ImportModel
 from p2p_aios.types.money import Transfer
-from p2p_aios.types.proposals import DAO_ADDRESS, Change, PromotionGate
+from p2p_aios.types.proposals import DAO_ADDRESS, PromotionGate, ProposedChange
 from p2p_aios.types.standards import FairnessFinding, GateLimits
 from p2p_aios.units import AIOS, Address, Amount, Hash, Millis
 from tests.explorer.auditing import MARKUP, STANDARD, audit, tally, train_fairly
@@ -56,7 +56,9 @@ class Governed:
     """The transactions of proposal 1."""
 
 
-def proposing(*changes: Change, title: str = "A grant", description: str = "") -> SubmitProposal:
+def proposing(
+    *changes: ProposedChange, title: str = "A grant", description: str = ""
+) -> SubmitProposal:
     return SubmitProposal(title, description, changes, GAS // 10, ())
 
 

@@ -100,7 +100,7 @@ def texts_by_page(made, height):
         "proposal/5": ("anybody can execute it", "Other effects", "from 0.00005 AIOS to 0.00006"),
         "proposal/7": ("end of its timelock", "rolled back from model 3", "Same effects"),
         "proposal/8": ("has taken it back",),
-        "proposal/9": ("A late vote can add 4 blocks", "falls back to model 2", "gov vote 9"),
+        "proposal/9": ("A late vote can add 4 blocks", "then has model 2", "gov vote 9"),
         "search/Proposal 10": ("has not begun", f"policy {format_address(made.token)[:10]}"),
         "search/dao%2Fincome": ("digits@3", "it is the model of dao/income"),
         "model/1": ("has replaced it in dao/income",),

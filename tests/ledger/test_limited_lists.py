@@ -44,7 +44,7 @@ OWN: Final = {
     "LearningRound.members",
     "LearningRound.seats",
     "Oracle.reporters",
-    "Proposal.effects",
+    "ProposalRecord.effects",
     "ReadCheck.reports",
     "Supply.held",
     "SupplyHistory.steps",

@@ -16,6 +16,7 @@ from p2p_aios.cli.shell.progress import open_steps
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, describe_sent, quote_fee, send
 from p2p_aios.codec import schema
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, decode_text, read_file
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.governance import queries
@@ -68,7 +69,7 @@ def propose(
     aios gov propose "Cheaper rounds" --set work_price=0.00005 --dry-run
     aios gov propose "A gate for income" --gate income --standard 1 --parity-gap 0.1
     aios gov propose "A fairer model" --promote income=fair
-    aios gov propose "A grant" --spend bob=100 --call '1 transfer bob 10'
+    aios gov propose "A grant" --spend aios1...=100 --call '1 transfer aios1... 10'
     """
     from p2p_aios.cli.gov import showing
     from p2p_aios.sdk.governance.client import draft_proposal, number_in, try_changes
@@ -95,7 +96,8 @@ def propose(
         listed = schema.to_json(effects, Effects)
         emit_json({"effects": listed, "words": words, "fee": quote_fee(action)})
     else:
-        emit_fields({"fee": quote_fee(action)})
+        emit_fields({"title": title, "fee": quote_fee(action)})
+        showing.tell_description(description)
         showing.tell_words("It would do this:", words)
 
 
@@ -214,7 +216,8 @@ def delegate(
         lambda client: client.read(queries.get_power, queries.GetPower(signing.address))
     ).own:
         warn("warning: this key has no influence now. What it earns later will count")
-    emit_fields(describe_sent(*send(signing, DelegateVotes(chosen))))
+    sent = describe_sent(*send(signing, DelegateVotes(chosen)))
+    emit_fields({"delegate": chosen and format_address(chosen)} | sent)
 
 
 @app.command()

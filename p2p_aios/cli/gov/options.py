@@ -3,13 +3,13 @@
 import shlex
 from collections.abc import Sequence
 from dataclasses import dataclass, replace
+from difflib import get_close_matches
 from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
 from p2p_aios.cli.contract.values import open_named, parse_arguments
 from p2p_aios.cli.fairness.options import find_number, parse_limit
-from p2p_aios.cli.gov.words import parse_value
 from p2p_aios.cli.shell.arguments import parse_id, parse_owner
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.fairness.queries import GetStandard, get_standard
@@ -18,7 +18,7 @@ from p2p_aios.ledger.query import NoParameters
 from p2p_aios.types import proposals
 from p2p_aios.types.contracts import ALLOW_MODEL, POLICIES_MAX
 from p2p_aios.types.model_records import check_name
-from p2p_aios.types.proposals import Change, PromotionGate
+from p2p_aios.types.proposals import PromotionGate, ProposedChange
 from p2p_aios.units import Address, Amount, parse_amount
 
 if TYPE_CHECKING:
@@ -49,7 +49,7 @@ class GateOptions:
         _option("--gate-policy", "CONTRACT", "Must agree to each promotion. Several, or none."),
     ] = None
 
-    async def changes(self, client: "Client") -> list[Change]:
+    async def changes(self, client: "Client") -> list[ProposedChange]:
         """What is not named stays as it is."""
         if self.channel is None:
             if self != GateOptions():
@@ -114,13 +114,13 @@ class ChangeOptions:
         str | None, _option("--value", "AMOUNT", "AIOS from the treasury for a single --call.")
     ] = None
 
-    async def changes(self, client: "Client") -> list[Change]:
+    async def changes(self, client: "Client") -> list[ProposedChange]:
         """In the order of the fields."""
         if self.policies and not self.promoted:
             raise typer.BadParameter("--policy needs --promote; for a gate, use --gate-policy")
         if self.value is not None and len(self.calls or ()) != 1:
             raise typer.BadParameter("--value needs exactly one --call")
-        changes: list[Change] = [*await self._parameters(client)]
+        changes: list[ProposedChange] = [*await self._parameters(client)]
         for channel, model in _pairs(self.retired, "--retire CHANNEL=MODEL"):
             number = await find_number(client, model)
             changes.append(proposals.RetireModel(_channel(channel), number))
@@ -136,12 +136,16 @@ class ChangeOptions:
         return changes + [await _call(client, text, value) for text in self.calls or ()]
 
     async def _parameters(self, client: "Client") -> list[proposals.SetParameter]:
+        from p2p_aios.cli.gov.words import parse_value
+
         settings = _pairs(self.settings, "--set NAME=VALUE")
         if len(dict(settings)) < len(settings):
             raise typer.BadParameter("--set names a parameter twice")
         dao = await client.read(queries.get_dao, NoParameters())
-        if not dict(settings).keys() <= {parameter.name for parameter in dao.parameters}:
-            why = "the DAO has no parameter with this name; `aios gov status` lists them"
+        known = [parameter.name for parameter in dao.parameters]
+        for name in (name for name, _ in settings if name not in known):
+            close = "".join(f"did you mean {near}? " for near in get_close_matches(name, known, 1))
+            why = f"the DAO has no such parameter; {close}`aios gov status` lists them"
             raise Invalid("unknown_parameter", why)
         return [proposals.SetParameter(name, parse_value(name, text)) for name, text in settings]
 

@@ -43,6 +43,11 @@ def tell_words(heading: str, words: Sequence[str]) -> None:
     say("", heading, *(f"  - {sentence}" for sentence in words))
 
 
+def tell_description(text: str) -> None:
+    if text:
+        say("", "The proposer says:", *(f"  > {line}" for line in text.expandtabs(4).splitlines()))
+
+
 async def tell_proposal(client: "Client", view: ProposalView, more: dict[str, Any]) -> None:
     """With a new trial, if it is still open. more: further fields."""
     proposal, poll = view.proposal, view.poll
@@ -64,9 +69,7 @@ async def tell_proposal(client: "Client", view: ProposalView, more: dict[str, An
         "quorum": f"{power_text(poll.terms.quorum)} of yes and abstain: {reached}",
     }
     emit_fields(fields | more)
-    if proposal.description:
-        lines = proposal.description.splitlines()
-        say("", "The proposer says:", *(f"  > {line}" for line in lines))
+    tell_description(proposal.description)
     headings = {ProposalState.EXECUTED: "It did this:"} | dict.fromkeys(OPEN, "It does this:")
     tell_words(headings.get(view.state, "It would have done this:"), words)
     if obstacle is not None:

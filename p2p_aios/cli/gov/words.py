@@ -11,6 +11,7 @@ from p2p_aios.ledger.fairness.words import describe_limits
 from p2p_aios.ledger.governance.parameters import ParameterUnit, unit_of, value_text
 from p2p_aios.ledger.learning.models import GetModel, get_model
 from p2p_aios.scales import parse_scaled
+from p2p_aios.sdk.governance.client import describe_duration
 from p2p_aios.types import proposals
 from p2p_aios.types.contracts import ContractEmitted
 from p2p_aios.types.money import Transferred
@@ -26,6 +27,8 @@ def parse_value(name: str, text: str) -> int:
     if unit_of(name) is ParameterUnit.AMOUNT:
         return parse_amount(text)
     one = FIXED_ONE if unit_of(name) is ParameterUnit.FRACTION else 1
+    if one > 1 and text.endswith("%"):
+        text, one = text.removesuffix("%"), one // 100
     value = parse_scaled(text, one, name)
     if not 0 <= value < 2**63 or Decimal(text) * one != value:
         kind = "a whole number" if one == 1 else "a number with at most 9 decimals"
@@ -60,6 +63,9 @@ async def describe_effect(client: "Client", effect: Effect) -> str:
     match effect:
         case proposals.ParameterChanged(name, before, after):
             values = f"from {value_text(name, before)} to {value_text(name, after)}"
+            if "_blocks" in name:
+                seconds = after * (await client.params()).block_interval_ms / 1000
+                values += f" (about {describe_duration(seconds)})"
             return f"{name} changes {values}, from the next epoch on"
         case proposals.TreasurySpent(recipient, amount):
             to = "the DAO's own account" if recipient == DAO_ADDRESS else _account(recipient)
@@ -86,15 +92,16 @@ async def _describe_move(
     client: "Client",
     effect: proposals.ModelPromoted | proposals.ModelRolledBack | proposals.ModelRetired,
 ) -> str:
-    before, after = [await describe_model(client, n) for n in (effect.before, effect.after)]
+    after = await describe_model(client, effect.after)
+    if isinstance(effect, proposals.ModelRetired):
+        retired = await describe_model(client, effect.model)
+        return f"{retired} is retired from {effect.channel} for ever; the channel then has {after}"
+    before = await describe_model(client, effect.before)
     if isinstance(effect, proposals.ModelPromoted):
         gate = replace(effect.gate, policies=(*effect.gate.policies, *effect.policies))
         passed = f"it passes {describe_gate(gate)}"
         return f"{effect.channel} is promoted from {before} to {after}; {passed}"
-    if isinstance(effect, proposals.ModelRolledBack):
-        return f"{effect.channel} is rolled back from {before} to {after}"
-    retired = await describe_model(client, effect.model)
-    return f"{retired} is retired from {effect.channel} for ever; the channel then has {after}"
+    return f"{effect.channel} is rolled back from {before} to {after}"
 
 
 async def _describe_call(client: "Client", effect: ContractEmitted | proposals.DaoCalled) -> str:

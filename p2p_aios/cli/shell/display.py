@@ -42,6 +42,7 @@ _SCALED: Final = {
     "clip": RATE_ONE,
     "noise": RATE_ONE,
     "penalty": RATE_ONE,
+    "power": RATE_ONE,
     "update_limit": PARAMETER_ONE,
     "clip_norm": PARAMETER_ONE,
 }

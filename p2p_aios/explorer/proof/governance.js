@@ -15,11 +15,11 @@ const REBASE_EPOCHS = REBASE_HALVINGS * 4032;
 export const GOVERNANCE_VIEWS = {
   "gov.status": viewDao,
   "gov.proposal": async (state, { number }) => {
-    const proposal = await state.get("Proposal", eightBytes(number));
+    const proposal = await state.get("ProposalRecord", eightBytes(number));
     return proposal && viewProposal(state, proposal);
   },
   "gov.proposals": async (state, asked) => {
-    const proposals = await getNewest(state, "Proposal", (await getDao(state)).proposals, asked);
+    const proposals = await getNewest(state, "ProposalRecord", (await getDao(state)).proposals, asked);
     const views = await Promise.all(proposals.map((each) => viewProposal(state, each)));
     return views.map((view) => ({ ...view.proposal, ...view.poll, state: view.state }));
   },

@@ -21,10 +21,10 @@ from p2p_aios.types.proposals import (
     DAO_ADDRESS,
     EFFECTS_MAX,
     CallAsDao,
-    Change,
     DaoCalled,
     Effect,
     PromoteModel,
+    ProposedChange,
     RetireModel,
     RollBackModel,
     SetGate,
@@ -42,20 +42,22 @@ STOP_GAS: Final = TASK_WEIGHT * GAS_PER_BYTE
 EFFECTS_BYTES_MAX: Final = 16 * 1024
 
 
-def apply_changes(stack: CallStack, changes: Sequence[Change]) -> tuple[Effect, ...]:
+def apply_changes(stack: CallStack, changes: Sequence[ProposedChange]) -> tuple[Effect, ...]:
     """If it raises, the caller must undo what it has written. A stopped task is only marked.
 
     Raises Invalid: `effects_too_large`, `treasury_insufficient`, one of `CAUSES`, and as the
     functions of `parameters` and `channels`, and `mark_cancelled`.
     """
     context = stack.context
-    try:
-        for change in changes:
+    for place, change in enumerate(changes, start=1):
+        try:
             context.meter.charge(CHANGE_GAS + STOP_GAS * isinstance(change, StopTask))
-            effect = _apply(stack, change)
-            context.events.append(effect)
-    except Trapped as trapped:
-        raise stack.refusal(trapped) from None
+            context.events.append(_apply(stack, change))
+        except Trapped as trapped:
+            raise stack.refusal(trapped) from None
+        except Invalid as fault:
+            fault.message += f" (change {place} of {len(changes)})" * (len(changes) > 1)
+            raise
     if any(isinstance(change, SetParameter) for change in changes):
         check_values(context.state, context.params)
     effects = context.events
@@ -65,7 +67,7 @@ def apply_changes(stack: CallStack, changes: Sequence[Change]) -> tuple[Effect, 
     return cast(tuple[Effect, ...], tuple(effects))  # contracts add only payments and their events
 
 
-def try_changes(stack: CallStack, changes: Sequence[Change]) -> tuple[Effect, ...]:
+def try_changes(stack: CallStack, changes: Sequence[ProposedChange]) -> tuple[Effect, ...]:
     """As `apply_changes`, but the state stays as it is."""
     mark = stack.context.state.savepoint()
     try:
@@ -74,7 +76,7 @@ def try_changes(stack: CallStack, changes: Sequence[Change]) -> tuple[Effect, ..
         stack.context.state.rollback(mark)
 
 
-def _apply(stack: CallStack, change: Change) -> Effect:
+def _apply(stack: CallStack, change: ProposedChange) -> Effect:
     context, state = stack.context, stack.context.state
     match change:
         case SetParameter():

@@ -43,10 +43,8 @@ from p2p_aios.types.standards import GateLimits
 from p2p_aios.units import Height
 
 
-def no_channel() -> Invalid:
-    return Invalid(
-        "unknown_channel", "no channel with this name; the DAO opens one by giving it a gate"
-    )
+def no_channel(name: str) -> Invalid:
+    return Invalid("unknown_channel", f"no channel {name!r}; the DAO opens one by giving it a gate")
 
 
 def set_gate(state: State, change: SetGate) -> GateChanged:
@@ -106,7 +104,7 @@ def retire_model(state: State, height: Height, change: RetireModel) -> ModelReti
         raise Invalid("no_change", f"model {model} is retired from {channel.name} already")
     state.put(RETIREMENTS, _retirement_key(channel, model), Retirement(height))
     after = _stack_up(state, channel, _without(channel, model))
-    return ModelRetired(channel.name, model, channel.model, after)
+    return ModelRetired(channel.name, model, after)
 
 
 def _pass_gate(stack: CallStack, gate: PromotionGate, model: int) -> None:
@@ -131,7 +129,7 @@ def _pass_gate(stack: CallStack, gate: PromotionGate, model: int) -> None:
 def _find(state: State, name: str) -> ModelChannel:
     channel = state.get(CHANNELS, channel_key(name))
     if channel is None:
-        raise no_channel()
+        raise no_channel(name)
     return channel
 
 

@@ -33,7 +33,7 @@ from p2p_aios.ledger.governance.records import (
     PROPOSALS,
     Poll,
     PollVote,
-    Proposal,
+    ProposalRecord,
     dao_of,
     voter_key,
 )
@@ -76,7 +76,7 @@ def submit_proposal(env: Environment, sender: Address, action: SubmitProposal) -
     dao = dao_of(state)
     number, poll = dao.proposals + 1, open_poll(governance_terms(state), dao.total, height)
     texts = (action.title, action.description)
-    proposal = Proposal(number, sender, height, *texts, action.changes, effects)
+    proposal = ProposalRecord(number, sender, height, *texts, action.changes, effects)
     state.put(PROPOSALS, number_key(number), proposal)
     state.put(POLLS, number_key(number), poll)
     until = max(dao.voting_until, latest_deadline(poll))
@@ -95,7 +95,8 @@ def check_vote(state: State, sender: Address, vote: CastVote, height: int) -> tu
     share = power.share_of(power.power_at(state, sender, vote.proposal), poll.total)
     if not share:
         raise Invalid(
-            "power_insufficient", "the sender had no voting power when the proposal was made"
+            "power_insufficient",
+            "when the proposal was made, the sender had no influence, or had delegated it",
         )
     return poll, share
 
@@ -163,7 +164,7 @@ def _end_epoch(env: Environment) -> None:
     if given := account_of(env.state, proposals.DAO_ADDRESS).balance:
         debit(env.state, proposals.DAO_ADDRESS, given)
         add(env.state, "treasury", given)
-        env.events.append(governance.TreasuryFunded(given))
+        env.events.append(governance.TreasuryFunded(proposals.DAO_ADDRESS, given))
 
 
 def _in_next_block(check: Callable[[State, Address, A, int], object]) -> RuleCheck[A]:

@@ -62,11 +62,14 @@ def check_reached(number: int, poll: Poll, wanted: ProposalState, height: int) -
     reached = state_at(poll, height)
     if reached is wanted:
         return
-    told = f"proposal {number} is {reached.name.lower()}, not {wanted.name.lower()}"
+    told = f"proposal {number} is {reached.name.lower()}"
+    if reached is ProposalState.ACTIVE and not is_passing(poll):
+        told += ", and not passing so far"
     if reached < wanted and reached not in (ProposalState.CANCELLED, ProposalState.DEFEATED):
         first = poll.start if wanted is ProposalState.ACTIVE else ready_from(poll)
         raise Unavailable("proposal_early", f"{told}; wait for block {first}", Trait.EARLY)
-    raise Invalid("proposal_closed", told)
+    late = {ProposalState.PENDING: "cancel it", ProposalState.ACTIVE: "vote"}
+    raise Invalid("proposal_closed", f"{told}, so nobody can {late.get(wanted, 'execute it')} now")
 
 
 def has_quorum(poll: Poll) -> bool:

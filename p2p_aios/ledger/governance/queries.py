@@ -23,7 +23,7 @@ from p2p_aios.ledger.governance.records import (
     ModelChannel,
     Poll,
     PollVote,
-    Proposal,
+    ProposalRecord,
     channel_key,
     channel_names,
     dao_of,
@@ -69,7 +69,7 @@ class DaoView:
 
 @dataclass(frozen=True, slots=True)
 class ProposalView:
-    proposal: Proposal
+    proposal: ProposalRecord
     poll: Poll
     state: ProposalState
     """For a transaction in the block after `height`."""
@@ -232,7 +232,7 @@ def get_power(state: State, _: Params, asked: GetPower) -> PowerView:
     )
 
 
-@query("gov.channel", GetChannel, ModelChannel, absent=lambda _: no_channel())
+@query("gov.channel", GetChannel, ModelChannel, absent=lambda asked: no_channel(asked.name))
 def get_channel(state: State, _: Params, asked: GetChannel) -> ModelChannel | None:
     """The gate of a channel, and the models that the DAO has promoted in it."""
     return state.get(CHANNELS, channel_key(asked.name))

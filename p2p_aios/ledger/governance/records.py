@@ -8,9 +8,9 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import Count, number_key, table
 from p2p_aios.types.governance import (
-    Description,
     GovernanceParameters,
     ProposalNumber,
+    ProposalText,
     ProposalTitle,
     Support,
     VoteReason,
@@ -42,13 +42,13 @@ class Dao:
 
 
 @dataclass(frozen=True, slots=True)
-class Proposal:
+class ProposalRecord:
     number: ProposalNumber
     proposer: Address
     height: Height
     """Of the block that recorded it."""
     title: ProposalTitle
-    description: Description
+    description: ProposalText
     changes: Changes
     effects: Effects
     """What the changes would have done at that height. The execution must do the same."""
@@ -132,7 +132,7 @@ class DaoCalls:
 
 
 DAO: Final = table(b"\x48", Dao, remembered=4)
-PROPOSALS: Final = table(b"\x49", Proposal)
+PROPOSALS: Final = table(b"\x49", ProposalRecord)
 """By `number_key`."""
 POLLS: Final = table(b"\x4a", Poll)
 """By the `number_key` of the proposal."""

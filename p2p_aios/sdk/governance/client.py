@@ -30,7 +30,7 @@ from p2p_aios.types.governance import (
     SubmitProposal,
     Support,
 )
-from p2p_aios.types.proposals import CHANGES_MAX, Change
+from p2p_aios.types.proposals import CHANGES_MAX, ProposedChange
 from p2p_aios.types.views import TransactionStatus
 from p2p_aios.units import Amount
 
@@ -43,7 +43,7 @@ def _ignore(_what: str, _share: float) -> None:
     pass
 
 
-async def try_changes(client: Client, changes: Sequence[Change]) -> ProposalTrial:
+async def try_changes(client: Client, changes: Sequence[ProposedChange]) -> ProposalTrial:
     """What these changes would do now. Nothing is sent.
 
     Raises Invalid: `proposal_malformed`, why they would fail, and as `require_chapter`.
@@ -60,7 +60,7 @@ async def try_changes(client: Client, changes: Sequence[Change]) -> ProposalTria
 
 
 def draft_proposal(
-    title: str, description: str, changes: Sequence[Change], trial: ProposalTrial
+    title: str, description: str, changes: Sequence[ProposedChange], trial: ProposalTrial
 ) -> SubmitProposal:
     """Raises Invalid(`proposal_malformed`)."""
     if not title.strip():
@@ -75,7 +75,7 @@ async def submit_proposal(
     client: Client,
     key: KeyPair,
     title: str,
-    changes: Sequence[Change],
+    changes: Sequence[ProposedChange],
     description: str = "",
     *,
     fee: Amount | None = None,

@@ -241,7 +241,7 @@ def test_the_treasury_pays_once_and_takes_gifts():
     assert world.enact(SpendTreasury(ALICE.address, AIOS)) == (TreasurySpent(ALICE.address, AIOS),)
     assert world.balance(ALICE.address) == before + AIOS
     world.last_id(BOB, Transfer(DAO_ADDRESS, 5))
-    assert TreasuryFunded(5) in [*world.events, *world.blocks(10)]
+    assert TreasuryFunded(DAO_ADDRESS, 5) in [*world.events, *world.blocks(10)]
     assert world.balance(DAO_ADDRESS) == 0
 
 
@@ -279,14 +279,21 @@ def test_a_promotion_fails_if_gate_or_model_have_changed_meanwhile():
 def test_a_rollback_never_reaches_a_retired_model():
     world = audited(FAIR, FAIR, FAIR)
     world.enact(OPEN, promote(1), promote(2), promote(3))
-    assert world.enact(RetireModel("loans", 2)) == (ModelRetired("loans", 2, 3, 3),)
+    assert world.enact(RetireModel("loans", 2)) == (ModelRetired("loans", 2, 3),)
     assert world.try_propose(promote(2)) == "model_retired"
     world.accept(world.propose(RollBackModel("loans")), world.propose(RollBackModel("loans")))
     assert world.carry_out(3) == "ok"
     assert world.found(ModelRolledBack) == [ModelRolledBack("loans", 3, 1)]
     assert world.carry_out(4) == "effects_changed", "it was to go back from model 3"
-    assert world.enact(RetireModel("loans", 1)) == (ModelRetired("loans", 1, 1, None),)
+    assert world.enact(RetireModel("loans", 1)) == (ModelRetired("loans", 1, None),)
     assert world.try_propose(RollBackModel("loans")) == "no_change"
+
+
+def test_a_rollback_does_not_keep_its_model_from_being_retired():
+    world = audited(FAIR)
+    world.enact(OPEN, promote(1))
+    world.accept(world.propose(RollBackModel("loans")), world.propose(RetireModel("loans", 1)))
+    assert (world.carry_out(2), world.carry_out(3)) == ("ok", "ok")
 
 
 def test_policies_of_the_gate_and_of_the_promotion_are_asked_and_change_nothing():

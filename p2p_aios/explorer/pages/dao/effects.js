@@ -37,8 +37,8 @@ const SENTENCES = {
     It passes ${gate({ ...passed, policies: [...passed.policies, ...policies] })}.
   `,
   ModelRolledBack: ({ channel, before, after }) => html`${named(channel)} is rolled back from ${model(before)} to ${model(after)}.`,
-  ModelRetired: ({ channel, model: retired, before, after }) => html`
-    The DAO retires ${model(retired)} from ${named(channel)} for ever. The channel ${before === after ? "keeps" : "falls back to"} ${model(after)}.
+  ModelRetired: ({ channel, model: retired, after }) => html`
+    The DAO retires ${model(retired)} from ${named(channel)} for ever. The channel then has ${model(after)}.
   `,
   TaskStopped: ({ task, submitter }) => html`The task <${Id} page="task" id=${task} /> of ${account(submitter)} is cancelled.`,
   DaoCalled: ({ call, earlier }) => html`
