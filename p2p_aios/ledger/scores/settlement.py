@@ -23,8 +23,8 @@ from p2p_aios.types.contribution import EpochClosed, EpochPaid, Kind, KindPool
 from p2p_aios.units import AIOS, FIXED_ONE, Amount, Epoch, mul_div_floor
 
 PAID_BLOCK_MAX: Final = 500
-"""Largest number of contributors that one block pays. With it, no block takes longer than 50 ms
-(`aios bench settle`), except after a proposal of the DAO."""
+"""Largest number of contributors that one block pays. With it, a block takes up to about 50 ms, and
+200 ms after a proposal of the DAO (`aios bench settle`)."""
 KEPT_POOLS: Final = 144
 """For so many epochs, about a day, their pools stay in the state. They explain the rewards."""
 

@@ -38,7 +38,7 @@ const Dao = ({ treasury, proposals, channels, parameters }) => html`
     <//>
     <${Card} title="Make a proposal" mark=${null}>
       <p>A proposer needs the share of all influence that <code>threshold</code> names. A dry run sends nothing.</p>
-      <${Command} text='aios gov propose "Cheaper rounds" --set work_price=0.00005 --dry-run' />
+      <${Command} text="aios gov propose 'Cheaper rounds' --set work_price=0.00005 --dry-run" />
     <//>
   <//>
 `;

@@ -7,12 +7,15 @@ import { Effects, Trial } from "./effects.js";
 import { Timeline } from "./timeline.js";
 import { Tally, Votes } from "./votes.js";
 
-/** The states in which it can still take effect: [what the reader can do, the command]. */
+const voting = (number) => html`<${Command} text=${`aios gov vote ${number} yes`} />`;
+const executing = (number) => html`<${Command} text=${`aios gov execute ${number}`} />`;
+
+/** The states in which it can still take effect: [what the reader can do, its command]. */
 const OPEN = {
-  pending: ["Vote when the vote has begun", (number) => `aios gov vote ${number} yes`],
-  active: ["Vote: yes, no or abstain", (number) => `aios gov vote ${number} yes`],
-  queued: ["Execute it after the timelock", (number) => `aios gov execute ${number}`],
-  ready: ["Execute it", (number) => `aios gov execute ${number}`],
+  pending: ["Vote when the vote has begun", voting],
+  active: ["Vote: yes, no or abstain", voting],
+  queued: ["Execute it after the timelock", executing],
+  ready: ["Execute it", executing],
 };
 
 export function ProposalPage({ path: [number = ""] }) {
@@ -39,7 +42,7 @@ function Proposal({ view }) {
         <//>
       `}
       ${hasVote && html`<${Tally} poll=${poll} /><${Votes} number=${number} />`}
-      ${command && html`<${Card} title=${advice} mark=${null}><${Command} text=${command(number)} /><//>`}
+      ${command && html`<${Card} title=${advice} mark=${null}>${command(number)}<//>`}
     <//>
   `;
 }
