@@ -23,7 +23,7 @@ class SharedTestnet(ExitStack):
         if not self._running:
             root, wish = (
                 self._folders.mktemp("plain") / "net",
-                Wish(workers=0, has_ray=False, voting_s=24),
+                Wish(workers=0, has_ray=False, voting_s=15),
             )
             self._running.append(self.enter_context(standing_testnet(root, wish, LAGGING)))
             self.callback(self._running.clear)
