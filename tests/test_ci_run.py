@@ -11,7 +11,18 @@ import pytest
 from tests.schedule import PATIENT, QUICK, TESTS
 
 ROOT = Path(__file__).parent.parent
-STEPS = ("python", "torch", "helia", "asc", "conda", "compiler", "programs", "wheel", "dataclasses")
+STEPS = (
+    "python",
+    "torch",
+    "helia",
+    "asc",
+    "conda",
+    "compiler",
+    "programs",
+    "wheel",
+    "dataclasses",
+    "models",
+)
 README = """# A project
 
 ## Run it
@@ -188,6 +199,7 @@ def test_the_tests_get_what_was_installed_at_the_second_try(checkout: Path) -> N
         ("database_missing: MariaDB is not installed: install the package mariadb-server", 2),
         ("AIOS_HELIA names no folder with Helia", 2),
         ("AIOS_WHEEL names no folder", 2),
+        ("AIOS_PRETRAINED names no folder", 2),
         ("byzfl is not installed", 0),
     ],
 )

@@ -31,7 +31,7 @@ HEADINGS: Final = {
     "Training": {
         "testnet": "Run a whole AIOS network on this machine.",
         "learn": "Train a model together with others.",
-        "model": "Save trained models, and predict with them.",
+        "model": "Save and download models, predict and chat with them.",
         "fairness": "Hold models to a standard of fairness.",
         "worker": "Contribute data and computing power.",
         "job": "Pay for a single calculation.",

@@ -25,6 +25,7 @@ from p2p_aios.store.writer import SerialWriter
 from p2p_aios.types.genesis import chain_id
 from testnet.folder.creation import Asked, prepare
 from testnet.folder.layout import layout_at
+from tests.compute.pretrained.tiny import write_pretrained
 from tests.live.test_gateway_ray import BASE, SHARD, rows
 from tests.pump.datasets import pump
 from tests.rpc.world import BOB, GENESIS
@@ -65,6 +66,8 @@ SAMPLES: Final[dict[str, str]] = {
     "model show MODEL": ID,
     "model predict MODEL": ID,
     "model fairness MODEL": ID,
+    "model chat MODEL": "tiny",
+    "model pull MODEL": "tiny",
     "[TABLE]": "table.csv",
     "fairness audit MODEL": ID,
     "verify fairness MODEL": ID,
@@ -120,6 +123,7 @@ OPTIONAL: Final[dict[str, str]] = {
     "--count": "1",
     "--out": "made.bin",
     "--dir": "net",
+    "--message": "Hi",
 }
 """Given wherever a command knows them: so that it ends, and writes what it can write."""
 STARTERS: Final = {
@@ -137,7 +141,14 @@ STARTERS: Final = {
 """Groups and commands that run for long, or wait for events, once nothing hinders them."""
 
 DISKLESS: Final = {
-    *("bench aggregate", "bench committee", "bench settle", "econ sim", "explorer"),
+    *(
+        "bench aggregate",
+        "bench transformer",
+        "bench committee",
+        "bench settle",
+        "econ sim",
+        "explorer",
+    ),
     *("events follow", "verify supply", "verify epoch"),
 }
 """Starters that write no file."""
@@ -184,6 +195,7 @@ def fill(folder: Path) -> None:
     (folder / "transfers.csv").write_text("to,amount\nbob,1\n")
     (folder / "task.toml").write_text(example_task().replace("[64, 64, 10]", "[6, 8, 3]"))
     create_contract(folder / "contract")
+    write_pretrained(folder / "tiny")
     (folder / "base.bin").write_bytes(BASE)
     (folder / "test.bin").write_bytes(SHARD)
     save_local_data(folder / "data.npz", rows(1))

@@ -35,6 +35,7 @@ import p2p_aios.sdk
 import p2p_aios.storage
 import testnet.folder.creation
 import testnet.health.status  # noqa: F401
+from compute.exact.transformer.known import checked_kernels
 from p2p_aios.cli.doctor import commands as doctor
 from p2p_aios.cli.main import GROUPS, main
 from p2p_aios.cli.shell import plugins
@@ -187,6 +188,7 @@ def describe_files(folder: Path) -> dict[Path, tuple[int, ...]]:
 PRELOADED: Final = (
     *("compute.sdk.models", "compute.export.model", "compute.features.fit"),
     *("compute.verify.folder", "p2p_aios.tables.reader", "p2p_aios.pump.intake", "pandas"),
+    "compute.sdk.pretrained",
 )
 """Modules that take a second to load, and that commands import only when they run."""
 
@@ -198,6 +200,7 @@ def preload() -> None:
             import_module(module.name)
     for name in PRELOADED:
         import_module(name)
+    checked_kernels()
     plugins._command = cache(plugins._command)  # the parser of a group
     doctor.CLOCK_BEHIND_S_MAX = math.inf  # or it would wait for a new block, and race with it
     with redirect_stdout(io.StringIO()), redirect_stderr(io.StringIO()):

@@ -40,10 +40,10 @@ def test_each_says_what_it_measures(name: str) -> None:
     bench = load_bench(name)
     assert name == bench.NAME
     known = {"seconds", "largest", "attack", "environments", "megabytes", "rows", "data"}
-    options = inspect.signature(bench.measure).parameters.keys() & {*known, "protection"}
+    options = inspect.signature(bench.measure).parameters.keys() & {*known, "protection", "encoder"}
     takes = BENCHES[name].takes
-    also = {"attack": "seconds", "rows": "environments", "protection": "data"}.get(takes)
-    assert options == {takes, also} - {None}
+    also = {"attack": "seconds", "rows": "environments", "protection": "data", "encoder": "data"}
+    assert options == {takes, also.get(takes)} - {None}
 
 
 def test_the_load_is_valid_and_each_account_keeps_to_one_node_in_order(tmp_path: Path) -> None:

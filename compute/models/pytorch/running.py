@@ -14,14 +14,14 @@ from p2p_aios.errors import AiosError, Invalid
 _TURN: Final = threading.RLock()
 
 
-def import_extra(name: str = "torch") -> Any:
-    """torch, or another package of that extra. Raises Invalid(`torch_missing`)."""
+def import_extra(name: str = "torch", extra: str = "torch") -> Any:
+    """torch, or another package of an extra. Raises Invalid(`torch_missing`)."""
     try:
         return import_module(name)
     except ImportError:
         raise Invalid(
             "torch_missing",
-            f"the package {name} is not installed here; install aios with the extra `torch`",
+            f"the package {name} is not installed here; install aios with the extra `{extra}`",
         ) from None
 
 

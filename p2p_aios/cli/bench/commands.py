@@ -28,7 +28,8 @@ class Bench:
     measures: str
     takes: str | None = None
     """Option of its function `measure`: `seconds`, `largest`, `environments`, `megabytes`, `rows`
-    and `environments`, `attack` and `seconds`, `data` and `work`, or `protection` and `data`."""
+    and `environments`, `attack` and `seconds`, `data` and `work`, `protection` and `data`, or
+    `encoder`, `decoder` and `data`."""
     has_page: bool = False
     """Whether its function `write_page` makes a page in Markdown from the figures."""
 
@@ -78,6 +79,9 @@ BENCHES: Final = {
     ),
     "fairness": Bench(
         "learning.fairness", "gap between women and men, with and without mitigation", "protection"
+    ),
+    "transformer": Bench(
+        "learning.transformer", "the exact pass of pretrained models, beside PyTorch", "encoder"
     ),
     "aggregate": Bench(
         "learning.aggregate", "time to combine 100 updates with a million parameters, for each rule"
@@ -196,6 +200,20 @@ def _fairness(
     run_bench("fairness", as_json or current().is_json, data=data, protection=protection)
 
 
+def _transformer(
+    data: Annotated[Path, typer.Option(help="Has the folder banking77.")],
+    encoder: Annotated[
+        str | None, typer.Option(metavar="MODEL", help="Default: all-MiniLM-L6-v2.")
+    ] = None,
+    decoder: Annotated[
+        str | None, typer.Option(metavar="MODEL", help="Default: SmolLM2-135M-Instruct.")
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    is_json = as_json or current().is_json
+    run_bench("transformer", is_json, data=data, encoder=encoder, decoder=decoder)
+
+
 def _command_of(name: str) -> Callable[..., None]:
     """Create the command of a benchmark, with its options."""
 
@@ -257,6 +275,7 @@ def _command_of(name: str) -> Callable[..., None]:
         "megabytes": filled,
         "data": _train,
         "protection": _fairness,
+        "encoder": _transformer,
     }
     return described if BENCHES[name].has_page else commands[BENCHES[name].takes]
 

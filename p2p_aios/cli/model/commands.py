@@ -1,4 +1,4 @@
-"""`aios model list`, `show`, `export`, `predict`, `fairness` and `import`.
+"""`aios model list`, `show`, `export`, `predict` and `import`, and the group's other commands.
 
 Numpy and Arrow are imported where they are used, because `aios model --help` loads this file.
 """
@@ -11,6 +11,7 @@ import typer
 from compute.planning.tables import open_table, refuse_overwriting, warn_of_unknown
 from p2p_aios.cli.fairness.measuring import fairness
 from p2p_aios.cli.model.options import ON_CHAIN, BeforeOption, LastOption, ModelArgument, ModelFlags
+from p2p_aios.cli.model.pretrained import chat, pull
 from p2p_aios.cli.shell.display import emit_fields, warn
 from p2p_aios.cli.shell.files import open_output
 from p2p_aios.cli.shell.optiongroup import spread
@@ -41,7 +42,7 @@ NOT_CSV: Final = frozenset(
 )
 """Endings that promise another format."""
 
-app = new_group("Save trained models, and predict with them.")
+app = new_group("Save and download models, predict and chat with them.")
 
 
 @app.command("list")
@@ -205,6 +206,8 @@ def predict(
 
 
 app.command()(fairness)
+app.command()(chat)
+app.command()(pull)
 
 
 @app.command("import")

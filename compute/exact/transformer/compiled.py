@@ -1,0 +1,227 @@
+"""The steps of `reference`, compiled by Numba for this processor. They give the same bits.
+
+They pass over a row while it is in the cache, and keep weights in 16 or 32 bits. That loses
+nothing, because rounding only takes bits away from a bfloat16 or a float32.
+"""
+
+from collections.abc import Callable
+from typing import Any, Final, TypeVar, cast
+
+import numba
+import numpy as np
+import numpy.typing as npt
+
+from compute.exact.quantize import Float64s
+from compute.exact.transformer.architecture import BITS, BOUND_MIN
+from compute.exact.transformer.functions import EXP, NORMAL_CDF, SIGMOID, STEPS, LookupTable
+
+_F = TypeVar("_F", bound=Callable[..., Any])
+Words = npt.NDArray[np.uint16 | np.uint32]
+"""The bits of bfloat16 or of float32 values."""
+FEW_TOKENS: Final = 6
+"""For more, it pays to convert the weights for BLAS. The result does not depend on this number."""
+_EXPONENT: Final = 0x7FF << 52
+
+
+def _compile(function: _F, fastmath: bool = False) -> _F:
+    options = {"fastmath": fastmath, "nogil": True, "error_model": "numpy"}
+    try:
+        return cast(_F, numba.njit(cache=True, **options)(function))
+    except RuntimeError:  # there is no folder to keep the code in
+        return cast(_F, numba.njit(**options)(function))
+
+
+def _any_order(function: _F) -> _F:
+    """Only for exact sums and maxima: the compiler may reorder and fuse the operations."""
+    return _compile(function, fastmath=True)
+
+
+def round_rows(x: Float64s, bits: int = BITS) -> Float64s:
+    return _round_rows(x, bits)
+
+
+def store(weights: Float64s) -> Words:
+    words = weights.astype(np.float32).view(np.uint32)
+    return words if np.bitwise_or.reduce(words, None) & 0xFFFF else (words >> 16).astype(np.uint16)
+
+
+def multiply(x: Float64s, weights: Words, out: Float64s) -> None:
+    if len(x) <= FEW_TOKENS:
+        out[:] = _multiply_few(x, weights)
+    else:
+        np.matmul(x, _widen(weights, np.empty(weights.shape)).T, out=out)
+
+
+def gelu(x: Float64s) -> Float64s:
+    return _gelu(x, NORMAL_CDF)
+
+
+def swiglu(x: Float64s) -> Float64s:
+    return _swiglu(x, SIGMOID, np.empty((len(x), x.shape[1] // 2)))
+
+
+def softmax(x: Float64s, factor: float, scales: Float64s, seen: int) -> Float64s:
+    return _softmax(x, factor, np.ascontiguousarray(scales), seen, EXP)
+
+
+@_compile
+def bounds(x: Float64s) -> Float64s:
+    found = np.empty(len(x))
+    for token in range(len(x)):
+        found[token] = _bound(x[token])
+    return found
+
+
+@_compile
+def layer_norm(x: Float64s, gain: Float64s, bias: Float64s, epsilon: float) -> Float64s:
+    for token in range(len(x)):
+        row = x[token]
+        _round(row, BITS)
+        mean = _sum(row) / len(row)
+        factor = 1 / np.sqrt(max(_sum_squares(row) / len(row) - mean * mean, 0.0) + epsilon)
+        for i in range(len(row)):
+            row[i] = (row[i] - mean) * factor * gain[i] + bias[i]
+        _round(row, BITS)
+    return x
+
+
+@_compile
+def rms_norm(x: Float64s, gain: Float64s, epsilon: float) -> Float64s:
+    y = x.copy()
+    for token in range(len(x)):
+        given, row = x[token], y[token]
+        _round(row, BITS)
+        factor = 1 / np.sqrt(_sum_squares(row) / len(row) + epsilon)
+        for i in range(len(row)):
+            row[i] = given[i] * factor * gain[i]
+        _round(row, BITS)
+    return y
+
+
+@_compile
+def rotate(x: Float64s, heads: int, cos: Float64s, sin: Float64s) -> None:
+    half = x.shape[2] // 2
+    for token in range(len(x)):
+        c, s = cos[token], sin[token]
+        for head in range(heads):
+            a, b = x[token, head, :half], x[token, head, half:]
+            for i in range(half):
+                a[i], b[i] = a[i] * c[i] - b[i] * s[i], b[i] * c[i] + a[i] * s[i]
+
+
+@_compile
+def _round_rows(x: Float64s, bits: int) -> Float64s:
+    for token in range(len(x)):
+        _round(x[token], bits)
+    return x
+
+
+@_compile
+def _gelu(x: Float64s, table: LookupTable) -> Float64s:
+    for token in range(len(x)):
+        row = x[token]
+        for i in range(len(row)):
+            row[i] *= table.values[_place(row[i], table.low, table.high)]
+        _round(row, BITS)
+    return x
+
+
+@_compile
+def _swiglu(x: Float64s, table: LookupTable, y: Float64s) -> Float64s:
+    half = y.shape[1]
+    for token in range(len(x)):
+        gate, up, row = x[token, :half], x[token, half:], y[token]
+        for i in range(half):
+            row[i] = table.values[_place(gate[i], table.low, table.high)] * gate[i] * up[i]
+        _round(row, BITS)
+    return y
+
+
+@_compile
+def _softmax(
+    x: Float64s, factor: float, scales: Float64s, seen: int, table: LookupTable
+) -> Float64s:
+    totals = np.empty(x.shape[:3])
+    for group, head, query in np.ndindex(totals.shape):
+        whole, scale = x[group, head, query], scales[group]
+        row = whole[: seen + query]
+        top, total = _largest(row), 0.0
+        for i in range(len(row)):
+            weight = table.values[_place((row[i] - top) * factor, table.low, table.high)]
+            row[i] = weight * scale[i]
+            total += weight
+        _round(row, BITS)
+        whole[len(row) :] = 0.0
+        totals[group, head, query] = total
+    return totals
+
+
+@_compile
+def _place(value: float, low: float, high: float) -> np.uint32:
+    return np.uint32(np.int32(min(max(value, low), high) * STEPS + (0.5 - low * STEPS)))
+
+
+@_compile
+def _round(row: Float64s, bits: int) -> None:
+    shift = _bound(row) * (3 << (51 - bits))
+    for i in range(len(row)):
+        row[i] = (row[i] + shift) - shift
+
+
+@_any_order
+def _bound(row: Float64s) -> float:
+    top = BOUND_MIN
+    for i in range(len(row)):
+        top = max(top, abs(row[i]))
+    return 2 * float(np.int64(np.float64(top).view(np.int64) & _EXPONENT).view(np.float64))
+
+
+@_any_order
+def _largest(row: Float64s) -> float:
+    top: float = row[0]
+    for i in range(len(row)):
+        top = max(top, row[i])
+    return top
+
+
+@_any_order
+def _sum(row: Float64s) -> float:
+    total = 0.0
+    for i in range(len(row)):
+        total += row[i]
+    return total
+
+
+@_any_order
+def _sum_squares(row: Float64s) -> float:
+    total = 0.0
+    for i in range(len(row)):
+        total += row[i] * row[i]
+    return total
+
+
+@_any_order
+def _multiply_few(x: Float64s, weights: Words) -> Float64s:
+    y = np.empty((len(x), len(weights)))
+    for output in range(len(weights)):
+        words = weights[output]
+        for token in range(len(x)):
+            row, total = x[token], 0.0
+            for i in range(len(row)):
+                total += row[i] * _value(words[i], weights.itemsize)
+            y[token, output] = total
+    return y
+
+
+@_compile
+def _widen(weights: Words, wide: Float64s) -> Float64s:
+    for output in range(len(weights)):
+        words, row = weights[output], wide[output]
+        for i in range(len(row)):
+            row[i] = _value(words[i], weights.itemsize)
+    return wide
+
+
+@_compile
+def _value(word: int, size: int) -> np.float64:
+    return np.float64(np.uint32(word << 16 if size == 2 else word).view(np.float32))

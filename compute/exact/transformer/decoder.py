@@ -1,0 +1,169 @@
+"""Llama (Touvron et al. 2023), with grouped keys and the stretched positions of Llama 3.1."""
+
+from collections.abc import Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+import numpy as np
+
+from compute.exact.quantize import Float64s
+from compute.exact.transformer.architecture import Architecture
+from compute.exact.transformer.functions import cos_sin, log, rope_speeds
+from compute.exact.transformer.layers import (
+    BATCH_TOKENS,
+    Kernels,
+    KeyValues,
+    Linear,
+    Tensors,
+    Tokens,
+    WeightReader,
+    attend,
+    batches,
+    round_heads,
+)
+from p2p_aios.errors import require
+
+LOGITS_MAX: Final = 1 << 24
+"""Most logits that are in memory at once. The result does not depend on this number."""
+
+
+@dataclass(frozen=True, slots=True)
+class _DecoderLayer:
+    heads_norm: Float64s
+    heads: Linear
+    """Queries, keys and values."""
+    mix: Linear
+    up_norm: Float64s
+    up: Linear
+    """The gate, and what it lets through."""
+    down: Linear
+
+
+class KeyValueCache:
+    """What one decoder has calculated for the beginning of a sequence. It changes no result."""
+
+    def __init__(self) -> None:
+        self.tokens: list[int] = []
+        self._layers: dict[int, list[Float64s]] = {}
+
+    def extend(self, layer: int, new: KeyValues) -> KeyValues:
+        """Store what follows `tokens`, and give all."""
+        parts = [new.keys, new.values, new.scales]
+        start = len(self.tokens)
+        end = start + new.scales.shape[1]
+        held = self._layers.get(layer) or [part[:, :0] for part in parts]
+        if held[0].shape[1] < end:
+            grown = [np.empty((len(part), 2 * end, *part.shape[2:])) for part in parts]
+            for larger, old in zip(grown, held, strict=True):
+                larger[:, :start] = old[:, :start]
+            held = self._layers[layer] = grown
+        for whole, part in zip(held, parts, strict=True):
+            whole[:, start:end] = part
+        return KeyValues(*(whole[:, :end] for whole in held))
+
+
+class Decoder:
+    """Its methods raise as `Architecture.check_tokens`."""
+
+    def __init__(self, architecture: Architecture, tensors: Tensors, kernels: Kernels) -> None:
+        """Raises Invalid(`pretrained_unsupported`)."""
+        self.architecture, self._kernels = architecture, kernels
+        read = WeightReader(kernels, tensors)
+        rope = require(architecture.rope, "a decoder has rotary positions")
+        self._speeds = rope_speeds(rope, architecture.head_width)
+        self._output = read.linear(
+            "lm_head" if architecture.has_own_output else "model.embed_tokens"
+        )
+        self._words = read.embedding("model.embed_tokens")
+        self._norm = read.vector("model.norm.weight")
+        self._layers = [
+            _read_layer(read, f"model.layers.{number}") for number in range(architecture.layers)
+        ]
+
+    def next_logits(self, tokens: Tokens, cache: KeyValueCache) -> Float64s:
+        """The logits of the token after these: (vocabulary,). The cache then holds the tokens."""
+        self.architecture.check_tokens(tokens)
+        shared = zip(cache.tokens, tokens[:-1], strict=False)
+        known = next((at for at, (a, b) in enumerate(shared) if a != b), len(tokens) - 1)
+        del cache.tokens[known:]
+        while new := list(tokens[len(cache.tokens) :][:BATCH_TOKENS]):
+            x = self._hidden([new], cache)
+            cache.tokens += new
+        return next(self._logits(x[-1:])).ravel()
+
+    def logits(self, tokens: Tokens, first: int = 0) -> Iterator[Float64s]:
+        """The logits of what follows each token from `first` on, some rows at a time."""
+        self.architecture.check_tokens(tokens)
+        return self._logits(self._hidden([tokens])[first:])
+
+    def losses(self, sequences: Sequence[Tokens]) -> list[Float64s]:
+        """For each sequence, the cross-entropy of each token but the first."""
+        for tokens in sequences:
+            self.architecture.check_tokens(tokens)
+        found: dict[int, Float64s] = {}
+        for batch in batches(sequences):
+            chosen = [sequences[number] for number in batch]
+            labels, losses = np.roll(np.concatenate(chosen), -1), []
+            for logits in self._logits(self._hidden(chosen)):
+                losses.append(self._cross_entropy(logits, labels[: len(logits)]))
+                labels = labels[len(logits) :]
+            parts = np.split(np.concatenate(losses), np.cumsum([len(own) for own in chosen])[:-1])
+            found |= {number: part[:-1] for number, part in zip(batch, parts, strict=True)}
+        return [found[number] for number in range(len(sequences))]
+
+    def _cross_entropy(self, logits: Float64s, labels: np.ndarray) -> Float64s:
+        gaps = logits.max(-1) - logits[np.arange(len(labels)), labels]
+        size = logits.shape[1]
+        totals = self._kernels.softmax(logits[None, None], 1.0, np.ones((1, size)), size)
+        result: Float64s = log(totals.ravel()) + gaps
+        return result
+
+    def _logits(self, x: Float64s) -> Iterator[Float64s]:
+        x = self._kernels.rms_norm(x, self._norm, self.architecture.epsilon)
+        step = LOGITS_MAX // self.architecture.vocabulary
+        return (self._output(x[start : start + step]) for start in range(0, len(x), step))
+
+    def _hidden(self, sequences: Sequence[Tokens], cache: KeyValueCache | None = None) -> Float64s:
+        """With a cache, there is one sequence, and it follows the tokens of the cache."""
+        kernels, sizes = self._kernels, self.architecture
+        lengths = [len(tokens) for tokens in sequences]
+        places = np.concatenate([np.arange(length) for length in lengths])
+        places += 0 if cache is None else len(cache.tokens)
+        cos, sin = cos_sin(places[:, np.newaxis] * self._speeds)
+        x = kernels.round_rows(self._words[np.concatenate(sequences)].astype(np.float64))
+        for number, layer in enumerate(self._layers):
+            heads = layer.heads(kernels.rms_norm(x, layer.heads_norm, sizes.epsilon))
+            heads = heads.reshape(len(x), -1, sizes.head_width)
+            kernels.rotate(heads, sizes.heads + sizes.key_heads, cos, sin)
+            x += layer.mix(self._attention(heads, lengths, cache, number))
+            gated = layer.up(kernels.rms_norm(x, layer.up_norm, sizes.epsilon))
+            x += layer.down(kernels.swiglu(gated))
+        return x
+
+    def _attention(
+        self, heads: Float64s, lengths: Sequence[int], cache: KeyValueCache | None, layer: int
+    ) -> Float64s:
+        first_key, groups = self.architecture.heads, self.architecture.key_heads
+        first_value = first_key + groups
+        scales = round_heads(self._kernels, heads, first_value)
+        start = 0
+        for length in lengths:
+            own = slice(start, start := start + length)
+            x = heads[own].swapaxes(0, 1)
+            seen = KeyValues(x[first_key:first_value], x[first_value:], scales[own].T)
+            if cache is not None:
+                seen = cache.extend(layer, seen)
+            queries = x[:first_key].reshape(groups, -1, *x.shape[1:], copy=False)
+            attend(self._kernels, queries, seen, is_causal=True)
+        return self._kernels.round_rows(heads[:, :first_key].copy().reshape(len(heads), -1))
+
+
+def _read_layer(read: WeightReader, at: str) -> _DecoderLayer:
+    return _DecoderLayer(
+        read.vector(f"{at}.input_layernorm.weight"),
+        read.linear(*(f"{at}.self_attn.{name}_proj" for name in "qkv")),
+        read.linear(f"{at}.self_attn.o_proj"),
+        read.vector(f"{at}.post_attention_layernorm.weight"),
+        read.linear(f"{at}.mlp.gate_proj", f"{at}.mlp.up_proj"),
+        read.linear(f"{at}.mlp.down_proj"),
+    )

@@ -1,0 +1,112 @@
+"""BERT (Devlin et al. 2019), and those with its layers: MiniLM and DistilBERT."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from itertools import groupby
+
+import numpy as np
+
+from compute.exact.quantize import Float64s
+from compute.exact.transformer.architecture import BOUND_MIN, Architecture
+from compute.exact.transformer.layers import (
+    Kernels,
+    KeyValues,
+    Linear,
+    Tensors,
+    Tokens,
+    WeightReader,
+    attend,
+    batches,
+    round_heads,
+)
+
+_Norm = tuple[Float64s, Float64s]
+"""Gain and bias."""
+
+
+@dataclass(frozen=True, slots=True)
+class _EncoderLayer:
+    heads: Linear
+    """Queries, keys and values."""
+    mix: Linear
+    mix_norm: _Norm
+    up: Linear
+    down: Linear
+    down_norm: _Norm
+
+
+class Encoder:
+    def __init__(self, architecture: Architecture, tensors: Tensors, kernels: Kernels) -> None:
+        """Raises Invalid(`pretrained_unsupported`)."""
+        self.architecture, self._kernels = architecture, kernels
+        read = WeightReader(kernels, tensors)
+        self._words = read.embedding("embeddings.word_embeddings")
+        self._places = read.embedding("embeddings.position_embeddings").astype(np.float64)
+        if architecture.token_types:
+            self._places += read.embedding("embeddings.token_type_embeddings")[0].astype(np.float64)
+        self._norm = _read_norm(read, "embeddings")
+        self._layers = [
+            _read_layer(read, f"encoder.layer.{number}") for number in range(architecture.layers)
+        ]
+
+    def embed(self, sequences: Sequence[Tokens]) -> Float64s:
+        """For each sequence, the mean of its last layer, scaled to length 1: (sequences, width).
+
+        Raises as `Architecture.check_tokens`.
+        """
+        for tokens in sequences:
+            self.architecture.check_tokens(tokens)
+        sums = np.empty((len(sequences), self.architecture.width))
+        for batch in batches(sequences):
+            lengths = [len(sequences[number]) for number in batch]
+            x = self._hidden([sequences[number] for number in batch])
+            for number, own in zip(batch, np.split(x, np.cumsum(lengths[:-1])), strict=True):
+                sums[number] = self._kernels.round_rows(own.T.copy()).sum(-1)
+        sums = self._kernels.round_rows(sums)
+        norms = np.maximum(np.sqrt(np.vecdot(sums, sums)), BOUND_MIN)
+        result: Float64s = sums / norms[:, np.newaxis] + 0.0  # the sum turns -0.0 into 0.0
+        return result
+
+    def _hidden(self, sequences: Sequence[Tokens]) -> Float64s:
+        kernels, epsilon = self._kernels, self.architecture.epsilon
+        lengths = [len(tokens) for tokens in sequences]
+        x = self._words[np.concatenate(sequences)].astype(np.float64)
+        x += np.concatenate([self._places[:length] for length in lengths])
+        x = kernels.layer_norm(x, *self._norm, epsilon)
+        for layer in self._layers:
+            y = layer.mix(self._attention(layer.heads(x), lengths))
+            y += x
+            x = kernels.layer_norm(y, *layer.mix_norm, epsilon)
+            y = layer.down(kernels.gelu(layer.up(x)))
+            y += x
+            x = kernels.layer_norm(y, *layer.down_norm, epsilon)
+        return x
+
+    def _attention(self, x: Float64s, lengths: Sequence[int]) -> Float64s:
+        """Neighbours of equal length are calculated together."""
+        count, width = self.architecture.heads, self.architecture.head_width
+        scales = round_heads(self._kernels, x.reshape(len(x), -1, width), 2 * count)
+        start = 0
+        for length, equals in groupby(lengths):
+            own = slice(start, start := start + length * len(list(equals)))
+            heads = x[own].reshape(-1, length, 3, count, width)
+            queries, keys, values = heads.transpose(2, 0, 3, 1, 4)
+            seen = KeyValues(keys, values, scales[own].reshape(-1, length, count).mT)
+            attend(self._kernels, queries[:, :, np.newaxis], seen, is_causal=False)
+        return self._kernels.round_rows(x[:, : count * width].copy())
+
+
+def _read_layer(read: WeightReader, at: str) -> _EncoderLayer:
+    heads = (f"{at}.attention.self.{name}" for name in ("query", "key", "value"))
+    return _EncoderLayer(
+        read.linear(*heads, has_bias=True),
+        read.linear(f"{at}.attention.output.dense", has_bias=True),
+        _read_norm(read, f"{at}.attention.output"),
+        read.linear(f"{at}.intermediate.dense", has_bias=True),
+        read.linear(f"{at}.output.dense", has_bias=True),
+        _read_norm(read, f"{at}.output"),
+    )
+
+
+def _read_norm(read: WeightReader, at: str) -> _Norm:
+    return read.vector(f"{at}.LayerNorm.weight"), read.vector(f"{at}.LayerNorm.bias")

@@ -1,0 +1,99 @@
+"""Each step of a pass, in numpy. This module defines the result; faster code must equal it.
+
+Unless a step says otherwise, it takes a contiguous matrix with one row for each token, may
+overwrite it, and gives rounded rows.
+"""
+
+import numpy as np
+
+from compute.exact.quantize import Float64s
+from compute.exact.transformer.architecture import BITS, BOUND_MIN
+from compute.exact.transformer.functions import EXP, NORMAL_CDF, SIGMOID
+
+
+def bounds(x: Float64s) -> Float64s:
+    """For each row, the lowest power of two above all its absolute values: (rows,)."""
+    top = np.maximum(x.max(-1, initial=BOUND_MIN), -x.min(-1))
+    result: Float64s = np.ldexp(1.0, np.frexp(top)[1])
+    return result
+
+
+def round_rows(x: Float64s, bits: int = BITS) -> Float64s:
+    """Round each row to multiples of its bound / 2^bits, ties to even."""
+    # The last bit of this number is that multiple, so the addition rounds.
+    shift = bounds(x)[..., np.newaxis] * (3 << (51 - bits))
+    x += shift
+    x -= shift
+    return x
+
+
+def store(weights: Float64s) -> Float64s:
+    """Rounded weights, in the form that `multiply` takes."""
+    return weights
+
+
+def multiply(x: Float64s, weights: Float64s, out: Float64s) -> None:
+    """out = x · weightsᵀ, for rounded rows. It is exact, and is not rounded."""
+    np.matmul(x, weights.T, out=out)
+
+
+def layer_norm(x: Float64s, gain: Float64s, bias: Float64s, epsilon: float) -> Float64s:
+    x = round_rows(x)
+    mean = x.sum(-1) / x.shape[-1]
+    variance = np.maximum(np.vecdot(x, x) / x.shape[-1] - mean * mean, 0.0)
+    x -= mean[:, np.newaxis]
+    x *= (1 / np.sqrt(variance + epsilon))[:, np.newaxis]
+    x *= gain
+    x += bias
+    return round_rows(x)
+
+
+def rms_norm(x: Float64s, gain: Float64s, epsilon: float) -> Float64s:
+    """It leaves x as it is."""
+    y = round_rows(x.copy())
+    factor = 1 / np.sqrt(np.vecdot(y, y) / x.shape[-1] + epsilon)
+    np.multiply(x, factor[:, np.newaxis], out=y)
+    y *= gain
+    return round_rows(y)
+
+
+def gelu(x: Float64s) -> Float64s:
+    x *= NORMAL_CDF.at(x)
+    return round_rows(x)
+
+
+def swiglu(x: Float64s) -> Float64s:
+    """SiLU of the first half of each row, times its second half."""
+    gate, up = np.split(x, 2, axis=-1)
+    y = SIGMOID.at(gate)
+    y *= gate
+    y *= up
+    return round_rows(y)
+
+
+def rotate(x: Float64s, heads: int, cos: Float64s, sin: Float64s) -> None:
+    """Turn the first heads of each token in place, without rounding.
+
+    x: (tokens, all heads, head width); cos, sin: (tokens, head width / 2).
+    """
+    a, b = np.split(x[:, :heads], 2, axis=-1)
+    cos, sin = cos[:, np.newaxis], sin[:, np.newaxis]
+    a[:], b[:] = a * cos - b * sin, b * cos + a * sin
+
+
+def softmax(x: Float64s, factor: float, scales: Float64s, seen: int) -> Float64s:
+    """Overwrite x with the rounded rows of exp((x - max) · factor) · scales. Gives the sums of
+    these exponentials, by which the caller divides.
+
+    x: (groups, heads, queries, keys); scales: (groups, keys); result: (groups, heads, queries).
+    seen: the keys that the first query sees. Each further query sees one more.
+    """
+    queries, keys = x.shape[-2:]
+    if seen < keys:
+        np.copyto(x, -np.inf, where=np.arange(keys) >= seen + np.arange(queries)[:, np.newaxis])
+    x -= x.max(-1, keepdims=True)
+    x *= factor
+    weights = EXP.at(x)
+    round_rows(np.multiply(weights, scales[:, np.newaxis, np.newaxis], out=x))
+    totals: Float64s = weights.sum(-1)
+    return totals

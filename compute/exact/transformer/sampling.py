@@ -1,0 +1,103 @@
+"""Choosing tokens by a seed, and repeating an answer in one pass."""
+
+import hashlib
+from collections.abc import Iterator
+from dataclasses import dataclass
+from itertools import chain
+from typing import Final
+
+import numpy as np
+
+from compute.exact.quantize import Float64s
+from compute.exact.transformer.decoder import Decoder, KeyValueCache
+from compute.exact.transformer.functions import EXP
+from compute.exact.transformer.layers import Tokens
+from p2p_aios.errors import Invalid
+
+SEED_MAX: Final = (1 << 53) - 1
+"""A number of JSON holds it in every language."""
+TEMPERATURE_MAX: Final = 100
+_GREEDY_BELOW: Final = 1e-6
+_DRAW_BYTES: Final = 6
+
+
+@dataclass(frozen=True, slots=True)
+class TokenSampling:
+    """Raises Invalid(`sampling_malformed`)."""
+
+    temperature: float = 0.0
+    """At 0, the token with the largest logit is taken, and the first of equal ones."""
+    top_p: float = 1.0
+    """Draw among the likeliest tokens that have this probability together, and their equals."""
+    seed: int = 0
+
+    def __post_init__(self) -> None:
+        for name, value, highest in (
+            ("temperature", self.temperature, TEMPERATURE_MAX),
+            ("top_p", self.top_p, 1),
+            ("seed", self.seed, SEED_MAX),
+        ):
+            if not 0 <= value <= highest:
+                raise Invalid("sampling_malformed", f"{name} must be from 0 to {highest}")
+
+    def choose(self, logits: Float64s, position: int) -> int:
+        """position: of the token in its sequence."""
+        if self.temperature < _GREEDY_BELOW:
+            return int(logits.argmax())
+        weights = EXP.at((logits - logits.max()) / self.temperature)
+        if self.top_p < 1:
+            ranked = np.sort(weights)[::-1]
+            sums = np.cumsum(ranked)
+            weights[weights < ranked[np.searchsorted(sums, self.top_p * sums[-1])]] = 0
+        sums = np.cumsum(weights)
+        named = b"aios/sampling" + self.seed.to_bytes(8, "big") + position.to_bytes(4, "big")
+        draw = int.from_bytes(hashlib.sha256(named).digest()[:_DRAW_BYTES], "big")
+        return int(np.searchsorted(sums, sums[-1] * (draw / (1 << 8 * _DRAW_BYTES)), side="right"))
+
+
+@dataclass(frozen=True, slots=True)
+class ChosenToken:
+    token: int
+    digest: bytes
+    """SHA-256 of the logits of the answer up to this token, as little-endian float64."""
+
+
+def generate(
+    decoder: Decoder, prompt: Tokens, sampling: TokenSampling, cache: KeyValueCache
+) -> Iterator[ChosenToken]:
+    """The tokens after the prompt, until the context is full. Raises as the decoder."""
+    decoder.architecture.check_tokens(prompt, before=1)
+    tokens = list(prompt)
+    places = range(len(prompt), decoder.architecture.context)
+    for chosen in _choose_all(
+        (decoder.next_logits(tokens, cache) for _ in places), places, sampling
+    ):
+        tokens.append(chosen.token)
+        yield chosen
+
+
+def repeat(
+    decoder: Decoder, prompt: Tokens, answer: Tokens, sampling: TokenSampling
+) -> list[ChosenToken]:
+    """What `generate` chooses at each place of the answer, from one pass over all tokens.
+
+    The answer is the model's if these are its tokens. Raises as the decoder.
+    """
+    decoder.architecture.check_tokens(prompt)
+    decoder.architecture.check_tokens(answer, before=len(prompt))
+    logits = chain.from_iterable(decoder.logits([*prompt, *answer[:-1]], len(prompt) - 1))
+    return list(_choose_all(logits, range(len(prompt), len(prompt) + len(answer)), sampling))
+
+
+def _choose_all(
+    logits: Iterator[Float64s], places: range, sampling: TokenSampling
+) -> Iterator[ChosenToken]:
+    trail = hashlib.sha256()
+    for row, place in zip(logits, places, strict=True):
+        trail.update(canonical(row))
+        yield ChosenToken(sampling.choose(row, place), trail.digest())
+
+
+def canonical(values: Float64s) -> bytes:
+    """The bytes to hash. An exact sum may be 0.0 or -0.0, and the addition makes both 0.0."""
+    return (values + 0.0).astype("<f8", copy=False).tobytes()

@@ -1,0 +1,161 @@
+"""Reads config.json. What would change the calculation, and is not built, is refused by name.
+
+Other keys are ignored, as transformers does. Absent keys have the defaults of transformers.
+"""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from compute.exact.transformer.architecture import TERMS_MAX, Architecture, Rope, unsupported
+from p2p_aios.documents import (
+    FileMalformed,
+    FileMissing,
+    FileUnreadable,
+    decode_text,
+    read_file,
+    read_json,
+)
+from p2p_aios.errors import Invalid
+
+SETTINGS_BYTES_MAX: Final = 16 << 20
+FAMILIES: Final = ("bert", "distilbert", "llama")
+_SHOWN_CHARS: Final = 40
+
+
+@dataclass(frozen=True, slots=True)
+class _Config:
+    values: Mapping[str, Any]
+
+    def count(self, key: str, default: int) -> int:
+        value = default if self.values.get(key) is None else self.values[key]
+        if type(value) is not int or not 0 < value < 1 << 63:
+            raise malformed(f"{key} in config.json must be a whole number above 0")
+        return value
+
+    def number(self, key: str, default: float | None = None) -> float:
+        value = self.values.get(key, default)
+        try:
+            return float(str(value) if not isinstance(value, str) else "")
+        except ValueError:
+            raise malformed(f"{key} in config.json must be a number") from None
+
+    def choice(self, key: str, *built: Any) -> Any:
+        """The first of the values that are built is the default."""
+        value = built[0] if self.values.get(key) is None else self.values[key]
+        if value not in built:
+            raise unsupported(f"its {key} is {_shown(value)}, not {' or '.join(map(str, built))}")
+        return value
+
+
+def read_config(path: Path) -> Architecture:
+    """Raises Invalid: `pretrained_malformed`, `pretrained_unsupported`."""
+    config = _Config(read_settings(path))
+    family = config.values.get("model_type")
+    if family not in FAMILIES:
+        raise unsupported(f"its architecture is {_shown(family)}, not {' or '.join(FAMILIES)}")
+    if config.values.get("auto_map"):
+        raise unsupported("it brings code of its own (auto_map), which AIOS never runs")
+    if config.values.get("quantization_config"):
+        raise unsupported("it is quantized; use the model from which it was made")
+    if family == "llama":
+        return _llama(config)
+    return _bert(config) if family == "bert" else _distilbert(config)
+
+
+def read_settings(path: Path | None) -> dict[str, Any]:
+    """A JSON object of a model; empty for None. Raises Invalid(`pretrained_malformed`)."""
+    if path is None:
+        return {}
+    try:
+        settings = read_json(path, SETTINGS_BYTES_MAX)
+    except (FileMalformed, FileMissing, FileUnreadable) as fault:
+        raise malformed(f"{path.name}: {fault}") from None
+    if not isinstance(settings, dict):
+        raise malformed(f"{path.name} is no JSON object")
+    return settings
+
+
+def read_text(path: Path, bytes_max: int = SETTINGS_BYTES_MAX) -> str:
+    """Raises Invalid(`pretrained_malformed`)."""
+    try:
+        return decode_text(read_file(path, bytes_max))
+    except (FileMalformed, FileMissing, FileUnreadable) as fault:
+        raise malformed(f"{path.name}: {fault}") from None
+
+
+def malformed(why: str) -> Invalid:
+    return Invalid("pretrained_malformed", f"the model's files cannot be used: {why}")
+
+
+def _bert(config: _Config) -> Architecture:
+    config.choice("hidden_act", "gelu")
+    config.choice("position_embedding_type", "absolute")
+    config.choice("is_decoder", False)
+    return _encoder(
+        config,
+        config.count("num_hidden_layers", 12),
+        config.count("hidden_size", 768),
+        config.count("intermediate_size", 3072),
+        config.count("num_attention_heads", 12),
+        config.number("layer_norm_eps", 1e-12),
+        config.count("type_vocab_size", 2),
+    )
+
+
+def _distilbert(config: _Config) -> Architecture:
+    config.choice("activation", "gelu")
+    layers, width = config.count("n_layers", 6), config.count("dim", 768)
+    inner, heads = config.count("hidden_dim", 3072), config.count("n_heads", 12)
+    return _encoder(config, layers, width, inner, heads, epsilon=1e-12, types=0)
+
+
+def _encoder(
+    config: _Config, layers: int, width: int, inner: int, heads: int, epsilon: float, types: int
+) -> Architecture:
+    sizes = config.count("vocab_size", 30522), config.count("max_position_embeddings", 512)
+    return Architecture(
+        *sizes, layers, width, inner, heads, heads, width // heads, epsilon, token_types=types
+    )
+
+
+def _llama(config: _Config) -> Architecture:
+    config.choice("hidden_act", "silu")
+    config.choice("attention_bias", False)
+    config.choice("mlp_bias", False)
+    config.choice("partial_rotary_factor", 1)
+    width, heads = config.count("hidden_size", 4096), config.count("num_attention_heads", 32)
+    return Architecture(
+        vocabulary=config.count("vocab_size", 32000),
+        context=min(config.count("max_position_embeddings", 2048), TERMS_MAX),
+        layers=config.count("num_hidden_layers", 32),
+        width=width,
+        inner=config.count("intermediate_size", 11008),
+        heads=heads,
+        key_heads=config.count("num_key_value_heads", heads),
+        head_width=config.count("head_dim", max(1, width // heads)),
+        epsilon=config.number("rms_norm_eps", 1e-6),
+        rope=_rope(config),
+        has_own_output=not config.choice("tie_word_embeddings", False, True),
+    )
+
+
+def _rope(config: _Config) -> Rope:
+    """Version 5 of transformers writes `rope_parameters`; older ones wrote `rope_scaling`."""
+    given = config.values.get("rope_scaling") or config.values.get("rope_parameters") or {}
+    if not isinstance(given, dict):
+        raise malformed("the settings of rope in config.json must be an object")
+    rope = _Config({"rope_type": given.get("type"), **given})
+    rope.choice("partial_rotary_factor", 1)
+    theta = rope.number("rope_theta", config.number("rope_theta", 1e4))
+    if rope.choice("rope_type", "default", "llama3") == "default":
+        return Rope(theta)
+    factors = (rope.number(name) for name in ("factor", "low_freq_factor", "high_freq_factor"))
+    longest = config.count("max_position_embeddings", 2048)
+    factor, low, high = factors
+    return Rope(theta, factor, low, high, rope.count("original_max_position_embeddings", longest))
+
+
+def _shown(value: Any) -> str:
+    return "not named" if value is None else str(value)[:_SHOWN_CHARS]

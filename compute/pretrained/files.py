@@ -1,0 +1,145 @@
+"""Which files belong to a pretrained model, their hashes, and the exact model that they give."""
+
+import hashlib
+import os
+import re
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final, TypeVar
+
+from compute.exact.transformer.architecture import Architecture, unsupported
+from compute.exact.transformer.decoder import Decoder
+from compute.exact.transformer.encoder import Encoder
+from compute.exact.transformer.known import checked_kernels
+from compute.exact.transformer.layers import Kernels
+from compute.pretrained.config import malformed, read_config, read_settings
+from compute.pretrained.text import TOKENIZER, TextCoder
+from compute.pretrained.weights import open_tensors
+from p2p_aios.errors import Invalid, Unavailable
+
+_M = TypeVar("_M", Encoder, Decoder)
+_Fetch = Callable[[str], Path | None]
+SHARDS_MAX: Final = 256
+_OPTIONAL: Final = (
+    "tokenizer_config.json",
+    "special_tokens_map.json",
+    "chat_template.jinja",
+    "generation_config.json",
+)
+_WEIGHTS: Final = "model.safetensors"
+_INDEX: Final = "model.safetensors.index.json"
+_SHARD: Final = re.compile(r"\w[\w.-]{0,100}\.safetensors", re.ASCII)
+
+
+@dataclass(frozen=True, slots=True)
+class Pretrained:
+    folder: Path
+    commit: str | None
+    """Of the hub; None for a folder."""
+    architecture: Architecture
+    hashes: Mapping[str, str]
+    """The SHA-256 of each file that has an effect, by its name, in the order of the names."""
+    coder: TextCoder
+
+    @property
+    def id(self) -> str:
+        """The SHA-256 of what `sha256sum` prints for the files. Their place does not count."""
+        listing = "".join(f"{digest}  {name}\n" for name, digest in self.hashes.items())
+        return hashlib.sha256(listing.encode()).hexdigest()
+
+    @property
+    def weights(self) -> list[Path]:
+        return [self.folder / name for name in self.hashes if _SHARD.fullmatch(name)]
+
+    def load(self, kind: type[_M], kernels: Kernels | None = None) -> _M:
+        """Raises Invalid: `pretrained_misfit`, `pretrained_malformed`, `pretrained_unsupported`;
+        Unavailable: `arithmetic_differs`, `memory_exhausted`."""
+        if self.architecture.is_decoder != (kind is Decoder):
+            why = "is an encoder, and cannot chat" if kind is Decoder else "is no encoder"
+            raise Invalid("pretrained_misfit", f"this model {why}")
+        size = sum(path.stat().st_size for path in self.weights)
+        if size > os.sysconf("SC_PAGE_SIZE") * os.sysconf("SC_PHYS_PAGES"):
+            raise Unavailable(
+                "memory_exhausted", f"the weights need {size / 1e9:.1f} GB of memory, or more"
+            )
+        with open_tensors(self.weights, self.architecture) as tensors:
+            return kind(self.architecture, tensors, kernels or checked_kernels())
+
+
+def open_pretrained(
+    name: str | Path,
+    *,
+    renew: bool = False,
+    on_progress: Callable[[str, float], None] = lambda *_: None,
+) -> Pretrained:
+    """The model in this folder, or else the one with this name on Hugging Face.
+
+    name: for the hub, OWNER/NAME or OWNER/NAME@REVISION. It is downloaded once.
+    renew: get its newest commit, and mend files of the cache that are damaged.
+    on_progress: gets the name of a step, and which share of it is done.
+
+    Raises Invalid: `unknown_pretrained`, `pretrained_unsupported`, `pretrained_malformed`;
+    Unavailable(`hub_unavailable`); OSError.
+    """
+    folder = Path(name)
+    if name and os.path.isdir(folder):
+        return _read(folder, None, lambda file: _existing(folder / file), on_progress)
+    if isinstance(name, Path) or os.path.isfile(folder):
+        raise Invalid(
+            "unknown_pretrained", "a model is a folder with config.json, and this is no folder"
+        )
+    # Imported here: a folder needs no client of the hub.
+    from compute.pretrained.hub import Snapshot
+
+    snapshot = Snapshot(name, renew, on_progress)
+    pretrained = _read(snapshot.folder, snapshot.commit, snapshot.fetch, on_progress)
+    snapshot.remember()
+    return pretrained
+
+
+def _read(
+    folder: Path, commit: str | None, fetch: _Fetch, report: Callable[[str, float], None]
+) -> Pretrained:
+    """The weights come last, so that a model is refused before its long download."""
+    if (config := fetch("config.json")) is None:
+        raise malformed("there is no config.json, so this is no model of transformers")
+    architecture = read_config(config)
+    files = {name: path for name in (TOKENIZER, *_OPTIONAL) if (path := fetch(name))}
+    if TOKENIZER not in files:
+        raise unsupported(f"it has no {TOKENIZER}; `AutoTokenizer.save_pretrained` writes one")
+    files[config.name] = config
+    coder = TextCoder(files, architecture.vocabulary)
+    files |= _fetch_weights(fetch)
+    hashes = {}
+    for done, name in enumerate(sorted(files)):
+        report("checking the files", done / len(files))
+        with files[name].open("rb") as file:
+            hashes[name] = hashlib.file_digest(file, "sha256").hexdigest()
+    pretrained = Pretrained(folder, commit, architecture, hashes, coder)
+    with open_tensors(pretrained.weights, architecture):
+        return pretrained
+
+
+def _fetch_weights(fetch: _Fetch) -> dict[str, Path]:
+    if whole := fetch(_WEIGHTS):
+        return {_WEIGHTS: whole}
+    if (index := fetch(_INDEX)) is None:
+        raise unsupported(f"it has no {_WEIGHTS}; other formats can run code, and are not read")
+    places = read_settings(index).get("weight_map")
+    names = set(map(str, places.values())) if isinstance(places, dict) else set()
+    if not 0 < len(names) <= SHARDS_MAX or not all(map(_SHARD.fullmatch, names)):
+        raise malformed(f"{_INDEX} must name 1 to {SHARDS_MAX} safetensors files beside it")
+    files = {_INDEX: index}
+    for name in sorted(names):
+        if (shard := fetch(name)) is None:
+            raise malformed(f"{name} is missing")
+        files[name] = shard
+    return files
+
+
+def _existing(path: Path) -> Path | None:
+    """Raises Invalid(`pretrained_malformed`)."""
+    if os.path.lexists(path) and not path.is_file():
+        raise malformed(f"{path.name} is a link to nothing, or no regular file")
+    return path if path.is_file() else None

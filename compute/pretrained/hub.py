@@ -1,0 +1,210 @@
+"""Downloads files from Hugging Face into its cache, where transformers finds them, too.
+
+The hub's own library starts a file anew after an interruption. So it only gives the settings, the
+token and the connection, and this module fills the cache in its documented layout.
+"""
+
+import hashlib
+import logging
+import os
+import re
+import time
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
+from http import HTTPStatus
+from pathlib import Path
+from typing import BinaryIO, Final
+from urllib.parse import quote
+
+import httpx2
+import huggingface_hub
+from huggingface_hub import constants
+from huggingface_hub.errors import HfHubHTTPError, OfflineModeIsEnabled
+from huggingface_hub.utils import build_hf_headers  # type: ignore[attr-defined]
+
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.system.files import replace_file, try_lock
+
+DownloadReport = Callable[[str, float], None]
+"""Gets the name of a step, and which share of it is done."""
+TRIES_MAX: Final = 3
+"""Of requests in a row that bring no byte."""
+PAUSE_S: Final = 0.5
+_PART: Final = r"(?!.*(?:--|\.\.))\w[\w.-]{0,95}"
+_NAME: Final = re.compile(rf"({_PART}/{_PART})(?:@({_PART}))?", re.ASCII)
+_COMMIT: Final = re.compile(r"[0-9a-f]{40}")
+_ETAG: Final = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
+"""Git's hash of a small file, or the SHA-256 of a large one."""
+_REFUSALS: Final = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND)
+
+# Its log would print the server's words unescaped.
+logging.getLogger("huggingface_hub").setLevel(logging.ERROR)
+
+
+class Snapshot:
+    """The files of one commit. What the cache has is used without asking the hub.
+
+    Its methods raise Invalid(`unknown_pretrained`), Unavailable(`hub_unavailable`), and OSError.
+    """
+
+    def __init__(self, name: str, is_renewed: bool, report: DownloadReport) -> None:
+        """name: OWNER/NAME, or OWNER/NAME@REVISION.
+
+        is_renewed: ask for the newest commit, and check the files of the cache against it.
+        """
+        if not (named := _NAME.fullmatch(name)):
+            raise Invalid(
+                "unknown_pretrained",
+                "there is no such folder, and a model of Hugging Face is named OWNER/NAME",
+            )
+        self._repository, self._revision = named[1], named[2] or "main"
+        self._is_renewed, self._report = is_renewed, report
+        self._cache = Path(constants.HF_HUB_CACHE, "models--" + named[1].replace("/", "--"))
+        self._reference = self._cache / "refs" / self._revision
+        self.commit = self._cached_commit() or self._newest_commit()
+        self.folder = self._cache / "snapshots" / self.commit
+
+    def fetch(self, file: str) -> Path | None:
+        """None if the commit has no such file."""
+        path, absent = self.folder / file, self._cache / ".no_exist" / self.commit / file
+        if not self._is_renewed and (path.is_file() or absent.exists()):
+            return path if path.is_file() else None
+        found = self._ask(self.commit, file)
+        if found is None:
+            absent.parent.mkdir(parents=True, exist_ok=True)
+            absent.touch()
+            return None
+        etag, size = found.etag or "", found.size
+        if not _ETAG.fullmatch(etag) or size is None:
+            raise _unavailable(f"it names no hash or no size of {file}")
+        if not _has_hash(path, etag):
+            blob = self._cache / "blobs" / etag
+            with self._open_draft(etag, file) as draft:
+                if not _has_hash(blob, etag):
+                    self._download(file, draft, size)
+                    _keep(Path(draft.name), blob, file)
+                self.folder.mkdir(parents=True, exist_ok=True)
+                link = self._cache / "blobs" / f"{etag}.link"
+                link.unlink(missing_ok=True)
+                link.symlink_to(os.path.relpath(blob, self.folder))
+                link.replace(path)
+        return path
+
+    def remember(self) -> None:
+        """From now on the revision means this commit. Call it when all its files are here."""
+        if self._revision != self.commit and self._referenced() != self.commit:
+            self._reference.parent.mkdir(exist_ok=True)
+            replace_file(self._reference, self.commit.encode(), 0o666)
+
+    def _referenced(self) -> str:
+        is_there = self._reference.is_file()
+        return self._reference.read_text(errors="replace").strip() if is_there else ""
+
+    def _cached_commit(self) -> str | None:
+        commit = self._revision if _COMMIT.fullmatch(self._revision) else self._referenced()
+        is_there = _COMMIT.fullmatch(commit) and (self._cache / "snapshots" / commit).is_dir()
+        return commit if is_there and not self._is_renewed else None
+
+    def _newest_commit(self) -> str:
+        found = self._ask(self._revision, "config.json")
+        if found is None:
+            raise self._unknown()
+        if not _COMMIT.fullmatch(found.commit_hash or ""):
+            raise _unavailable("it names no commit")
+        return str(found.commit_hash)
+
+    def _ask(self, revision: str, file: str) -> huggingface_hub.HfFileMetadata | None:
+        try:
+            return huggingface_hub.get_hf_file_metadata(
+                self._url(revision, file), timeout=constants.HF_HUB_DOWNLOAD_TIMEOUT
+            )
+        except HfHubHTTPError as fault:
+            if fault.response.status_code == HTTPStatus.NOT_FOUND:
+                return None
+            raise self._refusal(fault.response.status_code) from None
+        except OfflineModeIsEnabled:
+            raise _unavailable(f"HF_HUB_OFFLINE is set, and the cache lacks {file}") from None
+        except (httpx2.HTTPError, httpx2.InvalidURL, UnicodeError) as fault:
+            # Their texts can hold the token, or the password of a proxy.
+            raise _unavailable(f"the request failed ({type(fault).__name__})") from None
+
+    @contextmanager
+    def _open_draft(self, etag: str, file: str) -> Iterator[BinaryIO]:
+        """What has arrived of a file. One process at a time has it."""
+        lock = self._cache.parent / ".locks" / self._cache.name / f"{etag}.lock"
+        path = self._cache / "blobs" / f"{etag}.incomplete"
+        for needed in (lock, path):
+            needed.parent.mkdir(parents=True, exist_ok=True)
+        with lock.open("ab") as held:
+            while not try_lock(held.fileno(), lock):
+                self._report(f"waiting for another download of {file}", 0)
+                time.sleep(PAUSE_S)
+            with path.open("ab") as draft:
+                yield draft
+            path.unlink(missing_ok=True)
+
+    def _download(self, file: str, draft: BinaryIO, size: int) -> None:
+        tries, why = 0, "it sent too little"
+        while (start := draft.tell()) < size:
+            if tries == TRIES_MAX:
+                raise _unavailable(f"{why}; the next try goes on from byte {start} of {file}")
+            time.sleep(PAUSE_S * tries)
+            try:
+                self._receive(file, draft, size)
+            except httpx2.HTTPError as fault:
+                why = f"the download failed ({type(fault).__name__})"
+            tries = 0 if draft.tell() > start else tries + 1
+        draft.flush()
+
+    def _receive(self, file: str, draft: BinaryIO, size: int) -> None:
+        """The client leaves the token out when it follows a redirection to another host."""
+        headers = build_hf_headers(headers={"Accept-Encoding": "identity"})
+        if draft.tell():
+            headers["Range"] = f"bytes={draft.tell()}-"
+        url, timeout_s = self._url(self.commit, file), constants.HF_HUB_DOWNLOAD_TIMEOUT
+        session = huggingface_hub.get_session()
+        with session.stream("GET", url, headers=headers, timeout=timeout_s) as response:
+            if response.status_code in _REFUSALS:
+                raise self._refusal(response.status_code)
+            response.raise_for_status()
+            # A server that ignores the range sends the beginning again.
+            at = draft.tell() if response.status_code == HTTPStatus.PARTIAL_CONTENT else 0
+            for chunk in response.iter_bytes():
+                draft.write(chunk[draft.tell() - at : size - at])
+                at += len(chunk)
+                self._report(f"downloading {file}", draft.tell() / size)
+                if at >= size:
+                    break
+
+    def _url(self, revision: str, file: str) -> str:
+        return f"{constants.ENDPOINT}/{self._repository}/resolve/{revision}/{quote(file)}"
+
+    def _refusal(self, status: int) -> Invalid | Unavailable:
+        return self._unknown() if status in _REFUSALS else _unavailable(f"it answers {status}")
+
+    def _unknown(self) -> Invalid:
+        return Invalid(
+            "unknown_pretrained",
+            f"there is no folder {self._repository}, and Hugging Face shows no model with this "
+            "name and revision; a private or gated one needs your token in HF_TOKEN",
+        )
+
+
+def _keep(draft: Path, blob: Path, file: str) -> None:
+    if not _has_hash(draft, blob.name):
+        draft.unlink()
+        raise _unavailable(f"{file} arrived with a wrong hash, and was deleted")
+    draft.replace(blob)
+
+
+def _has_hash(path: Path, etag: str) -> bool:
+    if not path.is_file():
+        return False
+    header = b"blob %d\0" % path.stat().st_size
+    digest = hashlib.sha1(header) if _COMMIT.fullmatch(etag) else hashlib.sha256()
+    with path.open("rb") as file:
+        return hashlib.file_digest(file, lambda: digest).hexdigest() == etag
+
+
+def _unavailable(why: str) -> Unavailable:
+    return Unavailable("hub_unavailable", f"cannot get the model from Hugging Face: {why}")

@@ -1,0 +1,78 @@
+"""Finds the tensors of an architecture in safetensors files."""
+
+import re
+from collections.abc import Iterator, Sequence
+from contextlib import ExitStack, contextmanager
+from pathlib import Path
+from typing import Any, Final
+
+import ml_dtypes  # noqa: F401  It gives numpy the bfloat16 that safetensors asks for.
+import safetensors
+
+from compute.exact.transformer.architecture import Architecture, unsupported
+from compute.exact.transformer.layers import Tensors
+from compute.pretrained.config import malformed
+
+_TYPES: Final = ("F32", "F16", "BF16")
+_LFS_POINTER: Final = b"version https://git-lfs"
+_ENCODER_NAMES: Final = (
+    (r"^(distil)?bert\.", ""),
+    (r"\.gamma$", ".weight"),
+    (r"\.beta$", ".bias"),
+    (r"^transformer\.", "encoder."),
+    (r"\.q_lin\.", ".self.query."),
+    (r"\.k_lin\.", ".self.key."),
+    (r"\.v_lin\.", ".self.value."),
+    (r"\.out_lin\.", ".output.dense."),
+    (r"\.sa_layer_norm\.", ".attention.output.LayerNorm."),
+    (r"\.ffn\.lin1\.", ".intermediate.dense."),
+    (r"\.ffn\.lin2\.", ".output.dense."),
+    (r"\.output_layer_norm\.", ".output.LayerNorm."),
+)
+"""From the names of models with a head, of early ones and of DistilBERT, to those of BertModel."""
+
+
+@contextmanager
+def open_tensors(files: Sequence[Path], architecture: Architecture) -> Iterator[Tensors]:
+    """Checks names, shapes and types at once. Other tensors, such as a head, are left out.
+
+    Raises Invalid: `pretrained_malformed`, `pretrained_unsupported`.
+    """
+    shapes = architecture.shapes()
+    found: dict[str, tuple[Any, str]] = {}
+    with ExitStack() as stack:
+        for path in files:
+            file = stack.enter_context(_open(path))
+            for stored in file.keys():  # noqa: SIM118
+                name = stored if architecture.is_decoder else _encoder_name(stored)
+                if name in found:
+                    raise malformed(f"the weights have the tensor {name} twice")
+                if name in shapes:
+                    _check(name, file.get_slice(stored), shapes[name])
+                    found[name] = file, stored
+        if missing := [name for name in shapes if name not in found]:
+            raise malformed(f"the weights lack the tensor {missing[0]}")
+        yield lambda name: found[name][0].get_tensor(found[name][1])
+
+
+def _open(path: Path) -> Any:
+    try:
+        return safetensors.safe_open(path, "numpy")
+    except safetensors.SafetensorError:
+        with path.open("rb") as file:
+            if file.read(len(_LFS_POINTER)) == _LFS_POINTER:
+                raise malformed(f"{path.name} is a pointer; run `git lfs pull`") from None
+        raise malformed(f"{path.name} is no safetensors file, or is not complete") from None
+
+
+def _encoder_name(name: str) -> str:
+    for old, new in _ENCODER_NAMES:
+        name = re.sub(old, new, name)
+    return name
+
+
+def _check(name: str, tensor: Any, shape: tuple[int, ...]) -> None:
+    if tensor.get_dtype() not in _TYPES:
+        raise unsupported(f"{name} is of the type {tensor.get_dtype()}, not {' or '.join(_TYPES)}")
+    if tuple(tensor.get_shape()) != shape:
+        raise malformed(f"by config.json, {name} must have the shape {list(shape)}")

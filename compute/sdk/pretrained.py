@@ -1,0 +1,127 @@
+"""Pretrained models, calculated so that every machine gets the same bits."""
+
+from collections.abc import Callable, Iterator, Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from compute.exact.quantize import Float64s
+from compute.exact.transformer import VERSION
+from compute.exact.transformer.decoder import Decoder, KeyValueCache
+from compute.exact.transformer.encoder import Encoder
+from compute.exact.transformer.sampling import ChosenToken, TokenSampling, generate, repeat
+from compute.pretrained.files import Pretrained, open_pretrained
+from compute.pretrained.text import ChatMessage
+from p2p_aios.errors import Invalid
+
+__all__ = ["Assistant", "ChatAnswer", "Embedder", "Pretrained", "TokenSampling", "open_pretrained"]
+
+GREEDY: Final = TokenSampling()
+ANSWER_TOKENS: Final = 256
+
+
+@dataclass(frozen=True, slots=True)
+class ChatAnswer:
+    text: str
+    is_complete: bool
+    """Whether the model has ended it, and not a limit."""
+    model: str
+    """Its id: the hash of its files."""
+    arithmetic: int
+    """The version of the exact pass."""
+    sampling: TokenSampling
+    prompt: tuple[int, ...]
+    tokens: tuple[int, ...]
+    """With the one that ends the answer."""
+    digest: str
+    """SHA-256 of all logits from which the tokens were chosen."""
+
+
+class Embedder:
+    """An encoder, such as MiniLM."""
+
+    def __init__(self, pretrained: Pretrained) -> None:
+        """Raises as `Pretrained.load`."""
+        self.pretrained, self._encoder = pretrained, pretrained.load(Encoder)
+
+    def embed(self, texts: Sequence[str]) -> tuple[Float64s, int]:
+        """A row of length 1 for each text, and how many texts were cut to fit the model.
+
+        Raises Invalid: `text_malformed`, `tokens_malformed`.
+        """
+        if isinstance(texts, str):
+            raise Invalid("text_malformed", "give a list of texts, also for one")
+        sequences, cut = self.pretrained.coder.encode_texts(
+            texts, self.pretrained.architecture.context
+        )
+        return self._encoder.embed(sequences), cut
+
+
+class Assistant:
+    """A decoder with a chat template, such as SmolLM2. Use it from one thread at a time."""
+
+    def __init__(self, pretrained: Pretrained) -> None:
+        """Raises as `Pretrained.load`."""
+        self.pretrained, self._decoder = pretrained, pretrained.load(Decoder)
+        self._cache = KeyValueCache()
+
+    def answer(
+        self,
+        messages: Sequence[ChatMessage],
+        sampling: TokenSampling = GREEDY,
+        tokens_max: int = ANSWER_TOKENS,
+        on_text: Callable[[str], None] = lambda _: None,
+    ) -> ChatAnswer:
+        """on_text: gets each new piece of the text.
+
+        Raises Invalid: `chat_malformed`, `text_malformed`, `chat_template_missing`,
+        `context_exceeded`, `sampling_malformed`, `pretrained_malformed`.
+        """
+        if tokens_max < 1:
+            raise Invalid("sampling_malformed", "an answer needs at least one token")
+        coder = self.pretrained.coder
+        prompt = coder.encode_chat(messages)
+        chosen: list[ChosenToken] = []
+
+        def tokens() -> Iterator[int]:
+            for step in generate(self._decoder, prompt, sampling, self._cache):
+                chosen.append(step)
+                if step.token in coder.stops:
+                    return
+                yield step.token
+                if len(chosen) >= tokens_max:
+                    return
+
+        text = ""
+        for piece in coder.decode_pieces(tokens()):
+            on_text(piece)
+            text += piece
+        return self._answer_of(text, sampling, prompt, chosen)
+
+    def check(self, messages: Sequence[ChatMessage], answer: ChatAnswer) -> bool:
+        """Whether all of this answer is what the model says to these messages. It takes one pass.
+
+        Raises as `answer`, for the messages.
+        """
+        coder, tokens = self.pretrained.coder, answer.tokens
+        prompt = coder.encode_chat(messages)
+        try:
+            chosen = repeat(self._decoder, prompt, tokens, answer.sampling)
+        except Invalid:
+            return False
+        text = "".join(coder.decode_pieces(token for token in tokens if token not in coder.stops))
+        is_one_answer = coder.stops.isdisjoint(tokens[:-1])
+        return is_one_answer and answer == self._answer_of(text, answer.sampling, prompt, chosen)
+
+    def _answer_of(
+        self, text: str, sampling: TokenSampling, prompt: list[int], chosen: list[ChosenToken]
+    ) -> ChatAnswer:
+        return ChatAnswer(
+            text,
+            chosen[-1].token in self.pretrained.coder.stops,
+            self.pretrained.id,
+            VERSION,
+            sampling,
+            tuple(prompt),
+            tuple(step.token for step in chosen),
+            chosen[-1].digest.hex(),
+        )

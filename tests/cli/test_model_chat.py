@@ -1,0 +1,66 @@
+"""`aios model chat` and `aios model pull`, with a tiny model."""
+
+import io
+import json
+import sys
+from dataclasses import asdict
+
+import pytest
+
+from compute.sdk.pretrained import Assistant, TokenSampling, open_pretrained
+from tests.compute.pretrained.tiny import BERT, write_pretrained
+
+pytestmark = pytest.mark.xdist_group("numba")
+DRAWN = ("--temperature", "3", "--seed", "4", "--max-tokens")
+
+
+@pytest.fixture
+def folder(tmp_path):
+    return str(write_pretrained(tmp_path / "base"))
+
+
+def type_in(monkeypatch, data, is_terminal=False):
+    monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(data)))
+    monkeypatch.setattr(sys.stdin, "isatty", lambda: is_terminal)
+
+
+def test_each_line_goes_on_with_the_chat(run, folder, monkeypatch):
+    type_in(monkeypatch, b"\xef\xbb\xbfone\r\n\r\ntwo")
+    ran = run("model", "chat", folder, "--system", "Be brief", *DRAWN, "5", "--json")
+    first, second = map(json.loads, ran.out.splitlines())
+    roles = ("system", "user", "assistant", "user")
+    texts = ("Be brief", "one", first["text"], "two")
+    chat = [{"role": role, "content": text} for role, text in zip(roles, texts, strict=True)]
+    expected = Assistant(open_pretrained(folder)).answer(chat, TokenSampling(3, 1, 4), 5)
+    assert second == json.loads(json.dumps(asdict(expected)))
+
+
+def test_a_terminal_obeys_nothing_of_an_answer(run, folder):
+    asked = ("model", "chat", folder, "-m", "Hi", *DRAWN, "100")
+    text, shown = run(*asked, "--json").json["text"], run(*asked)
+    assert {*text} & {*map(chr, range(14, 32))}
+    assert not {*shown.out} & {*map(chr, range(32))} - {*"\n\t"}
+    assert shown.err == "the answer was cut after 100 tokens: see --max-tokens\n"
+
+
+@pytest.mark.parametrize(
+    ("line", "code"), [(b"caf\xe9", "text_malformed"), (b"a" * 200, "context_exceeded")]
+)
+def test_a_wrong_line_ends_a_script_but_not_a_person_s_chat(run, folder, monkeypatch, line, code):
+    for is_terminal in (False, True):
+        type_in(monkeypatch, line + b"\nHi\n", is_terminal)
+        ran = run("model", "chat", folder, "--max-tokens", "2", "--json")
+        assert code in ran.out + ran.err
+        assert (ran.code, '"digest"' in ran.out) == (0 if is_terminal else 1, is_terminal)
+
+
+def test_pull_checks_a_folder_and_an_encoder_cannot_chat(run, tmp_path):
+    folder = str(write_pretrained(tmp_path / "bert", BERT))
+    told = run("model", "pull", folder, "--json").json
+    assert (told["id"], told["kind"], told["commit"]) == (
+        open_pretrained(folder).id,
+        "encoder",
+        None,
+    )
+    assert told["files"]["config.json"] in run("model", "pull", folder).out
+    assert "error [pretrained_misfit]" in run("model", "chat", folder, "-m", "Hi").err

@@ -1,0 +1,253 @@
+"""The exact pass of transformers gives the same bits, however it is calculated."""
+
+import math
+import os
+import platform
+import subprocess
+import sys
+from dataclasses import replace
+from fractions import Fraction
+from itertools import islice
+
+import ml_dtypes
+import numpy as np
+import pytest
+
+from compute.exact.transformer import compiled, functions, known, layers, reference
+from compute.exact.transformer import decoder as decoder_module
+from compute.exact.transformer.architecture import INNER_MAX, TERMS_MAX, WEIGHT_MAX, Rope
+from compute.exact.transformer.decoder import Decoder, KeyValueCache
+from compute.exact.transformer.encoder import Encoder
+from compute.exact.transformer.known import DECODER, ENCODER, seeded_tensors
+from compute.exact.transformer.layers import WeightReader
+from compute.exact.transformer.sampling import TokenSampling, canonical, generate, repeat
+from p2p_aios.errors import Invalid, Unavailable
+from tests.sources import ROOT
+
+pytestmark = pytest.mark.xdist_group("numba")
+VERSION_1 = "4317daac3240f7cdf1f5c3c03fe7916c3cb963f780d9273e12fe7ba41eab5ba6"
+both = pytest.mark.parametrize("kernels", [reference, compiled], ids=["numpy", "compiled"])
+
+
+def model(architecture, kernels=reference, change=lambda tensor: tensor):
+    tensors = seeded_tensors(architecture)
+    kind = Decoder if architecture.is_decoder else Encoder
+    return kind(architecture, lambda name: change(tensors[name]), kernels)
+
+
+def texts(seed, count=6):
+    random = np.random.default_rng(seed)
+    lengths = random.choice([1, 2, 5, 5, 17, 70, 96], count)
+    return [random.integers(0, 300, length).tolist() for length in lengths]
+
+
+def bits_of(built, sequences):
+    results = built.losses(sequences) if isinstance(built, Decoder) else built.embed(sequences)
+    assert all(np.isfinite(result).all() for result in results)
+    return [canonical(result) for result in results]
+
+
+@both
+def test_version_1_keeps_its_hash(kernels):
+    assert known.known_hash(kernels) == known.KNOWN_HASH == VERSION_1
+
+
+@pytest.mark.skipif(platform.machine() != "x86_64", reason="these are kernels for x86-64")
+@pytest.mark.parametrize("core", ["Prescott", "Nehalem", "Sandybridge", "Haswell"])
+def test_the_hash_is_equal_for_each_kernel_of_blas_and_two_threads(core):
+    program = (
+        "from compute.exact.transformer import known, reference; import threadpoolctl;"
+        "print(known.known_hash(reference), threadpoolctl.threadpool_info()[0]['architecture'])"
+    )
+    setting = {"OPENBLAS_CORETYPE": core, "OPENBLAS_NUM_THREADS": "2"}
+    if core == "Prescott":
+        setting["NPY_DISABLE_CPU_FEATURES"] = "X86_V3 X86_V4"
+    printed = subprocess.check_output(
+        [sys.executable, "-c", program], env=os.environ | setting, cwd=ROOT, text=True
+    )
+    assert printed.replace("Katmai", "Prescott").split() == [VERSION_1, core]
+
+
+@pytest.mark.parametrize("architecture", [ENCODER, DECODER], ids=["encoder", "decoder"])
+@pytest.mark.parametrize("seed", range(4))
+def test_a_result_depends_on_no_batch_block_or_kernel(architecture, seed, monkeypatch):
+    sequences = texts(seed)
+    built = model(architecture)
+    alone = [bits_of(built, [tokens])[0] for tokens in sequences]
+    assert bits_of(built, sequences[::-1]) == alone[::-1]
+    monkeypatch.setattr(layers, "BATCH_TOKENS", 7 + 30 * seed)
+    monkeypatch.setattr(layers, "BLOCK_WEIGHTS", 3000)
+    monkeypatch.setattr(layers, "BLOCK_QUERIES", 1 + 5 * seed)
+    monkeypatch.setattr(decoder_module, "LOGITS_MAX", 900)
+    assert bits_of(model(architecture, compiled), sequences) == alone
+
+
+@pytest.mark.parametrize("architecture", [ENCODER, DECODER], ids=["encoder", "decoder"])
+@pytest.mark.parametrize(
+    "change",
+    [
+        lambda tensor: np.copysign(np.float32(WEIGHT_MAX), tensor),
+        lambda tensor: np.full_like(tensor, WEIGHT_MAX),
+        np.zeros_like,
+        lambda tensor: tensor * np.float32(1e-40),
+        lambda tensor: tensor**9,
+        lambda tensor: (tensor**5).astype(np.float16),
+        lambda tensor: (tensor**7).astype(ml_dtypes.bfloat16),
+    ],
+    ids=["largest", "equal", "zero", "subnormal", "outliers", "float16", "bfloat16"],
+)
+def test_extreme_weights_give_finite_and_equal_results(architecture, change):
+    sequences = texts(9)
+    expected = bits_of(model(architecture, reference, change), sequences)
+    assert bits_of(model(architecture, compiled, change), sequences) == expected
+
+
+@both
+@pytest.mark.parametrize("length", [TERMS_MAX, TERMS_MAX + 1, 11008, INNER_MAX])
+@pytest.mark.parametrize("tokens", [1, 8])
+def test_the_longest_rows_with_the_largest_values_have_exact_sums(kernels, length, tokens):
+    random = np.random.default_rng(length)
+    weights = (1 - random.random((2, length)) / 1000).astype(np.float32)
+    x = reference.round_rows(1 - random.random((tokens, length)) / 1000)
+    linear = WeightReader(kernels, lambda _: weights).linear("any")
+    (rounded,) = WeightReader(reference, lambda _: weights).linear("any").blocks
+    whole = [(values * 2**20).astype(np.int64) for values in (x, rounded)]
+    assert np.array_equal(whole[1], rounded * 2**20)
+    exact = [[Fraction(int(total), 2**40) for total in row] for row in whole[0] @ whole[1].T]
+    assert [list(map(Fraction, row)) for row in linear(x)] == exact
+
+
+@both
+def test_rounding_keeps_20_bits_and_ties_go_to_even(kernels):
+    unit = 2.0**-18
+    rounded = kernels.round_rows(
+        np.array([[-3.0, 0.5 * unit, 1.5 * unit, -2.5 * unit, 0.6 * unit]])
+    )
+    assert rounded.tolist() == [[-3.0, 0.0, 2 * unit, -2 * unit, unit]]
+
+
+def test_the_series_agree_with_the_c_library():
+    x = np.linspace(-25, 25, 2001)
+    assert np.allclose(functions.exp(x), np.exp(x), 1e-14, 0)
+    assert np.allclose(functions.log(np.exp(x)), x, 0, 1e-13)
+    assert np.allclose(functions.cos_sin(300 * x), [np.cos(300 * x), np.sin(300 * x)], 0, 1e-11)
+    cdf = [(1 + math.erf(value / math.sqrt(2))) / 2 for value in x]
+    assert np.allclose(functions.NORMAL_CDF.at(x), cdf, 0, 5e-5)
+    assert np.allclose(functions.SIGMOID.at(x), 1 / (1 + np.exp(-x)), 0, 4e-5)
+    assert functions.EXP.at(np.array([-np.inf, 0.0])).tolist() == [0, 1]
+
+
+@both
+@pytest.mark.parametrize("sampling", [TokenSampling(), TokenSampling(2.5, 0.9, seed=5)])
+def test_decoding_with_a_cache_equals_one_pass(kernels, sampling, monkeypatch):
+    monkeypatch.setattr(decoder_module, "BATCH_TOKENS", 4)
+    decoder, prompt = model(DECODER, kernels), list(range(11))
+    steps = list(generate(decoder, prompt, sampling, KeyValueCache()))
+    answer = [step.token for step in steps]
+    assert len(prompt + answer) == DECODER.context
+    assert repeat(model(DECODER), prompt, answer, sampling) == steps
+    answer[40] ^= 1
+    repeated = repeat(decoder, prompt, answer, sampling)
+    assert repeated[:41] == steps[:41]
+    assert repeated[41].digest != steps[41].digest
+
+
+def test_a_cache_of_another_text_changes_nothing():
+    decoder, cache = model(DECODER), KeyValueCache()
+    for tokens in ([1, 2, 3], [1, 2, 3], [1, 2], [1, 2, 4, *range(30)], [1, 5, 4], [7]):
+        fresh = decoder.next_logits(tokens, KeyValueCache())
+        assert canonical(decoder.next_logits(tokens, cache)) == canonical(fresh)
+        assert cache.tokens == tokens
+
+
+def test_draws_follow_the_probabilities_and_the_seed():
+    logits = np.log([0.5, 0.05, 0.3, 0.15]) * 2
+
+    def shares(**settings):
+        sampling = TokenSampling(2.0, **settings)
+        return np.bincount([sampling.choose(logits, at) for at in range(3000)], minlength=4) / 3000
+
+    assert np.allclose(shares(), [0.5, 0.05, 0.3, 0.15], 0, 0.03)
+    assert np.allclose(shares(top_p=0.7), [0.625, 0, 0.375, 0], 0.08, 0)
+    assert shares(top_p=0).tolist() == [1, 0, 0, 0]
+    assert shares(seed=1).tolist() == shares(seed=1).tolist() != shares(seed=2).tolist()
+
+
+@pytest.mark.parametrize(
+    "wrong",
+    [{"temperature": -1}, {"temperature": math.nan}, {"top_p": 1.1}, {"seed": -1}, {"seed": 2**53}],
+)
+def test_wrong_sampling_is_refused(wrong):
+    with pytest.raises(Invalid, match=f"sampling_malformed: {next(iter(wrong))}"):
+        TokenSampling(**wrong)
+
+
+@pytest.mark.parametrize(
+    "sizes",
+    [
+        {"width": TERMS_MAX + 1},
+        {"context": TERMS_MAX + 1},
+        {"inner": INNER_MAX + 1},
+        {"heads": 4096},
+        {"vocabulary": 2**19 + 1},
+        {"epsilon": 0.0},
+        {"epsilon": math.nan},
+        {"key_heads": 3},
+        {"head_width": 23},
+        {"rope": Rope(0.5)},
+        {"rope": Rope(1e4, 8, 4, 4)},
+        {"rope": None},
+    ],
+    ids=str,
+)
+def test_sizes_without_exact_sums_are_refused(sizes):
+    with pytest.raises(Invalid, match="pretrained_unsupported"):
+        replace(DECODER, **sizes)
+
+
+@pytest.mark.parametrize("architecture", [ENCODER, DECODER], ids=["encoder", "decoder"])
+@pytest.mark.parametrize("value", [math.nan, -math.inf, 2 * WEIGHT_MAX])
+def test_a_wild_weight_is_refused_in_every_tensor(architecture, value):
+    architecture = replace(architecture, layers=1)
+    tensors = seeded_tensors(architecture)
+    for name, tensor in tensors.items():
+        wild = tensor.copy()
+        wild.flat[-1] = value
+        kind = Decoder if architecture.is_decoder else Encoder
+        with pytest.raises(Invalid, match=f"pretrained_unsupported: .*{name.rpartition('.')[0]}"):
+            kind(architecture, (tensors | {name: wild}).get, reference)
+
+
+@pytest.mark.parametrize(
+    ("tokens", "code"),
+    [
+        ([], "tokens_malformed"),
+        ([-1], "tokens_malformed"),
+        ([300], "tokens_malformed"),
+        ([1] * 97, "context_exceeded"),
+    ],
+)
+def test_wrong_tokens_are_refused(tokens, code):
+    decoder, greedy = model(DECODER), TokenSampling()
+    for use in (
+        lambda: model(ENCODER).embed([[1], tokens]),
+        lambda: decoder.losses([tokens]),
+        lambda: list(islice(generate(decoder, tokens, greedy, KeyValueCache()), 1)),
+        lambda: repeat(decoder, [1], tokens, greedy),
+    ):
+        with pytest.raises(Invalid, match=code):
+            use()
+
+
+def test_a_machine_that_calculates_otherwise_is_noticed(monkeypatch, caplog):
+    def in_float32(x, weights, out):
+        out[:] = x.astype(np.float32) @ weights.T.astype(np.float32)
+
+    checked_kernels = known.checked_kernels.__wrapped__
+    assert checked_kernels() is compiled
+    monkeypatch.setattr(compiled, "gelu", compiled.round_rows)
+    assert checked_kernels() is reference
+    assert "compiled code calculates wrongly" in caplog.text
+    monkeypatch.setattr(reference, "multiply", in_float32)
+    with pytest.raises(Unavailable, match="arithmetic_differs"):
+        checked_kernels()

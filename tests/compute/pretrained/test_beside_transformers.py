@@ -1,0 +1,191 @@
+"""transformers is the oracle: for the files that it writes, for tokens, and for the results."""
+
+import csv
+import re
+
+import numpy as np
+import pytest
+
+from compute.exact.transformer.decoder import Decoder
+from compute.exact.transformer.encoder import Encoder
+from compute.sdk.pretrained import Assistant, open_pretrained
+from testnet.lab.bench.learning import transformer as bench
+from tests.compute.pretrained.tiny import (
+    BERT,
+    LLAMA,
+    SIZES,
+    change,
+    real_cache,
+    write_pretrained,
+    write_tokenizer,
+)
+from tests.live.manual import follow, steps_of, text_of
+
+pytestmark = [pytest.mark.slow, pytest.mark.xdist_group("numba")]
+TOKENS = np.random.default_rng(1).integers(0, 258, 100).tolist()
+CHAT = [
+    {"role": "system", "content": " Be brief.\n"},
+    {"role": "user", "content": "Grüße, <b> & 'co' 1234 "},
+    {"role": "assistant", "content": "Hi"},
+    {"role": "user", "content": "Why?"},
+]
+STRETCHED = {"rope_type": "llama3", "factor": 8.0, "low_freq_factor": 1.0, "high_freq_factor": 4.0}
+STRETCHED |= {"original_max_position_embeddings": 64, "rope_theta": 500.0}
+DISTILLED = {"vocab_size": 258, "dim": 32, "hidden_dim": 48, "n_layers": 2, "n_heads": 4}
+MINILM = bench.ENCODER + "@1110a243fdf4706b3f48f1d95db1a4f5529b4d41"
+SMOLLM = bench.DECODER + "@12fd25f77366fa6b3b4b768ec3050bf629380bac"
+
+
+@pytest.fixture(scope="module")
+def transformers():
+    return pytest.importorskip("transformers", reason="transformers is not installed")
+
+
+@pytest.fixture(scope="module")
+def torch(transformers):
+    import torch
+
+    assert transformers.is_torch_available()
+    return torch
+
+
+@pytest.fixture
+def real(monkeypatch):
+    from huggingface_hub import constants
+
+    for name, value in {"HF_HUB_CACHE": real_cache(), "HF_HUB_OFFLINE": "1"}.items():
+        monkeypatch.setattr(constants, name, value)
+        monkeypatch.setenv(name, value)
+
+
+def saved(torch, kind, folder, config, dtype="float32", **options):
+    """A model with random weights, as it is read again from its folder."""
+    torch.manual_seed(0)
+    model = kind(kind.config_class(**config))
+    for tensor in model.parameters():
+        tensor.data += 0.2 * torch.randn_like(tensor)
+    model.to(getattr(torch, dtype)).save_pretrained(folder, **options)
+    write_tokenizer(folder)
+    return kind.from_pretrained(folder, dtype="float32").requires_grad_(False)
+
+
+def embedding_of(torch, peer, tokens):
+    hidden = peer.base_model(torch.tensor([tokens]))[0][0]
+    return torch.nn.functional.normalize(hidden.mean(0), dim=0).detach().numpy()
+
+
+@pytest.mark.parametrize(
+    ("kind", "config", "dtype"),
+    [
+        ("BertModel", SIZES, "float32"),
+        ("BertForMaskedLM", SIZES | {"layer_norm_eps": 0.01}, "float16"),
+        ("DistilBertForSequenceClassification", DISTILLED, "bfloat16"),
+    ],
+)
+def test_encoders_agree(transformers, torch, tmp_path, kind, config, dtype):
+    peer = saved(torch, getattr(transformers, kind), tmp_path, config, dtype)
+    sequences = [TOKENS, TOKENS[:3]]
+    ours = open_pretrained(tmp_path).load(Encoder).embed(sequences)
+    assert np.allclose(ours, [embedding_of(torch, peer, own) for own in sequences], 0, 5e-5)
+
+
+@pytest.mark.parametrize(
+    ("config", "dtype", "options"),
+    [
+        ({}, "float32", {"max_shard_size": "30KB"}),
+        ({"num_key_value_heads": 1, "tie_word_embeddings": True}, "bfloat16", {}),
+        ({"num_key_value_heads": 2, "head_dim": 16, "rope_parameters": STRETCHED}, "float16", {}),
+    ],
+)
+def test_decoders_agree(transformers, torch, tmp_path, config, dtype, options):
+    peer = saved(torch, transformers.LlamaForCausalLM, tmp_path, SIZES | config, dtype, **options)
+    base, ids = open_pretrained(tmp_path), torch.tensor([TOKENS])
+    assert (len(base.weights) > 1) == bool(options)
+    assert base.architecture.parameters == peer.num_parameters()
+    expected, decoder = peer(ids, labels=ids), base.load(Decoder)
+    assert np.allclose(np.concatenate(list(decoder.logits(TOKENS))), expected.logits[0], 0, 2e-3)
+    assert abs(decoder.losses([TOKENS])[0].mean() - expected.loss.item()) < 1e-4
+
+
+@pytest.mark.parametrize(
+    "template",
+    [
+        "{{- bos_token }}\r\n{%- if messages[0]['role'] == 'system' %}\r\n"
+        "  {%- set system = messages[0]['content'] | trim %}{%- set messages = messages[1:] %}\r\n"
+        "{% endif %}\r\n{{ system }}\r\n{% if tools is not none %}tools{% endif %}\r\n"
+        "  {% for m in messages %}\r\n{{ m.content.strip() + '\\n' }}{{ loop.index0 % 2 }}\r\n"
+        "  {% endfor %}\r\n",
+        "{% set ns = namespace(n=0) %}{% for m in messages[::-1] %}{% set ns.n = ns.n + 1 %}"
+        "{% if m.role.startswith('sys') %}{% continue %}{% endif %}{{ m.role.title() }}: "
+        "{%- generation %} {{ m.content.split(',')[-1] }}{% endgeneration -%} "
+        "{% endfor %}{{ ns.n }}",
+    ],
+)
+def test_templates_give_the_same_tokens(transformers, tmp_path, template):
+    change(write_pretrained(tmp_path) / "tokenizer_config.json", chat_template=template)
+    peer = transformers.PreTrainedTokenizerFast.from_pretrained(tmp_path)
+    expected = peer.apply_chat_template(CHAT, add_generation_prompt=True)["input_ids"]
+    assert open_pretrained(tmp_path).coder.encode_chat(CHAT) == expected
+    peer.save_pretrained(tmp_path)
+    assert "chat_template.jinja" in open_pretrained(tmp_path).hashes
+    assert open_pretrained(tmp_path).coder.encode_chat(CHAT) == expected
+
+
+@pytest.mark.usefixtures("torch")
+def test_the_benchmark_compares_with_pytorch(tmp_path, monkeypatch):
+    monkeypatch.setattr(bench, "REPEATS", 1)
+    monkeypatch.setattr(bench, "SETTINGS", bench.SETTINGS[-1:])
+    (tmp_path / "banking77").mkdir()
+    (tmp_path / "banking77" / "test.csv").write_text("text,category\n" + "Where is it?,a\n" * 40)
+    encoder, decoder = (
+        write_pretrained(tmp_path / "e", BERT),
+        write_pretrained(tmp_path / "d", LLAMA),
+    )
+    figures, peers = bench.measure(tmp_path, str(encoder), str(decoder))
+    assert (figures["hash_settings"], figures["distinct_hashes"]) == (3, 1)
+    assert figures["top_choice_percent"] == 100
+    assert max(figures["loss_gap_ppm"], figures["cosine_gap_ppm"]) < 100
+    for work in ("encode", "prefill", "decode", "verify"):
+        assert min(figures[f"{work}_ratio"], peers[f"numpy_{work}_ratio"]) > 0
+
+
+@pytest.mark.usefixtures("real")
+def test_the_real_models_keep_their_bits():
+    assert bench.fingerprint(open_pretrained(MINILM), open_pretrained(SMOLLM)) == (
+        "e0f645c91d1246252235c92f1a7022b361075f8c48fea4d1a36beea5742ecbad"
+    )
+
+
+@pytest.mark.usefixtures("real")
+def test_minilm_agrees(transformers, torch, shared):
+    with (shared / "data" / "banking77" / "test.csv").open() as file:
+        texts = [row["text"] for row in csv.DictReader(file)][::300]
+    base = open_pretrained(MINILM)
+    sequences, _ = base.coder.encode_texts(texts, 512)
+    assert sequences == transformers.AutoTokenizer.from_pretrained(base.folder)(texts)["input_ids"]
+    peer = transformers.AutoModel.from_pretrained(base.folder)
+    expected = [embedding_of(torch, peer, tokens) for tokens in sequences]
+    assert np.allclose(base.load(Encoder).embed(sequences), expected, 0, 5e-5)
+
+
+@pytest.mark.usefixtures("real")
+def test_smollm_gives_the_answer_of_transformers(transformers):
+    base = open_pretrained(SMOLLM)
+    answer = Assistant(base).answer(CHAT, tokens_max=8)
+    tokenizer = transformers.AutoTokenizer.from_pretrained(base.folder)
+    asked = tokenizer.apply_chat_template(CHAT, add_generation_prompt=True, return_tensors="pt")
+    peer = transformers.AutoModelForCausalLM.from_pretrained(base.folder, dtype="float32")
+    (expected,) = peer.generate(**asked, max_new_tokens=8, do_sample=False).tolist()
+    assert [*answer.prompt, *answer.tokens] == expected
+
+
+@pytest.mark.usefixtures("real")
+def test_the_page_of_the_manual(tmp_path):
+    """Only `pull` needs the hub."""
+    printed = follow(tmp_path, *steps_of("how-to/pretrained.md", "Chat")[1:])
+    assert "Paris" in printed
+    (program,) = re.findall(r"^```python\n(.*?)^```$", text_of("how-to/pretrained.md"), re.M | re.S)
+    names = {}
+    exec(program, names)
+    assert names["is_true"]
+    assert names["vectors"].shape == (2, 384)

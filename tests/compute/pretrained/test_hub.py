@@ -1,0 +1,203 @@
+"""Downloads, from a server on loopback that answers as Hugging Face does."""
+
+import hashlib
+import threading
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager
+from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+
+import huggingface_hub
+import pytest
+from huggingface_hub import constants
+
+from compute.pretrained import hub as hub_module
+from compute.sdk.pretrained import open_pretrained
+from p2p_aios.errors import Invalid, Unavailable
+from tests.compute.pretrained.tiny import LLAMA, change, write_pretrained
+
+NAME, TOKEN, WEIGHTS = "owner/tiny", "hf_secret", "model.safetensors"
+
+
+class Hub:
+    """Large files lie on a second server, to which the first redirects."""
+
+    def __init__(self, folder):
+        self.folder, self.commit, self.status = folder, "c" * 40, 200
+        self.requests, self.storage_url = [], ""
+        self.budget, self.step, self.has_ranges, self.is_lying = None, None, True, False
+
+    def gets(self, file=WEIGHTS):
+        return [headers for method, path, headers in self.requests if path == f"/storage/{file}"]
+
+    def answer(self, method, path, headers):
+        """Status, headers, body, and how much of it is sent."""
+        self.requests.append((method, path, headers))
+        *place, file = path.split("/")
+        is_known = "/".join(place) in (
+            *(f"/{NAME}/resolve/{revision}" for revision in ("main", "v1", self.commit)),
+            "/storage",
+        )
+        if self.status != 200 or not is_known or not (self.folder / file).exists():
+            return (404 if self.status == 200 else self.status), {}, b"", 0
+        body = (self.folder / file).read_bytes()
+        told = {"X-Repo-Commit": self.commit}
+        if file != WEIGHTS:
+            told["ETag"] = '"' + hashlib.sha1(b"blob %d\0" % len(body) + body).hexdigest() + '"'
+            return 200, told, body, len(body)
+        if place != ["", "storage"]:
+            told["X-Linked-Etag"] = f'"{hashlib.sha256(body).hexdigest()}"'
+            told |= {"X-Linked-Size": len(body), "Location": f"{self.storage_url}/storage/{file}"}
+            return 302, told, b"", 0
+        start = int(headers.get("Range", "bytes=0-")[6:-1]) if self.has_ranges else 0
+        body = (body[::-1] if self.is_lying else body)[start:]
+        sent = min(limit for limit in (len(body), self.budget, self.step) if limit is not None)
+        if self.budget is not None:
+            self.budget -= sent
+        return (206 if start else 200), {}, body, sent
+
+
+@contextmanager
+def serving(hub, host):
+    class Handler(BaseHTTPRequestHandler):
+        def respond(self):
+            status, headers, body, sent = hub.answer(self.command, self.path, self.headers)
+            self.send_response_only(status)
+            for name, value in {**headers, "Content-Length": len(body)}.items():
+                self.send_header(name, value)
+            self.end_headers()
+            self.wfile.write(body[:sent] if self.command == "GET" else b"")
+
+        do_GET = do_HEAD = respond  # noqa: N815
+
+    with ThreadingHTTPServer((host, 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, args=(0.01,)).start()
+        try:
+            yield f"http://{host}:{server.server_port}"
+        finally:
+            server.shutdown()
+
+
+@pytest.fixture
+def hub(tmp_path, monkeypatch):
+    hub = Hub(write_pretrained(tmp_path / "source"))
+    with serving(hub, "127.0.0.1") as url, serving(hub, "127.0.0.2") as hub.storage_url:
+        monkeypatch.setattr(constants, "ENDPOINT", url)
+        monkeypatch.setattr(constants, "HF_HUB_CACHE", str(tmp_path / "cache"))
+        monkeypatch.setattr(constants, "HF_HUB_OFFLINE", False)
+        monkeypatch.setattr(constants, "HF_HUB_DISABLE_TELEMETRY", True)
+        monkeypatch.setattr(hub_module, "PAUSE_S", 0.01)
+        monkeypatch.setenv("HF_TOKEN", TOKEN)
+        yield hub
+
+
+def test_a_model_is_downloaded_once_and_the_library_of_the_hub_finds_it(hub):
+    steps = []
+    base = open_pretrained(NAME, on_progress=lambda *step: steps.append(step))
+    assert (base.id, base.commit) == (open_pretrained(hub.folder).id, hub.commit)
+    assert (f"downloading {WEIGHTS}", 1.0) in steps
+    assert hub.requests[0][2]["Authorization"] == f"Bearer {TOKEN}"
+    assert [headers["Authorization"] for headers in hub.gets()] == [None]
+    hub.requests.clear()
+    assert open_pretrained(NAME).id == open_pretrained(f"{NAME}@{hub.commit}").id == base.id
+    found = huggingface_hub.hf_hub_download(NAME, WEIGHTS, local_files_only=True)
+    assert found == str(base.folder / WEIGHTS)
+    assert not huggingface_hub.scan_cache_dir(constants.HF_HUB_CACHE).warnings
+    assert not hub.requests
+
+
+@pytest.mark.parametrize("has_ranges", [True, False])
+def test_an_interrupted_download_goes_on(hub, has_ranges):
+    hub.budget, hub.has_ranges = 50_000, has_ranges
+    with pytest.raises(Unavailable, match=f"hub_unavailable.*from byte 50000 of {WEIGHTS}"):
+        open_pretrained(NAME)
+    hub.budget, hub.requests = None, []
+    assert open_pretrained(NAME).id == open_pretrained(hub.folder).id
+    assert [headers["Range"] for headers in hub.gets()] == ["bytes=50000-"]
+
+
+def test_a_connection_may_break_often_while_bytes_arrive(hub):
+    hub.step = 10_000
+    assert open_pretrained(NAME).id == open_pretrained(hub.folder).id
+    assert len(hub.gets()) > 2 * hub_module.TRIES_MAX
+
+
+def test_processes_that_start_together_share_one_download(hub):
+    with ThreadPoolExecutor(4) as pool:
+        ids = {base.id for base in pool.map(open_pretrained, [NAME] * 4)}
+    assert (ids, len(hub.gets())) == ({open_pretrained(hub.folder).id}, 1)
+
+
+def test_wrong_bytes_are_not_kept(hub):
+    hub.is_lying = True
+    with pytest.raises(Unavailable, match=r"hub_unavailable.*wrong hash"):
+        open_pretrained(NAME)
+    hub.is_lying = False
+    assert open_pretrained(NAME).id == open_pretrained(hub.folder).id
+
+
+def test_renewing_mends_a_damaged_file(hub):
+    base = open_pretrained(NAME)
+    (base.folder / "config.json").write_text("damaged")
+    assert open_pretrained(NAME, renew=True).id == base.id
+    assert len(hub.gets()) == 1
+
+
+def test_a_name_keeps_its_commit_until_a_newer_one_is_whole(hub):
+    old = open_pretrained(NAME)
+    hub.commit, hub.budget = "d" * 40, 100
+    write_pretrained(hub.folder, LLAMA | {"intermediate_size": 8})
+    with pytest.raises(Unavailable, match="hub_unavailable"):
+        open_pretrained(NAME, renew=True)
+    assert open_pretrained(NAME).id == old.id
+    hub.budget = None
+    assert (
+        open_pretrained(NAME, renew=True).id
+        == open_pretrained(NAME).id
+        == open_pretrained(f"{NAME}@v1").id
+    )
+    assert open_pretrained(f"{NAME}@{old.commit}").id == old.id != open_pretrained(NAME).id
+
+
+def test_another_architecture_is_refused_before_its_weights_are_asked_for(hub):
+    change(hub.folder / "config.json", model_type="t5")
+    with pytest.raises(Invalid, match=r"pretrained_unsupported.*t5"):
+        open_pretrained(NAME)
+    assert {path.rpartition("/")[2] for _, path, _ in hub.requests} == {"config.json"}
+
+
+@pytest.mark.parametrize(
+    ("status", "code"),
+    [
+        (401, "unknown_pretrained"),
+        (403, "unknown_pretrained"),
+        (404, "unknown_pretrained"),
+        (503, "hub_unavailable"),
+    ],
+)
+def test_a_refusal_has_a_code_and_no_token(hub, status, code):
+    hub.status = status
+    with pytest.raises((Invalid, Unavailable), match=code) as raised:
+        open_pretrained(NAME)
+    assert TOKEN not in str(raised.value)
+
+
+@pytest.mark.parametrize(
+    "name", ["", "tiny", "a/b/c", "../x", "a/b@../c", "a/b--c", "a/b?c", "a/é"]
+)
+def test_what_is_no_name_is_not_asked_for(hub, name):
+    with pytest.raises(Invalid, match="unknown_pretrained"):
+        open_pretrained(name)
+    assert not hub.requests
+
+
+def test_a_commit_that_is_a_path_is_refused(hub):
+    hub.commit = "../../elsewhere"
+    with pytest.raises(Unavailable, match=r"hub_unavailable.*no commit"):
+        open_pretrained(NAME)
+
+
+def test_offline_nothing_is_asked(hub, monkeypatch):
+    monkeypatch.setattr(constants, "HF_HUB_OFFLINE", True)
+    with pytest.raises(Unavailable, match=r"hub_unavailable.*HF_HUB_OFFLINE"):
+        open_pretrained(NAME)
+    assert not hub.requests
