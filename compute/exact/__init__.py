@@ -1,6 +1,6 @@
 """Arithmetic for models that gives the same result on every machine.
 
 Read in this order: `quantize` (fixed point), `arithmetic` and `products`, the formats `parameters`
-and `shard`, `layout`, the `forward` pass with `logistic`, and `aggregation`. All these use integers.
+and `shard`, `layout`, the `forward` pass with `logistic`, and `aggregation`. These use integers.
 `transformer` has an arithmetic of its own.
 """

@@ -1,6 +1,6 @@
 """Pretrained models as Hugging Face stores them.
 
 `files` hashes and opens them, `hub` downloads them, `config` and `weights` turn them into
-what `compute.exact.transformer` takes, and `text` turns texts and chats into tokens. The files may
-come from anybody: none of them is run as Python.
+what `compute.exact.transformer` takes, and `text` turns texts and chats into tokens, with
+their `template`. The files may come from anybody: none of them is run as Python.
 """

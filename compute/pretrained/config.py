@@ -1,6 +1,6 @@
 """Reads config.json. What would change the calculation, and is not built, is refused by name.
 
-Other keys are ignored, as transformers does. Absent keys have the defaults of transformers.
+Keys that have no effect in transformers are ignored. Absent keys have the defaults of transformers.
 """
 
 from collections.abc import Mapping
@@ -59,6 +59,8 @@ def read_config(path: Path) -> Architecture:
         raise unsupported("it brings code of its own (auto_map), which AIOS never runs")
     if config.values.get("quantization_config"):
         raise unsupported("it is quantized; use the model from which it was made")
+    config.choice("transformers_weights", "model.safetensors", "model.safetensors.index.json")
+    config.choice("is_causal", family == "llama")
     if family == "llama":
         return _llama(config)
     return _bert(config) if family == "bert" else _distilbert(config)
@@ -126,9 +128,10 @@ def _llama(config: _Config) -> Architecture:
     config.choice("mlp_bias", False)
     config.choice("partial_rotary_factor", 1)
     width, heads = config.count("hidden_size", 4096), config.count("num_attention_heads", 32)
+    context = min(config.count("max_position_embeddings", 2048), TERMS_MAX)
     return Architecture(
         vocabulary=config.count("vocab_size", 32000),
-        context=min(config.count("max_position_embeddings", 2048), TERMS_MAX),
+        context=min(context, config.count("sliding_window", context)),
         layers=config.count("num_hidden_layers", 32),
         width=width,
         inner=config.count("intermediate_size", 11008),
@@ -151,10 +154,10 @@ def _rope(config: _Config) -> Rope:
     theta = rope.number("rope_theta", config.number("rope_theta", 1e4))
     if rope.choice("rope_type", "default", "llama3") == "default":
         return Rope(theta)
-    factors = (rope.number(name) for name in ("factor", "low_freq_factor", "high_freq_factor"))
-    longest = config.count("max_position_embeddings", 2048)
-    factor, low, high = factors
-    return Rope(theta, factor, low, high, rope.count("original_max_position_embeddings", longest))
+    factor, low, high = map(rope.number, ("factor", "low_freq_factor", "high_freq_factor"))
+    key = "original_max_position_embeddings"
+    original = config.count(key, rope.count(key, config.count("max_position_embeddings", 2048)))
+    return Rope(theta, factor, low, high, original)
 
 
 def _shown(value: Any) -> str:

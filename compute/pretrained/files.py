@@ -94,7 +94,7 @@ def open_pretrained(
 
     snapshot = Snapshot(name, renew, on_progress)
     pretrained = _read(snapshot.folder, snapshot.commit, snapshot.fetch, on_progress)
-    snapshot.remember()
+    snapshot.remember(pretrained.hashes)
     return pretrained
 
 
@@ -141,5 +141,5 @@ def _fetch_weights(fetch: _Fetch) -> dict[str, Path]:
 def _existing(path: Path) -> Path | None:
     """Raises Invalid(`pretrained_malformed`)."""
     if os.path.lexists(path) and not path.is_file():
-        raise malformed(f"{path.name} is a link to nothing, or no regular file")
+        raise malformed(f"{path.name} is a link to nothing, or no file; copy a model with `cp -rL`")
     return path if path.is_file() else None

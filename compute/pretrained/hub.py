@@ -9,7 +9,7 @@ import logging
 import os
 import re
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager
 from http import HTTPStatus
 from pathlib import Path
@@ -22,6 +22,7 @@ from huggingface_hub import constants
 from huggingface_hub.errors import HfHubHTTPError, OfflineModeIsEnabled
 from huggingface_hub.utils import build_hf_headers  # type: ignore[attr-defined]
 
+from compute.pretrained.config import malformed
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.files import replace_file, try_lock
 
@@ -58,7 +59,9 @@ class Snapshot:
                 "there is no such folder, and a model of Hugging Face is named OWNER/NAME",
             )
         self._repository, self._revision = named[1], named[2] or "main"
-        self._is_renewed, self._report = is_renewed, report
+        self._is_renewed = is_renewed and not constants.is_offline_mode()
+        self._report = report
+        self._absent: list[Path] = []
         self._cache = Path(constants.HF_HUB_CACHE, "models--" + named[1].replace("/", "--"))
         self._reference = self._cache / "refs" / self._revision
         self.commit = self._cached_commit() or self._newest_commit()
@@ -66,14 +69,14 @@ class Snapshot:
 
     def fetch(self, file: str) -> Path | None:
         """None if the commit has no such file."""
-        path, absent = self.folder / file, self._cache / ".no_exist" / self.commit / file
+        # Not the library's `.no_exist`: a wrong answer of a mirror would mislead it for ever.
+        path, absent = self.folder / file, self._cache / ".aios_absent" / self.commit / file
         if not self._is_renewed and (path.is_file() or absent.exists()):
             return path if path.is_file() else None
         found = self._ask(self.commit, file)
         if found is None:
-            absent.parent.mkdir(parents=True, exist_ok=True)
-            absent.touch()
-            return None
+            self._absent.append(absent)
+            return path if path.is_file() else None
         etag, size = found.etag or "", found.size
         if not _ETAG.fullmatch(etag) or size is None:
             raise _unavailable(f"it names no hash or no size of {file}")
@@ -90,8 +93,19 @@ class Snapshot:
                 link.replace(path)
         return path
 
-    def remember(self) -> None:
-        """From now on the revision means this commit. Call it when all its files are here."""
+    def remember(self, hashes: Mapping[str, str]) -> None:
+        """From now on the revision means this commit, if its files are undamaged.
+
+        hashes: the SHA-256 of each. Raises Invalid(`pretrained_malformed`).
+        """
+        for file, digest in hashes.items():
+            path = self.folder / file
+            etag = path.readlink().name if path.is_symlink() else ""
+            if _ETAG.fullmatch(etag) and etag != digest and not _has_hash(path, etag):
+                raise malformed(f"{file} is damaged in the cache; `aios model pull` mends it")
+        for marker in self._absent:
+            marker.parent.mkdir(parents=True, exist_ok=True)
+            marker.touch()
         if self._revision != self.commit and self._referenced() != self.commit:
             self._reference.parent.mkdir(exist_ok=True)
             replace_file(self._reference, self.commit.encode(), 0o666)
@@ -123,10 +137,15 @@ class Snapshot:
                 return None
             raise self._refusal(fault.response.status_code) from None
         except OfflineModeIsEnabled:
-            raise _unavailable(f"HF_HUB_OFFLINE is set, and the cache lacks {file}") from None
+            raise _unavailable(
+                f"HF_HUB_OFFLINE is set, and {self._repository} is no folder, and not whole in "
+                "the cache; run `aios model pull` without this variable"
+            ) from None
         except (httpx2.HTTPError, httpx2.InvalidURL, UnicodeError) as fault:
             # Their texts can hold the token, or the password of a proxy.
-            raise _unavailable(f"the request failed ({type(fault).__name__})") from None
+            raise _unavailable(
+                f"it cannot be reached ({type(fault).__name__}); check the network and HF_ENDPOINT"
+            ) from None
 
     @contextmanager
     def _open_draft(self, etag: str, file: str) -> Iterator[BinaryIO]:
@@ -180,13 +199,17 @@ class Snapshot:
         return f"{constants.ENDPOINT}/{self._repository}/resolve/{revision}/{quote(file)}"
 
     def _refusal(self, status: int) -> Invalid | Unavailable:
-        return self._unknown() if status in _REFUSALS else _unavailable(f"it answers {status}")
+        return (
+            self._unknown()
+            if status in _REFUSALS
+            else _unavailable(f"it answers {status}; try again later")
+        )
 
     def _unknown(self) -> Invalid:
         return Invalid(
             "unknown_pretrained",
-            f"there is no folder {self._repository}, and Hugging Face shows no model with this "
-            "name and revision; a private or gated one needs your token in HF_TOKEN",
+            f"there is no folder {self._repository}, and Hugging Face shows no config.json under "
+            "this name and revision; a private or gated model needs your token in HF_TOKEN",
         )
 
 

@@ -1,95 +1,87 @@
 """From texts and chats to tokens, and back.
 
-The name of a special token in a text, such as `[SEP]` or `<|im_end|>`, stays text. So no message
-can pass for one of another role.
+The name of a special token in a text, such as `[SEP]` or `<|im_end|>`, stays text. So a message
+cannot bring the tokens that begin one of another role.
 """
 
 import re
 from collections.abc import Iterable, Iterator, Mapping, Sequence
+from contextlib import contextmanager
 from pathlib import Path
-from typing import Any, Final, NoReturn
+from typing import Any, Final
 
-import minijinja
-from tokenizers import Tokenizer
+from tokenizers import Tokenizer, models, normalizers, pre_tokenizers
 
 from compute.pretrained.config import malformed, read_settings, read_text
+from compute.pretrained.template import ChatMessage, is_text, read_template
 from p2p_aios.errors import Invalid
 
-ChatMessage = Mapping[str, str]
-"""It has a `role` and a `content`."""
 ROLES: Final = ("system", "user", "assistant")
 TOKENIZER: Final = "tokenizer.json"
 TOKENIZER_BYTES_MAX: Final = 64 << 20
 TEXT_CHARS_MAX: Final = 1 << 20
 """Of one text, or of one chat. It is far more than any context holds."""
-TEMPLATE_STEPS_MAX: Final = 10_000_000
 _BREAK: Final = "\ufdd0"
 """Unicode keeps this character for a program's own use. No token reaches across it."""
-_GENERATION: Final = re.compile(r"(\{%[-+]?\s*)(end)?generation(\s*[-+]?%\})")
-"""A tag of transformers that only marks the answers."""
+_BERT_SETTINGS: Final = {
+    "do_lower_case": "lowercase",
+    "strip_accents": "strip_accents",
+    "tokenize_chinese_chars": "handle_chinese_chars",
+}
 
 
 class TextCoder:
-    """The tokenizer and the chat template of a model."""
+    """The tokenizer and the chat template of a model. All raise Invalid(`pretrained_malformed`)."""
 
     def __init__(self, files: Mapping[str, Path], vocabulary: int) -> None:
-        """Raises Invalid(`pretrained_malformed`)."""
+        settings = read_settings(files.get("tokenizer_config.json"))
+        if "added_tokens_decoder" not in settings:
+            settings |= read_settings(files.get("special_tokens_map.json"))
         definition = read_text(files[TOKENIZER], TOKENIZER_BYTES_MAX)
-        try:
+        with _tokenizing():
             self._tokenizer = Tokenizer.from_str(definition)
-        except Exception:  # noqa: BLE001  The library raises no other class.
-            raise malformed(f"{TOKENIZER} describes no tokenizer") from None
+            _configure(self._tokenizer, settings)
         if max(self._tokenizer.get_vocab().values(), default=vocabulary) >= vocabulary:
             raise malformed(f"{TOKENIZER} does not fit the model's {vocabulary} tokens")
-        self._tokenizer.no_padding()
-        self._tokenizer.no_truncation()
-        settings = read_settings(files.get("special_tokens_map.json"))
-        settings |= read_settings(files.get("tokenizer_config.json"))
-        self._names = _token_names(settings)
-        self._template = _template_of(files.get("chat_template.jinja"), settings)
+        self._template = read_template(files.get("chat_template.jinja"), settings)
         self.stops = self._stops(files)
         """The tokens that end an answer."""
 
-    def encode_texts(self, texts: Sequence[str], context: int) -> tuple[list[list[int]], int]:
+    def encode_texts(self, texts: Iterable[str], context: int) -> tuple[list[list[int]], int]:
         """The tokens of each text, and how many texts were cut to fit the context.
 
         Raises Invalid(`text_malformed`).
         """
-        for text in texts:
-            _check_text(text)
         tokenizer = self._tokenizer
         tokenizer.encode_special_tokens = True
-        room = max(0, context - tokenizer.num_special_tokens_to_add(False))
         sequences, cut = [], 0
         for text in texts:
-            encoding = tokenizer.encode(text, add_special_tokens=False)
-            cut += len(encoding) > room
-            encoding.truncate(room)
-            sequences.append(tokenizer.post_process(encoding).ids)
+            _check_text(text)
+            with _tokenizing():
+                room = max(0, context - tokenizer.num_special_tokens_to_add(False))
+                encoding = tokenizer.encode(text, add_special_tokens=False)
+                cut += len(encoding) > room
+                encoding.truncate(room)
+                sequences.append(tokenizer.post_process(encoding).ids)
         return sequences, cut
 
     def encode_chat(self, messages: Sequence[ChatMessage]) -> list[int]:
         """The tokens after which the assistant answers.
 
-        Raises Invalid: `text_malformed`, `chat_malformed`, `chat_template_missing`,
-        `pretrained_malformed`.
+        Raises Invalid: `text_malformed`, `chat_malformed`, `chat_template_missing`.
         """
         _check_chat(messages)
-        tokenizer = self._tokenizer
-        tokenizer.encode_special_tokens = False
-        added = tokenizer.get_added_tokens_decoder().values()
-        names = "|".join(re.escape(token.content) for token in added if token.special)
-        first = re.compile(f"(?=(?:{names or '(?!)'})).", re.DOTALL)
+        self._tokenizer.encode_special_tokens = False
+        names = "|".join(map(re.escape, self._special_names())) or "(?!)"
+        first = re.compile(f"(?=(?:{names})).", re.DOTALL)
         broken = [
             {"role": message["role"], "content": first.sub(rf"\g<0>{_BREAK}", message["content"])}
             for message in messages
         ]
-        parts = self._render(broken).split(_BREAK)
-        return [
-            token
-            for part in parts
-            for token in tokenizer.encode(part, add_special_tokens=False).ids
-        ]
+        parts = self._template.render(broken).split(_BREAK)
+        with _tokenizing():
+            encodings = [self._tokenizer.encode(part, add_special_tokens=False) for part in parts]
+        return [token for encoding in encodings for token in encoding.ids]
 
     def decode_pieces(self, tokens: Iterable[int]) -> Iterator[str]:
         """The text as it grows. A character of several tokens waits for the last of them."""
@@ -97,71 +89,60 @@ class TextCoder:
         text = told = ""
         for token in tokens:
             seen.append(token)
-            text = self._tokenizer.decode(seen)
+            with _tokenizing():
+                text = self._tokenizer.decode(seen)
             if len(whole := text.rstrip("\ufffd")) > len(told):
                 yield whole[len(told) :]
                 told = whole
         if len(text) > len(told):
             yield text[len(told) :]
 
-    def _render(self, messages: Sequence[ChatMessage]) -> str:
-        """MiniJinja hides the insides of Python objects from a template, and counts its steps."""
-        if self._template is None:
-            raise Invalid(
-                "chat_template_missing",
-                "this model has no chat template; use one that was trained for chats, often "
-                "called Instruct",
-            )
-        environment = minijinja.Environment(
-            trim_blocks=True,
-            lstrip_blocks=True,
-            fuel=TEMPLATE_STEPS_MAX,
-            globals={**self._names, "raise_exception": _refuse_chat},
-        )
-        try:
-            text = environment.render_str(
-                self._template, messages=messages, add_generation_prompt=True, tools=None
-            )
-        except minijinja.TemplateError as fault:
-            raise malformed(f"its chat template fails: {fault.kind}") from None
-        except (TypeError, LookupError, ValueError):  # of a call that it has made
-            raise malformed("its chat template fails") from None
-        if len(text) > 2 * TEXT_CHARS_MAX:
-            raise malformed(f"its chat template writes over {2 * TEXT_CHARS_MAX} characters")
-        return text
+    def _special_names(self) -> list[str]:
+        """Some models do not mark the tokens of their template as special."""
+        used = " ".join([self._template.source, *self._template.names.values()])
+        return [
+            token.content
+            for token in self._tokenizer.get_added_tokens_decoder().values()
+            if token.special or (token.content.strip() and token.content in used)
+        ]
 
     def _stops(self, files: Mapping[str, Path]) -> frozenset[int]:
-        stops = [self._tokenizer.token_to_id(self._names.get("eos_token", ""))]
+        stops = [self._tokenizer.token_to_id(self._template.names.get("eos_token", ""))]
         for name in ("config.json", "generation_config.json"):
             given = read_settings(files.get(name)).get("eos_token_id")
             stops += given if isinstance(given, list) else [given]
         return frozenset(token for token in stops if type(token) is int)
 
 
-def _token_names(settings: Mapping[str, Any]) -> dict[str, str]:
-    """Such as `bos_token`, which templates use. Older files describe a token by an object."""
-    names = {
-        key: value.get("content") if isinstance(value, dict) else value
-        for key, value in settings.items()
-        if key.endswith("_token") and key.isascii()
-    }
-    return {key: str(name) for key, name in names.items() if _is_text(name)}
+def _configure(tokenizer: Tokenizer, settings: Mapping[str, Any]) -> None:
+    """Take away chance, and apply the settings that transformers puts over tokenizer.json."""
+    tokenizer.no_padding()
+    tokenizer.no_truncation()
+    if isinstance(tokenizer.model, models.BPE):
+        tokenizer.model.dropout = None
+    elif isinstance(tokenizer.model, models.Unigram):
+        tokenizer.model.alpha = None
+    if isinstance(tokenizer.normalizer, normalizers.BertNormalizer):
+        for key, name in _BERT_SETTINGS.items():
+            if key in settings:
+                setattr(tokenizer.normalizer, name, settings[key])
+    is_llama = settings.get("tokenizer_class") in ("LlamaTokenizer", "LlamaTokenizerFast")
+    if is_llama and getattr(tokenizer.model, "byte_fallback", False):
+        where = "always" if settings.get("legacy") else "first"
+        scheme = "never" if settings.get("add_prefix_space") is False else where
+        tokenizer.normalizer = None
+        tokenizer.pre_tokenizer = pre_tokenizers.Metaspace(prepend_scheme=scheme, split=False)
 
 
-def _template_of(file: Path | None, settings: Mapping[str, Any]) -> str | None:
-    template = settings.get("chat_template") if file is None else read_text(file)
-    if isinstance(template, list):
-        named = (entry for entry in template if isinstance(entry, dict))
-        template = next(
-            (one.get("template") for one in named if one.get("name") == "default"), None
-        )
-    if not _is_text(template):
-        return None
-    # Jinja reads every line end as a line feed.
-    template = re.sub(r"\r\n?", "\n", str(template))
-    return _GENERATION.sub(
-        lambda tag: tag[1] + ("endif" if tag[2] else "if true") + tag[3], template
-    )
+@contextmanager
+def _tokenizing() -> Iterator[None]:
+    """The library raises plain Exceptions, and its panics are not even that."""
+    try:
+        yield
+    except BaseException as fault:
+        if type(fault).__name__ not in ("Exception", "PanicException", "TypeError"):
+            raise
+        raise malformed(f"{TOKENIZER} and its settings give no tokenizer that works") from None
 
 
 def _check_chat(messages: Sequence[ChatMessage]) -> None:
@@ -175,15 +156,9 @@ def _check_chat(messages: Sequence[ChatMessage]) -> None:
 
 
 def _check_text(text: object) -> None:
-    if isinstance(text, str) and len(text) > TEXT_CHARS_MAX:
+    if not isinstance(text, str):
+        raise Invalid("text_malformed", f"a text is needed, not {type(text).__name__}")
+    if len(text) > TEXT_CHARS_MAX:
         raise Invalid("text_malformed", f"a text may have at most {TEXT_CHARS_MAX} characters")
-    if not _is_text(text):
-        raise Invalid("text_malformed", "a text is missing, or is not UTF-8")
-
-
-def _is_text(value: object) -> bool:
-    return isinstance(value, str) and not re.search("[\ud800-\udfff]", value)
-
-
-def _refuse_chat(why: object) -> NoReturn:
-    raise Invalid("chat_malformed", f"the model's template refuses this chat: {str(why)[:200]}")
+    if not is_text(text):
+        raise Invalid("text_malformed", "the text is not UTF-8")

@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Any, Final
 
 import ml_dtypes  # noqa: F401  It gives numpy the bfloat16 that safetensors asks for.
+import numpy as np
 import safetensors
 
 from compute.exact.transformer.architecture import Architecture, unsupported
@@ -14,6 +15,8 @@ from compute.exact.transformer.layers import Tensors
 from compute.pretrained.config import malformed
 
 _TYPES: Final = ("F32", "F16", "BF16")
+_WORDS: Final = "model.embed_tokens.weight"
+_OUTPUT: Final = "lm_head.weight"
 _LFS_POINTER: Final = b"version https://git-lfs"
 _ENCODER_NAMES: Final = (
     (r"^(distil)?bert\.", ""),
@@ -40,6 +43,13 @@ def open_tensors(files: Sequence[Path], architecture: Architecture) -> Iterator[
     """
     shapes = architecture.shapes()
     found: dict[str, tuple[Any, str]] = {}
+    is_tied = architecture.is_decoder and not architecture.has_own_output
+    wanted = shapes | ({_OUTPUT: shapes[_WORDS]} if is_tied else {})
+
+    def read(name: str) -> Any:
+        file, stored = found[name]
+        return file.get_tensor(stored)
+
     with ExitStack() as stack:
         for path in files:
             file = stack.enter_context(_open(path))
@@ -47,12 +57,16 @@ def open_tensors(files: Sequence[Path], architecture: Architecture) -> Iterator[
                 name = stored if architecture.is_decoder else _encoder_name(stored)
                 if name in found:
                     raise malformed(f"the weights have the tensor {name} twice")
-                if name in shapes:
-                    _check(name, file.get_slice(stored), shapes[name])
+                if name in wanted:
+                    _check(name, file.get_slice(stored), wanted[name])
                     found[name] = file, stored
+        if is_tied and _OUTPUT in found:
+            found.setdefault(_WORDS, found[_OUTPUT])
+            if not np.array_equal(read(_WORDS), read(_OUTPUT)):
+                raise malformed(f"{_OUTPUT} is its own, so tie_word_embeddings must be false")
         if missing := [name for name in shapes if name not in found]:
             raise malformed(f"the weights lack the tensor {missing[0]}")
-        yield lambda name: found[name][0].get_tensor(found[name][1])
+        yield read
 
 
 def _open(path: Path) -> Any:

@@ -1,7 +1,9 @@
 """Pretrained models, calculated so that every machine gets the same bits."""
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from operator import index
+from pathlib import Path
 from typing import Final
 
 from compute.exact.quantize import Float64s
@@ -10,7 +12,8 @@ from compute.exact.transformer.decoder import Decoder, KeyValueCache
 from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.sampling import ChosenToken, TokenSampling, generate, repeat
 from compute.pretrained.files import Pretrained, open_pretrained
-from compute.pretrained.text import ChatMessage
+from compute.pretrained.template import ChatMessage
+from p2p_aios.documents import FileMalformed, parse_json
 from p2p_aios.errors import Invalid
 
 __all__ = ["Assistant", "ChatAnswer", "Embedder", "Pretrained", "TokenSampling", "open_pretrained"]
@@ -35,15 +38,28 @@ class ChatAnswer:
     digest: str
     """SHA-256 of all logits from which the tokens were chosen."""
 
+    @classmethod
+    def from_json(cls, text: str) -> "ChatAnswer":
+        """From a line of `aios model chat --json`. Raises Invalid(`chat_malformed`)."""
+        try:
+            fields = parse_json(text, float)
+            tokens = {name: tuple(map(index, fields[name])) for name in ("prompt", "tokens")}
+            return cls(**fields | tokens | {"sampling": TokenSampling(**fields["sampling"])})
+        except (FileMalformed, TypeError, KeyError):
+            raise Invalid(
+                "chat_malformed", "this is no answer of `aios model chat --json`"
+            ) from None
+
 
 class Embedder:
     """An encoder, such as MiniLM."""
 
-    def __init__(self, pretrained: Pretrained) -> None:
-        """Raises as `Pretrained.load`."""
-        self.pretrained, self._encoder = pretrained, pretrained.load(Encoder)
+    def __init__(self, model: Pretrained | str | Path) -> None:
+        """Raises as `open_pretrained` and `Pretrained.load`."""
+        self.pretrained = _opened(model)
+        self._encoder = self.pretrained.load(Encoder)
 
-    def embed(self, texts: Sequence[str]) -> tuple[Float64s, int]:
+    def embed(self, texts: Iterable[str]) -> tuple[Float64s, int]:
         """A row of length 1 for each text, and how many texts were cut to fit the model.
 
         Raises Invalid: `text_malformed`, `tokens_malformed`.
@@ -59,9 +75,10 @@ class Embedder:
 class Assistant:
     """A decoder with a chat template, such as SmolLM2. Use it from one thread at a time."""
 
-    def __init__(self, pretrained: Pretrained) -> None:
-        """Raises as `Pretrained.load`."""
-        self.pretrained, self._decoder = pretrained, pretrained.load(Decoder)
+    def __init__(self, model: Pretrained | str | Path) -> None:
+        """Raises as `open_pretrained` and `Pretrained.load`."""
+        self.pretrained = _opened(model)
+        self._decoder = self.pretrained.load(Decoder)
         self._cache = KeyValueCache()
 
     def answer(
@@ -125,3 +142,7 @@ class Assistant:
             tuple(step.token for step in chosen),
             chosen[-1].digest.hex(),
         )
+
+
+def _opened(model: Pretrained | str | Path) -> Pretrained:
+    return model if isinstance(model, Pretrained) else open_pretrained(model)

@@ -1,13 +1,14 @@
 """`aios model chat` and `aios model pull`, with a tiny model."""
 
 import io
-import json
 import sys
-from dataclasses import asdict
+from unittest.mock import Mock
 
 import pytest
 
-from compute.sdk.pretrained import Assistant, TokenSampling, open_pretrained
+from compute.sdk.pretrained import Assistant, ChatAnswer, TokenSampling, open_pretrained
+from p2p_aios.cli.model import pretrained
+from p2p_aios.errors import Invalid
 from tests.compute.pretrained.tiny import BERT, write_pretrained
 
 pytestmark = pytest.mark.xdist_group("numba")
@@ -20,19 +21,36 @@ def folder(tmp_path):
 
 
 def type_in(monkeypatch, data, is_terminal=False):
-    monkeypatch.setattr(sys, "stdin", io.TextIOWrapper(io.BytesIO(data)))
+    monkeypatch.setattr(
+        sys, "stdin", io.TextIOWrapper(io.BytesIO(data), "utf-8", "surrogateescape")
+    )
     monkeypatch.setattr(sys.stdin, "isatty", lambda: is_terminal)
 
 
 def test_each_line_goes_on_with_the_chat(run, folder, monkeypatch):
     type_in(monkeypatch, b"\xef\xbb\xbfone\r\n\r\ntwo")
     ran = run("model", "chat", folder, "--system", "Be brief", *DRAWN, "5", "--json")
-    first, second = map(json.loads, ran.out.splitlines())
+    first, second = map(ChatAnswer.from_json, ran.out.splitlines())
     roles = ("system", "user", "assistant", "user")
-    texts = ("Be brief", "one", first["text"], "two")
+    texts = ("Be brief", "one", first.text, "two")
     chat = [{"role": role, "content": text} for role, text in zip(roles, texts, strict=True)]
     expected = Assistant(open_pretrained(folder)).answer(chat, TokenSampling(3, 1, 4), 5)
-    assert second == json.loads(json.dumps(asdict(expected)))
+    assert second == expected
+    for wrong in ("", "[]", "{}", ran.out, ran.out.splitlines()[0].replace("[", '["', 1)):
+        with pytest.raises(Invalid, match="chat_malformed"):
+            ChatAnswer.from_json(wrong)
+
+
+def test_ctrl_c_stops_only_the_answer(run, folder, monkeypatch):
+    type_in(monkeypatch, b"one\ntwo\n", is_terminal=True)
+    monkeypatch.setattr(pretrained, "say_piece", Mock(side_effect=[KeyboardInterrupt, *range(9)]))
+    ran = run("model", "chat", folder, "--max-tokens", "2")
+    assert (ran.code, ran.err.count("stopped"), ran.err.count("was cut")) == (0, 1, 1)
+
+
+@pytest.mark.parametrize("wrong", [("--top-p", "90"), ("--temperature", "nan"), ("-m", " ")])
+def test_wrong_options_are_refused_before_the_model_is_sought(run, wrong):
+    assert run("model", "chat", "absent", *wrong).code == 2
 
 
 def test_a_terminal_obeys_nothing_of_an_answer(run, folder):

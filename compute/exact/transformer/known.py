@@ -38,12 +38,13 @@ def checked_kernels(is_compiled: bool = True) -> Kernels:
     if is_compiled:
         try:
             from compute.exact.transformer import compiled
-        except (ImportError, OSError) as error:
-            _log.warning("Numba does not work here, so models run more slowly: %s", error)
-        else:
+
             if known_hash(compiled) == KNOWN_HASH:
                 return compiled
-            _log.warning("compiled code calculates wrongly here, so models run more slowly")
+            why = "calculates wrongly"
+        except Exception as error:  # noqa: BLE001  Also of Numba's cache: a full disk, a cut file.
+            why = f"fails ({type(error).__name__}: {error})"
+        _log.warning("compiled code %s, so models run more slowly", why)
     if known_hash(reference) != KNOWN_HASH:
         raise Unavailable(
             "arithmetic_differs",

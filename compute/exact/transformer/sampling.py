@@ -39,6 +39,8 @@ class TokenSampling:
         ):
             if not 0 <= value <= highest:
                 raise Invalid("sampling_malformed", f"{name} must be from 0 to {highest}")
+        if not isinstance(self.seed, int):
+            raise Invalid("sampling_malformed", "seed must be an int")
 
     def choose(self, logits: Float64s, position: int) -> int:
         """position: of the token in its sequence."""

@@ -2,12 +2,14 @@
 
 import sys
 from collections.abc import Iterator
+from contextlib import suppress
 from dataclasses import asdict
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table
+from p2p_aios.cli.shell.arguments import checked
+from p2p_aios.cli.shell.display import emit_fields, emit_json
 from p2p_aios.cli.shell.progress import open_steps
 from p2p_aios.cli.shell.session import current
 from p2p_aios.errors import Invalid
@@ -53,8 +55,7 @@ def pull(model: PretrainedArgument) -> None:
         emit_json({**fields, "files": pretrained.hashes})
     else:
         emit_fields(fields)
-        say()
-        print_table(("file", "sha256"), list(pretrained.hashes.items()))
+        say("", *(f"{digest}  {name}" for name, digest in pretrained.hashes.items()))
 
 
 def chat(
@@ -79,7 +80,8 @@ def chat(
 ) -> None:
     """Chat with a language model. Every machine gives the same answers.
 
-    Without --message, each line of the input is a message. Ctrl-D ends the chat.
+    Without --message, each line of the input is a message. Ctrl-C stops an answer, and Ctrl-D ends
+    the chat. With --json, each answer has its tokens and a digest of its logits.
 
     \b
     aios model chat HuggingFaceTB/SmolLM2-135M-Instruct
@@ -87,7 +89,11 @@ def chat(
     """
     from compute.sdk.pretrained import Assistant, TokenSampling, open_pretrained
 
-    sampling = TokenSampling(temperature, top_p, seed)
+    sampling = checked(TokenSampling)(temperature, top_p, seed)
+    if message is not None and not message.strip():
+        raise typer.BadParameter("the message is empty")
+    if not temperature and (seed or top_p < 1):
+        warn("--seed and --top-p have no effect without a --temperature")
     with open_steps() as show:
         pretrained = open_pretrained(model, on_progress=show)
         show("loading the model", 0)
@@ -95,33 +101,42 @@ def chat(
     is_typed = message is None and sys.stdin.isatty()
     on_text = (lambda _: None) if current().is_json else say_piece
     history = [] if system is None else [{"role": "system", "content": system}]
-    for text in _read_lines(is_typed) if message is None else [message]:
+    lines = _read_typed() if is_typed else _read_piped()
+    for text in filter(None, map(str.strip, lines)) if message is None else [message]:
         asked = [*history, {"role": "user", "content": text}]
         try:
             answer = assistant.answer(asked, sampling, tokens_max, on_text)
-        except Invalid as fault:
+        except (Invalid, KeyboardInterrupt) as fault:
             if not is_typed:
                 raise
-            warn(f"not answered [{fault.code}]: {fault.message}")
+            why = [str(fault)] if isinstance(fault, Invalid) else ["", "stopped"]
+            warn(*why, "the model will not remember this message")
             continue
         _end_answer(answer, tokens_max)
         history = [*asked, {"role": "assistant", "content": answer.text}]
 
 
-def _read_lines(is_typed: bool) -> Iterator[str]:
-    """The lines that are not blank. Raises Invalid(`text_malformed`)."""
+def _read_typed() -> Iterator[str]:
+    """Without readline, a terminal has no arrow keys, and cuts a line at 4,095 bytes."""
+    with suppress(ImportError):
+        import readline  # noqa: F401
+    warn("Type a message. Ctrl-C stops an answer, and Ctrl-D ends the chat.")
     while True:
-        if is_typed:
-            say_piece("> ", is_aside=True)
-        line = sys.stdin.buffer.readline(LINE_BYTES_MAX + 1)
+        try:
+            yield input("> " if sys.stdout.isatty() else "")
+        except UnicodeDecodeError:
+            warn("text_malformed: the text is not UTF-8")
+        except EOFError:
+            warn()
+            return
+
+
+def _read_piped() -> Iterator[str]:
+    """Raises Invalid(`text_malformed`)."""
+    while line := sys.stdin.buffer.readline(LINE_BYTES_MAX + 1):
         if len(line) > LINE_BYTES_MAX:
             raise Invalid("text_malformed", f"a line may have at most {LINE_BYTES_MAX} bytes")
-        if not line:
-            break
-        if text := line.decode("utf-8-sig", "surrogateescape").strip():
-            yield text
-    if is_typed:
-        warn()
+        yield line.decode("utf-8-sig", "surrogateescape")
 
 
 def _end_answer(answer: "ChatAnswer", tokens_max: int) -> None:

@@ -8,6 +8,7 @@ import sys
 from dataclasses import replace
 from fractions import Fraction
 from itertools import islice
+from unittest.mock import Mock
 
 import ml_dtypes
 import numpy as np
@@ -175,7 +176,14 @@ def test_draws_follow_the_probabilities_and_the_seed():
 
 @pytest.mark.parametrize(
     "wrong",
-    [{"temperature": -1}, {"temperature": math.nan}, {"top_p": 1.1}, {"seed": -1}, {"seed": 2**53}],
+    [
+        {"temperature": -1},
+        {"temperature": math.nan},
+        {"top_p": 1.1},
+        {"seed": -1},
+        {"seed": 1.0},
+        {"seed": 2**53},
+    ],
 )
 def test_wrong_sampling_is_refused(wrong):
     with pytest.raises(Invalid, match=f"sampling_malformed: {next(iter(wrong))}"):
@@ -248,6 +256,9 @@ def test_a_machine_that_calculates_otherwise_is_noticed(monkeypatch, caplog):
     monkeypatch.setattr(compiled, "gelu", compiled.round_rows)
     assert checked_kernels() is reference
     assert "compiled code calculates wrongly" in caplog.text
+    monkeypatch.setattr(compiled, "gelu", Mock(side_effect=EOFError("a cut file")))
+    assert checked_kernels() is reference
+    assert "a cut file" in caplog.text
     monkeypatch.setattr(reference, "multiply", in_float32)
     with pytest.raises(Unavailable, match="arithmetic_differs"):
         checked_kernels()

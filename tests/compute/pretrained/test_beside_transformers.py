@@ -5,6 +5,9 @@ import re
 
 import numpy as np
 import pytest
+from tokenizers import Tokenizer
+from tokenizers.models import BPE
+from tokenizers.normalizers import Prepend, Replace, Sequence
 
 from compute.exact.transformer.decoder import Decoder
 from compute.exact.transformer.encoder import Encoder
@@ -14,6 +17,7 @@ from tests.compute.pretrained.tiny import (
     BERT,
     LLAMA,
     SIZES,
+    SPECIAL,
     change,
     real_cache,
     write_pretrained,
@@ -118,7 +122,7 @@ def test_decoders_agree(transformers, torch, tmp_path, config, dtype, options):
         "{% set ns = namespace(n=0) %}{% for m in messages[::-1] %}{% set ns.n = ns.n + 1 %}"
         "{% if m.role.startswith('sys') %}{% continue %}{% endif %}{{ m.role.title() }}: "
         "{%- generation %} {{ m.content.split(',')[-1] }}{% endgeneration -%} "
-        "{% endfor %}{{ ns.n }}",
+        "{% endfor %}{{ ns.n }}{{ messages[1] | tojson }}{{ documents is none }}",
     ],
 )
 def test_templates_give_the_same_tokens(transformers, tmp_path, template):
@@ -129,6 +133,33 @@ def test_templates_give_the_same_tokens(transformers, tmp_path, template):
     peer.save_pretrained(tmp_path)
     assert "chat_template.jinja" in open_pretrained(tmp_path).hashes
     assert open_pretrained(tmp_path).coder.encode_chat(CHAT) == expected
+
+
+@pytest.mark.parametrize("settings", [{}, {"legacy": True}, {"add_prefix_space": False}])
+def test_the_first_tokenizers_of_llama_give_the_same_tokens(transformers, tmp_path, settings):
+    """Their files still put a space after each special token."""
+    letters = ["<unk>", *SPECIAL, "▁", *map(chr, range(33, 127)), "<0x0A>"]
+    model = BPE({letter: n for n, letter in enumerate(letters)}, [], byte_fallback=True)
+    tokenizer = Tokenizer(model)
+    tokenizer.normalizer = Sequence([Prepend("▁"), Replace(" ", "▁")])
+    tokenizer.add_special_tokens(SPECIAL)
+    tokenizer.save(str(write_pretrained(tmp_path) / "tokenizer.json"))
+    change(tmp_path / "tokenizer_config.json", tokenizer_class="LlamaTokenizer", **settings)
+    peer, chat = transformers.LlamaTokenizer.from_pretrained(tmp_path), [CHAT[0], *CHAT[2:]]
+    expected = peer.apply_chat_template(chat, add_generation_prompt=True)["input_ids"]
+    assert open_pretrained(tmp_path).coder.encode_chat(chat) == expected
+
+
+@pytest.mark.parametrize(
+    "settings", [{}, {"do_lower_case": False}, {"do_lower_case": True, "strip_accents": False}]
+)
+def test_the_settings_of_bert_s_tokenizer_apply(transformers, tmp_path, settings):
+    words = ["[UNK]", "[CLS]", "[SEP]", "[PAD]", "[MASK]", "cafe", "café", "Café"]
+    vocabulary = {word: n for n, word in enumerate(words)}
+    transformers.BertTokenizer(vocabulary).save_pretrained(write_pretrained(tmp_path, BERT))
+    change(tmp_path / "tokenizer_config.json", **settings)
+    expected = transformers.BertTokenizer.from_pretrained(tmp_path)(["Café"])["input_ids"]
+    assert open_pretrained(tmp_path).coder.encode_texts(["Café"], 9) == (expected, 0)
 
 
 @pytest.mark.usefixtures("torch")
@@ -181,11 +212,10 @@ def test_smollm_gives_the_answer_of_transformers(transformers):
 
 @pytest.mark.usefixtures("real")
 def test_the_page_of_the_manual(tmp_path):
-    """Only `pull` needs the hub."""
-    printed = follow(tmp_path, *steps_of("how-to/pretrained.md", "Chat")[1:])
+    printed = follow(tmp_path, *steps_of("how-to/pretrained.md", "Chat"))
     assert "Paris" in printed
     (program,) = re.findall(r"^```python\n(.*?)^```$", text_of("how-to/pretrained.md"), re.M | re.S)
     names = {}
     exec(program, names)
-    assert names["is_true"]
+    assert names["assistant"].check(names["messages"], names["answer"])
     assert names["vectors"].shape == (2, 384)

@@ -82,6 +82,8 @@ def hub(tmp_path, monkeypatch):
     hub = Hub(write_pretrained(tmp_path / "source"))
     with serving(hub, "127.0.0.1") as url, serving(hub, "127.0.0.2") as hub.storage_url:
         monkeypatch.setattr(constants, "ENDPOINT", url)
+        template = url + "/{repo_id}/resolve/{revision}/{filename}"
+        monkeypatch.setattr(constants, "HUGGINGFACE_CO_URL_TEMPLATE", template)
         monkeypatch.setattr(constants, "HF_HUB_CACHE", str(tmp_path / "cache"))
         monkeypatch.setattr(constants, "HF_HUB_OFFLINE", False)
         monkeypatch.setattr(constants, "HF_HUB_DISABLE_TELEMETRY", True)
@@ -135,11 +137,26 @@ def test_wrong_bytes_are_not_kept(hub):
     assert open_pretrained(NAME).id == open_pretrained(hub.folder).id
 
 
-def test_renewing_mends_a_damaged_file(hub):
+@pytest.mark.parametrize(("file", "gets"), [("config.json", 1), (WEIGHTS, 2)])
+def test_a_damaged_file_is_noticed_and_renewing_mends_it(hub, file, gets):
     base = open_pretrained(NAME)
-    (base.folder / "config.json").write_text("damaged")
+    content = (base.folder / file).read_bytes()
+    (base.folder / file).write_bytes(content[:-1] + b" }"[file == WEIGHTS :])
+    with pytest.raises(Invalid, match=f"pretrained_malformed.*{file} is damaged"):
+        open_pretrained(NAME)
     assert open_pretrained(NAME, renew=True).id == base.id
-    assert len(hub.gets()) == 1
+    assert len(hub.gets()) == gets
+
+
+def test_a_file_that_is_missing_for_a_while_is_not_given_up(hub):
+    (hub.folder / WEIGHTS).rename(hub.folder / "away")
+    with pytest.raises(Invalid, match="pretrained_unsupported"):
+        open_pretrained(NAME)
+    (hub.folder / "away").rename(hub.folder / WEIGHTS)
+    base = open_pretrained(NAME)
+    (hub.folder / "tokenizer_config.json").unlink()
+    assert open_pretrained(NAME, renew=True).id == base.id
+    assert huggingface_hub.try_to_load_from_cache(NAME, "chat_template.jinja") is None
 
 
 def test_a_name_keeps_its_commit_until_a_newer_one_is_whole(hub):
@@ -197,7 +214,9 @@ def test_a_commit_that_is_a_path_is_refused(hub):
 
 
 def test_offline_nothing_is_asked(hub, monkeypatch):
+    base, hub.requests = open_pretrained(f"{NAME}@v1"), []
     monkeypatch.setattr(constants, "HF_HUB_OFFLINE", True)
+    assert open_pretrained(f"{NAME}@v1", renew=True).id == base.id
     with pytest.raises(Unavailable, match=r"hub_unavailable.*HF_HUB_OFFLINE"):
         open_pretrained(NAME)
     assert not hub.requests

@@ -8,6 +8,7 @@ import numpy as np
 import pytest
 from safetensors.numpy import load_file, save_file
 
+from compute.exact.transformer import reference
 from compute.exact.transformer.decoder import Decoder
 from compute.exact.transformer.encoder import Encoder
 from compute.sdk.pretrained import open_pretrained
@@ -54,6 +55,10 @@ def test_the_id_is_what_sha256sum_gives_and_covers_each_file(folder, tmp_path):
         (LLAMA, {"num_hidden_layers": 3}, "malformed.*lack the tensor model.layers.2"),
         (LLAMA, {"intermediate_size": 40}, "malformed.*must have the shape"),
         (LLAMA, {"vocab_size": 200}, "malformed.*tokenizer.json does not fit"),
+        (LLAMA, {"is_causal": False}, "unsupported.*is_causal"),
+        (LLAMA, {"transformers_weights": "other.safetensors"}, "unsupported.*other.safetensors"),
+        (LLAMA, {"tie_word_embeddings": True}, "malformed.*lm_head.weight is its own"),
+        (BERT, {"is_causal": True}, "unsupported.*is_causal"),
         (BERT, {"hidden_act": "gelu_new"}, "unsupported.*gelu_new"),
         (BERT, {"position_embedding_type": "relative_key"}, "unsupported.*relative_key"),
         (BERT, {"is_decoder": True}, "unsupported.*is_decoder"),
@@ -114,6 +119,20 @@ def test_an_index_names_only_safetensors_beside_it(folder, shard):
 def test_a_long_context_is_cut_to_the_exact_one(folder):
     change(folder / "config.json", max_position_embeddings=131072)
     assert open_pretrained(folder).architecture.context == 8192
+    change(folder / "config.json", sliding_window=100)
+    assert open_pretrained(folder).architecture.context == 100
+
+
+def test_tied_weights_may_have_either_name_or_both(folder):
+    change(folder / "config.json", tie_word_embeddings=True)
+    tensors, names = load_file(folder / "model.safetensors"), ["model.embed_tokens.weight"]
+    names.append("lm_head.weight")
+    words, _ = map(tensors.pop, names)
+    losses = set()
+    for kept in (names[:1], names[1:], names):
+        save_file(tensors | dict.fromkeys(kept, words), folder / "model.safetensors")
+        losses.add(open_pretrained(folder).load(Decoder, reference).losses([[1, 2]])[0].item())
+    assert len(losses) == 1
 
 
 def test_an_encoder_is_no_decoder(folder, tmp_path):

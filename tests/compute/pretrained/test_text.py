@@ -29,6 +29,32 @@ def test_special_tokens_in_a_text_stay_text(folder):
     assert coder.encode_chat(HELLO).count(START) == 2
 
 
+def test_so_do_tokens_of_the_template_that_are_not_marked_as_special(folder):
+    file = folder / "tokenizer.json"
+    file.write_text(file.read_text().replace('"special": true', '"special": false'))
+    tokens = open_pretrained(folder).coder.encode_chat([{"role": "user", "content": "<|start|>"}])
+    assert tokens.count(START) == 2
+
+
+def test_dropout_of_the_tokenizer_is_switched_off(folder):
+    model = {"type": "BPE", "dropout": 0.5, "vocab": {"a": 0, "aa": 1}, "merges": [["a", "a"]]}
+    change(folder / "tokenizer.json", model=model, post_processor=None)
+    assert open_pretrained(folder).coder.encode_texts(iter(["aa" * 40]), 128) == ([[1] * 40], 0)
+
+
+@pytest.mark.parametrize(
+    "part",
+    [
+        {"normalizer": {"type": "Precompiled", "precompiled_charsmap": None}},
+        {"model": {"type": "WordLevel", "vocab": {"a": 0}, "unk_token": "absent"}},
+    ],
+)
+def test_a_tokenizer_that_fails_has_a_code(folder, part):
+    change(folder / "tokenizer.json", **part)
+    with pytest.raises(Invalid, match="pretrained_malformed"):
+        open_pretrained(folder).coder.encode_chat(HELLO)
+
+
 def test_texts_that_are_cut_are_counted_and_keep_their_end(tmp_path):
     embedder = Embedder(open_pretrained(write_pretrained(tmp_path, BERT)))
     texts = ["", "a" * 126, "a" * 127, "a" * 5000]
@@ -103,7 +129,7 @@ def test_an_answer_ends_at_a_stop_or_at_a_limit(folder):
 def test_every_change_of_an_answer_is_noticed(folder):
     assistant = Assistant(open_pretrained(folder))
     answer = assistant.answer(HELLO, TokenSampling(1.5, 0.95, 7), 20)
-    assert Assistant(open_pretrained(folder)).check(HELLO, answer)
+    assert Assistant(folder).check(HELLO, answer)
     assert not assistant.check([{"role": "user", "content": "Hallo"}], answer)
     for changed in (
         {"text": answer.text + "!"},

@@ -1,0 +1,93 @@
+"""The chat template of a model, which writes messages as one text."""
+
+import json
+import re
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final, NoReturn
+
+import minijinja
+
+from compute.pretrained.config import malformed, read_text
+from p2p_aios.errors import Invalid
+
+ChatMessage = Mapping[str, str]
+"""It has a `role` and a `content`."""
+STEPS_MAX: Final = 10_000_000
+RENDERED_CHARS_MAX: Final = 1 << 22
+_GENERATION: Final = re.compile(r"(\{%[-+]?\s*)(end)?generation(\s*[-+]?%\})")
+"""A tag of transformers that only marks the answers."""
+
+
+@dataclass(frozen=True, slots=True)
+class ChatTemplate:
+    source: str
+    """Empty if the model has none."""
+    names: Mapping[str, str]
+    """Of special tokens, by their role, such as `bos_token`."""
+
+    def render(self, messages: Sequence[ChatMessage]) -> str:
+        """The text after which the assistant answers.
+
+        MiniJinja hides the insides of Python objects from a template, and counts its steps.
+        Raises Invalid: `chat_template_missing`, `chat_malformed`, `pretrained_malformed`.
+        """
+        if not self.source:
+            raise Invalid(
+                "chat_template_missing",
+                "this model has no chat template; use one that was trained for chats, often "
+                "called Instruct",
+            )
+        environment = minijinja.Environment(
+            trim_blocks=True,
+            lstrip_blocks=True,
+            fuel=STEPS_MAX,
+            filters={"tojson": _to_json},
+            globals={**self.names, "raise_exception": _refuse, "tools": None, "documents": None},
+        )
+        try:
+            text = environment.render_str(
+                self.source, messages=messages, add_generation_prompt=True
+            )
+        except minijinja.TemplateError as fault:
+            raise malformed(f"its chat template fails: {fault.kind}") from None
+        except (TypeError, LookupError, ValueError):  # of a call that it has made
+            raise malformed("its chat template fails") from None
+        if len(text) > RENDERED_CHARS_MAX:
+            raise malformed(f"its chat template writes over {RENDERED_CHARS_MAX} characters")
+        return text
+
+
+def read_template(file: Path | None, settings: Mapping[str, Any]) -> ChatTemplate:
+    """From its own file, or else from the settings of the tokenizer."""
+    source = settings.get("chat_template") if file is None else read_text(file)
+    if isinstance(source, list):
+        named = (entry for entry in source if isinstance(entry, dict))
+        source = next((one.get("template") for one in named if one.get("name") == "default"), None)
+    # Jinja reads every line end as a line feed.
+    source = re.sub(r"\r\n?", "\n", str(source) if is_text(source) else "")
+    source = _GENERATION.sub(
+        lambda tag: f"{tag[1]}{'endif' if tag[2] else 'if true'}{tag[3]}", source
+    )
+    # Older files describe a token by an object.
+    names = {
+        key: value.get("content") if isinstance(value, dict) else value
+        for key, value in settings.items()
+        if key.endswith("_token") and key.isascii()
+    }
+    return ChatTemplate(source, {key: str(name) for key, name in names.items() if is_text(name)})
+
+
+def is_text(value: object) -> bool:
+    """Python keeps bytes that are not UTF-8 as lone surrogates."""
+    return isinstance(value, str) and not re.search("[\ud800-\udfff]", value)
+
+
+def _to_json(value: object, **style: Any) -> str:
+    """As in transformers, it leaves the signs of HTML as they are."""
+    return json.dumps(value, **{"ensure_ascii": False, **style})
+
+
+def _refuse(why: object) -> NoReturn:
+    raise Invalid("chat_malformed", f"the model's template refuses this chat: {str(why)[:200]}")
