@@ -16,11 +16,16 @@ from compute.exact.transformer.architecture import BITS, BOUND_MIN
 from compute.exact.transformer.functions import EXP, NORMAL_CDF, SIGMOID, STEPS, LookupTable
 
 _F = TypeVar("_F", bound=Callable[..., Any])
-Words = npt.NDArray[np.uint16 | np.uint32]
+Words = npt.NDArray[np.int16 | np.int32]
 """The bits of bfloat16 or of float32 values."""
-FEW_TOKENS: Final = 6
+FEW_TOKENS: Final = 12
 """For more, it pays to convert the weights for BLAS. The result does not depend on this number."""
 _EXPONENT: Final = 0x7FF << 52
+_WEIGHT_BITS: Final = ~(7 << 60)
+"""The exponent of a float64 has three more bits."""
+_LIFT: Final = float(1 << (1023 - 127) // 2)
+"""Its square makes up for the other bias of that exponent. With one factor before a product and one
+after it, nothing overflows or becomes subnormal."""
 
 
 def _compile(function: _F, fastmath: bool = False) -> _F:
@@ -41,13 +46,13 @@ def round_rows(x: Float64s, bits: int = BITS) -> Float64s:
 
 
 def store(weights: Float64s) -> Words:
-    words = weights.astype(np.float32).view(np.uint32)
-    return words if np.bitwise_or.reduce(words, None) & 0xFFFF else (words >> 16).astype(np.uint16)
+    words = weights.astype(np.float32).view(np.int32)
+    return words if np.bitwise_or.reduce(words, None) & 0xFFFF else (words >> 16).astype(np.int16)
 
 
 def multiply(x: Float64s, weights: Words, out: Float64s) -> None:
     if len(x) <= FEW_TOKENS:
-        out[:] = _multiply_few(x, weights)
+        np.multiply(_multiply_few(x * _LIFT, weights), _LIFT, out=out)
     else:
         np.matmul(x, _widen(weights, np.empty(weights.shape)).T, out=out)
 
@@ -202,14 +207,16 @@ def _sum_squares(row: Float64s) -> float:
 
 @_any_order
 def _multiply_few(x: Float64s, weights: Words) -> Float64s:
-    y = np.empty((len(x), len(weights)))
-    for output in range(len(weights)):
-        words = weights[output]
+    """The memory is the limit, and it delivers more if two places are read in turns."""
+    y, half = np.empty((len(x), len(weights))), len(weights) // 2
+    for first in range(len(weights) - half):
+        a, b = weights[first], weights[first + half]
         for token in range(len(x)):
-            row, total = x[token], 0.0
+            row, sum_a, sum_b = x[token], 0.0, 0.0
             for i in range(len(row)):
-                total += row[i] * _value(words[i], weights.itemsize)
-            y[token, output] = total
+                sum_a += row[i] * _shrunk(a[i], weights)
+                sum_b += row[i] * _shrunk(b[i], weights)
+            y[token, first], y[token, first + half] = sum_a, sum_b
     return y
 
 
@@ -218,10 +225,11 @@ def _widen(weights: Words, wide: Float64s) -> Float64s:
     for output in range(len(weights)):
         words, row = weights[output], wide[output]
         for i in range(len(row)):
-            row[i] = _value(words[i], weights.itemsize)
+            row[i] = _shrunk(words[i], weights) * (_LIFT * _LIFT)
     return wide
 
 
 @_compile
-def _value(word: int, size: int) -> np.float64:
-    return np.float64(np.uint32(word << 16 if size == 2 else word).view(np.float32))
+def _shrunk(word: int, words: Words) -> np.float64:
+    """The weight / _LIFT². Moving its bits into a float64 is quicker than converting it."""
+    return np.int64(np.int64(word) << (61 - np.iinfo(words.dtype).bits) & _WEIGHT_BITS).view(np.float64)

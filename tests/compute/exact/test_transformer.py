@@ -98,17 +98,18 @@ def test_a_result_depends_on_no_batch_block_or_kernel(architecture, seed, monkey
     ids=["largest", "equal", "zero", "subnormal", "outliers", "float16", "bfloat16"],
 )
 def test_extreme_weights_give_finite_and_equal_results(architecture, change):
-    sequences = texts(9)
+    sequences = [[1, 2], list(range(5)), list(range(70))]
     expected = bits_of(model(architecture, reference, change), sequences)
-    assert bits_of(model(architecture, compiled, change), sequences) == expected
+    built = model(architecture, compiled, change)
+    assert [bits_of(built, [tokens])[0] for tokens in sequences] == expected
 
 
 @both
 @pytest.mark.parametrize("length", [TERMS_MAX, TERMS_MAX + 1, 11008, INNER_MAX])
-@pytest.mark.parametrize("tokens", [1, 8])
+@pytest.mark.parametrize("tokens", [1, compiled.FEW_TOKENS + 1])
 def test_the_longest_rows_with_the_largest_values_have_exact_sums(kernels, length, tokens):
     random = np.random.default_rng(length)
-    weights = (1 - random.random((2, length)) / 1000).astype(np.float32)
+    weights = (1 - random.random((3, length)) / 1000).astype(np.float32)
     x = reference.round_rows(1 - random.random((tokens, length)) / 1000)
     linear = WeightReader(kernels, lambda _: weights).linear("any")
     (rounded,) = WeightReader(reference, lambda _: weights).linear("any").blocks

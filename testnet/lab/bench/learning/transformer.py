@@ -74,6 +74,7 @@ def measure(
             )
             ours, others = part(pretrained, texts)
             figures, peers = figures | ours, peers | others
+    figures["product_ratio"] = _measure_products()
     report("comparing hashes")
     hashes = [fingerprint(*pair), fingerprint(*pair, is_alone=True)]
     hashes += [_fingerprint_with(setting, pair) for setting in SETTINGS]
@@ -160,6 +161,14 @@ def _measure_answer(pretrained: Pretrained, models: Sequence[Decoder], peer: Any
     figures, peers = _compare("decode", times[:3], len(tokens))
     figures["verify_ratio"] = _ratio(times[3], times[0])
     return figures, peers | {"numpy_verify_ratio": _ratio(times[4], times[1])}
+
+
+def _measure_products() -> float:
+    """One large product in numpy's float64, against PyTorch's float32. It is most of a pass."""
+    x, weights = np.ones((1024, 576)), np.ones((1536, 576))
+    narrow = [import_extra().tensor(matrix).float() for matrix in (x, weights)]
+    times, _ = _take_turns(lambda: x @ weights.T, lambda: narrow[0] @ narrow[1].T)
+    return _ratio(*times)
 
 
 def _load_peer(kind: str, pretrained: Pretrained) -> Any:
