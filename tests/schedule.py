@@ -10,24 +10,27 @@ import pytest
 TESTS = Path(__file__).parent
 GROUPS = {
     ("live", False): "small",
-    ("explorer", True): "small",
-    ("pump", True): "small",
+    ("explorer", True): "programs",
+    ("pump", True): "programs",
     ("live", True): "large",
 }
 """Groups of tests, by their folder and whether they are slow. Where tests run side by side, one
-worker runs all tests of a group, one after the other. Small ones start a few nodes, a browser or a
-database, and large ones start testnets or Ray clusters."""
+worker runs all tests of a group, one after the other. Small ones start a few nodes, large ones
+start testnets or Ray clusters, and the others a browser or a database."""
 PATIENT = {
     *("test_mixed_releases", "test_node_retention", "test_testnet_upgrade", "test_toy_chapter"),
     *("test_wheel", "test_storage_grants", "test_testnet_bitcoin", "test_node_history"),
     *("test_pump_on_ray", "test_scan_on_ray", "test_bench_on_ray", "test_quickstart"),
+    *("test_torch_page", "test_notebook"),
 }
 """Slow live tests that judge no speed, and pass on a busy machine. They run with the small ones."""
-CALCULATIONS = {
-    *("test_consensus_worlds", "test_lost_disks", "test_clocks", "test_income", "test_economy"),
-    "test_layers",
-}
-"""Their slow tests only calculate, and wait for nothing. They run beside the large ones."""
+CALCULATIONS = (
+    *("sim", "property", "docs", "test_layers.py", "test_tidy.py", "releases/test_surface.py"),
+    *("releases/test_surface_check.py", "compute/models", "compute/fairness", "compute/features"),
+    *("compute/contributor/test_extraction.py", "compute/pretrained/test_beside_transformers.py"),
+    *("testnet/test_income.py", "testnet/test_economy.py", "testnet/test_attack.py"),
+)
+"""These only calculate, and wait for nothing. They use what the large ones leave idle."""
 CALCULATION_S_MAX = 1800
 QUICK = (
     *(
@@ -49,23 +52,26 @@ QUICK = (
 
 
 def part_of(file: Path) -> str:
-    return "quick" if any(file.is_relative_to(TESTS / name) for name in QUICK) else "rest"
+    return "quick" if is_among(file, QUICK) else "rest"
+
+
+def is_among(file: Path, places: tuple[str, ...]) -> bool:
+    return f"{file}/".startswith(tuple(f"{TESTS}/{place}/" for place in places))
 
 
 def group_of(item: pytest.Item) -> str | None:
     folder = item.path.relative_to(TESTS).parts[0]
     if folder == "live" and item.path.stem in PATIENT:
         return "small"
-    is_slow = item.get_closest_marker("slow") is not None
-    if is_slow and folder != "live" and item.path.stem in CALCULATIONS:
+    if is_among(item.path, CALCULATIONS):
         return "calculations"
-    return GROUPS.get((folder, is_slow))
+    return GROUPS.get((folder, item.get_closest_marker("slow") is not None))
 
 
 def turn_of(item: pytest.Item) -> int:
     """Slow tests come before fast ones, so that all workers end at about the same time. Then the
     large ones have the machine for themselves, apart from calculations that give way to them."""
-    turns = {"small": 0, "large": 3, "calculations": 4}
+    turns = {"small": 0, "programs": 0, "large": 3, "calculations": 4}
     return turns.get(group_of(item) or "", 1 if item.get_closest_marker("slow") else 2)
 
 

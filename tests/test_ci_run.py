@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from tests import schedule
 from tests.schedule import PATIENT, QUICK, TESTS
 
 ROOT = Path(__file__).parent.parent
@@ -248,5 +249,11 @@ def test_one_worker_runs_all_tests_of_a_group(request: pytest.FixtureRequest) ->
     if not getattr(request.config.option, "loadgroup", False):
         pytest.skip("the tests do not run side by side in groups")
     for item in request.session.items:
-        marker = item.get_closest_marker("xdist_group")
-        assert marker is None or item.nodeid.endswith(f"@{marker.args[0]}")
+        groups = sorted({marker.args[0] for marker in item.iter_markers("xdist_group")})
+        assert not groups or item.nodeid.endswith(f"@{'_'.join(groups)}")
+
+
+def test_the_schedule_names_what_there_is() -> None:
+    places = [*schedule.QUICK, *schedule.CALCULATIONS]
+    places += [f"live/{name}.py" for name in schedule.PATIENT]
+    assert not [place for place in places if not (schedule.TESTS / place).exists()]

@@ -90,9 +90,9 @@ def open_pretrained(
             "unknown_pretrained", "a model is a folder with config.json, and this is no folder"
         )
     # Imported here: a folder needs no client of the hub.
-    from compute.pretrained.hub import Snapshot
+    from compute.pretrained.hub import HubSnapshot
 
-    snapshot = Snapshot(name, renew, on_progress)
+    snapshot = HubSnapshot(name, renew, on_progress)
     pretrained = _read(snapshot.folder, snapshot.commit, snapshot.fetch, on_progress)
     snapshot.remember(pretrained.hashes)
     return pretrained

@@ -42,7 +42,7 @@ _REFUSALS: Final = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NO
 logging.getLogger("huggingface_hub").setLevel(logging.ERROR)
 
 
-class Snapshot:
+class HubSnapshot:
     """The files of one commit. What the cache has is used without asking the hub.
 
     Its methods raise Invalid(`unknown_pretrained`), Unavailable(`hub_unavailable`), and OSError.

@@ -10,12 +10,19 @@ import trio
 
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.activation.queries import list_chapters
+from p2p_aios.ledger.chapters import FIRST_EDITIONS
+from p2p_aios.ledger.governance.records import NAME as GOVERNANCE
 from p2p_aios.ledger.learning.queries import GetTask, get_task
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.sdk import Client
 from p2p_aios.system.children import python_command
+from p2p_aios.types.activation import Edition
 from p2p_aios.units import AIOS
+from testnet.folder import creation
+from testnet.folder.governance import quicken
 from testnet.health.inspection import wait_height
+from testnet.upgrade import upgrade_testnet
 from tests.live.aios_here import AiosHere
 from tests.live.test_gateway_ray import BASE, SHARD, TASK_SPEC
 from tests.live.test_toy_chapter import AIOS_ITSELF, START_S_MAX, Network
@@ -42,6 +49,22 @@ async def upgrade(network: Network, *options: str) -> tuple[int, str]:
         run, "testnet", "upgrade", *options, "--dir", root
     )
     return status, "".join(told)
+
+
+async def test_a_testnet_from_before_the_dao_gets_its_short_periods(tmp_path, monkeypatch) -> None:
+    older = tuple(edition for edition in FIRST_EDITIONS if edition.chapter != GOVERNANCE)
+    monkeypatch.setattr(creation, "FIRST_EDITIONS", older)
+    network = Network(tmp_path, nodes=1)
+    network.start(0, AIOS_ITSELF)
+    try:
+        await network.reach(1)
+        assert await upgrade_testnet(network.layout, print, waits=False)
+        async with Client(network.plan.nodes[0].url) as client:
+            chapters = await client.read(list_chapters, NoParameters())
+    finally:
+        network.stop(0)
+    editions = {dated.edition for dated in (*chapters.active, *chapters.coming)}
+    assert quicken(Edition(GOVERNANCE, 1), network.genesis.params) in editions
 
 
 async def test_a_testnet_adopts_what_all_its_nodes_have(network: Network) -> None:

@@ -232,4 +232,6 @@ def _widen(weights: Words, wide: Float64s) -> Float64s:
 @_compile
 def _shrunk(word: int, words: Words) -> np.float64:
     """The weight / _LIFT². Moving its bits into a float64 is quicker than converting it."""
-    return np.int64(np.int64(word) << (61 - np.iinfo(words.dtype).bits) & _WEIGHT_BITS).view(np.float64)
+    return np.int64(np.int64(word) << (61 - np.iinfo(words.dtype).bits) & _WEIGHT_BITS).view(
+        np.float64
+    )

@@ -6,7 +6,6 @@ length, so that it has little padding.
 """
 
 import hashlib
-import os
 import statistics
 import subprocess
 import sys
@@ -28,6 +27,7 @@ from compute.exact.transformer.sampling import TokenSampling, canonical, generat
 from compute.models.pytorch.running import import_extra
 from compute.planning.tables import open_table
 from compute.pretrained.files import Pretrained, open_pretrained
+from p2p_aios.system.children import child_environment, python_command
 from p2p_aios.system.terminal import say
 from p2p_aios.tables.options import TableOptions
 from testnet.lab.bench import Measured
@@ -97,8 +97,10 @@ def fingerprint(
 
 def _fingerprint_with(setting: Mapping[str, str], pair: Sequence[Pretrained]) -> str:
     """With numpy alone, so that all products go through BLAS."""
-    command = [sys.executable, "-m", __name__, *(str(pretrained.folder) for pretrained in pair)]
-    done = subprocess.run(command, env={**os.environ, **setting}, capture_output=True, check=True)
+    command = python_command(__name__, *(pretrained.folder for pretrained in pair))
+    done = subprocess.run(
+        command, env=child_environment() | dict(setting), capture_output=True, check=True
+    )
     return done.stdout.decode().strip()
 
 
