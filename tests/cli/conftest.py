@@ -126,6 +126,8 @@ def node(monkeypatch: pytest.MonkeyPatch, home: Path) -> Iterator[Node]:
             token = trio.lowlevel.current_trio_token()
             opened.append(Node(served.url, served.backend, token, nursery))
             await opened[0].begin()
+            while not await served.backend.height():  # nothing can be proven before the first block
+                await trio.sleep(0.001)
             started.set()
             await stop.wait()
             nursery.cancel_scope.cancel()

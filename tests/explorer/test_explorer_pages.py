@@ -30,6 +30,28 @@ HEIGHTS = "[...document.querySelectorAll('td[data-title=Block]')].map((each) => 
 """Of the blocks in the table, newest first."""
 
 
+SLOW_PAINT = """
+    const wait = setTimeout;
+    window.requestAnimationFrame = () => 0;
+    window.setTimeout = (act, ms) => wait(act, ms === 100 ? 1500 : ms);
+    // The connection opens, and a link is followed, just after the first drawing.
+    const opened = Object.getOwnPropertyDescriptor(WebSocket.prototype, "onopen").set;
+    Object.defineProperty(WebSocket.prototype, "onopen", { set(act) {
+        opened.call(this, () => wait(() => { act(); location.hash = "#/validators"; }, 300));
+    } });
+"""
+"""Preact runs effects after the next frame, or else after 100 ms."""
+
+
+async def test_nothing_is_missed_while_a_busy_browser_paints(tmp_path: Path) -> None:
+    async with browsing(tmp_path) as browser, serving(routes=explorer_routes()) as served:
+        await browser.send("Page.enable")
+        await browser.send("Page.addScriptToEvaluateOnNewDocument", source=SLOW_PAINT)
+        await browser.send("Page.navigate", url=served.url)
+        await browser.until("document.querySelector('.live.on')")
+        await browser.until("document.querySelector('main h1')?.innerText === 'Validators'")
+
+
 async def test_every_page_shows_itself(tmp_path: Path) -> None:
     """Wide and light, then on a phone and dark: nothing complains, and nothing is cut off."""
     async with (

@@ -176,6 +176,7 @@ async def test_a_client_that_checks_runs_the_contract_itself(monkeypatch, tmp_pa
         Client(served.url, checked=GENESIS) as client,
         trio.open_nursery() as nursery,
     ):
+        await served.backend.finalize()  # nothing can be proven before the first block
         nursery.start_soon(served.backend.run)
         token = await contracts.deploy_contract(client, ALICE, token_code(), 1000)
         async with token.follow("Transfer") as events:

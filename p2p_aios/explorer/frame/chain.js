@@ -1,7 +1,7 @@
 // The latest blocks, live and without a gap. Old ones are dropped, so that a page can stay open.
 
 import { connection } from "./connection.js";
-import { useEffect, useReducer } from "./view.js";
+import { useWatch } from "./view.js";
 
 const BLOCKS_KEPT = 120;
 const PAGE_BLOCKS = 100;
@@ -87,7 +87,6 @@ export const chain = new Chain();
 
 /** The latest blocks, ascending; the component is drawn anew when there are more. */
 export function useBlocks() {
-  const [, draw] = useReducer((count) => count + 1, 0);
-  useEffect(() => chain.watch(draw), []);
+  useWatch((draw) => chain.watch(draw));
   return chain.blocks;
 }

@@ -4,7 +4,7 @@
 import { chain } from "./chain.js";
 import { connection, Refusal } from "./connection.js";
 import { roundDigits } from "./digits.js";
-import { useEffect, useReducer } from "./view.js";
+import { useEffect, useWatch } from "./view.js";
 
 const BLOCKS_MS = 3_000;
 const RETRY_MS = 5_000;
@@ -102,8 +102,7 @@ export const checking = new Checking();
 
 /** The component is drawn anew when something was checked. */
 export function useChecking() {
-  const [, draw] = useReducer((count) => count + 1, 0);
-  useEffect(() => checking.watch(draw), []);
+  useWatch((draw) => checking.watch(draw));
   return checking;
 }
 

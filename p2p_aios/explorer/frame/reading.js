@@ -3,7 +3,7 @@
 import { chain } from "./chain.js";
 import { checking } from "./checking.js";
 import { connection } from "./connection.js";
-import { useEffect, useReducer, useState } from "./view.js";
+import { useEffect, useState, useWatch } from "./view.js";
 
 const REFRESH_MS_MIN = 1_000;
 /** Proofs cost the node and the browser more than an answer alone. */
@@ -117,16 +117,14 @@ export function useModule(load) {
 
 /** The time in milliseconds, each second anew. */
 export function useNow() {
-  const [, draw] = useReducer((count) => count + 1, 0);
-  useEffect(() => {
+  useWatch((draw) => {
     const timer = setInterval(() => document.hidden || draw(), 1_000);
     return () => clearInterval(timer);
-  }, []);
+  });
   return Date.now();
 }
 
 export function useIsOpen() {
-  const [, draw] = useReducer((count) => count + 1, 0);
-  useEffect(() => connection.watch(draw), []);
+  useWatch((draw) => connection.watch(draw));
   return connection.isOpen;
 }

@@ -1,7 +1,7 @@
 // Addresses of pages: `#/block/12`. What follows the `#` never leaves the browser. `?trust=…` at its end is
 // for `proof/trust.js`.
 
-import { useEffect, useReducer } from "./view.js";
+import { useWatch } from "./view.js";
 
 /** The link to a page, from the parts of its path. */
 export const to = (...parts) => `#/${parts.map((each) => encodeURIComponent(each)).join("/")}`;
@@ -12,11 +12,10 @@ export const go = (...parts) => location.assign(to(...parts));
 export const goInstead = (...parts) => location.replace(to(...parts));
 
 export function usePath() {
-  const [, draw] = useReducer((count) => count + 1, 0);
-  useEffect(() => {
+  useWatch((draw) => {
     addEventListener("hashchange", draw);
     return () => removeEventListener("hashchange", draw);
-  }, []);
+  });
   return readPath(location.hash);
 }
 
