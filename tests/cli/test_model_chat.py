@@ -27,8 +27,9 @@ def type_in(monkeypatch, data, is_terminal=False):
     monkeypatch.setattr(sys.stdin, "isatty", lambda: is_terminal)
 
 
-def test_each_line_goes_on_with_the_chat(run, folder, monkeypatch):
-    type_in(monkeypatch, b"\xef\xbb\xbfone\r\n\r\ntwo")
+@pytest.mark.parametrize("lines", [b"\xef\xbb\xbfone\r\n\r\ntwo", b"one\rtwo\r"])
+def test_each_line_goes_on_with_the_chat(run, folder, monkeypatch, lines):
+    type_in(monkeypatch, lines)
     ran = run("model", "chat", folder, "--system", "Be brief", *DRAWN, "5", "--json")
     first, second = map(ChatAnswer.from_json, ran.out.splitlines())
     roles = ("system", "user", "assistant", "user")

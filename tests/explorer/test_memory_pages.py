@@ -63,6 +63,30 @@ async def test_a_file_shows_who_has_its_columns_and_follows_them(tmp_path: Path)
             assert browser.complaints == []
 
 
+LONG_MOMENT = """
+    const [now, send, began] = [Date.now, WebSocket.prototype.send, Date.now()];
+    Date.now = () => began;
+    WebSocket.prototype.send = function (text) {
+        if (window.isConfirmed && text.includes('"storage.deal"')) Date.now = now;
+        send.call(this, text);
+    };
+"""
+"""The first read after a block still gets the header that the page has proven before it."""
+
+
+async def test_the_last_block_is_shown_although_no_other_follows(tmp_path: Path) -> None:
+    async with open_world() as solo, browsing(tmp_path) as browser:
+        deal = await store_file(solo)
+        async with serving(backend=solo, routes=explorer_routes()) as served:
+            await browser.send("Page.enable")
+            await browser.send("Page.addScriptToEvaluateOnNewDocument", source=LONG_MOMENT)
+            await browser.send("Page.navigate", url=f"{served.url}/#/file/{deal.hex()}")
+            await browser.until("document.querySelector('main .mark.proven')")
+            await confirm(solo, 1)
+            await browser.run("window.isConfirmed = true")
+            await browser.until(f"{COLUMNS}[1] === 'stored'")
+
+
 async def test_a_dataset_shows_its_terms_its_card_and_where_it_comes_from(tmp_path: Path) -> None:
     async with open_world() as solo, browsing(tmp_path) as browser:
         made = await register_family(solo)

@@ -136,7 +136,7 @@ def _read_piped() -> Iterator[str]:
     while line := sys.stdin.buffer.readline(LINE_BYTES_MAX + 1):
         if len(line) > LINE_BYTES_MAX:
             raise Invalid("text_malformed", f"a line may have at most {LINE_BYTES_MAX} bytes")
-        yield line.decode("utf-8-sig", "surrogateescape")
+        yield from line.decode("utf-8-sig", "surrogateescape").split("\r")
 
 
 def _end_answer(answer: "ChatAnswer", tokens_max: int) -> None:

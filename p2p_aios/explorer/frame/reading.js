@@ -46,7 +46,7 @@ export function useRead(method, params = {}, signal = NEVER) {
         checking.note(reader, method, found.mark);
       },
     );
-    const stops = [signal(reader.refresh), connection.watch(reader.reopened), checking.onStart(reader.refresh)];
+    const stops = [signal(reader.moved), connection.watch(reader.reopened), checking.onStart(reader.refresh)];
     document.addEventListener("visibilitychange", reader.refresh);
     reader.refresh();
     return () => {
@@ -65,6 +65,8 @@ class Reader {
   #isStale = false;
   #isOver = false;
   #last = {};
+  /** The latest block when something moved. An answer may be proven by an older one. */
+  #movedAt = 0;
 
   constructor(read, tell) {
     this.read = read;
@@ -75,6 +77,11 @@ class Reader {
     this.#isOver = true;
   }
 
+  moved = () => {
+    this.#movedAt = chain.last?.header.height ?? 0;
+    this.refresh();
+  };
+
   reopened = () => {
     if (connection.isOpen) this.refresh();
   };
@@ -84,6 +91,8 @@ class Reader {
     if (this.#isReading || this.#isOver || document.hidden) return;
     this.#isReading = true;
     this.#isStale = false;
+    const movedAt = this.#movedAt;
+    this.#movedAt = 0;
     try {
       const { value, mark } = await this.read();
       if (this.#last.value === undefined && !await Promise.race([mark, pause(PATIENCE_MS)])) {
@@ -95,7 +104,7 @@ class Reader {
     }
     await pause(this.#last.mark?.state === "proven" ? PROOF_MS_MIN : REFRESH_MS_MIN);
     this.#isReading = false;
-    if (this.#isStale) this.refresh();
+    if (this.#isStale || this.#last.mark?.height < movedAt) this.refresh();
   };
 
   #tell(found) {
