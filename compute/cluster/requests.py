@@ -5,7 +5,7 @@ from typing import Any, Final, Protocol
 
 from compute.cluster.computing import Compute
 from compute.verify.audits import answer_audit
-from compute.verify.panel import inspect_round, judge_round, repeat_job, warm_up
+from compute.verify.panel import inspect_round, judge_round, open_bases, repeat_job, warm_up
 from p2p_aios.types.gateway import (
     Answered,
     Call,
@@ -17,7 +17,7 @@ from p2p_aios.types.gateway import (
     WorkRequest,
 )
 from p2p_aios.types.job_work import RepeatJob
-from p2p_aios.types.learning_work import InspectRound, JudgeRound
+from p2p_aios.types.learning_work import InspectRound, JudgeRound, OpenBases
 from p2p_aios.types.standards import CountGroups
 
 
@@ -68,6 +68,7 @@ HANDLERS: Final[dict[type[WorkRequest], ClusterHandler]] = {
     ListContributors: _list,
     InspectRound: computed(inspect_round),
     JudgeRound: computed(judge_round),
+    OpenBases: computed(open_bases),
     RepeatJob: computed(repeat_job),
     CountGroups: computed(answer_audit),
 }

@@ -21,6 +21,7 @@ from p2p_aios.ledger.signing import choose_terms
 from p2p_aios.sdk.client import Client, require_success
 from p2p_aios.types.compute import RegisterWorker
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec
+from p2p_aios.types.pretrained import AcceptedBases
 from p2p_aios.types.views import GatewayState
 from p2p_aios.types.workload import evaluation_work
 from p2p_aios.units import Address, Amount
@@ -49,7 +50,8 @@ class WorkerOffer:
     bond: Amount | None = None
     """Coins to lock. None: the current bond of the worker, or else the minimum."""
     speed: int = 0
-    """From `speed.measure_speed`. 0 if it is not measured."""
+    """From `measure_speed`. 0 if it is not measured."""
+    bases: AcceptedBases | None = None
 
 
 async def register(agent: Agent, client: Client, offer: WorkerOffer) -> Amount:
@@ -71,7 +73,7 @@ async def register(agent: Agent, client: Client, offer: WorkerOffer) -> Amount:
                 bond = (await client.params()).worker_bond_min
             action = agent.offer(home, offer.capacity, bond, offer.speed)
             if await _takes_protection(client):
-                action = replace(action, protection=agent.protection)
+                action = replace(action, protection=agent.protection, bases=offer.bases)
             if listed is not None and _is_same(listed, action):
                 return bond
             await _submit(agent, client, action)
@@ -85,7 +87,7 @@ async def register(agent: Agent, client: Client, offer: WorkerOffer) -> Amount:
         await trio.sleep(RETRY_S)
 
 
-async def watch_place(agent: Agent, client: Client) -> None:
+async def watch_place(agent: Agent, client: Client, bases: AcceptedBases | None = None) -> None:
     """Write a warning to the log when the agent is no longer registered.
 
     Until then, state its least protection as soon as the chain has adopted the rules for this.
@@ -102,7 +104,9 @@ async def watch_place(agent: Agent, client: Client) -> None:
                 return
             if listed.protection is None and await _takes_protection(client):
                 await _submit(
-                    agent, client, replace(_offer_of(listed), protection=agent.protection)
+                    agent,
+                    client,
+                    replace(_offer_of(listed), protection=agent.protection, bases=bases),
                 )
                 log.info("registered again, to state the least protection")
         except AiosError as error:
@@ -143,6 +147,7 @@ def _offer_of(worker: WorkerView) -> RegisterWorker:
         worker.submitters,
         worker.speed,
         worker.protection,
+        worker.bases,
     )
 
 

@@ -214,4 +214,4 @@ async def _register(
     async with Client(config.rpc_url, config.rpc_token) as client:
         offer = replace(config.offer, speed=await trio.to_thread.run_sync(measure_speed))
         notices.registered(await register(agent, client, offer))
-        await watch_place(agent, client)
+        await watch_place(agent, client, offer.bases)

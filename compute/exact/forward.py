@@ -16,7 +16,7 @@ import numpy.typing as npt
 from compute.exact import arithmetic as exact
 from compute.exact.layout import split_layers
 from compute.exact.logistic import class_logits
-from compute.exact.quantize import FRACTION_BITS, ONE, Int32s, Int64s
+from compute.exact.quantize import FRACTION_BITS, ONE, Float64s, Int32s, Int64s, quantize
 from compute.exact.shard import Shard, join_shards
 from p2p_aios.types.learning import Score
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, Objective
@@ -26,6 +26,8 @@ BATCH_CELLS_MAX: Final = 1 << 20
 ERROR_MAX: Final = 16 * ONE
 """A larger error of a regression counts as this one. So the loss of a row is at most 256, which is
 about the largest cross-entropy, and the sum over the largest shard is at most 2^54."""
+OUTPUT_MAX: Final = 100.0
+"""Largest number of a regression, and largest difference between two logits of a row."""
 TrailWatch = Callable[[Int32s], None]
 """Gets the outputs of all rows, some rows at a time: (models, rows, outputs), 24 fractional bits.
 Models without exact scores show none."""
@@ -72,6 +74,16 @@ def forward(spec: ModelSpec, models: Int32s, x: Int32s) -> Iterator[Int32s]:
         for layer in layers[1:]:
             z = exact.affine(activate(z), *layer)
         yield class_logits(z) if spec.kind is ModelKind.LOGISTIC else z
+
+
+def fixed_outputs(objective: Objective, outputs: Float64s) -> Int32s:
+    """Outputs in fixed point, (rows, outputs). NaN counts as a wild guess, so its loss is high."""
+    if objective is Objective.REGRESSION:
+        return quantize(np.nan_to_num(outputs, nan=OUTPUT_MAX).clip(-OUTPUT_MAX, OUTPUT_MAX))
+    # Only differences between logits matter, and large logits would not fit in fixed point.
+    logits = np.nan_to_num(outputs, posinf=ONE, neginf=-ONE)
+    logits[np.isnan(outputs).any(axis=1)] = -OUTPUT_MAX * np.arange(outputs.shape[1])
+    return quantize(np.maximum(logits - logits.max(axis=1, keepdims=True), -OUTPUT_MAX))
 
 
 def score_rows(

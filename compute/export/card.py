@@ -11,6 +11,7 @@ from compute.export.descriptions import (
     short_name,
 )
 from compute.export.graph import describe_input, input_names
+from compute.export.lora_card import describe_use
 from compute.export.manifest import CURVE_FILE, FAIRNESS_FILE, ModelManifest
 from compute.export.model import TrainedModel
 from compute.export.proofs import ProvenModel
@@ -66,17 +67,7 @@ _CARD: Final = """\
 
 ## Use it
 
-```sh
-aios model predict FOLDER new.csv -o predictions.csv{allow}
-```
-
-```python
-from compute.export.model import load_model
-
-predictions = load_model("FOLDER"{allow_python}).predict(frame)
-```
-
-{formats}
+{use}
 
 ## Columns
 
@@ -95,6 +86,18 @@ The label is {label}: {goal}, {classes}.
 
 No licence is given for this model: ask its owner. Its datasets have their own terms of use.
 """
+_USE: Final = """\
+```sh
+aios model predict FOLDER new.csv -o predictions.csv{allow}
+```
+
+```python
+from compute.export.model import load_model
+
+predictions = load_model("FOLDER"{allow_python}).predict(frame)
+```
+
+{formats}"""
 _ONNX: Final = """\
 `model.onnx` has the best weights. It takes one input for each column, as the table below says, and
 gives `prediction`{probabilities}. Strings must have no blanks around them.
@@ -112,16 +115,20 @@ def write_card(
     label, record, task = model.features.label, manifest.record, proven.task
     goal, classes = describe_column(label)
     probabilities = " and `probabilities`" if isinstance(label, ClassLabel) else ""
+    lora = model.family.lora
     module = (model.family.recipe or manifest.model).module
+    use = _USE.format(
+        allow=f" --allow-module {module}" if module else "",
+        allow_python=f', allow_modules=["{module}"]' if module else "",
+        formats=_ONNX.format(probabilities=probabilities) if has_onnx else _NO_ONNX,
+    )
     return _CARD.format(
         heading=f"{_plain(short_name(record))} predicts" if record else "A model that predicts",
         label=_plain(label.name),
         title=_sentence(_plain(model.family.title)),
         parameters=len(model.parameters),
         training=_training(manifest, task, proven) if task else f"It was {UNCHECKED}.",
-        allow=f" --allow-module {module}" if module else "",
-        allow_python=f', allow_modules=["{module}"]' if module else "",
-        formats=_ONNX.format(probabilities=probabilities) if has_onnx else _NO_ONNX,
+        use=use if lora is None else describe_use(lora),
         columns=_columns(model, has_onnx),
         goal=goal,
         classes=_plain(classes),

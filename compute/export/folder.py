@@ -9,6 +9,7 @@ from pathlib import Path
 from typing import Final
 
 from compute.export import manifest as files
+from compute.export.adapter import adapter_files
 from compute.export.card import write_card
 from compute.export.figures import draw_curve
 from compute.export.graph import encode_onnx
@@ -106,6 +107,12 @@ def write_model(
         else None,
         files.CARD_FILE: write_card(manifest, best, proven, onnx is not None).encode(),
     }
+    if (lora := best.family.lora) is not None:
+        from compute.pretrained.bases import find_opened
+
+        base = None if lora.base.name else find_opened(lora.base)
+        contents |= adapter_files(lora, best.parameters, str(base.folder) if base else "")
+        contents[files.BASE_FILE] = os.fsencode(base.folder) if base else None
     for name, content in contents.items():
         if content is not None:
             write_new(draft / name, content, FILE_MODE)

@@ -16,13 +16,15 @@ from compute.features.cells import is_number, value_key
 from compute.features.document import (
     CYCLE_STEPS,
     CategoryFeature,
-    ClassLabel,
     DateFeature,
     Feature,
     FeaturesDocument,
     NumberFeature,
+    NumberLabel,
     TextFeature,
+    TokenFeature,
     VectorFeature,
+    tokens_of,
     width_of,
 )
 
@@ -58,6 +60,8 @@ class GraphBuilder:
 def encode_onnx(model: TrainedModel) -> bytes | None:
     """The content of `model.onnx`. None if the model's family has no graph."""
     features = model.features
+    if tokens_of(features) is not None:
+        return None
     names = input_names(features)
     graph = GraphBuilder({*names})
     parts = [
@@ -107,6 +111,8 @@ def describe_input(feature: Feature) -> str:
             )
         case VectorFeature():
             return f"float32, rows × {feature.size}"
+        case TokenFeature():
+            return ""
 
 
 def _input_form(feature: Feature) -> tuple[int, list[str | int]]:
@@ -115,7 +121,7 @@ def _input_form(feature: Feature) -> tuple[int, list[str | int]]:
             return TensorProto.DOUBLE, ["rows"]
         case CategoryFeature():
             return TensorProto.STRING, ["rows"]
-        case TextFeature() | VectorFeature():
+        case TextFeature() | VectorFeature() | TokenFeature():
             return TensorProto.FLOAT, ["rows", width_of(feature)]
 
 
@@ -188,7 +194,7 @@ def _add_one_hot(graph: GraphBuilder, numbers: str, width: int) -> str:
 def _add_answers(graph: GraphBuilder, model: TrainedModel, outputs: str) -> list[Any]:
     """Adds the outputs of the graph, and returns their descriptions."""
     label, (prediction, probabilities) = model.features.label, OUTPUTS
-    if not isinstance(label, ClassLabel):
+    if isinstance(label, NumberLabel):
         wide = graph.add("Cast", outputs, to=TensorProto.DOUBLE)
         scaled = graph.add("Squeeze", wide, np.array([1], np.int64))
         spread = graph.add("Mul", scaled, np.float64(label.scale))

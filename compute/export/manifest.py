@@ -7,7 +7,7 @@ from pathlib import Path
 from typing import Annotated, Final
 
 from compute.exact.layout import NamedShape as NamedShape
-from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel, numbered_features
+from compute.features.document import FeaturesDocument, NumberLabel, numbered_features
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file, read_json
@@ -32,6 +32,11 @@ BEST_FILE: Final = "model.safetensors"
 LAST_FILE: Final = "last.safetensors"
 """Only if the last weights are not the best ones."""
 ONNX_FILE: Final = "model.onnx"
+ADAPTER_FILE: Final = "adapter_model.safetensors"
+ADAPTER_CONFIG_FILE: Final = "adapter_config.json"
+"""These two are for peft. Only a fine-tuning has them."""
+BASE_FILE: Final = "base.txt"
+"""Only for a pretrained base without a name: the folder in which it was at the export."""
 CARD_FILE: Final = "README.md"
 CURVE_FILE: Final = "curve.png"
 FAIRNESS_FILE: Final = "fairness.png"
@@ -42,6 +47,7 @@ ROUNDS_FOLDER: Final = "rounds"
 OWN_NAMES: Final = frozenset(
     {MANIFEST_FILE, FEATURES_FILE, RECIPE_FILE, BEST_FILE, LAST_FILE, ONNX_FILE}
     | {CARD_FILE, CURVE_FILE, FAIRNESS_FILE, PROOFS_FILE, ROUNDS_FOLDER}
+    | {ADAPTER_FILE, ADAPTER_CONFIG_FILE, BASE_FILE}
 )
 
 
@@ -141,29 +147,6 @@ def read_part(path: Path, bytes_max: int) -> bytes:
 def damaged(path: Path, why: str) -> Invalid:
     """The error for a file of a model folder."""
     return Invalid("model_folder_damaged", f"{path}: {why}")
-
-
-def check_features_fit(features: FeaturesDocument, model: ModelSpec) -> None:
-    """Raises Invalid(`features_misfit`) unless the model has their inputs and outputs."""
-    if features.width != model.layers[0]:
-        raise Invalid(
-            "features_misfit",
-            f"the features give {features.width} inputs, but the first of the model's layers is "
-            f"{model.layers[0]}",
-        )
-    label, outputs = features.label, count_classes(model)
-    if isinstance(label, ClassLabel) and len(label.classes) != outputs:
-        raise Invalid(
-            "features_misfit",
-            f"the label {label.name!r} has {len(label.classes)} classes, but the model "
-            + (f"has {outputs}" if outputs else "is a regression"),
-        )
-    if not isinstance(label, ClassLabel) and outputs:
-        raise Invalid(
-            "features_misfit",
-            f"the label {label.name!r} is a number, but the model chooses among {outputs} classes; "
-            "make the features with `aios learn features --goal classification`",
-        )
 
 
 def plain_features(model: ModelSpec) -> FeaturesDocument:

@@ -4,13 +4,14 @@
     model.predict(frame)          # a class or a number for each row
     model.predict_proba(frame)    # a probability for each row and class
 
-For the built-in families, all results are the same on every machine, to the bit.
+For the built-in families and for fine-tunings,
+ all results are the same on every machine, to the bit.
 """
 
 import os
 import re
-from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from collections.abc import Callable, Iterable, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, BinaryIO, Final
@@ -22,12 +23,13 @@ import pyarrow as pa
 from compute.exact.arithmetic import exp_negative
 from compute.exact.layout import GraphNodes, NamedShape
 from compute.exact.quantize import Float64s, Int32s, quantize
+from compute.exact.token_rows import CUT, have_flag
 from compute.export.manifest import (
+    BASE_FILE,
     FEATURES_FILE,
     MANIFEST_FILE,
     RECIPE_FILE,
     ModelManifest,
-    check_features_fit,
     damaged,
     read_manifest,
     read_part,
@@ -36,19 +38,34 @@ from compute.export.weights import WeightsLayout
 from compute.fairness.tally import Decisions, decide
 from compute.features.cells import read_texts
 from compute.features.columns import TableColumns
-from compute.features.document import ClassLabel, FeaturesDocument, read_features
-from compute.features.transform import naming_cell, transform
+from compute.features.document import (
+    AnswerLabel,
+    ClassLabel,
+    FeaturesDocument,
+    read_features,
+    tokens_of,
+)
+from compute.features.model_fit import check_features_fit
+from compute.features.transform import cut_notes, naming_cell, transform
 from compute.models.family import ModelFamily, family_of
+from compute.models.lora.recipe import LoraRecipe
 from compute.models.permission import allowing
 from compute.models.pytorch.state import ModuleRecipe
 from compute.models.recipe import decode_recipe
 from p2p_aios.codec.cid import matches
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.writer import CsvWriter
-from p2p_aios.types.model import DOCUMENT_BYTES_MAX, ModelSpec, check_model, count_parameters
+from p2p_aios.types.model import (
+    DOCUMENT_BYTES_MAX,
+    ModelSpec,
+    check_model,
+    count_parameters,
+    pretrained_of,
+)
 
 BATCH_CELLS_MAX: Final = 1 << 21
 """Largest number of inputs, or of outputs, in memory at once. It does not change the result."""
+BATCH_TEXTS_MAX: Final = 256
 _INTEGER: Final = re.compile(r"0|-?[1-9][0-9]{0,17}")
 
 
@@ -65,7 +82,14 @@ class AllowedFamily:
     @property
     def recipe(self) -> ModuleRecipe | None:
         """Raises Invalid as `decode_recipe`."""
-        return decode_recipe(self.documents[0]) if self.documents else None
+        recipe = decode_recipe(self.documents[0]) if self.documents else None
+        return recipe if isinstance(recipe, ModuleRecipe) else None
+
+    @property
+    def lora(self) -> LoraRecipe | None:
+        """Raises Invalid as `decode_recipe`."""
+        recipe = decode_recipe(self.documents[0]) if self.documents else None
+        return recipe if isinstance(recipe, LoraRecipe) else None
 
     @property
     def title(self) -> str:
@@ -84,9 +108,12 @@ class AllowedFamily:
         with self._opened() as family:
             return family.add_outputs(graph, parameters, x)
 
+    def allowed(self) -> AbstractContextManager[None]:
+        return allowing(self.modules, self.documents, bases=None)
+
     @contextmanager
     def _opened(self) -> Iterator[ModelFamily]:
-        with allowing(self.modules, self.documents):
+        with self.allowed():
             yield family_of(self.spec)
 
 
@@ -98,6 +125,8 @@ class PredictedRows:
     """(rows,): classes as in `TrainedModel.classes`, or numbers in the unit of the label."""
     probabilities: Float64s
     """(rows, classes). A regression has no classes."""
+    cut: int = 0
+    """Number of texts that were too long for a pretrained model."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -133,26 +162,35 @@ class TrainedModel:
     def predict_batches(self, rows: Any) -> Iterator[PredictedRows]:
         """Both, for a bounded number of rows at a time. There is at least one batch."""
         label, classes = self.features.label, self.classes
-        for outputs in self._outputs(rows):
+        for outputs, cut in self._outputs(rows):
             decided = decide(label, outputs)
             if isinstance(label, ClassLabel):
-                yield PredictedRows(classes[decided], softmax(outputs))
+                yield PredictedRows(classes[decided], softmax(outputs), cut)
             else:
-                yield PredictedRows(decided, np.zeros((len(outputs), 0)))
+                yield PredictedRows(decided, np.zeros((len(outputs), 0)), cut)
 
     def decide(self, rows: Any) -> Decisions:
         """As `predict`, but a class is its place in `classes`."""
-        return np.concatenate([decide(self.features.label, z) for z in self._outputs(rows)])
+        return np.concatenate([decide(self.features.label, z) for z, _ in self._outputs(rows)])
 
-    def _outputs(self, rows: Any) -> Iterator[Int32s]:
-        table, classes = as_table(rows), self.classes
+    def check_predicts(self) -> None:
+        """Raises Invalid(`pretrained_misfit`)."""
+        if isinstance(self.features.label, AnswerLabel):
+            raise Invalid("pretrained_misfit", "this model chats; use `aios model chat`")
+
+    def _outputs(self, rows: Any) -> Iterator[tuple[Int32s, int]]:
+        """Also the number of texts that were cut."""
+        self.check_predicts()
+        table, classes, tokens = as_table(rows), self.classes, tokens_of(self.features)
         step = max(1, BATCH_CELLS_MAX // max(self.features.width, len(classes)))
+        step = step if tokens is None else min(step, BATCH_TEXTS_MAX)
         for start in range(0, max(1, table.num_rows), step):
-            x = quantize(transform(self.features, table.slice(start, step), start))
+            x = transform(self.features, table.slice(start, step), start)
             if len(x):
-                yield self.family.outputs(self.parameters, x)
+                cut = 0 if tokens is None else int(have_flag(x, CUT).sum())
+                yield self.family.outputs(self.parameters, quantize(x)), cut
             else:
-                yield np.zeros((0, max(1, len(classes))), np.int32)
+                yield np.zeros((0, max(1, len(classes))), np.int32), 0
 
 
 def load_model(
@@ -174,6 +212,12 @@ def load_model(
     parameters = layout.read(folder / manifest.weights_file(last), cid)
     if len(parameters) != count_parameters(manifest.model):
         raise damaged(folder / MANIFEST_FILE, "its tensors are not those of its model")
+    base = pretrained_of(manifest.model)
+    if base is not None and (folder / BASE_FILE).is_file():
+        from compute.pretrained.bases import find_opened
+
+        place = os.fsdecode(read_part(folder / BASE_FILE, DOCUMENT_BYTES_MAX))
+        find_opened(base, [place.strip("\r\n")])
     return TrainedModel(features, family, parameters)
 
 
@@ -184,16 +228,18 @@ def write_predictions(
     kept: Sequence[str] = (),
     *,
     escapes_formulas: bool = True,
+    on_progress: Callable[[float], None] = lambda _: None,
 ) -> list[str]:
     """CSV with a row for each of `table`: the columns `kept`, `prediction`, and the probabilities.
 
     Returns notes for the user. Raises Invalid: `column_missing`, `column_ambiguous`, `cell_unfit`.
     """
+    model.check_predicts()
     columns = TableColumns(table).require(kept)
     classes = model.classes.tolist()
     names = [*kept, "prediction", *(f"probability_{value}" for value in classes)]
     writer = CsvWriter(out, names, escapes_formulas=escapes_formulas)
-    start = 0
+    start = cut = 0
     for batch in model.predict_batches(table):
         values = batch.values.tolist()
         cells = [
@@ -203,8 +249,9 @@ def write_predictions(
         cells.append(list(map(str, values)))
         cells += [[f"{p:.6f}" for p in column] for column in batch.probabilities.T.tolist()]
         writer.write(pa.table([pa.array(texts, pa.string()) for texts in cells], names))
-        start += len(values)
-    return writer.notes
+        start, cut = start + len(values), cut + batch.cut
+        on_progress(start / max(1, table.num_rows))
+    return [*writer.notes, *cut_notes(model.features, cut)]
 
 
 def _kept_cells(name: str, column: pa.ChunkedArray) -> list[str | None]:

@@ -58,16 +58,16 @@ def tally_rows(
     step = max(1, CELLS_MAX // task.model.layers[-1])
     parts = (rows.features[start : start + step] for start in range(0, len(rows.labels), step))
     decided = np.concatenate([decide(label, family.outputs(parameters, x)) for x in parts])
-    ideal = rows.labels if isinstance(label, ClassLabel) else _unscaled(label, rows.labels)
+    ideal = _unscaled(label, rows.labels) if isinstance(label, NumberLabel) else rows.labels
     groups = require(rows.groups, "the shards were read with the task's sensitive columns")
     return tally(task.fairness, label, decided, ideal, groups)
 
 
 def decide(label: FeatureLabel, outputs: Int32s) -> Decisions:
     """outputs: those of a model, (rows, outputs)."""
-    if isinstance(label, ClassLabel):
-        return np.asarray(outputs.argmax(axis=1))
-    return _unscaled(label, outputs[:, 0])
+    if isinstance(label, NumberLabel):
+        return _unscaled(label, outputs[:, 0])
+    return np.asarray(outputs.argmax(axis=1))
 
 
 def _unscaled(label: NumberLabel, values: Int32s | Int64s) -> Float64s:

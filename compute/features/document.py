@@ -26,7 +26,8 @@ from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
 from p2p_aios.types.fairness import FairnessTerms, check_terms, columns_of
-from p2p_aios.types.model import DOCUMENT_BYTES_MAX
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX, Objective
+from p2p_aios.types.pretrained import PretrainedBase, check_pretrained
 from p2p_aios.units import Cid
 
 VERSION: Final = 1
@@ -113,6 +114,24 @@ class VectorFeature:
 
 
 @dataclass(frozen=True, slots=True)
+class TokenFeature:
+    """The tokens of a text for a pretrained model. A document with it has no other feature."""
+
+    name: FeatureText
+    base: PretrainedBase
+    length: Annotated[int, Range(2, 1 << 13)]
+    """A longer text is cut."""
+    is_chat: bool
+
+
+@dataclass(frozen=True, slots=True)
+class AnswerLabel:
+    """The model learns the answers in the chats of its feature, which has the same name."""
+
+    name: FeatureText
+
+
+@dataclass(frozen=True, slots=True)
 class ClassLabel:
     """Classification. A class has the number of its place, from 0."""
 
@@ -130,12 +149,22 @@ class NumberLabel:
 
 
 Feature = Annotated[
-    NumberFeature | CategoryFeature | DateFeature | TextFeature | VectorFeature,
+    NumberFeature | CategoryFeature | DateFeature | TextFeature | VectorFeature | TokenFeature,
     Variants(
-        {1: NumberFeature, 2: CategoryFeature, 3: DateFeature, 4: TextFeature, 5: VectorFeature}
+        {
+            1: NumberFeature,
+            2: CategoryFeature,
+            3: DateFeature,
+            4: TextFeature,
+            5: VectorFeature,
+            6: TokenFeature,
+        }
     ),
 ]
-FeatureLabel = Annotated[ClassLabel | NumberLabel, Variants({1: ClassLabel, 2: NumberLabel})]
+FeatureLabel = Annotated[
+    ClassLabel | NumberLabel | AnswerLabel,
+    Variants({1: ClassLabel, 2: NumberLabel, 3: AnswerLabel}),
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -183,6 +212,19 @@ def width_of(feature: Feature) -> int:
             return feature.buckets
         case VectorFeature():
             return feature.size
+        case TokenFeature():
+            return feature.length
+
+
+def tokens_of(document: FeaturesDocument) -> TokenFeature | None:
+    return next((one for one in document.features if isinstance(one, TokenFeature)), None)
+
+
+def outputs_of(document: FeaturesDocument) -> tuple[int, Objective]:
+    """Of a model for it."""
+    if isinstance(document.label, ClassLabel):
+        return len(document.label.classes), Objective.CLASSIFICATION
+    return 1, Objective.CHAT if isinstance(document.label, AnswerLabel) else Objective.REGRESSION
 
 
 def numbered_features(columns: int, classes: int) -> FeaturesDocument:
@@ -270,7 +312,9 @@ def _check(document: FeaturesDocument) -> None:
             f"the features give {document.width:,} inputs; at most {WIDTH_MAX:,} are allowed",
         )
     columns = (document.label, *document.features)
-    _check_texts([column.name for column in columns], column_key, "the columns")
+    named = columns[1:] if isinstance(document.label, AnswerLabel) else columns
+    _check_texts([column.name for column in named], column_key, "the columns")
+    _check_tokens(document)
     _check_texts(document.missing, value_key, "the missing values")
     for column in columns:
         match column:
@@ -282,6 +326,22 @@ def _check(document: FeaturesDocument) -> None:
                 _check_texts(column.classes, class_key, "the classes")
     if document.fairness is not None:
         _check_fairness(document.fairness, document.label)
+
+
+def _check_tokens(document: FeaturesDocument) -> None:
+    tokens, is_chat = tokens_of(document), isinstance(document.label, AnswerLabel)
+    if is_chat != (tokens is not None and tokens.is_chat):
+        raise _malformed("a feature of chats and a label of answers belong together")
+    if tokens is None:
+        return
+    if len(document.features) > 1:
+        raise _malformed("a pretrained model reads one column")
+    if is_chat and (tokens.name, None) != (document.label.name, document.fairness):
+        raise _malformed("chats are their own label, and have no sensitive columns")
+    try:
+        check_pretrained(tokens.base)
+    except Invalid as fault:
+        raise _malformed(fault.message) from None
 
 
 def _check_fairness(terms: FairnessTerms, label: FeatureLabel) -> None:

@@ -12,7 +12,7 @@ from typing import Final
 
 from compute.features.cells import class_key, is_number, tidy, value_key
 from compute.features.columns import TableColumns
-from compute.features.document import ClassLabel, FeatureLabel
+from compute.features.document import AnswerLabel, ClassLabel, FeatureLabel
 from compute.features.sample import SampleColumn, ordered
 from compute.features.transform import naming_cell
 from p2p_aios.errors import Invalid
@@ -64,6 +64,8 @@ def choose_positive(label: FeatureLabel, wish: str | None) -> str:
 
     Raises Invalid(`groups_malformed`).
     """
+    if isinstance(label, AnswerLabel):
+        raise Invalid("groups_malformed", "a chat makes no decisions that groups could compare")
     if not isinstance(label, ClassLabel):
         return label.center if wish is None else value_key(wish)
     if wish is None and len(label.classes) == 2:

@@ -3,6 +3,7 @@
 from typing import Final
 
 from compute.features.document import (
+    AnswerLabel,
     CategoryFeature,
     ClassLabel,
     DateFeature,
@@ -12,6 +13,7 @@ from compute.features.document import (
     NumberFeature,
     NumberLabel,
     TextFeature,
+    TokenFeature,
     VectorFeature,
 )
 
@@ -32,6 +34,11 @@ def describe_column(column: Feature | FeatureLabel) -> tuple[str, str]:
             return "text", f"words in {column.buckets} buckets"
         case VectorFeature():
             return "numbers", f"{column.size} numbered columns, as they are"
+        case TokenFeature():
+            kind = "chat" if column.is_chat else "text"
+            return kind, f"at most {column.length} tokens of {column.base.title}"
+        case AnswerLabel():
+            return "answers", "what the assistant says"
         case ClassLabel():
             return "classification", _some(column.classes)
         case NumberLabel():
@@ -44,6 +51,8 @@ def describe_revealed(document: FeaturesDocument) -> str:
     scaled = sum(isinstance(c, NumberFeature | DateFeature | NumberLabel) for c in columns)
     listed = sum(len(c.categories) for c in columns if isinstance(c, CategoryFeature))
     parts = ["the names of the columns", "which of them have missing values"]
+    if any(isinstance(column, TokenFeature) for column in columns):
+        parts[1] = "about how long the longest text is"
     if scaled:
         parts.append(f"the rounded mean and spread of {scaled} of them")
     if listed:

@@ -17,6 +17,7 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from compute.exact.quantize import Float32s, Float64s, Int64s
+from compute.exact.token_rows import ANSWER, CUT, have_flag
 from compute.features.cells import (
     CellUnfit,
     class_key,
@@ -30,6 +31,7 @@ from compute.features.cells import (
 from compute.features.columns import TableColumns
 from compute.features.document import (
     CYCLE_STEPS,
+    AnswerLabel,
     CategoryFeature,
     ClassLabel,
     DateFeature,
@@ -39,9 +41,12 @@ from compute.features.document import (
     NumberFeature,
     NumberLabel,
     TextFeature,
+    TokenFeature,
     VectorFeature,
+    tokens_of,
     width_of,
 )
+from compute.features.tokens import fill_tokens
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
 from p2p_aios.types.fairness import DECIMAL, FairnessTerms, SensitiveColumn, group_ranges
@@ -98,6 +103,13 @@ def transform_labelled(document: FeaturesDocument, table: pa.Table) -> LabelledR
     Raises Invalid: `unknown_class`, `label_unfit` if no row has one, and the codes of `transform`.
     """
     label = document.label
+    if isinstance(label, AnswerLabel):
+        x = transform(document, table)
+        if not (is_answered := have_flag(x, ANSWER)).any():
+            why = f"has an answer of the assistant within its first {document.width} tokens"
+            raise Invalid("label_unfit", f"no chat in the column {label.name!r} {why}")
+        zeros = np.zeros(np.count_nonzero(is_answered), np.int64)
+        return LabelledRows(x[is_answered], zeros, len(x) - len(zeros))
     column = TableColumns(table, document).require([label.name])[0]
     y, is_labelled = read_labels(label, column, document.missing)
     if isinstance(label, NumberLabel):
@@ -178,6 +190,17 @@ def count_unknown(document: FeaturesDocument, table: pa.Table) -> dict[str, int]
     return counts
 
 
+def describe_cut(document: FeaturesDocument, x: Float32s) -> list[str]:
+    """A sentence about the rows whose texts were too long, if there are some."""
+    return cut_notes(document, int(have_flag(x, CUT).sum()) if tokens_of(document) else 0)
+
+
+def cut_notes(document: FeaturesDocument, count: int) -> list[str]:
+    if (tokens := tokens_of(document)) is None or not count:
+        return []
+    return [f"texts of {quoted(tokens.name)} that are cut after {tokens.length} tokens: {count:,}"]
+
+
 @contextmanager
 def naming_cell(column: str, first_row: int = 0) -> Iterator[None]:
     """Turns CellUnfit into Invalid(`cell_unfit`). Rows count from 1, without the header."""
@@ -212,6 +235,9 @@ def _fill(
             _fill_words(inputs, feature, column, missing)
         case VectorFeature():
             inputs[:, 0] = _unscaled(column, missing)
+        case TokenFeature():
+            for fault in fill_tokens(inputs, feature, column):
+                raise fault
 
 
 def _fill_number(

@@ -3,5 +3,5 @@
 Read in this order: `family` (all that differs between kinds of model), `local_data`, the built-in
 families in `dense` with `linear` and `mlp`, `descent` (batches and optimizers), `overtime`,
 `evaluate` and `metrics`. Code of others needs `permission`: `recipe` and `pytorch`, and the older
-kind `torch_module`.
+kind `torch_module`. So do the pretrained models of `lora`.
 """

@@ -13,7 +13,7 @@ from compute.exact.shard import Shard, deal
 from compute.models.family import family_of
 from compute.models.mitigation import score_mitigated
 from p2p_aios.types.learning import Score
-from p2p_aios.types.model import ModelSpec, check_model
+from p2p_aios.types.model import ModelSpec, check_model, pretrained_of
 from p2p_aios.types.workload import check_evaluation
 
 
@@ -29,6 +29,16 @@ def evaluate(
     check_evaluation(spec, len(shard.labels))
     ((score,),) = evaluate_all(spec, [parameters], [shard], watch)
     return score
+
+
+def paid_rows(spec: ModelSpec, shard: Shard) -> Shard:
+    """The rows whose work the task has paid for. Only texts differ in their work."""
+    if pretrained_of(spec) is None:
+        return shard
+    from compute.models.lora.family import LoraFamily
+
+    family = family_of(spec)
+    return family.paid_rows(shard) if isinstance(family, LoraFamily) else shard
 
 
 def evaluate_all(

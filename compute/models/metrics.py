@@ -5,7 +5,7 @@ With more, they are means over the classes that occur ("macro", each class again
 figure that is not defined on the rows, or too large for a `Metric`, is left out.
 """
 
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from fractions import Fraction
 from math import isqrt
 from typing import Final
@@ -20,7 +20,7 @@ from compute.exact.shard import Shard
 from compute.models.evaluate import evaluate
 from compute.models.family import family_of
 from p2p_aios.types.learning import METRIC_ONE, Metric, Score
-from p2p_aios.types.model import ModelSpec, count_classes
+from p2p_aios.types.model import ModelSpec, Objective, count_classes
 
 AUC_CLASSES_MAX: Final = 10
 """With more classes, there is no AUC: it keeps and sorts a number for each row and class."""
@@ -33,7 +33,11 @@ _UNSCALED: Final = Fraction(1)
 
 
 def score_model(
-    spec: ModelSpec, parameters: Int32s, shards: Sequence[Shard], scale: Fraction = _UNSCALED
+    spec: ModelSpec,
+    parameters: Int32s,
+    shards: Sequence[Shard],
+    scale: Fraction = _UNSCALED,
+    on_progress: Callable[[float], None] = lambda _: None,
 ) -> tuple[Score, tuple[Metric, ...]]:
     """Score and metrics on the rows of all shards. An exact model needs one forward pass.
 
@@ -50,7 +54,15 @@ def score_model(
         if 0 < classes <= AUC_CLASSES_MAX:
             ranks.append(_log_odds(z))
 
-    score = add_scores([evaluate(spec, parameters, shard, watch) for shard in shards])
+    scores = []
+    for shard in shards:
+        scores.append(evaluate(spec, parameters, shard, watch))
+        on_progress(len(scores) / len(shards))
+    score = add_scores(scores)
+    accuracy = {"accuracy": _FINE_ONE * score.correct // score.rows}
+    if spec.objective is Objective.CHAT:
+        # Free answers are hardly ever correct, so people need the loss.
+        return score, _rounded(accuracy | {"loss": _FINE_ONE * score.loss // (ONE * score.rows)})
     if not predictions:  # a family that is not exact need not call `watch`
         family, step = family_of(spec), max(1, CELLS_MAX // max(1, classes))
         for shard in shards:
@@ -61,7 +73,7 @@ def score_model(
     if not classes:
         return score, _rounded(_regression_figures(predicted, labels.astype(np.int32), scale))
     figures = {
-        "accuracy": _FINE_ONE * score.correct // score.rows,
+        **accuracy,
         "f1": _f1(predicted, labels, classes),
         "auc": _auc(np.concatenate(ranks), labels) if ranks else None,
     }

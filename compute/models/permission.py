@@ -1,4 +1,4 @@
-"""What a model may use on this machine: code, documents and a device.
+"""What a model may use on this machine: code, pretrained models, documents and a device.
 
 A task can name Python code by its import path. Importing runs that code, so a family imports
 nothing unless the owner of the machine has allowed this very path.
@@ -12,6 +12,7 @@ from typing import Final
 
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
 from p2p_aios.units import Cid
 
 
@@ -20,23 +21,28 @@ class _Permission:
     paths: frozenset[str]
     documents: Mapping[Cid, bytes]
     device: str
+    bases: AllowedBases | None
 
 
-_NOTHING: Final = _Permission(frozenset(), {}, "cpu")
+_NOTHING: Final = _Permission(frozenset(), {}, "cpu", NONE_ALLOWED)
 _CURRENT: Final = ContextVar("permission", default=_NOTHING)
 
 
 @contextmanager
 def allowing(
-    paths: Iterable[str], documents: Iterable[bytes] = (), device: str = "cpu"
+    paths: Iterable[str],
+    documents: Iterable[bytes] = (),
+    device: str = "cpu",
+    bases: AllowedBases | None = NONE_ALLOWED,
 ) -> Iterator[None]:
     """Inside, code with these import paths may run, and no other. Outside, none may.
 
     documents: blobs, such as recipes and features, that `document` then finds by their CIDs.
     device: where PyTorch trains, such as `cuda:0`.
+    bases: None allows every pretrained model. That is for a user who has asked for a model.
     """
     known = {cid_of(blob): blob for blob in documents}
-    token = _CURRENT.set(_Permission(frozenset(paths), known, device))
+    token = _CURRENT.set(_Permission(frozenset(paths), known, device, bases))
     try:
         yield
     finally:
@@ -61,6 +67,10 @@ def document(cid: Cid) -> bytes:
         raise Unavailable(
             "blob_unavailable", f"the model needs the document {format_cid(cid)}, which is not here"
         ) from None
+
+
+def bases() -> AllowedBases | None:
+    return _CURRENT.get().bases
 
 
 def device() -> str:

@@ -8,11 +8,14 @@ number, and a new case of `open_recipe`. A change of a released form is a new VE
 A recipe may come from anybody. Reading one runs no code that it names.
 """
 
-from dataclasses import dataclass
+import re
+from dataclasses import dataclass, fields
 from math import prod
-from typing import Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final
 
+from compute.exact import transformer
 from compute.models import permission
+from compute.models.lora.recipe import FROZEN_VALUES_MAX, LoraRecipe
 from compute.models.pytorch.family import RecipeModuleFamily
 from compute.models.pytorch.running import import_allowed, import_extra
 from compute.models.pytorch.state import TENSORS_MAX, ModuleRecipe, TensorRole
@@ -30,13 +33,19 @@ from p2p_aios.types.model import (
     check_model,
 )
 
+if TYPE_CHECKING:
+    from compute.models.lora.family import LoraFamily
+
 VERSION: Final = 1
 MODULE_FAMILY: Final = 1
 """The content is a `ModuleRecipe`."""
+LORA_FAMILY: Final = 2
+"""The content is a `LoraRecipe`."""
 PATH_LENGTH_MAX: Final = 128
 NAMED_VALUES_MAX: Final = 2 * PARAMETERS_MAX
 """Largest number of values that are sent, if tied weights count once for each of their names. A
 saved model holds as many."""
+_MAP_NAME: Final = re.compile(r"[a-z0-9_.]+")
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +55,7 @@ class RecipeDocument:
     content: Annotated[bytes, Size(1, DOCUMENT_BYTES_MAX)]
 
 
-def open_recipe(spec: ModelSpec) -> RecipeModuleFamily:
+def open_recipe(spec: ModelSpec) -> "RecipeModuleFamily | LoraFamily":
     """The family of a model of the kind RECIPE. Call it inside `permission.allowing`.
 
     Raises Invalid: `recipe_misfit`, and as `decode_recipe`; Unavailable(`blob_unavailable`).
@@ -55,17 +64,25 @@ def open_recipe(spec: ModelSpec) -> RecipeModuleFamily:
         raise Invalid("model_malformed", "a model of the kind recipe has a recipe")
     blob = permission.document(spec.recipe.document)
     recipe = decode_recipe(blob)
-    described = _spec_of(recipe, blob)
-    for name, stated, true in (
-        ("size", spec.size, described.size),
-        ("layers", spec.layers, described.layers),
-        ("objective", spec.objective.name.lower(), recipe.objective.name.lower()),
-        ("row_work", spec.recipe.row_work, recipe.row_work),
-        ("is_exact", spec.recipe.is_exact, False),
-    ):
-        if stated != true:
-            raise Invalid("recipe_misfit", f"the model has {name} {stated}, but its recipe {true}")
-    return RecipeModuleFamily(recipe)
+    if isinstance(recipe, ModuleRecipe):
+        _check_fit(spec, _spec_of(recipe, blob))
+        return RecipeModuleFamily(recipe)
+    _check_fit(spec, lora_spec(recipe, blob, spec.recipe.row_work, spec.recipe.frozen_work))
+    # Imported here: no other family needs a tokenizer.
+    from compute.models.lora.family import LoraFamily
+
+    return LoraFamily(recipe, spec.recipe)
+
+
+def lora_spec(recipe: LoraRecipe, blob: bytes, row_work: int, frozen_work: int) -> ModelSpec:
+    """The task chooses the work that it pays for: see `LoraFamily.paid_rows`."""
+    return ModelSpec(
+        ModelKind.RECIPE,
+        (recipe.length, recipe.outputs),
+        size=recipe.size,
+        objective=recipe.objective,
+        recipe=RecipeTerms(cid_of(blob), row_work, True, recipe.base, frozen_work),
+    )
 
 
 def module_recipe(
@@ -100,7 +117,8 @@ def module_recipe(
             "freeze some of them",
         )
     blob = encode_recipe(recipe)
-    return _spec_of(decode_recipe(blob), blob), blob
+    decode_recipe(blob)
+    return _spec_of(recipe, blob), blob
 
 
 def check_protectable(blob: bytes) -> None:
@@ -108,27 +126,56 @@ def check_protectable(blob: bytes) -> None:
     decode_recipe(blob).check_protectable()
 
 
-def encode_recipe(recipe: ModuleRecipe) -> bytes:
-    return schema.encode(RecipeDocument(VERSION, MODULE_FAMILY, schema.encode(recipe)))
+def encode_recipe(recipe: ModuleRecipe | LoraRecipe) -> bytes:
+    family = MODULE_FAMILY if isinstance(recipe, ModuleRecipe) else LORA_FAMILY
+    return schema.encode(RecipeDocument(VERSION, family, schema.encode(recipe)))
 
 
-def decode_recipe(blob: bytes) -> ModuleRecipe:
+def decode_recipe(blob: bytes) -> ModuleRecipe | LoraRecipe:
     """Raises Invalid: `recipe_malformed`, `recipe_too_new`."""
+    recipe: ModuleRecipe | LoraRecipe | None
     try:
         match cbor.decode_lenient(blob, DOCUMENT_BYTES_MAX):
-            case [int(version), int(family), *_] if version > VERSION or family > MODULE_FAMILY:
+            case [int(version), int(family), *_] if version > VERSION or family > LORA_FAMILY:
                 recipe = None
             case _:
                 document = schema.decode(RecipeDocument, blob, DOCUMENT_BYTES_MAX)
-                recipe = schema.decode(ModuleRecipe, document.content, DOCUMENT_BYTES_MAX)
+                if document.family == LORA_FAMILY:
+                    recipe = schema.decode(LoraRecipe, document.content, DOCUMENT_BYTES_MAX)
+                else:
+                    recipe = schema.decode(ModuleRecipe, document.content, DOCUMENT_BYTES_MAX)
     except Invalid as fault:
         raise _malformed(fault.message) from None
-    if recipe is None:
+    if recipe is None or (
+        isinstance(recipe, LoraRecipe) and recipe.arithmetic > transformer.VERSION
+    ):
         raise Invalid("recipe_too_new", "a newer AIOS has written the recipe; update this one")
-    if (document.version, document.family) != (VERSION, MODULE_FAMILY):
+    if min(document.version, document.family) < 1:
         raise _malformed("versions and families count from 1")
-    _check_module(recipe)
+    if isinstance(recipe, ModuleRecipe):
+        _check_module(recipe)
+    else:
+        _check_lora(recipe)
     return recipe
+
+
+def _check_fit(spec: ModelSpec, described: ModelSpec) -> None:
+    def facts(model: ModelSpec) -> dict[str, object]:
+        shape = {"size": model.size, "layers": model.layers}
+        terms = {field.name: getattr(model.recipe, field.name) for field in fields(RecipeTerms)}
+        return shape | {"objective": model.objective.name.lower()} | terms
+
+    for (name, stated), true in zip(facts(spec).items(), facts(described).values(), strict=True):
+        if stated != true:
+            raise Invalid("recipe_misfit", f"the model has {name} {stated}, but its recipe {true}")
+
+
+def _check_lora(recipe: LoraRecipe) -> None:
+    names = [adapted.name for adapted in recipe.maps]
+    if len({*names}) < len(names) or not all(map(_MAP_NAME.fullmatch, names)):
+        raise _malformed("it must name each linear map once")
+    if recipe.rank * sum(adapted.inputs for adapted in recipe.maps) > FROZEN_VALUES_MAX:
+        raise _malformed(f"its frozen factors may have {FROZEN_VALUES_MAX} values")
 
 
 def _check_module(recipe: ModuleRecipe) -> None:

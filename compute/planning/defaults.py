@@ -10,7 +10,7 @@ from dataclasses import dataclass
 from typing import Final
 
 from compute.exact.shard import ROWS_MAX, SHARD_BYTES_MAX
-from compute.features.document import ClassLabel, FeaturesDocument
+from compute.features.document import FeaturesDocument, outputs_of
 from compute.features.transform import CELLS_MAX
 from compute.planning.protection import ProtectionWish
 from compute.planning.wishes import TaskWishes, wrong_wish
@@ -31,6 +31,7 @@ from p2p_aios.types.workload import (
     EVALUATION_WORK_MAX,
     HEADER_BYTES,
     evaluation_work,
+    frozen_work,
     round_work,
     row_bytes,
 )
@@ -67,12 +68,6 @@ class _Regime:
 _PLAIN: Final = _Regime(64, 1024, 200, 0.003)
 _CLIPPED: Final = _Regime(1024, 4096, 48, 0.01)
 _NOISY: Final = _Regime(2048, 8192, 1, 0.02)
-
-
-def outputs_of(features: FeaturesDocument) -> tuple[int, Objective]:
-    if isinstance(features.label, ClassLabel):
-        return len(features.label.classes), Objective.CLASSIFICATION
-    return 1, Objective.REGRESSION
 
 
 def choose_model(
@@ -146,7 +141,7 @@ def commit_blocks(model: ModelSpec, plan: TrainingPlan, rows: int) -> int:
     """Time for training on this number of rows. It costs nothing unless a contributor is silent,
     because the window closes when all have answered."""
     work = plan.epochs * (3 * evaluation_work(model, rows) + STEP_WORK * rows / plan.batch)
-    return _window(480 if is_opaque(model) else 120, work)
+    return _window(480 if is_opaque(model) else 120, work + frozen_work(model, rows))
 
 
 def attest_blocks(task: SubmitTask) -> int:
@@ -158,7 +153,7 @@ def _window(least: int, work: float) -> int:
 
 
 def _regime_of(protection: ProtectionWish) -> _Regime:
-    if protection.epsilon is not None or protection.noise >= 1:
+    if not protection.is_mild:
         return _NOISY
     return _CLIPPED if protection.noise else _PLAIN
 

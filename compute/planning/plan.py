@@ -12,9 +12,15 @@ import pyarrow as pa
 from compute.exact.parameters import write_parameters
 from compute.exact.quantize import FRACTION_BITS
 from compute.exact.shard import make_shard, write_shard
-from compute.export.model import TrainedModel
+from compute.export.model import AllowedFamily, TrainedModel
 from compute.fairness.words import describe_groups, describe_mitigation, describe_selection
-from compute.features.document import FeaturesDocument, encode_features
+from compute.features.document import (
+    AnswerLabel,
+    FeaturesDocument,
+    encode_features,
+    outputs_of,
+    tokens_of,
+)
 from compute.features.fit import (
     CATEGORY_ROWS_MIN,
     FeatureKind,
@@ -24,7 +30,7 @@ from compute.features.fit import (
     fit_features,
 )
 from compute.features.summary import describe_column, describe_revealed
-from compute.features.transform import transform_labelled
+from compute.features.transform import describe_cut, transform_labelled
 from compute.models.initial import initial_parameters
 from compute.models.permission import allowing
 from compute.planning import defaults
@@ -42,7 +48,7 @@ from p2p_aios.tables.reader import LoadedTable
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION, AggregationRule
 from p2p_aios.types.fairness import columns_of
 from p2p_aios.types.learning import SubmitTask
-from p2p_aios.types.model import ModelSpec, Objective, check_model, count_parameters
+from p2p_aios.types.model import ModelSpec, Objective, check_model, count_parameters, pretrained_of
 from p2p_aios.types.model_records import check_name
 from p2p_aios.units import AIOS, FIXED_ONE, Amount, format_amount, parse_amount
 
@@ -64,6 +70,15 @@ class PlannedTask:
     features: FeaturesDocument
     choices: tuple[str, ...]
     """Lines for people: what was chosen, and which option changes it."""
+
+
+@dataclass(frozen=True, slots=True)
+class PublicRows:
+    blob: bytes
+    rows: int
+    notes: Sequence[str]
+    """Lines about rows that are not in it."""
+    model: ModelSpec
 
 
 def plan_task(
@@ -93,7 +108,12 @@ def plan_task(
         else _make_model(features, rows, protection, wishes)
     )
     protection.check_possible(recipes)
-    shard, test_rows, test_notes = make_test_shard(features, test, model)
+    tested = make_test_shard(features, test, model, () if start else recipes)
+    model, shard = tested.model, tested.blob
+    if pretrained_of(model) is not None:
+        from compute.planning.finetuning import tuning_wishes
+
+        wishes = tuning_wishes(model, recipes[0], rows, protection, wishes)
     plan = defaults.choose_plan(model, rows, protection, wishes)
     rounds = wishes.rounds or defaults.ROUNDS
     rule = AggregationRule[(wishes.aggregation or DEFAULT_AGGREGATION.rule.name).upper()]
@@ -104,7 +124,7 @@ def plan_task(
         plan=plan,
         aggregation=replace(DEFAULT_AGGREGATION, rule=rule),
         test_shard=cid_of(shard),
-        test_rows=test_rows,
+        test_rows=tested.rows,
         update_limit=UPDATE_LIMIT,
         rounds=rounds,
         seats=len(rows) if len(rows) > 1 else OPEN_SEATS,
@@ -122,7 +142,12 @@ def plan_task(
     task = with_fairness(task, features, shard, wishes.mitigation or "none")
     task = replace(task, attest_blocks=defaults.attest_blocks(task))
     check_task(MAINNET, task)
-    choices = (*_describe_features(fitted), *test_notes, *_describe_task(task, wishes, min(rows)))
+    choices = (
+        *_describe_features(fitted),
+        *tested.notes,
+        _describe_model(model, wishes, recipes),
+        *_describe_task(task, min(rows)),
+    )
     return PlannedTask(task, (base, shard, encode_features(features), *recipes), features, choices)
 
 
@@ -139,13 +164,20 @@ def fit_sample(sample: pa.Table | LoadedTable, label: str, wishes: TaskWishes) -
         positive=wishes.positive,
     )
     with locating(sample) as cells:
+        if wishes.base:
+            from compute.planning.finetuning import fit_tokens
+
+            return fit_tokens(cells, label, wishes, choices)
         return fit_features(cells, label, choices)
 
 
 def make_test_shard(
-    features: FeaturesDocument, test: pa.Table | LoadedTable, model: ModelSpec
-) -> tuple[bytes, int, list[str]]:
-    """The blob, its number of rows, and lines about rows that are not in it.
+    features: FeaturesDocument,
+    test: pa.Table | LoadedTable,
+    model: ModelSpec,
+    recipes: Sequence[bytes] = (),
+) -> PublicRows:
+    """recipes: that of a new model. If it fine-tunes, it gets the price of these rows.
 
     Raises Invalid as `transform_labelled` and `write_shard`.
     """
@@ -155,10 +187,19 @@ def make_test_shard(
     most = defaults.shard_rows_max(model, len(columns_of(features.fairness)))
     if labelled.unlabelled:
         notes.append(f"test rows without a label are left out: {labelled.unlabelled:,}")
-    if rows > most:
+    if pretrained_of(model) is not None:
+        from compute.planning.finetuning import choose_test_rows
+
+        model, shard = choose_test_rows(model, recipes, shard)
+        notes += (
+            f"test rows: {note} (--max-tokens)" for note in describe_cut(features, labelled.x)
+        )
+        if rows > (most := len(shard.labels)):
+            notes.append(f"a round uses {most} of {rows:,} test rows; `aios model score` takes all")
+    elif rows > most:
         notes.append(f"only {most:,} of {rows:,} test rows are used: the chain allows no more")
         shard = shard.select(spread_over(labelled.y, most))
-    return write_shard(shard), len(shard.labels), notes
+    return PublicRows(write_shard(shard), len(shard.labels), notes, model)
 
 
 def make_base(model: ModelSpec, paths: Sequence[str] = (), recipes: Sequence[bytes] = ()) -> bytes:
@@ -181,12 +222,17 @@ def _make_model(
     features: FeaturesDocument, rows: Sequence[int], protection: ProtectionWish, wishes: TaskWishes
 ) -> tuple[ModelSpec, bytes, tuple[bytes, ...]]:
     """The model, its base, and its recipe if it has one."""
+    if wishes.base:
+        from compute.planning.finetuning import make_lora
+
+        model, recipe = make_lora(features, wishes.lora_layers, wishes.lora_rank)
+        return model, make_base(model, (), [recipe]), (recipe,)
     if not wishes.module:
         model = defaults.choose_model(features, rows, protection, wishes)
         check_model(model)
         return model, make_base(model), ()
     paths = (wishes.module, wishes.function or "")
-    model, recipe = make_module(*paths, features.width, *defaults.outputs_of(features))
+    model, recipe = make_module(*paths, features.width, *outputs_of(features))
     return model, make_base(model, paths, [recipe]), (recipe,)
 
 
@@ -203,6 +249,15 @@ def _name_of(label: str) -> str:
 def _describe_features(fitted: FittedFeatures) -> Iterator[str]:
     document = fitted.document
     goal, values = describe_column(document.label)
+    if (tokens := tokens_of(document)) is not None:
+        if not isinstance(document.label, AnswerLabel):
+            yield f"goal: {goal} of {quoted(document.label.name)}: {values} (--goal)"
+        kind, length = describe_column(tokens)
+        yield f"{kind}: {quoted(tokens.name)}, {length} (--max-tokens)"
+        if fitted.left_out:
+            yield f"left out: {listed([*fitted.left_out])}: a pretrained model reads one column"
+        yield f"public: the features reveal {describe_revealed(document)}"
+        return
     yield f"goal: {goal} of {quoted(document.label.name)}: {values} (--goal)"
     kinds = Counter(describe_column(column)[0] for column in document.features)
     counted = ", ".join(
@@ -217,11 +272,18 @@ def _describe_features(fitted: FittedFeatures) -> Iterator[str]:
     yield f"public: the features reveal {describe_revealed(document)} (--category-rows)"
 
 
-def _describe_task(task: SubmitTask, wishes: TaskWishes, rows_min: int) -> Iterator[str]:
+def _describe_model(model: ModelSpec, wishes: TaskWishes, recipes: Sequence[bytes]) -> str:
+    shape = f"{wishes.module or model.kind.name.lower()} {'-'.join(map(str, model.layers))}"
+    options = "--model, --hidden, --module"
+    if pretrained_of(model) is not None:
+        shape = AllowedFamily(model, documents=tuple(recipes)).title
+        options = "--lora-layers, --lora-rank"
+    return f"model: {shape}, {count_parameters(model):,} parameters ({options})"
+
+
+def _describe_task(task: SubmitTask, rows_min: int) -> Iterator[str]:
     """Each line names the option that changes it. rows_min: of the smallest contributor."""
     model, plan = task.model, task.plan
-    shape = f"{wishes.module or model.kind.name.lower()} {'-'.join(map(str, model.layers))}"
-    yield f"model: {shape}, {count_parameters(model):,} parameters (--model, --hidden, --module)"
     extras = {"momentum": plan.momentum, "weight decay": plan.weight_decay}
     more = "".join(f", {name} {value / FIXED_ONE:g}" for name, value in extras.items() if value)
     yield (

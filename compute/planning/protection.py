@@ -25,6 +25,11 @@ class ProtectionWish:
     epsilon: float | None = None
     """Budget of each contributor for the whole task. It takes the place of `noise`."""
 
+    @property
+    def is_mild(self) -> bool:
+        """Whether small steps still learn more than noise."""
+        return self.epsilon is None and self.noise < 1
+
     def check_possible(self, recipes: Sequence[bytes]) -> None:
         """Raises Invalid(`protection_impossible`) if these models cannot clip single rows."""
         for recipe in recipes if self.clip else ():

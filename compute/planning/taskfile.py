@@ -13,6 +13,7 @@ from compute.planning.mitigation import with_fairness
 from compute.planning.protection import parse_protection
 from compute.planning.tables import OnWarning, log, read_noted, warn_of_unknown
 from compute.planning.tasktext import DEFAULTS
+from compute.planning.wishes import TaskWishes
 from p2p_aios.aliases import UNSTATED
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.cid import cid_of, format_cid
@@ -125,7 +126,7 @@ def build_task(
             f"start_from takes all from the earlier model, so remove {' and '.join(needless)}",
         )
     start = _take_model(values, folder) if is_new else _take_parent(values, folder, find_parent)
-    shard = _take_shard(values, folder, start, on_warning)
+    start, shard = _take_shard(values, folder, start, on_warning)
     uploads, features = list(start.recipes), None
     if start.features is not None:
         from compute.features.document import encode_features
@@ -178,10 +179,11 @@ def _take_model(values: dict[str, Any], folder: Path) -> _Start:
     table = {"activation": "relu", "module": "", "size": 0, **values["model"]}
     features = None
     if "features" in values:
-        from compute.features.document import read_features
-        from compute.planning.defaults import outputs_of
+        from compute.features.document import outputs_of, read_features, tokens_of
 
         features = read_features(folder / str(values["features"]))
+        if tokens_of(features) is not None:
+            return _take_lora(values, features)
         outputs, objective = outputs_of(features)
         table.setdefault("objective", objective.name.lower())
         if table.get("kind") == "recipe":
@@ -190,7 +192,7 @@ def _take_model(values: dict[str, Any], folder: Path) -> _Start:
     paths = (str(table["module"]), str(table.pop("function", ""))) if is_module else ()
     start = _Start(_convert(ModelSpec, table), features)
     if features is not None:
-        from compute.export.manifest import check_features_fit
+        from compute.features.model_fit import check_features_fit
 
         check_features_fit(features, start.model)
     if paths:
@@ -210,6 +212,20 @@ def _take_model(values: dict[str, Any], folder: Path) -> _Start:
     return replace(start, base=make_base(start.model, paths, start.recipes))
 
 
+def _take_lora(values: dict[str, Any], features: "FeaturesDocument") -> _Start:
+    """The features name the base, so `model` has only what LoRA adds."""
+    from compute.planning.finetuning import make_lora
+    from compute.planning.plan import make_base
+
+    table = {key: value for key, value in values["model"].items() if key != "kind"}
+    if not table.keys() <= {"lora_layers", "lora_rank"} or values.keys() & {"base", "base_file"}:
+        why = "has no base and no base_file, and [model] takes only lora_layers and lora_rank"
+        raise Invalid("task_malformed", f"a task whose features name a pretrained model {why}")
+    wishes = TaskWishes(base="of the features", **table)
+    model, recipe = make_lora(features, wishes.lora_layers, wishes.lora_rank)
+    return _Start(model, features, make_base(model, (), [recipe]), (recipe,))
+
+
 def _take_parent(values: dict[str, Any], folder: Path, find_parent: ParentFinder | None) -> _Start:
     if find_parent is None:
         raise Invalid("task_malformed", "start_from needs a node, which knows the model")
@@ -221,14 +237,14 @@ def _take_parent(values: dict[str, Any], folder: Path, find_parent: ParentFinder
 
 def _take_shard(
     values: dict[str, Any], folder: Path, start: _Start, on_warning: OnWarning
-) -> bytes | None:
-    """The test shard, if the task names a file for it."""
+) -> tuple[_Start, bytes | None]:
+    """The test shard, if the task names a file for it. Texts decide the price of their model."""
     if "test_shard_file" in values:
         shard = read_blob_file(folder / str(values.pop("test_shard_file")))
         values.setdefault("test_rows", _count_rows(shard))
-        return shard
+        return start, shard
     if "test_file" not in values:
-        return None
+        return start, None
     if start.features is None:
         raise Invalid("task_malformed", 'test_file needs features = "features.json"')
     from compute.planning.plan import make_test_shard
@@ -238,12 +254,12 @@ def _take_shard(
         reading = {**schema.to_json(DEFAULT_OPTIONS), **reading}
     file = folder / str(values.pop("test_file"))
     loaded = read_noted(file, _convert(TableOptions, reading), on_warning)
-    shard, rows, notes = make_test_shard(start.features, loaded, start.model)
-    for note in notes:
+    tested = make_test_shard(start.features, loaded, start.model, start.recipes)
+    for note in tested.notes:
         on_warning(note)
     warn_of_unknown(start.features, loaded, on_warning)
-    values.setdefault("test_rows", rows)
-    return shard
+    values.setdefault("test_rows", tested.rows)
+    return replace(start, model=tested.model), tested.blob
 
 
 def _check_keys(values: dict[str, Any]) -> None:

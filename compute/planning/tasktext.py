@@ -129,6 +129,11 @@ def format_task(
             *_terms(task),
         ],
         "[model]": [
+            ("lora_layers", wishes.lora_layers, "so many of the last layers are adapted"),
+            ("lora_rank", wishes.lora_rank, "of their factors"),
+        ]
+        if wishes.base
+        else [
             ("kind", model.kind, "mlp, linear, logistic, or recipe for a PyTorch module"),
             ("layers", model.layers, "the features fix the first and the last"),
             ("module", wishes.module, "submitting imports it"),

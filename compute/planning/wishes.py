@@ -38,8 +38,13 @@ _COUNTS: Final = {
     "rounds": (1, 10_000),
     "patience": (0, 10_000),
     "category_rows": (1, 1 << 32),
+    "max_tokens": (8, 1 << 13),
+    "lora_layers": (0, 256),
+    "lora_rank": (1, 256),
 }
 HIDDEN_LAYERS_MAX: Final = 14
+CHATS: Final = "messages"
+"""The column of chats, unless the user names another as the label."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +99,15 @@ class TaskWishes:
     """The class whose rates are compared. For a regression: from this number on."""
     mitigation: str | None = None
     """`none`, `reweighing`, `penalty`, `penalty=20`, or two of them with a comma."""
+    base: str | None = None
+    """A pretrained model to fine-tune: a folder, or OWNER/NAME of Hugging Face."""
+    text: str | None = None
+    """The column that an encoder reads. Default: the only one with text, besides the label."""
+    max_tokens: int | None = None
+    """Longer texts are cut."""
+    lora_layers: int | None = None
+    """So many of the last layers are adapted. With 0, an encoder gets only a head."""
+    lora_rank: int | None = None
 
     def __post_init__(self) -> None:
         self._check_values()
@@ -125,6 +139,14 @@ class TaskWishes:
             raise wrong_wish("kind", f"takes COLUMN=KIND, with {', '.join(FEATURE_KINDS)}")
 
     def _check_together(self) -> None:
+        for name in ("base", "text"):
+            if not isinstance(value := getattr(self, name), str | None) or value == "":
+                raise wrong_wish(name, "must be one name, as text")
+        for name in () if self.base else ("text", "max_tokens", "lora_layers", "lora_rank"):
+            if getattr(self, name) is not None:
+                raise wrong_wish(name, "is for a pretrained model, so it needs --base")
+        if self.base and (self.model or self.hidden or self.module or self.kinds):
+            raise wrong_wish("base", "is the model: leave out --model, --hidden, --module, --kind")
         if self.module and (self.model or self.hidden):
             raise wrong_wish("module", "is the model, so leave out --model and --hidden")
         if self.function and not self.module:

@@ -2,5 +2,6 @@
 
 `files` hashes and opens them, `hub` downloads them, `config` and `weights` turn them into
 what `compute.exact.transformer` takes, and `text` turns texts and chats into tokens, with
-their `template`. The files may come from anybody: none of them is run as Python.
+their `template`. `bases` finds the model of a task.
+The files may come from anybody: none of them is run as Python.
 """

@@ -66,6 +66,38 @@ def read_config(path: Path) -> Architecture:
     return _bert(config) if family == "bert" else _distilbert(config)
 
 
+def write_config(sizes: Architecture) -> dict[str, Any]:
+    """The config.json of a BERT or a Llama with these sizes."""
+    shared = {
+        "vocab_size": sizes.vocabulary,
+        "max_position_embeddings": sizes.context,
+        "num_hidden_layers": sizes.layers,
+        "hidden_size": sizes.width,
+        "intermediate_size": sizes.inner,
+        "num_attention_heads": sizes.heads,
+    }
+    if (rope := sizes.rope) is None:
+        own = {"layer_norm_eps": sizes.epsilon, "type_vocab_size": max(1, sizes.token_types)}
+        return {"model_type": "bert", **shared, **own}
+    stretched = {
+        "rope_type": "llama3",
+        "factor": rope.factor,
+        "low_freq_factor": rope.low_frequency,
+        "high_freq_factor": rope.high_frequency,
+        "original_max_position_embeddings": rope.original_context,
+    }
+    kind = {"rope_type": "default"} if rope.factor == 1 else stretched
+    return {
+        "model_type": "llama",
+        **shared,
+        "num_key_value_heads": sizes.key_heads,
+        "head_dim": sizes.head_width,
+        "rms_norm_eps": sizes.epsilon,
+        "rope_parameters": {"rope_theta": rope.theta, **kind},
+        "tie_word_embeddings": not sizes.has_own_output,
+    }
+
+
 def read_settings(path: Path | None) -> dict[str, Any]:
     """A JSON object of a model; empty for None. Raises Invalid(`pretrained_malformed`)."""
     if path is None:

@@ -4,7 +4,7 @@ import hashlib
 import os
 import re
 from collections.abc import Callable, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final, TypeVar
 
@@ -17,6 +17,8 @@ from compute.pretrained.config import malformed, read_config, read_settings
 from compute.pretrained.text import TOKENIZER, TextCoder
 from compute.pretrained.weights import open_tensors
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.types.pretrained import PretrainedBase
+from p2p_aios.units import Hash
 
 _M = TypeVar("_M", Encoder, Decoder)
 _Fetch = Callable[[str], Path | None]
@@ -32,7 +34,7 @@ _INDEX: Final = "model.safetensors.index.json"
 _SHARD: Final = re.compile(r"\w[\w.-]{0,100}\.safetensors", re.ASCII)
 
 
-@dataclass(frozen=True, slots=True)
+@dataclass(frozen=True, slots=True, eq=False)
 class Pretrained:
     folder: Path
     commit: str | None
@@ -41,12 +43,20 @@ class Pretrained:
     hashes: Mapping[str, str]
     """The SHA-256 of each file that has an effect, by its name, in the order of the names."""
     coder: TextCoder
+    repository: str = ""
+    """OWNER/NAME on the hub."""
 
     @property
     def id(self) -> str:
         """The SHA-256 of what `sha256sum` prints for the files. Their place does not count."""
         listing = "".join(f"{digest}  {name}\n" for name, digest in self.hashes.items())
         return hashlib.sha256(listing.encode()).hexdigest()
+
+    @property
+    def base(self) -> PretrainedBase:
+        """As a task names it."""
+        name = self.repository and f"{self.repository}@{self.commit}"
+        return PretrainedBase(name, Hash(bytes.fromhex(self.id)), self.architecture.parameters)
 
     @property
     def weights(self) -> list[Path]:
@@ -72,19 +82,23 @@ def open_pretrained(
     *,
     renew: bool = False,
     on_progress: Callable[[str, float], None] = lambda *_: None,
+    parameters_max: int | None = None,
 ) -> Pretrained:
     """The model in this folder, or else the one with this name on Hugging Face.
 
     name: for the hub, OWNER/NAME or OWNER/NAME@REVISION. It is downloaded once.
     renew: get its newest commit, and mend files of the cache that are damaged.
     on_progress: gets the name of a step, and which share of it is done.
+    parameters_max: a larger model is refused before its download.
 
     Raises Invalid: `unknown_pretrained`, `pretrained_unsupported`, `pretrained_malformed`;
     Unavailable(`hub_unavailable`); OSError.
     """
     folder = Path(name)
     if name and os.path.isdir(folder):
-        return _read(folder, None, lambda file: _existing(folder / file), on_progress)
+        return _read(
+            folder, None, lambda file: _existing(folder / file), on_progress, parameters_max
+        )
     if isinstance(name, Path) or os.path.isfile(folder):
         raise Invalid(
             "unknown_pretrained", "a model is a folder with config.json, and this is no folder"
@@ -93,18 +107,26 @@ def open_pretrained(
     from compute.pretrained.hub import HubSnapshot
 
     snapshot = HubSnapshot(name, renew, on_progress)
-    pretrained = _read(snapshot.folder, snapshot.commit, snapshot.fetch, on_progress)
+    pretrained = _read(
+        snapshot.folder, snapshot.commit, snapshot.fetch, on_progress, parameters_max
+    )
     snapshot.remember(pretrained.hashes)
-    return pretrained
+    return replace(pretrained, repository=name.partition("@")[0])
 
 
 def _read(
-    folder: Path, commit: str | None, fetch: _Fetch, report: Callable[[str, float], None]
+    folder: Path,
+    commit: str | None,
+    fetch: _Fetch,
+    report: Callable[[str, float], None],
+    parameters_max: int | None,
 ) -> Pretrained:
     """The weights come last, so that a model is refused before its long download."""
     if (config := fetch("config.json")) is None:
         raise malformed("there is no config.json, so this is no model of transformers")
     architecture = read_config(config)
+    if parameters_max is not None and architecture.parameters > parameters_max:
+        raise unsupported(f"it has more than {parameters_max:,} parameters")
     files = {name: path for name in (TOKENIZER, *_OPTIONAL) if (path := fetch(name))}
     if TOKENIZER not in files:
         raise unsupported(f"it has no {TOKENIZER}; `AutoTokenizer.save_pretrained` writes one")

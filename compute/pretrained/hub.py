@@ -25,14 +25,14 @@ from huggingface_hub.utils import build_hf_headers  # type: ignore[attr-defined]
 from compute.pretrained.config import malformed
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.files import replace_file, try_lock
+from p2p_aios.types.pretrained import HUB_PART
 
 DownloadReport = Callable[[str, float], None]
 """Gets the name of a step, and which share of it is done."""
 TRIES_MAX: Final = 3
 """Of requests in a row that bring no byte."""
 PAUSE_S: Final = 0.5
-_PART: Final = r"(?!.*(?:--|\.\.))\w[\w.-]{0,95}"
-_NAME: Final = re.compile(rf"({_PART}/{_PART})(?:@({_PART}))?", re.ASCII)
+_NAME: Final = re.compile(rf"({HUB_PART}/{HUB_PART})(?:@({HUB_PART}))?", re.ASCII)
 _COMMIT: Final = re.compile(r"[0-9a-f]{40}")
 _ETAG: Final = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
 """Git's hash of a small file, or the SHA-256 of a large one."""

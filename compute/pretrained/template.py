@@ -27,8 +27,8 @@ class ChatTemplate:
     names: Mapping[str, str]
     """Of special tokens, by their role, such as `bos_token`."""
 
-    def render(self, messages: Sequence[ChatMessage]) -> str:
-        """The text after which the assistant answers.
+    def render(self, messages: Sequence[ChatMessage], is_open: bool = True) -> str:
+        """is_open: whether the assistant answers after this text.
 
         MiniJinja hides the insides of Python objects from a template, and counts its steps.
         Raises Invalid: `chat_template_missing`, `chat_malformed`, `pretrained_malformed`.
@@ -48,7 +48,7 @@ class ChatTemplate:
         )
         try:
             text = environment.render_str(
-                self.source, messages=messages, add_generation_prompt=True
+                self.source, messages=messages, add_generation_prompt=is_open
             )
         except minijinja.TemplateError as fault:
             raise malformed(f"its chat template fails: {fault.kind}") from None

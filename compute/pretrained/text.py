@@ -5,8 +5,10 @@ cannot bring the tokens that begin one of another role.
 """
 
 import re
+import threading
 from collections.abc import Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
+from itertools import takewhile
 from pathlib import Path
 from typing import Any, Final
 
@@ -44,6 +46,9 @@ class TextCoder:
         if max(self._tokenizer.get_vocab().values(), default=vocabulary) >= vocabulary:
             raise malformed(f"{TOKENIZER} does not fit the model's {vocabulary} tokens")
         self._template = read_template(files.get("chat_template.jinja"), settings)
+        names = "|".join(map(re.escape, self._special_names())) or "(?!)"
+        self._first_of_name = re.compile(f"(?=(?:{names})).", re.DOTALL)
+        self._turn = threading.Lock()
         self.stops = self._stops(files)
         """The tokens that end an answer."""
 
@@ -53,11 +58,11 @@ class TextCoder:
         Raises Invalid(`text_malformed`).
         """
         tokenizer = self._tokenizer
-        tokenizer.encode_special_tokens = True
         sequences, cut = [], 0
         for text in texts:
             _check_text(text)
-            with _tokenizing():
+            with self._turn, _tokenizing():
+                tokenizer.encode_special_tokens = True
                 room = max(0, context - tokenizer.num_special_tokens_to_add(False))
                 encoding = tokenizer.encode(text, add_special_tokens=False)
                 cut += len(encoding) > room
@@ -71,15 +76,37 @@ class TextCoder:
         Raises Invalid: `text_malformed`, `chat_malformed`, `chat_template_missing`.
         """
         _check_chat(messages)
-        self._tokenizer.encode_special_tokens = False
-        names = "|".join(map(re.escape, self._special_names())) or "(?!)"
-        first = re.compile(f"(?=(?:{names})).", re.DOTALL)
+        return self._encode_chat(messages, is_open=True)
+
+    def encode_example(
+        self, messages: Sequence[ChatMessage], length: int
+    ) -> tuple[list[int], list[int], bool]:
+        """A chat to learn from: its first tokens, the places of those that the assistant has
+        chosen, and whether some were cut off. Raises as `encode_chat`."""
+        _check_chat(messages)
+        whole, answers = self._encode_chat(messages, is_open=False), list[int]()
+        turns = (n for n, message in enumerate(messages) if n and message["role"] == "assistant")
+        for number in turns:
+            start = _shared(whole, self._encode_chat(messages[:number], is_open=True))
+            if start >= length:
+                return whole[:length], answers, True
+            end = _shared(whole, self._encode_chat(messages[: number + 1], is_open=False))
+            last = next((at for at in range(start, end) if whole[at] in self.stops), end - 1)
+            answers += range(max(1, start), min(last + 1, length))
+            if last >= length:
+                return whole[:length], answers, True
+        # What follows the last answer changes no loss.
+        return whole[: max(answers, default=0) + 1], answers, False
+
+    def _encode_chat(self, messages: Sequence[ChatMessage], is_open: bool) -> list[int]:
+        first = self._first_of_name
         broken = [
             {"role": message["role"], "content": first.sub(rf"\g<0>{_BREAK}", message["content"])}
             for message in messages
         ]
-        parts = self._template.render(broken).split(_BREAK)
-        with _tokenizing():
+        parts = self._template.render(broken, is_open).split(_BREAK)
+        with self._turn, _tokenizing():
+            self._tokenizer.encode_special_tokens = False
             encodings = [self._tokenizer.encode(part, add_special_tokens=False) for part in parts]
         return [token for encoding in encodings for token in encoding.ids]
 
@@ -112,6 +139,11 @@ class TextCoder:
             given = read_settings(files.get(name)).get("eos_token_id")
             stops += given if isinstance(given, list) else [given]
         return frozenset(token for token in stops if type(token) is int)
+
+
+def _shared(tokens: Sequence[int], others: Sequence[int]) -> int:
+    """Number of the tokens with which both begin."""
+    return len(list(takewhile(lambda pair: pair[0] == pair[1], zip(tokens, others, strict=False))))
 
 
 def _configure(tokenizer: Tokenizer, settings: Mapping[str, Any]) -> None:

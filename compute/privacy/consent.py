@@ -7,6 +7,7 @@ from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import TrainingPlan
+from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
 from p2p_aios.types.protection import NO_PROTECTION, Protection
 from p2p_aios.units import FIXED_ONE, Address
 
@@ -38,6 +39,8 @@ class Consent:
     """Privacy budget for all updates together. See `compute.privacy.budget`."""
     device: str = "cpu"
     """Where PyTorch trains."""
+    bases: AllowedBases = NONE_ALLOWED
+    """The pretrained models that it fine-tunes."""
 
     @property
     def protection(self) -> Protection:

@@ -8,6 +8,7 @@ import os
 from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
+from fractions import Fraction
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
 
@@ -22,20 +23,23 @@ from p2p_aios.codec.versions import FIRST_SCHEMA, version_of
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.queries import WorkerView
+from p2p_aios.ledger.learning.bases import list_bases
 from p2p_aios.ledger.learning.income import RoundIncome, income_of_round, unseated
 from p2p_aios.ledger.learning.pricing import round_price, task_escrow
 from p2p_aios.ledger.learning.queries import GetRowOffer, RoundView, TaskView, get_row_offer
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.ledger.learning.seating import obstacle_of
+from p2p_aios.ledger.query import NoParameters
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.sdk.contracts import name_policies
 from p2p_aios.sdk.inputs import count_test_rows
 from p2p_aios.system.files import open_result
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
-from p2p_aios.types.learning import CancelTask, TaskId
+from p2p_aios.types.committee import is_quorum
+from p2p_aios.types.learning import CancelTask, SubmitTask, TaskId
 from p2p_aios.types.learning_events import RoundSettled, RoundVoided, TaskFinished
-from p2p_aios.types.model import DOCUMENT_BYTES_MAX, Objective
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX, Objective, pretrained_of
 from p2p_aios.types.views import PAGE_MAX, TransactionStatus
 from p2p_aios.units import Address, Amount
 
@@ -80,6 +84,8 @@ class TaskPreview:
     obstacles: Mapping[Address, str]
     """Why the others cannot: a code of `obstacle_of`, `examiner` or `unknown_worker`."""
     workers: Mapping[Address, WorkerView]
+    accepting: Fraction = Fraction(1)
+    """The share of the validators' weight that accepts its pretrained model, if it has one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -206,6 +212,7 @@ async def preview_task(client: Client, submitter: Address, draft: TaskDraft) -> 
         willing=tuple(address for address, code in codes.items() if code is None),
         obstacles={address: code for address, code in codes.items() if code is not None},
         workers=workers,
+        accepting=await share_accepting(client, task),
     )
 
 
@@ -219,9 +226,10 @@ async def submit_task(
 ) -> TaskId:
     """Publish the base model, the test rows and the features, and wait until the task is final.
 
-    Raises as `check_draft` and `Client.send_and_wait`.
+    Raises as `check_draft`, `check_accepted` and `Client.send_and_wait`.
     """
     task = (await check_draft(client, draft)).task
+    check_accepted(task, await share_accepting(client, task))
     await client.blobs.put_missing(draft.uploads)
     return (await client.send_and_wait(key, task, fee=fee, timeout_s=timeout_s)).id
 
@@ -281,7 +289,9 @@ def plot_task(task: TaskView, rounds: Sequence[RoundView], file_format: str = "p
     from compute.export.figures import draw_task
 
     model, asked = task.specification.model, task.specification.rounds
-    title = f"{model.kind.name} {'–'.join(map(str, model.layers))}: {len(rounds)} of {asked} rounds"
+    base = pretrained_of(model)
+    shape = base.title if base else f"{model.kind.name} {'–'.join(map(str, model.layers))}"
+    title = f"{shape}: {len(rounds)} of {asked} rounds"
     is_regression = model.objective is Objective.REGRESSION
     return draw_task(title, rounds, file_format, is_regression, task.best_round)
 
@@ -298,6 +308,25 @@ async def check_draft(client: Client, draft: TaskDraft) -> TaskDraft:
         named = await name_policies(client, task.policies.contracts, task.policies.gas)
         task = replace(task, policies=named)
     return replace(draft, task=task)
+
+
+async def share_accepting(client: Client, task: SubmitTask) -> Fraction:
+    if (base := pretrained_of(task.model)) is None:
+        return Fraction(1)
+    members = await client.read(list_bases, NoParameters())
+    weight = sum(member.weight for member in members if member.bases.covers(base))
+    return Fraction(weight, sum(member.weight for member in members))
+
+
+def check_accepted(task: SubmitTask, share: Fraction) -> None:
+    """Raises Invalid(`base_not_accepted`) if the first round would be paid for in vain."""
+    base = pretrained_of(task.model)
+    if base is not None and not is_quorum(*share.as_integer_ratio()):
+        raise Invalid(
+            "base_not_accepted",
+            f"validators with {float(share):.0%} of the weight accept {base.title}, but a round "
+            "needs more than two thirds; see `aios learn bases`",
+        )
 
 
 def refund_of(status: TransactionStatus) -> Amount | None:

@@ -44,6 +44,7 @@ def measure_fairness(
     `groups_malformed`, `unknown_class`, and as `load_table`, `look_up` and `TrainedModel`.
     """
     model = model if isinstance(model, TrainedModel) else load_model(model)
+    model.check_predicts()
     features, loaded = model.features, read_noted(rows, reading, on_warning)
     target = replace(features.label, name=label or features.label.name)
     missing = {*map(value_key, (*features.missing, *reading.missing))}

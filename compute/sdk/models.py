@@ -15,9 +15,10 @@ from typing import Final
 
 from compute.exact.parameters import read_model, write_parameters
 from compute.export import manifest as files
-from compute.export.manifest import ModelManifest, ModelSource, check_features_fit, plain_features
+from compute.export.manifest import ModelManifest, ModelSource, plain_features
 from compute.export.model import AllowedFamily, TrainedModel, load_model, open_family
 from compute.export.proofs import ModelProofs, ProvenModel, check_proofs, fetch_proofs, manifest_of
+from compute.export.scoring import score_table
 from compute.export.weights import WeightsLayout
 from compute.features.document import (
     FeaturesDocument,
@@ -25,6 +26,7 @@ from compute.features.document import (
     encode_features,
     read_features,
 )
+from compute.features.model_fit import check_features_fit
 from compute.planning.tables import OnWarning, log
 from compute.sdk.naming import find_model, list_models
 from p2p_aios.codec import schema
@@ -47,7 +49,7 @@ from p2p_aios.units import Address, Amount, Cid
 
 __all__ = [
     "export_model", "fetch_model", "find_model", "import_model", "keep_model", "list_models",
-    "load_model",
+    "load_model", "score_table",
 ]  # fmt: skip
 
 NOTE_BYTES_MAX: Final = 1024

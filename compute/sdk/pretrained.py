@@ -2,19 +2,26 @@
 
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from dataclasses import dataclass
+from hashlib import sha256
 from operator import index
 from pathlib import Path
-from typing import Final
+from typing import TYPE_CHECKING, Final, cast
 
+from compute.exact.parameters import write_parameters
 from compute.exact.quantize import Float64s
 from compute.exact.transformer import VERSION
 from compute.exact.transformer.decoder import Decoder, KeyValueCache
 from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.sampling import ChosenToken, TokenSampling, generate, repeat
+from compute.pretrained.bases import find_base
 from compute.pretrained.files import Pretrained, open_pretrained
 from compute.pretrained.template import ChatMessage
+from p2p_aios.codec.cid import cid_of
 from p2p_aios.documents import FileMalformed, parse_json
 from p2p_aios.errors import Invalid
+
+if TYPE_CHECKING:
+    from compute.export.model import TrainedModel
 
 __all__ = ["Assistant", "ChatAnswer", "Embedder", "Pretrained", "TokenSampling", "open_pretrained"]
 
@@ -28,7 +35,7 @@ class ChatAnswer:
     is_complete: bool
     """Whether the model has ended it, and not a limit."""
     model: str
-    """Its id: the hash of its files."""
+    """Its id: the hash of its files. For a fine-tuning, that of the CIDs of recipe and weights."""
     arithmetic: int
     """The version of the exact pass."""
     sampling: TokenSampling
@@ -75,10 +82,23 @@ class Embedder:
 class Assistant:
     """A decoder with a chat template, such as SmolLM2. Use it from one thread at a time."""
 
-    def __init__(self, model: Pretrained | str | Path) -> None:
-        """Raises as `open_pretrained` and `Pretrained.load`."""
-        self.pretrained = _opened(model)
-        self._decoder = self.pretrained.load(Decoder)
+    def __init__(self, model: "Pretrained | TrainedModel | str | Path") -> None:
+        """model: also a fine-tuning, or its model folder.
+
+        Raises as `open_pretrained`, `Pretrained.load`, `load_model` and `find_base`.
+        """
+        tuned = None if isinstance(model, Pretrained) else _tuning_in(model)
+        if tuned is None:
+            self.pretrained = _opened(cast(Pretrained | str | Path, model))
+            self._decoder, self._id = self.pretrained.load(Decoder), self.pretrained.id
+        elif (recipe := tuned.family.lora) is None or not recipe.is_chat:
+            raise Invalid("pretrained_misfit", "this model cannot chat; use `aios model predict`")
+        else:
+            self.pretrained = find_base(recipe.base)
+            recipe.check_fit(self.pretrained.architecture)
+            self._decoder = self.pretrained.load(Decoder).adapted(recipe.factors(tuned.parameters))
+            blobs = (*tuned.family.documents, write_parameters(tuned.parameters))
+            self._id = sha256(b"".join(map(cid_of, blobs))).hexdigest()
         self._cache = KeyValueCache()
 
     def answer(
@@ -135,13 +155,23 @@ class Assistant:
         return ChatAnswer(
             text,
             chosen[-1].token in self.pretrained.coder.stops,
-            self.pretrained.id,
+            self._id,
             VERSION,
             sampling,
             tuple(prompt),
             tuple(step.token for step in chosen),
             chosen[-1].digest.hex(),
         )
+
+
+def _tuning_in(model: "TrainedModel | str | Path") -> "TrainedModel | None":
+    if not isinstance(model, str | Path):
+        return model
+    # Imported here: an `Embedder` needs no Arrow.
+    from compute.export.manifest import is_model_folder
+    from compute.export.model import load_model
+
+    return load_model(model) if is_model_folder(str(model)) else None
 
 
 def _opened(model: Pretrained | str | Path) -> Pretrained:

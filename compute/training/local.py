@@ -25,6 +25,7 @@ from p2p_aios.types.model import (
     count_classes,
     count_parameters,
 )
+from p2p_aios.types.workload import evaluation_work
 
 STEP_CELLS_MAX: Final = 1 << 26
 """Largest number of activations of one layer in one step: 256 MiB. A task chooses the model and the
@@ -153,7 +154,7 @@ def check_data(spec: ModelSpec, data: LocalData) -> None:
 def check_step(spec: ModelSpec, rows: int) -> None:
     """Raises Invalid(`training_too_large`) if one step cannot take so many rows."""
     # A convolution uses a parameter many times, and frozen weights are no parameters.
-    row_work = max(count_parameters(spec), spec.recipe.row_work if spec.recipe else 0)
+    row_work = max(count_parameters(spec), evaluation_work(spec, 1) if spec.recipe else 0)
     is_wide = rows * max(spec.layers) > STEP_CELLS_MAX
     if is_wide or rows * row_work > STEP_WORK_MAX:
         raise Invalid(

@@ -103,7 +103,7 @@ class Trainer:
         `train_update` do.
         """
         consent, asked = self._consent, demands or _NO_DEMANDS
-        with allowing(consent.modules, asked.documents, consent.device):
+        with allowing(consent.modules, asked.documents, consent.device, consent.bases):
             # Public causes come first. Otherwise they would show that the rows have passed a check.
             check_model(spec)
             family = family_of(spec)

@@ -46,7 +46,7 @@ from compute.valuation.values import (
 )
 from p2p_aios.types.learning import Reason
 from p2p_aios.types.model import ModelSpec
-from p2p_aios.types.workload import ORDER_PAIRS
+from p2p_aios.types.workload import order_pairs
 
 REFERENCE_SHIFT: Final = 6
 """The reference is the loss of the best earlier model / 2^6."""
@@ -80,6 +80,7 @@ def measure(
     shards: Sequence[Shard],
     seed: bytes,
     margin: NoiseMargin | None = None,
+    rivals: Sequence[Int32s] = (),
 ) -> Valuation:
     """Measure what each accepted update of a round was worth.
 
@@ -90,17 +91,18 @@ def measure(
     round, newest first: its base, those of the rounds in `compared_rounds`, and the best one.
     shards: test rows, one shard for each owner; the median of the owners counts. seed: a random
     value that nobody knew before the updates were fixed. margin: None if all harm counts.
+    rivals: the earlier models that the new one must beat; by default, all.
     """
     residuals = remove_known(parts, published_directions(known, earlier))
     contents = [sha256(residual.data).digest() for residual in residuals]
-    orders = draw_orders(contents, seed, ORDER_PAIRS)
+    orders = draw_orders(contents, seed, order_pairs(spec))
     coalitions = prefixes_of(orders)
     by_owner: list[list[int]] = []
     gains: list[int] = []
     references: list[int] = []
     rows = choose_rows(spec, shards, len(parts))
     joined = (_without_others(model, residuals, coalition) for coalition in coalitions)
-    of_models = values_of(spec, [model, *earlier], rows)
+    of_models = values_of(spec, [model, *(rivals or earlier)], rows)
     of_coalitions = grouped_values_of(spec, joined, rows, 1 if margin is None else GROUPS)
     for found, (settled, *others) in zip(of_coalitions, of_models, strict=True):
         values = dict(zip(coalitions, found, strict=True))

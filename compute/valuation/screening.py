@@ -7,7 +7,8 @@ update can look like an honest one to it. The test rows show the difference:
 2. The rule combines the updates again, without the 1, 2, 4, ... most harmful ones.
 3. The best of these models counts, if it is better than the first one.
 
-Then all of this is repeated once. So the model is never worse on these rows than with the rule
+Then all of this is repeated once, except for a transformer.
+So the model is never worse on these rows than with the rule
 alone. Updates with more than half of the weight always stay, so test rows cannot replace the rule.
 
 The noise margin (`noise`) decides only whether those that were left out are blamed. It must not
@@ -34,7 +35,7 @@ from compute.valuation.noise import GROUPS, NoiseMargin
 from compute.valuation.values import choose_rows, grouped_values_of, median, values_of
 from p2p_aios.types.aggregation import Aggregation, updates_needed
 from p2p_aios.types.model import ModelSpec
-from p2p_aios.types.workload import SCREENINGS, is_screened, screening_choices
+from p2p_aios.types.workload import is_screened, screening_choices, screenings
 from p2p_aios.units import Hash
 
 KeptSeats = tuple[int, ...]
@@ -88,7 +89,7 @@ def combine_updates(given: RoundUpdates, shards: Sequence[Shard]) -> Screened:
     found = unscreened = given.combine(tuple(range(len(given.updates))))
     if is_screened(given.aggregation, given.spec):
         rows = choose_rows(given.spec, shards, len(given.updates))
-        for _ in range(SCREENINGS):
+        for _ in range(screenings(given.spec)):
             better = _leave_out_harm(given, found, rows)
             if better is found:
                 break  # the next screening would be the same

@@ -13,7 +13,7 @@ import numpy as np
 
 from compute.exact.quantize import FRACTION_BITS, Int32s
 from compute.exact.shard import Shard
-from compute.models.evaluate import evaluate_all
+from compute.models.evaluate import evaluate_all, paid_rows
 from compute.models.metrics import add_scores
 from p2p_aios.types.learning import Score
 from p2p_aios.types.model import ModelSpec
@@ -35,7 +35,7 @@ class GroupedValue:
 def choose_rows(spec: ModelSpec, shards: Sequence[Shard], updates: int) -> list[Shard]:
     """The rows of each owner on which this number of updates is valued, at equal distances."""
     rows = valued_rows(spec, sum(len(shard.labels) for shard in shards), updates)
-    return [_thin(shard, max(1, rows // len(shards))) for shard in shards]
+    return [paid_rows(spec, _thin(shard, max(1, rows // len(shards)))) for shard in shards]
 
 
 def values_of(

@@ -4,12 +4,12 @@ from collections.abc import Sequence
 from dataclasses import dataclass
 
 from compute.exact.parameters import read_model
-from compute.export.manifest import check_features_fit
 from compute.export.model import AllowedFamily, TrainedModel
 from compute.fairness.audit_rows import read_audit_rows
 from compute.fairness.tally import tally
 from compute.features.columns import TableColumns
 from compute.features.document import decode_features
+from compute.features.model_fit import check_features_fit
 from compute.features.transform import number_groups, read_labels
 from compute.verify.rounds import differing
 from p2p_aios.errors import Invalid

@@ -1,12 +1,13 @@
 """Checks a model folder without a node, for `aios verify model FOLDER`.
 
 1. The proofs lead from a committee to the records of model and task (`compute.export.proofs`).
-2. The manifest, weights, features, recipe and ONNX file are what follows from these records.
+2. The manifest, weights, features, recipe, ONNX file and adapter follow from these records.
 3. If the folder has the inputs of the rounds, each round is calculated again.
 
 The model card, its pictures, and the names of a PyTorch module's tensors are not checked.
 """
 
+import json
 import os
 from collections.abc import Callable, Coroutine
 from contextlib import suppress
@@ -15,20 +16,23 @@ from pathlib import Path
 from typing import Annotated, Any, TypeVar, cast
 
 from compute.export import manifest as files
+from compute.export.adapter import adapter_files
 from compute.export.descriptions import UNCHECKED, full_name
 from compute.export.graph import encode_onnx
 from compute.export.manifest import ModelManifest, RecordName, damaged, read_manifest
 from compute.export.model import load_model, open_family
 from compute.export.proofs import ProvenModel, check_proofs, manifest_of, read_proofs
+from compute.models.lora.recipe import LoraRecipe
 from compute.verify.lineage import Texts, repeat_rounds
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.codec.limits import Size
-from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file, read_json
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.learning.queries import RoundView, TaskView
 from p2p_aios.ledger.learning.records import LearningTask, TaskStatus
 from p2p_aios.sdk import Trusted
 from p2p_aios.types.learning import TaskId
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX
 from p2p_aios.types.request import BLOB_BYTES_MAX
 from p2p_aios.units import Cid, Hash
 
@@ -142,13 +146,32 @@ def _compare_manifest(folder: Path, manifest: ModelManifest, proven: ProvenModel
 def _compare_files(folder: Path, manifest: ModelManifest) -> list[str]:
     """Raises Invalid(`model_folder_damaged`) if weights or features are not those of the CIDs."""
     load_model(folder, last=True)
-    expected, path = encode_onnx(load_model(folder)), folder / files.ONNX_FILE
+    best = load_model(folder)
+    name, expected = files.ONNX_FILE, encode_onnx(best)
+    if (lora := best.family.lora) is not None:
+        adapter = adapter_files(lora, best.parameters)
+        name, expected = files.ADAPTER_FILE, adapter.get(files.ADAPTER_FILE)
+        if not _is_config(folder, adapter.get(files.ADAPTER_CONFIG_FILE), lora):
+            return [f"{folder / files.ADAPTER_CONFIG_FILE} does not follow from the recipe"]
+    path = folder / name
     if manifest.last.cid == manifest.best.cid and (folder / files.LAST_FILE).exists():
         return [f"{folder / files.LAST_FILE} is no part of this model"]
     with suppress(FileUnreadable, FileMalformed):
         if not path.exists() or read_file(path, len(expected or b"")) == expected:
             return []
     return [f"{path} does not follow from the weights and the features"]
+
+
+def _is_config(folder: Path, expected: bytes | None, lora: LoraRecipe) -> bool:
+    """The folder of a base without a name may be any."""
+    path = folder / files.ADAPTER_CONFIG_FILE
+    with suppress(FileUnreadable, FileMalformed):
+        if not path.exists():
+            return True
+        if isinstance(given := read_json(path, DOCUMENT_BYTES_MAX), dict) and expected:
+            anywhere = {} if lora.base.name else {"base_model_name_or_path": ""}
+            return bool(given | anywhere == json.loads(expected))
+    return False
 
 
 class _SavedRounds:

@@ -18,7 +18,8 @@ from compute.exact.quantize import Int32s
 from compute.exact.shard import Shard, read_shard
 from compute.fairness.tally import tally_rows
 from compute.features.document import ClassLabel, FeatureLabel, NumberLabel, decode_features
-from compute.models.evaluate import evaluate
+from compute.features.model_fit import check_features_fit
+from compute.models.evaluate import evaluate, paid_rows
 from compute.models.metrics import add_scores, score_model
 from compute.valuation.measure import measure, reason_of
 from compute.valuation.noise import noise_margin
@@ -36,7 +37,7 @@ from p2p_aios.types.learning import (
     refusal_code,
 )
 from p2p_aios.types.learning_work import InspectRound, JudgeRound, RowSlice
-from p2p_aios.types.model import ModelSpec, check_model, count_classes
+from p2p_aios.types.model import ModelSpec, check_model, count_classes, pretrained_of
 from p2p_aios.units import Cid
 
 BlobsByCid = Mapping[Cid, bytes]
@@ -86,6 +87,7 @@ def judge(asked: JudgeRound, blobs: BlobsByCid) -> Judgement:
     if sum(len(shard.labels) for shard in shards) > task.test_rows:
         # The price of a round depends on this number. Nobody has paid for more rows.
         raise Invalid("shard_misshapen", f"the task has paid only for {task.test_rows} test rows")
+    shards = [paid_rows(task.model, shard) for shard in shards]
     updates = _updates(asked, blobs)
     margin = noise_margin(asked.version, asked.weights)
     given = RoundUpdates(
@@ -93,16 +95,17 @@ def judge(asked: JudgeRound, blobs: BlobsByCid) -> Judgement:
     )
     screened = combine_updates(given, shards)
     older = asked.earlier.models if asked.earlier else ()
-    models = dict.fromkeys((asked.base, *older, asked.best))
+    models = {cid: read_model(blobs[cid], task.model) for cid in (asked.base, *older, asked.best)}
     value = measure(
         task.model,
         screened.model,
         list(screened.combined.parts()),
         known=[_update(task, blobs, cid) for cid in asked.earlier.updates] if asked.earlier else [],
-        earlier=[read_model(blobs[cid], task.model) for cid in models],
+        earlier=list(models.values()),
         shards=shards,
         seed=asked.seed,
         margin=margin,
+        rivals=[base, models[asked.best]] if pretrained_of(task.model) else (),
     )
     blob = write_parameters(screened.model)
     score, metrics = _score(asked, screened.model, shards, label)
@@ -129,15 +132,8 @@ def _read_label(task: SubmitTask, blobs: BlobsByCid) -> FeatureLabel | None:
     if task.features is None:
         return None
     features = decode_features(blobs[task.features])
-    label, (inputs, classes) = features.label, _ends(task.model)
-    wanted = len(label.classes) if isinstance(label, ClassLabel) else 0
-    if (features.width, wanted) != (inputs, classes):
-        raise Invalid(
-            "features_misfit",
-            f"the features are for {_shape_text(features.width, wanted)}, but the model is for "
-            f"{_shape_text(inputs, classes)}",
-        )
-    terms, mitigation = features.fairness, task.plan.mitigation
+    check_features_fit(features, task.model)
+    label, terms, mitigation = features.label, features.fairness, task.plan.mitigation
     is_alike = terms == task.fairness
     if is_alike and terms and mitigation and isinstance(label, ClassLabel):
         is_alike = label.classes[mitigation.positive] == terms.positive
@@ -149,10 +145,6 @@ def _read_label(task: SubmitTask, blobs: BlobsByCid) -> FeatureLabel | None:
 def _read_rows(task: SubmitTask, blob: bytes) -> Shard:
     shard = read_shard(blob, *_ends(task.model), columns_of(task.fairness))
     return replace(shard, mitigation=task.plan.mitigation)
-
-
-def _shape_text(inputs: int, classes: int) -> str:
-    return f"{inputs} inputs and {f'{classes} classes' if classes else 'a regression'}"
 
 
 def _score(

@@ -19,14 +19,17 @@ from p2p_aios.types.gateway import Answered
 from p2p_aios.types.job_work import JobRepeated, RepeatJob
 from p2p_aios.types.learning import task_documents
 from p2p_aios.types.learning_work import (
+    BasesOpened,
     Inspected,
     InspectRound,
     Judged,
     JudgeRound,
+    OpenBases,
     inspected_blobs,
     judged_blobs,
 )
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec
+from p2p_aios.types.pretrained import NONE_ALLOWED
 from p2p_aios.units import Hash
 
 
@@ -39,9 +42,19 @@ def inspect_round(asked: InspectRound, inputs: Sequence[bytes]) -> Answered[Insp
 def judge_round(asked: JudgeRound, inputs: Sequence[bytes]) -> Answered[Judged]:
     """inputs: the blobs of `judged_blobs`. Raises Invalid as `judge` does."""
     blobs = dict(zip(judged_blobs(asked), inputs, strict=True))
-    with allowing(asked.modules, (blobs[cid] for cid in task_documents(asked.task))):
+    documents = (blobs[cid] for cid in task_documents(asked.task))
+    with allowing(asked.modules, documents, bases=asked.bases or NONE_ALLOWED):
         found = judge(asked, blobs)
     return Answered(Judged(found.result), (found.model,))
+
+
+def open_bases(asked: OpenBases, _: Sequence[bytes]) -> Answered[BasesOpened]:
+    """Raises as `accept_bases` and `checked_kernels`."""
+    from compute.exact.transformer.known import checked_kernels
+    from compute.pretrained.bases import accept_bases
+
+    checked_kernels()
+    return Answered(BasesOpened(accept_bases(asked.allowed)))
 
 
 def repeat_job(asked: RepeatJob, inputs: Sequence[bytes]) -> Answered[JobRepeated]:

@@ -80,7 +80,7 @@ async def verify_settled_round(client: RoundSource, task: TaskId, number: int) -
     if not is_exact(inspection.model):
         differences = _compare_model(view, verdicts, cid_of(next_blob(judging, blobs)))
         return Verification(differences, None, contributors)
-    with allowing((), (blobs[cid] for cid in task_documents(judging.task))):
+    with allowing((), (blobs[cid] for cid in task_documents(judging.task)), bases=None):
         result = judge(judging, blobs).result
     differences = _compare_model(view, verdicts, result.aggregate) + compare_values(view, result)
     return Verification(differences, result, contributors)

@@ -30,6 +30,7 @@ from p2p_aios.node.program import PROGRAM, NodeProgram
 from p2p_aios.node.voting.beacon import Beacon
 from p2p_aios.node.voting.committee_map import CommitteeMap
 from p2p_aios.node.voting.driver import Voting
+from p2p_aios.node.work.bases import BasesWork
 from p2p_aios.node.work.calculator import Calculator, open_calculator
 from p2p_aios.node.work.cards import CardWork
 from p2p_aios.node.work.columns import StorageWork
@@ -96,12 +97,20 @@ async def open_parts(
             )
         gateway = await _open_gateway(stack, config)
         blobs = BlobService(chain, blob_store, network, columns)
-        dispatcher, storage, reveals, calculator = None, None, None, None
+        dispatcher, storage, reveals, calculator, bases = None, None, None, None, None
         if (key := identity.validator) is not None:
-            allowed = config.allowed_modules
             calculator = await _open_calculator(stack, config, gateway)
-            tools = make_tools(key, chain, transactions, blobs, gateway, allowed, calculator)
-            reveals = WaitingReveals(tools)
+            tools = make_tools(
+                key,
+                chain,
+                transactions,
+                blobs,
+                gateway,
+                config.allowed_modules,
+                calculator,
+                config.allowed_bases,
+            )
+            reveals, bases = WaitingReveals(tools), BasesWork(tools)
             storage = StorageWork(columns, config.provider, _provider_address(config, network))
             dispatcher = Dispatcher(tools, _choose_work(config, program) + storage.kinds())
         _log_identity(chain, network, identity)
@@ -119,6 +128,7 @@ async def open_parts(
             gateway=gateway,
             work=dispatcher,
             reveals=reveals,
+            bases=bases,
             calculator=calculator,
             storage=storage,
             introductions=introductions,

@@ -25,6 +25,8 @@ are in the genesis (`params`).
     ray_token_file = "ray.token"
     node_ip = "127.0.0.2"
     modules = ["nets.small:Net"]        # PyTorch modules that may run here, to score their models
+    bases = ["HuggingFaceTB/*"]         # pretrained models on which it scores: names or folders
+    base_parameters_max = 200000000     # largest model of a whole owner
 
     [bitcoin]                           # for a validator that reports dormant bitcoin
     blocks = "~/.bitcoin/blocks"        # or: core = "http://127.0.0.1:8332"
@@ -50,7 +52,7 @@ import math
 import re
 import types
 import typing
-from dataclasses import MISSING, dataclass, field, fields
+from dataclasses import MISSING, dataclass, field, fields, replace
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Annotated, Any, Final, NewType, TypeVar
@@ -61,7 +63,8 @@ from p2p_aios.crypto.keys import parse_address
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_toml, shown_name
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.config import DefaultSchema, RpcLimits
-from p2p_aios.system.paths import expand_home
+from p2p_aios.system.paths import expand_home, with_folders
+from p2p_aios.types.pretrained import OWNER_PARAMETERS, AllowedBases
 from p2p_aios.types.storage import PRICED_LEAVES
 from p2p_aios.units import Address, Amount, parse_amount
 
@@ -135,6 +138,9 @@ class ComputeSection:
     """Address of this machine in the Ray cluster."""
     modules: tuple[str, ...] = ()
     """Import paths of PyTorch modules. Their code runs on this machine when tasks use them."""
+    bases: tuple[str, ...] = ()
+    """Pretrained models on which this validator scores rounds: see `AllowedBases`."""
+    base_parameters_max: Annotated[int, Range(0, 2**48)] = OWNER_PARAMETERS
 
     @property
     def ray(self) -> tuple[str, ...]:
@@ -222,6 +228,11 @@ class NodeConfig:
         """`compute.modules`, if there is such a section."""
         return self.compute.modules if self.compute else ()
 
+    @property
+    def allowed_bases(self) -> AllowedBases:
+        compute = self.compute or ComputeSection()
+        return AllowedBases(compute.bases, compute.base_parameters_max)
+
     def missing_packages(self) -> list[str]:
         """The packages that the allowed modules need, and this Python lacks. It imports none."""
         needed = [re.split("[.:]", path)[0] for path in self.allowed_modules]
@@ -234,7 +245,7 @@ def load_config(path: Path) -> NodeConfig:
 
     Raises Invalid: `config_missing`, `config_malformed`, `unknown_config_key`,
     `config_missing_key`, `config_out_of_range`, `token_malformed`, `address_malformed`,
-    `amount_malformed`; Unavailable(`config_unreadable`).
+    `amount_malformed`, `bases_malformed`; Unavailable(`config_unreadable`).
     """
     try:
         document = read_toml(path, CONFIG_BYTES_MAX)
@@ -246,7 +257,10 @@ def load_config(path: Path) -> NodeConfig:
         raise Invalid("config_malformed", f"{path}: {fault}") from None
     config = _section(NodeConfig, document, path.parent.resolve(), "")
     _check_values(config)
-    return config
+    if config.compute is None:
+        return config
+    bases = with_folders(config.compute.bases, path.parent.resolve())
+    return replace(config, compute=replace(config.compute, bases=bases))
 
 
 def _check_values(config: NodeConfig) -> None:
@@ -260,6 +274,7 @@ def _check_values(config: NodeConfig) -> None:
         raise Invalid("config_missing_key", "bitcoin.blocks or bitcoin.core is missing")
     if config.compute is not None:
         _ = config.compute.ray
+        config.allowed_bases.check()
     if config.provider is not None:
         _ = config.provider.offer
     keep, quota = config.store.keep_blocks, config.store.blob_quota_bytes

@@ -14,6 +14,7 @@ from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.voting.beacon import Beacon
 from p2p_aios.node.voting.committee_map import CommitteeMap
 from p2p_aios.node.voting.driver import Voting
+from p2p_aios.node.work.bases import BasesWork
 from p2p_aios.node.work.calculator import Calculator
 from p2p_aios.node.work.columns import StorageWork
 from p2p_aios.node.work.dispatcher import Dispatcher
@@ -42,6 +43,8 @@ class Parts:
     work: Dispatcher | None
     """None for an observer."""
     reveals: WaitingReveals | None = None
+    """None for an observer."""
+    bases: BasesWork | None = None
     """None for an observer."""
     calculator: Calculator | None = None
     """None for an observer."""

@@ -137,6 +137,8 @@ async def serve_node(
             nursery.start_soon(parts.work.run)
         if parts.reveals is not None:
             nursery.start_soon(parts.reveals.run)
+        if parts.bases is not None:
+            nursery.start_soon(parts.bases.run)
         url = await rpc.begin(parts, metrics)
         log.info("rpc=%s", url)
         log.info("open %s/ in a browser to see the network", url)

@@ -6,7 +6,7 @@ quoted variable. Without this module, such a path would create a folder with the
 
 import os
 import re
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from pathlib import Path
 from typing import Final
 
@@ -46,3 +46,12 @@ def find_home(variable: str, name: str) -> Path | None:
         return Path.home() / name
     except RuntimeError:
         return None
+
+
+def with_folders(names: Iterable[str], place: Path) -> tuple[str, ...]:
+    """Each name of a folder, as seen from `place`, becomes its absolute path. Others stay."""
+    paths = {name: place / os.path.expanduser(name) for name in names}
+    return tuple(
+        os.path.abspath(path) if name and os.path.isdir(path) else name
+        for name, path in paths.items()
+    )

@@ -13,6 +13,7 @@ from p2p_aios.types.action import Action
 from p2p_aios.types.aggregation import Aggregation
 from p2p_aios.types.event import Code, Event, Payment
 from p2p_aios.types.model import ModelSpec, TrainingPlan
+from p2p_aios.types.pretrained import AcceptedBases
 from p2p_aios.types.protection import Protection
 from p2p_aios.units import Address, Amount, Cid, Hash, Height
 
@@ -68,6 +69,8 @@ class RegisterWorker(Action, tag=16):
     protection: Annotated[Protection | None, Since(2)] = None
     """The least protection of its rows with which it trains. None: it gets seats only in tasks that
     use nothing of version 2 of `learning` for training."""
+    bases: Annotated[AcceptedBases | None, Since(2)] = None
+    """The pretrained models that it fine-tunes."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -18,6 +18,7 @@ from p2p_aios.types.learning import (
     task_documents,
 )
 from p2p_aios.types.model import ModelSpec, ModulePath, TrainingPlan
+from p2p_aios.types.pretrained import AcceptedBases, AllowedBases
 from p2p_aios.types.proof import StateProof
 from p2p_aios.types.rows import EXAMINERS_MAX
 from p2p_aios.types.workload import EARLIER_MODELS_MAX
@@ -144,6 +145,8 @@ class JudgeRound(WorkRequest, tag=34):
     """PyTorch modules that the operator of the node allows."""
     version: Annotated[Version, Since(2)] = 1
     """The version of the chapter `learning` whose rules the task follows."""
+    bases: Annotated[AllowedBases | None, Since(2)] = None
+    """Pretrained models that the operator of the node allows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -151,6 +154,18 @@ class Judged(WorkAnswer, tag=32):
     """The result as this panel member calculates it."""
 
     result: RoundResult
+
+
+@dataclass(frozen=True, slots=True)
+class OpenBases(WorkRequest, tag=37):
+    """Download these models, and test the arithmetic. Answer: `BasesOpened`."""
+
+    allowed: AllowedBases
+
+
+@dataclass(frozen=True, slots=True)
+class BasesOpened(WorkAnswer, tag=34):
+    bases: AcceptedBases
 
 
 def judged_blobs(request: JudgeRound) -> tuple[Cid, ...]:

@@ -11,6 +11,7 @@ from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import Since, members_since
 from p2p_aios.errors import Invalid
 from p2p_aios.types.fairness import Mitigation
+from p2p_aios.types.pretrained import PretrainedBase, check_pretrained
 from p2p_aios.units import FIXED_ONE, Cid
 
 PARAMETER_BYTES: Final = 4
@@ -54,6 +55,9 @@ class Objective(IntEnum):
     """One of several classes. The loss is the cross-entropy."""
     REGRESSION = 2
     """A number, from a single output. The loss is the squared error."""
+    CHAT = 3
+    """The answers in a chat. The loss is the mean cross-entropy of their tokens, and a row is
+    correct if each of them is the likeliest one. All labels are 0."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -68,6 +72,10 @@ class RecipeTerms:
     """Multiplications for scoring one row."""
     is_exact: bool
     """Whether scores have the same bits on every machine."""
+    pretrained: Annotated[PretrainedBase | None, Since(2)] = None
+    """For a transformer. Its rows differ in length, so its work is that of an average test row."""
+    frozen_work: Annotated[int, Range(0, 2**48), Since(2)] = 0
+    """Further multiplications for a row, which all models of a round share."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -136,6 +144,10 @@ def is_exact(model: ModelSpec) -> bool:
     return not is_opaque(model) if model.recipe is None else model.recipe.is_exact
 
 
+def pretrained_of(model: ModelSpec) -> PretrainedBase | None:
+    return None if model.recipe is None else model.recipe.pretrained
+
+
 def model_documents(model: ModelSpec) -> tuple[Cid, ...]:
     """Blobs without which nobody can run the model, besides its parameters."""
     return () if model.recipe is None else (model.recipe.document,)
@@ -165,6 +177,9 @@ def check_model(model: ModelSpec) -> None:
             raise Invalid(
                 "model_malformed", "a regression has one output, and is linear, an mlp or a recipe"
             )
+    elif model.objective is Objective.CHAT:
+        if model.layers[-1] != 1 or pretrained_of(model) is None:
+            raise Invalid("model_malformed", "a chat needs a pretrained base, and one output")
     elif model.kind is ModelKind.LOGISTIC:
         if model.layers[-1] != 1:
             raise Invalid(
@@ -174,6 +189,8 @@ def check_model(model: ModelSpec) -> None:
     elif model.layers[-1] < 2:
         raise Invalid("model_malformed", "a model needs at least two outputs")
     _check_module(model)
+    if (base := pretrained_of(model)) is not None:
+        check_pretrained(base)
     count = count_parameters(model)
     if count > PARAMETERS_MAX:
         raise Invalid(

@@ -10,7 +10,14 @@ from p2p_aios.errors import Invalid
 from p2p_aios.types.aggregation import Aggregation, Preparation
 from p2p_aios.types.fairness import FairnessTerms, columns_of
 from p2p_aios.types.learning import SubmitTask
-from p2p_aios.types.model import PARAMETER_BYTES, ModelSpec, count_parameters, is_exact, is_opaque
+from p2p_aios.types.model import (
+    PARAMETER_BYTES,
+    ModelSpec,
+    count_parameters,
+    is_exact,
+    is_opaque,
+    pretrained_of,
+)
 
 EVALUATION_WORK_MAX: Final = 1 << 34
 """Largest number of steps in one evaluation. They take about half a minute."""
@@ -30,6 +37,11 @@ SCREENINGS: Final = 2
 EARLIER_MODELS_MAX: Final = 66
 """Largest number of models with which a new one is compared: those of `compared_rounds`, and the
 best one."""
+TRANSFORMER_SPEED: Final = 32
+"""So many multiplications of a transformer are one step: they are large products of floats."""
+TRANSFORMER_WORK_MAX: Final = 1 << 38
+"""`EVALUATION_WORK_MAX` of a transformer, with its frozen layers. Only validators that have
+accepted its base do this work."""
 _COMBINING_WORK: Final = 128
 """Work for each parameter of each update when a rule combines them, in multiplications."""
 _ACTIVATION_WORK: Final = 16
@@ -48,10 +60,24 @@ evaluation."""
 def evaluation_work(model: ModelSpec, rows: int) -> int:
     """Work to evaluate a model on this number of rows, in multiplications."""
     if model.recipe is not None:
-        return rows * model.recipe.row_work
+        speed = 1 if model.recipe.pretrained is None else TRANSFORMER_SPEED
+        return rows * -(-model.recipe.row_work // speed)
     if is_opaque(model):
         return rows * _MODULE_WORK * model.size
     return rows * (count_parameters(model) + _ACTIVATION_WORK * sum(model.layers[1:]))
+
+
+def frozen_work(model: ModelSpec, rows: int) -> int:
+    """Work for the layers that training does not change. It is done once in a round."""
+    return 0 if model.recipe is None else rows * model.recipe.frozen_work // TRANSFORMER_SPEED
+
+
+def order_pairs(model: ModelSpec) -> int:
+    return ORDER_PAIRS if pretrained_of(model) is None else 1
+
+
+def screenings(model: ModelSpec) -> int:
+    return SCREENINGS if pretrained_of(model) is None else 1
 
 
 def compared_rounds(number: int) -> tuple[int, ...]:
@@ -70,7 +96,10 @@ def compared_rounds(number: int) -> tuple[int, ...]:
 
 def valued_rows(model: ModelSpec, rows: int, updates: int) -> int:
     """Number of test rows on which this number of updates is valued."""
-    return max(1, min(rows, VALUATION_WORK_MAX // _valuation_row_work(model, updates)))
+    row_work = _valuation_row_work(model, updates)
+    if pretrained_of(model) is not None:  # its screening is too much work to leave out here
+        row_work += evaluation_work(model, updates + screening_choices(model, updates))
+    return max(1, min(rows, VALUATION_WORK_MAX // row_work))
 
 
 def valuation_work(model: ModelSpec, rows: int, updates: int) -> int:
@@ -106,7 +135,7 @@ def screening_work(model: ModelSpec, rows: int, updates: int) -> int:
     """
     choices = screening_choices(model, updates)
     scoring = valued_rows(model, rows, updates) * evaluation_work(model, updates + choices + 2)
-    return SCREENINGS * (scoring + (choices + 1) * _combining_work(model, updates))
+    return screenings(model) * (scoring + (choices + 1) * _combining_work(model, updates))
 
 
 def update_bytes_max(model: ModelSpec) -> int:
@@ -145,9 +174,10 @@ def round_work(task: SubmitTask) -> int:
     if is_screened(task.aggregation, task.model):
         valuation += screening_work(task.model, task.test_rows, task.seats)
     if task.plan.mitigation is not None:
-        valuation += _valued_models(task.seats) * _MITIGATION_WORK
+        valuation += _valued_models(task.model, task.seats) * _MITIGATION_WORK
     # The decisions in the groups take a second pass.
     scoring = evaluation_work(task.model, task.test_rows) * (1 if task.fairness is None else 2)
+    scoring += frozen_work(task.model, task.test_rows)
     return scoring + valuation + BYTE_WORK * round_bytes(task)
 
 
@@ -182,7 +212,8 @@ def check_workload(task: SubmitTask) -> None:
 
 def check_evaluation(model: ModelSpec, rows: int) -> None:
     """Raises Invalid(`evaluation_too_large`)."""
-    if evaluation_work(model, rows) > EVALUATION_WORK_MAX:
+    most = EVALUATION_WORK_MAX if pretrained_of(model) is None else TRANSFORMER_WORK_MAX
+    if evaluation_work(model, rows) + frozen_work(model, rows) > most:
         raise Invalid(
             "evaluation_too_large",
             f"{rows} rows and {count_parameters(model)} parameters are too much work for a panel; "
@@ -195,9 +226,11 @@ def _combining_work(model: ModelSpec, updates: int) -> int:
 
 
 def _valuation_row_work(model: ModelSpec, updates: int) -> int:
-    return _valued_models(updates) * evaluation_work(model, rows=1)
+    return _valued_models(model, updates) * evaluation_work(model, rows=1)
 
 
-def _valued_models(updates: int) -> int:
-    """Each order adds one update after the other, and scores every model on the way."""
-    return 2 * ORDER_PAIRS * updates + EARLIER_MODELS_MAX
+def _valued_models(model: ModelSpec, updates: int) -> int:
+    """Each order adds one update after the other, and scores every model on the way. A transformer
+    is compared only with the base of the round, and with the best earlier model."""
+    earlier = EARLIER_MODELS_MAX if pretrained_of(model) is None else 2
+    return 2 * order_pairs(model) * updates + earlier

@@ -106,8 +106,9 @@ def worker_service(
     accounts = [*dict.fromkeys((*_wallets(layout), *plan.submitters))][:SUBMITTERS_MAX]
     served = (word for account in accounts for word in ("--allow-submitter", account))
     modules = (word for each in plan.modules for word in ("--allow-module", each))
+    bases = (f"--allow-base={name}" for name in plan.bases)
     ray_options = _ray_options(layout, plan, worker.name)
-    command = ("join", *named, *served, *modules, *own_options, *ray_options, "--json")
+    command = ("join", *named, *served, *modules, *bases, *own_options, *ray_options, "--json")
     program = (*HOSTILE_WORKER, attack) if worker.is_hostile else WORKER
     return _service(layout, plan, worker.name, (*program, *command))
 

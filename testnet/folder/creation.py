@@ -90,6 +90,8 @@ class Wish:
     """As in `Plan`."""
     voting_s: float = VOTING_S
     """How long a vote of the DAO takes, with the preset `fast`."""
+    bases: tuple[str, ...] = ()
+    """As in `Plan`."""
 
 
 def create(layout: Layout, wish: Wish) -> Plan:
@@ -151,7 +153,9 @@ def _make_plan(wish: Wish) -> Plan:
         NodePlan(f"node-{number}", next(ports), next(ports)) for number in range(wish.nodes)
     )
     testnet_id = secrets.token_hex(8)
-    plan = Plan(testnet_id, wish.preset, nodes, (), None, wish.bitcoin, wish.modules)
+    plan = Plan(
+        testnet_id, wish.preset, nodes, (), None, wish.bitcoin, wish.modules, bases=wish.bases
+    )
     if not wish.has_ray:
         return plan
     head = RayPlan(f"{_loopback_network()}.{HEAD_HOST}", next(ports))
@@ -247,6 +251,8 @@ def _config(plan: Plan, node: NodePlan, peers: list[str]) -> dict[str, Any]:
             "node_ip": plan.ray.ip,
             "modules": list(plan.modules),
         }
+    if plan.bases:
+        config.setdefault("compute", {})["bases"] = list(plan.bases)
     return config
 
 
@@ -265,6 +271,7 @@ class Asked:
     hostile: int | None = None
     bitcoin: str | None = None
     modules: tuple[str, ...] | None = None
+    bases: tuple[str, ...] | None = None
 
 
 def prepare(layout: Layout, asked: Asked) -> Plan:
@@ -286,9 +293,10 @@ def prepare(layout: Layout, asked: Asked) -> Plan:
         "hostile": sum(worker.is_hostile for worker in plan.workers),
         "bitcoin": plan.bitcoin,
         "modules": plan.modules,
+        "bases": plan.bases,
     }
     if {**found, **named} != found:
-        modules = ", ".join(plan.modules)
+        modules = ", ".join((*plan.modules, *plan.bases))
         raise Invalid(
             "testnet_differs",
             f"{layout.root} holds a testnet of {found['nodes']} nodes and {found['workers']} "

@@ -97,6 +97,8 @@ class Plan:
     """False for a migrated testnet, whose genesis has no accounts for them."""
     submitters: tuple[str, ...] = ()
     """Of a migrated testnet: accounts for which its workers have trained, and go on training."""
+    bases: tuple[str, ...] = ()
+    """Pretrained models that its nodes and workers accept."""
 
     @property
     def has_digits(self) -> bool:
@@ -273,6 +275,7 @@ def _plan_of(value: dict[str, Any]) -> Plan:
         search_path=tuple(map(str, value.get("search_path", ()))),
         has_examiners=bool(value.get("has_examiners", True)),
         submitters=tuple(map(str, value.get("submitters", ()))),
+        bases=tuple(map(str, value.get("bases", ()))),
     )
 
 

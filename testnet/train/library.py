@@ -18,12 +18,15 @@ if TYPE_CHECKING:
 _FOLDERS: Final = ("out", "start_from", "keep")
 
 
-def train(tables: Any, label: str, *, quiet: bool = False, **options: Any) -> "TrainedModel":
+def train(
+    tables: Any, label: str = "messages", *, quiet: bool = False, **options: Any
+) -> "TrainedModel":
     """Train a model that predicts the column `label`, with one contributor for each table.
 
         model = train([site_a, site_b], "income", test=test, out="model", rounds=20)
 
     tables: a list of data frames, Arrow tables or paths, or only one of them.
+    label: for a `base` that chats, the column with the chats.
     options: the fields of `TrainingRequest`, such as `test`, `contributors` and `out`, and those of
     `compute.planning.wishes.TaskWishes`, such as `rounds` and `protection`.
     docs/start/train.md has all.
@@ -37,7 +40,7 @@ def train(tables: Any, label: str, *, quiet: bool = False, **options: Any) -> "T
 
 
 async def train_async(
-    tables: Any, label: str, *, quiet: bool = False, **options: Any
+    tables: Any, label: str = "messages", *, quiet: bool = False, **options: Any
 ) -> "TrainedModel":
     """As `train`, while other tasks of asyncio go on. A cancellation is like an interrupt."""
     from testnet.train.background import train_in_asyncio
@@ -54,6 +57,8 @@ def _request_of(tables: Any, label: str, options: dict[str, Any]) -> TrainingReq
     if unknown := sorted(options.keys() - of_task - of_request):
         known = ", ".join(sorted(of_task | of_request))
         raise Invalid("wish_malformed", f"there is no option {unknown[0]!r}; there are {known}")
+    if isinstance(options.get("base"), os.PathLike):
+        options = options | {"base": os.fspath(options["base"])}
     own = {name: value for name, value in options.items() if name in of_request}
     own |= {name: Path(os.fspath(own[name])) for name in _FOLDERS if own.get(name) is not None}
     wishes = TaskWishes(**{name: value for name, value in options.items() if name in of_task})

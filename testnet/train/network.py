@@ -13,7 +13,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import trio
 
-from compute.features.document import VectorFeature
+from compute.features.document import FeaturesDocument, VectorFeature, tokens_of
 from compute.features.transform import transform_labelled
 from compute.models.local_data import LocalData, write_prepared
 from p2p_aios.crypto.keystore import load_keystore
@@ -64,6 +64,7 @@ def create_network(layout: Layout, prepared: PreparedTraining, voting_s: float =
         ),
         search_path=_search_path() if request.code else (),
         voting_s=voting_s,
+        bases=_bases_of(features),
     )
     layout.root.mkdir(mode=0o700, parents=True, exist_ok=True)
     plan = create(layout, wish)
@@ -116,6 +117,14 @@ async def watch_processes(layout: Layout) -> None:
                 )
         await trio.sleep(WATCH_S)
     raise Unavailable("testnet_failed", "the network was stopped during the training")
+
+
+def _bases_of(features: FeaturesDocument) -> tuple[str, ...]:
+    if (tokens := tokens_of(features)) is None:
+        return ()
+    from compute.pretrained.bases import find_base
+
+    return (tokens.base.name or str(find_base(tokens.base).folder),)
 
 
 def _params_for(validators: int) -> Params:

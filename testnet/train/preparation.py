@@ -8,6 +8,7 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
@@ -16,7 +17,7 @@ import pyarrow as pa
 from compute.export.folder import check_place
 from compute.export.model import TrainedModel, load_model
 from compute.features.document import FeaturesDocument
-from compute.features.transform import transform_labelled
+from compute.features.transform import describe_cut, transform_labelled
 from compute.planning.plan import PlannedTask, fit_sample, plan_task
 from compute.planning.split import TEST_SHARE, hold_back, locating
 from compute.planning.tables import load_rows
@@ -24,7 +25,7 @@ from compute.planning.wishes import TaskWishes, wrong_wish
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.reader import LoadedTable
-from p2p_aios.types.model import is_opaque
+from p2p_aios.types.model import is_exact
 from testnet.train.request import NewsListener, TrainingNews, TrainingRequest, note
 
 
@@ -36,6 +37,8 @@ class PreparedTraining:
     """The table of each contributor."""
     rows: tuple[int, ...]
     """For each of them, the rows that have a label."""
+    test: pa.Table | None = None
+    """All test rows, if the model is to be scored on them at the end."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -60,6 +63,9 @@ def prepare_training(request: TrainingRequest, tell: NewsListener) -> PreparedTr
     if request.code:
         _open_working_folder(request.device)
     start = _load_start(request)
+    is_tuned = bool(request.wishes.base or (start and start.family.lora))
+    if is_tuned:
+        _check_packages(request.device)
     divided = read_rows(request, tell)
     wishes = _with_own_defaults(request.wishes, divided)
     sample = join_tables(divided.parts, divided.columns)
@@ -75,7 +81,7 @@ def prepare_training(request: TrainingRequest, tell: NewsListener) -> PreparedTr
         tell(TrainingNews("choice", line))
     if request.wishes.protection is None:
         tell(note("the rows are your own and stay on this machine, so nothing protects them"))
-    return PreparedTraining(request, planned, divided.parts, rows)
+    return PreparedTraining(request, planned, divided.parts, rows, test if is_tuned else None)
 
 
 def _check_folders(request: TrainingRequest) -> None:
@@ -100,14 +106,22 @@ def _open_working_folder(device: str) -> None:
         sys.path.append(str(Path.cwd()))
 
 
+def _check_packages(device: str) -> None:
+    """Importing them takes seconds, and only the contributors need them."""
+    if device != "cpu" or not all(map(find_spec, ("torch", "transformers", "peft"))):
+        from compute.models.lora.family import check_trainable
+
+        check_trainable(device)
+
+
 def _load_start(request: TrainingRequest) -> TrainedModel | None:
     if request.start_from is None:
         return None
     start, wishes = load_model(request.start_from, allow_modules=request.code), request.wishes
-    if wishes.model or wishes.hidden or wishes.goal or wishes.kinds or wishes.groups:
-        why = "fixes --model, --hidden, --goal, --kind and --group; leave them out"
+    if wishes.model or wishes.hidden or wishes.goal or wishes.kinds or wishes.groups or wishes.base:
+        why = "fixes --model, --hidden, --goal, --kind, --group and --base; leave them out"
         raise wrong_wish("start_from", why)
-    if bool(wishes.module) != is_opaque(start.family.spec):
+    if bool(wishes.module) == is_exact(start.family.spec):
         raise wrong_wish("start_from", "needs --module if, and only if, its model is such a module")
     if column_key(start.features.label.name) != column_key(request.label):
         raise wrong_wish("start_from", f"has a model for {quoted(start.features.label.name)}")
@@ -130,6 +144,8 @@ def _count_labelled(features: FeaturesDocument, part: LoadedTable, tell: NewsLis
         labelled = transform_labelled(features, cells)
     if labelled.unlabelled:
         tell(note(f"{part.path}: rows without a label are left out: {labelled.unlabelled:,}"))
+    for text in describe_cut(features, labelled.x):
+        tell(note(f"{part.path}: {text} (--max-tokens)"))
     return len(labelled.y)
 
 

@@ -56,8 +56,8 @@ class TrainingRequest:
             raise _wrong("the label must be the name of a column, as text")
         if self.test is not None and self.test_share is not None:
             raise _wrong("--test-share holds rows back, so leave out --test")
-        if self.device != "cpu" and not self.wishes.module:
-            raise _wrong("--device is for a PyTorch module, so it needs --module")
+        if self.device != "cpu" and not (self.wishes.module or self.wishes.base or self.start_from):
+            raise _wrong("--device is for PyTorch, so it needs --module or --base")
         if self.with_rounds and self.out is None:
             raise _wrong("the rounds are saved in the model folder, so name one with `out`")
         if any(path.startswith("__main__:") for path in self.code):
@@ -74,7 +74,7 @@ class TrainingNews:
     """One step of the progress."""
 
     event: str
-    """`note`, `choice`, `ready`, `round`, `model` or `kept`."""
+    """`note`, `choice`, `ready`, `round`, `model`, `score` or `kept`."""
     text: str
     """For people."""
     figures: Mapping[str, Any] = field(default_factory=dict)

@@ -23,8 +23,9 @@ from compute.export.descriptions import (
     refusal_text,
 )
 from compute.export.model import TrainedModel
+from compute.export.scoring import add_score, score_table
 from compute.fairness.words import describe_gaps, report_round
-from compute.sdk.learning import TaskDraft, closed_rounds, submit_task
+from compute.sdk.learning import TaskDraft, closed_rounds, share_accepting, submit_task
 from compute.sdk.models import ChainModel, export_model, prove_model
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keystore import load_keystore
@@ -43,6 +44,7 @@ from testnet.train.preparation import PreparedTraining
 from testnet.train.request import NewsListener, TrainingNews, note
 
 FINAL_S_MAX: Final = 120.0
+ACCEPTED_S: Final = 0.2
 VOIDED_MAX: Final = 2
 """After so many rounds in a row without a model, the next one would fail in the same way."""
 CAUSE_LINES: Final = 500
@@ -84,7 +86,35 @@ async def run_training(
         model = await run.save()
         if keep is not None:
             tell(_kept(layout, plan))
-        return model
+    if model is not None and prepared.test is not None:
+        await trio.to_thread.run_sync(_score_all, prepared, model, tell, interruption)
+    return model
+
+
+class _Stopped(Exception):
+    pass
+
+
+def _score_all(
+    prepared: PreparedTraining,
+    model: TrainedModel,
+    tell: NewsListener,
+    interruption: trio.CancelScope,
+) -> None:
+    """The rounds of a fine-tuning use few test rows. The card gets this score, too."""
+
+    def go_on(_: float) -> None:
+        if interruption.cancel_called:
+            raise _Stopped
+
+    with suppress(_Stopped):
+        go_on(0)
+        tell(note("scoring the model on all test rows"))
+        scored = score_table(model, prepared.test, go_on)
+        text = f"on all {scored.score.rows:,} test rows: {scored.text}"
+        tell(TrainingNews("score", text, scored.figures))
+        if prepared.request.out is not None:
+            add_score(prepared.request.out, scored)
 
 
 class TrainingRun:
@@ -112,9 +142,14 @@ class TrainingRun:
     async def train(self) -> None:
         task = local_task(self.prepared, tuple(self.follower.names))
         draft = TaskDraft(task, self.prepared.planned.uploads)
-        self.task = await submit_task(self.client, self.key, draft, timeout_s=FINAL_S_MAX)
         async with trio.open_nursery() as nursery:
             nursery.start_soon(watch_processes, self.layout)
+            with trio.move_on_after(FINAL_S_MAX):
+                while await share_accepting(self.client, task) < 1:
+                    await trio.sleep(ACCEPTED_S)
+            self.task = await submit_task(self.client, self.key, draft, timeout_s=FINAL_S_MAX)
+            if self.prepared.test is not None:
+                self.follower.tell(note("the first round takes longest: it reads all texts"))
             await self.follower.follow(self.client, self.task)
             nursery.cancel_scope.cancel()
 

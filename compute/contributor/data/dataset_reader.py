@@ -79,7 +79,7 @@ async def _parse(order: ReadingOrder, dataset: Dataset, read: ReadChunk, file: i
         for chunk in table.chunks:
             await send(await read(chunk.cid))
 
-    arguments = (file, table.rows, width, int(applied is not None))
+    arguments = (file, table.rows, width, int(applied is not None), applied.base if applied else "")
     answer = await ask_sandboxed(PARSER, *arguments, feed=feed, files=(file,))
     counts = None if applied is None else schema.from_json(AppliedCounts, answer)
     return RowsForm(table.rows, tuple(features), use.label, counts)

@@ -140,17 +140,21 @@ async def read_with_features(
     order: ReadingOrder, document: "FeaturesDocument", columns: Sequence[str], is_protected: bool
 ) -> tuple[LocalData, AppliedCounts]:
     """Raises as `dataset_reader.read_dataset`."""
-    from compute.features.document import ClassLabel, encode_features
+    from compute.features.document import NumberLabel, encode_features, tokens_of
 
     width = document.width + len(columns_of(document.fairness))
     use = FeaturesUse(encode_features(document), width, tuple(columns), is_protected)
+    if (tokens := tokens_of(document)) is not None:
+        from compute.pretrained.bases import find_base
+
+        use = replace(use, base=str(find_base(tokens.base).folder))
     with open_memory_file() as file:
         form = await _read(replace(order, features=use), file)
         written = map_rows(file, form.rows, use.width)
     assert form.counts is not None
     x, y = written.x[: form.counts.kept], written.y[: form.counts.kept]
     counts = replace(form.counts, notes=tuple(shorten_names([note]) for note in form.counts.notes))
-    if not isinstance(document.label, ClassLabel):
+    if isinstance(document.label, NumberLabel):
         y = y.view(np.float64).astype(np.float32)
     if document.fairness is None:
         return LocalData(x, y), counts

@@ -28,7 +28,7 @@ from p2p_aios.documents import FileMalformed
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.tables.names import default_name, find_columns
 from p2p_aios.types.fairness import FairnessTerms, columns_of
-from p2p_aios.types.model import ModelSpec, count_classes
+from p2p_aios.types.model import ModelSpec
 from p2p_aios.units import Cid
 
 if TYPE_CHECKING:
@@ -86,12 +86,11 @@ class OwnRows:
         groups: FairnessTerms | None = None,
     ) -> LocalData:
         """Raises Invalid: `features_misfit`, and as `decode_features` and `for_document`."""
-        from compute.features.document import ClassLabel, decode_features
+        from compute.features.document import decode_features
+        from compute.features.model_fit import check_features_fit
 
         document = decode_features(features)
-        classes = len(document.label.classes) if isinstance(document.label, ClassLabel) else 0
-        if (document.width, classes) != (model.layers[0], count_classes(model)):
-            raise Invalid("features_misfit", "the task's features do not fit its model")
+        check_features_fit(document, model)
         # Otherwise the training would fail just if some row is in a group that the task lacks.
         if groups not in (None, document.fairness):
             raise Invalid("features_misfit", "the task's features have other groups than the task")

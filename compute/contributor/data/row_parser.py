@@ -1,7 +1,8 @@
-"""`python -m compute.contributor.data.row_parser FILE ROWS INPUTS APPLIES`: parses a dataset.
+"""`python -m compute.contributor.data.row_parser FILE ROWS INPUTS APPLIES BASE`: parses rows.
 
 `compute.contributor.data.dataset_reader` starts it, and sends the order and then all chunks. FILE
 is the descriptor of the memory that it fills. APPLIES is 1 if the order has a features document.
+BASE is the folder of its pretrained model, or empty.
 """
 
 import json
@@ -63,10 +64,10 @@ def _apply(table: DataTable, use: FeaturesUse, fetch: FetchChunk, data: LocalDat
     import pyarrow as pa
 
     from compute.contributor.data.task_rows import apply_features
-    from compute.features.document import ClassLabel, decode_features
+    from compute.features.document import NumberLabel, decode_features
 
     document = decode_features(use.document)
-    y = data.y if isinstance(document.label, ClassLabel) else data.y.view(np.float64)
+    y = data.y.view(np.float64) if isinstance(document.label, NumberLabel) else data.y
     kept = labelled = unknown = 0
     notes: dict[str, None] = {}
     rows_max = min(BATCH_ROWS, BATCH_CELLS_MAX // use.width)
@@ -94,14 +95,19 @@ def _load_features() -> None:
     pa.table({"word": ["a"]}).filter(np.ones(1, np.bool_)).column(0).take(np.zeros(1, np.int64))
 
 
-def main(file: int, rows: int, features: int, applies: int = 0) -> None:
+def main(file: int, rows: int, features: int, applies: int, base: str) -> None:
     data = map_rows(file, rows, features)
     start_arrow()
     if applies:
         _load_features()
+    if base:
+        from compute.pretrained.bases import open_base
+
+        open_base(base)
     limits = ProcessLimits(bytes_of(rows, features) + PARSER_BYTES, PROCESSOR_S_MAX)
     serve(partial(parse_rows, data), limits)
 
 
 if __name__ == "__main__":
-    main(*map(int, sys.argv[1:]))
+    file, rows, features, applies = map(int, sys.argv[1:5])
+    main(file, rows, features, applies, "".join(sys.argv[5:]))

@@ -61,6 +61,8 @@ class FeaturesUse:
     columns: DataTexts
     """From `task_rows.choose_columns`."""
     is_protected: bool
+    base: DataText = ""
+    """The folder of the pretrained model, if the document names one."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,6 +7,7 @@ the noise shows the number of rows. So each row gives one row, whatever its cell
 - A cell that is no number or no date counts as missing.
 - A row whose label the document does not know becomes blank: zeros, with a random class. Without
   protection it is left out, because such an update hides nothing anyway.
+- So does a chat that is malformed, or has no answer.
 - A value of a sensitive column that is in no group counts for the rest of this column.
 - Only a row with an empty label is always left out. No document has a say in that.
 """
@@ -24,18 +25,24 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from compute.exact.quantize import Float32s
+from compute.exact.token_rows import ANSWER, have_flag
 from compute.features import cells
 from compute.features.columns import TableColumns
 from compute.features.document import (
+    AnswerLabel,
     ClassLabel,
     DateFeature,
     FeaturesDocument,
     NumberFeature,
     NumberLabel,
+    TokenFeature,
     VectorFeature,
+    tokens_of,
 )
+from compute.features.tokens import fill_tokens
 from compute.features.transform import (
     count_unknown,
+    describe_cut,
     find_groups,
     naming_cell,
     transform,
@@ -102,6 +109,9 @@ def apply_features(
     Raises Invalid(`cell_unfit`) for a column of lists, records or bytes.
     """
     table = table.rename_columns(document.column_names)
+    tokens = tokens_of(document)
+    if tokens is not None and tokens.is_chat:
+        return _apply_chats(document, tokens, table.column(0), locate, is_protected)
     notes: list[str] = []
     with naming_cell(document.label.name):
         is_labelled = ~_find_empty(table.column(0), () if is_protected else document.missing)
@@ -115,6 +125,7 @@ def apply_features(
     kept, is_blank = table.filter(is_kept), ~is_known[is_kept]
     x = transform(document, kept) if inputs is None else inputs[is_kept]
     x[is_blank] = 0
+    notes += describe_cut(document, x)
     for name, count in count_unknown(document, kept).items():
         if count > UNKNOWN_SHARES[0] * len(x):
             notes.append(f"many values of {quoted(name)} are none of the task's categories")
@@ -136,11 +147,30 @@ def check_labels(document: FeaturesDocument, labelled: int, unknown: int) -> Non
         wanted = (
             f"none of {listed(label.classes)}" if isinstance(label, ClassLabel) else "no number"
         )
+        wanted = "no chats with an answer" if isinstance(label, AnswerLabel) else wanted
         raise Invalid(
             "label_unfit",
             f"{labelled:,} rows have a value in {quoted(label.name)}, and {unknown:,} of these "
             f"values are {wanted}",
         )
+
+
+def _apply_chats(
+    document: FeaturesDocument,
+    feature: TokenFeature,
+    column: pa.ChunkedArray,
+    locate: LocateCell,
+    is_protected: bool,
+) -> AppliedRows:
+    x = np.zeros((len(column), feature.length), np.float32)
+    outcome = "count as blank" if is_protected else "are left out"
+    faults = list(fill_tokens(x, feature, column))[:1]
+    notes = [f"{locate(f.row, feature.name)}: {f.why}; such rows {outcome}" for f in faults]
+    is_labelled, is_known = column.is_valid().to_numpy(), have_flag(x, ANSWER)
+    x = x[is_labelled if is_protected else is_known]
+    counts = int(is_labelled.sum()), int((is_labelled & ~is_known).sum())
+    data = LocalData(x, np.zeros(len(x), np.int64))
+    return AppliedRows(data, *counts, (*notes, *describe_cut(document, x)))
 
 
 def _labels(document: FeaturesDocument, table: pa.Table, is_blank: RowMask) -> Labels:

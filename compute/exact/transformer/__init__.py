@@ -12,7 +12,8 @@ A token is never rounded together with a later one, or with one of another seque
 with a cache equals one pass over all tokens.
 
 Read in this order: `architecture` (sizes and limits), `functions`, `reference` (the definition of
-each step; `compiled` is the same, but faster), `layers`, `encoder`, `decoder`, `sampling`, `known`.
+each step; `compiled` is the same, but faster), `layers`, `encoder`, `decoder`, `sampling`, `known`,
+`lora`.
 """
 
 from typing import Final

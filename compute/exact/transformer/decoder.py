@@ -1,12 +1,14 @@
 """Llama (Touvron et al. 2023), with grouped keys and the stretched positions of Llama 3.1."""
 
 from collections.abc import Iterator, Sequence
+from copy import copy
 from dataclasses import dataclass
-from typing import Final
+from typing import Final, Self
 
 import numpy as np
+import numpy.typing as npt
 
-from compute.exact.quantize import Float64s
+from compute.exact.quantize import Float64s, Int64s
 from compute.exact.transformer.architecture import Architecture
 from compute.exact.transformer.functions import cos_sin, log, rope_speeds
 from compute.exact.transformer.layers import (
@@ -21,6 +23,7 @@ from compute.exact.transformer.layers import (
     batches,
     round_heads,
 )
+from compute.exact.transformer.lora import LoraFactors, adapt_layers
 from p2p_aios.errors import require
 
 LOGITS_MAX: Final = 1 << 24
@@ -80,6 +83,11 @@ class Decoder:
             _read_layer(read, f"model.layers.{number}") for number in range(architecture.layers)
         ]
 
+    def adapted(self, factors: LoraFactors) -> Self:
+        other = copy(self)
+        other._layers = adapt_layers(self._layers, factors)
+        return other
+
     def next_logits(self, tokens: Tokens, cache: KeyValueCache) -> Float64s:
         """The logits of the token after these: (vocabulary,). The cache then holds the tokens."""
         self.architecture.check_tokens(tokens)
@@ -103,13 +111,43 @@ class Decoder:
         found: dict[int, Float64s] = {}
         for batch in batches(sequences):
             chosen = [sequences[number] for number in batch]
-            labels, losses = np.roll(np.concatenate(chosen), -1), []
-            for logits in self._logits(self._hidden(chosen)):
-                losses.append(self._cross_entropy(logits, labels[: len(logits)]))
-                labels = labels[len(logits) :]
-            parts = np.split(np.concatenate(losses), np.cumsum([len(own) for own in chosen])[:-1])
+            losses, _ = self.judge(self._hidden(chosen), np.roll(np.concatenate(chosen), -1))
+            parts = np.split(losses, np.cumsum([len(own) for own in chosen])[:-1])
             found |= {number: part[:-1] for number, part in zip(batch, parts, strict=True)}
         return [found[number] for number in range(len(sequences))]
+
+    def through(
+        self, sequences: Sequence[Tokens], layers: range, states: Sequence[Float64s] | None = None
+    ) -> list[Float64s]:
+        """As `Encoder.through`. What all sequences begin with is calculated once."""
+        shared, cache = shared_length(sequences), KeyValueCache()
+
+        def run(numbers: Sequence[int], part: slice) -> list[Float64s]:
+            chosen = [sequences[number][part] for number in numbers]
+            if states is None:
+                x = self._embedded(chosen)
+            else:
+                x = np.concatenate([states[number][part] for number in numbers])
+            lengths = [len(tokens) for tokens in chosen]
+            return np.split(self._run(x, lengths, layers, cache), np.cumsum(lengths[:-1]))
+
+        beginning = run([0], slice(shared)) if shared else []
+        cache.tokens += list(sequences[0][:shared])
+        results: dict[int, Float64s] = {}
+        for batch in batches([tokens[shared:] for tokens in sequences]):
+            for number, rest in zip(batch, run(batch, slice(shared, None)), strict=True):
+                results[number] = np.concatenate([*beginning, rest])
+        return [results[number] for number in range(len(sequences))]
+
+    def judge(self, states: Float64s, following: Int64s) -> tuple[Float64s, npt.NDArray[np.bool_]]:
+        """For last states: the cross-entropy of the token that follows each, and whether it is the
+        likeliest one."""
+        losses, hits, start = np.empty(len(states)), np.empty(len(states), np.bool_), 0
+        for logits in self._logits(states):
+            own = slice(start, start := start + len(logits))
+            hits[own] = logits.argmax(-1) == following[own]
+            losses[own] = self._cross_entropy(logits, following[own])
+        return losses, hits
 
     def _cross_entropy(self, logits: Float64s, labels: np.ndarray) -> Float64s:
         gaps = logits.max(-1) - logits[np.arange(len(labels)), labels]
@@ -124,14 +162,22 @@ class Decoder:
         return (self._output(x[start : start + step]) for start in range(0, len(x), step))
 
     def _hidden(self, sequences: Sequence[Tokens], cache: KeyValueCache | None = None) -> Float64s:
-        """With a cache, there is one sequence, and it follows the tokens of the cache."""
-        kernels, sizes = self._kernels, self.architecture
         lengths = [len(tokens) for tokens in sequences]
+        return self._run(self._embedded(sequences), lengths, range(len(self._layers)), cache)
+
+    def _embedded(self, sequences: Sequence[Tokens]) -> Float64s:
+        return self._kernels.round_rows(self._words[np.concatenate(sequences)].astype(np.float64))
+
+    def _run(
+        self, x: Float64s, lengths: Sequence[int], layers: range, cache: KeyValueCache | None
+    ) -> Float64s:
+        """Each sequence follows the tokens of the cache, which then holds the last one."""
+        kernels, sizes = self._kernels, self.architecture
         places = np.concatenate([np.arange(length) for length in lengths])
         places += 0 if cache is None else len(cache.tokens)
         cos, sin = cos_sin(places[:, np.newaxis] * self._speeds)
-        x = kernels.round_rows(self._words[np.concatenate(sequences)].astype(np.float64))
-        for number, layer in enumerate(self._layers):
+        for number in layers:
+            layer = self._layers[number]
             heads = layer.heads(kernels.rms_norm(x, layer.heads_norm, sizes.epsilon))
             heads = heads.reshape(len(x), -1, sizes.head_width)
             kernels.rotate(heads, sizes.heads + sizes.key_heads, cos, sin)
@@ -156,6 +202,13 @@ class Decoder:
             queries = x[:first_key].reshape(groups, -1, *x.shape[1:], copy=False)
             attend(self._kernels, queries, seen, is_causal=True)
         return self._kernels.round_rows(heads[:, :first_key].copy().reshape(len(heads), -1))
+
+
+def shared_length(sequences: Sequence[Tokens]) -> int:
+    """Number of the tokens with which all begin. Each keeps at least one of its own."""
+    most = min(map(len, sequences)) - 1
+    beginnings = np.array([tokens[:most] for tokens in sequences])
+    return int(np.cumprod((beginnings == beginnings[0]).all(axis=0)).sum())
 
 
 def _read_layer(read: WeightReader, at: str) -> _DecoderLayer:

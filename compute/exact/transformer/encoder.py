@@ -1,8 +1,10 @@
 """BERT (Devlin et al. 2019), and those with its layers: MiniLM and DistilBERT."""
 
 from collections.abc import Sequence
+from copy import copy
 from dataclasses import dataclass
 from itertools import groupby
+from typing import Final, Self
 
 import numpy as np
 
@@ -19,7 +21,9 @@ from compute.exact.transformer.layers import (
     batches,
     round_heads,
 )
+from compute.exact.transformer.lora import LoraFactors, adapt_layers
 
+POOLING_EPSILON: Final = 1e-12
 _Norm = tuple[Float64s, Float64s]
 """Gain and bias."""
 
@@ -49,6 +53,11 @@ class Encoder:
             _read_layer(read, f"encoder.layer.{number}") for number in range(architecture.layers)
         ]
 
+    def adapted(self, factors: LoraFactors) -> Self:
+        other = copy(self)
+        other._layers = adapt_layers(self._layers, factors)
+        return other
+
     def embed(self, sequences: Sequence[Tokens]) -> Float64s:
         """For each sequence, the mean of its last layer, scaled to length 1: (sequences, width).
 
@@ -58,22 +67,50 @@ class Encoder:
             self.architecture.check_tokens(tokens)
         sums = np.empty((len(sequences), self.architecture.width))
         for batch in batches(sequences):
-            lengths = [len(sequences[number]) for number in batch]
-            x = self._hidden([sequences[number] for number in batch])
-            for number, own in zip(batch, np.split(x, np.cumsum(lengths[:-1])), strict=True):
-                sums[number] = self._kernels.round_rows(own.T.copy()).sum(-1)
+            states = self.through([sequences[number] for number in batch], range(len(self._layers)))
+            sums[batch] = self._sums(states)
         sums = self._kernels.round_rows(sums)
         norms = np.maximum(np.sqrt(np.vecdot(sums, sums)), BOUND_MIN)
         result: Float64s = sums / norms[:, np.newaxis] + 0.0  # the sum turns -0.0 into 0.0
         return result
 
-    def _hidden(self, sequences: Sequence[Tokens]) -> Float64s:
-        kernels, epsilon = self._kernels, self.architecture.epsilon
-        lengths = [len(tokens) for tokens in sequences]
+    def through(
+        self, sequences: Sequence[Tokens], layers: range, states: Sequence[Float64s] | None = None
+    ) -> list[Float64s]:
+        """For each sequence its states after these layers: (tokens, width).
+
+        states: those before them; None before the first layer. The tokens are not checked.
+        """
+        results: dict[int, Float64s] = {}
+        for batch in batches(sequences):
+            lengths = [len(sequences[number]) for number in batch]
+            if states is None:
+                x = self._embedded([sequences[number] for number in batch])
+            else:
+                x = np.concatenate([states[number] for number in batch])
+            parts = np.split(self._run(x, lengths, layers), np.cumsum(lengths[:-1]))
+            results |= zip(batch, parts, strict=True)
+        return [results[number] for number in range(len(sequences))]
+
+    def classify(self, states: Sequence[Float64s], weight: Float64s, bias: Float64s) -> Float64s:
+        """A linear head on the mean of the last states, with mean 0 and variance 1."""
+        means = self._sums(states) / np.array([[len(own)] for own in states])
+        plain = np.ones(means.shape[1]), np.zeros(means.shape[1])
+        pooled = self._kernels.layer_norm(means, *plain, POOLING_EPSILON)
+        result: Float64s = pooled @ self._kernels.round_rows(weight.copy()).T + bias
+        return result
+
+    def _sums(self, states: Sequence[Float64s]) -> Float64s:
+        return np.array([self._kernels.round_rows(own.T.copy()).sum(-1) for own in states])
+
+    def _embedded(self, sequences: Sequence[Tokens]) -> Float64s:
         x = self._words[np.concatenate(sequences)].astype(np.float64)
-        x += np.concatenate([self._places[:length] for length in lengths])
-        x = kernels.layer_norm(x, *self._norm, epsilon)
-        for layer in self._layers:
+        x += np.concatenate([self._places[: len(tokens)] for tokens in sequences])
+        return self._kernels.layer_norm(x, *self._norm, self.architecture.epsilon)
+
+    def _run(self, x: Float64s, lengths: Sequence[int], layers: range) -> Float64s:
+        kernels, epsilon = self._kernels, self.architecture.epsilon
+        for layer in self._layers[layers.start : layers.stop]:
             y = layer.mix(self._attention(layer.heads(x), lengths))
             y += x
             x = kernels.layer_norm(y, *layer.mix_norm, epsilon)

@@ -3,8 +3,9 @@
 The tokens of a batch follow each other without padding, one row for each.
 """
 
-from collections.abc import Callable, Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
+from itertools import accumulate, pairwise, starmap
 from math import sqrt
 from typing import Any, Final, Protocol
 
@@ -47,6 +48,10 @@ class Linear:
     blocks: tuple[Any, ...]
     """Some rows of the weights each, as the kernels store them."""
     bias: Float64s | None
+    places: Mapping[str, slice]
+    """The outputs of each map of which it consists."""
+    added: tuple[tuple[slice, Float64s, Float64s], ...] = ()
+    """Outputs to which LoRA adds, with its rounded A and B."""
 
     def __call__(self, x: Float64s) -> Float64s:
         """x · Wᵀ + b, for rounded rows."""
@@ -56,6 +61,8 @@ class Linear:
             start += len(block)
         if self.bias is not None:
             y += self.bias
+        for outputs, a, b in self.added:
+            y[:, outputs] += self.kernels.round_rows(x @ a.T) @ b.T
         return y
 
 
@@ -76,7 +83,9 @@ class WeightReader:
             for block in _blocks(weights)
         ]
         biases = [self.vector(f"{name}.bias") for name in names if has_bias]
-        return Linear(self.kernels, tuple(blocks), np.concatenate(biases) if biases else None)
+        ends = starmap(slice, pairwise(accumulate(map(len, parts), initial=0)))
+        bias = np.concatenate(biases) if biases else None
+        return Linear(self.kernels, tuple(blocks), bias, dict(zip(names, ends, strict=True)))
 
     def vector(self, name: str) -> Float64s:
         return self.kernels.round_rows(self._checked(name).astype(np.float64)[np.newaxis]).ravel()

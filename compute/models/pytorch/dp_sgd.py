@@ -10,8 +10,9 @@ calculated quickly. Three things differ from its `PrivacyEngine`:
 - A pass uses each row once, without Poisson sampling, as `compute.privacy.budget` assumes.
 """
 
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterable, Iterator
 from copy import deepcopy
+from itertools import chain, starmap
 from typing import Any, Final
 
 import torch
@@ -36,8 +37,8 @@ MeanLoss = Callable[[Any, Any], Any]
 
 def protected_step(
     module: Any, loss_of: MeanLoss, optimizer: Any, dp_sgd: DpSgd
-) -> Callable[[Any, Any], None]:
-    """A function that takes one step with a batch, x and y."""
+) -> Callable[[Iterable[tuple[Any, Any]], int], None]:
+    """A function that takes one step. It gets the parts of a batch, x and y, and their rows."""
     gradients = _RowGradients(module, loss_of)
     clipper = DPOptimizer(
         optimizer,
@@ -47,17 +48,17 @@ def protected_step(
         loss_reduction="sum",
     )
 
-    def step(x: Any, y: Any) -> None:
+    def step(parts: Iterable[tuple[Any, Any]], rows: int) -> None:
         clipper.zero_grad(set_to_none=True)
-        for by_name in gradients.of(x, y):
+        for by_name in chain.from_iterable(starmap(gradients.of, parts)):
             for name, parameter in gradients.trained.items():
                 # One NaN would pass the clip, and the failure would show that this row is there.
                 parameter.grad_sample = by_name[name].nan_to_num(0, 0, 0)
             clipper.clip_and_accumulate()
             check_overtime()
         for parameter in gradients.trained.values():
-            mean = (parameter.summed_grad / len(y)).cpu().contiguous()
-            add_noise(dp_sgd, mean.view(-1).numpy(), len(y))
+            mean = (parameter.summed_grad / rows).cpu().contiguous()
+            add_noise(dp_sgd, mean.view(-1).numpy(), rows)
             parameter.grad = mean.to(parameter.device)
         optimizer.step()
 

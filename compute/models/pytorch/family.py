@@ -7,9 +7,9 @@ from typing import Any, Final
 
 import numpy as np
 
-from compute.exact.forward import TrailWatch, score_rows
+from compute.exact.forward import TrailWatch, fixed_outputs, score_rows
 from compute.exact.layout import GraphNodes, NamedShape
-from compute.exact.quantize import ONE, Float32s, Float64s, Int32s, dequantize, quantize
+from compute.exact.quantize import Float32s, Float64s, Int32s, dequantize, quantize
 from compute.exact.shard import Shard
 from compute.models import permission
 from compute.models.local_data import Labels, LocalData
@@ -18,11 +18,9 @@ from compute.models.pytorch.state import ModuleRecipe
 from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.errors import Invalid
 from p2p_aios.types.learning import Score
-from p2p_aios.types.model import Objective, TrainingPlan
+from p2p_aios.types.model import TrainingPlan
 
 ROWS_AT_ONCE: Final = 256
-OUTPUT_MAX: Final = 100.0
-"""Largest number of a regression, and largest difference between two logits of a row."""
 MODULES_KEPT_MAX: Final = 4
 
 
@@ -138,16 +136,6 @@ class RecipeModuleFamily:
     def _check_runnable(self) -> None:
         self.check_allowed()
         import_extra()
-
-
-def fixed_outputs(objective: Objective, outputs: Float64s) -> Int32s:
-    """Outputs in fixed point, (rows, outputs). NaN counts as a wild guess, so its loss is high."""
-    if objective is Objective.REGRESSION:
-        return quantize(np.nan_to_num(outputs, nan=OUTPUT_MAX).clip(-OUTPUT_MAX, OUTPUT_MAX))
-    # Only differences between logits matter, and large logits would not fit in fixed point.
-    logits = np.nan_to_num(outputs, posinf=ONE, neginf=-ONE)
-    logits[np.isnan(outputs).any(axis=1)] = -OUTPUT_MAX * np.arange(outputs.shape[1])
-    return quantize(np.maximum(logits - logits.max(axis=1, keepdims=True), -OUTPUT_MAX))
 
 
 @lru_cache(MODULES_KEPT_MAX)

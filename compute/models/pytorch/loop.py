@@ -1,6 +1,6 @@
 """Trains a module as a plain script does: in training mode, in float32, with torch.optim."""
 
-from collections.abc import Callable
+from collections.abc import Callable, Iterable
 from dataclasses import dataclass
 from functools import partial
 from typing import Any
@@ -62,7 +62,7 @@ def train_module(
         weights = None
         if plan.mitigation is not None:
             weights = torch.tensor(row_weights(plan.mitigation, data.groups, data.y), device=device)
-        local = LocalPlan(plan.epochs, plan.batch, rate, _optimizer(plan, module), weights)
+        local = LocalPlan(plan.epochs, plan.batch, rate, make_optimizer(plan, module), weights)
         if function is None:
             _run_epochs(recipe, module, data, local, dp_sgd, device)
         else:
@@ -85,12 +85,13 @@ def _run_epochs(
 ) -> None:
     loss_of = partial(_mean_loss, recipe)
 
-    def plain_step(x: Any, y: Any) -> None:
+    def plain_step(parts: Iterable[tuple[Any, Any]], _rows: int) -> None:
+        ((x, y),) = parts
         plan.optimizer.zero_grad()
         loss_of(module(x), y).backward()
         plan.optimizer.step()
 
-    step: Callable[[Any, Any], None] = plain_step
+    step: Callable[[Iterable[tuple[Any, Any]], int], None] = plain_step
     if dp_sgd is not None:
         from compute.models.pytorch.dp_sgd import protected_step
 
@@ -103,11 +104,12 @@ def _run_epochs(
             chosen = batch.numpy()
             x, y = torch.from_numpy(data.x[chosen]), torch.from_numpy(data.y[chosen])
             y = y.to(device)
-            step(x.to(device), y if plan.weights is None else _with_weights(y, plan.weights[batch]))
+            y = y if plan.weights is None else _with_weights(y, plan.weights[batch])
+            step([(x.to(device), y)], len(y))
             check_overtime()
 
 
-def _optimizer(plan: TrainingPlan, module: Any) -> Any:
+def make_optimizer(plan: TrainingPlan, module: Any) -> Any:
     trained = [parameter for parameter in module.parameters() if parameter.requires_grad]
     rate, decay = plan.learning_rate / FIXED_ONE, plan.weight_decay / FIXED_ONE
     if plan.optimizer is Optimizer.ADAM:

@@ -4,12 +4,14 @@ import os
 from collections.abc import Sequence
 from dataclasses import asdict, dataclass, fields
 from enum import StrEnum
+from hashlib import sha256
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
 from p2p_aios.cli.shell.arguments import JsonOption
+from p2p_aios.cli.shell.bases import choose_label
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.files import picture_format, write_file
 from p2p_aios.cli.shell.optiongroup import spread
@@ -26,6 +28,8 @@ if TYPE_CHECKING:
 
 TESTNET_ATTACKS: Final = ("sign-flip", "half-time")
 """Attacks on a testnet if the user names none. Each takes about a minute."""
+TEXT_ATTACKS: Final = ("sign-flip", "label-flip", "stale-best")
+"""The same for a fine-tuning. Each takes minutes."""
 RULES: Final = ("mean", "median", "krum", "default")
 
 
@@ -45,7 +49,7 @@ class TrialOptions:
     ] = None
     honest: Annotated[
         int | None,
-        typer.Option(min=1, max=60, help="Honest contributors. Default: 8."),
+        typer.Option(min=1, max=60, help="Honest contributors. Default: 8; with --base, 4."),
     ] = None
     spread: Annotated[
         str | None,
@@ -108,6 +112,37 @@ class TrialOptions:
                 raise typer.BadParameter(f"--{field.name} does not work with --testnet")
 
 
+@dataclass(frozen=True, slots=True)
+class TextOptions:
+    """Options for a fine-tuning in place of the digits."""
+
+    base: Annotated[
+        str | None, typer.Option(metavar="MODEL", help="Fine-tune this encoder on --table.")
+    ] = None
+    table: Annotated[Path | None, typer.Option(help="With --base: texts and their classes.")] = None
+    test: Annotated[
+        Path | None, typer.Option(help="With --base: test rows. Default: some are held back.")
+    ] = None
+    label: Annotated[str, typer.Option(metavar="COLUMN", help="With --base: the classes.")] = ""
+    text: Annotated[str, typer.Option(metavar="COLUMN", help="With --base: the texts.")] = ""
+
+    def fields(self) -> dict[str, Any]:
+        """Of a `Trial`. Raises as `open_pretrained` and `load_table`."""
+        if self == TextOptions():
+            return {}
+        if not (self.base and self.table and self.label):
+            raise typer.BadParameter("a fine-tuning needs --base, --table and --label")
+        from compute.pretrained.bases import open_base
+        from p2p_aios.tables.reader import read_table
+
+        choose_label(self.label, self.base)
+        digest = sha256(open_base(self.base).base.id)
+        for path in filter(None, (self.table, self.test)):
+            digest.update(repr(read_table(path).to_pydict()).encode())
+        named = {name: str(value or "") for name, value in asdict(self).items()}
+        return named | {"content": digest.hexdigest()}
+
+
 app = typer.Typer(add_completion=False)
 
 
@@ -115,12 +150,13 @@ app = typer.Typer(add_completion=False)
 @spread
 def attack(
     options: TrialOptions,
+    texts: TextOptions,
     attack: Annotated[
         list[str] | None, typer.Option(help="Run only this attack. Repeat it for several.")
     ] = None,
     hostile: Annotated[
         int | None,
-        typer.Option(min=1, max=30, help="Attackers. Default: 2; on a testnet, 1."),
+        typer.Option(min=1, max=30, help="Attackers. Default: 2; on a testnet or with --base, 1."),
     ] = None,
     rounds: Annotated[int, typer.Option(min=1, max=1000, help="Rounds of each task.")] = 8,
     is_live: Annotated[
@@ -139,8 +175,11 @@ def attack(
     aios attack --grid byzfl --rule default
     aios attack --grid byzfl --rule default --peer
     aios attack --testnet --attack sign-flip
+    aios attack --base sentence-transformers/all-MiniLM-L6-v2 --table train.csv --label category
     """
     reopen_session(None, as_json)
+    if texts != TextOptions() and (is_live or options.grid is not None):
+        raise typer.BadParameter("a fine-tuning does not work with --testnet or --grid")
     if is_live:
         options.refuse_all()
         _attack_testnet(layout_at(root), attack or [*TESTNET_ATTACKS], hostile or 1, rounds)
@@ -151,21 +190,27 @@ def attack(
     elif options.peer:
         raise typer.BadParameter("--peer works only with --grid")
     else:
-        _play_attacks(options, attack, hostile or 2, rounds)
+        _play_attacks(options, attack, hostile, rounds, texts.fields())
 
 
 def _play_attacks(
-    options: TrialOptions, named: list[str] | None, hostile: int, rounds: int
+    options: TrialOptions,
+    named: list[str] | None,
+    hostile: int | None,
+    rounds: int,
+    texts: dict[str, Any],
 ) -> None:
     from testnet.lab.attack.tables import accuracy_map, cells_json, cells_of, income_map
     from testnet.lab.attack.trial import ABSENT, HONEST, Trial
     from testnet.lab.strategies.catalogue import ATTACKS
 
     file_format = picture_format(options.output) if options.output else ""
-    attacks, rules = list(named or ATTACKS), _rules(options)
-    division, honest = options.spread or "dirichlet:0.5", options.honest or 8
+    attacks = list(named or (TEXT_ATTACKS if texts else ATTACKS))
+    rules = ["default"] if texts and not options.rule else _rules(options)
+    honest, hostile = options.honest or (4 if texts else 8), hostile or (1 if texts else 2)
+    division = options.spread or "dirichlet:0.5"
     trials = [
-        Trial(name, attack, honest, hostile, division, rounds, seed)
+        Trial(name, attack, honest, hostile, division, rounds, seed, **texts)
         for seed in range(options.seeds or 1)
         for attack in (ABSENT, HONEST, *attacks)
         for name in rules

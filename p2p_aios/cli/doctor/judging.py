@@ -17,6 +17,7 @@ METRICS_BYTES_MAX: Final = 1 << 20
 METRICS_S_MAX: Final = 5.0
 UNSCORED: Final = {
     "module_not_allowed": "if you trust the module that its log names, add it to compute.modules",
+    "base_not_allowed": "if you want such tasks, add the model that its log names to compute.bases",
     "torch_missing": "install AIOS with the extra `torch`, and restart the node",
     "module_broken": "install the module that its log names, with the version of the task",
 }

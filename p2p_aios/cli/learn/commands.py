@@ -17,6 +17,7 @@ for command in (files.new, files.features, files.rows, files.base, files.shard, 
     app.command()(command)
 app.command("submit")(submitting.submit_task)
 app.command()(submitting.cancel)
+app.command()(submitting.bases)
 
 
 @app.command()

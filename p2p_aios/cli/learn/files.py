@@ -20,6 +20,7 @@ from p2p_aios.cli.learn.options import (
     TaskOptions,
 )
 from p2p_aios.cli.shell.arguments import OutOption, StdoutOption, checked
+from p2p_aios.cli.shell.bases import LABEL_HELP, choose_label, fetch_base_of
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, warn
 from p2p_aios.cli.shell.files import open_output, write_file
 from p2p_aios.cli.shell.model_options import ActivationOption, KindOption, parse_model
@@ -46,9 +47,9 @@ def new(
     like: Annotated[
         Path, typer.Option(metavar="TABLE", help="A sample of rows like those of the contributors.")
     ],
-    label: LabelColumnOption,
     options: TaskOptions,
     reading: TableReading,
+    label: Annotated[str | None, typer.Option(metavar="COLUMN", help=LABEL_HELP)] = None,
     test: Annotated[
         Path | None,
         typer.Option(metavar="TABLE", help="Test rows. Default: a fifth of the sample."),
@@ -74,7 +75,8 @@ def new(
     """
     from compute.sdk.learning import write_task
 
-    wishes = options.wishes(reading.missing or ())
+    wishes = options.wishes(reading.missing or (), reading.texts_besides(label or ""))
+    label = choose_label(label, wishes.base)
     written = write_task(
         out, like, label, wishes, test=test, rows=rows, reading=reading.options(),
         may_replace=may_replace, on_warning=warn,
@@ -146,16 +148,19 @@ def rows(
     aios learn rows mine.csv --features features.json -o mine.npz
     """
     from compute.features.document import read_features
-    from compute.features.transform import transform_labelled
+    from compute.features.transform import describe_cut, transform_labelled
     from compute.models.local_data import LocalData, write_prepared
     from compute.planning.split import locating
 
     tables.refuse_overwriting(out, table, document)
     chosen = read_features(document)
+    fetch_base_of(chosen)
     loaded = tables.read_noted(table, reading.options(), warn)
     with locating(loaded) as cells:
         data = transform_labelled(chosen, cells)
     tables.warn_of_unknown(chosen, loaded, warn)
+    for note in describe_cut(chosen, data.x):
+        warn(note)
     if data.unlabelled:
         warn(f"{table}: rows without {chosen.label.name!r} are left out: {data.unlabelled}")
     with open_output(out) as file:

@@ -40,6 +40,10 @@ GroupsOption = Annotated[
 PositiveOption = Annotated[
     str | None, _option("--positive", "CLASS", "The decision whose rates the groups compare.")
 ]
+BaseOption = Annotated[
+    str | None,
+    _option("--base", "MODEL", "Fine-tune this: a folder, or OWNER/NAME of Hugging Face."),
+]
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,9 +90,19 @@ class TaskOptions:
         str | None,
         _option("--mitigation", "HOW", "Of the gaps: reweighing, penalty or penalty=20."),
     ] = None
+    base: BaseOption = None
+    max_tokens: Annotated[
+        int | None, _option("--max-tokens", "N", "With --base: longer texts are cut.")
+    ] = None
+    lora_layers: Annotated[
+        int | None, _option("--lora-layers", "N", "With --base: adapt so many of its last layers.")
+    ] = None
+    lora_rank: Annotated[int | None, _option("--lora-rank", "N", "With --base: of LoRA.")] = None
 
-    def wishes(self, missing: Sequence[str] = ()) -> "TaskWishes":
-        """missing: the values of `--missing`. Raises Invalid as `TaskWishes`."""
+    def wishes(self, missing: Sequence[str] = (), texts: Sequence[str] = ()) -> "TaskWishes":
+        """missing, texts: the values of `--missing`, and of `--text` without the label.
+
+        Raises Invalid as `TaskWishes`."""
         from compute.planning.wishes import TaskWishes, wrong_wish
 
         values = asdict(self)
@@ -100,4 +114,7 @@ class TaskOptions:
         pairs = [text.rpartition("=") for text in self.kinds or ()]
         values["kinds"] = {name: kind.strip().lower() if name else "" for name, _, kind in pairs}
         values["groups"] = tuple(self.groups or ())
+        if self.base and len(texts) > 1:
+            raise wrong_wish("text", "names the one column that a pretrained model reads")
+        values["text"] = texts[0] if self.base and texts else None
         return TaskWishes(**values, missing=tuple(missing))

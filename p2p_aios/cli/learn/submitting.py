@@ -1,6 +1,6 @@
-"""`aios learn submit` and `cancel`, and what a submitter is told before paying for a task."""
+"""`aios learn submit`, `cancel` and `bases`, and what a submitter is told before paying."""
 
-from collections import defaultdict
+from collections import Counter, defaultdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
@@ -11,13 +11,19 @@ from compute.planning.protection import describe_protection
 from p2p_aios.cli.learn.rounds import some_of, tell_rounds
 from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.arguments import IdArgument
+from p2p_aios.cli.shell.display import emit_json, print_table
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, submit
+from p2p_aios.codec import schema
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid
+from p2p_aios.ledger.learning.bases import list_bases
+from p2p_aios.ledger.query import NoParameters
 from p2p_aios.system.terminal import say, warn
 from p2p_aios.types.learning import CancelTask, SubmitTask
-from p2p_aios.types.model import is_exact
+from p2p_aios.types.model import is_exact, pretrained_of
+from p2p_aios.types.pretrained import NO_BASES, AcceptedBases
 from p2p_aios.units import FIXED_ONE, Hash, format_amount
 
 if TYPE_CHECKING:
@@ -32,6 +38,7 @@ _OBSTACLES: Final = {
     "submitter_not_allowed": "they do not train for your account",
     "worker_outdated": "they must update AIOS and join again",
     "protection_too_weak": "they demand at least clip={:g},noise={:g}",
+    "base_not_allowed": "they have not allowed the pretrained model",
     "examiner": "they are examiners of the task",
     "unknown_worker": "they are named, but have not joined",
 }
@@ -64,7 +71,13 @@ def submit_task(
     aios learn submit digits.toml --key alice --follow
     """
     from compute.planning.taskfile import ParentModel, read_task
-    from compute.sdk.learning import check_draft, find_parent, preview_task
+    from compute.sdk.learning import (
+        check_accepted,
+        check_draft,
+        find_parent,
+        preview_task,
+        share_accepting,
+    )
 
     def find(name: str) -> ParentModel:
         return ask(lambda client: find_parent(client, name, own_keys(signing.address), warn))
@@ -75,6 +88,7 @@ def submit_task(
 
         check_place(save)
     draft = ask(lambda client: check_draft(client, written))
+    check_accepted(draft.task, ask(lambda client: share_accepting(client, draft.task)))
     if not current().is_json:
         submitter = signing.address
         if not draft.task.examiners:
@@ -116,6 +130,38 @@ def cancel(id: IdArgument, signing: Signing) -> None:
     say(f"the task ends with its current round. It holds {locked} AIOS; what is left comes back")
 
 
+def bases() -> None:
+    """List the pretrained models that validators and contributors accept.
+
+    A model has the id that `aios model pull` shows.
+
+    \b
+    aios learn bases
+    """
+    members = ask(lambda client: client.read(list_bases, NoParameters()))
+    workers = ask(lambda client: client.workers())
+    if current().is_json:
+        named = [
+            {"address": format_address(w.address), "bases": schema.to_json(w.bases)}
+            for w in workers
+            if w.bases
+        ]
+        emit_json({"validators": list(map(schema.to_json, members)), "contributors": named})
+        return
+    weights: Counter[str] = Counter()
+    for member in members:
+        weights.update(dict.fromkeys(_bases_in(member.bases), member.weight))
+    counts = Counter(name for worker in workers for name in _bases_in(worker.bases or NO_BASES))
+    whole = sum(member.weight for member in members)
+    rows = [(n, f"{weights[n] / whole:.0%}", str(counts[n])) for n in sorted({*weights, *counts})]
+    print_table(("base", "weight of validators", "contributors"), rows)
+
+
+def _bases_in(accepted: AcceptedBases) -> set[str]:
+    owners = (f"{name}/*, to {accepted.parameters_max:,} parameters" for name in accepted.owners)
+    return {*(id.hex() for id in accepted.ids), *owners}
+
+
 def tell_trust(task: SubmitTask) -> None:
     """Print what the scores of a task are worth."""
     count = len(task.examiners)
@@ -141,6 +187,8 @@ def _tell_terms(task: SubmitTask, preview: "TaskPreview") -> None:
     if task.examiners:
         tell_trust(task)
     warn(f"protection: {describe_protection(task)}")
+    if (base := pretrained_of(task.model)) is not None:
+        warn(f"validators with {float(preview.accepting):.0%} of the weight accept {base.title}")
     warn(f"can take part: {some_of(list(map(short_address, preview.willing))) or 'nobody'}")
     if preview.willing and task.features is not None:
         warn("their columns are not known yet: one that lacks a column declines in the first round")

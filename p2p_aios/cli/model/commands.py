@@ -1,8 +1,9 @@
-"""`aios model list`, `show`, `export`, `predict` and `import`, and the group's other commands.
+"""`aios model list`, `show`, `export`, `predict`, `score` and `import`, and the whole group.
 
 Numpy and Arrow are imported where they are used, because `aios model --help` loads this file.
 """
 
+from contextlib import nullcontext
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -12,7 +13,7 @@ from compute.planning.tables import open_table, refuse_overwriting, warn_of_unkn
 from p2p_aios.cli.fairness.measuring import fairness
 from p2p_aios.cli.model.options import ON_CHAIN, BeforeOption, LastOption, ModelArgument, ModelFlags
 from p2p_aios.cli.model.pretrained import chat, pull
-from p2p_aios.cli.shell.display import emit_fields, warn
+from p2p_aios.cli.shell.display import emit_fields, emit_json, warn
 from p2p_aios.cli.shell.files import open_output
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import new_group
@@ -78,6 +79,14 @@ def export(
         bool, typer.Option("--force", help="Replace a model folder with this name.")
     ] = False,
     days: DaysOption = None,
+    is_merged: Annotated[
+        bool,
+        typer.Option(
+            "--merged",
+            help="Save a fine-tuning with its base, as a plain folder of transformers. MODEL may "
+            "be a model folder.",
+        ),
+    ] = False,
     *,
     owning: Owning,
 ) -> None:
@@ -88,7 +97,16 @@ def export(
     \b
     aios model export income -o model
     aios model export 3f9c... -o model --with-rounds --days 30
+    aios model export intents --merged -o merged
     """
+    if is_merged:
+        from compute.export.merged import write_merged
+
+        if with_rounds or may_replace or days is not None:
+            raise typer.BadParameter("--merged does not work with --with-rounds, --force or --days")
+        write_merged(flags.load(model), out)
+        emit_fields({"folder": str(out)})
+        return
     from compute.sdk.models import check_providers, describe_deal, export_model, keep_model
     from p2p_aios.cli.model.showing import tell_model
 
@@ -194,15 +212,58 @@ def predict(
         if out.suffix.lower() in NOT_CSV:
             raise typer.BadParameter(f"the predictions are CSV: name the file {out.stem}.csv")
     trained = flags.load(model, last=last)
-    with open_table(file, reading.options(), warn) as loaded, open_output(out) as output:
+    # A bar would mix with predictions on the terminal.
+    bar = open_progress("predicting") if out else nullcontext(lambda _: None)
+    with (
+        open_table(file, reading.options(), warn) as loaded,
+        open_output(out) as output,
+        bar as report,
+    ):
         notes = write_predictions(
-            trained, loaded.table, output, kept or (), escapes_formulas=escape_formulas
+            trained,
+            loaded.table,
+            output,
+            kept or (),
+            escapes_formulas=escape_formulas,
+            on_progress=report,
         )
     for note in notes:
         warn(note)
     warn_of_unknown(trained.features, loaded, warn)
     if out is not None:
         emit_fields({"file": str(out), "rows": loaded.table.num_rows})
+
+
+@app.command()
+@spread
+def score(
+    model: ModelArgument,
+    file: Annotated[
+        Path, typer.Argument(metavar="TABLE", help="Rows with their labels, or chats.")
+    ],
+    flags: ModelFlags,
+    reading: TableReading,
+    last: LastOption = False,
+) -> None:
+    """Score a model on all rows of a table, as validators do.
+
+    Every machine gets the same integers, unless the model is a PyTorch module.
+
+    \b
+    aios model score intents test.csv
+    """
+    from compute.export.scoring import score_table
+
+    trained = flags.load(model, last=last)
+    with open_table(file, reading.options(), warn) as loaded, open_progress("scoring") as report:
+        scored = score_table(trained, loaded.table, report)
+    for note in scored.notes:
+        warn(note)
+    warn_of_unknown(trained.features, loaded, warn)
+    if current().is_json:
+        emit_json(scored.figures)
+    else:
+        emit_fields({"results": scored.text, "exactly": scored.exactly})
 
 
 app.command()(fairness)

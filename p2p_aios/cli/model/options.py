@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 import typer
 
 from p2p_aios.cli.model.owners import own_keys
+from p2p_aios.cli.shell.bases import fetch_base_of
 from p2p_aios.cli.shell.display import warn
 from p2p_aios.cli.shell.session import ask
 from p2p_aios.errors import Unavailable
@@ -87,7 +88,10 @@ class ModelFlags:
         from compute.export.model import load_model
 
         if (folder := self.folder_of(model)) is not None:
-            return load_model(folder, last=last, allow_modules=self.allowed)
-        from compute.sdk.models import fetch_model
+            trained = load_model(folder, last=last, allow_modules=self.allowed)
+        else:
+            from compute.sdk.models import fetch_model
 
-        return self.ask_about(model, partial(fetch_model, last=last))
+            trained = self.ask_about(model, partial(fetch_model, last=last))
+        fetch_base_of(trained.features)
+        return trained

@@ -8,6 +8,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
+from p2p_aios.cli.model.options import ModelFlags
 from p2p_aios.cli.shell.arguments import checked
 from p2p_aios.cli.shell.display import emit_fields, emit_json
 from p2p_aios.cli.shell.progress import open_steps
@@ -59,7 +60,13 @@ def pull(model: PretrainedArgument) -> None:
 
 
 def chat(
-    model: PretrainedArgument,
+    model: Annotated[
+        str,
+        typer.Argument(
+            metavar="MODEL",
+            help="A model folder, a folder of transformers, or OWNER/NAME of Hugging Face.",
+        ),
+    ],
     message: Annotated[
         str | None,
         typer.Option("--message", "-m", metavar="TEXT", help="Answer only this, and end."),
@@ -85,8 +92,10 @@ def chat(
 
     \b
     aios model chat HuggingFaceTB/SmolLM2-135M-Instruct
+    aios model chat assistant
     aios model chat ./my-model -m "Name three colours." --temperature 0.7 --seed 1 --json
     """
+    from compute.export.manifest import is_model_folder
     from compute.sdk.pretrained import Assistant, TokenSampling, open_pretrained
 
     sampling = checked(TokenSampling)(temperature, top_p, seed)
@@ -94,10 +103,11 @@ def chat(
         raise typer.BadParameter("the message is empty")
     if not temperature and (seed or top_p < 1):
         warn("--seed and --top-p have no effect without a --temperature")
+    tuned = ModelFlags().load(model) if is_model_folder(model) else None
     with open_steps() as show:
-        pretrained = open_pretrained(model, on_progress=show)
+        opened = tuned or open_pretrained(model, on_progress=show)
         show("loading the model", 0)
-        assistant = Assistant(pretrained)
+        assistant = Assistant(opened)
     is_typed = message is None and sys.stdin.isatty()
     on_text = (lambda _: None) if current().is_json else say_piece
     history = [] if system is None else [{"role": "system", "content": system}]

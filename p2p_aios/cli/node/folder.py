@@ -48,6 +48,8 @@ listen = {rpc_listen}
 # ray_token_file = "ray.token"
 # node_ip = "127.0.0.2"
 # modules = []                      # PyTorch modules that may run here, e.g. "nets.small:Net"
+# bases = []                        # pretrained models: "OWNER/NAME", "OWNER/*", or a folder
+# base_parameters_max = 200000000   # largest model of a whole owner
 
 # [bitcoin]                         # for a validator that reports dormant bitcoin
 # blocks = "~/.bitcoin/blocks"      # files of Bitcoin Core

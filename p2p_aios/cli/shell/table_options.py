@@ -12,6 +12,7 @@ from typing import Annotated, Any, Final
 
 import typer
 
+from p2p_aios.tables.names import column_key
 from p2p_aios.tables.options import SKIPPED_MAX, TableOptions
 
 _SEPARATORS: Final = {"tab": "\t", "\\t": "\t", "space": " "}
@@ -60,12 +61,18 @@ class TableReading:
     ] = None
     text: Annotated[
         list[str] | None,
-        _option(metavar="COLUMN", help="Read this column as text. Repeat it for more."),
+        _option(
+            metavar="COLUMN",
+            help="Read this column as text. Repeat it for more. A --base reads it.",
+        ),
     ] = None
     missing: Annotated[
         list[str] | None,
         _option(metavar="WORD", help="This stands for a missing value. Repeat it for more."),
     ] = None
+
+    def texts_besides(self, label: str) -> list[str]:
+        return [name for name in self.text or () if column_key(name) != column_key(label)]
 
     def options(self) -> TableOptions:
         """Raises Invalid(`table_option_wrong`)."""

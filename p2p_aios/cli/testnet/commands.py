@@ -13,6 +13,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from p2p_aios.cli.shell.arguments import JsonOption
+from p2p_aios.cli.shell.bases import allowed_bases, fetch_allowed
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import current
@@ -63,6 +64,14 @@ def up(
             help="Nodes and contributors may run this PyTorch module. Repeat it for more.",
         ),
     ] = None,
+    bases: Annotated[
+        list[str] | None,
+        typer.Option(
+            "--allow-base",
+            metavar="MODEL",
+            help="Nodes and contributors accept this pretrained model. Repeat it for more.",
+        ),
+    ] = None,
     fresh: Annotated[
         bool, typer.Option("--fresh", help="Delete the old chain and its keys first.")
     ] = False,
@@ -88,13 +97,26 @@ def up(
     layout = layout_at(root)
     if is_supervised(layout):
         raise running_refusal(layout)
+    accepted = allowed_bases(bases or ())
+    fetch_allowed(accepted)
     if fresh and layout.plan_file.exists():
         trio.run(take_down, layout)
         remove(layout)
     chain = None if bitcoin is None else str(bitcoin.absolute())
     allowed = tuple(modules) if modules else None
     has_ray = False if no_ray else None
-    prepare(layout, Asked(nodes, workers, preset, has_ray, bitcoin=chain, modules=allowed))
+    prepare(
+        layout,
+        Asked(
+            nodes,
+            workers,
+            preset,
+            has_ray,
+            bitcoin=chain,
+            modules=allowed,
+            bases=accepted.names or None,
+        ),
+    )
     is_json = as_json or current().is_json
     if detach:
         _up_detached(layout, is_json)

@@ -11,6 +11,7 @@ import typer
 
 from p2p_aios.cli.learn.options import TaskOptions
 from p2p_aios.cli.shell.arguments import JsonOption
+from p2p_aios.cli.shell.bases import LABEL_HELP, choose_label
 from p2p_aios.cli.shell.display import emit_json, warn
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
@@ -52,7 +53,7 @@ class TrainOptions:
         _option("--start-from", "Go on with the model of this folder.", metavar="FOLDER"),
     ] = None
     device: Annotated[
-        str, _option("--device", "Where a PyTorch module trains, such as cuda.", metavar="NAME")
+        str, _option("--device", "Where PyTorch trains, such as cuda.", metavar="NAME")
     ] = "cpu"
     validators: Annotated[
         int, _option("--validators", "Each checks every round. Default: 1.", metavar="N")
@@ -69,10 +70,10 @@ def train(
         list[Path],
         typer.Argument(metavar="TABLE...", help="CSV, Parquet, Excel and more: one a contributor."),
     ],
-    label: Annotated[str, typer.Option(metavar="COLUMN", help="The column to predict.")],
     options: TrainOptions,
     task: TaskOptions,
     reading: TableReading,
+    label: Annotated[str | None, typer.Option(metavar="COLUMN", help=LABEL_HELP)] = None,
     as_json: JsonOption = False,
 ) -> None:
     """Train a model from your own tables, on a network that runs only for that.
@@ -85,9 +86,18 @@ def train(
     aios testnet train site-a.csv site-b.csv site-c.csv --label income --test test.csv -o model
     aios testnet train wine.csv --label quality --contributors 3 --protection epsilon=8
     aios testnet train images.npz --label y --module nets:Net --rounds 5
+    aios testnet train chats.jsonl --base HuggingFaceTB/SmolLM2-135M-Instruct -o assistant
     """
     is_json = as_json or current().is_json
-    wishes = task.wishes(missing=reading.missing or ())
+    wishes = task.wishes(reading.missing or (), reading.texts_besides(label or ""))
+    if label is None and options.start_from is not None:
+        from compute.export.manifest import read_manifest
+        from compute.export.model import read_folder_features
+
+        label = read_folder_features(
+            options.start_from, read_manifest(options.start_from)
+        ).label.name
+    label = choose_label(label, wishes.base)
     request = TrainingRequest(
         tuple(tables), label, wishes, reading=reading.options(), **asdict(options)
     )

@@ -10,6 +10,7 @@ import typer
 
 from compute.cluster.environment import parse_host_port, short_folder
 from p2p_aios.cli.shell.arguments import JsonOption, KeyOption, PassphraseOption, checked, unlock
+from p2p_aios.cli.shell.bases import fetch_allowed
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table, text_of
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import PluginGroup, new_group
@@ -265,7 +266,12 @@ def join(
     named = checked(enrolment.parse_chain_id)(chain_id) if chain_id else None
     allowed, limit = checked(_parse_kinds)(kinds), checked(parse_amount)(fee_max)
     locked = None if bond is None else checked(parse_amount)(bond)
-    offer = WorkerOffer(checked(parse_address)(home) if home else None, capacity, locked)
+    given, validator = checked(consent.consent)(), checked(parse_address)(home) if home else None
+    if given.bases.names:
+        from compute.models.lora.family import check_trainable
+
+        check_trainable(given.device)
+    offer = WorkerOffer(validator, capacity, locked, bases=fetch_allowed(given.bases))
     keys = unlock(key, passphrase_file)
     place = node_ip or enrolment.address_towards(address, keys.address)
     checked(_check_host)(place)
@@ -281,7 +287,7 @@ def join(
         ray_folder=ray_folder or short_folder(kept),
         log_file=log_file or kept / "ray.log",
         data=use.origin(checked(parse_data)(data), reading),
-        policy=Policy(chain, limit, allowed, checked(consent.consent)()),
+        policy=Policy(chain, limit, allowed, given),
         source=consent.source(chain, kept),
         rpc_url=url,
         rpc_token=current().token,

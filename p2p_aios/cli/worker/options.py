@@ -10,11 +10,13 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from p2p_aios.cli.shell.arguments import checked, parse_owner
+from p2p_aios.cli.shell.bases import allowed_bases
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.codec.cid import parse_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.types.compute import SUBMITTERS_MAX
+from p2p_aios.types.pretrained import OWNER_PARAMETERS
 from p2p_aios.units import Cid, Hash
 
 if TYPE_CHECKING:
@@ -110,9 +112,19 @@ class ConsentOptions:
             "machine, and it needs --protection none. Repeat it for more.",
         ),
     ] = None
-    device: Annotated[str, _consent_option(help="Where PyTorch modules train, e.g. cuda:0.")] = (
-        "cpu"
-    )
+    bases: Annotated[
+        list[str] | None,
+        _consent_option(
+            "--allow-base",
+            metavar="MODEL",
+            help="Also fine-tune this pretrained model: a folder, OWNER/NAME of Hugging Face, or "
+            "'OWNER/*' for all models of this owner. Repeat it for more.",
+        ),
+    ] = None
+    base_parameters_max: Annotated[
+        int, _consent_option(min=0, max=2**48, help="Largest model of a whole owner.")
+    ] = OWNER_PARAMETERS
+    device: Annotated[str, _consent_option(help="Where PyTorch trains, e.g. cuda:0.")] = "cpu"
     epsilon_max: Annotated[
         float | None,
         _consent_option(
@@ -132,7 +144,8 @@ class ConsentOptions:
     ] = False
 
     def consent(self) -> "Consent":
-        """Raises Invalid: `clip_malformed`, `submitters_malformed`, `device_malformed`."""
+        """Raises Invalid: `clip_malformed`, `submitters_malformed`, `device_malformed`,
+        `bases_malformed`."""
         from compute.privacy.consent import Consent
 
         dp_sgd = self._dp_sgd()
@@ -151,6 +164,7 @@ class ConsentOptions:
             modules=frozenset((*(self.modules or ()), *(self.functions or ()))),
             epsilon_max=self.epsilon_max,
             device=self.device,
+            bases=allowed_bases(self.bases or (), self.base_parameters_max),
         )
 
     def _dp_sgd(self) -> "DpSgd | None":

@@ -4,7 +4,6 @@ Numpy is imported where it is used, because `aios worker --help` loads this file
 """
 
 import os
-from dataclasses import replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -13,6 +12,7 @@ import trio
 import typer
 
 from p2p_aios.cli.shell.arguments import IdArgument, KeyOption, PassphraseOption, checked, unlock
+from p2p_aios.cli.shell.bases import fetch_base_of
 from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
@@ -23,7 +23,6 @@ from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.system.terminal import log_to_stderr
 from p2p_aios.types.fairness import columns_of
-from p2p_aios.types.model import Objective
 from p2p_aios.types.rows import SLICES_MAX, OfferRows, RowShape, WithdrawRows
 from p2p_aios.units import Hash, parse_amount
 
@@ -111,14 +110,13 @@ def _read_rows(
     if features is None:
         known = trio.run(load_data, origin, key)
         return known, RowShape(rows, known.x.shape[1], max(2, int(known.y.max()) + 1))
-    from compute.features.document import ClassLabel, read_features
+    from compute.features.document import outputs_of, read_features
 
     document = read_features(features)
+    fetch_base_of(document)
     known = trio.run(open_rows, origin, key).for_document(document, is_protected=False)
-    label, sensitive = document.label, columns_of(document.fairness)
-    shape = RowShape(rows, document.width, 2, Objective.REGRESSION, document.cid, sensitive)
-    if isinstance(label, ClassLabel):
-        shape = replace(shape, classes=len(label.classes), objective=Objective.CLASSIFICATION)
+    (outputs, objective), sensitive = outputs_of(document), columns_of(document.fairness)
+    shape = RowShape(rows, document.width, max(2, outputs), objective, document.cid, sensitive)
     return known, shape
 
 

@@ -20,6 +20,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.params import Params
 from p2p_aios.types.compute import JobId, JobKind, JobReceipt, SubmitJob, Submitters
 from p2p_aios.types.event import Code
+from p2p_aios.types.pretrained import AcceptedBases
 from p2p_aios.types.protection import Protection
 from p2p_aios.types.views import LISTING_MAX, PAGE_MAX, Natural
 from p2p_aios.units import Address, Amount, Height
@@ -47,6 +48,8 @@ class WorkerView:
     for other jobs."""
     protection: Annotated[Protection | None, Since(2)] = None
     """The least protection of its rows with which it trains. Null if it has not said."""
+    bases: Annotated[AcceptedBases | None, Since(2)] = None
+    """The pretrained models that it fine-tunes."""
 
 
 Workers = Annotated[tuple[WorkerView, ...], Size(0, LISTING_MAX)]
@@ -128,6 +131,7 @@ def view_worker(worker: Worker) -> WorkerView:
         speed=worker.speed,
         missed=worker.missed,
         protection=worker.protection,
+        bases=worker.bases,
     )
 
 

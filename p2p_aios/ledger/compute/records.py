@@ -12,6 +12,7 @@ from p2p_aios.ledger.schedule import Due, without_due
 from p2p_aios.ledger.table import Count, table
 from p2p_aios.types.compute import JobId, JobKind, JobReceipt, Speed, SubmitJob, Submitters
 from p2p_aios.types.event import Code
+from p2p_aios.types.pretrained import AcceptedBases
 from p2p_aios.types.protection import Protection
 from p2p_aios.units import Address, Amount, Height
 
@@ -51,6 +52,7 @@ class Worker:
     """How many standing jobs in a row it has not delivered."""
     protection: Annotated[Protection | None, Since(2)] = None
     """The least that it accepts, from `RegisterWorker`."""
+    bases: Annotated[AcceptedBases | None, Since(2)] = None
 
     @property
     def chance(self) -> int:

@@ -105,6 +105,7 @@ def register_worker(env: Environment, sender: Address, action: RegisterWorker) -
         speed=action.speed,
         missed=take_marks(state, MISSED_BEFORE, sender) if known is None else known.missed,
         protection=action.protection,
+        bases=action.bases,
     )
     state.put(WORKERS, sender, worker)
     hire(state)

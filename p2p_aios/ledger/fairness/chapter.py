@@ -42,7 +42,7 @@ from p2p_aios.ledger.schedule import Due, overdue, with_due, without_due
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import number_key
 from p2p_aios.types.fairness import are_sound, check_terms
-from p2p_aios.types.model import Objective, is_exact
+from p2p_aios.types.model import Objective, is_exact, pretrained_of
 from p2p_aios.types.model_records import ModelRecord, check_name
 from p2p_aios.types.standards import (
     AuditEnded,
@@ -92,6 +92,8 @@ def check_auditable(record: ModelRecord, spec: PublishStandard) -> None:
         why = "the chain names no features for it, so nobody can apply it to a table"
     elif not is_exact(record.model):
         why = "the decisions of a PyTorch module differ between machines"
+    elif pretrained_of(record.model) is not None:
+        why = "it needs a pretrained model, which not all of them have"
     elif record.model.objective is not spec.objective:
         why = f"the standard is for a {spec.objective.name.lower()}, and the model is none"
     else:

@@ -1,5 +1,5 @@
 """Version 2 of `learning`: features, recipes, regression, protection, named contributors, early
-ends, sensitive columns, policies and model records.
+ends, sensitive columns, policies, pretrained models and model records.
 
 Where a rule differs between the versions, it looks at `LearningTask.version`. A task pays for its
 model record with `TASK_WEIGHT`, which is far more than the record's bytes.
@@ -10,8 +10,9 @@ from typing import Any, Final
 
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.ledger import weights
-from p2p_aios.ledger.chapter import Rule, Situation, keep_state
+from p2p_aios.ledger.chapter import Rule, Situation, free_if, keep_state, on_state
 from p2p_aios.ledger.contracts.policies import weigh_policies
+from p2p_aios.ledger.learning.bases import STATEMENTS, accept_bases, check_acceptance, list_bases
 from p2p_aios.ledger.learning.cancelling import (
     cancel_task,
     check_cancel,
@@ -31,6 +32,7 @@ from p2p_aios.ledger.learning.records import TASKS, RoundPhase
 from p2p_aios.types.learning import CancelTask, DeclineSeat, SubmitTask
 from p2p_aios.types.learning_events import SeatDeclined
 from p2p_aios.types.model_records import ImportModel, ModelRecorded
+from p2p_aios.types.pretrained import AcceptBases
 from p2p_aios.units import Address
 
 ADDED_WEIGHT: Final = weights.RECORD
@@ -88,9 +90,15 @@ LEARNING_2: Final = replace(
             stores=lambda _, __: MODEL_BYTES,
             weight=weights.always(weights.LARGE_RECORD),
         ),
+        Rule(
+            AcceptBases,
+            accept_bases,
+            check=on_state(check_acceptance),
+            is_free=free_if(on_state(check_acceptance)),
+        ),
     ),
     events=(*LEARNING.events, SeatDeclined, ModelRecorded),
-    tables=(*LEARNING.tables, MODELS, MODEL_NAMES),
-    queries=(*LEARNING.queries, *MODEL_QUERIES),
+    tables=(*LEARNING.tables, MODELS, MODEL_NAMES, STATEMENTS),
+    queries=(*LEARNING.queries, *MODEL_QUERIES, list_bases),
     upgrade=keep_state,
 )

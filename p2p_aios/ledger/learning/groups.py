@@ -3,7 +3,7 @@
 from p2p_aios.errors import Invalid
 from p2p_aios.types.fairness import SEATS_MAX, check_terms, count_groups
 from p2p_aios.types.learning import SubmitTask
-from p2p_aios.types.model import ModelKind, Objective, count_classes, is_opaque
+from p2p_aios.types.model import ModelKind, Objective, count_classes, is_opaque, pretrained_of
 
 
 def check_fairness(task: SubmitTask) -> None:
@@ -11,6 +11,8 @@ def check_fairness(task: SubmitTask) -> None:
     terms, model, mitigation = task.fairness, task.model, task.plan.mitigation
     if terms is not None:
         check_terms(terms, model.objective is Objective.REGRESSION)
+        if model.objective is Objective.CHAT:
+            raise Invalid("groups_malformed", "a chat makes no decisions that groups could compare")
         if task.features is None:
             raise Invalid("groups_malformed", "a task with sensitive columns needs features")
         if task.seats > SEATS_MAX:
@@ -27,6 +29,8 @@ def check_fairness(task: SubmitTask) -> None:
         why = "the model does not have its positive class"
     elif len(mitigation.weights) not in (0, count_groups(terms.columns)):
         why = "reweighing needs weights for each group"
+    elif pretrained_of(model) is not None:
+        why = "the fine-tuning of a pretrained model has none"
     elif model.kind is ModelKind.TORCH:
         why = 'a PyTorch module needs kind = "recipe" for it'
     elif mitigation.penalty and is_opaque(model):

@@ -105,7 +105,7 @@ def check_examiners(state: State, spec: SubmitTask) -> tuple[RowOffer, ...]:
         if (
             shape.columns != inputs
             or shape.objective != spec.model.objective
-            or 0 < classes < shape.classes
+            or 1 < classes < shape.classes
         ):
             raise Invalid("rows_misfit", "the test rows do not fit the model of the task")
         if (shape.features, shape.sensitive) != (spec.features, columns_of(spec.fairness)):

@@ -6,6 +6,8 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.records import Worker
 from p2p_aios.types.compute import JobKind, Submitters
 from p2p_aios.types.learning import SubmitTask, is_plain_training
+from p2p_aios.types.model import pretrained_of
+from p2p_aios.types.pretrained import NO_BASES, AcceptedBases
 from p2p_aios.types.protection import Protection
 from p2p_aios.units import AIOS, Address, Amount
 
@@ -25,6 +27,9 @@ class SeatCandidate(Protocol):
     @property
     def protection(self) -> Protection | None: ...
 
+    @property
+    def bases(self) -> AcceptedBases | None: ...
+
 
 class Seating:
     """The terms of one task. A block may compare those of many tasks with all workers."""
@@ -33,6 +38,7 @@ class Seating:
         self._submitter = submitter
         self._protection = task.protection
         self._rows = {named.address: named.rows for named in task.contributors}
+        self._pretrained = pretrained_of(task.model)
         self._is_plain = is_plain_training(task)
 
     def obstacle(self, worker: SeatCandidate) -> str | None:
@@ -48,6 +54,8 @@ class Seating:
             return None if self._is_plain else "worker_outdated"
         if self._protection is not None and not self._protection.covers(worker.protection):
             return "protection_too_weak"
+        if self._pretrained is not None and not (worker.bases or NO_BASES).covers(self._pretrained):
+            return "base_not_allowed"
         return None
 
     def weight(self, worker: Worker) -> Amount:

@@ -63,24 +63,28 @@ class Calculator:
                 return
 
     async def ask(
-        self, request: WorkRequest, expected: type[A], inputs: Inputs | None = None
+        self,
+        request: WorkRequest,
+        expected: type[A],
+        inputs: Inputs | None = None,
+        timeout_s: float = CALL_S,
     ) -> Answered[A]:
         """As `Gateway.ask`, for a request that the gateway answers itself."""
         try:
-            return await self._ask_either(request, expected, inputs)
+            return await self._ask_either(request, expected, inputs, timeout_s)
         except Invalid as refusal:
             if refusal.has(Trait.UNFIT):
                 self.unscored.update([refusal.code])
             raise
 
     async def _ask_either(
-        self, request: WorkRequest, expected: type[A], inputs: Inputs | None
+        self, request: WorkRequest, expected: type[A], inputs: Inputs | None, timeout_s: float
     ) -> Answered[A]:
         if not self._ray.is_configured:
-            return await self._ask_local(request, expected, inputs)
-        deadline = trio.current_time() + CALL_S
+            return await self._ask_local(request, expected, inputs, timeout_s)
+        deadline = trio.current_time() + timeout_s
         try:
-            answered = await self._ray.ask(request, expected, inputs)
+            answered = await self._ray.ask(request, expected, inputs, timeout_s=timeout_s)
         except Unavailable as failure:
             # A blob that nobody serves, or work that takes too long, is no fault of Ray.
             is_hopeless = failure.has(Trait.UNSERVED) or trio.current_time() >= deadline
@@ -91,7 +95,7 @@ class Calculator:
             self._note_ray(None)
             return answered
         try:
-            return await self._ask_local(request, expected, inputs)
+            return await self._ask_local(request, expected, inputs, timeout_s)
         except Invalid as refusal:
             if not refusal.has(Trait.UNFIT):
                 raise
@@ -101,12 +105,12 @@ class Calculator:
             raise Unavailable("gateway_down", why) from None
 
     async def _ask_local(
-        self, request: WorkRequest, expected: type[A], inputs: Inputs | None
+        self, request: WorkRequest, expected: type[A], inputs: Inputs | None, timeout_s: float
     ) -> Answered[A]:
         self._needed.set()
         with trio.move_on_after(CALL_S if self.local.is_configured else 0):
             await self.local.wait_up()
-        return await self.local.ask(request, expected, inputs)
+        return await self.local.ask(request, expected, inputs, timeout_s=timeout_s)
 
     def _note_ray(self, failure: Unavailable | None) -> None:
         """Log each change once."""

@@ -37,6 +37,7 @@ from p2p_aios.node.work.gateway import Gateway
 from p2p_aios.types.audit import ReportOutput
 from p2p_aios.types.compute import JobId
 from p2p_aios.types.learning import Round, RoundResult, TaskId
+from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
 from p2p_aios.types.standards import AuditId, ReportAudit
 from p2p_aios.units import Address, Hash
 
@@ -123,6 +124,7 @@ class Tools:
     findings: SealedResults[AuditId, ReportAudit]
     modules: tuple[str, ...]
     """PyTorch modules that the operator allows."""
+    bases: AllowedBases = NONE_ALLOWED
 
 
 def make_tools(
@@ -133,6 +135,7 @@ def make_tools(
     gateway: Gateway | None,
     modules: tuple[str, ...] = (),
     calculator: Calculator | None = None,
+    bases: AllowedBases = NONE_ALLOWED,
 ) -> Tools:
     """`gateway`: None for a node without Ray. `calculator`: by default, it uses only `gateway`."""
     gateway = gateway or Gateway(None)
@@ -150,6 +153,7 @@ def make_tools(
         SealedResults(),
         SealedResults(),
         modules,
+        bases,
     )
 
 

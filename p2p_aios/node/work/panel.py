@@ -11,7 +11,7 @@ from p2p_aios.ledger.learning.panel import panel_weights
 from p2p_aios.ledger.learning.records import LearningRound, LearningTask, RoundPhase
 from p2p_aios.ledger.lookup import read_round
 from p2p_aios.ledger.state import State, StateReader
-from p2p_aios.node.work.gateway import Inputs
+from p2p_aios.node.work.gateway import CALL_S, Inputs
 from p2p_aios.node.work.kinds import DutyKind, Seen, Tools, seal_salt
 from p2p_aios.node.work.learning import OPEN_ROUNDS, read_both
 from p2p_aios.node.work.revealed import fetch_revealed, find_blob, find_blobs
@@ -37,7 +37,7 @@ from p2p_aios.types.learning_work import (
     inspected_blobs,
     judged_blobs,
 )
-from p2p_aios.types.model import DOCUMENT_BYTES_MAX
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX, pretrained_of
 from p2p_aios.types.workload import (
     compared_rounds,
     inspection_work,
@@ -188,12 +188,17 @@ async def _judge(tools: Tools, duty: SealDuty | AttestDuty) -> RoundResult:
             )
         return unfit
     request = replace(await _make_request(tools, task, round_), modules=tools.modules)
+    timeout_s = CALL_S
+    if pretrained_of(spec.model) is not None:
+        # It may take minutes, and begin with a download. A second try would only run beside it.
+        request = replace(request, bases=tools.bases)
+        timeout_s += 2 * spec.attest_blocks * tools.chain.params.block_interval_ms / 1000
     models = [cid for cid in judged_blobs(request) if cid not in (*request.shards, *documents)]
     await tools.blobs.keep(models, limit)
     try:
         async with tools.slots.take(task.submitter, round_work(spec)):
             inputs = Inputs(judged_blobs(request), tools.blobs.fetch)
-            judged = await tools.calculator.ask(request, Judged, inputs)
+            judged = await tools.calculator.ask(request, Judged, inputs, timeout_s)
     except Invalid as fault:
         if not fault.has(Trait.UNFIT):
             raise

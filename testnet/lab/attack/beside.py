@@ -19,7 +19,8 @@ from compute.exact.quantize import Int32s
 from compute.models.initial import initial_parameters
 from testnet.folder.digits import MODEL
 from testnet.lab.attack.byzfl import PACKAGES, RULES, Byzfl
-from testnet.lab.attack.roster import accuracy_of, identities_of
+from testnet.lab.attack.roster import identities_of
+from testnet.lab.attack.subject import digits
 from testnet.lab.attack.trial import Trial, aggregation_of
 from testnet.lab.attack.updates import Combine, combine_as_panel, make_updates
 from testnet.lab.bench.environments import make_environment
@@ -28,7 +29,7 @@ from testnet.lab.strategies.view import PublishedRound
 
 TrialAccuracies = dict[Trial, float]
 """0 to 1."""
-_MODULES: Final = ("beside.py", "byzfl.py", "roster.py", "trial.py", "updates.py")
+_MODULES: Final = ("beside.py", "byzfl.py", "roster.py", "subject.py", "trial.py", "updates.py")
 """The results depend on these modules of this folder, and on some packages."""
 
 
@@ -82,4 +83,4 @@ def train(trial: Trial, combine: Combine) -> float:
         settled = next_model(model, combine(model, updates))
         history.append(PublishedRound(model, settled, tuple(updates), ()))
         model = settled
-    return accuracy_of(model)
+    return digits().accuracy_of(model)

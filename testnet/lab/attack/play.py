@@ -5,6 +5,7 @@ missing. Every update is committed, revealed, inspected and judged as on any oth
 """
 
 from collections.abc import Mapping, Sequence
+from dataclasses import replace
 from functools import partial
 
 import numpy as np
@@ -13,6 +14,7 @@ from compute.exact.parameters import Format, ParameterBlob, read_model, write_pa
 from compute.exact.quantize import Int32s
 from compute.exact.shard import make_shard, write_shard
 from compute.models.initial import initial_parameters
+from compute.models.permission import allowing
 from compute.verify.judge import inspect, judge
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
@@ -31,19 +33,21 @@ from p2p_aios.types.aggregation import updates_needed
 from p2p_aios.types.compute import JobKind, RegisterWorker
 from p2p_aios.types.learning import SubmitTask, TaskId, Verdict
 from p2p_aios.types.learning_work import InspectRound
+from p2p_aios.types.model import pretrained_of
+from p2p_aios.types.pretrained import AcceptedBases
+from p2p_aios.types.protection import NO_PROTECTION
 from p2p_aios.units import Cid
-from testnet.folder.digits import BOND, BUDGET, MODEL, UPDATE_LIMIT, WINDOW_BLOCKS
+from testnet.folder.digits import BOND, BUDGET, WINDOW_BLOCKS
 from testnet.lab.attack.roster import (
     SUBMITTER,
     VALIDATOR,
     Participant,
-    accuracy_of,
     genesis_of,
     identities_of,
-    load_rows,
 )
+from testnet.lab.attack.subject import subject_of
 from testnet.lab.attack.trial import ABSENT, Trial, TrialResult, aggregation_of
-from testnet.lab.attack.updates import PLAN, Update, combine_as_panel, make_updates
+from testnet.lab.attack.updates import Update, combine_as_panel, make_updates
 from testnet.lab.strategies.view import PublishedRound
 
 
@@ -55,11 +59,12 @@ async def play(trial: Trial) -> TrialResult:
     """
     identities = identities_of(trial)
     async with open_solo(genesis_of(identities), VALIDATOR, Solo) as solo:
-        game = _Game(trial, identities, solo)
-        await game.begin()
-        for number in range(trial.rounds):
-            await game.play_round(number)
-        return game.result()
+        with allowing((), subject_of(trial).documents, bases=None):
+            game = _Game(trial, identities, solo)
+            await game.begin()
+            for number in range(trial.rounds):
+                await game.play_round(number)
+            return game.result()
 
 
 class _Game:
@@ -70,7 +75,8 @@ class _Game:
         self._identities = identities
         self._places = {each.key.address: place for place, each in enumerate(identities)}
         self._solo = solo
-        self._blobs: dict[Cid, bytes] = {}
+        self._subject = subject_of(trial)
+        self._blobs = {cid_of(blob): blob for blob in self._subject.documents}
         """Models, updates and test rows, as nodes would serve them."""
         self._history: list[PublishedRound] = []
         self._incomes = [0] * len(identities)
@@ -81,11 +87,11 @@ class _Game:
 
     async def begin(self) -> None:
         """Register all workers, and submit the task."""
+        offer = RegisterWorker(VALIDATOR.address, 1, (JobKind.TRAIN,), BOND)
+        if (base := pretrained_of(self._spec.model)) is not None:
+            offer = replace(offer, protection=NO_PROTECTION, bases=AcceptedBases((base.id,)))
         await self._solo.act(
-            *(
-                (each.key, RegisterWorker(VALIDATOR.address, 1, (JobKind.TRAIN,), each.bond))
-                for each in self._identities
-            )
+            *((one.key, replace(offer, bond=one.bond)) for one in self._identities)
         )
         (self._task,) = await self._solo.act((SUBMITTER, self._spec))
 
@@ -94,7 +100,7 @@ class _Game:
         opened = await open_round(solo, self._task, number)
         base = read_model(self._blobs[opened.base], spec.model)
         seated = [self._places[seat.worker] for seat in opened.seats]
-        combine = partial(combine_as_panel, spec.aggregation)
+        combine = partial(combine_as_panel, spec.aggregation, subject=self._subject)
         updates = make_updates(self._trial, self._identities, seated, base, self._history, combine)
         cids = {place: self._keep(_write(update)) for place, update in updates.items()}
         await submit_updates(
@@ -114,7 +120,7 @@ class _Game:
             if not identity.is_hostile
         ]
         return TrialResult(
-            accuracy=accuracy_of(self._history[-1].model),
+            accuracy=self._subject.accuracy_of(self._history[-1].model),
             honest_income=sum(honest) // self._trial.honest,
             hostile_income=(sum(self._incomes) - sum(honest)) // max(1, self._trial.hostile),
             refused=self._refused,
@@ -153,19 +159,19 @@ class _Game:
         self._history.append(PublishedRound(base, model, tuple(shown), tuple(impacts)))
 
     def _make_task(self) -> SubmitTask:
-        trial = self._trial
-        test = load_rows().panel
+        trial, subject = self._trial, self._subject
+        test = subject.panel
         seats = trial.honest + (0 if trial.attack == ABSENT else trial.hostile)
         aggregation = aggregation_of(trial.rule, trial.hostile)
-        base = initial_parameters(MODEL, trial.seed.to_bytes(8, "big"))
+        base = initial_parameters(subject.model, trial.seed.to_bytes(8, "big"))
         return SubmitTask(
-            model=MODEL,
+            model=subject.model,
             base=self._keep(write_parameters(base)),
-            plan=PLAN,
+            plan=subject.plan,
             aggregation=aggregation,
             test_shard=self._keep(write_shard(make_shard(test.x, test.y))),
             test_rows=len(test.y),
-            update_limit=UPDATE_LIMIT,
+            update_limit=subject.update_limit,
             rounds=trial.rounds,
             seats=seats,
             # All attackers may be refused. The honest updates must still make a model.
@@ -175,6 +181,7 @@ class _Game:
             attest_blocks=WINDOW_BLOCKS,
             budget=BUDGET,
             bond=BOND,
+            features=subject.features,
         )
 
     def _read_round(self, number: int) -> LearningRound:

@@ -1,26 +1,21 @@
 """Who takes part in a trial: honest contributors, and the identities of attackers."""
 
 from dataclasses import dataclass, replace
-from functools import cache
 from hashlib import sha256
 from typing import Final
 
 import numpy as np
 import numpy.typing as npt
 
-from compute.exact.quantize import Int32s
-from compute.exact.shard import make_shard
-from compute.models.evaluate import evaluate
-from compute.models.local_data import LocalData
+from compute.models.local_data import Labels, LocalData
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid
 from p2p_aios.node.genesis import ValidatorKeys, make_genesis
 from p2p_aios.params import PRESETS
 from p2p_aios.types.genesis import Genesis
 from p2p_aios.units import AIOS, Amount, Millis
-from testnet.data.digits import load_digits_split
 from testnet.data.partition import dirichlet_split, similarity_split
-from testnet.folder.digits import MODEL
+from testnet.lab.attack.subject import subject_of
 from testnet.lab.attack.trial import ABSENT, Trial, attack_of
 from testnet.lab.strategies.catalogue import SPLIT
 
@@ -29,7 +24,6 @@ CAPITAL: Final = Amount(SPLIT * PARAMS.worker_bond_min)
 """Bond of a contributor. It is enough for several identities."""
 FUNDS: Final = Amount(1_000 * AIOS)
 """For bonds and fees. Only `CAPITAL` counts as capital."""
-PANEL_ROWS: Final = 240
 BEGINNING: Final = Millis(1_700_000_000_000)
 
 
@@ -57,9 +51,9 @@ SUBMITTER: Final = key_of("submitter")
 def identities_of(trial: Trial) -> tuple[Participant, ...]:
     """All workers of a trial, the honest ones first. Raises Invalid(`spread_malformed`)."""
     attack = attack_of(trial)
-    train = load_rows().train
+    train = subject_of(trial).train
     found = []
-    for owner, rows in enumerate(_split(trial.spread, trial.honest + trial.hostile, trial.seed)):
+    for owner, rows in enumerate(_split(train.y, trial)):
         is_hostile = owner >= trial.honest
         if is_hostile and trial.attack == ABSENT:
             break
@@ -86,40 +80,8 @@ def genesis_of(identities: tuple[Participant, ...]) -> Genesis:
     return replace(make_genesis("attack", PARAMS, (keys,), balances), timestamp_ms=BEGINNING)
 
 
-@dataclass(frozen=True, slots=True)
-class Rows:
-    """The handwritten digits of all trials."""
-
-    train: LocalData
-    """Divided among the contributors."""
-    panel: LocalData
-    """The test rows of the task. The panel uses them, and some attackers have them."""
-    unseen: LocalData
-    """For the accuracy of a trial. No contributor and no panel member uses them. A panel leaves out
-    updates that harm the model on its own rows. So the model fits these a little too well."""
-
-
-@cache
-def load_rows() -> Rows:
-    """Only the first call in a process reads them from disk."""
-    known, unseen = load_digits_split()
-    panel, train = (
-        LocalData(known.x[part], known.y[part])
-        for part in (slice(PANEL_ROWS), slice(PANEL_ROWS, None))
-    )
-    return Rows(train, panel, unseen)
-
-
-def accuracy_of(model: Int32s) -> float:
-    """Share of the unseen rows with the right class, 0 to 1."""
-    unseen = load_rows().unseen
-    score = evaluate(MODEL, model, make_shard(unseen.x, unseen.y))
-    return score.correct / score.rows
-
-
-@cache
-def _split(spread: str, parts: int, seed: int) -> list[npt.NDArray[np.int64]]:
-    labels = load_rows().train.y
+def _split(labels: Labels, trial: Trial) -> list[npt.NDArray[np.int64]]:
+    spread, parts, seed = trial.spread, trial.honest + trial.hostile, trial.seed
     kind, _, value = spread.partition(":")
     try:
         strength = float(value)

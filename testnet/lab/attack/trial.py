@@ -49,6 +49,15 @@ class Trial:
     """How the rows are divided: `dirichlet:ALPHA`, or `gamma:SHARE` of rows divided at random."""
     rounds: int = 10
     seed: int = 0
+    base: str = ""
+    """A pretrained encoder that learns from the texts in `table`. Empty: the task is digits."""
+    table: str = ""
+    test: str = ""
+    """Empty: rows of `table` are held back."""
+    label: str = ""
+    text: str = ""
+    content: str = ""
+    """A hash of base and tables, so that no result is kept for other ones."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -1,6 +1,7 @@
 """Makes the updates of a round: honest ones by training, hostile ones by the trial's attack."""
 
 from collections.abc import Callable, Sequence
+from dataclasses import replace
 from functools import cache, partial
 from typing import Final
 
@@ -9,25 +10,21 @@ import numpy as np
 from compute.exact.quantize import Float32s, Int32s
 from compute.exact.shard import make_shard
 from compute.models.local_data import LocalData
-from compute.privacy.dp_sgd import DpSgd
-from compute.training.local import train_update
+from compute.training.local import plan_of_round, train_update
 from compute.valuation.screening import RoundUpdates, combine_updates
 from p2p_aios.types.aggregation import Aggregation
 from p2p_aios.types.model import TrainingPlan
 from p2p_aios.units import ZERO_HASH
-from testnet.folder.digits import MODEL, UPDATE_LIMIT
-from testnet.lab.attack.roster import Participant, load_rows
+from testnet.lab.attack.roster import Participant
+from testnet.lab.attack.subject import Subject, digits, subject_of
 from testnet.lab.attack.trial import Trial, attack_of
 from testnet.lab.strategies.poison import JointView
 from testnet.lab.strategies.view import AttackerView, PublishedRound
 
-PLAN: Final = TrainingPlan(epochs=2, batch=32, learning_rate=200_000_000)
-"""Few and large steps. They take half as long as those of the demo, with equal accuracy."""
 Update = Int32s | Float32s
 """Int32 with 24 fractional bits. An attacker may also send float32."""
 Combine = Callable[[Int32s, Int32s], Int32s]
 """Makes one update, (d,), from a base model, (d,), and the updates of a round, (n, d)."""
-DP_SGD: Final = DpSgd()
 NOISE_POOL: Final = 1 << 20
 """Number of random numbers that a process draws for the noise of all contributors. New ones for
 each step would take as long as the training itself."""
@@ -46,13 +43,13 @@ def make_updates(
     history: the rounds before this one. Their updates are in the order of `identities`. combine:
     how the round combines its updates. Some attackers try it before they choose theirs.
     """
-    attack = attack_of(trial)
-    test = load_rows().panel
+    attack, subject = attack_of(trial), subject_of(trial)
+    test, plan = subject.panel, plan_of_round(subject.plan, len(history), trial.rounds)
     updates: dict[int, Update] = {}
     honest: list[Int32s] = []
     for place in sorted(seated):
         random = np.random.default_rng((trial.seed, len(history), place))
-        learn = partial(_train, base, random)
+        learn = partial(_train, subject, plan, base, random)
         identity = identities[place]
         if not identity.is_hostile:
             honest.append(learn(identity.data))
@@ -72,25 +69,30 @@ def make_updates(
             copies = np.tile(update, (len(hostile), 1))
             return combine(base, np.concatenate([stacked, copies]))
 
-        joint = attack.together(JointView(stacked, first, UPDATE_LIMIT, try_out, random))
+        joint = attack.together(JointView(stacked, first, subject.update_limit, try_out, random))
         updates |= dict.fromkeys(hostile, joint)
     return _tell_apart(updates)
 
 
-def combine_as_panel(aggregation: Aggregation, base: Int32s, updates: Int32s) -> Int32s:
+def combine_as_panel(
+    aggregation: Aggregation, base: Int32s, updates: Int32s, subject: Subject | None = None
+) -> Int32s:
     """What the panel of a task makes of these updates, if all seats have equal weights."""
-    test = load_rows().panel
-    given = RoundUpdates(aggregation, MODEL, base, updates, (1,) * len(updates), ZERO_HASH)
+    subject = subject or digits()
+    test = subject.panel
+    given = RoundUpdates(aggregation, subject.model, base, updates, (1,) * len(updates), ZERO_HASH)
     return combine_updates(given, [make_shard(test.x, test.y)]).combined.delta
 
 
-def _train(base: Int32s, random: np.random.Generator, data: LocalData) -> Int32s:
+def _train(
+    subject: Subject, plan: TrainingPlan, base: Int32s, random: np.random.Generator, data: LocalData
+) -> Int32s:
     def normals(count: int) -> Float32s:
         start = random.integers(NOISE_POOL - count)
         return _noise()[start : start + count]
 
-    dp_sgd = DpSgd(DP_SGD.clip, DP_SGD.noise, normals)
-    return train_update(MODEL, PLAN, base, data, random.bytes(32), dp_sgd)
+    dp_sgd = subject.dp_sgd and replace(subject.dp_sgd, normals=normals)
+    return train_update(subject.model, plan, base, data, random.bytes(32), dp_sgd)
 
 
 @cache

@@ -12,7 +12,10 @@ import { figureOf, headlineOf, isRegression, metricOf, resultOf } from "./metric
 const PHASES = ["commit", "reveal", "inspect", "seal", "attest", "settled"];
 const SPARK_ROUNDS = 100;
 
-export const shapeOf = (model) => `${model.kind.toUpperCase()} ${model.layers?.join("–") ?? ""}`;
+export function shapeOf({ kind, layers, recipe }) {
+  if (recipe?.pretrained) return `Fine-tuned ${recipe.pretrained.name.split("@")[0] || "transformer"}`;
+  return `${kind.toUpperCase()} ${layers?.join("–") ?? ""}`;
+}
 
 export const nameOf = ({ name, model }) => name || shapeOf(model);
 

@@ -6,7 +6,7 @@ import { useModule } from "../../frame/reading.js";
 import { html } from "../../frame/view.js";
 
 const METRIC_ONE = 1e6;
-const TITLES = new Map([["accuracy", "Accuracy"], ["auc", "AUC"], ["f1", "F1"], ["rmse", "RMSE"], ["r2", "R²"]]);
+const TITLES = new Map([["accuracy", "Accuracy"], ["auc", "AUC"], ["f1", "F1"], ["rmse", "RMSE"], ["r2", "R²"], ["loss", "Loss"]]);
 
 export const isRegression = (model) => model.objective === "regression";
 

@@ -9,7 +9,7 @@ import { Promotions } from "../dao/channels.js";
 import { ModelFairness } from "../fairness/report.js";
 import { ModelVerdicts } from "../fairness/verdicts.js";
 import { shapeOf } from "./learning.js";
-import { isRegression, Metrics, Progress, resultOf } from "./metrics.js";
+import { Metrics, Progress, resultOf } from "./metrics.js";
 
 const ROWS = 25;
 const ROUNDS_SHOWN = 100;
@@ -61,7 +61,7 @@ const Model = ({ record, isWrong }) => html`
     <${Card} title="Where it comes from">
       <${Fields} rows=${[
         ["Owner", html`<${Id} page="account" id=${record.owner} />`],
-        ["Model", `${shapeOf(record.model)}, for ${isRegression(record.model) ? "regression" : "classification"}`],
+        ["Model", `${shapeOf(record.model)}, for ${record.model.objective ?? "classification"}`],
         ["Task", record.task && html`<${Id} page="task" id=${record.task} />`],
         ["Started from", record.parent && html`<${ModelLineage} number=${record.parent} />`],
         ["Recorded in block", html`<${Height} height=${record.height} />`],

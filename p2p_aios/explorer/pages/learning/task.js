@@ -10,7 +10,7 @@ import { DatasetName } from "../data/documents.js";
 import { GapsByRound, mitigationOf, selectionOf } from "../fairness/report.js";
 import { Groups } from "../fairness/standards.js";
 import { nameOf, Phases, roundsDone, scoredOf, shapeOf } from "./learning.js";
-import { figureOf, headlineOf, isRegression, Metrics, Progress, titleOf } from "./metrics.js";
+import { figureOf, headlineOf, Metrics, Progress, titleOf } from "./metrics.js";
 import { ModelLineage } from "./models.js";
 import { outcomeOf, Refusal } from "./reasons.js";
 import { total } from "./round.js";
@@ -99,7 +99,7 @@ function protectionOf({ protection, plan, rounds }) {
 const Terms = ({ task: { specification: asked, submitter, model } }) => html`
   <${Fields} rows=${[
     ["Submitted by", html`<${Id} page="account" id=${submitter} />`],
-    ["Model", `${shapeOf(asked.model)}, for ${isRegression(asked.model) ? "regression" : "classification"}`],
+    ["Model", `${shapeOf(asked.model)}, for ${asked.model.objective ?? "classification"}`],
     ["Starts from", asked.parent && html`<${ModelLineage} number=${asked.parent} />`],
     ["Features", asked.features && html`<${Plain} id=${asked.features} />`],
     ["Groups", asked.fairness && html`<${Groups} terms=${asked.fairness} />`],

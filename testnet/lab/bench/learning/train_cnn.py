@@ -9,7 +9,7 @@ from dataclasses import dataclass
 from pathlib import Path
 from statistics import median
 from time import process_time
-from typing import Any, Final
+from typing import Any, Final, cast
 
 import numpy as np
 import torch
@@ -22,6 +22,7 @@ from compute.models.initial import initial_parameters
 from compute.models.local_data import LocalData
 from compute.models.permission import allowing
 from compute.models.pytorch.instance import load_parameters
+from compute.models.pytorch.state import ModuleRecipe
 from compute.models.recipe import decode_recipe, module_recipe
 from compute.training.local import train_update
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION
@@ -58,7 +59,7 @@ def measure_cnn(mnist: Path) -> CnnFigures:
     seconds, plain_seconds = list[float](), list[float]()
     with allowing([MODULE], [recipe]), torch.random.fork_rng(devices=[]):
         model, plain = initial_parameters(spec, b"bench"), small_cnn()
-        load_parameters(decode_recipe(recipe), plain, model)
+        load_parameters(cast(ModuleRecipe, decode_recipe(recipe)), plain, model)
         torch.manual_seed(0)
         for number in range(ROUNDS):
             updates, states = [], []

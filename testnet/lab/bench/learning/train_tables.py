@@ -21,6 +21,7 @@ from compute.features.document import (
     Feature,
     FeaturesDocument,
     NumberFeature,
+    NumberLabel,
 )
 from compute.features.transform import transform, transform_labelled
 from compute.models.local_data import LocalData
@@ -78,7 +79,7 @@ def _pixels(images: LocalData) -> pa.Table:
 def score_model(model: TrainedModel, unseen: pa.Table) -> dict[str, float]:
     """The accuracy or the RMSE. All rows must have a label."""
     label = model.features.label
-    if isinstance(label, ClassLabel):
+    if not isinstance(label, NumberLabel):
         answers = model.predict_proba(unseen).argmax(axis=1)
     else:
         answers = (model.predict(unseen) - float(label.center)) / float(label.scale)
@@ -116,7 +117,7 @@ def _score(
 ) -> dict[str, float]:
     """answers: numbers of classes, or scaled labels."""
     truth, label = transform_labelled(features, rows).y, features.label
-    if isinstance(label, ClassLabel):
+    if not isinstance(label, NumberLabel):
         return {"accuracy_percent": 100 * float(np.mean(answers == truth))}
     return {"rmse": float(label.scale) * float(np.sqrt(np.mean((answers - truth) ** 2)))}
 

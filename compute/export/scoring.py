@@ -1,0 +1,76 @@
+"""The score of a trained model on a whole table, calculated as a panel does it."""
+
+from collections.abc import Callable
+from dataclasses import dataclass
+from fractions import Fraction
+from pathlib import Path
+from typing import Any, Final
+
+from compute.exact.shard import make_shard
+from compute.export.descriptions import mean_loss, metric_values, metrics_text
+from compute.export.manifest import CARD_FILE
+from compute.export.model import TrainedModel, as_table
+from compute.features.document import NumberLabel
+from compute.features.transform import describe_cut, transform_labelled
+from compute.models.metrics import score_model
+from p2p_aios.codec import schema
+from p2p_aios.types.learning import ModelMetrics, Score
+from p2p_aios.types.workload import evaluation_work, frozen_work
+
+_SECTION: Final = """
+## On all test rows
+
+The best weights have {scored.text}. Exactly: {scored.exactly}.
+The chain does not prove this. `aios model score FOLDER TABLE` repeats it with the same rows.
+"""
+PART_WORK: Final = 1 << 31
+"""Rows are scored some seconds at a time. The result does not depend on it."""
+
+
+@dataclass(frozen=True, slots=True)
+class TableScore:
+    score: Score
+    """The same integers on every machine, unless the model is a PyTorch module."""
+    metrics: ModelMetrics
+    notes: tuple[str, ...]
+    """About rows that were left out or cut."""
+
+    @property
+    def text(self) -> str:
+        others = tuple(metric for metric in self.metrics if metric.name != "loss")
+        return f"{metrics_text(others)}, loss {mean_loss(self.score):.4g}"
+
+    @property
+    def exactly(self) -> str:
+        score = self.score
+        return f"{score.correct:,} of {score.rows:,} rows right, sum of losses {score.loss} / 2^24"
+
+    @property
+    def figures(self) -> dict[str, Any]:
+        """For JSON."""
+        metrics = metric_values(self.metrics) | {"loss": mean_loss(self.score)}
+        return {"metrics": metrics, "score": schema.to_json(self.score)}
+
+
+def add_score(folder: Path, scored: TableScore) -> None:
+    """Add the score on all test rows to the card of a model folder. Raises OSError."""
+    with (folder / CARD_FILE).open("a", encoding="utf-8") as card:
+        card.write(_SECTION.format(scored=scored))
+
+
+def score_table(
+    model: TrainedModel, rows: Any, on_progress: Callable[[float], None] = lambda _: None
+) -> TableScore:
+    """rows: as `TrainedModel` takes them, with the label. Raises as `transform_labelled`."""
+    features, spec = model.features, model.family.spec
+    labelled = transform_labelled(features, as_table(rows))
+    shard, label = make_shard(labelled.x, labelled.y), features.label
+    step = max(1, PART_WORK // (evaluation_work(spec, 1) + frozen_work(spec, 1)))
+    parts = [shard.select(slice(at, at + step)) for at in range(0, len(shard.labels), step)]
+    scale = Fraction(label.scale if isinstance(label, NumberLabel) else 1)
+    with model.family.allowed():
+        score, metrics = score_model(spec, model.parameters, parts, scale, on_progress)
+    notes = describe_cut(features, labelled.x)
+    if labelled.unlabelled:
+        notes.append(f"rows without a label or an answer are left out: {labelled.unlabelled:,}")
+    return TableScore(score, metrics, tuple(notes))

@@ -1,0 +1,40 @@
+"""Whether a features document and a model belong together."""
+
+from compute.features.document import (
+    AnswerLabel,
+    ClassLabel,
+    FeaturesDocument,
+    NumberLabel,
+    tokens_of,
+)
+from p2p_aios.errors import Invalid
+from p2p_aios.types.model import ModelSpec, Objective, count_classes, pretrained_of
+
+
+def check_features_fit(features: FeaturesDocument, model: ModelSpec) -> None:
+    """Raises Invalid(`features_misfit`) unless the model has their inputs and outputs."""
+    tokens, is_chat = tokens_of(features), isinstance(features.label, AnswerLabel)
+    if (tokens and tokens.base, is_chat) != (
+        pretrained_of(model),
+        model.objective is Objective.CHAT,
+    ):
+        raise Invalid("features_misfit", "the features and the model differ in their base")
+    if features.width != model.layers[0]:
+        raise Invalid(
+            "features_misfit",
+            f"the features give {features.width} inputs, but the first of the model's layers is "
+            f"{model.layers[0]}",
+        )
+    label, outputs = features.label, count_classes(model)
+    if isinstance(label, ClassLabel) and len(label.classes) != outputs:
+        raise Invalid(
+            "features_misfit",
+            f"the label {label.name!r} has {len(label.classes)} classes, but the model "
+            + (f"has {outputs}" if outputs else "is a regression"),
+        )
+    if isinstance(label, NumberLabel) and outputs:
+        raise Invalid(
+            "features_misfit",
+            f"the label {label.name!r} is a number, but the model chooses among {outputs} classes; "
+            "make the features with `aios learn features --goal classification`",
+        )

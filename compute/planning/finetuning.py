@@ -1,0 +1,235 @@
+"""The features, the model and the training of a task with a pretrained base.
+
+docs/how-to/fine-tune.md has what these choices reach.
+"""
+
+import math
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Final
+
+import numpy as np
+import pyarrow as pa
+
+from compute.exact import transformer
+from compute.exact.quantize import Float32s, quantize
+from compute.exact.shard import Shard
+from compute.exact.token_rows import write_token_row
+from compute.features.cells import tidy, value_key
+from compute.features.columns import TableColumns
+from compute.features.document import (
+    VERSION,
+    AnswerLabel,
+    FeatureLabel,
+    FeaturesDocument,
+    TokenFeature,
+    decode_features,
+    encode_features,
+    outputs_of,
+    tokens_of,
+)
+from compute.features.fit import CLIP, MISSING, FitChoices, FittedFeatures, fit_label
+from compute.features.groups import fit_terms
+from compute.features.transform import transform
+from compute.models.lora.recipe import LoraRecipe, adapted_maps
+from compute.models.lora.scoring import count_work
+from compute.models.recipe import decode_recipe, encode_recipe, lora_spec
+from compute.planning.protection import ProtectionWish
+from compute.planning.split import spread_over
+from compute.planning.wishes import TaskWishes, wrong_wish
+from compute.pretrained.bases import find_base, open_base
+from compute.pretrained.config import read_settings
+from compute.pretrained.files import Pretrained
+from compute.privacy.consent import PASSES_MAX, STEPS_MIN
+from p2p_aios.errors import Invalid, require
+from p2p_aios.tables.names import column_key, listed, quoted
+from p2p_aios.types.fairness import columns_of
+from p2p_aios.types.model import ModelSpec, Objective, check_model
+from p2p_aios.types.workload import (
+    EVALUATION_WORK_MAX,
+    TRANSFORMER_WORK_MAX,
+    evaluation_work,
+    frozen_work,
+)
+from p2p_aios.units import ZERO_HASH
+
+ROUND_ROWS: Final = 180
+ROUND_ROWS_MIN: Final = 32
+"""Test rows of a round. With a large model there are fewer, so that it takes about a minute."""
+TOKENS_MIN: Final = 128
+TOKENS_MAX: Final = 1024
+"""Between these, a row holds the longest text of the sample."""
+MEASURED_ROWS: Final = 2000
+ENCODER_LORA: Final = (1, 32)
+DECODER_LORA: Final = (4, 8)
+"""Layers and rank."""
+ALPHA_BY_RANK: Final = 2
+ROUND_STEPS: Final = 40
+"""A small table is used several times in a round, to take so many steps."""
+
+
+def fit_tokens(
+    sample: pa.Table, label: str, wishes: TaskWishes, choices: FitChoices
+) -> FittedFeatures:
+    """Raises Invalid: `wish_malformed`, and as `open_base`, `fit_label` and `transform`."""
+    pretrained, columns = open_base(require(wishes.base, "it has a base")), TableColumns(sample)
+    sizes = pretrained.architecture
+    missing = {value_key(text): tidy(text) for text in (*MISSING, *choices.missing) if tidy(text)}
+    columns.require([label])
+    name, terms = tidy(columns.spelling(label) or label), None
+    target: FeatureLabel = AnswerLabel(name)
+    if not sizes.is_decoder:
+        target, name = (
+            fit_label(sample, label, choices.goal, missing),
+            _text_of(sample, label, wishes),
+        )
+        if choices.groups:
+            rows_min = choices.category_rows_min
+            terms = fit_terms(columns, choices.groups, target, choices.positive, missing, rows_min)
+    elif wishes.goal or wishes.groups or column_key(wishes.text or label) != column_key(label):
+        raise wrong_wish("base", "names a model for chats: leave out --goal, --group and --text")
+    if (wishes.max_tokens or 0) > sizes.context:
+        raise wrong_wish("max_tokens", f"can be at most {sizes.context} for this base")
+    length = wishes.max_tokens or min(TOKENS_MAX, sizes.context)
+    feature = TokenFeature(name, pretrained.base, length, sizes.is_decoder)
+    document = FeaturesDocument(VERSION, target, (feature,), (*missing.values(),), CLIP, terms)
+    if wishes.max_tokens is None:
+        length = min(length, max(TOKENS_MIN, 1 << (_longest(document, sample) - 1).bit_length()))
+        document = replace(document, features=(replace(feature, length=length),))
+    used = {column_key(column.name) for column in (target, feature, *columns_of(terms))}
+    left_out = [tidy(name) for name in sample.column_names if column_key(name) not in used]
+    why = "a pretrained model reads one column"
+    return FittedFeatures(decode_features(encode_features(document)), dict.fromkeys(left_out, why))
+
+
+def make_lora(
+    features: FeaturesDocument, layers: int | None, rank: int | None
+) -> tuple[ModelSpec, bytes]:
+    """The model, priced for the longest rows, and its recipe.
+
+    Raises Invalid: `wish_malformed`, `model_too_large`, and as `find_base`.
+    """
+    feature = require(tokens_of(features), "these features have tokens")
+    pretrained = find_base(feature.base)
+    sizes, (outputs, objective) = pretrained.architecture, outputs_of(features)
+    usual_layers, usual_rank = DECODER_LORA if sizes.is_decoder else ENCODER_LORA
+    layers = min(usual_layers, sizes.layers) if layers is None else layers
+    if not sizes.is_decoder <= layers <= sizes.layers:
+        raise wrong_wish("lora_layers", f"must be {sizes.is_decoder:d} to {sizes.layers} here")
+    rank = rank or usual_rank
+    recipe = LoraRecipe(
+        base=feature.base,
+        model_type=_type_of(pretrained),
+        arithmetic=transformer.VERSION,
+        objective=objective,
+        length=feature.length,
+        width=sizes.width,
+        outputs=outputs,
+        layers=layers,
+        maps=adapted_maps(sizes, layers),
+        rank=rank,
+        alpha=ALPHA_BY_RANK * rank,
+        seed=ZERO_HASH,
+    )
+    blob, longest = encode_recipe(recipe), np.zeros((2, feature.length), np.float32)
+    for token, row in enumerate(longest):
+        write_token_row(row, [token] * len(row), range(len(row) // 2, len(row)), False)
+    model = lora_spec(recipe, blob, 1, 0)
+    check_model(model)
+    return _priced(blob, quantize(longest)), blob
+
+
+def choose_test_rows(
+    model: ModelSpec, recipes: Sequence[bytes], shard: Shard
+) -> tuple[ModelSpec, Shard]:
+    """The rows on which each round is scored, and the model with their price.
+
+    recipes: none for a model whose price must stay, because the task goes on with it.
+    """
+    model = _priced(recipes[0], shard.features) if recipes else model
+    work = evaluation_work(model, 1) + frozen_work(model, 1)
+    least = min(ROUND_ROWS_MIN, max(1, TRANSFORMER_WORK_MAX // 2 // work))
+    count = min(len(shard.labels), ROUND_ROWS, max(least, 2 * EVALUATION_WORK_MAX // work))
+    chosen = shard.select(spread_over(shard.labels, count))
+    return _priced(recipes[0], chosen.features) if recipes else model, chosen
+
+
+def tuning_wishes(
+    model: ModelSpec,
+    recipe: bytes,
+    rows: Sequence[int],
+    protection: ProtectionWish,
+    wishes: TaskWishes,
+) -> TaskWishes:
+    """The wishes, with the training of a fine-tuning where they are open.
+
+    A head learns by SGD. Adam would enlarge the tiny gradients of classes that a contributor lacks,
+    and the mean of such updates is much worse.
+    """
+    is_chat, width = model.objective is Objective.CHAT, _lora_in(recipe).width
+    optimizer = wishes.optimizer or ("adam" if is_chat and not wishes.momentum else "sgd")
+    size = (8 if is_chat else 32) * (1 if not protection.noise else 2 if protection.is_mild else 8)
+    batch = wishes.batch or max(1, min(size, min(rows) // STEPS_MIN))
+    steps = math.ceil(max(rows) / batch)
+    epochs = 1 if is_chat or protection.noise else round(ROUND_STEPS / steps)
+    rate = 0.005 if is_chat else 0.001
+    if optimizer == "sgd":
+        # The inputs of the head have the squared length `width`. Fewer classes curve the loss more.
+        curved = 0.5 if model.objective is Objective.REGRESSION else min(115, 3 * model.layers[-1])
+        rate = (0.1 if is_chat else curved / width) * (1 - (wishes.momentum or 0))
+    return replace(
+        wishes,
+        optimizer=optimizer,
+        batch=batch,
+        epochs=wishes.epochs or min(PASSES_MAX, max(1, epochs)),
+        rate=wishes.rate or float(f"{rate:.2g}"),
+        rounds=wishes.rounds or (4 if is_chat else 8),
+        # The loss on so few rows rises by chance, and most of the gain comes as the rate falls.
+        patience=wishes.patience or 0,
+    )
+
+
+def _priced(recipe: bytes, x: np.ndarray) -> ModelSpec:
+    lora = _lora_in(recipe)
+    work = count_work(lora, find_base(lora.base).architecture, x)
+    frozen, adapted = (-(-int(part.sum()) // len(x)) for part in work)
+    return lora_spec(lora, recipe, adapted, frozen)
+
+
+def _lora_in(recipe: bytes) -> LoraRecipe:
+    lora = decode_recipe(recipe)
+    assert isinstance(lora, LoraRecipe)
+    return lora
+
+
+def _type_of(pretrained: Pretrained) -> str:
+    return str(read_settings(pretrained.folder / "config.json")["model_type"])
+
+
+def _text_of(sample: pa.Table, label: str, wishes: TaskWishes) -> str:
+    """The column that the model reads, as the table spells it."""
+    columns = TableColumns(sample)
+    others = [
+        field.name
+        for field in sample.schema
+        if column_key(field.name) not in ("", column_key(label)) and field.type == pa.string()
+    ]
+    if wishes.text is None and len(others) != 1:
+        among = f", such as {listed(others)}" if others else ""
+        raise wrong_wish("text", f"must name the column that the model reads{among}")
+    name = wishes.text or others[0]
+    if column_key(name) == column_key(label):
+        raise wrong_wish("text", f"names the label {quoted(label)}; name the column to read")
+    columns.require([name])
+    return tidy(columns.spelling(name) or name)
+
+
+def _longest(document: FeaturesDocument, sample: pa.Table) -> int:
+    """The most tokens among rows at equal distances. Raises as `transform`."""
+    step = max(1, sample.num_rows // MEASURED_ROWS)
+    try:
+        x: Float32s = transform(document, sample.take(np.arange(0, sample.num_rows, step)))
+    except Invalid:
+        transform(document, sample)  # Its error has the true row.
+        raise
+    return int(np.count_nonzero(x, axis=1).max(initial=1))

@@ -1,0 +1,77 @@
+"""The pretrained models that this process has opened, and finding the one that a task names."""
+
+import os
+import threading
+from collections.abc import Callable, Iterable
+from pathlib import Path
+from typing import Final
+
+from compute.pretrained.files import Pretrained, open_pretrained
+from p2p_aios.errors import Invalid
+from p2p_aios.types.pretrained import AcceptedBases, AllowedBases, PretrainedBase
+
+OnStep = Callable[[str, float], None]
+"""Gets the name of a step, and which share of it is done."""
+FOLDERS_VARIABLE: Final = "AIOS_BASES"
+_BY_NAME: Final[dict[str, Pretrained]] = {}
+_TURN: Final = threading.RLock()
+
+
+def quietly(_step: str, _share: float) -> None:
+    pass
+
+
+def open_base(name: str, on_progress: OnStep = quietly, size_max: int | None = None) -> Pretrained:
+    """As `open_pretrained`, but the files of a name are hashed only once."""
+    key = os.path.abspath(name) if name and os.path.isdir(name) else name
+    with _TURN:
+        if key not in _BY_NAME:
+            _BY_NAME[key] = open_pretrained(key, on_progress=on_progress, parameters_max=size_max)
+        return _BY_NAME[key]
+
+
+def accept_bases(allowed: AllowedBases, on_progress: OnStep = quietly) -> AcceptedBases:
+    """Open the models that an operator names. Raises as `open_pretrained`."""
+    ids = {open_base(name, on_progress).base.id for name in allowed.models}
+    owners = allowed.owners
+    return AcceptedBases(tuple(sorted(ids)), owners, allowed.parameters_max if owners else 0)
+
+
+def find_base(
+    wanted: PretrainedBase, allowed: AllowedBases | None = None, on_progress: OnStep = quietly
+) -> Pretrained:
+    """allowed: None if the user has asked for this model. Then any may be downloaded.
+
+    Raises Invalid: `base_not_allowed`, `base_missing`, `base_differs`, and as `open_pretrained`.
+    """
+    if allowed is not None and not accept_bases(allowed).covers(wanted):
+        raise Invalid("base_not_allowed", f"nobody has allowed {wanted.title} on this machine")
+    folders = os.environ.get(FOLDERS_VARIABLE, "").split(os.pathsep)
+    pretrained = find_opened(wanted, folders if allowed is None else (), on_progress)
+    if pretrained is None and wanted.name:
+        pretrained = open_base(wanted.name, on_progress, wanted.parameters)
+    if pretrained is None:
+        raise Invalid(
+            "base_missing",
+            f"this model needs a folder with the pretrained model whose id is {wanted.id.hex()}; "
+            f"set {FOLDERS_VARIABLE} to it",
+        )
+    if (pretrained.base.id, pretrained.base.parameters) != (wanted.id, wanted.parameters):
+        raise Invalid("base_differs", f"{wanted.title} has other files than the task names")
+    return pretrained
+
+
+def find_opened(
+    wanted: PretrainedBase, folders: Iterable[str] = (), on_progress: OnStep = quietly
+) -> Pretrained | None:
+    """Among those that are open, and else in these folders. Raises as `open_pretrained`."""
+    with _TURN:
+        opened = [one for one in _BY_NAME.values() if one.base.id == wanted.id]
+    if is_there := [one for one in opened if one.folder.is_dir()]:
+        return is_there[0]
+    named = (open_base(folder, on_progress) for folder in folders if _is_model(folder))
+    return next((one for one in named if one.base.id == wanted.id), None)
+
+
+def _is_model(folder: str) -> bool:
+    return bool(folder) and os.path.isfile(Path(folder, "config.json"))

@@ -1,0 +1,59 @@
+"""Options that name pretrained models, and getting these with a progress bar."""
+
+from collections.abc import Sequence
+from pathlib import Path
+from typing import TYPE_CHECKING, Final
+
+import typer
+
+from p2p_aios.cli.shell.progress import open_steps
+from p2p_aios.system.paths import with_folders
+from p2p_aios.types.pretrained import OWNER_PARAMETERS, AcceptedBases, AllowedBases
+
+if TYPE_CHECKING:
+    from compute.features.document import FeaturesDocument
+
+LABEL_HELP: Final = "The column to predict. For chats, the default is `messages`."
+
+
+def allowed_bases(names: Sequence[str], parameters_max: int = OWNER_PARAMETERS) -> AllowedBases:
+    """Raises Invalid(`bases_malformed`)."""
+    allowed = AllowedBases(with_folders(names, Path()), parameters_max)
+    allowed.check()
+    return allowed
+
+
+def fetch_allowed(allowed: AllowedBases) -> AcceptedBases | None:
+    """None if there are none. Raises as `open_pretrained`."""
+    if not allowed.names:
+        return None
+    from compute.pretrained.bases import accept_bases
+
+    with open_steps() as show:
+        return accept_bases(allowed, show)
+
+
+def fetch_base_of(features: "FeaturesDocument") -> None:
+    """Get the pretrained model that they name, if any. Raises as `find_base`."""
+    from compute.features.document import tokens_of
+
+    if (tokens := tokens_of(features)) is not None:
+        from compute.pretrained.bases import find_base
+
+        with open_steps() as show:
+            find_base(tokens.base, on_progress=show)
+
+
+def choose_label(label: str | None, base: str | None) -> str:
+    """It gets the base first. Raises as `open_pretrained`."""
+    from compute.planning.wishes import CHATS
+
+    if base:
+        from compute.pretrained.bases import open_base
+
+        with open_steps() as show:
+            if open_base(base, show).architecture.is_decoder:
+                return label or CHATS
+    if label is None:
+        raise typer.BadParameter("name the column to predict with --label")
+    return label

@@ -1,0 +1,95 @@
+"""Pretrained models as the base of a task, and who accepts which of them."""
+
+import re
+from dataclasses import dataclass
+from typing import Annotated, Final
+
+from p2p_aios.codec.limits import Range, Size
+from p2p_aios.errors import Invalid
+from p2p_aios.types.action import Action
+from p2p_aios.units import Hash
+
+BASES_MAX: Final = 8
+OWNERS_MAX: Final = 4
+OWNER_PARAMETERS: Final = 200_000_000
+"""Largest model of a whole owner, unless an operator sets another size."""
+HUB_PART: Final = r"(?!.*(?:--|\.\.))\w[\w.-]{0,95}"
+"""An owner, a name or a revision on Hugging Face."""
+_PINNED: Final = re.compile(rf"{HUB_PART}/{HUB_PART}@[0-9a-f]{{40}}", re.ASCII)
+_OWNER: Final = re.compile(rf"({HUB_PART})/\*", re.ASCII)
+ParameterCount = Annotated[int, Range(0, 2**48)]
+
+
+@dataclass(frozen=True, slots=True)
+class PretrainedBase:
+    name: Annotated[str, Size(0, 240)]
+    """Where Hugging Face has it: OWNER/NAME@COMMIT. Empty if it comes from a folder."""
+    id: Hash
+    """Covers the hashes of its weights, its configuration and its tokenizer."""
+    parameters: ParameterCount
+
+    @property
+    def title(self) -> str:
+        return self.name.partition("@")[0] or f"the base {self.id.hex()[:16]}"
+
+
+@dataclass(frozen=True, slots=True)
+class AcceptedBases:
+    """What a validator or a contributor tells the chain. Nobody checks it."""
+
+    ids: Annotated[tuple[Hash, ...], Size(0, BASES_MAX)] = ()
+    owners: Annotated[tuple[Annotated[str, Size(1, 96)], ...], Size(0, OWNERS_MAX)] = ()
+    """Of Hugging Face. Any of their models is accepted, up to `parameters_max`."""
+    parameters_max: ParameterCount = 0
+
+    def covers(self, base: PretrainedBase) -> bool:
+        is_small = base.parameters <= self.parameters_max
+        return base.id in self.ids or (is_small and base.name.partition("/")[0] in self.owners)
+
+
+NO_BASES: Final = AcceptedBases()
+
+
+@dataclass(frozen=True, slots=True)
+class AllowedBases:
+    """The same as an operator says it. It stays on the operator's machines."""
+
+    names: Annotated[tuple[Annotated[str, Size(1, 4096)], ...], Size(0, 64)] = ()
+    """Each is a folder, OWNER/NAME, OWNER/NAME@REVISION, or OWNER/* for all models of an owner."""
+    parameters_max: ParameterCount = OWNER_PARAMETERS
+
+    @property
+    def models(self) -> tuple[str, ...]:
+        return tuple(name for name in dict.fromkeys(self.names) if not _OWNER.fullmatch(name))
+
+    @property
+    def owners(self) -> tuple[str, ...]:
+        return tuple(sorted({own[1] for own in map(_OWNER.fullmatch, self.names) if own}))
+
+    def check(self) -> None:
+        """Raises Invalid(`bases_malformed`)."""
+        if len(self.models) > BASES_MAX or len(self.owners) > OWNERS_MAX:
+            why = f"allow at most {BASES_MAX} bases, and {OWNERS_MAX} whole owners"
+        elif not all(name.isprintable() and 0 < len(name) <= 1024 for name in self.names) or any(
+            "*" in name for name in self.models
+        ):
+            why = "a base is a folder, OWNER/NAME, or OWNER/* for all models of an owner"
+        else:
+            return
+        raise Invalid("bases_malformed", why)
+
+
+NONE_ALLOWED: Final = AllowedBases()
+
+
+@dataclass(frozen=True, slots=True)
+class AcceptBases(Action, tag=44, since=2):
+    """A validator says on which pretrained models it scores rounds."""
+
+    bases: AcceptedBases
+
+
+def check_pretrained(base: PretrainedBase) -> None:
+    """Raises Invalid(`model_malformed`)."""
+    if base.name and not _PINNED.fullmatch(base.name):
+        raise Invalid("model_malformed", "a pretrained base is named OWNER/NAME@COMMIT")
