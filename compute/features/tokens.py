@@ -29,9 +29,9 @@ def fill_tokens(
     Raises CellUnfit if the cells are no texts, and as `find_base`.
     """
     # Imported here: other features need no tokenizer.
-    from compute.pretrained.bases import find_base
+    from compute.pretrained.bases import find_coder
 
-    coder = find_base(feature.base).coder
+    coder = find_coder(feature.base)
     if not feature.is_chat:
         _fill_texts(rows, coder, column)
         return

@@ -168,11 +168,11 @@ def tuning_wishes(
     """
     is_chat, width = model.objective is Objective.CHAT, _lora_in(recipe).width
     optimizer = wishes.optimizer or ("adam" if is_chat and not wishes.momentum else "sgd")
-    size = (8 if is_chat else 32) * (1 if not protection.noise else 2 if protection.is_mild else 8)
+    size = (4 if is_chat else 32) * (1 if not protection.noise else 2 if protection.is_mild else 8)
     batch = wishes.batch or max(1, min(size, min(rows) // STEPS_MIN))
     steps = math.ceil(max(rows) / batch)
     epochs = 1 if is_chat or protection.noise else round(ROUND_STEPS / steps)
-    rate = 0.005 if is_chat else 0.001
+    rate = 0.01 if is_chat else 0.001
     if optimizer == "sgd":
         # The inputs of the head have the squared length `width`. Fewer classes curve the loss more.
         curved = 0.5 if model.objective is Objective.REGRESSION else min(115, 3 * model.layers[-1])
@@ -183,7 +183,7 @@ def tuning_wishes(
         batch=batch,
         epochs=wishes.epochs or min(PASSES_MAX, max(1, epochs)),
         rate=wishes.rate or float(f"{rate:.2g}"),
-        rounds=wishes.rounds or (4 if is_chat else 8),
+        rounds=wishes.rounds or (3 if is_chat else 8),
         # The loss on so few rows rises by chance, and most of the gain comes as the rate falls.
         patience=wishes.patience or 0,
     )

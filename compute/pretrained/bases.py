@@ -7,6 +7,7 @@ from pathlib import Path
 from typing import Final
 
 from compute.pretrained.files import Pretrained, open_pretrained
+from compute.pretrained.text import TextCoder
 from p2p_aios.errors import Invalid
 from p2p_aios.types.pretrained import AcceptedBases, AllowedBases, PretrainedBase
 
@@ -61,16 +62,24 @@ def find_base(
     return pretrained
 
 
+def find_coder(wanted: PretrainedBase) -> TextCoder:
+    """If the base is open, it touches no file: a sandbox cannot. Raises as `find_base`."""
+    return (next(iter(_opened(wanted)), None) or find_base(wanted)).coder
+
+
 def find_opened(
     wanted: PretrainedBase, folders: Iterable[str] = (), on_progress: OnStep = quietly
 ) -> Pretrained | None:
     """Among those that are open, and else in these folders. Raises as `open_pretrained`."""
-    with _TURN:
-        opened = [one for one in _BY_NAME.values() if one.base.id == wanted.id]
-    if is_there := [one for one in opened if one.folder.is_dir()]:
-        return is_there[0]
+    if present := [one for one in _opened(wanted) if one.folder.is_dir()]:
+        return present[0]
     named = (open_base(folder, on_progress) for folder in folders if _is_model(folder))
     return next((one for one in named if one.base.id == wanted.id), None)
+
+
+def _opened(wanted: PretrainedBase) -> list[Pretrained]:
+    with _TURN:
+        return [one for one in _BY_NAME.values() if one.base.id == wanted.id]
 
 
 def _is_model(folder: str) -> bool:

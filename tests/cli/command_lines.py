@@ -65,6 +65,7 @@ SAMPLES: Final[dict[str, str]] = {
     "model import FOLDER": "model",
     "model show MODEL": ID,
     "model predict MODEL": ID,
+    "model score MODEL": ID,
     "model fairness MODEL": ID,
     "model chat MODEL": "tiny",
     "model pull MODEL": "tiny",

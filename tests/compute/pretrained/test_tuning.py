@@ -1,0 +1,226 @@
+"""Fine-tunings without torch: rows of tokens, exact scores, prices, and who may use which base."""
+
+import json
+import shutil
+from dataclasses import replace
+from functools import partial
+
+import numpy as np
+import pyarrow as pa
+import pytest
+import trio
+
+from compute.contributor.data.task_rows import apply_features
+from compute.exact.parameters import write_parameters
+from compute.exact.quantize import ONE, quantize
+from compute.exact.shard import Shard, read_shard
+from compute.exact.token_rows import CUT, have_flag, read_token_row
+from compute.exact.transformer import reference
+from compute.exact.transformer.decoder import Decoder, KeyValueCache
+from compute.export.scoring import score_table
+from compute.features.document import format_features, parse_features
+from compute.features.transform import transform, transform_labelled
+from compute.models.evaluate import evaluate, paid_rows
+from compute.models.lora import family, scoring
+from compute.planning.taskfile import read_task
+from compute.planning.wishes import TaskWishes
+from compute.pretrained.bases import accept_bases, find_base, open_base
+from compute.sdk.learning import write_task
+from compute.sdk.pretrained import Assistant
+from compute.verify.panel import judge_round
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.errors import Invalid, Trait
+from p2p_aios.types.learning_work import JudgeRound, judged_blobs
+from p2p_aios.types.pretrained import AllowedBases
+from p2p_aios.units import ZERO_HASH
+from tests.compute.contributor.test_own_rows import hold
+from tests.compute.pretrained.tiny import BERT, END, change, write_pretrained
+from tests.compute.pretrained.tuning import chat, chats, model_of, plan, texts, write_lines
+from tests.pump.datasets import pump
+
+pytestmark = pytest.mark.xdist_group("numba")
+
+
+@pytest.fixture(scope="module")
+def bert(tmp_path_factory):
+    return write_pretrained(tmp_path_factory.mktemp("bert"), BERT)
+
+
+@pytest.fixture(scope="module")
+def llama(tmp_path_factory):
+    return write_pretrained(tmp_path_factory.mktemp("llama"))
+
+
+@pytest.fixture(params=["texts", "chats"])
+def case(request, bert, llama):
+    base, table = (bert, texts()) if request.param == "texts" else (llama, chats())
+    return base, table, plan(base, table, lora_layers=1)
+
+
+def test_only_the_answers_of_a_chat_count(llama):
+    table = pa.table({"messages": [chat("Hi", "ok", "<|end|>", "no", "more")]})
+    (cells,) = quantize(transform(plan(llama, chats()).features, table))
+    row, coder = read_token_row(cells, 258), open_base(str(llama)).coder
+    answers = row.tokens[row.answers].tolist()
+    assert "".join(coder.decode_pieces(answers)) == "okno"
+    assert (answers.count(END), row.tokens.tolist().count(END), len(answers)) == (2, 4, 6)
+
+
+def test_cut_texts_are_counted(bert, llama):
+    long = pa.table({"text": ["a" * 14, "a" * 15, "a" * 2_000_000], "intent": ["fees"] * 3})
+    model = model_of(plan(bert, texts(), max_tokens=16))
+    assert [batch.cut for batch in model.predict_batches(long)] == [2]
+    assert score_table(model, long).notes == ("texts of 'text' that are cut after 16 tokens: 2",)
+    table = pa.table({"messages": [chat("a", "b"), chat("a", "b" * 20), chat("a" * 20, "b")]})
+    rows = transform_labelled(plan(llama, chats(), max_tokens=16).features, table)
+    assert (have_flag(rows.x, CUT).tolist(), rows.unlabelled) == ([False, True], 1)
+
+
+def test_a_malformed_chat_is_named_to_a_user_and_hidden_by_a_contributor(llama):
+    features, good = plan(llama, chats()).features, json.dumps(chat("Hi", "ok"))
+    table = pa.table({"messages": [good, '[{"role": "secret"}]', None, "secret", good]})
+    with pytest.raises(Invalid, match="row 2, column 'messages': message 1 needs a role"):
+        transform(features, table)
+    for is_protected, rows in ((True, 4), (False, 2)):
+        applied = apply_features(features, table, lambda *_: "here", is_protected=is_protected)
+        assert (len(applied.data.y), applied.labelled, applied.unknown) == (rows, 4, 2)
+        assert "secret" not in str(applied.notes)
+
+
+def test_a_score_depends_on_no_batch_no_cache_and_no_kernels(case, monkeypatch):
+    _, table, planned = case
+    model, rows = model_of(planned), table.num_rows
+    family._scorer.cache_clear()
+    whole = score_table(model, table).score
+    assert score_table(model, table).score == whole
+    assert score_table(replace(model, parameters=model.parameters // 2), table).score != whole
+    family._scorer.cache_clear()
+    monkeypatch.setattr("compute.pretrained.files.checked_kernels", lambda: reference)
+    monkeypatch.setattr(scoring, "STATE_BYTES_MAX", 0)
+    alone = [score_table(model, table.slice(row, 1)).score for row in reversed(range(rows))]
+    family._scorer.cache_clear()
+    assert (sum(s.loss for s in alone), sum(s.correct for s in alone)) == (
+        whole.loss,
+        whole.correct,
+    )
+    assert whole.loss == {90: 0, 40: 0}[rows]
+
+
+def test_a_tuned_chat_is_the_same_with_a_cache_and_in_one_pass(llama):
+    model, messages = model_of(plan(llama, chats())), chat("Hello")
+    tuned, plain = Assistant(model), Assistant(llama)
+    answer = tuned.answer(messages, tokens_max=8)
+    assert tuned.check(messages, answer)
+    assert not plain.check(messages, replace(answer, model=plain.pretrained.id))
+    decoder = plain.pretrained.load(Decoder).adapted(model.family.lora.factors(model.parameters))
+    sequences = [[1, 2, 3, 4, 5], [1, 2, 3, 9], [1, 2, 3, 4]]
+    for tokens, states in zip(sequences, decoder.through(sequences, range(2)), strict=True):
+        best = decoder.next_logits(tokens, KeyValueCache()).argmax(keepdims=True)
+        assert np.array_equal(states, decoder.through([tokens], range(2))[0])
+        assert decoder.judge(states[-1:], best)[1].all()
+    with pytest.raises(Invalid, match="aios model chat"):
+        model.predict(chats())
+
+
+def test_any_cells_are_scored_and_only_paid_rows_count(case):
+    _, _, planned = case
+    spec, model = planned.task.model, model_of(planned)
+    own = read_shard(planned.uploads[1], *spec.layers)
+    cells = np.random.default_rng(0).integers(-(1 << 31), 1 << 31, own.features.shape, np.int32)
+    cells[0] = 0
+    with model.family.allowed():
+        assert len(paid_rows(spec, own).labels) == len(own.labels)
+        paid = paid_rows(spec, Shard(cells, own.labels))
+        assert 1 < evaluate(spec, model.parameters, paid).rows < len(own.labels)
+
+
+def count_calls(monkeypatch, name):
+    calls, true = [], getattr(scoring.LoraScorer, name)
+    monkeypatch.setattr(scoring.LoraScorer, name, lambda *given: calls.append(1) or true(*given))
+    return calls
+
+
+def test_a_panel_needs_the_permission_and_scores_about_ten_models(case, monkeypatch):
+    base, _, planned = case
+    task, chance = planned.task, np.random.default_rng(1)
+    updates = [
+        write_parameters(chance.integers(-ONE // 99, ONE // 99, task.model.size)) for _ in "abcd"
+    ]
+    blobs = {cid_of(blob): blob for blob in (*planned.uploads, *updates)}
+    asked = JudgeRound(
+        task, task.base, tuple(map(cid_of, updates)), (1,) * 4, (task.test_shard,), ZERO_HASH,
+        task.base, None, version=2,
+    )  # fmt: skip
+    inputs = [blobs[cid] for cid in judged_blobs(asked)]
+    with pytest.raises(Invalid, match="base_not_allowed") as refused:
+        judge_round(asked, inputs)
+    assert refused.value.has(Trait.UNFIT)
+    family._scorer.cache_clear()
+    runs, frozen = (count_calls(monkeypatch, name) for name in ("_run", "_freeze"))
+    result = judge_round(replace(asked, bases=AllowedBases((str(base),))), inputs).answer.result
+    family._scorer.cache_clear()
+    assert (result.score.rows, len(result.impacts), len(frozen)) == (task.test_rows, 4, 1)
+    assert 4 <= len(runs) <= 16
+
+
+def test_an_operator_accepts_models_by_their_files_and_owners_by_size(bert, tmp_path, monkeypatch):
+    base, other = open_base(str(bert)).base, shutil.copytree(bert, tmp_path / "other")
+    assert accept_bases(AllowedBases((str(other),))).covers(base)
+    named = replace(base, name="acme/tiny@" + "0" * 40)
+    for owner, most, is_covered in (("acme", 0, True), ("acme", -1, False), ("acm", 0, False)):
+        allowed = AllowedBases((f"{owner}/*",), base.parameters + most)
+        assert accept_bases(allowed).covers(named) == is_covered
+    with pytest.raises(Invalid, match="base_differs"):
+        find_base(replace(named, parameters=1), AllowedBases(("acme/*",)))
+    changed = shutil.copytree(bert, tmp_path / "changed")
+    change(changed / "tokenizer_config.json", model_max_length=7)
+    wanted = open_base(str(changed)).base
+    assert not accept_bases(AllowedBases((str(bert),))).covers(wanted)
+    changed.rename(tmp_path / "moved")
+    with pytest.raises(Invalid, match="base_missing"):
+        find_base(wanted)
+    monkeypatch.setenv("AIOS_BASES", f"{bert}:{tmp_path / 'moved'}")
+    assert find_base(wanted).folder == tmp_path / "moved"
+    for names in (("*",), ("a/b*",), ("",), tuple(f"a/b{n}" for n in range(9))):
+        with pytest.raises(Invalid, match="bases_malformed"):
+            AllowedBases(names).check()
+
+
+def test_a_task_file_gives_the_planned_task(case, tmp_path):
+    base, table, planned = case
+    file, wishes = write_lines(tmp_path / "rows.jsonl", table), TaskWishes(base=str(base))
+    wishes = replace(wishes, lora_layers=1, protection="none")
+    write_task(tmp_path / "task.toml", file, table.column_names[-1], wishes, test=file)
+    assert read_task(tmp_path / "task.toml").task == planned.task
+    assert parse_features(json.loads(format_features(planned.features))) == planned.features
+
+
+@pytest.mark.parametrize(
+    ("wishes", "told"),
+    [
+        ({"lora_layers": 3}, "--lora-layers must be 0 to 2"),
+        ({"max_tokens": 129}, "--max-tokens can be at most 128"),
+        ({"text": "intent"}, "--text names the label"),
+        ({"text": "txet"}, "is 'text' meant"),
+        ({"hidden": (3,)}, "--base is the model"),
+    ],
+)
+def test_impossible_wishes_are_named(bert, wishes, told):
+    with pytest.raises(Invalid, match=told):
+        plan(bert, texts(), **wishes)
+
+
+@pytest.mark.slow
+async def test_a_sandbox_reads_the_same_tokens_from_a_dataset(case, tmp_path):
+    _, table, planned = case
+    await trio.to_thread.run_sync(
+        pump, write_lines(tmp_path / "rows.jsonl", table), tmp_path / "set"
+    )
+    rows = await hold(tmp_path / "set")
+    read = partial(rows.for_document, planned.features, is_protected=False)
+    data, expected = (
+        await trio.to_thread.run_sync(read),
+        transform_labelled(planned.features, table),
+    )
+    assert np.array_equal(data.x, expected.x)
+    assert np.array_equal(data.y, expected.y)
