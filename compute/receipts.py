@@ -25,6 +25,8 @@ from p2p_aios.units import Cid, Hash
 
 SOURCES: Final = Path(__file__).parent.parent
 """The folder with the packages of AIOS. After an installation, the libraries are there, too."""
+UNREACHED: Final = "compute.models.lora.family"
+"""No job can have a pretrained model. So a change of their code leaves receipts as they are."""
 PACKAGES: Final = ("compute", "p2p_aios")
 """The packages of AIOS that a job can import."""
 
@@ -111,6 +113,8 @@ def read_program(folder: Path, name: str) -> Program:
     while waiting:
         name = waiting.pop()
         package = name.partition(".")[0]
+        if name.startswith(UNREACHED):
+            continue
         if package not in followed:
             libraries |= {package} - sys.stdlib_module_names
             continue

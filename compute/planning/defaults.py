@@ -26,6 +26,7 @@ from p2p_aios.types.model import (
     RateSchedule,
     TrainingPlan,
     is_opaque,
+    pretrained_of,
 )
 from p2p_aios.types.workload import (
     EVALUATION_WORK_MAX,
@@ -141,7 +142,9 @@ def commit_blocks(model: ModelSpec, plan: TrainingPlan, rows: int) -> int:
     """Time for training on this number of rows. It costs nothing unless a contributor is silent,
     because the window closes when all have answered."""
     work = plan.epochs * (3 * evaluation_work(model, rows) + STEP_WORK * rows / plan.batch)
-    return _window(480 if is_opaque(model) else 120, work + frozen_work(model, rows))
+    if pretrained_of(model) is not None:  # its price knows no padding, and shares beginnings
+        work = 4 * (work + frozen_work(model, rows))
+    return _window(480 if is_opaque(model) else 120, work)
 
 
 def attest_blocks(task: SubmitTask) -> int:

@@ -14,9 +14,8 @@ from compute.features.cells import CellUnfit, class_key, read_numbers, read_text
 from compute.features.columns import TableColumns
 from compute.features.fit import MISSING
 from compute.features.transform import naming_cell
-from compute.planning.wishes import CHATS, wrong_wish
+from compute.planning.wishes import wrong_wish
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import column_key
 from p2p_aios.tables.reader import LoadedTable
 
 TEST_SHARE: Final = 0.2
@@ -79,7 +78,7 @@ def locating(table: pa.Table | LoadedTable, name: str = "") -> Iterator[pa.Table
 
 def _strata(column: pa.ChunkedArray, label: str) -> Float64s:
     """For each row a number by which equal and similar labels come together. NaN: no label."""
-    if pa.types.is_list(column.type) or column_key(label) == CHATS:
+    if pa.types.is_list(column.type):
         return np.where(column.is_valid().to_numpy(), 0.0, np.nan)
     missing = {value_key(text) for text in MISSING}
     try:

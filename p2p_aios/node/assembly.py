@@ -100,16 +100,8 @@ async def open_parts(
         dispatcher, storage, reveals, calculator, bases = None, None, None, None, None
         if (key := identity.validator) is not None:
             calculator = await _open_calculator(stack, config, gateway)
-            tools = make_tools(
-                key,
-                chain,
-                transactions,
-                blobs,
-                gateway,
-                config.allowed_modules,
-                calculator,
-                config.allowed_bases,
-            )
+            means = config.allowed_modules, calculator, config.allowed_bases
+            tools = make_tools(key, chain, transactions, blobs, gateway, *means)
             reveals, bases = WaitingReveals(tools), BasesWork(tools)
             storage = StorageWork(columns, config.provider, _provider_address(config, network))
             dispatcher = Dispatcher(tools, _choose_work(config, program) + storage.kinds())

@@ -20,6 +20,7 @@ from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.governance import DelegateVotes, Support
 from p2p_aios.types.grants import WRAPPED_BYTES, Grant, GrantFile
 from p2p_aios.types.model_records import ImportModel
+from p2p_aios.types.pretrained import AcceptBases, AcceptedBases
 from p2p_aios.types.proposals import CallAsDao, RetireModel
 from p2p_aios.types.registry import RetireValidator
 from p2p_aios.units import Amount, Epoch, Hash, Height
@@ -135,6 +136,9 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     found = without_debts | check_records(world) | check_records(open_oracle())
     cloud = Cloud(World(chapters=FIRST_EDITIONS), PROVIDERS_HERE[:2])
     cloud.world.last_id(BOB, ImportModel("model", make_task().model, cid("weights"), None))
+    cloud.world.block(
+        cloud.world.free(VALIDATORS[0], AcceptBases(AcceptedBases((Hash(bytes(32)),))))
+    )
     cloud.offer()
     deal = cloud.order(ALICE, epochs=90)
     cloud.live(2 * PARAMS.epoch_blocks)

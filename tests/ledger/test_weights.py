@@ -26,7 +26,7 @@ STEPS_PER_BYTE_MAX: Final = 5
 UNMEASURED: Final = {
     *("AdoptChapter", "RetireValidator", "ReturnValidator", "SetBeaconAnchor"),
     *("SealDormant", "ReportDormant", "ProveStorage", "ReportReads"),
-    *("OfferRows", "WithdrawRows", "ImportModel"),
+    *("OfferRows", "WithdrawRows", "ImportModel", "AcceptBases"),
     *("CastVote", "DelegateVotes", "CancelProposal"),
 }
 """With these, a stranger reaches only small records, or the same one in the whole block."""

@@ -64,6 +64,7 @@ DESCRIBED = {method["name"]: method for method in DOCUMENT["methods"]}
 WITHOUT_PARAMETERS = (
     "chain.genesis",
     "chapter.list",
+    "learn.bases",
     "learn.list",
     "node.peers",
     "node.status",

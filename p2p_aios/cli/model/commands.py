@@ -37,6 +37,14 @@ DaysOption = Annotated[
         help="Also pay storage providers to keep the folder for so long, encrypted for your key.",
     ),
 ]
+MergedOption = Annotated[
+    bool,
+    typer.Option(
+        "--merged",
+        help="Save a fine-tuning with its base, as a plain folder of transformers. MODEL may be a "
+        "model folder.",
+    ),
+]
 
 NOT_CSV: Final = frozenset(
     {".xlsx", ".xls", ".ods", ".parquet", ".json", ".jsonl", ".tsv", ".npz", ".gz", ".zip", ".zst"}
@@ -79,14 +87,7 @@ def export(
         bool, typer.Option("--force", help="Replace a model folder with this name.")
     ] = False,
     days: DaysOption = None,
-    is_merged: Annotated[
-        bool,
-        typer.Option(
-            "--merged",
-            help="Save a fine-tuning with its base, as a plain folder of transformers. MODEL may "
-            "be a model folder.",
-        ),
-    ] = False,
+    is_merged: MergedOption = False,
     *,
     owning: Owning,
 ) -> None:

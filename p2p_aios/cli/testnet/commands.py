@@ -36,6 +36,23 @@ app = new_group("Run a whole AIOS network on this machine.")
 app.command()(train)
 app.command()(demo)
 
+ModulesOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--allow-module",
+        metavar="PATH",
+        help="Nodes and contributors may run this PyTorch module. Repeat it for more.",
+    ),
+]
+BasesOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--allow-base",
+        metavar="MODEL",
+        help="Nodes and contributors accept this pretrained model. Repeat it for more.",
+    ),
+]
+
 
 @app.command()
 def up(
@@ -56,22 +73,8 @@ def up(
             help="Let the supply follow a small bitcoin chain: data folder of Bitcoin Core.",
         ),
     ] = None,
-    modules: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--allow-module",
-            metavar="PATH",
-            help="Nodes and contributors may run this PyTorch module. Repeat it for more.",
-        ),
-    ] = None,
-    bases: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--allow-base",
-            metavar="MODEL",
-            help="Nodes and contributors accept this pretrained model. Repeat it for more.",
-        ),
-    ] = None,
+    modules: ModulesOption = None,
+    bases: BasesOption = None,
     fresh: Annotated[
         bool, typer.Option("--fresh", help="Delete the old chain and its keys first.")
     ] = False,
@@ -105,18 +108,8 @@ def up(
     chain = None if bitcoin is None else str(bitcoin.absolute())
     allowed = tuple(modules) if modules else None
     has_ray = False if no_ray else None
-    prepare(
-        layout,
-        Asked(
-            nodes,
-            workers,
-            preset,
-            has_ray,
-            bitcoin=chain,
-            modules=allowed,
-            bases=accepted.names or None,
-        ),
-    )
+    asked = Asked(nodes, workers, preset, has_ray, None, chain, allowed, accepted.names or None)
+    prepare(layout, asked)
     is_json = as_json or current().is_json
     if detach:
         _up_detached(layout, is_json)

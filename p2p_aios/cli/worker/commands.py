@@ -25,11 +25,13 @@ from p2p_aios.ledger.compute.queries import Workers, WorkerView
 from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.system.terminal import join_lines, log_to_stderr, say, warn
 from p2p_aios.types.compute import JobKind, RetireWorker, WorkerLeft
+from p2p_aios.types.pretrained import AcceptedBases
 from p2p_aios.types.protection import Protection
 from p2p_aios.units import FIXED_ONE, Amount, format_amount, parse_amount
 
 if TYPE_CHECKING:
     from compute.contributor.worker import WorkerConfig
+    from compute.privacy.consent import Consent
     from p2p_aios.crypto.keys import KeyPair
     from p2p_aios.sdk.client import Client
 
@@ -37,6 +39,7 @@ app = new_group("Contribute data and computing power.", PluginGroup)
 
 KINDS: Final = ",".join(kind.name.lower() for kind in JobKind)
 
+JobKindsOption = Annotated[str, typer.Option(help="Kinds of job to accept, separated by commas.")]
 TokenFile = Annotated[
     Path,
     typer.Option(
@@ -234,9 +237,7 @@ def join(
     folder: FolderOption = None,
     home: HomeOption = None,
     capacity: CapacityOption = 2,
-    kinds: Annotated[
-        str, typer.Option(help="Kinds of job to accept, separated by commas.")
-    ] = KINDS,
+    kinds: JobKindsOption = KINDS,
     bond: BondOption = None,
     fee_max: Annotated[str, typer.Option(help="Highest fee of one transaction, in AIOS.")] = "0.1",
     passphrase_file: PassphraseOption = None,
@@ -267,11 +268,7 @@ def join(
     allowed, limit = checked(_parse_kinds)(kinds), checked(parse_amount)(fee_max)
     locked = None if bond is None else checked(parse_amount)(bond)
     given, validator = checked(consent.consent)(), checked(parse_address)(home) if home else None
-    if given.bases.names:
-        from compute.models.lora.family import check_trainable
-
-        check_trainable(given.device)
-    offer = WorkerOffer(validator, capacity, locked, bases=fetch_allowed(given.bases))
+    offer = WorkerOffer(validator, capacity, locked, bases=_open_bases(given))
     keys = unlock(key, passphrase_file)
     place = node_ip or enrolment.address_towards(address, keys.address)
     checked(_check_host)(place)
@@ -294,6 +291,15 @@ def join(
         offer=offer,
     )
     _work(config, keys)
+
+
+def _open_bases(consent: "Consent") -> AcceptedBases | None:
+    """Before the chain is told of them. Raises as `check_trainable` and `fetch_allowed`."""
+    if consent.bases.names:
+        from compute.models.lora.family import check_trainable
+
+        check_trainable(consent.device)
+    return fetch_allowed(consent.bases)
 
 
 def _work(config: "WorkerConfig", keys: "KeyPair") -> None:

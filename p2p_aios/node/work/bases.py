@@ -62,5 +62,8 @@ class BasesWork:
             if (active_version(state, "learning") or 1) < 2:
                 return False
             check_acceptance(state, tools.key.address, action)
-        await tools.transactions.submit_own(tools.key, action, Amount(0))
+        sent = await tools.transactions.submit_own(tools.key, action, Amount(0))
+        # A second one would never get into a block, and would hold up the validator's later ones.
+        while tools.transactions.mempool.contains(sent):
+            await trio.sleep(PAUSE_S)
         return False

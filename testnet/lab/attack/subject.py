@@ -25,7 +25,7 @@ PLAN: Final = TrainingPlan(epochs=2, batch=32, learning_rate=200_000_000)
 
 
 @dataclass(frozen=True, slots=True)
-class Subject:
+class TrialSubject:
     train: LocalData
     """Divided among the contributors."""
     panel: LocalData
@@ -47,7 +47,7 @@ class Subject:
         return score.correct / score.rows
 
 
-def subject_of(trial: Trial) -> Subject:
+def subject_of(trial: Trial) -> TrialSubject:
     """Only the first call in a process reads the rows. Raises as `plan_task`."""
     if not trial.base:
         return digits()
@@ -55,14 +55,14 @@ def subject_of(trial: Trial) -> Subject:
 
 
 @cache
-def digits() -> Subject:
+def digits() -> TrialSubject:
     known, unseen = load_digits_split()
     train, panel = known.select(slice(PANEL_ROWS, None)), known.select(slice(PANEL_ROWS))
-    return Subject(train, panel, unseen, dp_sgd=DpSgd())
+    return TrialSubject(train, panel, unseen, dp_sgd=DpSgd())
 
 
 @cache
-def _texts(table: str, test: str, label: str, text: str, base: str, honest: int) -> Subject:
+def _texts(table: str, test: str, label: str, text: str, base: str, honest: int) -> TrialSubject:
     """As `aios testnet train` would plan it, without protection."""
     from compute.features.transform import transform_labelled
     from compute.planning.plan import plan_task
@@ -85,7 +85,7 @@ def _texts(table: str, test: str, label: str, text: str, base: str, honest: int)
     is_unseen = np.array([row.tobytes() not in public for row in tested.x])
     if not is_unseen.any():
         raise Invalid("too_few_rows", f"the attacks need more than {len(x)} different test rows")
-    return Subject(
+    return TrialSubject(
         LocalData(train.x, train.y),
         LocalData(x, panel.labels),
         LocalData(tested.x, tested.y).select(is_unseen),

@@ -16,7 +16,7 @@ from p2p_aios.types.aggregation import Aggregation
 from p2p_aios.types.model import TrainingPlan
 from p2p_aios.units import ZERO_HASH
 from testnet.lab.attack.roster import Participant
-from testnet.lab.attack.subject import Subject, digits, subject_of
+from testnet.lab.attack.subject import TrialSubject, digits, subject_of
 from testnet.lab.attack.trial import Trial, attack_of
 from testnet.lab.strategies.poison import JointView
 from testnet.lab.strategies.view import AttackerView, PublishedRound
@@ -75,7 +75,7 @@ def make_updates(
 
 
 def combine_as_panel(
-    aggregation: Aggregation, base: Int32s, updates: Int32s, subject: Subject | None = None
+    aggregation: Aggregation, base: Int32s, updates: Int32s, subject: TrialSubject | None = None
 ) -> Int32s:
     """What the panel of a task makes of these updates, if all seats have equal weights."""
     subject = subject or digits()
@@ -85,7 +85,11 @@ def combine_as_panel(
 
 
 def _train(
-    subject: Subject, plan: TrainingPlan, base: Int32s, random: np.random.Generator, data: LocalData
+    subject: TrialSubject,
+    plan: TrainingPlan,
+    base: Int32s,
+    random: np.random.Generator,
+    data: LocalData,
 ) -> Int32s:
     def normals(count: int) -> Float32s:
         start = random.integers(NOISE_POOL - count)

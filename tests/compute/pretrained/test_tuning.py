@@ -103,7 +103,7 @@ def test_a_score_depends_on_no_batch_no_cache_and_no_kernels(case, monkeypatch):
         whole.loss,
         whole.correct,
     )
-    assert whole.loss == {90: 0, 40: 0}[rows]
+    assert whole.loss == {90: 1694161880, 40: 4118571486}[rows]
 
 
 def test_a_tuned_chat_is_the_same_with_a_cache_and_in_one_pass(llama):

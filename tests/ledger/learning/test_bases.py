@@ -27,9 +27,12 @@ TASK = replace(make_task(), model=MODEL, test_rows=180, seats=4, bond=AIOS)
 
 def test_a_validator_states_its_bases_but_not_again_and_again():
     world, bases = new_world(), AcceptedBases((BASE.id,))
+    world.fund(VALIDATORS[0])
     assert world.do((ALICE, AcceptBases(bases))) == ("unknown_validator",)
     assert world.do((VALIDATORS[0], AcceptBases(NO_BASES))) == ("bases_unchanged",)
-    assert world.do((VALIDATORS[0], AcceptBases(bases))) == ("ok",)
+    world.block(world.free(VALIDATORS[0], AcceptBases(bases)))
+    with pytest.raises(Invalid):
+        world.block(world.free(VALIDATORS[0], AcceptBases(NO_BASES)))
     members = list_bases.project(world.state, PARAMS, NoParameters())
     assert [m.validator for m in members if m.bases.covers(BASE)] == [VALIDATORS[0].address]
     assert world.do((VALIDATORS[0], AcceptBases(NO_BASES))) == ("bases_too_soon",)
