@@ -15,7 +15,7 @@ from compute.features.transform import describe_cut, transform_labelled
 from compute.models.metrics import score_model
 from p2p_aios.codec import schema
 from p2p_aios.types.learning import ModelMetrics, Score
-from p2p_aios.types.workload import evaluation_work, frozen_work
+from p2p_aios.types.workload import TRANSFORMER_OUTPUTS_MAX, evaluation_work, frozen_work
 
 _SECTION: Final = """
 ## On all test rows
@@ -66,6 +66,7 @@ def score_table(
     labelled = transform_labelled(features, as_table(rows))
     shard, label = make_shard(labelled.x, labelled.y), features.label
     step = max(1, PART_WORK // (evaluation_work(spec, 1) + frozen_work(spec, 1)))
+    step = min(step, TRANSFORMER_OUTPUTS_MAX // spec.layers[-1])
     parts = [shard.select(slice(at, at + step)) for at in range(0, len(shard.labels), step)]
     scale = Fraction(label.scale if isinstance(label, NumberLabel) else 1)
     with model.family.allowed():

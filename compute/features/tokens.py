@@ -40,7 +40,8 @@ def fill_tokens(
             if cell is not None:
                 write_token_row(rows[number], *coder.encode_example(_chat_in(cell), rows.shape[1]))
         except Invalid as fault:
-            if fault.code not in ("chat_malformed", "text_malformed"):
+            # A template may fail for a single chat. That must not stop a contributor.
+            if fault.code == "chat_template_missing":
                 raise
             yield CellUnfit(number, fault.message)
 

@@ -133,7 +133,7 @@ def make_lora(
     )
     blob, longest = encode_recipe(recipe), np.zeros((2, feature.length), np.float32)
     for token, row in enumerate(longest):
-        write_token_row(row, [token] * len(row), range(len(row) // 2, len(row)), False)
+        write_token_row(row, [token] * len(row), range(1, len(row)), False)
     model = lora_spec(recipe, blob, 1, 0)
     check_model(model)
     return _priced(blob, quantize(longest)), blob
@@ -175,7 +175,7 @@ def tuning_wishes(
     rate = 0.01 if is_chat else 0.001
     if optimizer == "sgd":
         # The inputs of the head have the squared length `width`. Fewer classes curve the loss more.
-        curved = 0.5 if model.objective is Objective.REGRESSION else min(115, 3 * model.layers[-1])
+        curved = 0.5 if model.objective is Objective.REGRESSION else min(115, 2 * model.layers[-1])
         rate = (0.1 if is_chat else curved / width) * (1 - (wishes.momentum or 0))
     return replace(
         wishes,

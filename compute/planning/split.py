@@ -78,7 +78,7 @@ def locating(table: pa.Table | LoadedTable, name: str = "") -> Iterator[pa.Table
 
 def _strata(column: pa.ChunkedArray, label: str) -> Float64s:
     """For each row a number by which equal and similar labels come together. NaN: no label."""
-    if pa.types.is_list(column.type):
+    if pa.types.is_nested(column.type):
         return np.where(column.is_valid().to_numpy(), 0.0, np.nan)
     missing = {value_key(text) for text in MISSING}
     try:

@@ -3,6 +3,7 @@
 import os
 import threading
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 from pathlib import Path
 from typing import Final
 
@@ -49,8 +50,11 @@ def find_base(
         raise Invalid("base_not_allowed", f"nobody has allowed {wanted.title} on this machine")
     folders = os.environ.get(FOLDERS_VARIABLE, "").split(os.pathsep)
     pretrained = find_opened(wanted, folders if allowed is None else (), on_progress)
-    if pretrained is None and wanted.name:
+    if pretrained is None and allowed is None and wanted.name:
         pretrained = open_base(wanted.name, on_progress, wanted.parameters)
+    elif pretrained is None and allowed and replace(accept_bases(allowed), ids=()).covers(wanted):
+        # Not the task's commit: anybody can add one to a repository, by a pull request.
+        pretrained = open_base(wanted.title, on_progress, wanted.parameters)
     if pretrained is None:
         raise Invalid(
             "base_missing",

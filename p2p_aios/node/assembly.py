@@ -63,8 +63,7 @@ async def open_parts(
     Raises Invalid for an invalid genesis or address; Unavailable: `data_unwritable`,
     `listen_failed`, `store_locked`, `journal_in_use`; Corrupt.
     """
-    data = config.node.data
-    _make_folder(data)
+    _make_folder(data := config.node.data)
     async with AsyncExitStack() as stack:
         store = stack.enter_context(_open_store(config, genesis))
         chain = await open_chain(genesis, store, SerialWriter(), program.rulebook)

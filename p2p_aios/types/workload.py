@@ -42,6 +42,8 @@ TRANSFORMER_SPEED: Final = 32
 TRANSFORMER_WORK_MAX: Final = 1 << 38
 """`EVALUATION_WORK_MAX` of a transformer, with its frozen layers. Only validators that have
 accepted its base do this work."""
+TRANSFORMER_OUTPUTS_MAX: Final = 1 << 24
+"""For all test rows. They are in memory together."""
 _COMBINING_WORK: Final = 128
 """Work for each parameter of each update when a rule combines them, in multiplications."""
 _ACTIVATION_WORK: Final = 16
@@ -213,7 +215,8 @@ def check_workload(task: SubmitTask) -> None:
 def check_evaluation(model: ModelSpec, rows: int) -> None:
     """Raises Invalid(`evaluation_too_large`)."""
     most = EVALUATION_WORK_MAX if pretrained_of(model) is None else TRANSFORMER_WORK_MAX
-    if evaluation_work(model, rows) + frozen_work(model, rows) > most:
+    is_wide = pretrained_of(model) is not None and rows * model.layers[-1] > TRANSFORMER_OUTPUTS_MAX
+    if is_wide or evaluation_work(model, rows) + frozen_work(model, rows) > most:
         raise Invalid(
             "evaluation_too_large",
             f"{rows} rows and {count_parameters(model)} parameters are too much work for a panel; "

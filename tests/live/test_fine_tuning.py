@@ -33,7 +33,7 @@ def test_an_encoder_learns_and_anyone_repeats_its_scores(aios, tmp_path):
         pyarrow.csv.write_csv(texts(240, seed), tmp_path / f"{name}.csv")
     code, news = aios(
         "testnet train train.csv --contributors 2 --text text --label intent --test test.csv "
-        "--base base -o intents --rounds 2 --with-rounds"
+        "--base base -o intents --rounds 2 --with-rounds --optimizer adam --rate 0.005"
     )
     whole = news[-1]
     assert (code, whole["event"], whole["score"]["rows"]) == (0, "score", 240)

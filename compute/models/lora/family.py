@@ -2,7 +2,7 @@
 
 import threading
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import lru_cache
 from typing import TYPE_CHECKING, Final
 
@@ -109,12 +109,17 @@ class LoraFamily:
         return count_work(self.recipe, self._open().architecture, x)
 
     def paid_rows(self, shard: Shard) -> Shard:
-        """As many of the first rows as the task has paid for, if they are longer than it says."""
+        """As many of the first rows as the task has paid for, if they are longer than it says.
+
+        If that is none, one blank row stands for them.
+        """
         rows = len(shard.labels)
         paid = (rows * self.terms.frozen_work, rows * self.terms.row_work)
         pairs = zip(self.work(shard.features), paid, strict=True)
         counts = [np.count_nonzero(np.cumsum(work) <= most) for work, most in pairs]
-        return shard.select(slice(max(1, min(counts))))
+        if min(counts):
+            return shard.select(slice(min(counts)))
+        return replace(shard.select(slice(1)), features=np.zeros_like(shard.features[:1]))
 
     def _open(self) -> Pretrained:
         pretrained = find_base(self.recipe.base, permission.bases())

@@ -29,6 +29,8 @@ MODELS_MAX: Final = 32
 """Models whose outputs are kept."""
 PART_CELLS_MAX: Final = 1 << 22
 """Most values in the states of rows that are calculated together."""
+FREE_TOKENS_MAX: Final = 64
+"""Of what all chats begin with. It is calculated again for each part, so more would cost much."""
 _ATTENTION_WORK: Final = 8
 """For each pair of tokens and each unit of width: small products, and the softmax."""
 _CALL_WORK: Final = 1 << 20
@@ -81,7 +83,7 @@ class LoraScorer:
                 rows = [read_token_row(cells, self._sizes.vocabulary) for cells in new.values()]
                 known |= zip(new, self._run(parameters, rows, is_kept), strict=True)
             outputs = np.stack([known[key] for key in keys])
-            if len(known) * x.shape[1] > PART_CELLS_MAX:
+            if len(known) * max(x.shape[1], outputs.shape[1]) > PART_CELLS_MAX:
                 known.clear()
             return outputs
 
@@ -115,7 +117,8 @@ def count_work(recipe: LoraRecipe, sizes: Architecture, x: Int32s) -> tuple[Int6
     """The multiplications for each row: in the frozen layers, and in the rest of a model."""
     rows = [read_token_row(cells, sizes.vocabulary) for cells in x]
     lengths = np.array([len(row.tokens) for row in rows])
-    tokens = lengths - (shared_length([r.tokens.tolist() for r in rows]) if recipe.is_chat else 0)
+    shared = shared_length([row.tokens.tolist() for row in rows]) if recipe.is_chat else 0
+    tokens = lengths - min(shared, FREE_TOKENS_MAX)
     weights = sum(map(prod, linear_maps(sizes, range(1)).values()))
     attention = _ATTENTION_WORK * sizes.heads * sizes.head_width * lengths
     layer = tokens * (weights + attention) + _CALL_WORK

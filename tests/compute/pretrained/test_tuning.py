@@ -13,7 +13,7 @@ import trio
 from compute.contributor.data.task_rows import apply_features
 from compute.exact.parameters import write_parameters
 from compute.exact.quantize import ONE, quantize
-from compute.exact.shard import Shard, read_shard
+from compute.exact.shard import Shard, make_shard, read_shard
 from compute.exact.token_rows import CUT, have_flag, read_token_row
 from compute.exact.transformer import reference
 from compute.exact.transformer.decoder import Decoder, KeyValueCache
@@ -21,9 +21,12 @@ from compute.export.scoring import score_table
 from compute.features.document import format_features, parse_features
 from compute.features.transform import transform, transform_labelled
 from compute.models.evaluate import evaluate, paid_rows
+from compute.models.family import family_of
 from compute.models.lora import family, scoring
+from compute.planning.split import hold_back
 from compute.planning.taskfile import read_task
 from compute.planning.wishes import TaskWishes
+from compute.pretrained import bases
 from compute.pretrained.bases import accept_bases, find_base, open_base
 from compute.sdk.learning import write_task
 from compute.sdk.pretrained import Assistant
@@ -132,6 +135,35 @@ def test_any_cells_are_scored_and_only_paid_rows_count(case):
         assert len(paid_rows(spec, own).labels) == len(own.labels)
         paid = paid_rows(spec, Shard(cells, own.labels))
         assert 1 < evaluate(spec, model.parameters, paid).rows < len(own.labels)
+
+
+def test_a_long_shared_beginning_and_a_single_row_are_not_free(llama):
+    planned = plan(llama, chats())
+    long = pa.table({"messages": [chat("a" * 110, answer) for answer in "xy"]})
+    rows, spec = make_shard(transform(planned.features, long), np.zeros(2, int)), planned.task.model
+    with model_of(planned).family.allowed():
+        paid = paid_rows(replace(spec, recipe=replace(spec.recipe, row_work=1)), rows)
+        assert (len(paid.labels), paid.features.any()) == (1, False)
+        assert min(family_of(spec).work(rows.features)[1]) > spec.recipe.row_work
+
+
+def test_only_the_main_branch_of_an_allowed_owner_is_downloaded(bert, tmp_path, monkeypatch):
+    asked, true = [], bases.open_pretrained
+    monkeypatch.setattr(bases, "_BY_NAME", {})
+    gone = shutil.copytree(bert, tmp_path / "gone")
+    wanted = replace(open_base(str(gone)).base, name="acme/tiny@" + "0" * 40)
+    monkeypatch.setattr(bases, "open_pretrained", lambda n, **_: asked.append(n) or true(bert))
+    shutil.rmtree(gone)
+    with pytest.raises(Invalid, match="base_missing"):
+        find_base(wanted, AllowedBases((str(gone),)))
+    assert find_base(wanted, AllowedBases(("acme/*",))).folder == bert
+    assert asked == ["acme/tiny"]
+
+
+def test_chats_are_held_back_whatever_list_type_they_have():
+    column = chats()["messages"]
+    table = pa.table({"messages": column.cast(pa.large_list(column.type.value_type))})
+    assert [part.num_rows for part in hold_back(table, "messages")] == [30, 10]
 
 
 def count_calls(monkeypatch, name):

@@ -33,7 +33,7 @@ def test_a_validator_states_its_bases_but_not_again_and_again():
     world.block(world.free(VALIDATORS[0], AcceptBases(bases)))
     with pytest.raises(Invalid):
         world.block(world.free(VALIDATORS[0], AcceptBases(NO_BASES)))
-    members = list_bases.project(world.state, PARAMS, NoParameters())
+    members = list_bases.answer(world.state, PARAMS, NoParameters())
     assert [m.validator for m in members if m.bases.covers(BASE)] == [VALIDATORS[0].address]
     assert world.do((VALIDATORS[0], AcceptBases(NO_BASES))) == ("bases_too_soon",)
     for _ in range(PAUSE_BLOCKS):
@@ -67,6 +67,7 @@ def test_frozen_layers_are_paid_once_and_all_rows_are_valued():
     ("model", "code"),
     [
         (replace(MODEL, recipe=replace(TERMS, frozen_work=1 << 40)), "evaluation_too_large"),
+        (replace(MODEL, layers=(128, 100_000)), "evaluation_too_large"),
         (replace(MODEL, objective=Objective.CHAT), "model_malformed"),
         (ModelSpec(ModelKind.LINEAR, (8, 1), objective=Objective.CHAT), "model_malformed"),
         *(
