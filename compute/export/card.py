@@ -16,12 +16,13 @@ from compute.export.manifest import CURVE_FILE, FAIRNESS_FILE, ModelManifest
 from compute.export.model import TrainedModel
 from compute.export.proofs import ProvenModel
 from compute.fairness import words
-from compute.features.document import ClassLabel
+from compute.features.document import AnswerLabel, ClassLabel
 from compute.features.summary import describe_column
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.ledger.learning.records import Ending, LearningTask
 from p2p_aios.system.terminal import escape
 from p2p_aios.types.learning import Verdict
+from p2p_aios.types.model import Objective
 
 _MARKUP: Final = re.compile(r"[\\`*_\[\]<>|&#~!$:@]")
 _ENDINGS: Final[dict[str | None, str]] = {
@@ -122,10 +123,13 @@ def write_card(
         allow_python=f', allow_modules=["{module}"]' if module else "",
         formats=_ONNX.format(probabilities=probabilities) if has_onnx else _NO_ONNX,
     )
+    does = "answers" if isinstance(label, AnswerLabel) else "predicts"
     return _CARD.format(
-        heading=f"{_plain(short_name(record))} predicts" if record else "A model that predicts",
+        heading=f"{_plain(short_name(record))} {does}" if record else f"A model that {does}",
         label=_plain(label.name),
-        title=_sentence(_plain(model.family.title)),
+        title=f"It is {_plain(model.family.title)}"
+        if lora
+        else _sentence(_plain(model.family.title)),
         parameters=len(model.parameters),
         training=_training(manifest, task, proven) if task else f"It was {UNCHECKED}.",
         use=use if lora is None else describe_use(lora),
@@ -167,6 +171,8 @@ def _results(manifest: ModelManifest) -> str:
 
 
 def _fairness(task: LearningTask, course: words.Course) -> str:
+    if task.spec.model.objective is Objective.CHAT:
+        return "It was not measured: a chat makes no decisions that groups could compare."
     if not course:
         return _UNMEASURED
     report = course[task.best_round or 0]

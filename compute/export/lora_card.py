@@ -35,8 +35,14 @@ model = PeftModel.from_pretrained(base, "FOLDER")
 ```"""
 _HEAD: Final = """
 
-`head.weight` and `head.bias` in `model.safetensors` take the mean of the last states over all
-tokens, after a layer norm without gain and bias."""
+The head takes the last states of one text, without padding. `features.json` has the classes in the
+order of its outputs, or the center and the scale of a number.
+
+```python
+head = safetensors.torch.load_file("FOLDER/model.safetensors")
+mean = states.mean(0).double()
+outputs = head["head.weight"] @ torch.layer_norm(mean, mean.shape, eps=1e-12) + head["head.bias"]
+```"""
 _END: Final = """
 
 `aios model export FOLDER --merged -o merged` writes a plain folder of transformers.

@@ -53,7 +53,7 @@ def write_merged(model: TrainedModel, folder: str | os.PathLike[str]) -> None:
         for name in pretrained.hashes:
             if name != "config.json" and ".safetensors" not in name:
                 shutil.copyfile(pretrained.folder / name, draft / name)
-        text = json.dumps(config | {"dtype": "float32"}, indent=2)
+        text = json.dumps(config | {"dtype": "float32"}, indent=2, default=float)
         write_new(draft / "config.json", text.encode() + b"\n", FILE_MODE)
         weights = safetensors.numpy.save(tensors, {"format": "pt"})
         write_new(draft / "model.safetensors", weights, FILE_MODE)

@@ -11,7 +11,7 @@ from compute.export.descriptions import mean_loss, metric_values, metrics_text
 from compute.export.manifest import CARD_FILE
 from compute.export.model import TrainedModel, as_table
 from compute.features.document import NumberLabel
-from compute.features.transform import describe_cut, transform_labelled
+from compute.features.transform import describe_cut, name_unlabelled, transform_labelled
 from compute.models.metrics import score_model
 from p2p_aios.codec import schema
 from p2p_aios.types.learning import ModelMetrics, Score
@@ -73,5 +73,5 @@ def score_table(
         score, metrics = score_model(spec, model.parameters, parts, scale, on_progress)
     notes = describe_cut(features, labelled.x)
     if labelled.unlabelled:
-        notes.append(f"rows without a label or an answer are left out: {labelled.unlabelled:,}")
+        notes.append(f"{name_unlabelled(features)} are left out: {labelled.unlabelled:,}")
     return TableScore(score, metrics, tuple(notes))

@@ -18,7 +18,10 @@ if TYPE_CHECKING:
 
 TOKEN_CHARS_MAX: Final = 64
 """Of a text, only so many characters are read for each token that a row holds."""
-_CHAT_FORM: Final = 'a chat is a list such as [{"role": "user", "content": "Hello"}, …]'
+_CHAT_FORM: Final = (
+    'this base learns chats, as JSON such as [{"role": "user", "content": "Hello"}, …]; to learn '
+    "classes, take an encoder"
+)
 
 
 def fill_tokens(

@@ -195,6 +195,13 @@ def describe_cut(document: FeaturesDocument, x: Float32s) -> list[str]:
     return cut_notes(document, int(have_flag(x, CUT).sum()) if tokens_of(document) else 0)
 
 
+def name_unlabelled(document: FeaturesDocument) -> str:
+    """What people call the rows that `transform_labelled` leaves out."""
+    if isinstance(document.label, AnswerLabel):
+        return f"chats without an answer in their first {document.width} tokens"
+    return "rows without a label"
+
+
 def cut_notes(document: FeaturesDocument, count: int) -> list[str]:
     if (tokens := tokens_of(document)) is None or not count:
         return []

@@ -75,7 +75,9 @@ def fit_tokens(
     pretrained, columns = open_base(require(wishes.base, "it has a base")), TableColumns(sample)
     sizes = pretrained.architecture
     missing = {value_key(text): tidy(text) for text in (*MISSING, *choices.missing) if tidy(text)}
-    columns.require([label])
+    (column,) = columns.require([label])
+    if pa.types.is_nested(column.type) and not sizes.is_decoder:
+        raise wrong_wish("base", "must be of the Llama family: an encoder cannot learn chats")
     name, terms = tidy(columns.spelling(label) or label), None
     target: FeatureLabel = AnswerLabel(name)
     if not sizes.is_decoder:

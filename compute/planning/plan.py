@@ -30,7 +30,7 @@ from compute.features.fit import (
     fit_features,
 )
 from compute.features.summary import describe_column, describe_revealed
-from compute.features.transform import describe_cut, transform_labelled
+from compute.features.transform import describe_cut, name_unlabelled, transform_labelled
 from compute.models.initial import initial_parameters
 from compute.models.permission import allowing
 from compute.planning import defaults
@@ -186,7 +186,7 @@ def make_test_shard(
     shard, rows, notes = make_shard(labelled.x, labelled.y, labelled.groups), len(labelled.y), []
     most = defaults.shard_rows_max(model, len(columns_of(features.fairness)))
     if labelled.unlabelled:
-        notes.append(f"test rows without a label are left out: {labelled.unlabelled:,}")
+        notes.append(f"test {name_unlabelled(features)} are left out: {labelled.unlabelled:,}")
     if pretrained_of(model) is not None:
         from compute.planning.finetuning import choose_test_rows
 

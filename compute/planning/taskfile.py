@@ -183,7 +183,7 @@ def _take_model(values: dict[str, Any], folder: Path) -> _Start:
 
         features = read_features(folder / str(values["features"]))
         if tokens_of(features) is not None:
-            return _take_lora(values, features)
+            return _take_lora(values, features, folder)
         outputs, objective = outputs_of(features)
         table.setdefault("objective", objective.name.lower())
         if table.get("kind") == "recipe":
@@ -212,14 +212,17 @@ def _take_model(values: dict[str, Any], folder: Path) -> _Start:
     return replace(start, base=make_base(start.model, paths, start.recipes))
 
 
-def _take_lora(values: dict[str, Any], features: "FeaturesDocument") -> _Start:
+def _take_lora(values: dict[str, Any], features: "FeaturesDocument", folder: Path) -> _Start:
     """The features name the base, so `model` has only what LoRA adds."""
     from compute.planning.finetuning import make_lora
     from compute.planning.plan import make_base
+    from compute.pretrained.bases import open_base
 
     table = {key: value for key, value in values["model"].items() if key != "kind"}
+    if "base_folder" in table:
+        open_base(str(folder / str(table.pop("base_folder"))))
     if not table.keys() <= {"lora_layers", "lora_rank"} or values.keys() & {"base", "base_file"}:
-        why = "has no base and no base_file, and [model] takes only lora_layers and lora_rank"
+        why = "has no base or base_file, and [model] takes base_folder, lora_layers and lora_rank"
         raise Invalid("task_malformed", f"a task whose features name a pretrained model {why}")
     wishes = TaskWishes(base="of the features", **table)
     model, recipe = make_lora(features, wishes.lora_layers, wishes.lora_rank)

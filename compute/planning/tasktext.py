@@ -1,6 +1,7 @@
 """The text of task files: the example, and the file of a planned task."""
 
 import json
+import os
 import textwrap
 from dataclasses import asdict
 from decimal import Decimal
@@ -129,6 +130,7 @@ def format_task(
             *_terms(task),
         ],
         "[model]": [
+            ("base_folder", _folder_of(wishes.base), "the pretrained model that the features name"),
             ("lora_layers", wishes.lora_layers, "so many of the last layers are adapted"),
             ("lora_rank", wishes.lora_rank, "of their factors"),
         ]
@@ -159,6 +161,10 @@ def format_task(
         if lines
     ]
     return "\n\n".join(parts) + "\n"
+
+
+def _folder_of(base: str) -> str | None:
+    return os.path.abspath(base) if os.path.isdir(base) else None
 
 
 def _terms(task: SubmitTask) -> list[_Setting]:

@@ -182,7 +182,10 @@ def _check_chat(messages: Sequence[ChatMessage]) -> None:
         raise Invalid("chat_malformed", "a chat needs a message")
     for number, message in enumerate(messages, 1):
         if not isinstance(message, Mapping) or message.get("role") not in ROLES:
-            raise Invalid("chat_malformed", f"message {number} needs a role: {', '.join(ROLES)}")
+            raise Invalid(
+                "chat_malformed",
+                f"message {number} needs a role under the key `role`, one of {', '.join(ROLES)}",
+            )
         _check_text(message.get("content"))
     _check_text("".join(message["content"] for message in messages))
 

@@ -17,7 +17,7 @@ import pyarrow as pa
 from compute.export.folder import check_place
 from compute.export.model import TrainedModel, load_model
 from compute.features.document import FeaturesDocument
-from compute.features.transform import describe_cut, transform_labelled
+from compute.features.transform import describe_cut, name_unlabelled, transform_labelled
 from compute.planning.plan import PlannedTask, fit_sample, plan_task
 from compute.planning.split import TEST_SHARE, hold_back, locating
 from compute.planning.tables import load_rows
@@ -143,7 +143,9 @@ def _count_labelled(features: FeaturesDocument, part: LoadedTable, tell: NewsLis
     with locating(part) as cells:
         labelled = transform_labelled(features, cells)
     if labelled.unlabelled:
-        tell(note(f"{part.path}: rows without a label are left out: {labelled.unlabelled:,}"))
+        tell(
+            note(f"{part.path}: {name_unlabelled(features)} are left out: {labelled.unlabelled:,}")
+        )
     for text in describe_cut(features, labelled.x):
         tell(note(f"{part.path}: {text} (--max-tokens)"))
     return len(labelled.y)

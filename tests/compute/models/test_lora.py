@@ -2,6 +2,7 @@
 
 from dataclasses import replace
 
+import ml_dtypes
 import numpy as np
 import pyarrow as pa
 import pytest
@@ -111,9 +112,7 @@ def test_transformers_classifies_as_the_exact_pass(libraries, tmp_path, kind):
 
 def test_transformers_chats_as_the_exact_pass(libraries, tmp_path):
     torch, transformers, peft = libraries
-    base = write_pretrained(tmp_path / "base")
-    import ml_dtypes
-
+    base = write_pretrained(tmp_path / "base", LLAMA | {"rms_norm_eps": 1e-5})
     weights = load_file(base / "model.safetensors")
     short = {name: values.astype(ml_dtypes.bfloat16) for name, values in weights.items()}
     save_file(short, base / "model.safetensors")

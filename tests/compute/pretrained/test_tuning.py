@@ -147,6 +147,13 @@ def test_a_long_shared_beginning_and_a_single_row_are_not_free(llama):
         assert min(family_of(spec).work(rows.features)[1]) > spec.recipe.row_work
 
 
+def test_a_base_of_the_wrong_family_is_named(bert, llama):
+    with pytest.raises(Invalid, match="an encoder cannot learn chats"):
+        plan(bert, chats())
+    with pytest.raises(Invalid, match="to learn classes, take an encoder"):
+        plan(llama, texts())
+
+
 def test_only_the_main_branch_of_an_allowed_owner_is_downloaded(bert, tmp_path, monkeypatch):
     asked, true = [], bases.open_pretrained
     monkeypatch.setattr(bases, "_BY_NAME", {})
@@ -218,11 +225,12 @@ def test_an_operator_accepts_models_by_their_files_and_owners_by_size(bert, tmp_
             AllowedBases(names).check()
 
 
-def test_a_task_file_gives_the_planned_task(case, tmp_path):
+def test_a_task_file_gives_the_planned_task(case, tmp_path, monkeypatch):
     base, table, planned = case
     file, wishes = write_lines(tmp_path / "rows.jsonl", table), TaskWishes(base=str(base))
     wishes = replace(wishes, lora_layers=1, protection="none")
     write_task(tmp_path / "task.toml", file, table.column_names[-1], wishes, test=file)
+    monkeypatch.setattr(bases, "_BY_NAME", {})
     assert read_task(tmp_path / "task.toml").task == planned.task
     assert parse_features(json.loads(format_features(planned.features))) == planned.features
 

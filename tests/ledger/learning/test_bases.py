@@ -31,7 +31,7 @@ def test_a_validator_states_its_bases_but_not_again_and_again():
     assert world.do((ALICE, AcceptBases(bases))) == ("unknown_validator",)
     assert world.do((VALIDATORS[0], AcceptBases(NO_BASES))) == ("bases_unchanged",)
     world.block(world.free(VALIDATORS[0], AcceptBases(bases)))
-    with pytest.raises(Invalid):
+    with pytest.raises(Invalid, match="bases_too_soon"):
         world.block(world.free(VALIDATORS[0], AcceptBases(NO_BASES)))
     members = list_bases.answer(world.state, PARAMS, NoParameters())
     assert [m.validator for m in members if m.bases.covers(BASE)] == [VALIDATORS[0].address]
