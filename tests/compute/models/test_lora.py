@@ -17,9 +17,11 @@ from compute.models.local_data import LocalData
 from compute.privacy.dp_sgd import DpSgd
 from compute.sdk.pretrained import Assistant
 from compute.training.local import train_update
+from testnet.lab.attack.player import run_trial
+from testnet.lab.attack.trial import Trial
 from tests.compute.pretrained.test_beside_transformers import DISTILLED, MINILM, SMOLLM, STRETCHED
 from tests.compute.pretrained.tiny import BERT, LLAMA, real_cache, write_pretrained, write_tokenizer
-from tests.compute.pretrained.tuning import chat, chats, model_of, plan, texts
+from tests.compute.pretrained.tuning import chat, chats, model_of, plan, texts, write_lines
 
 pytestmark = pytest.mark.slow
 
@@ -66,6 +68,17 @@ def test_a_step_follows_the_gradient_of_the_exact_loss(tmp_path, config, table, 
     moved = table.slice(1), table.slice(0, table.num_rows - 1)
     one, other = (dequantize(train(planned, rows, start, DpSgd(0.1, 0), **step)) for rows in moved)
     assert 0 < np.linalg.norm(one - other) <= 2.01 * 0.1 / (table.num_rows - 1)
+
+
+@pytest.mark.usefixtures("libraries")
+def test_a_flipped_sign_earns_less_on_a_chain(tmp_path):
+    base, table = write_pretrained(tmp_path / "base", BERT), tmp_path / "texts.jsonl"
+    write_lines(table, texts(300))
+    given = {"base": str(base), "table": str(table), "test": str(table), "label": "intent"}
+    trial = Trial(attack="sign-flip", honest=2, hostile=1, spread="gamma:1", rounds=2, **given)
+    result = run_trial(trial)
+    assert (result.voided, result.refused) == (0, 0)
+    assert result.hostile_income < result.honest_income
 
 
 def write_distilled(folder, transformers):

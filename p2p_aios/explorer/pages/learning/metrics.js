@@ -6,7 +6,7 @@ import { useModule } from "../../frame/reading.js";
 import { html } from "../../frame/view.js";
 
 const METRIC_ONE = 1e6;
-const TITLES = new Map([["accuracy", "Accuracy"], ["auc", "AUC"], ["f1", "F1"], ["rmse", "RMSE"], ["r2", "R²"], ["loss", "Loss"]]);
+const TITLES = new Map([["accuracy", "Accuracy"], ["auc", "AUC"], ["f1", "F1"], ["rmse", "RMSE"], ["r2", "R²"]]);
 
 export const isRegression = (model) => model.objective === "regression";
 
@@ -36,7 +36,7 @@ export function resultOf(model, scored) {
 
 /** A figure for each metric. `note` stands below the first one. */
 export function Metrics({ scored, note }) {
-  const names = scored.metrics?.length ? scored.metrics.map(({ name }) => name) : ["accuracy"];
+  const names = scored.metrics?.length ? scored.metrics.map(({ name }) => name).filter((name) => name !== "loss") : ["accuracy"];
   const below = scored.score && [note, plural(scored.score.rows, "test row")].filter(Boolean).join(", ");
   return names.map((name, place) => html`<${Figure} key=${name} name=${titleOf(name)} value=${figureOf(scored, name)} note=${place === 0 && below} />`);
 }
