@@ -29,7 +29,7 @@ def fill_tokens(
 ) -> Iterator[CellUnfit]:
     """rows: zeros. Gives the fault of each cell that is no chat; its row stays as it is.
 
-    Raises CellUnfit if the cells are no texts, and as `find_base`.
+    Raises CellUnfit if the cells are no texts, and as `find_base` and `check_template`.
     """
     # Imported here: other features need no tokenizer.
     from compute.pretrained.bases import find_coder
@@ -38,14 +38,12 @@ def fill_tokens(
     if not feature.is_chat:
         _fill_texts(rows, coder, column)
         return
+    coder.check_template()
     for number, cell in enumerate(column.to_pylist()):
         try:
             if cell is not None:
                 write_token_row(rows[number], *coder.encode_example(_chat_in(cell), rows.shape[1]))
-        except Invalid as fault:
-            # A template may fail for a single chat. That must not stop a contributor.
-            if fault.code == "chat_template_missing":
-                raise
+        except Invalid as fault:  # also of the template: one chat must not stop a contributor
             yield CellUnfit(number, fault.message)
 
 

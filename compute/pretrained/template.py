@@ -27,18 +27,22 @@ class ChatTemplate:
     names: Mapping[str, str]
     """Of special tokens, by their role, such as `bos_token`."""
 
-    def render(self, messages: Sequence[ChatMessage], is_open: bool = True) -> str:
-        """is_open: whether the assistant answers after this text.
-
-        MiniJinja hides the insides of Python objects from a template, and counts its steps.
-        Raises Invalid: `chat_template_missing`, `chat_malformed`, `pretrained_malformed`.
-        """
+    def check(self) -> None:
+        """Raises Invalid(`chat_template_missing`)."""
         if not self.source:
             raise Invalid(
                 "chat_template_missing",
                 "this model has no chat template; use one that was trained for chats, often "
                 "called Instruct",
             )
+
+    def render(self, messages: Sequence[ChatMessage], is_open: bool = True) -> str:
+        """is_open: whether the assistant answers after this text.
+
+        MiniJinja hides the insides of Python objects from a template, and counts its steps.
+        Raises Invalid: `chat_template_missing`, `chat_malformed`, `pretrained_malformed`.
+        """
+        self.check()
         environment = minijinja.Environment(
             trim_blocks=True,
             lstrip_blocks=True,

@@ -70,6 +70,10 @@ class TextCoder:
                 sequences.append(tokenizer.post_process(encoding).ids)
         return sequences, cut
 
+    def check_template(self) -> None:
+        """Raises Invalid(`chat_template_missing`)."""
+        self._template.check()
+
     def encode_chat(self, messages: Sequence[ChatMessage]) -> list[int]:
         """The tokens after which the assistant answers.
 

@@ -64,8 +64,8 @@ DESCRIBED = {method["name"]: method for method in DOCUMENT["methods"]}
 WITHOUT_PARAMETERS = (
     "chain.genesis",
     "chapter.list",
-    "learn.bases",
     "learn.list",
+    "model.bases",
     "node.peers",
     "node.status",
     "rpc.discover",

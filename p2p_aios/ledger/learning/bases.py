@@ -73,7 +73,7 @@ def accept_bases(env: Environment, sender: Address, action: AcceptBases) -> None
     env.state.put(STATEMENTS, sender, BasesStatement(action.bases, env.context.height))
 
 
-@query("learn.bases", NoParameters, CommitteeBases)
+@query("model.bases", NoParameters, CommitteeBases)
 def list_bases(state: State, params: Params, _: NoParameters) -> tuple[ValidatorBases, ...]:
     """The pretrained models that each member of the committee accepts."""
     epoch = epoch_of(state.require(CHAIN).height, params)
