@@ -133,8 +133,9 @@ def test_only_the_pump_pytorch_and_tests_of_contracts_need_an_extra_to_be_import
     others = {module: name for module, name in others.items() if name != "pytest"}
     of_tests = {module.rpartition(".")[2] for module, name in missing.items() if name == "pytest"}
     assert of_tests == {"fixtures", "test_contract"}
-    assert set(others.values()) <= {"torch"}
-    assert all(".pytorch." in module or module.endswith(".train_cnn") for module in others), others
+    assert set(others.values()) <= {"torch", "peft"}
+    trainers = (".train_cnn", ".lora.network", ".lora.training")
+    assert all(".pytorch." in module or module.endswith(trainers) for module in others), others
 
 
 def test_a_job_ends_with_the_receipt_that_a_checkout_would_give(testnet):
