@@ -15,6 +15,7 @@ from compute.export.model import TrainedModel
 from compute.features.cells import is_number, value_key
 from compute.features.document import (
     CYCLE_STEPS,
+    BasketFeature,
     CategoryFeature,
     DateFeature,
     Feature,
@@ -24,6 +25,7 @@ from compute.features.document import (
     TextFeature,
     TokenFeature,
     VectorFeature,
+    basket_of,
     tokens_of,
     width_of,
 )
@@ -60,7 +62,7 @@ class GraphBuilder:
 def encode_onnx(model: TrainedModel) -> bytes | None:
     """The content of `model.onnx`. None if the model's family has no graph."""
     features = model.features
-    if tokens_of(features) is not None:
+    if tokens_of(features) or basket_of(features):
         return None
     names = input_names(features)
     graph = GraphBuilder({*names})
@@ -111,7 +113,7 @@ def describe_input(feature: Feature) -> str:
             )
         case VectorFeature():
             return f"float32, rows × {feature.size}"
-        case TokenFeature():
+        case TokenFeature() | BasketFeature():
             return ""
 
 
@@ -121,7 +123,7 @@ def _input_form(feature: Feature) -> tuple[int, list[str | int]]:
             return TensorProto.DOUBLE, ["rows"]
         case CategoryFeature():
             return TensorProto.STRING, ["rows"]
-        case TextFeature() | VectorFeature() | TokenFeature():
+        case TextFeature() | VectorFeature() | TokenFeature() | BasketFeature():
             return TensorProto.FLOAT, ["rows", width_of(feature)]
 
 

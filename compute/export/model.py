@@ -46,7 +46,7 @@ from compute.features.document import (
     tokens_of,
 )
 from compute.features.model_fit import check_features_fit
-from compute.features.transform import cut_notes, naming_cell, transform
+from compute.features.transform import check_by_row, cut_notes, naming_cell, transform
 from compute.models.family import ModelFamily, family_of
 from compute.models.lora.recipe import LoraRecipe
 from compute.models.permission import allowing
@@ -174,7 +174,8 @@ class TrainedModel:
         return np.concatenate([decide(self.features.label, z) for z, _ in self._outputs(rows)])
 
     def check_predicts(self) -> None:
-        """Raises Invalid(`pretrained_misfit`)."""
+        """Raises Invalid(`pretrained_misfit`), and as `check_by_row`."""
+        check_by_row(self.features)
         if isinstance(self.features.label, AnswerLabel):
             raise Invalid("pretrained_misfit", "this model chats; use `aios model chat`")
 

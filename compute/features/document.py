@@ -125,6 +125,16 @@ class TokenFeature:
 
 
 @dataclass(frozen=True, slots=True)
+class BasketFeature:
+    """For a recommendation, whose classes are the items: an input for each, which is 1 if the user
+    has it (`baskets`). A document with it has no other feature."""
+
+    name: FeatureText
+    """The column of the users. Its values are never inputs."""
+    size: Annotated[int, Range(2, CLASSES_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
 class AnswerLabel:
     """The model learns the answers in the chats of its feature, which has the same name."""
 
@@ -149,7 +159,13 @@ class NumberLabel:
 
 
 Feature = Annotated[
-    NumberFeature | CategoryFeature | DateFeature | TextFeature | VectorFeature | TokenFeature,
+    NumberFeature
+    | CategoryFeature
+    | DateFeature
+    | TextFeature
+    | VectorFeature
+    | TokenFeature
+    | BasketFeature,
     Variants(
         {
             1: NumberFeature,
@@ -158,6 +174,7 @@ Feature = Annotated[
             4: TextFeature,
             5: VectorFeature,
             6: TokenFeature,
+            7: BasketFeature,
         }
     ),
 ]
@@ -210,7 +227,7 @@ def width_of(feature: Feature) -> int:
             return 1 + feature.marks_missing + steps
         case TextFeature():
             return feature.buckets
-        case VectorFeature():
+        case VectorFeature() | BasketFeature():
             return feature.size
         case TokenFeature():
             return feature.length
@@ -218,6 +235,10 @@ def width_of(feature: Feature) -> int:
 
 def tokens_of(document: FeaturesDocument) -> TokenFeature | None:
     return next((one for one in document.features if isinstance(one, TokenFeature)), None)
+
+
+def basket_of(document: FeaturesDocument) -> BasketFeature | None:
+    return next((one for one in document.features if isinstance(one, BasketFeature)), None)
 
 
 def outputs_of(document: FeaturesDocument) -> tuple[int, Objective]:
@@ -315,6 +336,7 @@ def _check(document: FeaturesDocument) -> None:
     named = columns[1:] if isinstance(document.label, AnswerLabel) else columns
     _check_texts([column.name for column in named], column_key, "the columns")
     _check_tokens(document)
+    _check_basket(document)
     _check_texts(document.missing, value_key, "the missing values")
     for column in columns:
         match column:
@@ -342,6 +364,15 @@ def _check_tokens(document: FeaturesDocument) -> None:
         check_pretrained(tokens.base)
     except Invalid as fault:
         raise _malformed(fault.message) from None
+
+
+def _check_basket(document: FeaturesDocument) -> None:
+    if (basket := basket_of(document)) is None:
+        return
+    if len(document.features) > 1 or document.fairness is not None:
+        raise _malformed("a recommendation has no other features, and no sensitive columns")
+    if outputs_of(document) != (basket.size, Objective.CLASSIFICATION):
+        raise _malformed("a recommendation has a class for each of its inputs")
 
 
 def _check_fairness(terms: FairnessTerms, label: FeatureLabel) -> None:

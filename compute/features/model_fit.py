@@ -5,10 +5,11 @@ from compute.features.document import (
     ClassLabel,
     FeaturesDocument,
     NumberLabel,
+    basket_of,
     tokens_of,
 )
 from p2p_aios.errors import Invalid
-from p2p_aios.types.model import ModelSpec, Objective, count_classes, pretrained_of
+from p2p_aios.types.model import ModelSpec, Objective, count_classes, is_exact, pretrained_of
 
 
 def check_features_fit(features: FeaturesDocument, model: ModelSpec) -> None:
@@ -19,6 +20,8 @@ def check_features_fit(features: FeaturesDocument, model: ModelSpec) -> None:
         model.objective is Objective.CHAT,
     ):
         raise Invalid("features_misfit", "the features and the model differ in their base")
+    if basket_of(features) is not None and not is_exact(model):
+        raise Invalid("features_misfit", "a recommendation needs an mlp or a linear model")
     if features.width != model.layers[0]:
         raise Invalid(
             "features_misfit",
@@ -37,4 +40,14 @@ def check_features_fit(features: FeaturesDocument, model: ModelSpec) -> None:
             "features_misfit",
             f"the label {label.name!r} is a number, but the model chooses among {outputs} classes; "
             "make the features with `aios learn features --goal classification`",
+        )
+
+
+def check_features_protectable(features: FeaturesDocument) -> None:
+    """Raises Invalid(`protection_impossible`) if DP-SGD would not give the ε that it states."""
+    if basket_of(features) is not None:
+        raise Invalid(
+            "protection_impossible",
+            "a recommendation needs the protection none: DP-SGD protects one row for training, "
+            "but an item is in all rows of its user",
         )

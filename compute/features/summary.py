@@ -4,6 +4,7 @@ from typing import Final
 
 from compute.features.document import (
     AnswerLabel,
+    BasketFeature,
     CategoryFeature,
     ClassLabel,
     DateFeature,
@@ -15,6 +16,7 @@ from compute.features.document import (
     TextFeature,
     TokenFeature,
     VectorFeature,
+    basket_of,
 )
 
 NAMED_MAX: Final = 4
@@ -37,6 +39,8 @@ def describe_column(column: Feature | FeatureLabel) -> tuple[str, str]:
         case TokenFeature():
             kind = "chat" if column.is_chat else "text"
             return kind, f"at most {column.length} tokens of {column.base.title}"
+        case BasketFeature():
+            return "users", f"no input: it says which of {column.size:,} items belong together"
         case AnswerLabel():
             return "answers", "what the assistant says"
         case ClassLabel():
@@ -45,8 +49,16 @@ def describe_column(column: Feature | FeatureLabel) -> tuple[str, str]:
             return "regression", f"about {column.center} ± {column.scale}"
 
 
+def describe_label(document: FeaturesDocument) -> tuple[str, str]:
+    """As `describe_column`."""
+    goal, values = describe_column(document.label)
+    return "recommendation" if basket_of(document) else goal, values
+
+
 def describe_revealed(document: FeaturesDocument) -> str:
     """What a reader of the document learns about the sample from which it was made."""
+    if (basket := basket_of(document)) is not None:
+        return f"the names of two columns; {basket.size:,} items; no user"
     columns = (*document.features, document.label)
     scaled = sum(isinstance(c, NumberFeature | DateFeature | NumberLabel) for c in columns)
     listed = sum(len(c.categories) for c in columns if isinstance(c, CategoryFeature))

@@ -18,6 +18,7 @@ import pyarrow as pa
 
 from compute.exact.quantize import Float32s, Float64s, Int64s
 from compute.exact.token_rows import ANSWER, CUT, have_flag
+from compute.features.baskets import Baskets, read_baskets
 from compute.features.cells import (
     CellUnfit,
     class_key,
@@ -43,6 +44,7 @@ from compute.features.document import (
     TextFeature,
     TokenFeature,
     VectorFeature,
+    basket_of,
     tokens_of,
     width_of,
 )
@@ -69,6 +71,8 @@ class LabelledRows:
     """Number of rows that were left out because their label is missing."""
     groups: Int64s | None = field(default=None, repr=False)
     """As `find_groups` gives them."""
+    unlisted: int = 0
+    """Those of `unlabelled` that a recommendation must miss, because it does not list the item."""
 
 
 def transform(document: FeaturesDocument, table: pa.Table, first_row: int = 0) -> Float32s:
@@ -76,14 +80,11 @@ def transform(document: FeaturesDocument, table: pa.Table, first_row: int = 0) -
 
     first_row: rows before `table`, if it is a part of a file. Messages count them.
 
-    Raises Invalid: `column_missing`, `column_ambiguous`, `cell_unfit`, `too_many_rows`.
+    Raises Invalid: `column_missing`, `column_ambiguous`, `cell_unfit`, `too_many_rows`, and as
+    `check_by_row`.
     """
-    if table.num_rows * document.width > CELLS_MAX:
-        raise Invalid(
-            "too_many_rows",
-            f"{table.num_rows:,} rows with {document.width:,} inputs each are too many; "
-            f"at most {CELLS_MAX // document.width:,} rows are allowed",
-        )
+    check_by_row(document)
+    _check_cells(table.num_rows, document.width)
     columns = TableColumns(table, document).of_features(document)
     missing = {value_key(text) for text in document.missing}
     x = np.zeros((table.num_rows, document.width), np.float32)
@@ -110,6 +111,13 @@ def transform_labelled(document: FeaturesDocument, table: pa.Table) -> LabelledR
             raise Invalid("label_unfit", f"no chat in the column {label.name!r} {why}")
         zeros = np.zeros(np.count_nonzero(is_answered), np.int64)
         return LabelledRows(x[is_answered], zeros, len(x) - len(zeros))
+    if (basket := basket_of(document)) is not None and isinstance(label, ClassLabel):
+        baskets = find_baskets(TableColumns(table, document), basket.name, label, document.missing)
+        if not (rows := len(baskets.held_out)):
+            why = f"has two values of {label.name!r}, with one of {listed(label.classes)}"
+            raise Invalid("label_unfit", f"no value of {basket.name!r} {why}")
+        _check_cells(rows, document.width)
+        return LabelledRows(*baskets.rows(), table.num_rows - rows, None, len(baskets.asked) - rows)
     column = TableColumns(table, document).require([label.name])[0]
     y, is_labelled = read_labels(label, column, document.missing)
     if isinstance(label, NumberLabel):
@@ -119,6 +127,27 @@ def transform_labelled(document: FeaturesDocument, table: pa.Table) -> LabelledR
         return LabelledRows(x, y, 0, groups)
     groups = None if groups is None else groups[is_labelled]
     return LabelledRows(x[is_labelled], y[is_labelled], int((~is_labelled).sum()), groups)
+
+
+def check_by_row(document: FeaturesDocument) -> None:
+    """Raises Invalid(`recommender_misfit`) if a single row of a table gives no inputs."""
+    if basket_of(document) is not None:
+        raise Invalid(
+            "recommender_misfit",
+            "this model recommends items, and decides nothing about a row; use `aios model "
+            "recommend MODEL ITEM...`, or `aios model score` for a table",
+        )
+
+
+def find_baskets(
+    table: TableColumns, per: str, items: ClassLabel, missing: Collection[str]
+) -> Baskets:
+    """per: the column of the users. Raises Invalid: `cell_unfit`, and as `require`."""
+    texts = []
+    for name, column in zip((per, items.name), table.require([per, items.name]), strict=True):
+        with naming_cell(name):
+            texts.append(read_texts(column))
+    return read_baskets(texts[0], texts[1], items.classes, {*map(value_key, missing)})
 
 
 def read_labels(
@@ -199,6 +228,8 @@ def name_unlabelled(document: FeaturesDocument) -> str:
     """What people call the rows that `transform_labelled` leaves out."""
     if isinstance(document.label, AnswerLabel):
         return f"chats without an answer in their first {document.width} tokens"
+    if basket_of(document) is not None:
+        return "rows that repeat, have no listed item, or are alone with their user"
     return "rows without a label"
 
 
@@ -216,6 +247,15 @@ def naming_cell(column: str, first_row: int = 0) -> Iterator[None]:
     except CellUnfit as fault:
         message, details = _locate(fault, column, first_row)
         raise Invalid("cell_unfit", message, **details) from None
+
+
+def _check_cells(rows: int, width: int) -> None:
+    if rows * width > CELLS_MAX:
+        raise Invalid(
+            "too_many_rows",
+            f"{rows:,} rows with {width:,} inputs each are too many; "
+            f"at most {CELLS_MAX // width:,} rows are allowed",
+        )
 
 
 def _locate(fault: CellUnfit, column: str, first_row: int = 0) -> tuple[str, dict[str, Any]]:
