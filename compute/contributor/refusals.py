@@ -23,7 +23,7 @@ PUBLIC: Final = {
     "module_not_allowed": "its owner has not allowed the module or the training function",
     "base_not_allowed": "its owner has not allowed the pretrained model",
     "base_differs": "the pretrained model has other files than the task names",
-    "protection_impossible": "this module or training function needs the protection none",
+    "protection_impossible": "this model or training function needs the protection none",
     "torch_missing": "it has no PyTorch, or no transformers and peft",
     "device_missing": "the device on which it trains is missing",
     "recipe_malformed": "the recipe is malformed",

@@ -15,9 +15,10 @@ from compute.export.lora_card import describe_use
 from compute.export.manifest import CURVE_FILE, FAIRNESS_FILE, ModelManifest
 from compute.export.model import TrainedModel
 from compute.export.proofs import ProvenModel
+from compute.export.recommending import is_recommender
 from compute.fairness import words
 from compute.features.document import AnswerLabel, ClassLabel
-from compute.features.summary import describe_column
+from compute.features.summary import describe_column, describe_label
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.ledger.learning.records import Ending, LearningTask
 from p2p_aios.system.terminal import escape
@@ -99,6 +100,24 @@ predictions = load_model("FOLDER"{allow_python}).predict(frame)
 ```
 
 {formats}"""
+_RECOMMEND: Final = """\
+```sh
+aios model recommend FOLDER ITEM ITEM
+aios model score FOLDER TABLE
+```
+
+```python
+from compute.export.model import load_model
+from compute.export.recommending import Recommender
+
+ranking = Recommender(load_model("FOLDER")).recommend(["ITEM", "ITEM"])
+```
+
+A test row holds out one item of a user. It is a hit if the model ranks this item among the first
+five that the user lacks. Accuracy counts only the highest of all outputs.
+
+There is no `model.onnx`. The `.safetensors` files have the exact weights as float64. Inputs and
+outputs are in the order of the classes in `features.json`, and the input of a known item is 1."""
 _ONNX: Final = """\
 `model.onnx` has the best weights. It takes one input for each column, as the table below says, and
 gives `prediction`{probabilities}. Strings must have no blanks around them.
@@ -114,7 +133,7 @@ def write_card(
 ) -> str:
     """The text of the card, in Markdown."""
     label, record, task = model.features.label, manifest.record, proven.task
-    goal, classes = describe_column(label)
+    goal, classes = describe_label(model.features)
     probabilities = " and `probabilities`" if isinstance(label, ClassLabel) else ""
     lora = model.family.lora
     module = (model.family.recipe or manifest.model).module
@@ -124,6 +143,8 @@ def write_card(
         formats=_ONNX.format(probabilities=probabilities) if has_onnx else _NO_ONNX,
     )
     does = "answers" if isinstance(label, AnswerLabel) else "predicts"
+    if is_recommender(model):
+        does, use = "recommends", _RECOMMEND
     return _CARD.format(
         heading=f"{_plain(short_name(record))} {does}" if record else f"A model that {does}",
         label=_plain(label.name),
@@ -131,7 +152,7 @@ def write_card(
         if lora
         else _sentence(_plain(model.family.title)),
         parameters=len(model.parameters),
-        training=_training(manifest, task, proven) if task else f"It was {UNCHECKED}.",
+        training=_training(manifest, model, task, proven) if task else f"It was {UNCHECKED}.",
         use=use if lora is None else describe_use(lora),
         columns=_columns(model, has_onnx),
         goal=goal,
@@ -140,7 +161,9 @@ def write_card(
     )
 
 
-def _training(manifest: ModelManifest, task: LearningTask, proven: ProvenModel) -> str:
+def _training(
+    manifest: ModelManifest, model: TrainedModel, task: LearningTask, proven: ProvenModel
+) -> str:
     settled = [view for view in proven.rounds if view.score is not None]
     seats = [seat for view in settled for seat in view.seats if seat.verdict is Verdict.ACCEPTED]
     ending = _ENDINGS.get(task.ending, "")
@@ -154,7 +177,7 @@ def _training(manifest: ModelManifest, task: LearningTask, proven: ProvenModel) 
         else "The test rows were public, so contributors could have trained on them.",
         unit=" The RMSE has the unit of the label." * ("RMSE" in figures_of(manifest.best)),
         curve=CURVE_FILE,
-        fairness=_fairness(task, proven.fairness),
+        fairness=_fairness(model, task, proven.fairness),
         protection=_sentence(describe_protection(manifest)),
     )
 
@@ -170,7 +193,9 @@ def _results(manifest: ModelManifest) -> str:
     return _table(rows)
 
 
-def _fairness(task: LearningTask, course: words.Course) -> str:
+def _fairness(model: TrainedModel, task: LearningTask, course: words.Course) -> str:
+    if is_recommender(model):
+        return "It was not measured: AIOS compares groups by decisions, not by rankings."
     if task.spec.model.objective is Objective.CHAT:
         return "It was not measured: a chat makes no decisions that groups could compare."
     if not course:

@@ -18,7 +18,13 @@ from p2p_aios.units import FIXED_ONE, Address
 if TYPE_CHECKING:
     from compute.export.manifest import ModelManifest, RecordName, RoundWeights
 
-METRIC_TITLES: Final = {"auc": "AUC", "f1": "F1", "rmse": "RMSE", "r2": "R²"}
+METRIC_TITLES: Final = {
+    "auc": "AUC",
+    "f1": "F1",
+    "rmse": "RMSE",
+    "r2": "R²",
+    "hit_rate_5": "hit rate in the top 5",
+}
 UNCHECKED: Final = "imported, so no task has scored or checked it"
 _ENDINGS: Final[dict[str, str]] = {
     Ending.CANCELLED: "its submitter or the DAO has cancelled it",
@@ -146,7 +152,7 @@ def describe_protection(manifest: "ModelManifest") -> str:
 
 
 def _figure(name: str, value: float, is_short: bool = False) -> str:
-    if name == "accuracy":
+    if name in ("accuracy", "hit_rate_5"):
         return f"{100 * value:.1f} %"
     if is_short and name in ("auc", "f1", "r2"):
         return f"{value:.3f}"

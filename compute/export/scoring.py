@@ -10,9 +10,9 @@ from compute.exact.shard import make_shard
 from compute.export.descriptions import mean_loss, metric_values, metrics_text
 from compute.export.manifest import CARD_FILE
 from compute.export.model import TrainedModel, as_table
-from compute.features.document import NumberLabel
+from compute.features.document import NumberLabel, basket_of
 from compute.features.transform import describe_cut, name_unlabelled, transform_labelled
-from compute.models.metrics import score_model
+from compute.models.metrics import score_model, score_recommender
 from p2p_aios.codec import schema
 from p2p_aios.types.learning import ModelMetrics, Score
 from p2p_aios.types.workload import TRANSFORMER_OUTPUTS_MAX, evaluation_work, frozen_work
@@ -34,6 +34,8 @@ class TableScore:
     metrics: ModelMetrics
     notes: tuple[str, ...]
     """About rows that were left out or cut."""
+    rows: int
+    """Of the metrics. For a recommendation, also those whose item the model does not list."""
 
     @property
     def text(self) -> str:
@@ -70,8 +72,14 @@ def score_table(
     parts = [shard.select(slice(at, at + step)) for at in range(0, len(shard.labels), step)]
     scale = Fraction(label.scale if isinstance(label, NumberLabel) else 1)
     with model.family.allowed():
-        score, metrics = score_model(spec, model.parameters, parts, scale, on_progress)
+        score, metrics = (
+            score_model(spec, model.parameters, parts, scale, on_progress)
+            if basket_of(features) is None
+            else score_recommender(spec, model.parameters, parts, labelled.unlisted, on_progress)
+        )
     notes = describe_cut(features, labelled.x)
     if labelled.unlabelled:
         notes.append(f"{name_unlabelled(features)} are left out: {labelled.unlabelled:,}")
-    return TableScore(score, metrics, tuple(notes))
+    if labelled.unlisted:
+        notes.append(f"{labelled.unlisted:,} of these count as misses: the model lacks their item")
+    return TableScore(score, metrics, tuple(notes), score.rows + labelled.unlisted)

@@ -96,6 +96,11 @@ class FitChoices:
     """Sensitive columns, as `fit_terms` takes them. They are inputs only if they are in `kinds`."""
     positive: str | None = None
 
+    @property
+    def all_missing(self) -> dict[str, str]:
+        """The usual values and `missing`, by their `value_key`."""
+        return {value_key(text): tidy(text) for text in (*MISSING, *self.missing) if tidy(text)}
+
 
 @dataclass(frozen=True, slots=True)
 class FittedFeatures:
@@ -120,7 +125,7 @@ def fit_features(sample: pa.Table, label: str, choices: FitChoices | None = None
     columns = TableColumns(sample)
     columns.require([label, *choices.kinds])
     kinds = {column_key(name): kind for name, kind in choices.kinds.items()}
-    missing = {value_key(text): tidy(text) for text in (*MISSING, *choices.missing) if tidy(text)}
+    missing = choices.all_missing
     target = fit_label(sample, label, choices.goal, missing)
     terms = None
     if choices.groups or choices.positive:

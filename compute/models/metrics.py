@@ -1,4 +1,4 @@
-"""Figures of a model on test rows, in integers: accuracy, F1 and AUC, or RMSE and R².
+"""Figures of a model on test rows, in integers: accuracy, F1 and AUC, RMSE and R², or a hit rate.
 
 They have the definitions of `sklearn.metrics`. With two classes, F1 and AUC are those of class 1.
 With more, they are means over the classes that occur ("macro", each class against the rest). A
@@ -17,6 +17,7 @@ from compute.exact import arithmetic as exact
 from compute.exact.products import inner_products
 from compute.exact.quantize import ONE, Int32s, Int64s, saturate
 from compute.exact.shard import Shard
+from compute.exact.top_items import TOP, count_hits
 from compute.models.evaluate import evaluate
 from compute.models.family import family_of
 from p2p_aios.types.learning import METRIC_ONE, Metric, Score
@@ -26,6 +27,7 @@ AUC_CLASSES_MAX: Final = 10
 """With more classes, there is no AUC: it keeps and sorts a number for each row and class."""
 CELLS_MAX: Final = 1 << 20
 """Largest number of outputs that a model gives at once, if it is not exact."""
+HIT_RATE: Final = f"hit_rate_{TOP}"
 METRIC_MAX: Final = 1 << 62
 _FINE_ONE: Final = 1 << 64
 """Unit of figures before they are rounded."""
@@ -78,6 +80,32 @@ def score_model(
         "auc": _auc(np.concatenate(ranks), labels) if ranks else None,
     }
     return score, _rounded(figures)
+
+
+def score_recommender(
+    spec: ModelSpec,
+    parameters: Int32s,
+    shards: Sequence[Shard],
+    unlisted: int = 0,
+    on_progress: Callable[[float], None] = lambda _: None,
+) -> tuple[Score, tuple[Metric, ...]]:
+    """As `score_model`, with the share of the held-out items that are among the first TOP.
+
+    unlisted: further held-out items, which count as misses. Raises as `evaluate`.
+    """
+    family, step = family_of(spec), max(1, CELLS_MAX // spec.layers[0])
+    scores, hits = [], 0
+    for shard in shards:
+        scores.append(evaluate(spec, parameters, shard))
+        for start in range(0, len(shard.labels), step):
+            part = shard.select(slice(start, start + step))
+            hits += count_hits(
+                part.features, family.outputs(parameters, part.features), part.labels
+            )
+        on_progress(len(scores) / len(shards))
+    score = add_scores(scores)
+    right = {HIT_RATE: hits, "accuracy": score.correct}
+    return score, _rounded({k: _FINE_ONE * n // (score.rows + unlisted) for k, n in right.items()})
 
 
 def add_scores(scores: Sequence[Score]) -> Score:

@@ -15,7 +15,7 @@ from compute.exact import transformer
 from compute.exact.quantize import Float32s, quantize
 from compute.exact.shard import Shard
 from compute.exact.token_rows import write_token_row
-from compute.features.cells import tidy, value_key
+from compute.features.cells import tidy
 from compute.features.columns import TableColumns
 from compute.features.document import (
     VERSION,
@@ -28,7 +28,7 @@ from compute.features.document import (
     outputs_of,
     tokens_of,
 )
-from compute.features.fit import CLIP, MISSING, FitChoices, FittedFeatures, fit_label
+from compute.features.fit import CLIP, FitChoices, FittedFeatures, fit_label
 from compute.features.groups import fit_terms
 from compute.features.transform import transform
 from compute.models.lora.recipe import LoraRecipe, adapted_maps
@@ -74,7 +74,7 @@ def fit_tokens(
     """Raises Invalid: `wish_malformed`, and as `open_base`, `fit_label` and `transform`."""
     pretrained, columns = open_base(require(wishes.base, "it has a base")), TableColumns(sample)
     sizes = pretrained.architecture
-    missing = {value_key(text): tidy(text) for text in (*MISSING, *choices.missing) if tidy(text)}
+    missing = choices.all_missing
     (column,) = columns.require([label])
     if pa.types.is_nested(column.type) and not sizes.is_decoder:
         raise wrong_wish("base", "must be of the Llama family: an encoder cannot learn chats")

@@ -17,6 +17,7 @@ from compute.fairness.words import describe_groups, describe_mitigation, describ
 from compute.features.document import (
     AnswerLabel,
     FeaturesDocument,
+    basket_of,
     encode_features,
     outputs_of,
     tokens_of,
@@ -29,11 +30,12 @@ from compute.features.fit import (
     LearningGoal,
     fit_features,
 )
-from compute.features.summary import describe_column, describe_revealed
+from compute.features.model_fit import check_features_protectable
+from compute.features.summary import describe_column, describe_label, describe_revealed
 from compute.features.transform import describe_cut, name_unlabelled, transform_labelled
 from compute.models.initial import initial_parameters
 from compute.models.permission import allowing
-from compute.planning import defaults
+from compute.planning import defaults, recommendation
 from compute.planning.mitigation import with_fairness
 from compute.planning.protection import ProtectionWish, describe_protection, parse_protection
 from compute.planning.split import locating, spread_over
@@ -101,7 +103,9 @@ def plan_task(
     fitted = FittedFeatures(start.features, {}) if start else fit_sample(sample, label, wishes)
     features = fitted.document
     defaults.check_rows(rows, features.width)
-    protection = parse_protection(wishes.protection or "default")
+    protection = parse_protection(wishes.stated_protection)
+    if protection.clip:
+        check_features_protectable(features)
     model, base, recipes = (
         (start.family.spec, write_parameters(start.parameters), start.family.documents)
         if start
@@ -164,6 +168,8 @@ def fit_sample(sample: pa.Table | LoadedTable, label: str, wishes: TaskWishes) -
         positive=wishes.positive,
     )
     with locating(sample) as cells:
+        if wishes.per:
+            return recommendation.fit_baskets(cells, label, wishes.per, choices)
         if wishes.base:
             from compute.planning.finetuning import fit_tokens
 
@@ -194,12 +200,16 @@ def make_test_shard(
         notes += (
             f"test rows: {note} (--max-tokens)" for note in describe_cut(features, labelled.x)
         )
-        if rows > (most := len(shard.labels)):
-            notes.append(f"a round uses {most} of {rows:,} test rows; `aios model score` takes all")
+    elif basket_of(features) is not None:
+        shard = shard.select(spread_over(labelled.y, min(rows, most, recommendation.ROUND_ROWS)))
     elif rows > most:
         notes.append(f"only {most:,} of {rows:,} test rows are used: the chain allows no more")
-        shard = shard.select(spread_over(labelled.y, most))
-    return PublicRows(write_shard(shard), len(shard.labels), notes, model)
+        return PublicRows(
+            write_shard(shard.select(spread_over(labelled.y, most))), most, notes, model
+        )
+    if rows > (used := len(shard.labels)):
+        notes.append(f"a round uses {used:,} of {rows:,} test rows; `aios model score` takes all")
+    return PublicRows(write_shard(shard), used, notes, model)
 
 
 def make_base(model: ModelSpec, paths: Sequence[str] = (), recipes: Sequence[bytes] = ()) -> bytes:
@@ -248,7 +258,7 @@ def _name_of(label: str) -> str:
 
 def _describe_features(fitted: FittedFeatures) -> Iterator[str]:
     document = fitted.document
-    goal, values = describe_column(document.label)
+    goal, values = describe_label(document)
     if (tokens := tokens_of(document)) is not None:
         if not isinstance(document.label, AnswerLabel):
             yield f"goal: {goal} of {quoted(document.label.name)}: {values} (--goal)"
@@ -257,6 +267,13 @@ def _describe_features(fitted: FittedFeatures) -> Iterator[str]:
         if fitted.left_out:
             yield f"left out: {listed([*fitted.left_out])}: a pretrained model reads one column"
         yield f"public: the features reveal {describe_revealed(document)}"
+        return
+    if (basket := basket_of(document)) is not None:
+        yield f"goal: {goal} of {quoted(document.label.name)} per {quoted(basket.name)}: {values}"
+        if fitted.left_out:
+            yield f"left out: {listed([*fitted.left_out])}: {next(iter(fitted.left_out.values()))}"
+        yield f"public: the features reveal {describe_revealed(document)} (--category-rows)"
+        yield "public: a test row has the items of one user, but not who it is"
         return
     yield f"goal: {goal} of {quoted(document.label.name)}: {values} (--goal)"
     kinds = Counter(describe_column(column)[0] for column in document.features)

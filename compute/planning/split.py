@@ -1,6 +1,6 @@
 """Chooses test rows: the same ones on every machine, with each label in its proportion."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import replace
 from typing import Any, Final, TypeVar
@@ -10,6 +10,7 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from compute.exact.quantize import Float64s, Int64s
+from compute.features.baskets import number_users
 from compute.features.cells import CellUnfit, class_key, read_numbers, read_texts, value_key
 from compute.features.columns import TableColumns
 from compute.features.fit import MISSING
@@ -26,17 +27,22 @@ HELD_ROWS_MAX: Final = 10_000
 AnyTable = TypeVar("AnyTable", pa.Table, LoadedTable)
 
 
-def hold_back(table: AnyTable, label: str, share: float = TEST_SHARE) -> tuple[AnyTable, AnyTable]:
+def hold_back(
+    table: AnyTable, label: str, share: float = TEST_SHARE, per: str | None = None
+) -> tuple[AnyTable, AnyTable]:
     """The rows for training and the test rows, each in their order.
 
     The choice depends only on the order of the rows and the meaning of their labels. Rows without a
-    label, and the only row of a class, are never test rows.
+    label, and the only row of a class, are never test rows. per: the column of the users of a
+    recommendation. All rows of a user stay together.
 
     Raises Invalid: `wish_malformed`, `too_few_rows`, `column_missing`, `column_ambiguous`,
     `cell_unfit`.
     """
     if not 0 < share <= 0.5:
         raise wrong_wish("test_share", "must be above 0, and at most 0.5")
+    if per is not None:
+        return _hold_back_users(table, users_of(table, per), share)
     with locating(table) as cells:
         strata = _strata(TableColumns(cells).require([label])[0], label)
     candidates = np.flatnonzero(~np.isnan(strata))
@@ -49,7 +55,14 @@ def hold_back(table: AnyTable, label: str, share: float = TEST_SHARE) -> tuple[A
     count = min(max(int(share * len(candidates)), least), HELD_ROWS_MAX)
     is_held = np.zeros(len(strata), np.bool_)
     is_held[candidates[spread_over(strata[candidates], count)]] = True
-    return _only(table, ~is_held), _only(table, is_held)
+    return keep_rows(table, ~is_held), keep_rows(table, is_held)
+
+
+def users_of(table: pa.Table | LoadedTable, per: str, missing: Sequence[str] = ()) -> Int64s:
+    """As `number_users`. missing: further values. Raises Invalid as `hold_back`."""
+    with locating(table) as cells, naming_cell(per):
+        (column,) = TableColumns(cells).require([per])
+        return number_users(read_texts(column), {*map(value_key, (*MISSING, *missing))})
 
 
 def spread_over(labels: npt.NDArray[Any], count: int) -> Int64s:
@@ -76,6 +89,16 @@ def locating(table: pa.Table | LoadedTable, name: str = "") -> Iterator[pa.Table
         raise
 
 
+def _hold_back_users(table: AnyTable, users: Int64s, share: float) -> tuple[AnyTable, AnyTable]:
+    sizes = np.bincount(users[users >= 0])
+    candidates = np.flatnonzero(sizes > 1)
+    if len(candidates) < 4:
+        raise Invalid("too_few_rows", "fewer than 4 users have two rows, so none can be held back")
+    count = min(max(int(share * len(candidates)), 1), HELD_ROWS_MAX)
+    is_held = np.isin(users, candidates[spread_over(sizes[candidates], count)])
+    return keep_rows(table, ~is_held), keep_rows(table, is_held)
+
+
 def _strata(column: pa.ChunkedArray, label: str) -> Float64s:
     """For each row a number by which equal and similar labels come together. NaN: no label."""
     if pa.types.is_nested(column.type):
@@ -91,7 +114,7 @@ def _strata(column: pa.ChunkedArray, label: str) -> Float64s:
     return np.array([ranks.get(key, np.nan) for key in keys], np.float64)[distinct.indices]
 
 
-def _only(table: AnyTable, is_kept: npt.NDArray[np.bool_]) -> AnyTable:
+def keep_rows(table: AnyTable, is_kept: npt.NDArray[np.bool_]) -> AnyTable:
     if isinstance(table, LoadedTable):
         return replace(table, table=table.table.filter(is_kept), lines=table.lines[is_kept])
     return table.filter(is_kept)

@@ -157,6 +157,10 @@ def build_task(
     if protection is not None:
         wish = parse_protection(protection)
         wish.check_possible(start.recipes)
+        if wish.clip and start.features is not None:
+            from compute.features.model_fit import check_features_protectable
+
+            check_features_protectable(start.features)
         task = replace(task, protection=wish.over(task.rounds * task.plan.epochs))
     return TaskDraft(task, tuple(uploads))
 

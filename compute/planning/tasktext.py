@@ -124,7 +124,7 @@ def format_task(
             ("name", task.name, "of the task and its model"),
             ("features", features, "how columns become inputs; it becomes public"),
             ("test_file", test, "these rows become public"),
-            ("protection", wishes.protection or "default", _PROTECTIONS),
+            ("protection", wishes.stated_protection, _PROTECTIONS),
             ("mitigation", task.fairness and describe_mitigation(plan.mitigation), MITIGATIONS),
             ("contributors", (), 'only these take part: ["aios1..."]; empty: all who want'),
             *_terms(task),

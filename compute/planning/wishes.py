@@ -42,6 +42,7 @@ _COUNTS: Final = {
     "lora_layers": (0, 256),
     "lora_rank": (1, 256),
 }
+_NOT_FOR_ITEMS: Final = ("goal", "kinds", "groups", "base", "module")
 HIDDEN_LAYERS_MAX: Final = 14
 CHATS: Final = "messages"
 """The column of chats, unless the user names another as the label."""
@@ -79,7 +80,8 @@ class TaskWishes:
     patience: int | None = None
     """Stop after so many rounds without a better model. 0: never."""
     protection: str | None = None
-    """`none`, `default`, `clip=4,noise=0.5` or `epsilon=8`. Default: `default`."""
+    """`none`, `default`, `clip=4,noise=0.5` or `epsilon=8`. Default: `default`, but with `per`
+    `none`."""
     aggregation: str | None = None
     """One of RULES."""
     budget: str | None = None
@@ -108,6 +110,12 @@ class TaskWishes:
     lora_layers: int | None = None
     """So many of the last layers are adapted. With 0, an encoder gets only a head."""
     lora_rank: int | None = None
+    per: str | None = None
+    """The column of the users. With it, the model recommends the items in the label's column."""
+
+    @property
+    def stated_protection(self) -> str:
+        return self.protection or ("none" if self.per else "default")
 
     def __post_init__(self) -> None:
         self._check_values()
@@ -139,7 +147,7 @@ class TaskWishes:
             raise wrong_wish("kind", f"takes COLUMN=KIND, with {', '.join(FEATURE_KINDS)}")
 
     def _check_together(self) -> None:
-        for name in ("base", "text"):
+        for name in ("base", "text", "per"):
             if not isinstance(value := getattr(self, name), str | None) or value == "":
                 raise wrong_wish(name, "must be one name, as text")
         for name in () if self.base else ("text", "max_tokens", "lora_layers", "lora_rank"):
@@ -147,6 +155,9 @@ class TaskWishes:
                 raise wrong_wish(name, "is for a pretrained model, so it needs --base")
         if self.base and (self.model or self.hidden or self.module or self.kinds):
             raise wrong_wish("base", "is the model: leave out --model, --hidden, --module, --kind")
+        for name in _NOT_FOR_ITEMS if self.per else ():
+            if getattr(self, name):
+                raise wrong_wish(name.removesuffix("s"), "does not work for a recommendation")
         if self.module and (self.model or self.hidden):
             raise wrong_wish("module", "is the model, so leave out --model and --hidden")
         if self.function and not self.module:

@@ -143,7 +143,7 @@ def write_task(
     on_warning("the test rows and the features become public when you submit this task")
     loaded = tables.read_noted(sample, reading, on_warning)
     if test is None:
-        loaded, held = hold_back(loaded, label)
+        loaded, held = hold_back(loaded, label, per=wishes.per)
     else:
         held = tables.read_noted(test, reading, on_warning)
     planned = _plan(loaded, held, label, wishes, rows, reading, on_warning)

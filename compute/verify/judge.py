@@ -17,10 +17,16 @@ from compute.exact.parameters import read_model, read_update, write_parameters
 from compute.exact.quantize import Int32s
 from compute.exact.shard import Shard, read_shard
 from compute.fairness.tally import tally_rows
-from compute.features.document import ClassLabel, FeatureLabel, NumberLabel, decode_features
+from compute.features.document import (
+    ClassLabel,
+    FeaturesDocument,
+    NumberLabel,
+    basket_of,
+    decode_features,
+)
 from compute.features.model_fit import check_features_fit
 from compute.models.evaluate import evaluate, paid_rows
-from compute.models.metrics import add_scores, score_model
+from compute.models.metrics import add_scores, score_model, score_recommender
 from compute.valuation.measure import measure, reason_of
 from compute.valuation.noise import noise_margin
 from compute.valuation.screening import RoundUpdates, combine_updates
@@ -81,7 +87,7 @@ def judge(asked: JudgeRound, blobs: BlobsByCid) -> Judgement:
     """
     task = asked.task
     check_model(task.model)
-    label = _read_label(task, blobs)
+    features = _read_features(task, blobs)
     base = read_model(blobs[asked.base], task.model)
     shards = [_read_rows(task, blobs[cid]) for cid in asked.shards]
     if sum(len(shard.labels) for shard in shards) > task.test_rows:
@@ -108,8 +114,8 @@ def judge(asked: JudgeRound, blobs: BlobsByCid) -> Judgement:
         rivals=[base, models[asked.best]] if pretrained_of(task.model) else (),
     )
     blob = write_parameters(screened.model)
-    score, metrics = _score(asked, screened.model, shards, label)
-    tallies = () if label is None else tally_rows(task, label, screened.model, shards)
+    score, metrics = _score(asked, screened.model, shards, features)
+    tallies = () if features is None else tally_rows(task, features.label, screened.model, shards)
     reasons = tuple(
         Reason.LEFT_OUT if seat in screened.blamed else reason_of(value, seat)
         for seat in range(len(updates))
@@ -127,8 +133,8 @@ def next_blob(asked: JudgeRound, blobs: BlobsByCid) -> bytes:
     return write_parameters(next_model(base, combined.delta))
 
 
-def _read_label(task: SubmitTask, blobs: BlobsByCid) -> FeatureLabel | None:
-    """That of the task's features, if it has some. Raises if they do not fit."""
+def _read_features(task: SubmitTask, blobs: BlobsByCid) -> FeaturesDocument | None:
+    """Those of the task, if it has some. Raises if they do not fit."""
     if task.features is None:
         return None
     features = decode_features(blobs[task.features])
@@ -139,7 +145,7 @@ def _read_label(task: SubmitTask, blobs: BlobsByCid) -> FeatureLabel | None:
         is_alike = label.classes[mitigation.positive] == terms.positive
     if not is_alike:
         raise Invalid("features_misfit", "the features have other groups than the task")
-    return label
+    return features
 
 
 def _read_rows(task: SubmitTask, blob: bytes) -> Shard:
@@ -148,12 +154,15 @@ def _read_rows(task: SubmitTask, blob: bytes) -> Shard:
 
 
 def _score(
-    asked: JudgeRound, model: Int32s, shards: list[Shard], label: FeatureLabel | None
+    asked: JudgeRound, model: Int32s, shards: list[Shard], features: FeaturesDocument | None
 ) -> tuple[Score, ModelMetrics]:
     """Results of version 1 have no metrics."""
     spec = asked.task.model
     if asked.version == 1:
         return add_scores([evaluate(spec, model, shard) for shard in shards]), ()
+    if features is not None and basket_of(features) is not None:
+        return score_recommender(spec, model, shards)
+    label = features and features.label
     scale = Fraction(label.scale if isinstance(label, NumberLabel) else 1)
     return score_model(spec, model, shards, scale)
 

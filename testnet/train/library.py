@@ -26,7 +26,7 @@ def train(
         model = train([site_a, site_b], "income", test=test, out="model", rounds=20)
 
     tables: a list of data frames, Arrow tables or paths, or only one of them.
-    label: for a `base` that chats, the column with the chats.
+    label: for a `base` that chats, the column with the chats. With `per`, the items to recommend.
     options: the fields of `TrainingRequest`, such as `test`, `contributors` and `out`, and those of
     `compute.planning.wishes.TaskWishes`, such as `rounds` and `protection`.
     docs/start/train.md has all.

@@ -12,14 +12,16 @@ from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
 
+import numpy as np
 import pyarrow as pa
+import pyarrow.compute as pc
 
 from compute.export.folder import check_place
 from compute.export.model import TrainedModel, load_model
-from compute.features.document import FeaturesDocument
+from compute.features.document import FeaturesDocument, basket_of
 from compute.features.transform import describe_cut, name_unlabelled, transform_labelled
 from compute.planning.plan import PlannedTask, fit_sample, plan_task
-from compute.planning.split import TEST_SHARE, hold_back, locating
+from compute.planning.split import TEST_SHARE, hold_back, keep_rows, locating, users_of
 from compute.planning.tables import load_rows
 from compute.planning.wishes import TaskWishes, wrong_wish
 from p2p_aios.errors import Invalid
@@ -63,6 +65,8 @@ def prepare_training(request: TrainingRequest, tell: NewsListener) -> PreparedTr
     if request.code:
         _open_working_folder(request.device)
     start = _load_start(request)
+    if start is not None and (basket := basket_of(start.features)) is not None:
+        request = replace(request, wishes=replace(request.wishes, per=basket.name))
     is_tuned = bool(request.wishes.base or (start and start.family.lora))
     if is_tuned:
         _check_packages(request.device)
@@ -81,7 +85,8 @@ def prepare_training(request: TrainingRequest, tell: NewsListener) -> PreparedTr
         tell(TrainingNews("choice", line))
     if request.wishes.protection is None:
         tell(note("the rows are your own and stay on this machine, so nothing protects them"))
-    return PreparedTraining(request, planned, divided.parts, rows, test if is_tuned else None)
+    whole_test = test if is_tuned or wishes.per else None
+    return PreparedTraining(request, planned, divided.parts, rows, whole_test)
 
 
 def _check_folders(request: TrainingRequest) -> None:
@@ -125,6 +130,9 @@ def _load_start(request: TrainingRequest) -> TrainedModel | None:
         raise wrong_wish("start_from", "needs --module if, and only if, its model is such a module")
     if column_key(start.features.label.name) != column_key(request.label):
         raise wrong_wish("start_from", f"has a model for {quoted(start.features.label.name)}")
+    basket = basket_of(start.features)
+    if wishes.per and column_key(wishes.per) != (basket and column_key(basket.name)):
+        raise wrong_wish("start_from", f"has no model that recommends per {quoted(wishes.per)}")
     return start
 
 
@@ -170,25 +178,29 @@ def read_rows(request: TrainingRequest, tell: NewsListener) -> DividedRows:
     if request.test is not None:
         sources["the test table"] = request.test
     tables = [load_rows(source, request.reading, name) for name, source in sources.items()]
-    first = tables[0]
+    first, per = tables[0], request.wishes.per
     known = {column_key(name) for name in first.table.column_names}
     for loaded in tables:
         for text in loaded.notes:
             tell(note(text))
-        loaded.find(request.label)
+        loaded.find(request.label, *filter(None, [per]))
         if others := [name for name in loaded.table.column_names if column_key(name) not in known]:
             tell(note(f"{loaded.path}: left out, because not in {first.path}: {listed(others)}"))
     rank = _rank_as_in(first) if request.wishes.module else _rank_by_name
     tables = [_in_order(loaded, rank) for loaded in tables]
     if request.test is None:
         share = TEST_SHARE if request.test_share is None else request.test_share
-        parts, tests = zip(*(hold_back(t, request.label, share) for t in tables), strict=True)
+        parts, tests = zip(*(hold_back(t, request.label, share, per) for t in tables), strict=True)
     else:
         parts, tests = tuple(tables[:-1]), (tables[-1],)
         if any(part.table.equals(tests[0].table) for part in parts):
             tell(note("the test rows are also trained on, so the scores will be too good"))
     if len(parts) == 1:
-        parts = _deal(parts[0], request.contributors or 1)
+        parts = _deal(parts[0], request.contributors or 1, per)
+    if per is not None:
+        missing = request.wishes.missing
+        apart = [_rename_users(t, per, n, missing) for n, t in enumerate((*parts, *tests))]
+        parts, tests = tuple(apart[: len(parts)]), tuple(apart[len(parts) :])
     return DividedRows(parts, tests, tuple(tables[0].table.column_names))
 
 
@@ -242,21 +254,26 @@ def _in_order(loaded: LoadedTable, rank: Callable[[str], Any]) -> LoadedTable:
     return replace(loaded, table=loaded.table.select(sorted(loaded.table.column_names, key=rank)))
 
 
-def _deal(loaded: LoadedTable, count: int) -> tuple[LoadedTable, ...]:
-    """Row by row, like cards. So the parts are alike, also if the file is sorted."""
-    rows = loaded.table.num_rows
-    if rows < count:
-        raise Invalid("too_few_rows", f"{loaded.path} has {rows} rows for {count} contributors")
+def _rename_users(
+    loaded: LoadedTable, per: str, number: int, missing: Sequence[str]
+) -> LoadedTable:
+    """User 1 of one table is not user 1 of another, also when the tables are joined."""
+    users, (name,) = users_of(loaded, per, missing), loaded.find(per)
+    numbers = pa.array(users, mask=users < 0).cast(pa.string())
+    names = pc.binary_join_element_wise(f"table {number}", numbers, ", user ")
+    place = loaded.table.column_names.index(name)
+    return replace(loaded, table=loaded.table.set_column(place, name, names))
+
+
+def _deal(loaded: LoadedTable, count: int, per: str | None) -> tuple[LoadedTable, ...]:
+    """Row by row or user by user, like cards. So the parts are alike, also in a sorted file."""
+    cards = np.arange(loaded.table.num_rows) if per is None else users_of(loaded, per)
+    if (found := cards.max(initial=-1) + 1) < count:
+        what = "rows" if per is None else "users"
+        raise Invalid("too_few_rows", f"{loaded.path} has {found} {what} for {count} contributors")
     if count == 1:
         return (loaded,)
-    return tuple(
-        replace(
-            loaded,
-            table=loaded.table.take(pa.arange(place, rows, count)),
-            lines=loaded.lines[place::count],
-        )
-        for place in range(count)
-    )
+    return tuple(keep_rows(loaded, cards % count == place) for place in range(count))
 
 
 def _join_column(name: str, pieces: Sequence[pa.ChunkedArray]) -> pa.ChunkedArray:

@@ -34,6 +34,7 @@ from p2p_aios.ledger.learning.queries import RoundView, SeatView
 from p2p_aios.sdk import Client
 from p2p_aios.system.terminal import escape, join_lines
 from p2p_aios.types.learning import CancelTask, SubmitTask, TaskId
+from p2p_aios.types.model import pretrained_of
 from p2p_aios.units import Address
 from testnet.demo.network import open_network
 from testnet.ensemble.logs import tail
@@ -101,7 +102,7 @@ def _score_all(
     tell: NewsListener,
     interruption: trio.CancelScope,
 ) -> None:
-    """The rounds of a fine-tuning use few test rows. The card gets this score, too."""
+    """Fine-tunings and recommendations use few test rows in a round. The card gets this, too."""
 
     def go_on(_: float) -> None:
         if interruption.cancel_called:
@@ -111,7 +112,7 @@ def _score_all(
         go_on(0)
         tell(note("scoring the model on all test rows"))
         scored = score_table(model, prepared.test, go_on)
-        text = f"on all {scored.score.rows:,} test rows: {scored.text}"
+        text = f"on all {scored.rows:,} test rows: {scored.text}"
         tell(TrainingNews("score", text, scored.figures))
         if prepared.request.out is not None:
             add_score(prepared.request.out, scored)
@@ -148,7 +149,7 @@ class TrainingRun:
                 while await share_accepting(self.client, task) < 1:
                     await trio.sleep(ACCEPTED_S)
             self.task = await submit_task(self.client, self.key, draft, timeout_s=FINAL_S_MAX)
-            if self.prepared.test is not None:
+            if pretrained_of(task.model) is not None:
                 self.follower.tell(note("the first round takes longest: it reads all texts"))
             await self.follower.follow(self.client, self.task)
             nursery.cancel_scope.cancel()

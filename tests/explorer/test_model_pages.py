@@ -18,6 +18,7 @@ from p2p_aios.types.model import ModelKind, ModelSpec, Objective
 from p2p_aios.types.model_records import ImportModel
 from tests.compute.export.training import PLAN, TRAIN, register_worker, train_on_chain
 from tests.compute.features.samples import DOCUMENT
+from tests.compute.features.shopping import GROCERIES
 from tests.explorer.auditing import TERMS
 from tests.explorer.visiting import browsing, needs_chromium, visit
 from tests.rpc.serving import serving
@@ -101,10 +102,10 @@ async def test_models_are_shown_found_and_downloaded(tmp_path):
                     await trio.sleep(0.05)
             assert (tmp_path / name).read_bytes() == (tmp_path / "model" / name).read_bytes()
 
-        document = replace(DOCUMENT, fairness=replace(TERMS, positive="yes"))
-        cid = format_cid(served.backend.blobs.put(encode_features(document)))
-        make = f"{MAKER}.then((maker) => maker.makeFeatures('{cid}'))"
-        assert bytes(await browser.run(f"{make}.then(Array.from)")) == format_features(document)
+        for document in (replace(DOCUMENT, fairness=replace(TERMS, positive="yes")), GROCERIES):
+            cid = format_cid(served.backend.blobs.put(encode_features(document)))
+            make = f"{MAKER}.then((maker) => maker.makeFeatures('{cid}'))"
+            assert bytes(await browser.run(f"{make}.then(Array.from)")) == format_features(document)
         lie_about_models(served.backend)
         for read in MODEL_READS:
             mark = await browser.run(f"checking.read(...{json.dumps(read)}).then((r) => r.mark)")

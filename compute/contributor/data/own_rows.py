@@ -99,10 +99,13 @@ class OwnRows:
         return self.for_document(document, is_protected=is_protected)
 
     def for_document(self, document: "FeaturesDocument", *, is_protected: bool) -> LocalData:
-        """Raises Invalid: `data_too_large`, and as the functions of `task_rows`. Raises
-        Unavailable(`data_unreadable`) if a dataset cannot be read again."""
+        """Raises Invalid: `data_too_large`, `protection_impossible`, and as the functions of
+        `task_rows`. Raises Unavailable(`data_unreadable`) if a dataset cannot be read again."""
         from compute.contributor.data.task_rows import check_labels
+        from compute.features.model_fit import check_features_protectable
 
+        if is_protected:
+            check_features_protectable(document)
         key = (document.cid, is_protected)
         if key not in self._kept:
             self._make_room(

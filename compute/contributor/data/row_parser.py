@@ -64,15 +64,17 @@ def _apply(table: DataTable, use: FeaturesUse, fetch: FetchChunk, data: LocalDat
     import pyarrow as pa
 
     from compute.contributor.data.task_rows import apply_features
-    from compute.features.document import NumberLabel, decode_features
+    from compute.features.document import NumberLabel, basket_of, decode_features
 
     document = decode_features(use.document)
     y = data.y.view(np.float64) if isinstance(document.label, NumberLabel) else data.y
     kept = labelled = unknown = 0
     notes: dict[str, None] = {}
     rows_max = min(BATCH_ROWS, BATCH_CELLS_MAX // use.width)
-    for batch in read_batches(table, use.columns, fetch, rows_max):
-        part = pa.Table.from_batches([batch])
+    batches = read_batches(table, use.columns, fetch, rows_max)
+    # The rows of a user may be anywhere in the table.
+    for together in [list(batches)] if basket_of(document) else ([batch] for batch in batches):
+        part = pa.Table.from_batches(together)
         applied = apply_features(
             document, part, lambda _, name: f"column {name!r}", is_protected=use.is_protected
         )
@@ -92,6 +94,7 @@ def _load_features() -> None:
 
     import compute.contributor.data.task_rows  # noqa: F401
 
+    np.unique(np.zeros(1, np.int64))
     pa.table({"word": ["a"]}).filter(np.ones(1, np.bool_)).column(0).take(np.zeros(1, np.int64))
 
 

@@ -10,6 +10,8 @@ the noise shows the number of rows. So each row gives one row, whatever its cell
 - So does a chat that is malformed, or has no answer.
 - A value of a sensitive column that is in no group counts for the rest of this column.
 - Only a row with an empty label is always left out. No document has a say in that.
+
+A recommendation is never protected. Its rows are those of `compute.features.baskets`.
 """
 
 import re
@@ -37,6 +39,7 @@ from compute.features.document import (
     NumberLabel,
     TokenFeature,
     VectorFeature,
+    basket_of,
     tokens_of,
 )
 from compute.features.tokens import fill_tokens
@@ -44,6 +47,7 @@ from compute.features.transform import (
     count_unknown,
     describe_cut,
     find_groups,
+    name_unlabelled,
     naming_cell,
     transform,
     transform_labelled,
@@ -112,6 +116,8 @@ def apply_features(
     tokens = tokens_of(document)
     if tokens is not None and tokens.is_chat:
         return _apply_chats(document, tokens, table.column(0), locate, is_protected)
+    if basket_of(document) is not None:
+        return _apply_baskets(document, table)
     notes: list[str] = []
     with naming_cell(document.label.name):
         is_labelled = ~_find_empty(table.column(0), () if is_protected else document.missing)
@@ -171,6 +177,15 @@ def _apply_chats(
     counts = int(is_labelled.sum()), int((is_labelled & ~is_known).sum())
     data = LocalData(x, np.zeros(len(x), np.int64))
     return AppliedRows(data, *counts, (*notes, *describe_cut(document, x)))
+
+
+def _apply_baskets(document: FeaturesDocument, table: pa.Table) -> AppliedRows:
+    """Most items may be too rare for the document, so they do not count as unknown labels."""
+    rows = transform_labelled(document, table)
+    left_out = f"{name_unlabelled(document)} are left out: {rows.unlabelled:,}"
+    return AppliedRows(
+        LocalData(rows.x, rows.y), len(rows.y), 0, (left_out,) * bool(rows.unlabelled)
+    )
 
 
 def _labels(document: FeaturesDocument, table: pa.Table, is_blank: RowMask) -> Labels:

@@ -16,6 +16,7 @@ from p2p_aios.cli.learn.options import (
     GoalOption,
     GroupsOption,
     KindsOption,
+    PerOption,
     PositiveOption,
     TaskOptions,
 )
@@ -72,9 +73,11 @@ def new(
     \b
     aios learn new --like sample.csv --label income
     aios learn new --like sample.csv --label price --test test.csv --protection epsilon=8
+    aios learn new --like visits.csv --recommend item --per user
     """
     from compute.sdk.learning import write_task
 
+    label = options.label_of(label)
     wishes = options.wishes(reading.missing or (), reading.texts_besides(label or ""))
     label = choose_label(label, wishes.base)
     written = write_task(
@@ -100,6 +103,7 @@ def features(
     rows_min: CategoryRowsOption = None,
     groups: GroupsOption = None,
     positive: PositiveOption = None,
+    per: PerOption = None,
     may_replace: Annotated[
         bool, typer.Option("--force", help="Replace a file with other features.")
     ] = False,
@@ -118,7 +122,7 @@ def features(
     from compute.planning.plan import fit_sample
 
     options = TaskOptions(
-        goal=goal, kinds=kinds, category_rows=rows_min, groups=groups, positive=positive
+        goal=goal, kinds=kinds, category_rows=rows_min, groups=groups, positive=positive, per=per
     )
     wishes = options.wishes(reading.missing or ())
     tables.refuse_overwriting(out, sample)
@@ -147,8 +151,8 @@ def rows(
     \b
     aios learn rows mine.csv --features features.json -o mine.npz
     """
-    from compute.features.document import read_features
-    from compute.features.transform import describe_cut, transform_labelled
+    from compute.features.document import basket_of, read_features
+    from compute.features.transform import describe_cut, name_unlabelled, transform_labelled
     from compute.models.local_data import LocalData, write_prepared
     from compute.planning.split import locating
 
@@ -162,7 +166,10 @@ def rows(
     for note in describe_cut(chosen, data.x):
         warn(note)
     if data.unlabelled:
-        warn(f"{table}: rows without {chosen.label.name!r} are left out: {data.unlabelled}")
+        what = (
+            name_unlabelled(chosen) if basket_of(chosen) else f"rows without {chosen.label.name!r}"
+        )
+        warn(f"{table}: {what} are left out: {data.unlabelled}")
     with open_output(out) as file:
         write_prepared(file, LocalData(data.x, data.y, data.groups), chosen.cid)
     size = {"rows": len(data.y), "columns": data.x.shape[1]}
@@ -275,7 +282,7 @@ def example(
 
 def _tell_choices(fitted: "FittedFeatures", out: Path, rows_min: int) -> None:
     from compute.features.document import ClassLabel
-    from compute.features.summary import describe_column, describe_revealed
+    from compute.features.summary import describe_column, describe_label, describe_revealed
 
     document, label = fitted.document, fitted.document.label
     outputs = len(label.classes) if isinstance(label, ClassLabel) else 1
@@ -287,7 +294,7 @@ def _tell_choices(fitted: "FittedFeatures", out: Path, rows_min: int) -> None:
         return
     lines = [(column.name, *describe_column(column)) for column in document.features]
     lines += [(name, "left out", why) for name, why in fitted.left_out.items()]
-    print_table(("column", "kind", "values"), [*lines, (label.name, *describe_column(label))])
+    print_table(("column", "kind", "values"), [*lines, (label.name, *describe_label(document))])
     say()
     if document.fairness is not None:
         fields["groups"] = describe_groups(document.fairness)

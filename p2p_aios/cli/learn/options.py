@@ -40,6 +40,9 @@ GroupsOption = Annotated[
 PositiveOption = Annotated[
     str | None, _option("--positive", "CLASS", "The decision whose rates the groups compare.")
 ]
+PerOption = Annotated[
+    str | None, _option("--per", "COLUMN", "For a recommendation: the column of the users.")
+]
 BaseOption = Annotated[
     str | None,
     _option("--base", "MODEL", "Fine-tune this: a folder, or OWNER/NAME of Hugging Face."),
@@ -99,6 +102,20 @@ class TaskOptions:
     ] = None
     lora_rank: Annotated[int | None, _option("--lora-rank", "N", "With --base: of LoRA.")] = None
 
+    recommend: Annotated[
+        str | None,
+        _option("--recommend", "COLUMN", "In place of --label: rank these items. Needs --per."),
+    ] = None
+    per: PerOption = None
+
+    def label_of(self, label: str | None) -> str | None:
+        """label: the value of `--label`."""
+        if self.recommend is not None and (label is not None or self.per is None):
+            from compute.planning.wishes import wrong_wish
+
+            raise wrong_wish("recommend", "needs the column of the users as --per, and no --label")
+        return self.recommend or label
+
     def wishes(self, missing: Sequence[str] = (), texts: Sequence[str] = ()) -> "TaskWishes":
         """missing, texts: the values of `--missing`, and of `--text` without the label.
 
@@ -106,6 +123,7 @@ class TaskOptions:
         from compute.planning.wishes import TaskWishes, wrong_wish
 
         values = asdict(self)
+        del values["recommend"]
         values |= {name: values[name].strip().lower() for name in _WORDS if values[name]}
         if self.hidden is not None:
             if not _WIDTHS.fullmatch(self.hidden):

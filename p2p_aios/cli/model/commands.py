@@ -13,6 +13,7 @@ from compute.planning.tables import open_table, refuse_overwriting, warn_of_unkn
 from p2p_aios.cli.fairness.measuring import fairness
 from p2p_aios.cli.model.options import ON_CHAIN, BeforeOption, LastOption, ModelArgument, ModelFlags
 from p2p_aios.cli.model.pretrained import chat, pull
+from p2p_aios.cli.model.recommending import recommend
 from p2p_aios.cli.shell.display import emit_fields, emit_json, warn
 from p2p_aios.cli.shell.files import open_output
 from p2p_aios.cli.shell.optiongroup import spread
@@ -213,6 +214,7 @@ def predict(
         if out.suffix.lower() in NOT_CSV:
             raise typer.BadParameter(f"the predictions are CSV: name the file {out.stem}.csv")
     trained = flags.load(model, last=last)
+    trained.check_predicts()
     # A bar would mix with predictions on the terminal.
     bar = open_progress("predicting") if out else nullcontext(lambda _: None)
     with (
@@ -240,7 +242,8 @@ def predict(
 def score(
     model: ModelArgument,
     file: Annotated[
-        Path, typer.Argument(metavar="TABLE", help="Rows with their labels, or chats.")
+        Path,
+        typer.Argument(metavar="TABLE", help="Rows with their labels, chats, or users and items."),
     ],
     flags: ModelFlags,
     reading: TableReading,
@@ -248,7 +251,8 @@ def score(
 ) -> None:
     """Score a model on all rows of a table, as validators do.
 
-    Every machine gets the same integers, unless the model is a PyTorch module.
+    Every machine gets the same integers, unless the model is a PyTorch module. For a
+    recommendation, each item of each user is held out in turn.
 
     \b
     aios model score intents test.csv
@@ -267,6 +271,7 @@ def score(
         emit_fields({"results": scored.text, "exactly": scored.exactly})
 
 
+app.command()(recommend)
 app.command()(fairness)
 app.command()(chat)
 app.command()(pull)

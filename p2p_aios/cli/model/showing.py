@@ -12,8 +12,8 @@ from compute.export.descriptions import (
 from compute.export.manifest import ModelManifest, RoundWeights
 from compute.export.model import AllowedFamily
 from compute.fairness.words import describe_groups
-from compute.features.document import FeaturesDocument, VectorFeature
-from compute.features.summary import describe_column
+from compute.features.document import FeaturesDocument, VectorFeature, basket_of
+from compute.features.summary import describe_column, describe_label
 from p2p_aios.cli.model.owners import key_names
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table, warn
 from p2p_aios.cli.shell.session import current
@@ -40,7 +40,7 @@ def tell_model(
         "owner": record and format_address(record.owner),
         **place,
         "model": family.title,
-        "predicts": features.label.name,
+        "recommends" if basket_of(features) else "predicts": features.label.name,
         "best": _describe_weights(manifest.best),
         "last": task and _describe_weights(manifest.last),
         "protection": task and describe_protection(manifest),
@@ -64,7 +64,8 @@ def tell_model(
 def tell_columns(features: FeaturesDocument) -> None:
     if not current().is_json:
         say()
-        rows = [(c.name, *describe_column(c)) for c in (*features.features, features.label)]
+        rows = [(c.name, *describe_column(c)) for c in features.features]
+        rows.append((features.label.name, *describe_label(features)))
         print_table(("column", "kind", "values"), rows)
 
 

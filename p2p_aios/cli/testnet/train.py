@@ -87,8 +87,10 @@ def train(
     aios testnet train wine.csv --label quality --contributors 3 --protection epsilon=8
     aios testnet train images.npz --label y --module nets:Net --rounds 5
     aios testnet train chats.jsonl --base HuggingFaceTB/SmolLM2-135M-Instruct -o assistant
+    aios testnet train visits.csv --recommend item --per user --contributors 4
     """
     is_json = as_json or current().is_json
+    label = task.label_of(label)
     wishes = task.wishes(reading.missing or (), reading.texts_besides(label or ""))
     if label is None and options.start_from is not None:
         from compute.export.manifest import read_manifest

@@ -20,6 +20,7 @@ from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.worker.options import DataOptions
 from p2p_aios.crypto.keys import KeyPair, format_address
+from p2p_aios.errors import Invalid
 from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.system.terminal import log_to_stderr
 from p2p_aios.types.fairness import columns_of
@@ -110,9 +111,12 @@ def _read_rows(
     if features is None:
         known = trio.run(load_data, origin, key)
         return known, RowShape(rows, known.x.shape[1], max(2, int(known.y.max()) + 1))
-    from compute.features.document import outputs_of, read_features
+    from compute.features.document import basket_of, outputs_of, read_features
 
     document = read_features(features)
+    if basket_of(document) is not None:
+        why = "the rows of a user reveal each other, so a recommendation has no secret test rows"
+        raise Invalid("recommender_misfit", why)
     fetch_base_of(document)
     known = trio.run(open_rows, origin, key).for_document(document, is_protected=False)
     (outputs, objective), sensitive = outputs_of(document), columns_of(document.fairness)

@@ -17,7 +17,7 @@ const FEATURES = new Shapes({
     FeaturesDocument: record({
       version: "int",
       label: { variants: { 1: "ClassLabel", 2: "NumberLabel" } },
-      features: { list: { variants: { 1: "NumberFeature", 2: "CategoryFeature", 3: "DateFeature", 4: "TextFeature", 5: "VectorFeature" } } },
+      features: { list: { variants: { 1: "NumberFeature", 2: "CategoryFeature", 3: "DateFeature", 4: "TextFeature", 5: "VectorFeature", 7: "BasketFeature" } } },
       missing: TEXTS,
       clip: "int",
     }, ["fairness", { optional: "FairnessTerms" }, null]),
@@ -29,6 +29,7 @@ const FEATURES = new Shapes({
     CategoryFeature: record({ name: "text", categories: TEXTS, marks_missing: "bool" }),
     DateFeature: record({ ...SCALED, marks_missing: "bool", cycles: { list: "DateCycle" } }),
     TextFeature: record({ name: "text", buckets: "int" }),
+    BasketFeature: record({ name: "text", size: "int" }),
     VectorFeature: record({ name: "text", size: "int" }),
     DateCycle: { words: { 1: "season", 2: "weekday", 3: "hour" } },
   },

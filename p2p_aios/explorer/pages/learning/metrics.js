@@ -6,7 +6,7 @@ import { useModule } from "../../frame/reading.js";
 import { html } from "../../frame/view.js";
 
 const METRIC_ONE = 1e6;
-const TITLES = new Map([["accuracy", "Accuracy"], ["auc", "AUC"], ["f1", "F1"], ["rmse", "RMSE"], ["r2", "R²"]]);
+const TITLES = new Map([["accuracy", "Accuracy"], ["auc", "AUC"], ["f1", "F1"], ["rmse", "RMSE"], ["r2", "R²"], ["hit_rate_5", "Hit rate in the top 5"]]);
 
 export const isRegression = (model) => model.objective === "regression";
 
@@ -24,7 +24,7 @@ export function metricOf({ score, metrics = [] }, name) {
 export function figureOf(scored, name) {
   const value = metricOf(scored, name);
   if (value === null) return "–";
-  if (name === "accuracy") return `${(100 * value).toFixed(1)} %`;
+  if (name === "accuracy" || name === "hit_rate_5") return `${(100 * value).toFixed(1)} %`;
   return Math.abs(value) >= 1_000 ? count(Math.round(value)) : value.toPrecision(4);
 }
 
