@@ -12,6 +12,7 @@ import re
 import select
 import stat
 import tomllib
+from collections import Counter
 from collections.abc import Callable
 from decimal import Decimal
 from pathlib import Path
@@ -199,8 +200,8 @@ def read_toml(path: Path, bytes_max: int) -> dict[str, Any]:
 def _object_of(pairs: list[tuple[str, Any]]) -> dict[str, Any]:
     value = dict(pairs)
     if len(value) < len(pairs):
-        names = [name for name, _ in pairs]
-        repeated = next(name for name in names if names.count(name) > 1)
+        counts = Counter(name for name, _ in pairs)
+        repeated = next(name for name, count in counts.items() if count > 1)
         raise FileMalformed(f"{shown_name(repeated)} appears twice; keep one")
     return value
 

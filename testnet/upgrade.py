@@ -14,7 +14,6 @@ from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.activation.chapter import ACTIVATION
 from p2p_aios.ledger.activation.queries import ChaptersView, list_chapters
 from p2p_aios.ledger.chapters import FIRST_EDITIONS
-from p2p_aios.ledger.governance.records import NAME as GOVERNANCE
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.sdk import Client
 from p2p_aios.types.activation import AdoptChapter, Edition
@@ -55,9 +54,9 @@ async def upgrade_testnet(layout: Layout, tell: Tell, *, waits: bool) -> list[Ch
         client = clients[plan.nodes[0].name]
         chapters = await _read(client)
         upgrades = []
-        if plan.preset == QUICK_PRESET and GOVERNANCE not in _active(chapters):
-            params = await client.params()
-            offered = [quicken(edition, params) for edition in offered]
+        if plan.preset == QUICK_PRESET:
+            params, active = await client.params(), _active(chapters)
+            offered = [one if one.chapter in active else quicken(one, params) for one in offered]
         for edition in missing_editions(chapters, offered):
             tell(f"voting for {edition.chapter} {edition.version}")
             epoch = await _adopt(client, keys, edition)

@@ -4,8 +4,10 @@ from collections.abc import Awaitable, Callable, Sequence
 from typing import Any, Final, Protocol
 
 from compute.cluster.computing import Compute
+from compute.verify.answers import repeat_answer
 from compute.verify.audits import answer_audit
 from compute.verify.panel import inspect_round, judge_round, open_bases, repeat_job, warm_up
+from p2p_aios.types.answers import RepeatAnswer
 from p2p_aios.types.gateway import (
     Answered,
     Call,
@@ -71,6 +73,7 @@ HANDLERS: Final[dict[type[WorkRequest], ClusterHandler]] = {
     OpenBases: computed(open_bases),
     RepeatJob: computed(repeat_job),
     CountGroups: computed(answer_audit),
+    RepeatAnswer: computed(repeat_answer),
 }
 WARM_UPS: Final = (warm_up,)
 """Done once in the process for computations, before the first request."""

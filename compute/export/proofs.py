@@ -30,6 +30,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
 from p2p_aios.consensus.committee import last_height
 from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger.fairness.report import FairnessReport, make_report
 from p2p_aios.ledger.learning.models import MODELS, GetModel, get_model
 from p2p_aios.ledger.learning.queries import RoundView, view_round
 from p2p_aios.ledger.learning.records import ROUNDS, TASKS, LearningTask, TaskStatus, round_key
@@ -116,6 +117,14 @@ class ProvenModel:
         task = self.task
         reports = ((v.round, task and report_round(task.spec, v.tallies)) for v in self.rounds)
         return {number: report for number, report in reports if report}
+
+    def report_of(self, weights: Cid) -> FairnessReport | None:
+        """None if no task has named sensitive columns, or if these weights are not its own."""
+        record = self.record
+        if record is not None and record.best == weights and record.fairness is not None:
+            return make_report(record.fairness, record.model.objective, record.tallies)
+        rounds = (view.round for view in self.rounds if view.aggregate == weights)
+        return self.fairness.get(next(rounds, -1))
 
     @property
     def _terms(self) -> SubmitTask | ModelRecord:

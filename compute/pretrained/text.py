@@ -115,18 +115,22 @@ class TextCoder:
         return [token for encoding in encodings for token in encoding.ids]
 
     def decode_pieces(self, tokens: Iterable[int]) -> Iterator[str]:
-        """The text as it grows. A character of several tokens waits for the last of them."""
+        """The text as it grows."""
         seen: list[int] = []
-        text = told = ""
+        told = 0
         for token in tokens:
             seen.append(token)
-            with _tokenizing():
-                text = self._tokenizer.decode(seen)
-            if len(whole := text.rstrip("\ufffd")) > len(told):
-                yield whole[len(told) :]
-                told = whole
-        if len(text) > len(told):
-            yield text[len(told) :]
+            if piece := self.decode_more(seen, told, is_end=False):
+                yield piece
+                told += len(piece)
+        if piece := self.decode_more(seen, told, is_end=True):
+            yield piece
+
+    def decode_more(self, tokens: Sequence[int], told: int, is_end: bool) -> str:
+        """The text after so many characters. One of several tokens waits for the last of them."""
+        with _tokenizing():
+            text: str = self._tokenizer.decode(tokens)
+        return (text if is_end else text.rstrip("\ufffd"))[told:]
 
     def _special_names(self) -> list[str]:
         """Some models do not mark the tokens of their template as special."""

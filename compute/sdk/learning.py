@@ -40,6 +40,7 @@ from p2p_aios.types.committee import is_quorum
 from p2p_aios.types.learning import CancelTask, SubmitTask, TaskId
 from p2p_aios.types.learning_events import RoundSettled, RoundVoided, TaskFinished
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, Objective, pretrained_of
+from p2p_aios.types.model_records import ModelRecord
 from p2p_aios.types.views import PAGE_MAX, TransactionStatus
 from p2p_aios.units import Address, Amount
 
@@ -310,7 +311,7 @@ async def check_draft(client: Client, draft: TaskDraft) -> TaskDraft:
     return replace(draft, task=task)
 
 
-async def share_accepting(client: Client, task: SubmitTask) -> Fraction:
+async def share_accepting(client: Client, task: SubmitTask | ModelRecord) -> Fraction:
     if (base := pretrained_of(task.model)) is None:
         return Fraction(1)
     members = await client.read(list_bases, NoParameters())
@@ -318,13 +319,13 @@ async def share_accepting(client: Client, task: SubmitTask) -> Fraction:
     return Fraction(weight, sum(member.weight for member in members))
 
 
-def check_accepted(task: SubmitTask, share: Fraction) -> None:
-    """Raises Invalid(`base_not_accepted`) if the first round would be paid for in vain."""
+def check_accepted(task: SubmitTask | ModelRecord, share: Fraction, what: str = "a round") -> None:
+    """Raises Invalid(`base_not_accepted`) if validators could not agree on the model's results."""
     base = pretrained_of(task.model)
     if base is not None and not is_quorum(*share.as_integer_ratio()):
         raise Invalid(
             "base_not_accepted",
-            f"validators with {float(share):.0%} of the weight accept {base.title}, but a round "
+            f"validators with {float(share):.0%} of the weight accept {base.title}, but {what} "
             "needs more than two thirds; see `aios learn bases`",
         )
 

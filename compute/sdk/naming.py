@@ -94,8 +94,8 @@ async def find_source(
             return Hash(id)
     if (number := _parse_number(text, 2**64 - 1)) is not None:
         return number
-    if text.lower().startswith(PROMOTED):
-        return await _find_promoted(client, text.lower().removeprefix(PROMOTED))
+    if (channel := channel_in(text)) is not None:
+        return await _find_promoted(client, channel)
     keys = owner if isinstance(owner, OwnKeys) else OwnKeys(lambda: [[owner] if owner else []])
     named, name, version = _parse_name(text, keys)
     if named is None:
@@ -105,6 +105,11 @@ async def find_source(
     if record is None:
         raise _unknown(f"there is no model {text}; `aios model list` shows those of the chain")
     return record.number
+
+
+def channel_in(text: str) -> str | None:
+    """None unless it is `dao/CHANNEL`."""
+    return text.lower().removeprefix(PROMOTED) if text.lower().startswith(PROMOTED) else None
 
 
 async def list_models(

@@ -82,8 +82,8 @@ def verify_folder(
     trusts, has_proven_features, rounds = "folder", False, 0
     try:
         proven = check_proofs(read_proofs(folder), manifest.source)
-        trusts = _find_anchor(proven, trusted)
-        differences += _compare_manifest(folder, manifest, proven)
+        trusts = find_anchor(proven, trusted)
+        differences += compare_manifest(folder, manifest, proven)
         differences += _compare_files(folder, manifest)
         has_proven_features = manifest.has_proven_features and not differences
         if proven.task is not None and (folder / files.ROUNDS_FOLDER).is_dir():
@@ -113,7 +113,7 @@ def _finish(work: Coroutine[Any, Any, T]) -> T:
     raise AssertionError("saved rounds are read without waiting")
 
 
-def _find_anchor(proven: ProvenModel, trusted: Trusted | None) -> str:
+def find_anchor(proven: ProvenModel, trusted: Trusted | None) -> str:
     """Raises Invalid(`committee_unproven`) if the proofs do not go together with `trusted`."""
     is_from_genesis = proven.committees[0].epoch == 0
     if trusted is None:
@@ -131,7 +131,7 @@ def _find_anchor(proven: ProvenModel, trusted: Trusted | None) -> str:
     )
 
 
-def _compare_manifest(folder: Path, manifest: ModelManifest, proven: ProvenModel) -> list[str]:
+def compare_manifest(folder: Path, manifest: ModelManifest, proven: ProvenModel) -> list[str]:
     tensors = manifest.tensors
     if manifest.model == proven.spec and not proven.spec.module:
         tensors = open_family(folder, manifest).tensors()

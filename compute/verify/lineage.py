@@ -85,7 +85,7 @@ async def trace_model(
     rounds, found = await repeat_rounds(client, view, on_progress)
     data = view.specification.data
     named = () if data is None else data.datasets
-    datasets = await _read_datasets(client, named)
+    datasets = await read_datasets(client, named)
     differences += found
     if view.record is not None:
         record = await client.read(get_model, GetModel(view.record))
@@ -153,7 +153,7 @@ def compare_record(
     return tuple(f"model record: {difference}" for difference in differences)
 
 
-async def _read_datasets(client: Client, named: tuple[DatasetId, ...]) -> tuple[TracedDataset, ...]:
+async def read_datasets(client: Client, named: tuple[DatasetId, ...]) -> tuple[TracedDataset, ...]:
     found: dict[DatasetId, TracedDataset] = {}
     for id in named:
         for record in await client.read(get_lineage, GetLineage(id)):
@@ -178,8 +178,8 @@ def draw_trace(trace: ModelTrace, notes: Mapping[DatasetId, str]) -> "Tree":
     shown: set[DatasetId] = set()
 
     def add(branch: Tree, why: str, id: DatasetId) -> None:
-        name = known[id].name if id in known else "?"
-        twig = branch.add(Text(f"{why} {escape(name)}  {id.hex()[:16]}"))
+        name = f" {escape(known[id].name)} " if id in known else ""
+        twig = branch.add(Text(f"{why}{name} {id.hex()[:16]}"))
         if id not in known or id in shown:
             return
         shown.add(id)

@@ -1,6 +1,7 @@
 """How the RPC of a node is reached: its URL, and its bearer token."""
 
 import re
+from contextlib import suppress
 from ipaddress import ip_address
 from typing import Final
 from urllib.parse import urlsplit
@@ -33,9 +34,20 @@ def parse_url(text: str) -> str:
     return text.rstrip("/")
 
 
-def format_url(host: str, port: int) -> str:
-    """The URL of a node's RPC without TLS. An IPv6 address is put in brackets."""
-    return f"http://[{host}]:{port}" if ":" in host else f"http://{host}:{port}"
+def format_url(host: str, port: int, *, is_secure: bool = False) -> str:
+    """The URL of a server. An IPv6 address is put in brackets."""
+    scheme = "https" if is_secure else "http"
+    return f"{scheme}://[{host}]:{port}" if ":" in host else f"{scheme}://{host}:{port}"
+
+
+def parse_listen(text: str) -> tuple[str, int]:
+    """Host and port of `HOST:PORT`. Port 0 is allowed. Raises Invalid(`address_malformed`)."""
+    with suppress(ValueError):
+        parts = urlsplit(f"//{text}")
+        is_whole = parts.netloc == text and "@" not in text and _is_host(parts.hostname or "")
+        if is_whole and parts.hostname and parts.port is not None:
+            return parts.hostname, parts.port
+    raise Invalid("address_malformed", "write HOST:PORT, such as 127.0.0.1:8700 or [::1]:8700")
 
 
 def is_loopback(host: str) -> bool:

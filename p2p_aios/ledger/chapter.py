@@ -19,6 +19,7 @@ from typing import Any, Generic, TypeVar
 from p2p_aios.codec.versions import FIRST_SCHEMA
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.query import Query
+from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import Table
 from p2p_aios.params import Params
@@ -37,6 +38,10 @@ class Situation:
     state: State
     params: Params
     chain_id: Hash
+
+    @property
+    def next_height(self) -> int:
+        return self.state.require(CHAIN).height + 1
 
 
 RuleCheck = Callable[[Situation, Address, A], object]
@@ -110,6 +115,11 @@ def on_state(check: Callable[[State, Address, A], object]) -> RuleCheck[A]:
 def on_chain(check: Callable[[State, Hash, Address, A], object]) -> RuleCheck[A]:
     """As `on_state`, for a check that also needs the chain id."""
     return lambda here, sender, action: check(here.state, here.chain_id, sender, action)
+
+
+def in_next_block(check: Callable[[State, Address, A, int], object]) -> RuleCheck[A]:
+    """As `on_state`, for a check that also needs the height of the action's block."""
+    return lambda here, sender, action: check(here.state, sender, action, here.next_height)
 
 
 def free_if(check: RuleCheck[A]) -> Callable[[Situation, Address, A], bool]:

@@ -3,6 +3,7 @@
 from typing import Final
 
 from p2p_aios.ledger.activation.chapter import ACTIVATION
+from p2p_aios.ledger.agents.chapter import AGENT_CHAPTER
 from p2p_aios.ledger.compute.chapter import COMPUTE, COMPUTE_2
 from p2p_aios.ledger.contracts.chapter import CONTRACT_CHAPTER
 from p2p_aios.ledger.datasets.chapter import PROVENANCE
@@ -31,6 +32,7 @@ CHAPTERS: Final = (
     STORAGE,
     SCORES,
     GOVERNANCE,
+    AGENT_CHAPTER,
 )
 RULEBOOK: Final = Rulebook(ACTIVATION, CHAPTERS)
 FIRST_EDITIONS: Final = tuple(

@@ -12,6 +12,7 @@ from dataclasses import fields, is_dataclass
 from typing import Any, Final
 
 from p2p_aios.codec.cid import is_cid
+from p2p_aios.ledger.agents.records import AGENTS
 from p2p_aios.ledger.fairness.records import STANDARDS
 from p2p_aios.ledger.governance.records import CHANNELS, channel_key, channel_names
 from p2p_aios.ledger.learning.models import MODELS
@@ -65,7 +66,9 @@ class Archivist:
         self._lock = threading.Lock()
         self._recorded = {task.id: task for task in store.archived_tasks()}
         self._looked: Height | None = None
-        self._models_seen = self._standards_seen = 0
+        self._models_seen = self._standards_seen = self._agents_seen = 0
+        self._bonded: set[int] = set()
+        """The agents that had a bond when they were last read."""
         self.missing_models: deque[Cid] = deque(maxlen=FINISHED_MAX)
         """Models of finished tasks that the store lacked. The quorum was faster than this node."""
 
@@ -127,12 +130,14 @@ class Archivist:
             self._standards_seen += 1
 
     def _record_promoted(self) -> None:
-        """The time of the models and the standard of a channel does not run while it has them."""
+        """The time of the models and the standard of a channel does not run while it has them.
+        Nor does that of the model of an agent with a bond: validators may have to repeat it."""
         with self._chain.state() as reader:
             state = State(reader)
             channels = [state.require(CHANNELS, channel_key(name)) for name in channel_names(state)]
         used: list[tuple[Table[Any], int]] = [(STANDARDS, c.gate.standard) for c in channels]
         used += ((MODELS, number) for channel in channels for number in channel.promoted)
+        used += ((MODELS, number) for number in self._bonded_models())
         now_ms, period_ms = self._chain.tip.timestamp_ms, self._store.periods.models_ms
         for table, number in used:
             id = CHANNELS.prefix + table.prefix + number_key(number)
@@ -140,6 +145,19 @@ class Archivist:
             if known is None or (period_ms and now_ms - known.since_ms > period_ms // RENEWALS):
                 self._recorded.pop(id, None)
                 self._record_once(id, self._read(table, number_key(number)))
+
+    def _bonded_models(self) -> set[int]:
+        """Those of new agents are fetched if they are missing."""
+        while agent := self._read(AGENTS, number_key(self._agents_seen + 1)):
+            self._agents_seen += 1
+            if agent.bond and agent.spec.model is not None:
+                self._bonded.add(agent.number)
+                record = self._read(MODELS, number_key(agent.spec.model))
+                self.missing_models += (cid for cid in cids_in(record) if not self._store.has(cid))
+        agents = (self._read(AGENTS, number_key(number)) for number in self._bonded)
+        models = {agent.number: agent.spec.model for agent in agents if agent and agent.bond}
+        self._bonded = set(models)
+        return set(filter(None, models.values()))
 
     def _read(self, table: Table[Record], key: bytes) -> Record | None:
         with self._chain.state() as state:

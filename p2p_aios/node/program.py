@@ -10,6 +10,7 @@ from typing import Final
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.node.work.audits import AUDIT, REPORT
+from p2p_aios.node.work.disputes import REPEAT, RULE
 from p2p_aios.node.work.fairness import COUNT, TESTIFY
 from p2p_aios.node.work.jobs import RUN_JOB
 from p2p_aios.node.work.kinds import Kinds
@@ -30,6 +31,8 @@ WORK: Final[Kinds] = (
     REPORT,
     COUNT,
     TESTIFY,
+    REPEAT,
+    RULE,
     CHECK_READS,
     RETURN,
 )

@@ -22,7 +22,7 @@ class Rates:
     calls, the client gets an error with the time to wait.
     """
 
-    def __init__(self, calls_per_s: int, burst: int) -> None:
+    def __init__(self, calls_per_s: float, burst: int) -> None:
         self._calls_per_s = calls_per_s
         self._burst = burst
         self._buckets: dict[str, tuple[float, float]] = {}

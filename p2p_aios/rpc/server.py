@@ -2,6 +2,7 @@
 
 import logging
 import socket
+import ssl
 from collections.abc import Sequence
 from typing import Any, Final
 
@@ -61,6 +62,7 @@ async def serve_app(
     config: RpcConfig,
     listeners: Sequence[trio.SocketListener] | None = None,
     *,
+    tls: ssl.SSLContext | None = None,
     task_status: Any = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serve any web application within the limits of `access`. Arguments, start value and errors as
@@ -69,7 +71,7 @@ async def serve_app(
         listeners = await open_listeners(config)
     async with trio.open_nursery() as connections:
         connections.start_soon(access.throttle.run)
-        acceptor = Acceptor(app, access)
+        acceptor = Acceptor(app, access, tls)
         task_status.started(url_of(config, listeners))
         await trio.serve_listeners(acceptor.accept, listeners, handler_nursery=connections)
 
@@ -77,8 +79,11 @@ async def serve_app(
 class Acceptor:
     """Serves new connections, up to the limits."""
 
-    def __init__(self, app: ASGIApp, access: AccessControl) -> None:
+    def __init__(
+        self, app: ASGIApp, access: AccessControl, tls: ssl.SSLContext | None = None
+    ) -> None:
         self._app = app
+        self._tls = tls
         self._access = access
         self._slots = ConnectionLimits(
             access.limits.connections_max, access.limits.client_connections_max
@@ -94,7 +99,7 @@ class Acceptor:
         try:
             with self._slots.hold(client[0], self._access.is_own(client[0])):
                 _give_up_on_the_dead(stream)
-                await Connection(self._app, self._access, stream, client).run()
+                await Connection(self._app, self._access, stream, client, self._tls).run()
         except Unavailable:
             await _turn_away(stream)
 

@@ -65,6 +65,9 @@ class KeyValueCache:
         return KeyValues(*(whole[:, :end] for whole in held))
 
 
+_Caches = Sequence[KeyValueCache]
+
+
 class Decoder:
     """Its methods raise as `Architecture.check_tokens`."""
 
@@ -95,9 +98,19 @@ class Decoder:
         known = next((at for at, (a, b) in enumerate(shared) if a != b), len(tokens) - 1)
         del cache.tokens[known:]
         while new := list(tokens[len(cache.tokens) :][:BATCH_TOKENS]):
-            x = self._hidden([new], cache)
+            x = self._hidden([new], [cache])
             cache.tokens += new
         return next(self._logits(x[-1:])).ravel()
+
+    def extend(self, pieces: Sequence[Tokens], caches: Sequence[KeyValueCache]) -> Float64s:
+        """Add a piece to each cache, in one pass. The logits after each: (pieces, vocabulary).
+
+        The tokens are not checked.
+        """
+        x = self._hidden(pieces, caches)
+        for piece, cache in zip(pieces, caches, strict=True):
+            cache.tokens += piece
+        return np.concatenate([*self._logits(x[np.cumsum([*map(len, pieces)]) - 1])])
 
     def logits(self, tokens: Tokens, first: int = 0) -> Iterator[Float64s]:
         """The logits of what follows each token from `first` on, some rows at a time."""
@@ -129,7 +142,8 @@ class Decoder:
             else:
                 x = np.concatenate([states[number][part] for number in numbers])
             lengths = [len(tokens) for tokens in chosen]
-            return np.split(self._run(x, lengths, layers, cache), np.cumsum(lengths[:-1]))
+            x = self._run(x, lengths, layers, [cache] * len(chosen))
+            return np.split(x, np.cumsum(lengths[:-1]))
 
         beginning = run([0], slice(shared)) if shared else []
         cache.tokens += list(sequences[0][:shared])
@@ -161,44 +175,42 @@ class Decoder:
         step = LOGITS_MAX // self.architecture.vocabulary
         return (self._output(x[start : start + step]) for start in range(0, len(x), step))
 
-    def _hidden(self, sequences: Sequence[Tokens], cache: KeyValueCache | None = None) -> Float64s:
+    def _hidden(self, sequences: Sequence[Tokens], caches: _Caches = ()) -> Float64s:
         lengths = [len(tokens) for tokens in sequences]
-        return self._run(self._embedded(sequences), lengths, range(len(self._layers)), cache)
+        return self._run(self._embedded(sequences), lengths, range(len(self._layers)), caches)
 
     def _embedded(self, sequences: Sequence[Tokens]) -> Float64s:
         return self._kernels.round_rows(self._words[np.concatenate(sequences)].astype(np.float64))
 
-    def _run(
-        self, x: Float64s, lengths: Sequence[int], layers: range, cache: KeyValueCache | None
-    ) -> Float64s:
-        """Each sequence follows the tokens of the cache, which then holds the last one."""
+    def _run(self, x: Float64s, lengths: Sequence[int], layers: range, caches: _Caches) -> Float64s:
+        """Each sequence follows the tokens of its cache, if there are caches."""
         kernels, sizes = self._kernels, self.architecture
         places = np.concatenate([np.arange(length) for length in lengths])
-        places += 0 if cache is None else len(cache.tokens)
+        places += np.repeat([len(cache.tokens) for cache in caches], lengths) if caches else 0
         cos, sin = cos_sin(places[:, np.newaxis] * self._speeds)
         for number in layers:
             layer = self._layers[number]
             heads = layer.heads(kernels.rms_norm(x, layer.heads_norm, sizes.epsilon))
             heads = heads.reshape(len(x), -1, sizes.head_width)
             kernels.rotate(heads, sizes.heads + sizes.key_heads, cos, sin)
-            x += layer.mix(self._attention(heads, lengths, cache, number))
+            x += layer.mix(self._attention(heads, lengths, caches, number))
             gated = layer.up(kernels.rms_norm(x, layer.up_norm, sizes.epsilon))
             x += layer.down(kernels.swiglu(gated))
         return x
 
     def _attention(
-        self, heads: Float64s, lengths: Sequence[int], cache: KeyValueCache | None, layer: int
+        self, heads: Float64s, lengths: Sequence[int], caches: _Caches, layer: int
     ) -> Float64s:
         first_key, groups = self.architecture.heads, self.architecture.key_heads
         first_value = first_key + groups
         scales = round_heads(self._kernels, heads, first_value)
         start = 0
-        for length in lengths:
+        for number, length in enumerate(lengths):
             own = slice(start, start := start + length)
             x = heads[own].swapaxes(0, 1)
             seen = KeyValues(x[first_key:first_value], x[first_value:], scales[own].T)
-            if cache is not None:
-                seen = cache.extend(layer, seen)
+            if caches:
+                seen = caches[number].extend(layer, seen)
             queries = x[:first_key].reshape(groups, -1, *x.shape[1:], copy=False)
             attend(self._kernels, queries, seen, is_causal=True)
         return self._kernels.round_rows(heads[:, :first_key].copy().reshape(len(heads), -1))

@@ -19,7 +19,7 @@ from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table
 from p2p_aios.cli.shell.files import picture_format, write_file
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.streams import ends_with_reader
-from p2p_aios.cli.verify.commands import tell_verdict
+from p2p_aios.cli.shell.verdicts import tell_verdict
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address

@@ -1,29 +1,28 @@
 """`aios verify`: repeats calculations of the chain, and compares the results."""
 
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
+from p2p_aios.cli.agent.receipts import verify_answer
 from p2p_aios.cli.fairness.options import RecordArgument, StandardOption, find_number
 from p2p_aios.cli.shell.arguments import checked, parse_id
-from p2p_aios.cli.shell.display import emit_json, warn
+from p2p_aios.cli.shell.display import warn
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.progress import open_progress
 from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.cli.shell.verdicts import tell_trust, tell_verdict, trust_node
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.system.terminal import say
 from p2p_aios.units import Epoch, Hash, format_amount
 
 if TYPE_CHECKING:
     from compute.verify.audits import AuditVerification
-    from p2p_aios.sdk import Client, Trusted
-
-EXIT_DIFFERENT: Final = 1
-"""Exit status if the results differ."""
+    from p2p_aios.sdk import Client
 
 app = new_group("Repeat calculations of the chain, and compare the results.")
+app.command("answer")(verify_answer)
 
 
 @app.command("round")
@@ -42,7 +41,7 @@ def verify_round(
     """
     from compute.verify.rounds import verify_settled_round
 
-    trusted = _read_trusted()
+    trusted = trust_node()
     found = ask(lambda client: verify_settled_round(client, Hash(task), number), checked=trusted)
     result = {
         "task": task.hex(),
@@ -107,15 +106,7 @@ def _verify_folder(folder: Path) -> None:
     tell_verdict(result, outcome.confirmed, outcome.differences)
     if current().is_json:
         return
-    chain = f"chain {outcome.chain.hex()}"
-    warn(
-        {
-            "checkpoint": f"this trusts your checkpoint of {chain}",
-            "genesis": f"this trusts the genesis of {chain}: see that it is the chain you mean",
-            "folder": f"nothing proves that the committee in this folder is that of {chain}; "
-            "compare it with --checkpoint",
-        }[outcome.trusts]
-    )
+    tell_trust(outcome.trusts, outcome.chain)
     if not outcome.has_proven_features:
         warn("the features are not proven: the chain names none for this model")
 
@@ -135,7 +126,7 @@ def verify_fairness(model: RecordArgument, standard: StandardOption) -> None:
     async def run(client: "Client") -> "AuditVerification":
         return await verify_audit(client, await find_number(client, model), standard)
 
-    repeated = ask(run, checked=_read_trusted())
+    repeated = ask(run, checked=trust_node())
     verdict, differences = repeated.verdict, repeated.differences
     result = {"verified": not differences, "differences": list(differences)}
     good = (
@@ -157,7 +148,7 @@ def verify_supply() -> None:
     """
     from compute.verify.supply import audit_supply
 
-    trusted = _read_trusted()
+    trusted = trust_node()
     with open_progress("reading the state") as progress:
         found = ask(lambda client: audit_supply(client, progress), checked=trusted)
     supply = found.supply
@@ -201,21 +192,3 @@ def verify_epoch(
     }
     good = f"{found.contributors} contributors got {format_amount(found.paid)} AIOS, as they earned"
     tell_verdict(result, good, found.differences)
-
-
-def _read_trusted() -> "Trusted":
-    """The committee of --checkpoint, or else the one that the node itself names."""
-    return current().read_trusted() or ask(lambda client: client.checkpoint())
-
-
-def tell_verdict(result: dict[str, Any], good: str, differences: tuple[str, ...]) -> None:
-    """Print `result` as JSON, or else the differences or `good`. Exits if there are any."""
-    if current().is_json:
-        emit_json(result)
-    else:
-        for difference in differences:
-            say(f"✗ {difference}", colour="red")
-        if not differences:
-            say(f"✓ {good}", colour="green")
-    if differences:
-        raise typer.Exit(EXIT_DIFFERENT)

@@ -38,7 +38,7 @@ def active_version(state: State, chapter: str) -> int | None:
 def read_parameters(state: State, chapter: str, kind: type[P]) -> P:
     """The parameters of a chapter's active edition. They were checked when it became active."""
     edition = next(each for each in state.require(ACTIVE).editions if each.chapter == chapter)
-    return schema.decode(kind, edition.parameters)
+    return schema.decode(kind, edition.parameters) if edition.parameters else kind()
 
 
 ACTIVE: Final = table(b"\x0d", ActiveChapters, remembered=8)

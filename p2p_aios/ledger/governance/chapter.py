@@ -5,13 +5,12 @@ and the execution must have exactly these effects again. They name the values th
 of two proposals that change the same thing, only the first one to be executed can succeed.
 """
 
-from collections.abc import Callable
 from dataclasses import replace
 from typing import Final
 
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger import weights
-from p2p_aios.ledger.chapter import A, Chapter, Rule, RuleCheck, on_state
+from p2p_aios.ledger.chapter import Chapter, Rule, in_next_block, on_state
 from p2p_aios.ledger.contracts.running import open_stack
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.governance import power, records
@@ -40,7 +39,6 @@ from p2p_aios.ledger.governance.records import (
 from p2p_aios.ledger.learning.cancelling import end_cancelled
 from p2p_aios.ledger.money.accounts import account_of, debit
 from p2p_aios.ledger.money.supply import add
-from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import number_key
 from p2p_aios.types import governance, proposals
@@ -167,12 +165,6 @@ def _end_epoch(env: Environment) -> None:
         env.events.append(governance.TreasuryFunded(proposals.DAO_ADDRESS, given))
 
 
-def _in_next_block(check: Callable[[State, Address, A, int], object]) -> RuleCheck[A]:
-    return on_state(
-        lambda state, sender, action: check(state, sender, action, state.require(CHAIN).height + 1)
-    )
-
-
 def _weigh(action: SubmitProposal | ExecuteProposal) -> int:
     return weights.LARGE_RECORD + weight_of_gas(action.gas)
 
@@ -193,7 +185,7 @@ GOVERNANCE: Final = Chapter(
         Rule(
             CastVote,
             cast_vote,
-            check=_in_next_block(check_vote),
+            check=in_next_block(check_vote),
             stores=lambda _, vote: 128 + len(vote.reason.encode()),
             weight=weights.always(weights.RECORD),
         ),
@@ -207,14 +199,14 @@ GOVERNANCE: Final = Chapter(
         Rule(
             ExecuteProposal,
             execute_proposal,
-            check=_in_next_block(check_execution),
+            check=in_next_block(check_execution),
             weight=_weigh,
             preloads=lambda action: action.preloads,
         ),
         Rule(
             CancelProposal,
             cancel_proposal,
-            check=_in_next_block(check_cancellation),
+            check=in_next_block(check_cancellation),
             weight=weights.always(weights.RECORD),
         ),
     ),

@@ -12,19 +12,14 @@ from p2p_aios.ledger.fairness.records import (
     find_subjects,
     index_of,
 )
-from p2p_aios.ledger.jury import answer_seal, jury_weights
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.node.peers.blobs import JOBS_QUARTERS
 from p2p_aios.node.work.gateway import Inputs
-from p2p_aios.node.work.kinds import DutyKind, Seen, Source, Tools, seal_salt
-from p2p_aios.node.work.panel import FREE
+from p2p_aios.node.work.jury import JuryWork
+from p2p_aios.node.work.kinds import Source, Tools
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX
-from p2p_aios.types.standards import AuditId, GroupsCounted, ReportAudit, SealAudit
+from p2p_aios.types.standards import AuditId, FairnessFinding, GroupsCounted, ReportAudit, SealAudit
 from p2p_aios.types.workload import audit_work, update_bytes_max
-from p2p_aios.units import Hash
-
-REST_S_MAX: Final = 16.0
-"""If nobody has the rows or the weights, every member keeps asking until the audit expires."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,41 +38,7 @@ class TestifyDuty:
     worker: ClassVar[None] = None
 
 
-def _find_counting(seen: Seen[FairnessAudit]) -> list[CountDuty]:
-    audit, jury = seen.record, seen.record.jury
-    is_due = audit.is_open and jury.unsealed is None and jury.juror(seen.validator).seal is None
-    return [CountDuty(audit.id)] if is_due and _is_member(seen) else []
-
-
-def _find_testifying(seen: Seen[FairnessAudit]) -> list[TestifyDuty]:
-    audit, juror = seen.record, seen.record.jury.juror(seen.validator)
-    # Who has sealed its finding is also paid for it after the verdict.
-    is_wanted = audit.is_open or juror.seal is not None
-    is_due = is_wanted and audit.jury.unsealed is not None and juror.answer is None
-    return [TestifyDuty(audit.id)] if is_due and _is_member(seen) else []
-
-
-def _is_member(seen: Seen[FairnessAudit]) -> bool:
-    return seen.validator in jury_weights(State(seen.state), seen.record.jury)
-
-
-async def _count(tools: Tools, duty: CountDuty) -> Hash:
-    report = await _make_report(tools, duty.audit)
-    chain_id, validator = tools.chain.chain_id, tools.key.address
-    seal = answer_seal(chain_id, duty.audit, validator, report.finding, report.salt)
-    return await tools.transactions.submit_own(tools.key, SealAudit(duty.audit, seal), FREE)
-
-
-async def _testify(tools: Tools, duty: TestifyDuty) -> Hash:
-    report = await _make_report(tools, duty.audit)
-    return await tools.transactions.submit_own(tools.key, report, FREE)
-
-
-async def _make_report(tools: Tools, id: AuditId) -> ReportAudit:
-    """After a restart, it is calculated again. It is the same."""
-    if (known := tools.findings.find(id)) is not None:
-        return known
-    tools.calculator.prepare()
+async def _count(tools: Tools, id: AuditId) -> FairnessFinding:
     with tools.chain.state() as reader:
         state = State(reader)
         audit = require(state.get(FAIRNESS_AUDITS, id), "an audit stays in the state")
@@ -89,9 +50,7 @@ async def _make_report(tools: Tools, id: AuditId) -> ReportAudit:
     async with tools.slots.take(record.owner, audit_work(record.model, spec.row_count, spec.size)):
         inputs = Inputs(request.blobs, tools.blobs.fetch)
         counted = await tools.calculator.ask(request, GroupsCounted, inputs)
-    report = ReportAudit(id, counted.answer.finding, seal_salt(tools.key, tools.chain.chain_id, id))
-    tools.findings.keep(id, report)
-    return report
+    return counted.answer.finding
 
 
 def _list_open(reader: StateReader) -> Iterator[tuple[bytes, FairnessAudit]]:
@@ -100,10 +59,6 @@ def _list_open(reader: StateReader) -> Iterator[tuple[bytes, FairnessAudit]]:
         yield due.id, state.require(FAIRNESS_AUDITS, due.id)
 
 
-_OPEN: Final = Source(FAIRNESS_AUDITS, _list_open)
-COUNT: Final = DutyKind(
-    CountDuty, "count", _OPEN, _find_counting, _count, needs_gateway=False, rest_s_max=REST_S_MAX
-)
-TESTIFY: Final = DutyKind(
-    TestifyDuty, "testify", _OPEN, _find_testifying, _testify, needs_gateway=False
-)
+_AUDITS: Final = JuryWork(Source(FAIRNESS_AUDITS, _list_open), _count, SealAudit, ReportAudit)
+COUNT: Final = _AUDITS.sealing(CountDuty, "count")
+TESTIFY: Final = _AUDITS.publishing(TestifyDuty, "testify")

@@ -38,7 +38,6 @@ from p2p_aios.types.audit import ReportOutput
 from p2p_aios.types.compute import JobId
 from p2p_aios.types.learning import Round, RoundResult, TaskId
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
-from p2p_aios.types.standards import AuditId, ReportAudit
 from p2p_aios.units import Address, Hash
 
 RESULTS_MAX: Final = 1024
@@ -121,7 +120,8 @@ class Tools:
     """For what the validator calculates itself, with or without Ray."""
     results: SealedResults[tuple[TaskId, Round], RoundResult]
     reports: SealedResults[JobId, ReportOutput]
-    findings: SealedResults[AuditId, ReportAudit]
+    findings: SealedResults[Hash, object]
+    """Of juries, by the id of their case."""
     modules: tuple[str, ...]
     """PyTorch modules that the operator allows."""
     bases: AllowedBases = NONE_ALLOWED

@@ -83,7 +83,7 @@ class SameSite:
         host = headers.get("host", "").lower()
         is_public = scope.get("method") in _READING and scope["path"].startswith("/ipfs/")
         fault: Invalid | None = None
-        if self._is_loopback and not is_loopback(_host_name(host)):
+        if self._is_loopback and not is_loopback(host_name(host)):
             fault = Invalid(
                 "host_wrong", "this node answers to 127.0.0.1, [::1] and localhost only"
             )
@@ -107,7 +107,7 @@ def host_of(caller: HTTPConnection) -> str:
     return "" if caller.client is None else caller.client.host
 
 
-def _host_name(host: str) -> str:
+def host_name(host: str) -> str:
     if host.startswith("["):
         return host[1:].partition("]")[0]
     return host.rpartition(":")[0] if ":" in host else host

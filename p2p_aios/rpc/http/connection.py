@@ -6,6 +6,7 @@ they are handled. If a client breaks the protocol, its connection is closed, and
 
 import logging
 import re
+import ssl
 from typing import Final
 from urllib.parse import unquote
 
@@ -43,13 +44,15 @@ class Connection:
         access: AccessControl,
         stream: trio.SocketStream,
         client: tuple[str, int],
+        tls: ssl.SSLContext | None = None,
     ) -> None:
         self._app = app
         self._access = access
         self._stream = stream
         self._client = client
         self._server = stream.socket.getsockname()[:2]
-        self._wire = Wire(stream)
+        self._wire = Wire(stream, tls)
+        self._scheme = "http" if tls is None else "https"
         self._visitor = Visitor(access.throttle, client[0])
         self._visitor.is_exempt = access.is_own(client[0])
 
@@ -123,7 +126,7 @@ class Connection:
             "asgi": {"version": "3.0", "spec_version": "2.4"},
             "http_version": request.http_version.decode(),
             "method": request.method.decode(),
-            "scheme": "http",
+            "scheme": self._scheme,
             "path": unquote(path.decode()),
             "raw_path": path,
             "query_string": query,

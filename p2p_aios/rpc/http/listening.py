@@ -23,6 +23,11 @@ async def open_listeners(config: RpcConfig) -> list[trio.SocketListener]:
             "token_required",
             f"the RPC would be open to others on {config.host}; set a token or use 127.0.0.1",
         )
+    return await listen(config)
+
+
+async def listen(config: RpcConfig) -> list[trio.SocketListener]:
+    """For a server that guards itself. Raises Unavailable(`port_unavailable`)."""
     try:
         return await _listen(config)
     except OSError as error:

@@ -4,6 +4,7 @@ One task always reads a little in advance. So it notices if a client leaves befo
 answer. Then all work for the connection is cancelled.
 """
 
+import ssl
 from contextlib import suppress
 from typing import Final
 
@@ -25,8 +26,11 @@ the client may lose our answer."""
 class Wire:
     """One stream. `read_ahead` must run while it is used."""
 
-    def __init__(self, stream: trio.SocketStream) -> None:
-        self._stream = stream
+    def __init__(self, stream: trio.SocketStream, tls: ssl.SSLContext | None = None) -> None:
+        self._plain = stream
+        self._stream: trio.abc.Stream = stream
+        if tls is not None:
+            self._stream = trio.SSLStream(stream, tls, server_side=True, https_compatible=True)
         self._received = bytearray()
         self._has_more = trio.Event()
         self._has_room = trio.Event()
@@ -76,7 +80,7 @@ class Wire:
             except trio.Cancelled:
                 # Half a frame may have been sent. The client could not understand anything after
                 # it.
-                self._stream.socket.close()
+                self._plain.socket.close()
                 raise
         await trio.lowlevel.checkpoint()
 
@@ -86,5 +90,5 @@ class Wire:
         self._has_room.set()
         async with self._writing:
             with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
-                await self._stream.send_eof()
+                await self._plain.send_eof()
         await trio.sleep(LINGER_S_MAX)

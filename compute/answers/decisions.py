@@ -1,0 +1,212 @@
+"""Decision support on rows of a table, and the classes of texts.
+
+The reasons are by occlusion: the effect of a feature is how much the probability of the decision,
+or the predicted number, falls if all inputs of this feature are 0. For a number that is its center.
+"""
+
+from collections.abc import Sequence
+from itertools import accumulate, pairwise
+from typing import Any, Final
+
+import numpy as np
+import pyarrow as pa
+
+from compute.answers.skills import (
+    COUNT,
+    DECIMALS,
+    PROBABILITY,
+    TEXT,
+    Json,
+    ReadQuestion,
+    arguments_schema,
+    array,
+    malformed,
+    parse_object,
+    read_text,
+    record,
+)
+from compute.exact.quantize import Float64s, Int32s, quantize
+from compute.exact.token_rows import CUT
+from compute.export.model import TrainedModel, softmax
+from compute.fairness.tally import decide
+from compute.features.document import (
+    CategoryFeature,
+    ClassLabel,
+    DateFeature,
+    Feature,
+    NumberFeature,
+    TextFeature,
+    TokenFeature,
+    VectorFeature,
+    width_of,
+)
+from compute.features.transform import transform
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import column_key, listed, quoted
+from p2p_aios.types.answers import REASONED_FEATURES_MAX, Skill
+from p2p_aios.types.learning import METRIC_ONE
+
+LISTED_MAX: Final = 5
+"""Of classes, and of reasons."""
+ENUM_MAX: Final = 64
+REASON_CELLS_MAX: Final = 1 << 20
+"""Most inputs of all rows for the reasons of one decision. A wider model gives none."""
+
+
+class DecideSkill:
+    """A `BatchSkill`. A model that reads one text classifies; all others decide."""
+
+    def __init__(self, model: TrainedModel) -> None:
+        self._model, self._features = model, model.features.features
+        label, first = model.features.label, self._features[0]
+        self._classes = label.classes if isinstance(label, ClassLabel) else ()
+        self._is_text = len(self._features) == 1 and isinstance(first, TextFeature | TokenFeature)
+        self._spans = list(pairwise(accumulate(map(width_of, self._features), initial=0)))
+        count = len(self._features)
+        is_small = count <= REASONED_FEATURES_MAX and count * self._spans[-1][1] <= REASON_CELLS_MAX
+        self._reasoned = count if count > 1 and is_small else 0
+        self._names = {column_key(name): name for name in model.features.column_names}
+        self.skill = Skill.CLASSIFY if self._is_text else Skill.DECIDE
+        what = "of a text" if self._is_text else "from the features of one case"
+        self.description = f"Predicts {quoted(label.name)} {what}."
+        cells = {feature.name: _schema_of(feature) for feature in self._features}
+        self.input_schema = arguments_schema({"text": TEXT} if self._is_text else cells)
+        self.output_schema = self._describe_output()
+
+    def read(self, arguments: Json) -> Json:
+        """The label and sensitive columns may be given, and are left out."""
+        if self._is_text:
+            return read_text(arguments)
+        given = {}
+        for name, value in arguments.items():
+            if (own := self._names.get(column_key(name))) is None:
+                known = listed([feature.name for feature in self._features])
+                raise malformed(f"the model has no feature {quoted(name)}; it has {known}")
+            if own in given:
+                raise malformed(f"{quoted(own)} is given twice", own)
+            given[own] = value
+        if absent := [feature.name for feature in self._features if feature.name not in given]:
+            raise malformed(f"give {listed(absent)}; null is a missing value", absent[0])
+        return {feature.name: _checked(feature, given[feature.name]) for feature in self._features}
+
+    def from_text(self, text: str) -> Json:
+        return {"text": text} if self._is_text else parse_object(text, "a message to this agent")
+
+    def answer(self, questions: Sequence[ReadQuestion]) -> list[Json]:
+        x = self._encode([asked.arguments for asked in questions])
+        step = max(1, REASON_CELLS_MAX // ((1 + self._reasoned) * x.shape[1]))
+        parts = [self._calculate(x[start : start + step]) for start in range(0, len(x), step)]
+        results = zip(questions, x, np.concatenate(parts), strict=True)
+        return [self._output(asked.question.threshold, *rest) for asked, *rest in results]
+
+    def _encode(self, rows: list[Json]) -> Int32s:
+        columns: dict[str, list[Any]] = {}
+        for feature in self._features:
+            cells = [row["text" if self._is_text else feature.name] for row in rows]
+            if isinstance(feature, VectorFeature):
+                places = enumerate(zip(*cells, strict=True))
+                columns |= {f"{feature.name}[{place}]": list(own) for place, own in places}
+            else:
+                columns[feature.name] = cells
+        texts = [pa.array(map(_text_of, cells), pa.large_string()) for cells in columns.values()]
+        try:
+            return quantize(transform(self._model.features, pa.table(texts, list(columns))))
+        except Invalid as fault:
+            if (column := fault.details.get("column")) is None:
+                raise
+            raise malformed(f"{quoted(column)}: {fault.details['why']}", column) from None
+
+    def _calculate(self, x: Int32s) -> Float64s:
+        """(rows, 1 + reasons, classes or 1): for each row, and for it without each feature."""
+        variants = np.repeat(x[:, np.newaxis], 1 + self._reasoned, axis=1)
+        for number, (start, end) in enumerate(self._spans[: self._reasoned], 1):
+            variants[:, number, start:end] = 0
+        model = self._model
+        z = model.family.outputs(model.parameters, variants.reshape(-1, x.shape[1]))
+        values = softmax(z) if self._classes else decide(model.features.label, z)
+        return values.reshape(len(x), 1 + self._reasoned, -1)
+
+    def _output(self, threshold: int, x: Int32s, values: Float64s) -> Json:
+        ranked = np.argsort(-values[0], kind="stable")[:LISTED_MAX].tolist()
+        whole, *others = values[:, ranked[0]].tolist()
+        output: Json = {"decision": whole}
+        if self._classes:
+            is_unsure = whole * METRIC_ONE < threshold
+            output = {
+                "decision": None if is_unsure else self._classes[ranked[0]],
+                "probability": round(whole, DECIMALS),
+                "abstained": is_unsure,
+                "classes": [
+                    {"class": self._classes[n], "probability": round(float(values[0, n]), DECIMALS)}
+                    for n in ranked
+                ],
+            }
+        if self._is_text:
+            is_tokens = isinstance(self._features[0], TokenFeature)
+            is_cut = is_tokens and bool((x & CUT).any())
+            return output | {"truncated": is_cut, "input_tokens": int(np.count_nonzero(x))}
+        effects = [round(whole - other, DECIMALS) for other in others]
+        strongest = sorted(range(len(effects)), key=lambda n: -abs(effects[n]))[:LISTED_MAX]
+        output["reasons"] = [
+            {"feature": self._features[n].name, "effect": effects[n]}
+            for n in strongest
+            if effects[n]
+        ]
+        output["unknown_values"] = [
+            feature.name
+            for feature, (start, _) in zip(self._features, self._spans, strict=True)
+            if isinstance(feature, CategoryFeature) and x[start + len(feature.categories)]
+        ]
+        return output
+
+    def _describe_output(self) -> Json:
+        properties: Json = {"decision": {"type": "number"}}
+        if self._classes:
+            name = TEXT | _enum(self._classes)
+            properties = {
+                "decision": {"type": ["string", "null"], "description": "Null if it abstains."},
+                "probability": PROBABILITY,
+                "abstained": {"type": "boolean", "description": "It is too unsure to decide."},
+                "classes": array(record({"class": name, "probability": PROBABILITY})),
+            }
+        if self._is_text:
+            cut = {"type": "boolean", "description": "The model has read only the beginning."}
+            return record(properties | {"truncated": cut, "input_tokens": COUNT})
+        effect = {"type": "number", "description": "What it adds to the probability or number."}
+        unknown = "Features whose value the model has not learned."
+        properties["reasons"] = array(record({"feature": TEXT, "effect": effect}))
+        return record(properties | {"unknown_values": array(TEXT) | {"description": unknown}})
+
+
+def _schema_of(feature: Feature) -> Json:
+    match feature:
+        case NumberFeature():
+            return {"type": ["number", "null"]}
+        case CategoryFeature():
+            return {"type": ["string", "null"]} | _enum((*feature.categories, None))
+        case DateFeature():
+            return {"type": ["string", "null"], "description": "2024-03-31 or 2024-03-31 14:30"}
+        case VectorFeature():
+            return array({"type": "number"}) | {"minItems": feature.size, "maxItems": feature.size}
+        case _:
+            return {"type": ["string", "null"]}
+
+
+def _enum(values: Sequence[str | None]) -> Json:
+    return {"enum": list(values)} if len(values) <= ENUM_MAX else {"examples": list(values[:5])}
+
+
+def _checked(feature: Feature, value: Any) -> Any:
+    name = feature.name
+    if isinstance(feature, VectorFeature):
+        is_list = isinstance(value, list) and len(value) == feature.size
+        if not is_list or any(type(cell) not in (int, float) for cell in value):
+            raise malformed(f"{quoted(name)} must be a list of {feature.size} numbers", name)
+    elif isinstance(value, list | dict):
+        raise malformed(f"{quoted(name)} must be a number, a text or null", name)
+    return value
+
+
+def _text_of(cell: Any) -> str | None:
+    """As a CSV file would have it."""
+    return cell if cell is None or isinstance(cell, str) else repr(cell).lower()

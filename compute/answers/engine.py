@@ -1,0 +1,170 @@
+"""Answers the questions to one model, in steps. No answer depends on what else is in a step."""
+
+from collections import defaultdict
+from collections.abc import Collection, Mapping
+from dataclasses import dataclass
+from typing import TYPE_CHECKING, Final, cast
+
+import numpy as np
+
+from compute.answers.decisions import DecideSkill
+from compute.answers.recommendations import RecommendSkill
+from compute.answers.skills import (
+    BatchSkill,
+    Json,
+    ModelSkill,
+    ReadQuestion,
+    canonical,
+    parse_object,
+)
+from compute.export.model import TrainedModel
+from compute.export.recommending import is_recommender
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.errors import Invalid
+from p2p_aios.types.agents import AgentKind
+from p2p_aios.types.answers import Question, Skill
+from p2p_aios.units import Hash
+
+if TYPE_CHECKING:
+    from compute.answers.language import ChatSkill, EmbedSkill, RunningChat
+
+_KINDS: Final = {Skill.DECIDE: AgentKind.DECISION, Skill.RECOMMEND: AgentKind.RECOMMENDATION}
+
+
+@dataclass(frozen=True, slots=True)
+class AnswerStep:
+    """What a step has done for one question. It is the last one if it has an output or a fault."""
+
+    piece: str = ""
+    """New text of a chat."""
+    output: Json | None = None
+    digest: Hash | None = None
+    """Of the output."""
+    fault: tuple[str, str, Json] | None = None
+    """Code, message and details of an Invalid. As a tuple, it can come from another process."""
+
+    def require(self) -> "AnswerStep":
+        """Raises its fault."""
+        if self.fault is not None:
+            raise Invalid(*self.fault[:2], **self.fault[2])
+        return self
+
+
+def skills_of(model: TrainedModel) -> dict[Skill, ModelSkill]:
+    """The first one answers a plain message."""
+    skills: list[ModelSkill]
+    if is_recommender(model):
+        skills = [RecommendSkill(model)]
+    elif (recipe := model.family.lora) is None:
+        skills = [DecideSkill(model)]
+    else:
+        # Imported here: other models need neither a tokenizer nor numba.
+        from compute.answers.language import ChatSkill, EmbedSkill
+
+        tuning = (recipe, model.parameters)
+        is_chat = recipe.is_chat
+        skills = [ChatSkill(*tuning)] if is_chat else [DecideSkill(model), EmbedSkill(*tuning)]
+    return {own.skill: own for own in skills}
+
+
+def kind_of(skills: Mapping[Skill, ModelSkill]) -> AgentKind:
+    return _KINDS.get(next(iter(skills)), AgentKind.LANGUAGE)
+
+
+def schemas_of(skills: Mapping[Skill, ModelSkill]) -> Json:
+    """The chain has the hash of this."""
+    return {
+        skill.name.lower(): {"input": own.input_schema, "output": own.output_schema}
+        for skill, own in skills.items()
+    }
+
+
+def require_skill(skills: Mapping[Skill, ModelSkill], skill: Skill) -> ModelSkill:
+    """Raises Invalid(`skill_missing`)."""
+    if skill not in skills:
+        own = " and ".join(each.name.lower() for each in skills)
+        raise Invalid("skill_missing", f"this agent cannot {skill.name.lower()}; it can {own}")
+    return skills[skill]
+
+
+class Engine:
+    """Use it from one thread at a time."""
+
+    def __init__(self, model: TrainedModel) -> None:
+        """Loads all that it needs. So a later Invalid is the fault of a question.
+
+        Raises as `ModelFamily.outputs` and `find_base`.
+        """
+        self._skills = skills_of(model)
+        self._chats: dict[int, RunningChat] = {}
+        if Skill.CHAT in self._skills:
+            self._chatting.pretrained.coder.check_template()
+            self._chatting.decoder.logits([0])
+        else:
+            model.family.outputs(model.parameters, np.zeros((1, model.features.width), np.int32))
+        if Skill.EMBED in self._skills:
+            cast("EmbedSkill", self._skills[Skill.EMBED]).encoder.embed([[0]])
+
+    @property
+    def _chatting(self) -> "ChatSkill":
+        return cast("ChatSkill", self._skills[Skill.CHAT])
+
+    def step(
+        self, added: Mapping[int, Question], dropped: Collection[int] = ()
+    ) -> dict[int, AnswerStep]:
+        """Questions have numbers. A chat takes many steps, and all else one."""
+        steps: dict[int, AnswerStep] = {}
+        batches: dict[Skill, dict[int, ReadQuestion]] = defaultdict(dict)
+        for number in dropped:
+            self._chats.pop(number, None)
+        for number, question in added.items():
+            try:
+                skill = require_skill(self._skills, question.skill)
+                asked = ReadQuestion(question, skill.read(parse_object(question.input, "an input")))
+                if question.skill is Skill.CHAT:
+                    self._chats[number] = self._chatting.begin(asked)
+                else:
+                    batches[question.skill][number] = asked
+            except Invalid as fault:
+                steps[number] = _refusal(fault)
+        for kind, batch in batches.items():
+            steps |= _answer(cast(BatchSkill, self._skills[kind]), batch)
+        return steps | self._advance() if self._chats else steps
+
+    def answer(self, question: Question) -> AnswerStep:
+        """The last step of a single question."""
+        step = self.step({0: question}).get(0)
+        while step is None or not (step.digest or step.fault):
+            step = self.step({}).get(0)
+        return step
+
+    def _advance(self) -> dict[int, AnswerStep]:
+        told = {number: len(chat.text) for number, chat in self._chats.items()}
+        self._chatting.advance(list(self._chats.values()))
+        steps = {}
+        for number, length in told.items():
+            chat = self._chats[number]
+            if chat.output is not None:
+                steps[number] = _result(chat.output, self._chats.pop(number).text[length:])
+            elif len(chat.text) > length:
+                steps[number] = AnswerStep(chat.text[length:])
+        return steps
+
+
+def _answer(skill: BatchSkill, batch: dict[int, ReadQuestion]) -> dict[int, AnswerStep]:
+    """An unfit question fails alone: the batch is halved until it is found."""
+    try:
+        return dict(zip(batch, map(_result, skill.answer(list(batch.values()))), strict=True))
+    except Invalid as fault:
+        if len(batch) == 1:
+            return dict.fromkeys(batch, _refusal(fault))
+    pairs, half = list(batch.items()), len(batch) // 2
+    return _answer(skill, dict(pairs[:half])) | _answer(skill, dict(pairs[half:]))
+
+
+def _result(output: Json, piece: str = "") -> AnswerStep:
+    return AnswerStep(piece, output, sha256(canonical(output)))
+
+
+def _refusal(fault: Invalid) -> AnswerStep:
+    return AnswerStep(fault=(fault.code, fault.message, fault.details))

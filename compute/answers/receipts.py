@@ -1,0 +1,118 @@
+"""The receipt of an answer: a signed claim, with the input and the output whose hashes it has."""
+
+import json
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Any, Final
+
+from compute.answers.skills import Json, canonical, encode_input
+from p2p_aios.codec import schema
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.crypto.keys import KeyPair, is_signed
+from p2p_aios.documents import (
+    FileMalformed,
+    FileMissing,
+    FileUnreadable,
+    decode_text,
+    parse_json,
+    read_file,
+)
+from p2p_aios.errors import Invalid
+from p2p_aios.types.answers import ANSWER_VERSION, AnswerClaim, DisputeAnswer, Question
+from p2p_aios.units import Hash, PublicKey, Signature
+
+RECEIPT_BYTES_MAX: Final = 64 << 20
+"""A file may have the proofs of the model, too."""
+
+
+@dataclass(frozen=True, slots=True)
+class SignedClaim:
+    chain: Hash
+    claim: AnswerClaim
+    signer: PublicKey
+    signature: Signature
+
+
+@dataclass(frozen=True, slots=True)
+class AnswerReceipt:
+    signed: SignedClaim
+    input: Json
+    output: Json
+    proofs: str | None = None
+    """`proofs.cbor` of the model in base64, for an agent without a chain. It is not signed."""
+
+    @property
+    def claim(self) -> AnswerClaim:
+        return self.signed.claim
+
+    @property
+    def question(self) -> Question:
+        return self.claim.question(encode_input(self.input))
+
+    @property
+    def dispute(self) -> DisputeAnswer:
+        return DisputeAnswer(self.claim, self.signed.signature, self.question.input)
+
+    def to_json(self) -> Json:
+        proofs = {} if self.proofs is None else {"proofs": self.proofs}
+        return {"input": self.input, "output": self.output, **schema.to_json(self.signed), **proofs}
+
+    def find_forgeries(self) -> list[str]:
+        """Empty if its signer has signed all of it."""
+        signed, claim = self.signed, self.claim
+        faults = {
+            "the signature is not that of the signer": not is_signed(
+                signed.signer, claim.digest(signed.chain), signed.signature
+            ),
+            "the input is not the one that was signed": sha256(canonical(self.input))
+            != claim.input,
+            "the output is not the one that was signed": (
+                sha256(canonical(self.output)) != claim.output
+            ),
+            "the mark that an AI made the answer is missing": not claim.is_ai_generated,
+        }
+        return [why for why, is_so in faults.items() if is_so]
+
+
+def sign_claim(key: KeyPair, chain: Hash, claim: AnswerClaim) -> SignedClaim:
+    return SignedClaim(chain, claim, key.public_key, key.sign_digest(claim.digest(chain)))
+
+
+def parse_receipt(value: Any) -> AnswerReceipt:
+    """From its JSON, or from an answer that has it as `receipt`. It is not checked yet.
+
+    Raises Invalid: `receipt_malformed`, `receipt_too_new`.
+    """
+    if isinstance(value, dict) and "claim" not in value:
+        value = value.get("receipt")
+    parts = ("claim", "input", "output")
+    if not isinstance(value, dict) or not all(isinstance(value.get(p), dict) for p in parts):
+        raise _malformed("it needs the objects `claim`, `input` and `output`")
+    version, fields = value["claim"].get("version"), dict(value)
+    if type(version) in (int, float) and version > ANSWER_VERSION:
+        raise Invalid("receipt_too_new", "a newer AIOS has made this receipt; update this one")
+    if not isinstance(proofs := fields.pop("proofs", None), str | None):
+        raise _malformed("`proofs` must be a text")
+    try:
+        # A2A turns whole numbers into floats, and this turns them back.
+        fields = json.loads(canonical(fields))
+        input, output = fields.pop("input"), fields.pop("output")
+        encode_input(input)
+        canonical(output)
+        return AnswerReceipt(schema.from_json(SignedClaim, fields), input, output, proofs)
+    except Invalid as fault:
+        raise _malformed(fault.message) from None
+
+
+def read_receipt(path: Path) -> AnswerReceipt:
+    """Raises Invalid(`receipt_unreadable`), and as `parse_receipt`."""
+    try:
+        return parse_receipt(parse_json(decode_text(read_file(path, RECEIPT_BYTES_MAX)), float))
+    except (FileMissing, FileUnreadable) as fault:
+        raise Invalid("receipt_unreadable", str(fault)) from None
+    except FileMalformed as fault:
+        raise _malformed(str(fault)) from None
+
+
+def _malformed(why: str) -> Invalid:
+    return Invalid("receipt_malformed", f"this is no receipt of an answer: {why}")

@@ -1,0 +1,124 @@
+"""What all skills share: their interface, canonical JSON, and the checks of their arguments."""
+
+from collections.abc import Collection, Mapping, Sequence
+from dataclasses import dataclass
+from typing import Any, Final, Protocol
+
+import rfc8785
+
+from p2p_aios.documents import FileMalformed, parse_json
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import listed, quoted
+from p2p_aios.types.answers import INPUT_BYTES_MAX, Question, Skill
+
+Json = dict[str, Any]
+DECIMALS: Final = 6
+PROBABILITY: Final = {"type": "number", "minimum": 0, "maximum": 1}
+COUNT: Final = {"type": "integer", "minimum": 0}
+SEED: Final = {"type": "integer", "minimum": 0, "maximum": 2**53 - 1}
+TEXT: Final = {"type": "string"}
+
+
+@dataclass(frozen=True, slots=True)
+class ReadQuestion:
+    question: Question
+    arguments: Json
+    """As `ModelSkill.read` gives them."""
+
+
+class ModelSkill(Protocol):
+    """One thing that a model can be asked. Making it loads no pretrained weights."""
+
+    skill: Skill
+    description: str
+    input_schema: Json
+    output_schema: Json
+
+    def read(self, arguments: Json) -> Json:
+        """The arguments in their one form. Raises Invalid(`question_malformed`)."""
+
+    def from_text(self, text: str) -> Json:
+        """The arguments that a message of a person means. Raises Invalid(`question_malformed`)."""
+
+
+class BatchSkill(ModelSkill, Protocol):
+    """One whose answer comes at once."""
+
+    def answer(self, questions: Sequence[ReadQuestion]) -> list[Json]:
+        """No output depends on the other questions. Raises Invalid if one of them is unfit."""
+
+
+def canonical(value: Any) -> bytes:
+    """RFC 8785. Raises Invalid(`question_malformed`)."""
+    try:
+        return rfc8785.dumps(value)
+    except (rfc8785.CanonicalizationError, UnicodeError, RecursionError):
+        raise malformed("it has a number beyond 2^53, or a text that is not UTF-8") from None
+
+
+def encode_input(arguments: Json) -> bytes:
+    """Raises Invalid: `question_malformed`, `question_too_large`."""
+    encoded = canonical(arguments)
+    if len(encoded) > INPUT_BYTES_MAX:
+        raise Invalid(
+            "question_too_large",
+            f"the question has {len(encoded):,} bytes; at most {INPUT_BYTES_MAX:,} are allowed",
+        )
+    return encoded
+
+
+def parse_object(text: str | bytes, what: str) -> Json:
+    """Raises Invalid(`question_malformed`)."""
+    try:
+        value = parse_json(text if isinstance(text, str) else text.decode("utf-8-sig"), float)
+    except (FileMalformed, UnicodeDecodeError) as fault:
+        why = "it is not UTF-8" if isinstance(fault, UnicodeDecodeError) else fault
+        raise malformed(f"{what} must be a JSON object, but {why}") from None
+    if not isinstance(value, dict):
+        raise malformed(f"{what} must be a JSON object")
+    return value
+
+
+def malformed(why: str, param: str | None = None) -> Invalid:
+    return Invalid("question_malformed", why, **({"param": param} if param else {}))
+
+
+def check_names(arguments: Mapping[str, Any], known: Collection[str]) -> None:
+    """Raises Invalid(`question_malformed`) for an argument that would be ignored."""
+    for name in arguments:
+        if name not in known:
+            why = f"there is no argument {quoted(name)}; there are {listed(list(known))}"
+            raise malformed(why, name[:64])
+
+
+def read_text(arguments: Json) -> Json:
+    """For a skill that takes only `text`. Raises Invalid(`question_malformed`)."""
+    check_names(arguments, ["text"])
+    if not isinstance(text := arguments.get("text"), str) or not text.strip():
+        raise malformed("`text` must be a text that is not blank", "text")
+    return {"text": text}
+
+
+def read_number(arguments: Json, name: str, schema: Json) -> Any:
+    """schema: with type, minimum, maximum and default. Raises Invalid(`question_malformed`)."""
+    if (value := arguments.get(name)) is None:
+        return schema.get("default")
+    is_whole, least, most = schema["type"] == "integer", schema["minimum"], schema["maximum"]
+    if type(value) not in (int, float) or not least <= value <= most or (is_whole and value % 1):
+        kind = "a whole number" if is_whole else "a number"
+        raise malformed(f"`{name}` must be {kind} from {least} to {most}", name)
+    return int(value) if is_whole else value
+
+
+def record(properties: Json, required: Collection[str] | None = None) -> Json:
+    """The JSON Schema of an object. By default, all its properties are required."""
+    needed = list(properties if required is None else required)
+    return {"type": "object", "properties": properties, "required": needed}
+
+
+def array(items: Json) -> Json:
+    return {"type": "array", "items": items}
+
+
+def arguments_schema(properties: Json, required: Collection[str] | None = None) -> Json:
+    return record(properties, required) | {"additionalProperties": False}

@@ -1,0 +1,134 @@
+"""Who may call the hub, and how often."""
+
+import os
+import ssl
+import stat
+from collections import Counter
+from collections.abc import Iterator, Mapping
+from contextlib import contextmanager
+from dataclasses import dataclass, field
+from pathlib import Path
+from typing import Annotated, Final
+from urllib.parse import urlsplit
+
+import trio
+from starlette.requests import Request
+
+from p2p_aios.codec import schema
+from p2p_aios.codec.hosts import address_group
+from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.url import is_loopback
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_toml
+from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.rpc.client_limits import Rates
+from p2p_aios.rpc.http.access import host_name, host_of, is_cross_site
+from p2p_aios.system.refusal import reason
+
+KEYS_BYTES_MAX: Final = 1 << 20
+
+
+@dataclass(frozen=True, slots=True)
+class ApiKey:
+    """A table of the file of API keys."""
+
+    key: Annotated[str, Size(16, 256)] = field(repr=False)
+    calls_per_minute: Annotated[int, Range(1, 10**7)] = 600
+    """So many may also come at once."""
+    concurrent: Annotated[int, Range(1, 4096)] = 8
+
+
+class _Allowance:
+    """The limits of one key, or those of each address."""
+
+    def __init__(self, limits: ApiKey) -> None:
+        self._limits = limits
+        self._rates = Rates(limits.calls_per_minute / 60, limits.calls_per_minute)
+        self._running: Counter[str] = Counter()
+
+    @contextmanager
+    def spending(self, caller: str) -> Iterator[None]:
+        if self._running[caller] >= self._limits.concurrent:
+            why = f"you may have at most {self._limits.concurrent} calls at a time"
+            raise Unavailable("rate_limited", why, Trait.AGAIN)
+        try:
+            self._rates.take(caller, 1, trio.current_time())
+        except Unavailable as fault:
+            fault.message = f"you may make at most {self._limits.calls_per_minute} calls a minute"
+            raise
+        self._running[caller] += 1
+        try:
+            yield
+        finally:
+            self._running -= Counter([caller])
+
+
+class HubAccess:
+    def __init__(self, url: str, keys: Mapping[str, ApiKey], is_public: bool = False) -> None:
+        """url: under which callers know the hub. is_public: callers without a key have the default
+        limits, for each address."""
+        self._host = urlsplit(url).hostname or ""
+        self._keys = {sha256(own.key.encode()): (n, _Allowance(own)) for n, own in keys.items()}
+        self._public = _Allowance(ApiKey("")) if is_public else None
+        self.needs_key = bool(keys) and not is_public
+
+    def check_site(self, request: Request) -> None:
+        """Keeps the pages of other sites out. Raises Invalid: `host_wrong`, `origin_wrong`."""
+        host = host_name(request.headers.get("host", "").lower())
+        if not (self._keys or self._public or is_loopback(host) or host == self._host):
+            raise Invalid("host_wrong", "this hub answers to 127.0.0.1, [::1] and localhost only")
+        if is_cross_site(request.headers):
+            raise Invalid("origin_wrong", "requests from pages of other sites are refused")
+
+    @contextmanager
+    def admitting(self, request: Request) -> Iterator[str]:
+        """The value is the name of the key, or empty.
+
+        Raises Invalid(`unauthorized`), Unavailable(`rate_limited`), and as `check_site`.
+        """
+        self.check_site(request)
+        scheme, _, given = request.headers.get("authorization", "").partition(" ")
+        # By its hash, so that the time of the search tells nothing about a key.
+        known = self._keys.get(sha256(given.strip().encode("latin-1")))
+        if known is not None and scheme.lower() == "bearer":
+            with known[1].spending(""):
+                yield known[0]
+        elif self._public is not None:
+            with self._public.spending(address_group(host_of(request))):
+                yield ""
+        elif self._keys:
+            raise Invalid("unauthorized", "this hub needs an API key, as a bearer token")
+        else:
+            yield ""
+
+
+def read_api_keys(path: Path) -> dict[str, ApiKey]:
+    """By name. Raises Invalid(`api_keys_malformed`)."""
+    try:
+        tables = read_toml(path, KEYS_BYTES_MAX)
+        if stat.S_ISREG(mode := os.stat(path).st_mode) and mode & 0o077:
+            raise FileMalformed(f"other users can read it; run `chmod 600 {path}`")
+        if not tables or not all(isinstance(table, dict) for table in tables.values()):
+            raise FileMalformed('it needs a table for each caller, such as [shop] key = "…"')
+        keys = {name: schema.from_json(ApiKey, table) for name, table in tables.items()}
+        secrets = {own.key for own in keys.values() if own.key.isascii() and " " not in own.key}
+        if len(secrets) < len(keys):
+            raise FileMalformed("each key must be different, and ASCII without blanks")
+        return keys
+    except (FileMissing, FileUnreadable, FileMalformed, Invalid) as fault:
+        why = fault.message if isinstance(fault, Invalid) else str(fault)
+        raise Invalid("api_keys_malformed", f"cannot use the API keys in {path}: {why}") from None
+
+
+def read_certificate(certificate: Path, key: Path | None) -> ssl.SSLContext:
+    """Both are PEM. Raises Invalid(`certificate_unusable`)."""
+    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
+    try:
+        context.load_cert_chain(certificate, key, password="")
+    except OSError as error:
+        unfit = "they must be PEM files that belong together, without a passphrase"
+        why = unfit if isinstance(error, ssl.SSLError) else reason(error)
+        raise Invalid(
+            "certificate_unusable", f"cannot use the certificate {certificate} and its key: {why}"
+        ) from None
+    return context

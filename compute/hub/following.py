@@ -1,0 +1,169 @@
+"""Agents from a folder or from the chain, and keeping the latter in step with it."""
+
+import logging
+import re
+from collections.abc import Awaitable, Callable, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from compute.export import manifest as files
+from compute.export.manifest import ModelSource
+from compute.export.model import load_model
+from compute.export.proofs import PROOFS_BYTES_MAX, check_proofs, read_proofs
+from compute.hub.agents import HubAgent, ServedModel
+from compute.hub.cashier import Cashier
+from compute.sdk.agents import listing_of
+from compute.sdk.models import prove_model
+from compute.verify.folder import compare_manifest
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.ledger.agents.queries import AgentView, GetAgent, get_agent
+from p2p_aios.ledger.agents.registry import check_serving
+from p2p_aios.ledger.governance.queries import GetChannel, get_channel
+from p2p_aios.sdk import Client
+from p2p_aios.system.files import try_lock
+from p2p_aios.types.agents import RenewAgent
+from p2p_aios.units import Height
+
+POLL_S: Final = 1.0
+log = logging.getLogger(__name__)
+
+
+def open_served_folder(folder: Path, modules: Iterable[str] = ()) -> ServedModel:
+    """Raises as `load_model`, also if the folder's proofs do not show its model."""
+    manifest, model = files.read_manifest(folder), load_model(folder, allow_modules=modules)
+    try:
+        proven = check_proofs(read_proofs(folder), manifest.source)
+    except Invalid as fault:
+        raise files.damaged(folder, f"its proofs fail: {fault.message}") from None
+    for difference in compare_manifest(folder, manifest, proven):
+        raise files.damaged(folder, difference)
+    proofs = files.read_part(folder / files.PROOFS_FILE, PROOFS_BYTES_MAX)
+    report = proven.report_of(manifest.best.cid)
+    return ServedModel(model, manifest, report, proven.header.height, proofs)
+
+
+async def fetch_served(
+    client: Client, source: ModelSource, modules: Iterable[str] = ()
+) -> ServedModel:
+    """Raises as `fetch_model`."""
+    chained = await prove_model(client, source, allow_modules=modules)
+    manifest, proven = chained.manifest, chained.proven
+    report = proven.report_of(manifest.best.cid)
+    return ServedModel(await chained.fetch(client), manifest, report, proven.header.height)
+
+
+def name_after(text: str) -> str:
+    """A valid name that is like that of a folder."""
+    name = re.sub(r"[^a-z0-9]{2,}|[^a-z0-9._]", "-", text.lower())[:58].strip("._-")
+    return name if re.search("[a-z]", name) else f"model-{name}".rstrip("-")
+
+
+async def open_registered(
+    client: Client, view: AgentView, key: KeyPair, modules: Iterable[str] = ()
+) -> HubAgent:
+    """Raises Invalid: `agent_ended`, `not_agent_owner`, `unknown_model`, and as `fetch_model`."""
+    entry = view.record
+    check_serving(entry)
+    if entry.owner != key.address:
+        raise Invalid("not_agent_owner", f"agent {entry.number} belongs to another key")
+    if view.model is None:
+        raise Invalid("unknown_model", f"the DAO's channel {entry.spec.channel} has no model now")
+    served = await fetch_served(client, view.model, modules)
+    served.height = view.height
+    return HubAgent(entry.spec.name, key, served, entry=entry, channel=entry.spec.channel)
+
+
+@contextmanager
+def keeping_vouchers(agent: HubAgent, client: Client, home: Path) -> Iterator[None]:
+    """Give a paid agent its cashier. Raises Invalid(`agent_served`), and as `Cashier`."""
+    entry, chain = agent.entry, agent.served.manifest.chain
+    if entry is None or not entry.spec.price:
+        yield
+        return
+    folder = home / "vouchers" / f"{chain.hex()[:16]}-{entry.number}"
+    folder.mkdir(mode=0o700, parents=True, exist_ok=True)
+    with (folder / "lock").open("ab") as lock:
+        if not try_lock(lock.fileno(), folder):
+            why = f"another hub serves {agent.name}; with two, a voucher could be used twice"
+            raise Invalid("agent_served", why)
+        agent.cashier = Cashier(client, chain, entry, folder)
+        yield
+
+
+@dataclass(slots=True)
+class AgentFollower:
+    """While the node is away, the agent goes on with what it knows."""
+
+    client: Client
+    agent: HubAgent
+    url: str
+    start: Callable[[HubAgent, ServedModel], Awaitable[None]]
+    """Gives a model its running batcher."""
+    _renewal: int = 0
+    """Height from which the entry is renewed."""
+
+    async def run(self) -> None:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._repeat, self.follow)
+            nursery.start_soon(self._repeat, self.renew)
+            nursery.start_soon(self._repeat, self.collect)
+
+    async def follow(self) -> None:
+        """A new model answers only when it is ready. The old one finishes its calls."""
+        agent, (number, height) = self.agent, await self._read()
+        agent.is_withdrawn = number is None
+        if number is None:
+            return
+        old = served = agent.served
+        if number != old.number:
+            served = await fetch_served(self.client, number, old.model.family.modules)
+            await self.start(agent, served)
+            log.info("%s answers with model %d from now on", agent.name, number)
+        served.height, agent.served = height, served
+        if served is not old and old.batcher is not None:
+            old.batcher.close()
+            self._renewal = 0
+
+    async def renew(self) -> None:
+        """When half of its time is over."""
+        agent, entry = self.agent, self.agent.entry
+        if entry is None or entry.has_ended or (await self.client.status()).height < self._renewal:
+            return
+        action = RenewAgent(entry.number, listing_of(agent.served.model, self.url))
+        await self.client.send_and_wait(agent.key, action)
+        view = await self.client.read(get_agent, GetAgent(entry.number))
+        self._renewal = (view.height + view.record.alive_until) // 2
+
+    async def collect(self, *, is_last: bool = False) -> None:
+        cashier, entry = self.agent.cashier, self.agent.entry
+        if cashier is not None and entry is not None:
+            await cashier.collect(self.agent.key, is_last=is_last or entry.has_ended)
+
+    async def _read(self) -> tuple[int | None, Height]:
+        agent = self.agent
+        if agent.entry is None:
+            height = (await self.client.block()).header.height
+            channel = await self.client.read(get_channel, GetChannel(agent.channel or ""), height)
+            return channel.model, height
+        view = await self.client.read(get_agent, GetAgent(agent.entry.number))
+        if view.record.has_ended and not agent.entry.has_ended:
+            log.warning("%s is %s, and answers no more", agent.name, view.status.name.lower())
+        agent.entry = view.record
+        return view.model, view.height
+
+    async def _repeat(self, work: Callable[[], Awaitable[None]]) -> None:
+        told = ""
+        while True:
+            try:
+                await work()
+                told = ""
+            except (Invalid, Unavailable) as fault:
+                if fault.message != told:
+                    log.warning("%s cannot %s: %s", self.agent.name, work.__name__, fault)
+                told = fault.message
+            await trio.sleep(POLL_S)

@@ -1,0 +1,221 @@
+"""A2A 1.0 over JSON-RPC. An agent answers a message with a message, so it has no tasks.
+
+Its card is signed with the key of its receipts: a JWS with ES256K (RFC 7515, RFC 8812).
+"""
+
+import uuid
+from base64 import urlsafe_b64encode
+from typing import Any, Final
+
+import coincurve
+from starlette.routing import Route
+
+from compute.answers.skills import Json, ModelSkill, canonical, malformed
+from compute.hub.agents import RECEIPT_KEY, HubAgent
+from compute.hub.hub import Hub
+from compute.hub.protocols.http import (
+    BODY_BYTES_MAX,
+    BODY_S_MAX,
+    Fault,
+    HubCall,
+    HubEndpoint,
+    dump,
+    status_of,
+)
+from p2p_aios.codec.cid import format_cid
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.documents import FileMalformed, decode_text, parse_json
+from p2p_aios.errors import Invalid
+from p2p_aios.rpc.http.bodies import JSON_TYPE, read_body
+from p2p_aios.types.answers import Skill
+
+VERSION: Final = "1.0"
+CARD_PATH: Final = "/.well-known/agent-card.json"
+KEYS_PATH: Final = "/.well-known/jwks.json"
+MODES: Final = ["text/plain", JSON_TYPE]
+_ERRORS: Final = {
+    "PARSE_ERROR": (-32700, "the body is no JSON"),
+    "INVALID_REQUEST": (-32600, "this is no request of JSON-RPC 2.0"),
+    "METHOD_NOT_FOUND": (-32601, f"A2A {VERSION} has no such method"),
+    "TASK_NOT_FOUND": (-32001, "this agent keeps no tasks"),
+    "PUSH_NOTIFICATION_NOT_SUPPORTED": (-32003, "this agent sends no push notifications"),
+    "UNSUPPORTED_OPERATION": (-32004, "this agent only answers `SendMessage`"),
+    "CONTENT_TYPE_NOT_SUPPORTED": (-32005, "this agent reads and writes only text and JSON"),
+    "VERSION_NOT_SUPPORTED": (-32009, f"this agent speaks A2A {VERSION}"),
+}
+_REFUSED: Final = {
+    **dict.fromkeys(("GetTask", "CancelTask"), "TASK_NOT_FOUND"),
+    **dict.fromkeys(
+        ("SendStreamingMessage", "SubscribeToTask", "GetExtendedAgentCard"), "UNSUPPORTED_OPERATION"
+    ),
+    **dict.fromkeys(
+        (f"{verb}TaskPushNotificationConfig" for verb in ("Create", "Get", "Delete")),
+        "PUSH_NOTIFICATION_NOT_SUPPORTED",
+    ),
+    "ListTaskPushNotificationConfigs": "PUSH_NOTIFICATION_NOT_SUPPORTED",
+}
+
+
+def routes(hub: Hub) -> list[Route]:
+    card, keys = (HubEndpoint(hub, "a2a", own, is_open=True) for own in (_send_card, _list_keys))
+    rpc = HubEndpoint(hub, "a2a", _answer, _describe_error)
+    return [
+        *(Route(path, rpc, methods=["POST"]) for path in ("/a2a/{name}", "/a2a/{name}/")),
+        Route(f"/a2a/{{name}}{CARD_PATH}", card, methods=["GET"]),
+        Route(CARD_PATH, card, methods=["GET"]),
+        Route(KEYS_PATH, keys, methods=["GET"]),
+    ]
+
+
+async def _send_card(hub: Hub, call: HubCall) -> None:
+    """At the root, that of the first agent."""
+    agent = hub.agent(call.request.path_params.get("name") or next(iter(hub.agents)))
+    card, address = _card_of(hub, agent), format_address(agent.key.address)
+    header = {"alg": "ES256K", "typ": "JOSE", "kid": address, "jku": hub.url + KEYS_PATH}
+    protected = _base64(dump(header))
+    signature = agent.key.sign_digest(sha256(f"{protected}.{_base64(canonical(card))}".encode()))
+    body = dump(card | {"signatures": [{"protected": protected, "signature": _base64(signature)}]})
+    caching = {"cache-control": "max-age=60", "etag": f'"{sha256(body).hex()[:32]}"'}
+    await call.finish(body, 200, **caching)
+
+
+def _card_of(hub: Hub, agent: HubAgent) -> Json:
+    """It has no empty value, which a verifier would leave out of what was signed."""
+    interface = {"protocolBinding": "JSONRPC", "protocolVersion": VERSION}
+    card: Json = {
+        "name": agent.name,
+        "description": f"{agent.skill().description} An AI makes the answers, and signs receipts.",
+        "version": format_cid(agent.served.manifest.best.cid),
+        "supportedInterfaces": [interface | {"url": f"{hub.url}/a2a/{agent.name}"}],
+        "documentationUrl": f"{hub.url}/agents/{agent.name}",
+        "capabilities": {"streaming": False, "pushNotifications": False},
+        "defaultInputModes": MODES,
+        "defaultOutputModes": MODES,
+        "skills": [
+            {"id": name, "name": name, "description": own.description, "tags": ["aios", name]}
+            for name, own in _skills_of(agent).items()
+        ],
+    }
+    if hub.access.needs_key:
+        card["securitySchemes"] = {"key": {"httpAuthSecurityScheme": {"scheme": "Bearer"}}}
+        card["securityRequirements"] = [{"schemes": {"key": {"list": ["ask"]}}}]
+    return card
+
+
+async def _list_keys(hub: Hub, _: HubCall) -> Json:
+    keys = []
+    for key in dict.fromkeys(agent.key for agent in hub.agents.values()):
+        point = coincurve.PublicKey(key.public_key).format(compressed=False)
+        curve = {
+            "kty": "EC",
+            "crv": "secp256k1",
+            "x": _base64(point[1:33]),
+            "y": _base64(point[33:]),
+        }
+        keys.append(curve | {"alg": "ES256K", "use": "sig", "kid": format_address(key.address)})
+    return {"keys": keys}
+
+
+async def _answer(hub: Hub, call: HubCall) -> Json:
+    agent = hub.agent(call.request.path_params["name"])
+    method, params = await _read_request(call)
+    version = call.request.headers.get("a2a-version") or VERSION
+    if version.split(".")[:2] != VERSION.split(".") or method.startswith(("message/", "tasks/")):
+        raise _refusal("VERSION_NOT_SUPPORTED")
+    if method == "SendMessage":
+        result: Json = {"message": await _send_message(hub, call, agent, params)}
+    elif method == "ListTasks":
+        result = {"tasks": [], "nextPageToken": "", "pageSize": 0, "totalSize": 0}
+    else:
+        raise _refusal(_REFUSED.get(method, "METHOD_NOT_FOUND"))
+    return {"jsonrpc": "2.0", "id": call.state["id"], "result": result}
+
+
+async def _read_request(call: HubCall) -> tuple[str, Json]:
+    try:
+        body = await read_body(call.request, BODY_BYTES_MAX, BODY_S_MAX)
+        request = parse_json(decode_text(body), float)
+    except FileMalformed:
+        raise _refusal("PARSE_ERROR") from None
+    if not isinstance(request, dict) or type(request.get("id")) not in (str, int):
+        raise _refusal("INVALID_REQUEST")
+    call.state["id"] = request["id"]
+    if request.get("jsonrpc") != "2.0" or not isinstance(request.get("method"), str):
+        raise _refusal("INVALID_REQUEST")
+    return request["method"], _object(request, "params")
+
+
+async def _send_message(hub: Hub, call: HubCall, agent: HubAgent, params: Json) -> Json:
+    message, wishes = _object(params, "message"), _object(params, "configuration")
+    parts, context = message.get("parts"), message.get("contextId") or str(uuid.uuid4())
+    is_whole = message.get("messageId") and message.get("role") in ("ROLE_USER", 1)
+    if not (is_whole and isinstance(context, str) and isinstance(parts, list) and parts):
+        raise malformed("a message needs a `messageId`, the role `ROLE_USER`, and `parts`")
+    if message.get("taskId") or message.get("referenceTaskIds"):
+        raise _refusal("TASK_NOT_FOUND")
+    if wishes.get("taskPushNotificationConfig"):
+        raise _refusal("PUSH_NOTIFICATION_NOT_SUPPORTED")
+    accepted = wishes.get("acceptedOutputModes") or MODES
+    modes = [mode for mode in MODES if isinstance(accepted, list) and mode in accepted]
+    if not modes:
+        raise _refusal("CONTENT_TYPE_NOT_SUPPORTED")
+    named, skills = _object(message, "metadata").get("skill"), _skills_of(agent)
+    if named not in (None, *skills):
+        raise malformed(f"`skill` must be one of {', '.join(skills)}")
+    skill = agent.skill() if named is None else skills[named]
+    (answer,) = await hub.ask(agent, skill.skill, [_arguments(skill, parts)], call.payment)
+    output = answer.output | ({"fairness": answer.fairness} if answer.fairness else {})
+    text = output["text"] if skill.skill is Skill.CHAT else canonical(answer.output).decode()
+    contents: dict[str, Json] = {MODES[0]: {"text": text}, MODES[1]: {"data": output}}
+    return {
+        "messageId": str(uuid.uuid4()),
+        "contextId": context,
+        "role": "ROLE_AGENT",
+        "parts": [contents[mode] | {"mediaType": mode} for mode in modes],
+        "metadata": {RECEIPT_KEY: answer.receipt},
+    }
+
+
+def _arguments(skill: ModelSkill, parts: list[Any]) -> Json:
+    """The texts are one message. Parts with data have arguments, which go first."""
+    texts, arguments = [], Json()
+    for part in parts:
+        if not isinstance(part, dict) or not part.keys() & {"text", "data", "raw", "url"}:
+            raise malformed("a part needs a `text` or `data`")
+        if isinstance(part.get("text"), str):
+            texts.append(part["text"])
+        elif "data" in part:
+            arguments |= _object(part, "data")
+        else:
+            raise _refusal("CONTENT_TYPE_NOT_SUPPORTED")
+    return (skill.from_text("\n".join(texts)) if texts else {}) | arguments
+
+
+def _skills_of(agent: HubAgent) -> dict[str, ModelSkill]:
+    return {skill.name.lower(): own for skill, own in agent.served.skills.items()}
+
+
+def _object(parent: Json, name: str) -> Json:
+    if not isinstance(value := parent.get(name), dict | None):
+        raise malformed(f"`{name}` must be an object")
+    return value or {}
+
+
+def _refusal(reason: str) -> Invalid:
+    return Invalid("a2a_refused", _ERRORS[reason][1], reason=reason)
+
+
+def _describe_error(call: HubCall, fault: Fault) -> tuple[int, Json]:
+    """What HTTP has a status for keeps it. All else is an error of JSON-RPC alone."""
+    status, reason = status_of(fault), fault.details.get("reason")
+    number = _ERRORS[reason][0] if reason else {400: -32602, 413: -32600}.get(status, -32603)
+    info = {"@type": "type.googleapis.com/google.rpc.ErrorInfo", "reason": fault.code.upper()}
+    info |= {"reason": reason, "domain": "a2a-protocol.org"} if reason else {"domain": "aios"}
+    error = {"code": number, "message": fault.message, "data": [info]}
+    body = {"jsonrpc": "2.0", "id": call.state.get("id"), "error": error}
+    return 200 if status == 400 else status, body
+
+
+def _base64(data: bytes) -> str:
+    return urlsafe_b64encode(data).decode().rstrip("=")

@@ -1,0 +1,159 @@
+"""What all protocols do with a request: admit it, read it, and send an answer or an error."""
+
+import json
+from collections.abc import Awaitable, Callable
+from dataclasses import dataclass
+from typing import Any, Final
+
+from starlette.exceptions import HTTPException
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.types import Message, Receive, Scope, Send
+
+from compute.answers.skills import Json, parse_object
+from compute.hub.agents import Payment
+from compute.hub.hub import Hub
+from compute.sdk import vouchers
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.rpc.http.bodies import JSON_TYPE, read_body
+
+BODY_BYTES_MAX: Final = 1 << 20
+BODY_S_MAX: Final = 20
+_STATUS: Final = {
+    "unauthorized": 401,
+    "payment_required": 402,
+    "host_wrong": 403,
+    "origin_wrong": 403,
+    "unknown_agent": 404,
+    "path_unsupported": 404,
+    "body_too_slow": 408,
+    "agent_ended": 410,
+    "body_too_large": 413,
+    "question_too_large": 413,
+    "rate_limited": 429,
+    "overloaded": 429,
+}
+_OPENAI_TYPES: Final = {401: "authentication_error", 429: "rate_limit_error", 503: "server_error"}
+_OPENAI_CODES: Final = {
+    "unknown_agent": "model_not_found",
+    "unauthorized": "invalid_api_key",
+    "context_exceeded": "context_length_exceeded",
+}
+Fault = Invalid | Unavailable
+
+
+class HubCall:
+    """One HTTP request, and the way to its caller."""
+
+    def __init__(self, request: Request, send: Send) -> None:
+        self.request, self._send = request, send
+        header = request.headers.get(vouchers.SIGNATURE_HEADER)
+        self.payment = Payment(None if header is None else vouchers.decode_header(header))
+        self.status = 499
+        """As nginx names it, while a caller that leaves would have got nothing."""
+        self.is_streaming = False
+        self.state: Json = {}
+        """For the protocol's errors."""
+
+    async def read(self) -> Json:
+        """Raises as `read_body` and `parse_object`."""
+        return parse_object(await read_body(self.request, BODY_BYTES_MAX, BODY_S_MAX), "the body")
+
+    async def emit(self, data: Json | str, event: str | None = None) -> None:
+        """Send a server-sent event. Until the first one, an error still has its own status."""
+        if not self.is_streaming:
+            self.is_streaming = True
+            await self._start(200, {"content-type": "text/event-stream", "x-accel-buffering": "no"})
+        named = b"event: %s\n" % event.encode() if event else b""
+        line = data.encode() if isinstance(data, str) else dump(data)
+        body = b"%sdata: %s\n\n" % (named, line)
+        await self._send({"type": "http.response.body", "body": body, "more_body": True})
+
+    async def finish(self, body: bytes, status: int = 200, **headers: str) -> None:
+        if not self.is_streaming:
+            own = {"content-type": JSON_TYPE, "content-length": str(len(body))}
+            await self._start(status, own | headers)
+        await self._send({"type": "http.response.body", "body": body})
+
+    async def forward(self, message: Message) -> None:
+        """ASGI's `send`, for another application that answers."""
+        self.status = message.get("status", self.status)
+        await self._send(message)
+
+    async def _start(self, status: int, headers: dict[str, str]) -> None:
+        self.status = status
+        headers = {"cache-control": "no-store"} | headers
+        if self.payment.response is not None and status == 200:
+            headers[vouchers.RESPONSE_HEADER] = vouchers.encode_header(self.payment.response)
+        pairs = [(name.encode(), value.encode()) for name, value in headers.items()]
+        await self._send({"type": "http.response.start", "status": status, "headers": pairs})
+
+
+def status_of(fault: Fault) -> int:
+    return _STATUS.get(fault.code, 503 if isinstance(fault, Unavailable) else 400)
+
+
+def plain_error(_: HubCall | None, fault: Fault) -> tuple[int, Json]:
+    """OpenAI's shape, with the codes of AIOS."""
+    status, param = status_of(fault), fault.details.get("param")
+    kind = _OPENAI_TYPES.get(status, "invalid_request_error")
+    error = {"message": fault.message, "type": kind, "param": param, "code": fault.code}
+    return status, {"error": error}
+
+
+def openai_error(call: HubCall, fault: Fault) -> tuple[int, Json]:
+    """With the codes that programs for OpenAI look for."""
+    status, body = plain_error(call, fault)
+    body["error"]["code"] = _OPENAI_CODES.get(fault.code, fault.code)
+    return status, body
+
+
+@dataclass(frozen=True)
+class HubEndpoint:
+    """An ASGI application. Its handler returns the answer, or None after it has sent its own."""
+
+    hub: Hub
+    protocol: str
+    handle: Callable[[Hub, HubCall], Awaitable[Json | None]]
+    describe_error: Callable[[HubCall, Fault], tuple[int, Json]] = plain_error
+    is_open: bool = False
+    """Whether it needs no API key."""
+
+    async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
+        call, key = HubCall(Request(scope, receive), send), ""
+        try:
+            if self.is_open:
+                self.hub.access.check_site(call.request)
+                answer = await self.handle(self.hub, call)
+            else:
+                with self.hub.access.admitting(call.request) as key:
+                    answer = await self.handle(self.hub, call)
+            if answer is not None or call.is_streaming:
+                await call.finish(b"" if answer is None else dump(answer))
+        except (Invalid, Unavailable) as fault:
+            await self._refuse(call, fault)
+        finally:
+            self.hub.metrics.requests.labels(self.protocol, key, call.status).inc()
+
+    async def _refuse(self, call: HubCall, fault: Fault) -> None:
+        status, body = self.describe_error(call, fault)
+        if call.is_streaming:
+            await call.emit(body, body.get("type"))
+            await call.finish(b"")
+            return
+        headers = {"www-authenticate": "Bearer"} if status == 401 else {}
+        if status in (429, 503):
+            headers["retry-after"] = str(-(-fault.details.get("retry_ms", 1000) // 1000))
+        if required := fault.details.get("required"):
+            headers[vouchers.REQUIRED_HEADER] = vouchers.encode_header(required)
+        await call.finish(dump(body), status, **headers)
+
+
+def dump(value: Any) -> bytes:
+    return json.dumps(value, separators=(",", ":")).encode()
+
+
+def refuse_route(_: Request, error: Exception) -> Response:
+    assert isinstance(error, HTTPException)
+    fault = Invalid("path_unsupported", "this hub has no such path, or not for this method")
+    return Response(dump(plain_error(None, fault)[1]), error.status_code, error.headers, JSON_TYPE)

@@ -1,0 +1,101 @@
+"""The hub's own routes: its page, health, metrics, and the plain way to ask an agent."""
+
+from pathlib import Path
+from typing import Final
+
+from prometheus_client import CONTENT_TYPE_LATEST, generate_latest
+from starlette.routing import Route
+
+from compute.answers.skills import Json, check_names, malformed
+from compute.hub.hub import Hub
+from compute.hub.protocols.http import HubCall, HubEndpoint, dump
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.explorer.files import FOLDER, HEADERS, INDEX, MEDIA_TYPES, PageFile, read_files
+from p2p_aios.types.answers import Skill
+
+_PAGE: Final = read_files(Path(__file__).parents[1] / "page") | {
+    "icon.svg": PageFile((FOLDER / "icon.svg").read_bytes(), MEDIA_TYPES[".svg"])
+}
+_SKILLS: Final = {skill.name.lower(): skill for skill in Skill}
+_FIELDS: Final = {"message": str, "arguments": dict, "skill": str, "stream": bool}
+
+
+def routes(hub: Hub) -> list[Route]:
+    def route(path: str, handle: object, method: str = "GET", is_open: bool = False) -> Route:
+        endpoint = HubEndpoint(hub, "native", handle, is_open=is_open)  # type: ignore[arg-type]
+        return Route(path, endpoint, methods=[method])
+
+    return [
+        route("/agents/{name}", _ask, "POST"),
+        route("/agents/{name}", _describe),
+        route("/agents/{name}/proofs", _send_proofs),
+        route("/agents", _list),
+        route("/metrics", _send_metrics),
+        route("/health", _send_health, is_open=True),
+        route("/", _send_page, is_open=True),
+        route("/page/{file}", _send_page, is_open=True),
+    ]
+
+
+async def _ask(hub: Hub, call: HubCall) -> Json | None:
+    agent, body = hub.agent(call.request.path_params["name"]), await call.read()
+    check_names(body, _FIELDS)
+    given = {name: value for name, value in body.items() if value is not None}
+    for name, value in given.items():
+        if not isinstance(value, _FIELDS[name]):
+            raise malformed(f"`{name}` has the wrong type", name)
+    if "skill" in given and given["skill"] not in _SKILLS:
+        raise malformed(f"a skill is one of {', '.join(_SKILLS)}", "skill")
+    skill = agent.skill(_SKILLS.get(given.get("skill", "")))
+    arguments = skill.from_text(given["message"]) if "message" in given else {}
+
+    async def tell(piece: str) -> None:
+        await call.emit({"piece": piece})
+
+    inputs, on_piece = [arguments | given.get("arguments", {})], given.get("stream") and tell
+    (answer,) = await hub.ask(agent, skill.skill, inputs, call.payment, on_piece or None)
+    result = {"output": answer.output, **answer.extras}
+    if not on_piece:
+        return result
+    await call.emit(result)
+    return None
+
+
+async def _describe(hub: Hub, call: HubCall) -> Json:
+    return hub.agent(call.request.path_params["name"]).describe()
+
+
+async def _list(hub: Hub, _: HubCall) -> Json:
+    return {"agents": [agent.describe() for agent in hub.agents.values()]}
+
+
+async def _send_proofs(hub: Hub, call: HubCall) -> None:
+    if (proofs := hub.agent(call.request.path_params["name"]).served.proofs) is None:
+        raise Invalid("path_unsupported", "the proofs of this agent's model are on its chain")
+    await call.finish(proofs, 200, **{"content-type": "application/cbor"})
+
+
+async def _send_metrics(hub: Hub, call: HubCall) -> None:
+    body = generate_latest(hub.metrics.registry)
+    await call.finish(body, 200, **{"content-type": CONTENT_TYPE_LATEST})
+
+
+async def _send_health(hub: Hub, call: HubCall) -> None:
+    """503 if no agent can answer."""
+    states = {}
+    for name, agent in hub.agents.items():
+        try:
+            agent.check_ready()
+            states[name] = "ready"
+        except (Invalid, Unavailable) as fault:
+            states[name] = fault.code
+    is_ready = "ready" in states.values()
+    health = {"status": "ok" if is_ready else "unavailable", "agents": states}
+    await call.finish(dump(health), 200 if is_ready else 503)
+
+
+async def _send_page(_: Hub, call: HubCall) -> None:
+    if (file := _PAGE.get(call.request.path_params.get("file", INDEX))) is None:
+        raise Invalid("path_unsupported", "there is no such file")
+    kind = {"content-type": f"{file.media_type}; charset=utf-8"}
+    await call.finish(file.content, 200, **HEADERS | kind)

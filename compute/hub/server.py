@@ -1,0 +1,150 @@
+"""Runs a hub: its engines, its followers, and HTTP or the standard streams."""
+
+import logging
+import ssl
+from collections.abc import Mapping, Sequence
+from contextlib import AsyncExitStack, suppress
+from dataclasses import dataclass, field
+from functools import partial
+from ipaddress import ip_address
+from pathlib import Path
+from typing import Any, Final
+
+import trio
+from starlette.applications import Starlette
+
+from compute.answers.engine import Engine
+from compute.hub.access import ApiKey, HubAccess
+from compute.hub.agents import HubAgent, ServedModel
+from compute.hub.batching import Batcher
+from compute.hub.following import AgentFollower, keeping_vouchers
+from compute.hub.hub import Hub
+from compute.hub.protocols import a2a, completions, mcp, native, responses
+from compute.hub.protocols.http import BODY_BYTES_MAX, refuse_route
+from compute.hub.replicas import open_replica
+from p2p_aios.codec.url import format_url, is_loopback
+from p2p_aios.errors import AiosError, Invalid
+from p2p_aios.rpc.config import RpcConfig, RpcLimits
+from p2p_aios.rpc.http.access import AccessControl, host_name
+from p2p_aios.rpc.http.listening import listen
+from p2p_aios.rpc.server import serve_app
+from p2p_aios.sdk import Client
+
+CONNECTIONS_MAX: Final = 768
+"""Below the usual limit of open files."""
+LAST_COLLECTION_S: Final = 10
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class HubSettings:
+    host: str = "127.0.0.1"
+    port: int = 8700
+    url: str | None = None
+    """Under which callers reach it, if that is not where it listens."""
+    keys: Mapping[str, ApiKey] = field(default_factory=dict)
+    is_public: bool = False
+    tls: ssl.SSLContext | None = None
+    replicas: int = 0
+    """Engines for each agent on the Ray cluster that this process has joined."""
+    is_stdio: bool = False
+    """Speak only MCP, on the standard streams."""
+
+    def check(self) -> None:
+        """Raises Invalid(`hub_exposed`)."""
+        is_open = not is_loopback(self.host)
+        is_known = self.url is not None and not is_loopback(host_name(self.url.split("/")[2]))
+        if is_open and self.tls is None:
+            why = "needs TLS: give --tls-cert, or listen on 127.0.0.1 behind a proxy that has it"
+        elif (is_open or is_known) and not (self.keys or self.is_public):
+            why = "needs --api-keys, or --public if everybody may call it"
+        elif self.url is None and _is_wildcard(self.host):
+            why = "must tell them where it is: give --url"
+        else:
+            return
+        raise Invalid("hub_exposed", f"a hub that other machines can reach {why}")
+
+
+async def serve_hub(
+    agents: Sequence[HubAgent],
+    settings: HubSettings,
+    client: Client | None = None,
+    home: Path | None = None,
+    *,
+    task_status: Any = trio.TASK_STATUS_IGNORED,
+) -> None:
+    """Serve until cancelled, or until the standard input ends. The start value is the URL.
+
+    Agents of the chain need `client`, and paid ones `home` for their vouchers.
+
+    Raises Invalid(`agent_ambiguous`), Unavailable(`port_unavailable`), and as `HubSettings.check`,
+    `Engine` and `keeping_vouchers`.
+    """
+    settings.check()
+    if len({agent.name for agent in agents}) < len(agents):
+        raise Invalid("agent_ambiguous", "two of the agents have the same name")
+    config = RpcConfig(settings.host, settings.port, limits=_LIMITS)
+    async with AsyncExitStack() as stack:
+        listeners = [] if settings.is_stdio else await listen(config)
+        for listener in listeners:
+            stack.push_async_callback(trio.aclose_forcefully, listener)
+        for agent in agents if client and home else ():
+            assert client is not None
+            assert home is not None
+            stack.enter_context(keeping_vouchers(agent, client, home))
+        port = listeners[0].socket.getsockname()[1] if listeners else 0
+        url = settings.url or format_url(settings.host, port, is_secure=settings.tls is not None)
+        hub = Hub(agents, url, HubAccess(url, settings.keys, settings.is_public))
+        nursery = await stack.enter_async_context(trio.open_nursery())
+        start = partial(_start, hub, settings.replicas, nursery)
+        for agent in agents:
+            await start(agent, agent.served)
+            if client is not None and (agent.entry or agent.channel):
+                nursery.start_soon(_follow, AgentFollower(client, agent, url, start))
+        if settings.is_stdio:
+            task_status.started("")
+            await mcp.serve_stdio(hub)
+            nursery.cancel_scope.cancel()
+            return
+        routes = [
+            route for own in (native, completions, responses, a2a) for route in own.routes(hub)
+        ]
+        routes.append(await stack.enter_async_context(mcp.open_route(hub)))
+        app = Starlette(routes=routes, exception_handlers={404: refuse_route, 405: refuse_route})
+        task_status.started(url)
+        await serve_app(app, AccessControl(config), config, listeners, tls=settings.tls)
+
+
+_LIMITS: Final = RpcLimits(
+    BODY_BYTES_MAX,
+    connections_max=CONNECTIONS_MAX,
+    client_connections_max=CONNECTIONS_MAX // 4,
+    calls_per_s=2000,
+    calls_burst=4000,
+)
+
+
+async def _start(
+    hub: Hub, replicas: int, nursery: trio.Nursery, agent: HubAgent, served: ServedModel
+) -> None:
+    open_engine = partial(open_replica if replicas else Engine, served.model)
+    on_batch = hub.metrics.batches.labels(agent.name).observe
+    served.batcher = Batcher(open_engine, served.limits, replicas or 1, on_batch)
+    await nursery.start(served.batcher.run)
+
+
+async def _follow(follower: AgentFollower) -> None:
+    try:
+        await follower.run()
+    finally:
+        with trio.CancelScope(shield=True), trio.move_on_after(LAST_COLLECTION_S):
+            try:
+                await follower.collect(is_last=True)
+            except AiosError as fault:
+                log.warning("vouchers wait for the next start: %s", fault)
+
+
+def _is_wildcard(host: str) -> bool:
+    with suppress(ValueError):
+        return ip_address(host).is_unspecified
+    return False

@@ -1,0 +1,144 @@
+"""Agents: register them, ask them, pay them, and check or dispute their answers.
+
+`compute.hub` serves them. docs/how-to/agents.md has examples.
+"""
+
+from collections.abc import Collection
+from contextlib import suppress
+from typing import Final
+
+from compute.answers.engine import kind_of, schemas_of, skills_of
+from compute.answers.receipts import AnswerReceipt, parse_receipt, read_receipt
+from compute.answers.skills import canonical
+from compute.export.model import TrainedModel
+from compute.planning.tables import OnWarning, log
+from compute.sdk.answer_checks import recompute_answer, verify_answer, verify_answer_offline
+from compute.sdk.hub_client import HubClient
+from compute.sdk.learning import check_accepted, share_accepting
+from compute.sdk.models import fetch_model
+from compute.sdk.naming import OwnKeys, channel_in, find_model
+from compute.sdk.vouchers import open_purse
+from p2p_aios.codec.url import parse_url
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.crypto.keys import KeyPair, format_address, parse_address
+from p2p_aios.errors import Invalid, Trait
+from p2p_aios.ledger.agents import queries
+from p2p_aios.ledger.agents.disputes import check_bonded, dispute_price, no_bond
+from p2p_aios.ledger.agents.queries import AgentView
+from p2p_aios.ledger.agents.records import NAME
+from p2p_aios.sdk import Client
+from p2p_aios.sdk.chapters import require_chapter
+from p2p_aios.types.agents import AgentListing, RegisterAgent
+from p2p_aios.types.model_records import check_name
+from p2p_aios.types.views import PAGE_MAX
+from p2p_aios.units import Address, Amount
+
+__all__ = [
+    "AnswerReceipt", "HubClient", "draft_agent", "find_agent", "list_agents", "open_purse",
+    "parse_receipt", "quote_dispute", "read_receipt", "recompute_answer", "verify_answer",
+    "verify_answer_offline",
+]  # fmt: skip
+
+SEARCHED_MAX: Final = 2000
+"""Only so many of the newest agents are searched for the name of somebody else."""
+NOTHING: Final = Amount(0)
+
+
+def listing_of(model: TrainedModel, endpoint: str) -> AgentListing:
+    """Raises Invalid(`url_malformed`)."""
+    skills = skills_of(model)
+    return AgentListing(parse_url(endpoint), kind_of(skills), sha256(canonical(schemas_of(skills))))
+
+
+async def draft_agent(
+    client: Client,
+    key: KeyPair,
+    model: str,
+    endpoint: str,
+    *,
+    name: str | None = None,
+    price: Amount = NOTHING,
+    bond: Amount = NOTHING,
+    owner: OwnKeys | None = None,
+    on_warning: OnWarning = log.warning,
+) -> RegisterAgent:
+    """The action that registers an agent. model: as for `find_model`; a channel is followed.
+
+    Raises Invalid: `name_malformed`, `base_not_accepted`, and as `find_model` and `fetch_model`.
+    """
+    await require_chapter(client, NAME, 1, "an agent")
+    record = await find_model(client, model, owner or key.address, on_warning=on_warning)
+    channel = channel_in(model)
+    name = name or channel or record.name
+    check_name(name)
+    if bond:
+        check_accepted(record, await share_accepting(client, record), "a bond")
+    listing = listing_of(await fetch_model(client, record.number), endpoint)
+    number = None if channel else record.number
+    return RegisterAgent(name, number, channel, price, bond, key.public_key, listing)
+
+
+async def quote_dispute(client: Client, receipt: AnswerReceipt) -> tuple[Amount, Amount]:
+    """The price of `receipt.dispute`, and the bond at stake. The node does not see the input.
+
+    Raises Invalid: `receipt_forged`, `agent_unbonded`, `unknown_agent`, `unknown_model`.
+    """
+    claim, (chain, _) = receipt.claim, await client.chain()
+    for why in receipt.find_forgeries() or ["it is of another chain"] * (
+        chain != receipt.signed.chain
+    ):
+        raise Invalid("receipt_forged", f"this receipt cannot be disputed: {why}")
+    if claim.agent is None:
+        raise no_bond(None)
+    view = await client.read(queries.get_agent, queries.GetAgent(claim.agent))
+    check_bonded(view.record, view.height + 1)
+    if view.record.spec.public_key != receipt.signed.signer:
+        raise Invalid("receipt_forged", f"agent {claim.agent} has not signed this receipt")
+    model = await find_model(client, str(view.record.spec.model or claim.model or 0))
+    return dispute_price(await client.params(), model), view.record.bond
+
+
+async def list_agents(
+    client: Client, count: int = PAGE_MAX, before: int | None = None
+) -> list[AgentView]:
+    """At most so many agents, the newest first. before: only those with lower numbers."""
+    views: list[AgentView] = []
+    while len(views) < count and before != 1:
+        asked = queries.ListAgents(before, min(PAGE_MAX, count - len(views)))
+        views += (page := await client.read(queries.list_agents, asked))
+        before = page[-1].record.number if page else 1
+    return views
+
+
+async def find_agent(
+    client: Client, text: str, owners: Collection[Address] = (), on_warning: OnWarning = log.warning
+) -> AgentView:
+    """The agent of a number, `ADDRESS/NAME`, or a name. owners: whose names go first.
+
+    Raises Invalid: `unknown_agent`, `agent_ambiguous`, `address_malformed`.
+    """
+    await require_chapter(client, NAME, 1, "an agent")
+    if text.isascii() and text.isdecimal() and 0 < len(text.lstrip("0")) < 16:
+        return await client.read(queries.get_agent, queries.GetAgent(int(text)))
+    named, slash, name = text.lower().rpartition("/")
+    for owner in [parse_address(named)] if slash else owners:
+        if view := await find_owned(client, owner, name):
+            return view
+    views = [] if slash else await list_agents(client, SEARCHED_MAX)
+    alike = [view for view in views if view.record.spec.name == name]
+    alike = [view for view in alike if not view.record.has_ended] or alike[:1]
+    if not alike:
+        why = "there is no agent with this name; `aios agent list` shows those of the chain"
+        raise Invalid("unknown_agent", why, Trait.ABSENT)
+    if len(alike) > 1 or len(views) == SEARCHED_MAX:
+        numbers = ", ".join(str(view.record.number) for view in alike[:5])
+        raise Invalid("agent_ambiguous", f"others use the name {name}; choose a number: {numbers}")
+    on_warning(f"the agent {name} belongs to {format_address(alike[0].record.owner)}")
+    return alike[0]
+
+
+async def find_owned(client: Client, owner: Address, name: str) -> AgentView | None:
+    with suppress(Invalid):
+        check_name(name)
+        return await client.read(queries.find_agent, queries.FindAgent(owner, name))
+    return None

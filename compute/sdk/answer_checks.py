@@ -1,0 +1,191 @@
+"""Checks a receipt: its signature, its agent, the way back to the data, and the answer itself."""
+
+import os
+from base64 import b64decode
+from contextlib import suppress
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Final
+
+from compute.answers.engine import Engine
+from compute.answers.receipts import AnswerReceipt
+from compute.answers.skills import canonical
+from compute.exact.parameters import write_parameters
+from compute.export.manifest import ModelSource, RecordName, plain_features
+from compute.export.model import TrainedModel
+from compute.export.proofs import (
+    PROOFS_BYTES_MAX,
+    ModelProofs,
+    ProvenModel,
+    check_proofs,
+    fetch_proofs,
+    name_of,
+    read_proofs,
+)
+from compute.verify.folder import find_anchor
+from compute.verify.lineage import ModelTrace, TracedDataset, read_datasets
+from p2p_aios.codec import schema
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.ledger.agents.queries import AgentView, GetAgent, get_agent
+from p2p_aios.ledger.fairness.report import FairnessReport
+from p2p_aios.ledger.learning.models import GetModel, get_model
+from p2p_aios.ledger.learning.records import TASKS
+from p2p_aios.sdk import Client, Trusted
+from p2p_aios.types.model import is_exact
+
+SHOWN_CHARS_MAX: Final = 300
+
+
+@dataclass(frozen=True, slots=True)
+class AnswerVerification:
+    differences: tuple[str, ...]
+    """Empty if all is right."""
+    notes: tuple[str, ...] = ()
+    """What could not be checked."""
+    trusts: str = ""
+    """Where the first committee comes from: the `client`, or as in `FolderVerification`."""
+    agent: AgentView | None = None
+    record: RecordName | None = None
+    trace: ModelTrace | None = None
+    """None if the model was imported. Its rounds are counted, not calculated again."""
+    fairness: FairnessReport | None = None
+    is_recomputed: bool = False
+
+
+def source_of(receipt: AnswerReceipt) -> ModelSource:
+    """Raises Invalid(`receipt_malformed`)."""
+    source = receipt.claim.model or receipt.claim.task
+    if source is None:
+        raise Invalid("receipt_malformed", "the receipt names neither a model nor a task")
+    return source
+
+
+async def verify_answer(client: Client, receipt: AnswerReceipt) -> AnswerVerification:
+    """Check it against the chain. The client must be `checked`.
+
+    Raises Invalid: `nothing_trusted`, `unknown_model`, `unknown_task`, `unknown_agent`.
+    """
+    if (await client.chain())[0] != receipt.signed.chain:
+        return AnswerVerification(("the receipt is of another chain than this node",))
+    if forgeries := receipt.find_forgeries():
+        return AnswerVerification(tuple(forgeries))
+    source = source_of(receipt)
+    if isinstance(source, int):
+        record, header = await client.prove(get_model, GetModel(source))
+        task = None
+        if record.task is not None:
+            task = await client.record(TASKS, record.task)
+        proven = ProvenModel(task, (), record, None, header, ())
+    else:
+        proven = check_proofs(await fetch_proofs(client, source, from_genesis=False), source)
+    data = None if proven.task is None else proven.task.spec.data
+    datasets = await read_datasets(client, data.datasets) if data else ()
+    verification = _compare(receipt, proven, datasets, "client")
+    if receipt.claim.agent is None:
+        return verification
+    agent = await client.read(get_agent, GetAgent(receipt.claim.agent))
+    differences, notes = await _compare_agent(client, receipt, agent)
+    return replace(
+        verification,
+        differences=(*verification.differences, *differences),
+        notes=(*verification.notes, *notes),
+        agent=agent,
+    )
+
+
+def verify_answer_offline(
+    receipt: AnswerReceipt,
+    folder: str | os.PathLike[str] | None = None,
+    trusted: Trusted | None = None,
+) -> AnswerVerification:
+    """Check it with the proofs of a model folder, or else with those that it brings along.
+
+    Raises Invalid: `model_folder_damaged`, `receipt_malformed`.
+    """
+    if forgeries := receipt.find_forgeries():
+        return AnswerVerification(tuple(forgeries))
+    source = source_of(receipt)
+    proofs = _own_proofs(receipt) if folder is None else read_proofs(Path(folder))
+    try:
+        proven = check_proofs(proofs, source)
+        trusts = find_anchor(proven, trusted)
+    except Invalid as fault:
+        return AnswerVerification((f"the proofs are not of its model: {fault.message}",))
+    if proven.header.chain_id != receipt.signed.chain:
+        return AnswerVerification(("the receipt is of another chain than the proofs",))
+    verification = _compare(receipt, proven, (), trusts)
+    if receipt.claim.agent is None:
+        return verification
+    unchecked = "without its chain, nothing shows that the signer is the registered agent"
+    return replace(verification, notes=(*verification.notes, unchecked))
+
+
+def recompute_answer(
+    verification: AnswerVerification, receipt: AnswerReceipt, model: TrainedModel
+) -> AnswerVerification:
+    """Calculate the answer again. Raises Invalid: `answer_unrepeatable`, and as `Engine`."""
+    claim = receipt.claim
+    cids = cid_of(write_parameters(model.parameters)), model.features.cid
+    if not is_exact(model.family.spec):
+        why = "the answers of a PyTorch module differ between machines"
+        raise Invalid("answer_unrepeatable", why)
+    if cids != (claim.weights, claim.features):
+        why = "this model has other weights or features than the receipt names"
+        raise Invalid("answer_unrepeatable", why)
+    step, differences = Engine(model).answer(receipt.question), verification.differences
+    if step.fault is not None:
+        differences += (f"the model refuses this input: {step.fault[1]}",)
+    elif step.digest != claim.output:
+        given = canonical(step.output).decode()[:SHOWN_CHARS_MAX]
+        differences += (f"the model gives another answer: {given}",)
+    return replace(verification, differences=differences, is_recomputed=True)
+
+
+def _own_proofs(receipt: AnswerReceipt) -> ModelProofs:
+    with suppress(ValueError, Invalid):
+        return schema.decode(ModelProofs, b64decode(receipt.proofs or ""), PROOFS_BYTES_MAX)
+    raise Invalid("receipt_malformed", "the proofs in the receipt are missing or damaged")
+
+
+def _compare(
+    receipt: AnswerReceipt, proven: ProvenModel, datasets: tuple[TracedDataset, ...], trusts: str
+) -> AnswerVerification:
+    claim, record, task = receipt.claim, proven.record, proven.task
+    differences, notes, trace = [], [], None
+    is_recorded = record is not None and claim.model is not None
+    known = [record.best] if record and is_recorded else [own.cid for own in proven.settled]
+    if claim.weights not in known or claim.task != (task and task.id):
+        differences.append("the weights are not those of the model that the receipt names")
+    if claim.features != (proven.features or plain_features(proven.spec).cid):
+        if proven.features or claim.agent:
+            differences.append("the features are not those of the model")
+        else:
+            notes.append("the features are not proven: the chain names none for this model")
+    if record and is_recorded and claim.height < record.height:
+        differences.append("the model did not exist at the height of the answer")
+    if task is not None:
+        named = task.spec.data.datasets if task.spec.data else ()
+        rounds = 0 if task.settled is None else task.settled + 1
+        trace = ModelTrace(task.id, claim.weights, rounds, named, datasets, ())
+    name = name_of(record) if record and is_recorded else None
+    fairness = proven.report_of(claim.weights)
+    return AnswerVerification(tuple(differences), tuple(notes), trusts, None, name, trace, fairness)
+
+
+async def _compare_agent(
+    client: Client, receipt: AnswerReceipt, agent: AgentView
+) -> tuple[list[str], list[str]]:
+    """Differences and notes."""
+    claim, spec, model = receipt.claim, agent.record.spec, agent.model
+    if (spec.public_key, spec.name) != (receipt.signed.signer, claim.name):
+        return [f"the signer is not agent {agent.record.number}"], []
+    if spec.channel is not None and model != claim.model:
+        try:
+            model = (
+                await client.read(get_agent, GetAgent(agent.record.number), claim.height)
+            ).model
+        except (Invalid, Unavailable):
+            why = f"the node cannot prove that it was at height {claim.height}"
+            return [], [f"this is not the model of dao/{spec.channel} now, and {why}"]
+    return [] if model == claim.model else [f"the agent had to answer with model {model}"], []

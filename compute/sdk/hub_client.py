@@ -1,0 +1,187 @@
+"""Asks the agents of a hub, pays for it, and checks that the receipts are signed."""
+
+import ssl
+from base64 import b64encode
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import asynccontextmanager
+from dataclasses import dataclass
+from typing import Any, Final
+from urllib.parse import quote
+
+import httpx
+
+from compute.answers.receipts import RECEIPT_BYTES_MAX, AnswerReceipt, parse_receipt
+from compute.answers.skills import Json, canonical, parse_object
+from compute.sdk.vouchers import (
+    ANSWER_S_MAX,
+    REQUIRED_HEADER,
+    SIGNATURE_HEADER,
+    Purse,
+    decode_header,
+    encode_header,
+    payee_of,
+)
+from p2p_aios.codec.url import check_token, parse_url
+from p2p_aios.errors import Invalid, Trait, Unavailable
+
+CONNECT_S_MAX: Final = 10
+FindPurse = Callable[[int], Awaitable[Purse]]
+"""Gets the number of the agent that wants to be paid."""
+
+
+@dataclass(frozen=True, slots=True)
+class AgentAnswer:
+    output: Json
+    fairness: Json | None
+    """As the hub tells it. `verify_answer` proves the figures."""
+    receipt: AnswerReceipt
+
+
+class HubClient:
+    """Its methods raise the errors of the hub, and Unavailable: `hub_unreachable`, `hub_faulty`."""
+
+    def __init__(self, url: str, api_key: str | None = None) -> None:
+        """Raises Invalid: `url_malformed`, `token_malformed`."""
+        self.url = parse_url(url)
+        bearer = api_key and f"Bearer {check_token(api_key, 'the API key')}".encode()
+        self._http = httpx.AsyncClient(
+            headers={b"accept-encoding": b"identity"}
+            | ({b"authorization": bearer} if bearer else {}),
+            timeout=httpx.Timeout(ANSWER_S_MAX, connect=CONNECT_S_MAX),
+            verify=self.url.startswith("https") and ssl.create_default_context(),
+            trust_env=False,
+        )
+
+    async def __aenter__(self) -> "HubClient":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self._http.aclose()
+
+    async def describe(self, name: str) -> Json:
+        """Its model, price and skills, with their JSON Schemas."""
+        async with self._open("GET", quote(name, "")) as response:
+            return _parse(await _read(response))
+
+    async def fetch_proofs(self, name: str) -> str:
+        """For `AnswerReceipt.proofs`. Only an agent that serves a folder has them."""
+        async with self._open("GET", f"{quote(name, '')}/proofs") as response:
+            return b64encode(await _read(response)).decode()
+
+    async def ask(
+        self,
+        name: str,
+        message: str | None = None,
+        arguments: Json | None = None,
+        *,
+        skill: str | None = None,
+        on_text: Callable[[str], None] | None = None,
+        purse: Purse | FindPurse | None = None,
+        writes_off: bool = False,
+    ) -> AgentAnswer:
+        """message: what a person would type. arguments: by the skill's schema; they go first.
+        on_text: gets the pieces of a chat. writes_off: pay on, although an answer is missing.
+
+        Raises Invalid: `payment_required`, `payment_unanswered`.
+        """
+        fields = {"message": message, "arguments": arguments, "skill": skill}
+        body = canonical(fields | {"stream": on_text is not None})
+        if not isinstance(purse, Purse):
+            try:
+                return await self._call(name, body, on_text, {})
+            except Invalid as fault:
+                payee = payee_of(fault.details.get("required"))
+                if purse is None or payee is None:
+                    raise
+            purse = await purse(payee)
+        if purse.agent.spec.name != name:
+            raise _faulty(f"it wants the voucher of agent {purse.agent.number}, which is another")
+        try:
+            return await self._pay(name, body, on_text, purse)
+        except Invalid as fault:
+            if (spent := purse.find_spent(fault.details.get("required", {}))) is None:
+                raise
+        if not writes_off:
+            raise purse.unanswered(spent)
+        purse.write_off(spent)
+        return await self._pay(name, body, on_text, purse)
+
+    async def _pay(
+        self, name: str, body: bytes, on_text: Callable[[str], None] | None, purse: Purse
+    ) -> AgentAnswer:
+        async with purse.paying() as payment:
+            answer = await self._call(
+                name, body, on_text, {SIGNATURE_HEADER: encode_header(payment)}
+            )
+            signed, agent = answer.receipt.signed, purse.agent
+            own = (purse.chain, agent.spec.public_key, agent.number)
+            if (signed.chain, signed.signer, signed.claim.agent) != own:
+                raise _faulty("its receipt is not from the agent that was paid")
+            return answer
+
+    async def _call(
+        self, name: str, body: bytes, on_text: Callable[[str], None] | None, headers: dict[str, str]
+    ) -> AgentAnswer:
+        headers = headers | {"content-type": "application/json"}
+        async with self._open("POST", quote(name, ""), content=body, headers=headers) as response:
+            last = await _read(response, on_text)
+        result = _parse(last)
+        if "error" in result:
+            raise _fault_in(result, 503, {})
+        try:
+            receipt = parse_receipt(result)
+        except Invalid as fault:
+            raise _faulty(fault.message) from None
+        if forgeries := receipt.find_forgeries():
+            raise _faulty(forgeries[0])
+        fairness = result.get("fairness")
+        return AgentAnswer(receipt.output, fairness if type(fairness) is dict else None, receipt)
+
+    @asynccontextmanager
+    async def _open(self, method: str, path: str, **more: Any) -> AsyncIterator[httpx.Response]:
+        try:
+            async with self._http.stream(method, f"{self.url}/agents/{path}", **more) as response:
+                if response.status_code != 200:
+                    required = decode_header(response.headers.get(REQUIRED_HEADER, ""))
+                    raise _fault_in(_parse(await _read(response)), response.status_code, required)
+                yield response
+        except httpx.HTTPError as error:
+            why = f"no hub answers at {self.url} ({error or type(error).__name__})"
+            raise Unavailable("hub_unreachable", why, Trait.AGAIN) from None
+
+
+async def _read(response: httpx.Response, on_text: Callable[[str], None] | None = None) -> bytes:
+    """The body, or with `on_text` the last of its events."""
+    rest, last, size = bytearray(), b"", 0
+    async for part in response.aiter_raw():
+        rest += part
+        if (size := size + len(part)) > RECEIPT_BYTES_MAX:
+            raise _faulty("its answer is too long")
+        if on_text is not None and b"\n" in part:
+            *lines, rest = rest.split(b"\n")
+            for line in filter(None, lines):
+                last = bytes(line.removeprefix(b"data: "))
+                if isinstance(piece := _parse(last).get("piece"), str):
+                    on_text(piece)
+    return last or bytes(rest)
+
+
+def _parse(body: bytes) -> Json:
+    try:
+        return parse_object(body, "its answer")
+    except Invalid as fault:
+        raise _faulty(fault.message) from None
+
+
+def _fault_in(body: Json, status: int, required: Json) -> Invalid | Unavailable:
+    error = body.get("error")
+    code, message = (error.get("code"), error.get("message")) if type(error) is dict else (0, 0)
+    if not (isinstance(code, str) and code.isidentifier() and isinstance(message, str)):
+        return _faulty(f"it answers with the status {status}")
+    if status == 429 or status >= 500:
+        return Unavailable(code[:64], message[:1000], Trait.AGAIN)
+    return Invalid(code[:64], message[:1000], **({"required": required} if required else {}))
+
+
+def _faulty(why: str) -> Unavailable:
+    return Unavailable("hub_faulty", f"this is no proper hub: {why}")

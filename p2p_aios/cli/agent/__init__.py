@@ -1,0 +1,1 @@
+"""`aios agent`, and `aios verify answer`."""

@@ -1,0 +1,53 @@
+"""Inputs and outputs of agents, for people. They come from others, so any shape is shown."""
+
+import json
+from contextlib import suppress
+from typing import Any, Final
+
+SHOWN_CHARS_MAX: Final = 600
+SHOWN_NUMBERS: Final = 4
+
+
+def answer_fields(output: dict[str, Any], fairness: dict[str, Any] | None = None) -> dict[str, str]:
+    with suppress(LookupError, TypeError, ValueError, AttributeError):
+        return _known_fields(output) | (_fairness_fields(fairness) if fairness else {})
+    return {"answer": brief(output)}
+
+
+def brief(value: Any) -> str:
+    text = json.dumps(value, ensure_ascii=False)
+    return text if len(text) <= SHOWN_CHARS_MAX else f"{text[:SHOWN_CHARS_MAX]}…"
+
+
+def _known_fields(output: dict[str, Any]) -> dict[str, str]:
+    if "text" in output:
+        return {"answer": str(output["text"])}
+    if "embedding" in output:
+        first = ", ".join(f"{value:.4f}" for value in output["embedding"][:SHOWN_NUMBERS])
+        return {"embedding": f"{first}, … ({len(output['embedding'])} numbers; --json has all)"}
+    if "items" in output:
+        return {"items": _ranked(output["items"], "item") or "there are no others"}
+    fields = {"decision": str(output["decision"])}
+    if "classes" in output:
+        if output["abstained"]:
+            fields["decision"] = "none: the model is too unsure"
+        fields["probabilities"] = _ranked(output["classes"], "class")
+    if reasons := output.get("reasons"):
+        fields["reasons"] = ", ".join(f"{r['feature']} {r['effect']:+.3g}" for r in reasons)
+    if unknown := output.get("unknown_values"):
+        fields["warning"] = f"the model has not learned the value of {', '.join(unknown)}"
+    if output.get("truncated"):
+        fields["warning"] = "the model has read only the beginning of the text"
+    return fields
+
+
+def _ranked(entries: list[dict[str, Any]], name: str) -> str:
+    return ", ".join(f"{entry[name]} ({entry['probability']:.1%})" for entry in entries)
+
+
+def _fairness_fields(fairness: dict[str, Any]) -> dict[str, str]:
+    gaps = (gap for gap in fairness["gaps"] if gap["parity_difference"] is not None)
+    told = ", ".join(f"{gap['parity_difference']:.3f} by {gap['column']}" for gap in gaps)
+    return (
+        {"fairness": f"parity gap {told}, on {fairness['test_rows']:,} test rows"} if told else {}
+    )

@@ -1,0 +1,170 @@
+"""`aios agent ask`."""
+
+import json
+import os
+import sys
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from p2p_aios.cli.agent.options import HUB_DEFAULT, AgentArgument, look_up, probe_chain
+from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, unlock
+from p2p_aios.cli.shell.display import emit_fields, emit_json, warn
+from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.codec.url import parse_url
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.system.files import open_result
+from p2p_aios.system.terminal import say, say_piece
+from p2p_aios.types.answers import INPUT_BYTES_MAX
+
+if TYPE_CHECKING:
+    from compute.sdk.hub_client import AgentAnswer
+    from compute.sdk.vouchers import Purse
+    from p2p_aios.ledger.agents.records import AgentRecord
+    from p2p_aios.sdk import Client
+
+
+def ask_agent(
+    agent: AgentArgument,
+    message: Annotated[
+        str | None,
+        typer.Argument(
+            metavar="[MESSAGE]",
+            help="A text, a row as JSON, or items with commas. `-` reads the standard input.",
+        ),
+    ] = None,
+    pairs: Annotated[
+        list[str] | None,
+        typer.Option("--set", "-s", metavar="NAME=VALUE", help="A feature, or an option like top."),
+    ] = None,
+    skill: Annotated[str | None, typer.Option(help="Another skill, such as embed.")] = None,
+    receipt: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Save the receipt. It has the question.")
+    ] = None,
+    hub: Annotated[
+        str | None,
+        typer.Option(
+            parser=checked(parse_url),
+            envvar="AIOS_HUB",
+            metavar="URL",
+            help=f"Default: the agent's endpoint on the chain, or else {HUB_DEFAULT}.",
+        ),
+    ] = None,
+    write_off: Annotated[
+        bool, typer.Option("--write-off", help="Pay on, although a paid answer is missing.")
+    ] = False,
+    key: KeyOption = "default",
+    passphrase_file: PassphraseOption = None,
+) -> None:
+    """Ask an agent. If it costs something, your deposit pays.
+
+    If the hub needs an API key, put it into $AIOS_API_KEY, and name the hub with --hub.
+
+    \b
+    aios agent ask intents "My card has not arrived" --receipt answer.json
+    aios agent ask income -s age=39 -s hours=40 -s education=Masters
+    aios agent ask shop "1008, 1034" -s top=3
+    """
+    from compute.sdk.agents import HubClient, open_purse
+
+    if message is None and not pairs:
+        raise typer.BadParameter("give a message, or features with --set")
+    text, arguments = _read_message(message), _read_pairs(pairs or [])
+    entry = _find_entry(agent, hub)
+    name = agent.lower() if entry is None else entry.spec.name
+    url = hub or (HUB_DEFAULT if entry is None else entry.spec.listing.endpoint)
+    # Anybody can register an agent, and name an endpoint that collects keys.
+    api_key = os.environ.get("AIOS_API_KEY") if hub or url == HUB_DEFAULT else None
+
+    async def run(client: "Client") -> "AgentAnswer":
+        async def find_purse(number: int) -> "Purse":
+            return await open_purse(client, unlock(key, passphrase_file), number, current().home)
+
+        async with HubClient(url, api_key) as caller:
+            on_text = None if current().is_json else say_piece
+            more: dict[str, Any] = {"skill": skill, "on_text": on_text, "writes_off": write_off}
+            answer = await caller.ask(name, text, arguments, purse=find_purse, **more)
+            own = answer.receipt
+            if receipt and not own.claim.agent and (await caller.describe(name)).get("has_proofs"):
+                own = replace(own, proofs=await caller.fetch_proofs(name))
+            return replace(answer, receipt=own)
+
+    if receipt is None:
+        _show(ask(run), entry)
+        return
+    # Opened first: a paid answer must not be lost for a wrong path.
+    with open_result(receipt, is_private=True) as file:
+        answer = ask(run)
+        file.write(json.dumps(answer.receipt.to_json(), indent=1).encode() + b"\n")
+    _show(answer, entry)
+
+
+def _find_entry(text: str, hub: str | None) -> "AgentRecord | None":
+    """A bare name means an agent of the hub that is given, or one that runs here unregistered."""
+    is_bare = "/" not in text and not text.isdecimal()
+    if is_bare and (hub or _is_served_here(text) or probe_chain() is None):
+        return None
+    from p2p_aios.ledger.agents.queries import AgentStatus
+    from p2p_aios.ledger.agents.registry import check_serving
+
+    view = ask(lambda client: look_up(client, text))
+    check_serving(view.record)
+    if view.status is AgentStatus.DEAD:
+        warn(f"agent {view.record.number} has stopped renewing its entry")
+    return view.record
+
+
+def _is_served_here(name: str) -> bool:
+    import trio
+
+    from compute.sdk.agents import HubClient
+
+    async def describe() -> bool:
+        async with HubClient(HUB_DEFAULT, os.environ.get("AIOS_API_KEY")) as caller:
+            return (await caller.describe(name.lower())).get("agent") is None
+
+    try:
+        return trio.run(describe)
+    except (Invalid, Unavailable):
+        return False
+
+
+def _read_message(message: str | None) -> str | None:
+    if message != "-":
+        return message
+    # One byte more than a hub takes, which then says so.
+    return sys.stdin.buffer.read(4 * INPUT_BYTES_MAX + 1).decode("utf-8-sig", "replace").strip()
+
+
+def _read_pairs(pairs: list[str]) -> dict[str, Any]:
+    """A value is JSON if it can be, and otherwise a text."""
+    from p2p_aios.documents import FileMalformed, parse_json
+
+    arguments: dict[str, Any] = {}
+    for name, sign, value in (pair.partition("=") for pair in pairs):
+        if not sign or name in arguments:
+            raise typer.BadParameter("--set takes NAME=VALUE, and each name once")
+        try:
+            arguments[name] = parse_json(value, float)
+        except FileMalformed:
+            arguments[name] = value
+    return arguments
+
+
+def _show(answer: "AgentAnswer", entry: "AgentRecord | None") -> None:
+    from p2p_aios.cli.agent.answers import answer_fields
+
+    signed = answer.receipt.signed
+    if entry and (signed.claim.agent, signed.signer) != (entry.number, entry.spec.public_key):
+        warn(f"warning: agent {entry.number} has not signed this answer; no bond is behind it")
+    if current().is_json:
+        receipt = replace(answer.receipt, proofs=None).to_json()
+        emit_json({"output": answer.output, "fairness": answer.fairness, "receipt": receipt})
+    elif "text" in answer.output:
+        say()
+        if answer.output.get("finish_reason") == "length":
+            warn("the answer was cut: see --set max_tokens=N")
+    else:
+        emit_fields(answer_fields(answer.output, answer.fairness))

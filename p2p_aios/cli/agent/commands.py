@@ -1,0 +1,207 @@
+"""`aios agent`: the registry of agents, and the deposits for their calls."""
+
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from p2p_aios.cli.agent import asking, receipts, serving
+from p2p_aios.cli.agent.options import HUB_DEFAULT, AgentArgument, look_up
+from p2p_aios.cli.model.options import BeforeOption
+from p2p_aios.cli.model.owners import own_keys
+from p2p_aios.cli.shell.arguments import checked
+from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, warn
+from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.plugins import new_group
+from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.cli.shell.signing import Signing, describe_sent, send, show_amount
+from p2p_aios.codec.url import parse_url
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.ledger.agents.queries import AgentView, GetDeposit, get_deposit
+from p2p_aios.system.terminal import say
+from p2p_aios.types import agents
+from p2p_aios.units import Amount, parse_amount
+
+if TYPE_CHECKING:
+    from p2p_aios.sdk import Client
+
+app = new_group("Serve models as agents, and ask them. Each answer has a receipt.")
+app.command()(spread(serving.serve))
+app.command("ask")(asking.ask_agent)
+_LISTED = ("number", "name", "kind", "status", "model", "price", "bond", "endpoint")
+
+
+def _amount(help: str) -> Any:
+    return typer.Option(parser=checked(parse_amount), metavar="AMOUNT", help=help)
+
+
+@app.command()
+@spread
+def register(
+    model: Annotated[
+        str,
+        typer.Argument(
+            metavar="MODEL", help="A model of the chain. dao/CHANNEL follows what the DAO promotes."
+        ),
+    ],
+    signing: Signing,
+    name: Annotated[str | None, typer.Option(help="Default: that of the model.")] = None,
+    price: Annotated[int | None, _amount("AIOS for one call. Default: it is free.")] = None,
+    bond: Annotated[int | None, _amount("AIOS that one false answer loses. Default: none.")] = None,
+    endpoint: Annotated[
+        str,
+        typer.Option(
+            parser=checked(parse_url), metavar="URL", help="Of its hub, until a hub renews it."
+        ),
+    ] = HUB_DEFAULT,
+) -> None:
+    """Put an agent on the chain. Its model, price and bond never change.
+
+    \b
+    aios agent register intents --price 0.01 --bond 100
+    aios agent register dao/income --bond 100
+    """
+    from compute.sdk.agents import draft_agent
+
+    key, terms = signing.unlock(), {"price": Amount(price or 0), "bond": Amount(bond or 0)}
+
+    async def run(client: "Client") -> dict[str, Any]:
+        owner = own_keys(key.address)
+        action = await draft_agent(
+            client, key, model, endpoint, name=name, owner=owner, on_warning=warn, **terms
+        )
+        if signing.no_wait:
+            return describe_sent(await client.send(key, action, fee=signing.amount), None)
+        wait = {"fee": signing.amount, "timeout_s": signing.timeout_s}
+        status = await client.send_and_wait(key, action, **wait)  # type: ignore[arg-type]
+        view = await look_up(client, action.name, key.address)
+        warn(f"it is alive for as long as `aios agent serve {action.name}` runs")
+        return _fields(view) | describe_sent(status.id, status)
+
+    emit_fields(ask(run))
+
+
+@app.command("list")
+def list_(
+    count: Annotated[int, typer.Option("--limit", min=1, help="Most agents to show.")] = 50,
+    before: BeforeOption = None,
+) -> None:
+    """List the agents of the chain, the newest first.
+
+    \b
+    aios agent list
+    """
+    from compute.sdk.agents import list_agents
+
+    below = None if before is None else min(before, 2**53 - 1)
+    rows = [_fields(view) for view in ask(lambda client: list_agents(client, count, below))]
+    if current().is_json:
+        emit_json(rows)
+    else:
+        print_table(_LISTED, [[str(row[name] or "none") for name in _LISTED] for row in rows])
+
+
+@app.command()
+def show(agent: AgentArgument) -> None:
+    """Show an agent, and what it can be asked. With --json, it has the JSON Schemas.
+
+    \b
+    aios agent show intents
+    """
+    from compute.answers.engine import schemas_of, skills_of
+    from compute.sdk.models import fetch_model
+
+    view = ask(lambda client: look_up(client, agent))
+    number = view.model
+    skills = {} if number is None else skills_of(ask(lambda client: fetch_model(client, number)))
+    if current().is_json:
+        emit_json(_fields(view) | {"skills": schemas_of(skills)})
+        return
+    emit_fields(_fields(view))
+    for skill, own in skills.items():
+        takes = ", ".join(own.input_schema["properties"])
+        say("", f"{skill.name.lower()}: {own.description}", f"  it takes {takes}")
+
+
+@app.command()
+@spread
+def retire(agent: AgentArgument, signing: Signing) -> None:
+    """End your agent. Run it again after the time for disputes, to get the bond back.
+
+    \b
+    aios agent retire intents
+    """
+    record = ask(lambda client: look_up(client, agent, signing.address)).record
+    is_waiting = record.free is not None and record.bond > 0
+    action = (agents.WithdrawAgentBond if is_waiting else agents.RetireAgent)(record.number)
+    sent = describe_sent(*send(signing, action))
+    view = ask(lambda client: look_up(client, str(record.number)))
+    emit_fields(_fields(view) | sent)
+    if view.record.free is not None and view.record.bond and not is_waiting:
+        warn(f"after block {view.record.free}, the same command gives the bond back")
+
+
+@app.command()
+@spread
+def deposit(
+    agent: AgentArgument,
+    signing: Signing,
+    amount: Annotated[
+        int | None,
+        typer.Argument(parser=checked(parse_amount), metavar="[AMOUNT]", help="AIOS to add."),
+    ] = None,
+    withdraw: Annotated[
+        bool,
+        typer.Option(
+            "--withdraw", help="Close the deposit. After the time for disputes: take it back."
+        ),
+    ] = False,
+) -> None:
+    """Lock coins for the calls of an agent. Without an amount, show the deposit.
+
+    `aios agent ask` then pays from it with vouchers, which need no transaction.
+
+    \b
+    aios agent deposit intents 5
+    aios agent deposit intents --withdraw
+    """
+    if withdraw and amount is not None:
+        raise typer.BadParameter("--withdraw takes all that is left; leave out the amount")
+    record = ask(lambda client: look_up(client, agent, signing.address)).record
+    asked, sent = GetDeposit(record.number, signing.address), {}
+    if amount is not None:
+        sent = describe_sent(*send(signing, agents.FundDeposit(record.number, Amount(amount))))
+    elif withdraw:
+        is_open = ask(lambda client: client.read(get_deposit, asked)).free is None
+        action = (agents.CloseDeposit if is_open else agents.WithdrawDeposit)(record.number)
+        sent = describe_sent(*send(signing, action))
+    if sent and signing.no_wait:
+        emit_fields(sent)
+        return
+    own = ask(lambda client: client.read(get_deposit, asked))
+    amounts = {"price": record.spec.price, "balance": own.balance, "collected": own.collected}
+    shown = {name: show_amount(units) for name, units in amounts.items()}
+    emit_fields({"agent": record.number, **shown, "locked_until": own.free, **sent})
+    if own.free is not None and own.balance:
+        warn(f"it is closing: after block {own.free}, --withdraw gives back what is left")
+
+
+app.command()(spread(receipts.dispute))
+
+
+def _fields(view: AgentView) -> dict[str, Any]:
+    record, spec = view.record, view.record.spec
+    return {
+        "number": record.number,
+        "name": spec.name,
+        "kind": spec.listing.kind.name.lower(),
+        "status": view.status.name.lower(),
+        "owner": format_address(record.owner),
+        "model": view.model,
+        "follows": spec.channel and f"dao/{spec.channel}",
+        "price": show_amount(spec.price),
+        "bond": show_amount(record.bond),
+        "endpoint": spec.listing.endpoint,
+        "schema": spec.listing.schema.hex(),
+        "alive_until": None if record.has_ended else record.alive_until,
+        "open_disputes": record.disputes,
+    }

@@ -1,0 +1,212 @@
+"""`aios verify answer`, and `aios agent dispute`."""
+
+import sys
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import typer
+
+from p2p_aios.cli.agent.answers import answer_fields, brief
+from p2p_aios.cli.agent.options import probe_chain
+from p2p_aios.cli.shell.bases import fetch_base_of
+from p2p_aios.cli.shell.display import emit_fields, warn
+from p2p_aios.cli.shell.progress import open_steps
+from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.cli.shell.signing import Signing, describe_sent, send, show_amount
+from p2p_aios.cli.shell.verdicts import EXIT_DIFFERENT, tell_trust, tell_verdict, trust_node
+from p2p_aios.codec import schema
+from p2p_aios.crypto.keys import address_of, format_address
+from p2p_aios.errors import Invalid
+from p2p_aios.types.answers import DisputeStatus
+from p2p_aios.units import Hash, format_amount
+
+if TYPE_CHECKING:
+    from compute.answers.receipts import AnswerReceipt
+    from compute.sdk.answer_checks import AnswerVerification
+    from p2p_aios.ledger.agents.records import Dispute
+    from p2p_aios.sdk import Client
+
+POLL_S: Final = 0.5
+ReceiptArgument = Annotated[
+    Path, typer.Argument(metavar="RECEIPT", help="A receipt as JSON, or an answer that has one.")
+]
+
+
+def verify_answer(
+    file: ReceiptArgument,
+    recompute: Annotated[
+        bool, typer.Option("--recompute", help="Also calculate the answer again.")
+    ] = False,
+    model: Annotated[
+        Path | None, typer.Option(metavar="FOLDER", help="Use this model folder, and no node.")
+    ] = None,
+) -> None:
+    """Check the receipt of an answer, and follow it back to the data. Status 1 means it is false.
+
+    The node must prove the agent and the model. Without a node of that chain, the proofs come from
+    a folder with the agent's name, or from the receipt.
+
+    \b
+    aios verify answer answer.json
+    aios verify answer answer.json --recompute
+    """
+    from compute.export.model import load_model
+    from compute.sdk import agents
+    from compute.sdk.answer_checks import source_of
+    from compute.sdk.models import fetch_model
+
+    receipt = agents.read_receipt(file)
+    is_online = model is None and probe_chain() == receipt.signed.chain
+    folder = model or _folder_of(receipt, file)
+    if is_online:
+        checks = ask(lambda client: agents.verify_answer(client, receipt), checked=trust_node())
+    elif folder or receipt.find_forgeries() or (receipt.proofs and not recompute):
+        checks = agents.verify_answer_offline(receipt, folder, current().read_trusted())
+    else:
+        raise Invalid(
+            "unknown_model",
+            f"no node of the receipt's chain answers at {current().rpc}, and its model is not "
+            "here; give --rpc, or the model's folder with --model",
+        )
+    if recompute and not checks.differences:
+        source = source_of(receipt)
+        trained = load_model(folder) if folder else ask(lambda own: fetch_model(own, source))
+        fetch_base_of(trained.features)
+        with open_steps() as show:
+            show("calculating the answer", 0)
+            checks = agents.recompute_answer(checks, receipt, trained)
+    _tell(receipt, checks, file)
+
+
+def _folder_of(receipt: "AnswerReceipt", file: Path) -> Path | None:
+    """One with the name of the agent and with its weights, here or beside the receipt."""
+    from compute.export.manifest import is_model_folder, read_manifest
+    from compute.hub.following import name_after
+
+    claim = receipt.claim
+    for folder in (own for place in (Path(), file.parent) for own in sorted(place.glob("*/"))):
+        if name_after(folder.name) == claim.name and is_model_folder(str(folder)):
+            manifest = read_manifest(folder)
+            if (manifest.chain, manifest.best.cid) == (receipt.signed.chain, claim.weights):
+                return folder
+    return None
+
+
+def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", file: Path) -> None:
+    from compute.verify.lineage import draw_trace
+    from p2p_aios.cli.shell.console import TextConsole
+
+    if checks.trusts and not current().is_json:
+        emit_fields(_describe(receipt, checks))
+        if checks.trace is not None:
+            TextConsole().print(draw_trace(checks.trace, {}), soft_wrap=True)
+        for note in checks.notes:
+            warn(note)
+        tell_trust(checks.trusts, receipt.signed.chain)
+        if (
+            checks.differences
+            and checks.is_recomputed
+            and checks.agent
+            and checks.agent.record.bond
+        ):
+            warn(f"`aios agent dispute {file}` takes it to the chain")
+    proven = ("agent", "record", "trace", "fairness")
+    result: dict[str, Any] = {
+        "verified": not checks.differences,
+        "differences": list(checks.differences),
+        "notes": list(checks.notes),
+        "recomputed": checks.is_recomputed,
+        "trusts": checks.trusts or None,
+        "chain": receipt.signed.chain.hex(),
+        "signer": format_address(address_of(receipt.signed.signer)),
+        "claim": schema.to_json(receipt.claim),
+        **{name: (own := getattr(checks, name)) and schema.to_json(own) for name in proven},
+    }
+    again = "it gives this answer again, to the bit"
+    last = again if checks.is_recomputed else "--recompute also calculates the answer again"
+    tell_verdict(
+        result, f"the receipt is signed, and its model is proven; {last}", checks.differences
+    )
+
+
+def _describe(receipt: "AnswerReceipt", checks: "AnswerVerification") -> dict[str, str]:
+    from compute.export.descriptions import UNCHECKED, full_name
+    from compute.fairness.words import describe_gaps
+
+    claim, view = receipt.claim, checks.agent
+    standing = "not registered, so it has no bond" if claim.agent is None else "not checked"
+    if view is not None:
+        bond = format_amount(view.record.bond)
+        standing = f"agent {claim.agent}, {view.status.name.lower()}, with a bond of {bond} AIOS"
+    model = full_name(checks.record) if checks.record else "of a task that has left no record"
+    if view is not None and view.record.spec.channel and not checks.notes:
+        model += f", promoted in dao/{view.record.spec.channel}"
+    report = checks.fairness
+    return {
+        "question": brief(receipt.input),
+        **answer_fields(receipt.output),
+        "made_by": f"an AI: {claim.name} ({standing})",
+        "signer": format_address(address_of(receipt.signed.signer)),
+        "height": str(claim.height),
+        "model": model if checks.trace else f"{model}, {UNCHECKED}",
+        "fairness": describe_gaps(report) if report else "its task names no sensitive columns",
+    }
+
+
+def dispute(
+    file: ReceiptArgument,
+    signing: Signing,
+    yes: Annotated[bool, typer.Option("--yes", help="Make the input public without asking.")] = (
+        False
+    ),
+) -> None:
+    """Take a false receipt to the chain. This makes its input public, for good.
+
+    You pay the validators to calculate the answer again. If it is false, the agent loses its bond,
+    and you get half of it. Status 1 means that it has not. Check the receipt first, with
+    `aios verify answer --recompute`.
+
+    \b
+    aios agent dispute answer.json
+    """
+    from compute.sdk.agents import quote_dispute, read_receipt
+
+    receipt = read_receipt(file)
+    price, bond = ask(lambda client: quote_dispute(client, receipt))
+    warn(
+        f"A dispute makes this input public, for good: {brief(receipt.input)}",
+        f"It costs {format_amount(price)} AIOS. If the answer is false, you get half of "
+        f"{format_amount(bond)} AIOS.",
+    )
+    if not yes and not (sys.stdin.isatty() and typer.confirm("Go on?", err=True)):
+        raise Invalid("dispute_unconfirmed", "nothing was sent; --yes agrees to this")
+    id, status = send(signing, receipt.dispute)
+    sent = describe_sent(id, status) | {"price": show_amount(price)}
+    if status is None:
+        emit_fields(sent)
+        return
+    with open_steps() as show:
+        show("validators calculate the answer again", 0)
+        ended = ask(lambda client: _await_end(client, id))
+    emit_fields(sent | {"verdict": ended.status.name.lower()})
+    warn(_ENDINGS[ended.status])
+    if ended.status is not DisputeStatus.UPHELD:
+        raise typer.Exit(EXIT_DIFFERENT)
+
+
+_ENDINGS: Final = {
+    DisputeStatus.UPHELD: "the answer was false, and the agent has lost its bond",
+    DisputeStatus.DISMISSED: "the validators got the same answer",
+    DisputeStatus.EXPIRED: "the validators have not agreed in time; perhaps they lack the model",
+}
+
+
+async def _await_end(client: "Client", id: Hash) -> "Dispute":
+    """The chain ends every dispute."""
+    import trio
+
+    from p2p_aios.ledger.agents.queries import GetDispute, get_dispute
+
+    while (case := await client.read(get_dispute, GetDispute(id))).is_open:
+        await trio.sleep(POLL_S)
+    return case

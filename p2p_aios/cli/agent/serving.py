@@ -1,0 +1,252 @@
+"""`aios agent serve`."""
+
+import logging
+from contextlib import suppress
+from dataclasses import dataclass
+from functools import cached_property, partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2p_aios.cli.agent.options import probe_chain
+from p2p_aios.cli.model.owners import own_keys
+from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, signing_name, unlock
+from p2p_aios.cli.shell.bases import fetch_base_of
+from p2p_aios.cli.shell.clusters import RayTokenOption, require_token
+from p2p_aios.cli.shell.display import emit_json, warn
+from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.codec.url import parse_listen, parse_url
+from p2p_aios.crypto.keys import KeyPair, format_address
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.system.process import ending_signals, spare_collector
+from p2p_aios.system.terminal import log_to_stderr, say
+from p2p_aios.units import format_amount
+
+if TYPE_CHECKING:
+    from compute.hub.agents import HubAgent
+    from compute.hub.server import HubSettings
+    from p2p_aios.ledger.agents.queries import AgentView
+    from p2p_aios.sdk import Client
+
+
+@dataclass(frozen=True, slots=True)
+class Exposure:
+    """Who can reach the hub, and where it calculates."""
+
+    listen: Annotated[str, typer.Option(metavar="HOST:PORT", help="Port 0 selects a free one.")] = (
+        "127.0.0.1:8700"
+    )
+    url: Annotated[
+        str | None,
+        typer.Option(
+            parser=checked(parse_url),
+            metavar="URL",
+            help="Where callers reach the hub, if that is not where it listens.",
+        ),
+    ] = None
+    api_keys: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="TOML with the key and limits of each caller."),
+    ] = None
+    public: Annotated[
+        bool, typer.Option("--public", help="Let everybody call, with limits for each address.")
+    ] = False
+    tls_cert: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Certificate chain for HTTPS, as PEM.")
+    ] = None
+    tls_key: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Its key, if it is a file of its own.")
+    ] = None
+    stdio: Annotated[
+        bool, typer.Option("--stdio", help="Speak MCP on the standard streams, and open no port.")
+    ] = False
+    ray: Annotated[
+        str | None,
+        typer.Option(metavar="HOST:PORT", help="Answer on the machines of your Ray cluster."),
+    ] = None
+    ray_token_file: RayTokenOption = None
+    replicas: Annotated[
+        int | None,
+        typer.Option(
+            min=1, max=64, help="Copies of each model, for --ray. Default: one a machine."
+        ),
+    ] = None
+
+    def settings(self) -> "HubSettings":
+        """With --ray, it joins the cluster."""
+        from dataclasses import replace
+
+        from compute.hub.access import read_api_keys, read_certificate
+        from compute.hub.replicas import count_machines
+        from compute.hub.server import HubSettings
+
+        if (self.tls_key and not self.tls_cert) or (self.replicas and not self.ray):
+            raise typer.BadParameter("--tls-key needs --tls-cert, and --replicas needs --ray")
+        if self.stdio and (self.url or self.api_keys or self.public or self.tls_cert):
+            raise typer.BadParameter("--stdio opens no port; leave out the options for one")
+        host, port = checked(parse_listen)(self.listen)
+        keys = read_api_keys(self.api_keys) if self.api_keys else {}
+        tls = read_certificate(self.tls_cert, self.tls_key) if self.tls_cert else None
+        settings = HubSettings(host, port, self.url, keys, self.public, tls, is_stdio=self.stdio)
+        settings.check()
+        if self.ray is None:
+            return settings
+        machines = count_machines(self.ray, require_token(self.ray, self.ray_token_file))
+        return replace(settings, replicas=self.replicas or machines)
+
+
+def serve(
+    names: Annotated[
+        list[str],
+        typer.Argument(
+            metavar="AGENT...",
+            help="An agent that your key has registered, a model folder, or a model of the chain.",
+        ),
+    ],
+    exposure: Exposure,
+    abstain_below: Annotated[
+        float, typer.Option(min=0, max=1, help="With a lower probability, decide nothing.")
+    ] = 0.6,
+    modules: Annotated[
+        list[str] | None,
+        typer.Option("--allow-module", metavar="PATH", help="Let this PyTorch module run."),
+    ] = None,
+    key: KeyOption = "default",
+    passphrase_file: PassphraseOption = None,
+) -> None:
+    """Answer questions over the OpenAI API, MCP and A2A. Stop with Ctrl-C.
+
+    A folder needs no chain, and its answers are free. An agent that is not registered signs with
+    --key, or else with a key that the hub makes for itself.
+
+    \b
+    aios agent serve intents --listen 127.0.0.1:8700
+    aios agent serve income intents --stdio
+    """
+    import trio
+
+    if not 0 <= abstain_below <= 1:
+        raise typer.BadParameter("--abstain-below must be from 0 to 1")
+    settings = exposure.settings()
+    opener = _Opener(key, passphrase_file, modules or [], not exposure.stdio)
+    agents = [opener.open(name) for name in names]
+    for agent in agents:
+        agent.threshold = abstain_below
+        fetch_base_of(agent.served.model.features)
+    log_to_stderr()
+    # The libraries of the protocols may log what a caller has sent.
+    for library in ("mcp", "httpx2"):
+        logging.getLogger(library).setLevel(logging.CRITICAL)
+    trio.run(_run, agents, settings)
+
+
+@dataclass
+class _Opener:
+    key: str
+    passphrase_file: Path | None
+    modules: list[str]
+    reads_registry: bool
+
+    def open(self, text: str) -> "HubAgent":
+        from compute.export.manifest import is_model_folder
+        from compute.hub import following
+        from compute.hub.agents import HubAgent
+
+        if (view := self._registered(text)) is not None:
+            key, modules = self._own_key, self.modules
+            return ask(lambda client: following.open_registered(client, view, key, modules))
+        if is_model_folder(text):
+            served = following.open_served_folder(Path(text), self.modules)
+            return HubAgent(following.name_after(Path(text).resolve().name), self._signer, served)
+        try:
+            return ask(partial(self._fetch, text, self._signer))
+        except Unavailable as fault:
+            fault.message = f"AGENT is no model folder here, and {fault.message}"
+            raise
+
+    async def _fetch(self, text: str, key: KeyPair, client: "Client") -> "HubAgent":
+        from compute.hub.agents import HubAgent
+        from compute.hub.following import fetch_served, name_after
+        from compute.sdk.naming import channel_in, find_source
+
+        source = await find_source(client, text, own_keys(), warn)
+        served, channel = await fetch_served(client, source, self.modules), channel_in(text)
+        record = served.manifest.record
+        name = channel or (record.name if record else name_after(text[:8]))
+        return HubAgent(name, key, served, channel=channel)
+
+    def _registered(self, text: str) -> "AgentView | None":
+        """An agent of the user's key. One that has ended does not hide a folder or a model."""
+        from compute.sdk.agents import find_owned
+        from p2p_aios.cli.shell.keyring import key_address
+
+        with suppress(Invalid):
+            owner = key_address(signing_name(self.key))
+            if self.reads_registry and "/" not in text and self._has_chain:
+                view = ask(lambda client: find_owned(client, owner, text))
+                return None if view is None or view.record.has_ended else view
+        return None
+
+    @cached_property
+    def _has_chain(self) -> bool:
+        return probe_chain() is not None
+
+    @cached_property
+    def _own_key(self) -> KeyPair:
+        return unlock(self.key, self.passphrase_file)
+
+    @cached_property
+    def _signer(self) -> KeyPair:
+        """The hub's own key holds no coins."""
+        from p2p_aios.crypto.keystore import generate_key, load_keystore, save_keystore
+
+        if self.key != "default":
+            return self._own_key
+        if (home := current().folder) is None:
+            return generate_key()
+        with suppress(Invalid):
+            save_keystore(home / "hub.pem", generate_key(), None)
+        return load_keystore(home / "hub.pem", None)
+
+
+async def _run(agents: list["HubAgent"], settings: "HubSettings") -> None:
+    import trio
+
+    from compute.hub.server import serve_hub
+    from p2p_aios.sdk import Client
+
+    session = current()
+    checked = session.read_trusted()
+    async with (
+        Client(session.rpc, session.token, checked=checked, outboxes=session.outboxes) as client,
+        trio.open_nursery() as nursery,
+    ):
+        home = session.home if any(agent.entry for agent in agents) else None
+        if settings.is_stdio:
+            await serve_hub(agents, settings, client)
+            return
+        url = await nursery.start(serve_hub, agents, settings, client, home)
+        spare_collector()
+        with trio.open_signal_receiver(*ending_signals()) as signals:
+            _announce(agents, url)
+            await anext(aiter(signals))
+        nursery.cancel_scope.cancel()
+
+
+def _announce(agents: list["HubAgent"], url: str) -> None:
+    if current().is_json:
+        emit_json({"url": url, "agents": [agent.describe() for agent in agents]})
+        return
+    for agent in agents:
+        entry, served, terms = agent.entry, agent.served, "not registered: free, and without a bond"
+        if entry is not None:
+            price, bond = map(format_amount, (entry.spec.price, entry.bond))
+            terms = f"agent {entry.number}: {price} AIOS a call, with a bond of {bond}"
+        skills = " and ".join(skill.name.lower() for skill in served.skills)
+        say(f"{agent.name} can {skills}", f"  {terms}")
+        say(f"  receipts are signed by {format_address(agent.key.address)}")
+        if served.proofs is not None:
+            say(f"  from a folder, which trusts the genesis of chain {served.manifest.chain.hex()}")
+    places = {"page": "/", "OpenAI": "/v1", "MCP": "/mcp", "A2A": f"/a2a/{agents[0].name}"}
+    say("", *(f"{name:7} {url}{path}" for name, path in places.items()))

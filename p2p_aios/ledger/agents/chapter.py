@@ -1,0 +1,113 @@
+"""The declaration of the chapter `agents`."""
+
+from typing import Final
+
+from p2p_aios.ledger import weights
+from p2p_aios.ledger.agents import deposits, disputes, records, registry
+from p2p_aios.ledger.agents.queries import QUERIES
+from p2p_aios.ledger.chapter import (
+    Chapter,
+    Rule,
+    Situation,
+    free_if,
+    in_next_block,
+    on_chain,
+    on_state,
+)
+from p2p_aios.types import agents, answers
+from p2p_aios.units import Address, Amount
+
+DISPUTE_BYTES: Final = 8192
+"""Most bytes that a dispute adds to the state with the largest committee, besides its input."""
+
+
+def _price(here: Situation, _: Address, action: answers.DisputeAnswer) -> Amount:
+    model = disputes.check_dispute(here, action, here.next_height)[1]
+    return disputes.dispute_price(here.params, model)
+
+
+AGENT_CHAPTER: Final = Chapter(
+    records.NAME,
+    version=1,
+    schema=2,
+    rules=(
+        Rule(
+            agents.RegisterAgent,
+            registry.register_agent,
+            check=on_state(registry.check_registration),
+            spends=lambda _, __, spec: spec.bond,
+            stores=lambda _, __: weights.RECORD,
+            weight=weights.always(weights.INDEX),
+        ),
+        Rule(agents.RenewAgent, registry.renew_agent, check=on_state(registry.check_renewal)),
+        Rule(agents.RetireAgent, registry.retire_agent, check=on_state(registry.check_retirement)),
+        Rule(
+            agents.WithdrawAgentBond,
+            registry.withdraw_bond,
+            check=in_next_block(registry.check_withdrawal),
+        ),
+        Rule(
+            agents.FundDeposit,
+            deposits.fund_deposit,
+            check=on_state(deposits.check_funding),
+            spends=lambda _, __, action: action.amount,
+            stores=lambda _, __: 128,
+        ),
+        Rule(agents.CloseDeposit, deposits.close_deposit, check=on_state(deposits.check_closing)),
+        Rule(
+            agents.WithdrawDeposit,
+            deposits.withdraw_deposit,
+            check=in_next_block(deposits.check_withdrawal),
+        ),
+        Rule(
+            agents.CollectVoucher,
+            deposits.collect_voucher,
+            check=on_chain(deposits.check_collection),
+            weight=weights.always(weights.RECORD),
+        ),
+        Rule(
+            answers.DisputeAnswer,
+            disputes.dispute_answer,
+            check=_price,
+            spends=_price,
+            stores=lambda _, action: DISPUTE_BYTES + len(action.input),
+            weight=weights.always(weights.INDEX + weights.LARGE_RECORD),
+        ),
+        Rule(
+            answers.SealDispute,
+            disputes.seal_dispute,
+            check=on_state(disputes.check_seal),
+            is_free=free_if(on_state(disputes.check_seal)),
+            weight=weights.always(weights.RECORD),
+        ),
+        Rule(
+            answers.ReportDispute,
+            disputes.report_dispute,
+            check=on_chain(disputes.check_report),
+            is_free=free_if(on_chain(disputes.check_report)),
+            weight=weights.always(weights.INDEX + weights.LARGE_RECORD),
+        ),
+    ),
+    events=(
+        agents.AgentRegistered,
+        agents.AgentRetired,
+        agents.AgentBondWithdrawn,
+        agents.DepositFunded,
+        agents.DepositWithdrawn,
+        agents.VoucherCollected,
+        answers.DisputeOpened,
+        answers.DisputeEnded,
+    ),
+    tables=(
+        records.AGENTS,
+        records.AGENT_NAMES,
+        records.DEPOSITS,
+        records.DISPUTES,
+        records.DISPUTED_QUESTIONS,
+        records.AGENT_INDEX,
+    ),
+    parameters=agents.AgentParameters,
+    has_defaults=True,
+    begin_block=disputes.end_overdue,
+    queries=QUERIES,
+)

@@ -1,0 +1,180 @@
+"""Disputes: the committee calculates an answer again, and a false one costs the agent its bond.
+
+The challenger gets half of the bond. So an agent that disputes itself still loses.
+"""
+
+from dataclasses import replace
+from typing import Final
+
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.crypto.keys import is_signed
+from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger.agents.records import (
+    AGENT_INDEX,
+    DISPUTED_QUESTIONS,
+    DISPUTES,
+    DISPUTES_OPEN_MAX,
+    AgentRecord,
+    Dispute,
+    DisputedQuestion,
+    index_of,
+    put_agent,
+    require_agent,
+)
+from p2p_aios.ledger.chapter import Situation
+from p2p_aios.ledger.environment import Environment
+from p2p_aios.ledger.jury import (
+    Jury,
+    answer_seal,
+    check_answering,
+    check_sealing,
+    with_answer,
+    with_seal,
+)
+from p2p_aios.ledger.learning.models import MODELS
+from p2p_aios.ledger.learning.pricing import price_of_work
+from p2p_aios.ledger.money.accounts import credit, debit
+from p2p_aios.ledger.money.supply import add
+from p2p_aios.ledger.schedule import Due, overdue, with_due, without_due
+from p2p_aios.ledger.state import State
+from p2p_aios.ledger.table import number_key
+from p2p_aios.params import Params
+from p2p_aios.types.answers import (
+    DisputeAnswer,
+    DisputeEnded,
+    DisputeId,
+    DisputeOpened,
+    DisputeStatus,
+    ReportDispute,
+    SealDispute,
+    answer_work,
+)
+from p2p_aios.types.model import is_exact
+from p2p_aios.types.model_records import ModelRecord
+from p2p_aios.units import Address, Amount, Hash, Height
+
+JURY_BLOCKS: Final = 2400
+"""How long the committee has for a dispute: twenty minutes."""
+
+
+def dispute_price(params: Params, model: ModelRecord) -> Amount:
+    return price_of_work(params, answer_work(model.model))
+
+
+def no_bond(agent: int | None) -> Invalid:
+    who = "an agent that is not registered" if agent is None else f"agent {agent}"
+    return Invalid("agent_unbonded", f"{who} has no bond to lose")
+
+
+def check_bonded(agent: AgentRecord, height: int) -> None:
+    """Raises Invalid(`agent_unbonded`)."""
+    if not agent.bond or (agent.free is not None and height > agent.free):
+        raise no_bond(agent.number)
+
+
+def check_dispute(
+    here: Situation, action: DisputeAnswer, height: int
+) -> tuple[AgentRecord, ModelRecord]:
+    """An agent is held to its registered model, whatever it has signed. One that follows a channel
+    is held to the model that it has named.
+
+    Raises Invalid: `agent_unbonded`, `unknown_agent`, `receipt_forged`, `dispute_impossible`;
+    Unavailable(`disputes_full`).
+    """
+    claim = action.claim
+    if claim.agent is None:
+        raise no_bond(None)
+    agent = require_agent(here.state, claim.agent)
+    check_bonded(agent, height)
+    is_own = is_signed(agent.spec.public_key, claim.digest(here.chain_id), action.signature)
+    if not is_own or sha256(action.input) != claim.input:
+        raise Invalid("receipt_forged", f"agent {agent.number} has not signed this receipt")
+    model = here.state.get(MODELS, number_key(agent.spec.model or claim.model or 0))
+    if model is None or not is_exact(model.model):
+        raise Invalid("dispute_impossible", "the receipt names no model that validators can repeat")
+    if len(index_of(here.state).open) == DISPUTES_OPEN_MAX:
+        raise Unavailable(
+            "disputes_full", f"validators are busy with {DISPUTES_OPEN_MAX} disputes; try again"
+        )
+    return agent, model
+
+
+def dispute_answer(env: Environment, sender: Address, action: DisputeAnswer) -> None:
+    """Raises as `check_dispute`, and Invalid(`funds_insufficient`)."""
+    state, context, id, claim = env.state, env.context, env.transaction, action.claim
+    here = Situation(state, context.params, context.chain_id)
+    agent, model = check_dispute(here, action, context.height)
+    price = dispute_price(context.params, model)
+    debit(state, sender, price)
+    add(state, "reserve", price)
+    jury = Jury(context.epoch, price)
+    dispute = Dispute(
+        id, agent.number, sender, model.number, claim.output, DisputeStatus.OPEN, jury
+    )
+    state.put(DISPUTES, id, dispute)
+    state.put(DISPUTED_QUESTIONS, id, DisputedQuestion(claim.question(action.input)))
+    put_agent(state, replace(agent, disputes=agent.disputes + 1))
+    index, due = index_of(state), Due(Height(context.height + JURY_BLOCKS), id, price)
+    state.put(AGENT_INDEX, b"", replace(index, open=with_due(index.open, due)))
+    env.events.append(DisputeOpened(id, agent.number, sender, price))
+
+
+def check_seal(state: State, sender: Address, action: SealDispute) -> Dispute:
+    """Raises Unavailable(`unknown_dispute`), and as `check_sealing`."""
+    dispute = _find(state, action.dispute)
+    check_sealing(state, dispute.jury, sender)
+    return dispute
+
+
+def seal_dispute(env: Environment, sender: Address, action: SealDispute) -> None:
+    dispute = check_seal(env.state, sender, action)
+    jury = with_seal(env, dispute.jury, sender, action.seal)
+    env.state.put(DISPUTES, dispute.id, replace(dispute, jury=jury))
+
+
+def check_report(state: State, chain_id: Hash, sender: Address, action: ReportDispute) -> Dispute:
+    """Raises Unavailable(`unknown_dispute`), and as `check_answering`."""
+    dispute = _find(state, action.dispute)
+    seal = answer_seal(chain_id, dispute.id, sender, action.finding, action.salt)
+    check_answering(state, dispute.jury, sender, seal)
+    return dispute
+
+
+def report_dispute(env: Environment, sender: Address, action: ReportDispute) -> None:
+    """A quorum after the time is over is paid, but changes nothing."""
+    before = check_report(env.state, env.context.chain_id, sender, action)
+    dispute = replace(before, jury=with_answer(env, before.jury, sender, action.finding))
+    if not dispute.is_open or dispute.jury.verdict is None:
+        env.state.put(DISPUTES, dispute.id, dispute)
+    elif action.finding.output == dispute.output:
+        _end(env, dispute, DisputeStatus.DISMISSED)
+    else:
+        _end(env, dispute, DisputeStatus.UPHELD)
+
+
+def end_overdue(env: Environment) -> None:
+    for due in overdue(index_of(env.state).open, env.context.height):
+        _end(env, env.state.require(DISPUTES, due.id), DisputeStatus.EXPIRED)
+
+
+def _find(state: State, id: DisputeId) -> Dispute:
+    dispute = state.get(DISPUTES, id)
+    if dispute is None:
+        raise Unavailable(
+            "unknown_dispute", "the dispute does not exist at this height", Trait.EARLY
+        )
+    return dispute
+
+
+def _end(env: Environment, dispute: Dispute, status: DisputeStatus) -> None:
+    state, index = env.state, index_of(env.state)
+    state.put(AGENT_INDEX, b"", replace(index, open=without_due(index.open, dispute.id)))
+    state.put(DISPUTES, dispute.id, replace(dispute, status=status))
+    agent, reward = require_agent(state, dispute.agent), Amount(0)
+    if status is DisputeStatus.UPHELD and agent.bond:
+        reward = Amount(agent.bond // 2)
+        credit(state, dispute.challenger, reward)
+        add(state, "reserve", agent.bond - reward)
+        agent = replace(agent, bond=Amount(0), lost=dispute.id)
+    put_agent(state, replace(agent, disputes=agent.disputes - 1))
+    env.events.append(DisputeEnded(dispute.id, agent.number, status, dispute.challenger, reward))

@@ -1,0 +1,67 @@
+"""The duties of a committee member when an answer is disputed: repeat it, and say what it gives."""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from typing import ClassVar, Final
+
+from p2p_aios.ledger.agents.records import DISPUTED_QUESTIONS, DISPUTES, Dispute, index_of
+from p2p_aios.ledger.learning.models import MODELS
+from p2p_aios.ledger.state import State, StateReader
+from p2p_aios.ledger.table import number_key
+from p2p_aios.node.peers.blobs import JOBS_QUARTERS
+from p2p_aios.node.work.gateway import Inputs
+from p2p_aios.node.work.jury import JuryWork
+from p2p_aios.node.work.kinds import Source, Tools
+from p2p_aios.types.answers import (
+    AnswerFinding,
+    AnswerRepeated,
+    DisputeId,
+    RepeatAnswer,
+    ReportDispute,
+    SealDispute,
+    answer_work,
+)
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX
+from p2p_aios.types.workload import update_bytes_max
+
+REPEAT_S_MAX: Final = 900.0
+"""A long chat takes minutes."""
+
+
+@dataclass(frozen=True, slots=True)
+class RepeatDuty:
+    dispute: DisputeId
+    worker: ClassVar[None] = None
+
+
+@dataclass(frozen=True, slots=True)
+class RulingDuty:
+    dispute: DisputeId
+    worker: ClassVar[None] = None
+
+
+async def _repeat(tools: Tools, id: DisputeId) -> AnswerFinding:
+    with tools.chain.state() as reader:
+        state = State(reader)
+        dispute = state.require(DISPUTES, id)
+        question = state.require(DISPUTED_QUESTIONS, id).question
+        record = state.require(MODELS, number_key(dispute.model))
+    request = RepeatAnswer(question, record.model, record.best, record.features, tools.bases)
+    for cid in request.blobs:
+        limit = update_bytes_max(record.model) if cid == record.best else DOCUMENT_BYTES_MAX
+        await tools.blobs.hold(cid, limit, JOBS_QUARTERS)
+    async with tools.slots.take(dispute.challenger, answer_work(record.model)):
+        inputs = Inputs(request.blobs, tools.blobs.fetch)
+        repeated = await tools.calculator.ask(request, AnswerRepeated, inputs, REPEAT_S_MAX)
+    return repeated.answer.finding
+
+
+def _list_open(reader: StateReader) -> Iterator[tuple[bytes, Dispute]]:
+    state = State(reader)
+    for due in index_of(state).open:
+        yield due.id, state.require(DISPUTES, due.id)
+
+
+_DISPUTES: Final = JuryWork(Source(DISPUTES, _list_open), _repeat, SealDispute, ReportDispute)
+REPEAT: Final = _DISPUTES.sealing(RepeatDuty, "repeat")
+RULE: Final = _DISPUTES.publishing(RulingDuty, "rule")

@@ -1,0 +1,186 @@
+"""What an agent signs for each answer (paper §5.5), and how a false one is disputed."""
+
+from collections.abc import Iterable
+from dataclasses import dataclass
+from enum import IntEnum
+from typing import Annotated, Final
+
+from p2p_aios.codec import schema
+from p2p_aios.codec.limits import Range, Size
+from p2p_aios.crypto.hashing import signing_digest
+from p2p_aios.types.action import Action
+from p2p_aios.types.agents import AgentNumber
+from p2p_aios.types.event import Event, Payment
+from p2p_aios.types.gateway import WorkAnswer, WorkRequest
+from p2p_aios.types.learning import METRIC_ONE, ModelName, ModelNumber, TaskId
+from p2p_aios.types.model import ModelSpec, Objective, model_documents, pretrained_of
+from p2p_aios.types.pretrained import AllowedBases
+from p2p_aios.types.workload import BYTE_WORK, TRANSFORMER_SPEED, evaluation_work, update_bytes_max
+from p2p_aios.units import Address, Amount, Cid, Hash, Height, Signature
+
+ANSWER_VERSION: Final = 1
+"""Of all that leads from an input to its output: `compute.answers`, and the arithmetic."""
+INPUT_BYTES_MAX: Final = 32 << 10
+EMBEDDED_TOKENS_MAX: Final = 512
+CHAT_TOKENS_MAX: Final = 2048
+"""Of a prompt and its answer together."""
+REASONED_FEATURES_MAX: Final = 256
+"""The reasons of a decision take one more row for each feature."""
+EncodedInput = Annotated[bytes, Size(1, INPUT_BYTES_MAX)]
+"""Canonical JSON (RFC 8785)."""
+DisputeId = Hash
+"""Id of the transaction that opened the dispute."""
+
+
+class Skill(IntEnum):
+    """What is asked of a model."""
+
+    DECIDE = 1
+    CLASSIFY = 2
+    EMBED = 3
+    CHAT = 4
+    RECOMMEND = 5
+
+
+@dataclass(frozen=True, slots=True)
+class Question:
+    """With a model, it determines the output."""
+
+    skill: Skill
+    input: EncodedInput
+    seed: Annotated[int, Range(0, 2**53 - 1)] = 0
+    threshold: Annotated[int, Range(0, METRIC_ONE)] = 0
+    """In millionths. With a lower probability, the agent abstains."""
+
+
+@dataclass(frozen=True, slots=True)
+class AnswerClaim:
+    """An agent says: these weights give this output for this input."""
+
+    version: Annotated[int, Range(ANSWER_VERSION, ANSWER_VERSION)]
+    name: ModelName
+    """Under which the agent was asked."""
+    agent: AgentNumber | None
+    """None if it is not registered. Then it has no bond."""
+    model: ModelNumber | None
+    """None if its task has left no record."""
+    task: TaskId | None
+    """None if it was imported."""
+    weights: Cid
+    features: Cid
+    skill: Skill
+    seed: Annotated[int, Range(0, 2**53 - 1)]
+    threshold: Annotated[int, Range(0, METRIC_ONE)]
+    input: Hash
+    output: Hash
+    """Both are hashes of canonical JSON."""
+    height: Height
+    """The last block at which the agent has seen that this is its model."""
+    is_ai_generated: bool
+
+    def digest(self, chain_id: Hash) -> Hash:
+        return signing_digest("answer", chain_id, schema.encode(self))
+
+    def question(self, input: bytes) -> Question:
+        return Question(self.skill, input, self.seed, self.threshold)
+
+
+@dataclass(frozen=True, slots=True)
+class DisputeAnswer(Action, tag=152, since=2):
+    """Pay the committee to calculate an answer again. The input becomes public."""
+
+    claim: AnswerClaim
+    signature: Signature
+    input: EncodedInput
+
+
+@dataclass(frozen=True, slots=True)
+class AnswerFinding:
+    """What a validator has calculated."""
+
+    output: Hash | None
+    """None if the model refuses the input."""
+
+
+@dataclass(frozen=True, slots=True)
+class SealDispute(Action, tag=153, since=2):
+    """Publish the hash of the sender's finding, but not yet the finding itself."""
+
+    dispute: DisputeId
+    seal: Hash
+    """`ledger.jury.answer_seal` of the fields of `ReportDispute`."""
+
+
+@dataclass(frozen=True, slots=True)
+class ReportDispute(Action, tag=154, since=2):
+    """Publish the sender's finding. Equal ones of more than 2/3 of the weight are the verdict."""
+
+    dispute: DisputeId
+    finding: AnswerFinding
+    salt: Hash
+
+
+class DisputeStatus(IntEnum):
+    OPEN = 1
+    UPHELD = 2
+    """The answer was false."""
+    DISMISSED = 3
+    EXPIRED = 4
+    """The validators have not agreed in time."""
+
+
+@dataclass(frozen=True, slots=True)
+class DisputeOpened(Event, tag=150, since=2):
+    dispute: DisputeId
+    agent: AgentNumber
+    challenger: Address
+    price: Amount
+    """It goes to the reserve."""
+
+    def payments(self) -> Iterable[Payment]:
+        return ((self.challenger, -self.price),)
+
+
+@dataclass(frozen=True, slots=True)
+class DisputeEnded(Event, tag=151, since=2):
+    dispute: DisputeId
+    agent: AgentNumber
+    status: DisputeStatus
+    challenger: Address
+    reward: Amount
+    """Half of the bond that the agent has lost. The other half goes to the reserve."""
+
+    def payments(self) -> Iterable[Payment]:
+        return ((self.challenger, self.reward),) if self.reward else ()
+
+
+@dataclass(frozen=True, slots=True)
+class RepeatAnswer(WorkRequest, tag=64):
+    """Calculate the finding of a dispute. Inputs: `blobs`. Answer: `AnswerRepeated`."""
+
+    question: Question
+    model: ModelSpec
+    weights: Cid
+    features: Cid | None
+    bases: AllowedBases
+
+    @property
+    def blobs(self) -> tuple[Cid, ...]:
+        named = (self.weights, self.features, *model_documents(self.model))
+        return tuple(dict.fromkeys(filter(None, named)))
+
+
+@dataclass(frozen=True, slots=True)
+class AnswerRepeated(WorkAnswer, tag=64):
+    finding: AnswerFinding
+
+
+def answer_work(model: ModelSpec) -> int:
+    """Most work of a validator for one answer, in multiplications."""
+    if (base := pretrained_of(model)) is None:
+        work = evaluation_work(model, 1 + min(model.layers[0], REASONED_FEATURES_MAX))
+    else:
+        is_chat = model.objective is Objective.CHAT
+        tokens = CHAT_TOKENS_MAX if is_chat else max(EMBEDDED_TOKENS_MAX, model.layers[0])
+        work = tokens * base.parameters // TRANSFORMER_SPEED
+    return work + BYTE_WORK * (update_bytes_max(model) + INPUT_BYTES_MAX)
