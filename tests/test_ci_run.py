@@ -17,6 +17,7 @@ STEPS = (
     "torch",
     "helia",
     "asc",
+    "mcp",
     "conda",
     "compiler",
     "programs",

@@ -112,7 +112,7 @@ class Engine:
     def step(
         self, added: Mapping[int, Question], dropped: Collection[int] = ()
     ) -> dict[int, AnswerStep]:
-        """Questions have numbers. A chat takes many steps, and all else one."""
+        """Questions have numbers, and canonical inputs. Only a chat takes several steps."""
         steps: dict[int, AnswerStep] = {}
         batches: dict[Skill, dict[int, ReadQuestion]] = defaultdict(dict)
         for number in dropped:
@@ -132,7 +132,11 @@ class Engine:
         return steps | self._advance() if self._chats else steps
 
     def answer(self, question: Question) -> AnswerStep:
-        """The last step of a single question."""
+        """The last step of a single question, whose input may be any bytes."""
+        try:
+            canonical(parse_object(question.input, "an input"))
+        except Invalid as fault:
+            return _refusal(fault)
         step = self.step({0: question}).get(0)
         while step is None or not (step.digest or step.fault):
             step = self.step({}).get(0)

@@ -5,7 +5,7 @@ import ssl
 import stat
 from collections import Counter
 from collections.abc import Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import AbstractContextManager, contextmanager, nullcontext
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Annotated, Final
@@ -80,26 +80,21 @@ class HubAccess:
         if is_cross_site(request.headers):
             raise Invalid("origin_wrong", "requests from pages of other sites are refused")
 
-    @contextmanager
-    def admitting(self, request: Request) -> Iterator[str]:
-        """The value is the name of the key, or empty.
+    def admit(self, request: Request) -> tuple[str, AbstractContextManager[None]]:
+        """The name of its key, and the call's context, which raises Unavailable(`rate_limited`).
 
-        Raises Invalid(`unauthorized`), Unavailable(`rate_limited`), and as `check_site`.
+        Raises Invalid(`unauthorized`).
         """
-        self.check_site(request)
         scheme, _, given = request.headers.get("authorization", "").partition(" ")
         # By its hash, so that the time of the search tells nothing about a key.
         known = self._keys.get(sha256(given.strip().encode("latin-1")))
         if known is not None and scheme.lower() == "bearer":
-            with known[1].spending(""):
-                yield known[0]
-        elif self._public is not None:
-            with self._public.spending(address_group(host_of(request))):
-                yield ""
-        elif self._keys:
+            return known[0], known[1].spending("")
+        if self._public is not None:
+            return "", self._public.spending(address_group(host_of(request)))
+        if self._keys:
             raise Invalid("unauthorized", "this hub needs an API key, as a bearer token")
-        else:
-            yield ""
+        return "", nullcontext()
 
 
 def read_api_keys(path: Path) -> dict[str, ApiKey]:

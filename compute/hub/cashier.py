@@ -91,11 +91,11 @@ class Cashier:
         params, sent = await self._client.params(), []
         for address, payer in list(self._payers.items()):
             known = payer.deposit
-            if payer.tab is None or (known and payer.tab.voucher.total <= known.collected):
+            if payer.tab is None or (known and _worth(known, payer.tab.voucher) <= 0):
                 continue
             action = CollectVoucher(payer.tab.voucher)
             deposit = await self._refresh(payer, address)
-            worth = min(deposit.balance, action.voucher.total - deposit.collected)
+            worth = _worth(deposit, action.voucher)
             fee = choose_terms(self._chain, params, Height(0), 0, action).fee
             if worth > fee * (1 if is_last or deposit.free is not None else FEES_COLLECTED):
                 sent.append(await self._client.send(key, action))
@@ -126,9 +126,10 @@ class Cashier:
     async def _charged(self, payer: _Payer, voucher: Voucher) -> PayerTab:
         deposit, address = payer.deposit, address_of(voucher.payer)
         is_fresh = trio.current_time() - payer.read_s < FRESH_S
-        if deposit is None or not is_fresh or _obstacle(deposit, voucher):
+        owed = max(voucher.total, payer.tab.used + self._agent.spec.price if payer.tab else 0)
+        if deposit is None or not is_fresh or _obstacle(deposit, owed):
             deposit = await self._refresh(payer, address)
-        if obstacle := _obstacle(deposit, voucher):
+        if obstacle := _obstacle(deposit, owed):
             raise self._unpaid(obstacle)
         tab = payer.tab or PayerTab(voucher, deposit.collected)
         # Vouchers of calls at the same time may overtake each other.
@@ -167,9 +168,13 @@ class Cashier:
         return Invalid("payment_required", why, required=required)
 
 
-def _obstacle(deposit: Deposit, voucher: Voucher) -> str | None:
+def _worth(deposit: Deposit, voucher: Voucher) -> int:
+    return min(deposit.balance, voucher.total - deposit.collected)
+
+
+def _obstacle(deposit: Deposit, owed: int) -> str | None:
     if deposit.free is not None:
         return "the deposit is closing; a new deposit opens it again"
-    if voucher.total > deposit.collected + deposit.balance:
+    if owed > deposit.collected + deposit.balance:
         return "the deposit is used up; see `aios agent deposit`"
     return None

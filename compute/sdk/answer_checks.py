@@ -29,6 +29,7 @@ from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.agents.queries import AgentView, GetAgent, get_agent
 from p2p_aios.ledger.fairness.report import FairnessReport
+from p2p_aios.ledger.governance.queries import GetChannel, get_channel
 from p2p_aios.ledger.learning.models import GetModel, get_model
 from p2p_aios.ledger.learning.records import TASKS
 from p2p_aios.sdk import Client, Trusted
@@ -186,6 +187,9 @@ async def _compare_agent(
                 await client.read(get_agent, GetAgent(agent.record.number), claim.height)
             ).model
         except (Invalid, Unavailable):
-            why = f"the node cannot prove that it was at height {claim.height}"
-            return [], [f"this is not the model of dao/{spec.channel} now, and {why}"]
+            name, channel = spec.channel, await client.read(get_channel, GetChannel(spec.channel))
+            why = f"this node and checkpoint cannot prove what dao/{name} had at that height"
+            if claim.model in channel.promoted:
+                return [], [f"the DAO has promoted this model, and another one since; {why}"]
+            return [f"the DAO has never promoted this model, or has taken it back; {why}"], []
     return [] if model == claim.model else [f"the agent had to answer with model {model}"], []

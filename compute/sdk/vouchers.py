@@ -74,8 +74,10 @@ class Purse:
 
     @asynccontextmanager
     async def paying(self) -> AsyncIterator[Json]:
-        """x402's `PaymentPayload` for one call. It counts as answered if the context ends well,
-        or if the caller gives up. Other programs with this purse wait until then."""
+        """x402's `PaymentPayload` for one call. It counts as answered if the context ends well.
+
+        Other programs with this purse wait until then.
+        """
         with self.path.with_suffix(".lock").open("ab") as lock:
             while not try_lock(lock.fileno(), self.path):
                 await trio.sleep(LOCK_POLL_S)
@@ -85,12 +87,8 @@ class Purse:
             signature = self.key.sign_digest(digest)
             voucher = Voucher(self.agent.number, total, self.key.public_key, signature)
             accepted = requirements_of(self.chain, self.agent)
-            try:
-                payload = schema.to_json(voucher)
-                yield {"x402Version": X402_VERSION, "accepted": accepted, "payload": payload}
-            except (trio.Cancelled, KeyboardInterrupt):
-                self._note(total)
-                raise
+            payload = schema.to_json(voucher)
+            yield {"x402Version": X402_VERSION, "accepted": accepted, "payload": payload}
             self._note(total)
 
     def find_spent(self, required: Json) -> Amount | None:

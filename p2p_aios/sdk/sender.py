@@ -14,7 +14,7 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.money.queries import AccountView
-from p2p_aios.ledger.signing import Tariff, expiry, sign_action
+from p2p_aios.ledger.signing import Tariff, expiry, lifetime, sign_action
 from p2p_aios.mempool.entrance import replacement_fee
 from p2p_aios.sdk.outbox import SENT_MAX, Outbox, Sent, outbox_file
 from p2p_aios.types.action import Action
@@ -24,7 +24,7 @@ from p2p_aios.types.views import TransactionState, TransactionStatus
 from p2p_aios.units import Address, Amount, Hash, Height
 
 FRESH_S: Final = 30
-"""How long a known height is used to calculate expiry heights."""
+"""Longest time for which a known height is used to calculate expiry heights."""
 SIGNINGS_MAX: Final = 64
 """How often an action is signed if other programs keep taking the account's next nonce."""
 RIVAL_PAUSE_S: Final = 0.1
@@ -250,7 +250,10 @@ class Sender:
         return self._nonce
 
     async def _read_height(self) -> Height:
-        if trio.current_time() > self._read_s + FRESH_S:
+        params = (await self._node.chain())[1].params
+        # With quick blocks, a transaction would otherwise be expired when it is signed.
+        fresh_s = min(FRESH_S, lifetime(params) * params.block_interval_ms / 4000)
+        if trio.current_time() > self._read_s + fresh_s:
             await self._read()
         return self._height
 

@@ -9,6 +9,8 @@ from collections.abc import Sequence
 
 from p2p_aios.crypto.keys import address_of
 from p2p_aios.ledger.execute import Execution
+from p2p_aios.types import agents
+from p2p_aios.types.answers import DisputeEnded, DisputeOpened, DisputeStatus
 from p2p_aios.types.audit import WorkerStruck
 from p2p_aios.types.cardchecks import CheckEnded, CheckOrdered
 from p2p_aios.types.compute import (
@@ -94,6 +96,9 @@ class Books:
         """What each storage provider has locked."""
         self.checks = 0
         """What the owners of datasets have locked for checks of their data cards."""
+        self.agent_bonds: dict[int, int] = {}
+        self.deposits = 0
+        """What the callers of agents have locked."""
         self.prices: dict[Hash, int] = {}
         """What the submitter burned for the running round, by task."""
 
@@ -126,11 +131,11 @@ class Books:
 
     def totals(self) -> tuple[int, ...]:
         """Accounts, escrow, bonds, pools of epochs, accrued, fees, treasury, reserve."""
-        locked = (self.bonds, self.places, self.offers, self.pledges, self.rooms)
+        locked = (self.bonds, self.places, self.offers, self.pledges, self.rooms, self.agent_bonds)
         bonds = sum(sum(each.values()) for each in locked)
         held = (
             sum(self.balances.values()),
-            sum(self.escrow.values()) + self.storage_escrow + self.checks,
+            sum(self.escrow.values()) + self.storage_escrow + self.checks + self.deposits,
             bonds,
         )
         held = (*held, sum(self.pools.values()))
@@ -179,6 +184,7 @@ class Books:
         self._enter_storage(event)
         self._enter_rows(event)
         self._enter_check(event)
+        self._enter_agent(event)
         match event:
             case Transferred(sender, recipient, amount):
                 self.balances[sender] -= amount
@@ -253,6 +259,28 @@ class Books:
             case RowsRefused(offer=offer, lost=lost):
                 self.offers[offer] -= lost
                 self.reserve += lost
+
+    def _enter_agent(self, event: Event) -> None:
+        match event:
+            case agents.AgentRegistered(agent, owner, _, bond):
+                self.balances[owner] -= bond
+                self.agent_bonds[agent] = bond
+            case agents.AgentBondWithdrawn(agent, owner):
+                self.balances[owner] += self.agent_bonds.pop(agent)
+            case agents.DepositFunded(_, payer, amount):
+                self.balances[payer] -= amount
+                self.deposits += amount
+            case agents.DepositWithdrawn(_, who, amount) | agents.VoucherCollected(
+                _, _, who, amount
+            ):
+                self.balances[who] += amount
+                self.deposits -= amount
+            case DisputeOpened(_, _, challenger, price):
+                self.balances[challenger] -= price
+                self.reserve += price
+            case DisputeEnded(_, agent, DisputeStatus.UPHELD, challenger, reward):
+                self.balances[challenger] += reward
+                self.reserve += self.agent_bonds.pop(agent, 0) - reward
 
     def _enter_check(self, event: Event) -> None:
         match event:

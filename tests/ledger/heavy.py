@@ -5,6 +5,7 @@ from dataclasses import replace
 from p2p_aios.codec import cbor
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.ledger.agents import records as served
 from p2p_aios.ledger.chapters import FIRST_EDITIONS, RULEBOOK
 from p2p_aios.ledger.compute import audits
 from p2p_aios.ledger.compute.records import (
@@ -26,6 +27,8 @@ from p2p_aios.ledger.state import State
 from p2p_aios.ledger.storage import records as stored
 from p2p_aios.ledger.storage.grants import GRANTS, PASSED_MAX, FileGrants
 from p2p_aios.types import (
+    agents,
+    answers,
     audit,
     cardchecks,
     compute,
@@ -42,6 +45,7 @@ from p2p_aios.types.fairness import FairnessTerms, SensitiveColumn
 from p2p_aios.types.genesis import GenesisAccount
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Epoch, Hash, PublicKey
+from tests.ledger.agents.entries import LISTING, collection, disputing, entry
 from tests.ledger.datasets.test_datasets import OPEN, record, register
 from tests.ledger.fairness.test_standards import FAIR, MODEL, STANDARD
 from tests.ledger.full_state import FAR, KINDS, crowd, fill
@@ -130,6 +134,7 @@ class HeavyChain:
             standards.SealAudit(sha256(b"audit %d" % number), ZERO_HASH),
             standards.ReportAudit(sha256(b"audit %d" % number), FAIR, ZERO_HASH),
             storage.OfferStorage(USERS[0], 1, Amount(1), MUCH),
+            *self._agent_actions(number),
             storage.WithdrawStorage(),
             self._cloud.order_for("another", columns=1, needed=1),
             storage.ExtendStorage(deal, 1 + number),
@@ -140,6 +145,37 @@ class HeavyChain:
             grants.PassKey(deal, (passed,)),
             grants.PassKey(deal, (passed,) * grants.GRANTS_MAX),
         ]
+
+    def _agent_actions(self, number: int) -> list[Action]:
+        sender, agent, chain = self.senders[number], 1 + number, self.world.chain_id
+        dispute = sha256(b"dispute %d" % number)
+        return [
+            entry(sender, name="another", bond=0),
+            agents.RenewAgent(agent, LISTING),
+            agents.RetireAgent(agent),
+            agents.WithdrawAgentBond(agent),
+            agents.FundDeposit(agent, MUCH),
+            agents.CloseDeposit(agent),
+            agents.WithdrawDeposit(agent),
+            collection(chain, sender, 1, agent),
+            disputing(chain, sender, agent=agent),
+            answers.SealDispute(dispute, ZERO_HASH),
+            answers.ReportDispute(dispute, answers.AnswerFinding(ZERO_HASH), ZERO_HASH),
+        ]
+
+    def _fill_agents(self, state: State, jury: Jury) -> None:
+        for number, sender in enumerate(self.senders, 1):
+            own = sender.address
+            served.put_agent(state, served.AgentRecord(number, own, entry(sender), BOND, 0, FAR))
+            deposit = served.Deposit(number, own, MUCH, 0)
+            state.put(served.DEPOSITS, served.deposit_key(number, own), deposit)
+        count = served.DISPUTES_OPEN_MAX - len(self.senders)
+        ids = sorted(sha256(b"dispute %d" % n) for n in range(count))
+        for id in ids:
+            dispute = served.Dispute(id, 1, USERS[0], 1, id, answers.DisputeStatus.OPEN, jury)
+            state.put(served.DISPUTES, id, dispute)
+        index = served.AgentIndex(len(self.senders), tuple(Due(FAR, id, BOND) for id in ids))
+        state.put(served.AGENT_INDEX, b"", index)
 
     def _register(self, owner: KeyPair) -> tuple[Hash, ...]:
         terms = replace(OPEN, users=USERS)
@@ -170,6 +206,7 @@ class HeavyChain:
             state.put(fairness.FAIRNESS_AUDITS, id, fairness.FairnessAudit(id, 9, 1, 0, True, jury))
         index = fairness.FairnessIndex(len(own), tuple(Due(FAR, id, BOND) for id in sorted(ids)))
         state.put(fairness.FAIRNESS_INDEX, b"", index)
+        self._fill_agents(state, jury)
 
     def _fill_work(self, state: State, number: int) -> None:
         sender, job = self.senders[number].address, sha256(b"job %d" % number)

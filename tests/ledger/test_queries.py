@@ -7,6 +7,7 @@ import pytest
 from p2p_aios.codec import cbor
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.agents import queries as agents
 from p2p_aios.ledger.chapters import FIRST_EDITIONS, RULEBOOK
 from p2p_aios.ledger.compute.queries import (
     GetJob,
@@ -247,6 +248,10 @@ def test_what_does_not_exist_is_refused_with_a_reason() -> None:
         governance.get_proposal: (governance.GetProposal(1), "unknown_proposal"),
         governance.list_votes: (governance.ListVotes(1), "unknown_proposal"),
         governance.get_channel: (governance.GetChannel("none"), "unknown_channel"),
+        agents.get_agent: (agents.GetAgent(1), "unknown_agent"),
+        agents.find_agent: (agents.FindAgent(ALICE.address, "none"), "unknown_agent"),
+        agents.get_deposit: (agents.GetDeposit(1, ALICE.address), "unknown_deposit"),
+        agents.get_dispute: (agents.GetDispute(none), "unknown_dispute"),
         get_oracle: (NoParameters(), "oracle_absent"),
         get_rewards: (GetRewards(Epoch(99)), "unknown_rewards"),
         get_dataset: (GetDataset(none), "unknown_dataset"),

@@ -16,6 +16,7 @@ from p2p_aios.ledger.shares.records import INFLUENCE_UNITS
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.storage.records import FAILED_BEFORE
 from p2p_aios.types.activation import AdoptChapter, Edition
+from p2p_aios.types.agents import FundDeposit
 from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.governance import DelegateVotes, Support
 from p2p_aios.types.grants import WRAPPED_BYTES, Grant, GrantFile
@@ -24,6 +25,7 @@ from p2p_aios.types.pretrained import AcceptBases, AcceptedBases
 from p2p_aios.types.proposals import CallAsDao, RetireModel
 from p2p_aios.types.registry import RetireValidator
 from p2p_aios.units import Amount, Epoch, Hash, Height
+from tests.ledger.agents.entries import disputing, entry
 from tests.ledger.compute.test_audits import finish_job
 from tests.ledger.contracts.deploying import COUNTER, Deployed
 from tests.ledger.datasets.test_checks import order as order_check
@@ -161,6 +163,8 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     governed.vote(1, Support.YES, VALIDATORS[0])
     governed.reach(1, ProposalState.READY)
     assert governed.carry_out(1) == "ok"
+    governed.last_id(ALICE, entry(ALICE, model=None, channel="loans"))
+    governed.do((BOB, FundDeposit(1, 1)), (ALICE, disputing(governed.chain_id, ALICE)))
     found |= check_records(governed)
     assert found | {INFLUENCE_UNITS.prefix} == RULEBOOK.tables.keys()
 

@@ -9,6 +9,7 @@ from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.beacon import BeaconChain, beacon_chain
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.ledger.agents.records import AGENTS, DEPOSITS
 from p2p_aios.ledger.audit import audit_supply
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.compute.records import JOBS
@@ -263,13 +264,13 @@ class World:
 
     @property
     def escrow(self) -> int:
-        """What jobs, tasks, checks and the owners of stored files have paid in advance."""
-        return self.supply.held_by(JOBS, TASKS, STORAGE_ESCROW, CHECKS)
+        """What jobs, tasks, checks, callers of agents and owners of files have paid in advance."""
+        return self.supply.held_by(JOBS, TASKS, STORAGE_ESCROW, CHECKS, DEPOSITS)
 
     @property
     def bonds(self) -> int:
-        """What workers, storage providers, rounds and offers of test rows hold."""
-        return self.supply.held_by(OFFERS, PROVIDERS, ROUNDS, ROW_OFFERS)
+        """What workers, storage providers, rounds, offers of test rows and agents hold."""
+        return self.supply.held_by(OFFERS, PROVIDERS, ROUNDS, ROW_OFFERS, AGENTS)
 
     @property
     def pledges(self) -> int:

@@ -1,5 +1,6 @@
 """Each payment once, whoever else uses the account, and whatever its nodes forget."""
 
+from dataclasses import replace
 from pathlib import Path
 from typing import Any
 
@@ -11,13 +12,13 @@ from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.sdk import Client, sender, sign_action, transactions
 from p2p_aios.sdk.outbox import Outbox
 from p2p_aios.sdk.transport import Transport
-from p2p_aios.solo.chain import Solo
+from p2p_aios.solo.chain import Solo, open_solo
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.types.views import TransactionState
 from p2p_aios.units import AIOS, Amount, Height
 from tests.rpc.serving import serving
-from tests.rpc.world import ALICE, BOB, GENESIS
+from tests.rpc.world import ALICE, BOB, GENESIS, VALIDATOR, make_blocks
 
 GIFT = Transfer(BOB.address, Amount(AIOS))
 
@@ -49,6 +50,20 @@ async def test_another_programs_transaction_is_left_alone() -> None:
         await served.backend.submit(foreign(served.backend, 3).raw)
         assert len(await client.sender(ALICE).send_all([GIFT, GIFT])) == 2
         assert sorted(waiting(served.backend)) == list(range(6))
+
+
+async def test_a_known_height_is_not_used_for_longer_than_quick_blocks_allow() -> None:
+    params = replace(GENESIS.params, block_interval_ms=1, transaction_lifetime_blocks=8)
+    async with (
+        open_solo(replace(GENESIS, params=params), VALIDATOR) as solo,
+        serving(backend=solo) as served,
+        Client(served.url) as client,
+    ):
+        for _ in range(2):
+            await client.send(ALICE, GIFT)
+            await make_blocks(solo, 10)
+            await trio.sleep(0.01)
+        assert (await client.account(ALICE.address)).nonce == 2
 
 
 async def test_many_programs_send_from_one_account_at_once() -> None:

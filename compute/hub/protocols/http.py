@@ -2,6 +2,7 @@
 
 import json
 from collections.abc import Awaitable, Callable
+from contextlib import nullcontext
 from dataclasses import dataclass
 from typing import Any, Final
 
@@ -122,12 +123,11 @@ class HubEndpoint:
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
         call, key = HubCall(Request(scope, receive), send), ""
         try:
-            if self.is_open:
-                self.hub.access.check_site(call.request)
+            access = self.hub.access
+            access.check_site(call.request)
+            key, limits = ("", nullcontext()) if self.is_open else access.admit(call.request)
+            with limits:
                 answer = await self.handle(self.hub, call)
-            else:
-                with self.hub.access.admitting(call.request) as key:
-                    answer = await self.handle(self.hub, call)
             if answer is not None or call.is_streaming:
                 await call.finish(b"" if answer is None else dump(answer))
         except (Invalid, Unavailable) as fault:
