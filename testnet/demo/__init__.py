@@ -4,4 +4,5 @@ Read `story` first. Its steps are `network`, `training` with `submission`, and `
 `central`. `progress` follows the chain, `view` shows it, and `figures` has the result.
 
 `data_story` is the demo with `--data`. Its `owner` runs `aios` commands through `programs`.
+`full_story` is the one with `--full`. Its last part is `answering`, with a hub from `servers`.
 """

@@ -26,7 +26,7 @@ from p2p_aios.pump.source import require_libraries
 from p2p_aios.sdk import Client
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS, Address, Amount
-from testnet.demo.figures import verdict
+from testnet.demo.figures import tell_end
 from testnet.demo.network import DemoPlace, open_folder, open_network, tell_kept, tell_start
 from testnet.demo.owner import LABEL, DataOwner, StoredDataset, use_of
 from testnet.demo.programs import run_aios
@@ -206,11 +206,8 @@ async def run_data_demo(
     figures = story.figures
     figures.verified = not figures.problems
     figures.total_s = round(trio.current_time() - begun_s, 1)
-    for problem in figures.problems:
-        console.print(verdict(False, problem))
-    if figures.verified:
-        console.print(verdict(True, "each step from the model to the data was confirmed"))
-    console.print(f"{figures.total_s:.0f} s in all", highlight=False)
+    good = "each step from the model to the data was confirmed"
+    tell_end(console, figures.problems, good, figures.total_s)
     if place.is_kept:
         tell_kept(console, layout, plan)
     return figures

@@ -1,6 +1,6 @@
 """The result of the demo, for programs and for people."""
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import asdict, dataclass
 from statistics import fmean
 from typing import Any
@@ -152,6 +152,15 @@ def tell(
     console.print(Panel(table, title="result", border_style="red" if problems else "green"))
     for problem in problems:
         console.print(verdict(False, problem))
+
+
+def tell_end(console: Console, problems: Sequence[str], good: str, total_s: float) -> None:
+    """Print the problems of a story, or else what it has shown."""
+    for problem in problems:
+        console.print(verdict(False, problem))
+    if not problems:
+        console.print(verdict(True, good))
+    console.print(f"{total_s:.0f} s in all", highlight=False)
 
 
 def _phase_blocks(progress: Progress) -> dict[str, float]:

@@ -1,7 +1,7 @@
 """The owner of the data in `aios testnet demo --data`, who works with `aios` like everybody.
 
 She has a table of handwritten digits in SQLite, and wants others to train with it: each contributor
-with a third of the rows.
+with a third of the rows. In `--full`, the owner has CSV files of a census instead.
 """
 
 import shutil
@@ -97,14 +97,14 @@ class DataOwner:
         return [str(each["object"]) for each in stored]
 
     async def register(
-        self, url: str, folders: Sequence[Path], objects: Sequence[str]
+        self, url: str, folders: Sequence[Path], objects: Sequence[str], label: str = LABEL
     ) -> list[DatasetId]:
         """Record datasets on the chain, with their terms of use."""
         terms = [word for term in TERMS for word in ("--use", term)]
         sent = await self.run(
             url,
             *(
-                ("data", "register", folder, "--label", LABEL, "--object", object, *terms)
+                ("data", "register", folder, "--label", label, "--object", object, *terms)
                 for folder, object in zip(folders, objects, strict=True)
             ),
         )

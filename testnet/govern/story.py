@@ -6,8 +6,9 @@ vote, the timelock ends, and it is promoted. Another proposal then rolls it back
 """
 
 import webbrowser
-from collections.abc import Sequence
+from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -35,7 +36,7 @@ from p2p_aios.types.proposals import (
 )
 from p2p_aios.units import FIXED_ONE
 from testnet.data.census import LABEL, Census, invent_census, load_adult
-from testnet.demo.figures import verdict
+from testnet.demo.figures import tell_end
 from testnet.demo.network import DemoPlace, open_folder, open_network, tell_kept
 from testnet.folder.layout import Layout, Plan
 from testnet.health.inspection import compare_nodes
@@ -80,11 +81,24 @@ class GovernStory:
     ) -> None:
         self.layout, self.plan, self.client = layout, plan, client
         self.console, self.figures = console, figures
+        plain = partial(console.print, highlight=False, markup=False, soft_wrap=True)
+        self.say: Callable[[str], None] = plain
         self.alice = load_keystore(layout.wallet("alice"), None)
         folders = (layout.node(node.name) for node in plan.nodes)
         self.validators = [load_keystore(folder / "validator.pem", None) for folder in folders]
 
     async def play(self, standard: StandardDraft, trainings: Sequence[PreparedTraining]) -> None:
+        number, (plain, fair) = await self.set_gate(standard), trainings
+        await self.be_refused(await self.train(plain, number))
+        model = await self.train(fair, number)
+        await self.decide("Promote the fair model", PromoteModel(CHANNEL, model))
+        await self.decide("Roll it back", RollBackModel(CHANNEL))
+        if self.figures.promoted != [None, model, None]:
+            self.figures.problems.append("the channel has not followed the proposals")
+        self.figures.problems += await compare_nodes(self.plan.nodes)
+
+    async def set_gate(self, standard: StandardDraft) -> int:
+        """Returns the number of the standard."""
         await self.client.send_and_wait(self.validators[0], DelegateVotes(self.alice.address))
         self.tell("aios gov delegate", "a validator lets Alice vote with its influence")
         published = await fairness.publish_standard(self.client, self.alice, standard)
@@ -92,17 +106,10 @@ class GovernStory:
         self.tell("aios fairness publish", f"{spec.row_count:,} audit rows that no task will see")
         gate = SetGate(CHANNEL, PromotionGate(published.number, spec.limits))
         await self.decide(f"Models for {CHANNEL} need {describe_limits(spec.limits)}", gate)
-        plain, fair = trainings
-        await self.be_refused(await self.train(plain, published.number))
-        model = await self.train(fair, published.number)
-        await self.decide("Promote the fair model", PromoteModel(CHANNEL, model))
-        await self.decide("Roll it back", RollBackModel(CHANNEL))
-        if self.figures.promoted != [None, model, None]:
-            self.figures.problems.append("the channel has not followed the proposals")
-        self.figures.problems += await compare_nodes(self.plan.nodes)
+        return published.number
 
     def tell(self, command: str, text: str) -> None:
-        self.console.print(f"{command:<22} {text}", highlight=False, markup=False, soft_wrap=True)
+        self.say(f"{command:<22} {text}")
 
     async def train(self, prepared: PreparedTraining, standard: int) -> int:
         """Returns the number of the model, after its audit."""
@@ -111,7 +118,7 @@ class GovernStory:
         def tell_round(news: TrainingNews) -> None:
             self.tell("", news.text)
 
-        self.console.print()
+        self.say("")
         self.tell("aios learn submit", f"the model `{name}`; mitigation: {mitigation}")
         run = TrainingRun(prepared, self.layout, self.plan, self.client, tell_round)
         await run.train()
@@ -144,7 +151,7 @@ class GovernStory:
     async def decide(self, title: str, change: ProposedChange) -> None:
         """Alice and the second validator vote yes, and the third one no."""
         client, alice = self.client, self.alice
-        self.console.print()
+        self.say("")
         number = (await governance.submit_proposal(client, alice, title, [change])).proposal.number
         self.tell("aios gov propose", f"proposal {number}: {title}")
         await wait_for_state(client, number, ProposalState.ACTIVE, WAIT_S_MAX)
@@ -175,9 +182,7 @@ async def run_govern_demo(
     figures = GovernFigures("invented" if adult is None else "adult")
     if adult is None:
         console.print("the census is invented; `--census FOLDER` takes the real Adult census")
-    standard = fairness.draft_standard(
-        "census", census.unseen, LABEL, [GROUP], on_warning=lambda _: None
-    )
+    standard = draft_census_standard(census)
     trainings = [_prepare(census, rounds, name) for name in MITIGATIONS]
     console.print(f"starting {VALIDATORS} validators, and {CONTRIBUTORS} contributors")
     with open_folder(place.root, place.is_kept, console) as layout:
@@ -191,14 +196,17 @@ async def run_govern_demo(
             await GovernStory(layout, plan, client, console, figures).play(standard, trainings)
     figures.total_s = round(trio.current_time() - begun_s, 1)
     console.print()
-    for problem in figures.problems:
-        console.print(verdict(False, problem))
-    if not figures.problems:
-        console.print(verdict(True, "one model was refused, and one was promoted and rolled back"))
-    console.print(f"{figures.total_s:.0f} s in all", highlight=False)
+    good = "one model was refused, and one was promoted and rolled back"
+    tell_end(console, figures.problems, good, figures.total_s)
     if place.is_kept:
         tell_kept(console, layout, plan)
     return figures
+
+
+def draft_census_standard(census: Census) -> StandardDraft:
+    return fairness.draft_standard(
+        "census", census.unseen, LABEL, [GROUP], on_warning=lambda _: None
+    )
 
 
 def _prepare(census: Census, rounds: int, name: str) -> PreparedTraining:

@@ -96,6 +96,24 @@ def test_the_dao_refuses_one_model_and_promotes_and_rolls_back_another(
     assert find_processes(read_plan(layout_at(root)).id) == ()
 
 
+def test_the_whole_whitepaper_leads_from_tables_to_a_verified_answer(tmp_path: Path) -> None:
+    root = tmp_path / "net"
+    command = [*AIOS, "testnet", "demo", "--full", "--dir", str(root), "--json"]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=500)
+    assert done.returncode == 0, done.stderr
+    figures = json.loads(done.stdout.splitlines()[-1])
+    assert (figures["verified"], figures["problems"]) == (True, [])
+    assert (figures["rows"], figures["rounds"], figures["promoted"]) == (12_800, 2, 1)
+    assert figures["accuracy"] > 0.8
+    assert figures["parity_difference"] < 0.1
+    *honest, hostile, owner = figures["pash"].values()
+    assert min(*honest, owner) > hostile
+    receipt = figures["receipt"]
+    assert (receipt["claim"]["agent"], receipt["output"]["decision"]) == (1, ">50K")
+    assert all(f"dataset census-{part}" in done.stderr for part in (1, 2, 3, 4))
+    assert find_processes(read_plan(layout_at(root)).id) == ()
+
+
 def test_an_interrupted_demo_leaves_nothing(tmp_path: Path) -> None:
     root = tmp_path / "net"
     command = [*AIOS, "testnet", "demo", "--dir", str(root)]

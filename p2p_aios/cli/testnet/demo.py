@@ -18,7 +18,9 @@ EXIT_SHORT: Final = 1
 
 @dataclass(frozen=True, slots=True)
 class DemoFlags:
-    rounds: Annotated[int, typer.Option(min=1, help="Training rounds.")] = 6
+    rounds: Annotated[
+        int | None, typer.Option(min=1, help="Training rounds. Default: 6, or 2 with --full.")
+    ] = None
     nodes: Annotated[int, typer.Option(min=1, help="Validators.")] = 4
     workers: Annotated[int, typer.Option(min=1, help="Contributors.")] = 4
     hostile: Annotated[
@@ -51,6 +53,12 @@ class DemoFlags:
         bool,
         typer.Option("--govern", help="Let the DAO refuse one model, and promote a fairer one."),
     ] = False
+    is_full: Annotated[
+        bool,
+        typer.Option(
+            "--full", help="Show the whole whitepaper: from a table to the receipt of an answer."
+        ),
+    ] = False
     census: Annotated[
         Path | None,
         typer.Option(metavar="FOLDER", help="For --govern: has adult.data and adult.test."),
@@ -71,6 +79,7 @@ def demo(
     aios testnet demo --rounds 20 --json
     aios testnet demo --workers 10 --hostile 2
     aios testnet demo --open
+    aios testnet demo --full
     aios testnet demo --data
     aios testnet demo --govern --census adult
     aios testnet demo --keep && aios testnet status
@@ -82,9 +91,15 @@ def demo(
 
     _check(flags)
     is_json = as_json or current().is_json
-    console, rounds, preset = TextConsole(stderr=is_json), flags.rounds, flags.preset
+    console, preset = TextConsole(stderr=is_json), flags.preset
+    rounds = flags.rounds or (2 if flags.is_full else 6)
     place = DemoPlace(flags.root, flags.keep or flags.is_opened, flags.is_opened)
-    if flags.is_governed:
+    if flags.is_full:
+        from testnet.demo.full_story import run_full_demo
+
+        figures = asdict(trio.run(run_full_demo, rounds, place, console))
+        problems = figures["problems"]
+    elif flags.is_governed:
         from testnet.govern.story import run_govern_demo
 
         figures = asdict(trio.run(run_govern_demo, flags.census, rounds, place, console))
@@ -114,6 +129,11 @@ def _check(flags: DemoFlags) -> None:
         raise typer.BadParameter("--data does not go with --nodes, --workers and --hostile")
     if flags.is_governed and (is_sized or flags.has_data or flags.preset != "fast"):
         why = "--govern does not go with --nodes, --workers, --hostile, --preset and --data"
+        raise typer.BadParameter(why)
+    if flags.is_full and (
+        is_sized or flags.has_data or flags.is_governed or flags.preset != "fast"
+    ):
+        why = "--full does not go with --nodes, --workers, --hostile, --preset, --data and --govern"
         raise typer.BadParameter(why)
     if flags.census is not None and not flags.is_governed:
         raise typer.BadParameter("--census needs --govern")
