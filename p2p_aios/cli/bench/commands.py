@@ -86,6 +86,9 @@ BENCHES: Final = {
     "aggregate": Bench(
         "learning.aggregate", "time to combine 100 updates with a million parameters, for each rule"
     ),
+    "hub": Bench(
+        "hub.answers", "answers of agents with receipts, and a hub under overload", "seconds"
+    ),
     "scan": Bench("data.scan", "reading the files of Bitcoin Core, to find dormant bitcoin"),
     "pump": Bench(
         "data.pump",
@@ -214,6 +217,23 @@ def _transformer(
     run_bench("transformer", is_json, data=data, encoder=encoder, decoder=decoder)
 
 
+def _hub(
+    seconds: Annotated[float | None, typer.Option(help="Length of each load.", min=1)] = None,
+    chat: Annotated[
+        Path | None, typer.Option(metavar="FOLDER", help="Also chat with this fine-tuned model.")
+    ] = None,
+    recommend: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FOLDER",
+            help="Also train a recommendation: has train.csv and test.csv with `user` and `item`.",
+        ),
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    run_bench("hub", as_json or current().is_json, seconds=seconds, chat=chat, recommend=recommend)
+
+
 def _command_of(name: str) -> Callable[..., None]:
     """Create the command of a benchmark, with its options."""
 
@@ -283,4 +303,4 @@ def _command_of(name: str) -> Callable[..., None]:
 app.command()(bucketing)
 for _name, _bench in BENCHES.items():
     _help = f"{_bench.measures[0].upper()}{_bench.measures[1:]}."
-    app.command(_name, help=_help)(_command_of(_name))
+    app.command(_name, help=_help)(_hub if _name == "hub" else _command_of(_name))
