@@ -55,12 +55,12 @@ def tallies_of(number: int) -> tuple[GroupTally, ...]:
     return tuple(tally(*counts) for counts in (*towns, (40, 20, 20, 15), *ages, (0, 0, 0, 0)))
 
 
-async def train_fairly(solo: Solo, rounds: int) -> Hash:
+async def train_fairly(solo: Solo, rounds: int, **terms: object) -> Hash:
     """FAIR_TASK, of which WORKER trains so many rounds. Each is better than the one before."""
     kinds, bond = (JobKind.TRAIN, JobKind.EVALUATE), solo.chain.params.worker_bond_min
     offer = RegisterWorker(solo.key.address, 2, kinds, bond, (ALICE.address,))
     await solo.act((WORKER, replace(offer, protection=NO_PROTECTION)))
-    (task,) = await solo.act((ALICE, FAIR_TASK))
+    (task,) = await solo.act((ALICE, replace(FAIR_TASK, **terms)))
     for number in range(rounds):
         score = Score((50 - number) << 24, 90, 100)
         result = RoundResult(cid_of(b"model %d" % number), score, (7,), 7, (Reason.EARNED,))

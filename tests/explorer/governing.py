@@ -62,14 +62,14 @@ def proposing(
     return SubmitProposal(title, description, changes, GAS // 10, ())
 
 
-async def _await(solo: Solo, number: int, state: ProposalState) -> None:
+async def await_state(solo: Solo, number: int, state: ProposalState) -> None:
     while (reached := (await solo.read(get_proposal, GetProposal(number))).state) is not state:
         assert reached in (ProposalState.PENDING, ProposalState.ACTIVE, ProposalState.QUEUED)
         await solo.finalize()
 
 
 async def _vote(solo: Solo, *numbers: int) -> None:
-    await _await(solo, numbers[0], ProposalState.ACTIVE)
+    await await_state(solo, numbers[0], ProposalState.ACTIVE)
     await solo.act(*((ALICE, CastVote(number, Support.YES)) for number in numbers))
 
 
@@ -111,18 +111,18 @@ async def govern(solo: Solo) -> Governed:
     preloads = (await solo.read(try_proposal, TryChanges(first.changes))).preloads
     (submitted,) = await solo.act((ALICE, replace(first, gas=GAS, preloads=preloads)))
     await solo.act((ALICE, proposing(GRANT)), (ALICE, proposing(GRANT)))
-    await _await(solo, 1, ProposalState.ACTIVE)
+    await await_state(solo, 1, ProposalState.ACTIVE)
     await solo.act((WORKER, CastVote(1, Support.ABSTAIN)))
     (voted,) = await solo.act((ALICE, CastVote(1, Support.YES, RUDE)))
     await _vote(solo, 2)
-    await _await(solo, 1, ProposalState.READY)
+    await await_state(solo, 1, ProposalState.READY)
     (executed,) = await solo.act((ALICE, ExecuteProposal(1, GAS, preloads)))
     await make_blocks(solo, GENESIS.params.epoch_blocks - 10)
 
     prices = [proposals.SetParameter("work_price", price) for price in (5_000, 6_000, 6_000)]
     await solo.act(*((ALICE, proposing(each)) for each in prices))
     await _vote(solo, 4, 5)
-    await _await(solo, 4, ProposalState.READY)
+    await await_state(solo, 4, ProposalState.READY)
     await solo.act((ALICE, ExecuteProposal(4, GAS, ())))
     await solo.act((ALICE, proposing(proposals.RollBackModel("income"))), (ALICE, proposing(GRANT)))
     await solo.act((ALICE, CancelProposal(8)))

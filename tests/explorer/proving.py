@@ -12,7 +12,9 @@ from testnet.lab.browser import Browser, find_chromium, open_browser
 from tests.rpc.serving import serving
 
 CHROMIUM = find_chromium()
-VIEWS = b"".join(read_files()[f"proof/{name}.js"].content for name in ("views", "governance"))
+VIEWS = b"".join(
+    read_files()[f"proof/{name}.js"].content for name in ("views", "governance", "agents")
+)
 PROVEN = frozenset(re.findall(r'^  "(\w+\.\w+)":', VIEWS.decode(), re.M))
 """Reads of the state that the page calculates again. It marks all others as reported."""
 LOAD = """(async () => {

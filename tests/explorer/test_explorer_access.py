@@ -72,8 +72,17 @@ async def ask(browser: Browser, script: str) -> Any:
     return json.loads(await browser.run(script))
 
 
-async def test_every_page_is_accessible(tmp_path: Path) -> None:
+async def check_access(browser: Browser, width: int) -> None:
     """axe-core finds nothing; on a phone nothing is cut off, and a finger hits what it wants."""
+    where = await browser.run("location.hash"), width
+    assert await ask(browser, AXE) == [], where
+    assert await ask(browser, CUT_OFF) == [], where
+    assert await browser.run("document.documentElement.scrollWidth") <= width, where
+    if width <= PHONE:
+        assert await ask(browser, LOW) == [], where
+
+
+async def test_every_page_is_accessible(tmp_path: Path) -> None:
     async with living(tmp_path) as (browser, pages):
         await browser.run(AXE_SCRIPT.read_text())
         await browser.run("void document.body.append(document.createElement('button'))")
@@ -83,11 +92,7 @@ async def test_every_page_is_accessible(tmp_path: Path) -> None:
             await browser.show(width, theme=theme)
             for path in pages:
                 await visit(browser, path)
-                assert await ask(browser, AXE) == [], (path, width, theme)
-                assert await ask(browser, CUT_OFF) == [], (path, width)
-                assert await browser.run("document.documentElement.scrollWidth") <= width, path
-                if width <= PHONE:
-                    assert await ask(browser, LOW) == [], path
+                await check_access(browser, width)
 
 
 async def test_a_keyboard_is_enough(tmp_path: Path) -> None:

@@ -6,7 +6,7 @@ from dataclasses import replace
 import pytest
 import trio
 
-from compute.features.document import encode_features, format_features
+from compute.features.document import AnswerLabel, TokenFeature, encode_features, format_features
 from compute.features.fit import fit_features
 from compute.sdk.models import export_model
 from p2p_aios.codec.cid import format_cid
@@ -16,6 +16,7 @@ from p2p_aios.sdk import Client
 from p2p_aios.types.learning import CancelTask, DeclineSeat, NamedContributor, SeatRefusal
 from p2p_aios.types.model import ModelKind, ModelSpec, Objective
 from p2p_aios.types.model_records import ImportModel
+from p2p_aios.types.pretrained import PretrainedBase
 from tests.compute.export.training import PLAN, TRAIN, register_worker, train_on_chain
 from tests.compute.features.samples import DOCUMENT
 from tests.compute.features.shopping import GROCERIES
@@ -36,6 +37,8 @@ MODEL_READS = [
     ("model.find", {"owner": format_address(ALICE.address), "name": "plans", "version": 1}),
 ]
 WORDS = "<img src=x> no column 'age'"
+TOKENS = TokenFeature("chat", PretrainedBase(f"a/b@{'0' * 40}", bytes(32), 2**33), 128, True)
+CHATS = replace(DOCUMENT, label=AnswerLabel("chat"), features=(TOKENS,))
 
 
 async def make_models(solo):
@@ -102,7 +105,8 @@ async def test_models_are_shown_found_and_downloaded(tmp_path):
                     await trio.sleep(0.05)
             assert (tmp_path / name).read_bytes() == (tmp_path / "model" / name).read_bytes()
 
-        for document in (replace(DOCUMENT, fairness=replace(TERMS, positive="yes")), GROCERIES):
+        grouped = replace(DOCUMENT, fairness=replace(TERMS, positive="yes"))
+        for document in (grouped, GROCERIES, CHATS):
             cid = format_cid(served.backend.blobs.put(encode_features(document)))
             make = f"{MAKER}.then((maker) => maker.makeFeatures('{cid}'))"
             assert bytes(await browser.run(f"{make}.then(Array.from)")) == format_features(document)

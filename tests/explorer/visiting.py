@@ -16,6 +16,7 @@ from p2p_aios.types.money import Transfer
 from p2p_aios.types.standards import FairnessFinding
 from p2p_aios.units import AIOS, Amount, format_amount
 from testnet.lab.browser import Browser, find_chromium, open_browser
+from tests.explorer.answering import AGENT, slash
 from tests.explorer.auditing import STANDARD, audit, tallies_of, train_fairly
 from tests.explorer.deploying import deploy_token
 from tests.explorer.governing import GRANT, proposing
@@ -56,6 +57,8 @@ async def make_life(solo: Solo) -> dict[str, str]:
     await audit(solo, 1, 1, FairnessFinding(tallies_of(0)))
     token, _, _ = await deploy_token(solo)
     await solo.act((solo.key, proposing(GRANT, description="For the audit rows.")))
+    await solo.act((WORKER, AGENT))
+    dispute = await slash(solo, 1)
     height = await solo.height()
     account = await solo.read(get_account, GetAccount(ALICE.address))
     assert account is not None
@@ -71,6 +74,10 @@ async def make_life(solo: Solo) -> dict[str, str]:
         "models": "Models",
         "model/1": f"task-{task.hex()[:8]}@1",
         "model/2": "digits@1",
+        "agents": "Agents",
+        "agent/1": AGENT.name,
+        f"dispute/{dispute.hex()}": "An answer of agent 1",
+        "receipt": "Check a receipt",
         "standards": "Fairness standards",
         "standard/1": "census",
         "verdict/1/1": "Model 1 under standard 1",

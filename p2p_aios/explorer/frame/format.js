@@ -23,6 +23,8 @@ export function short(id) {
   return id.length <= head + 7 ? id : `${id.slice(0, head)}…${id.slice(-4)}`;
 }
 
+export const textOfHex = (hex) => new TextDecoder().decode(Uint8Array.from(hex.match(/../g) ?? [], (each) => parseInt(each, 16)));
+
 export function duration(ms) {
   if (ms < 1_000) return `${Math.round(ms)} ms`;
   if (ms < 10_000) return `${(ms / 1_000).toFixed(1)} s`;
@@ -75,6 +77,6 @@ export const leaves = (number) => bytes(1_024 * number);
 
 /** "burn_debt" and "RoundOpened" as people write them. */
 export function words(name) {
-  const spaced = name.replaceAll("_", " ").replace(/(?<=[a-z])(?=[A-Z])/g, " ").toLowerCase().replace(/\bdao\b/, "DAO");
+  const spaced = name.replaceAll("_", " ").replace(/(?<=[a-z])(?=[A-Z])/g, " ").toLowerCase().replace(/\b(dao|ai)\b/, (word) => word.toUpperCase());
   return spaced.charAt(0).toUpperCase() + spaced.slice(1);
 }

@@ -12,6 +12,8 @@ const until = ({ deadline }) => `Until block ${deadline}`;
 const proposal = (event) => `Proposal ${event.proposal}`;
 const channel = (event) => `dao/${event.channel}`;
 const moved = (event) => `${channel(event)} has ${event.after === null ? "no model" : `model ${event.after}`}`;
+const agent = (event) => `Agent ${event.agent}`;
+const paidFor = (event) => `${agent(event)}: ${coins(event.amount)}`;
 const gas = ({ gas_used: used }) => `${count(used)} gas`;
 
 /** Why a contract has failed: `CAUSES` in `types/contracts.py`. */
@@ -106,6 +108,16 @@ const HAPPENINGS = {
   ModelRetired: ["The DAO has retired a model", (event) => `Model ${event.model}, from ${channel(event)}`],
   TaskStopped: ["The DAO has cancelled a learning task"],
   DaoCalled: ["The DAO has called a contract", ({ call }) => call.method],
+  AgentRegistered: ["An agent was registered", (event) => `${agent(event)}, ${event.name}, with a bond of ${coins(event.bond)}`],
+  AgentRetired: ["An agent has retired", (event) => `${agent(event)}; disputes are possible until block ${event.free}`],
+  AgentBondWithdrawn: ["The bond of an agent was taken back", (event) => `${agent(event)}: ${returned(event)}`],
+  DepositFunded: ["Coins were locked for the calls of an agent", paidFor],
+  DepositWithdrawn: ["The rest of a deposit came back", paidFor],
+  VoucherCollected: ["An agent was paid for its calls", paidFor],
+  DisputeOpened: ["Validators repeat an answer of an agent", (event) => `${agent(event)}, for ${coins(event.price)}`],
+  DisputeEnded: ["The dispute of an answer has ended", (event) => (
+    `${agent(event)}: ${event.status}${event.reward === "0" ? "" : `, and the challenger gets ${coins(event.reward)}`}`
+  )],
   DatasetRegistered: ["A dataset was registered"],
   CheckOrdered: ["A check of a data card was ordered", ({ surcharge, deposit }) => `For ${coins(surcharge)}, deposit ${coins(deposit)}`],
   CheckersDrawn: ["Validators were drawn to check a data card"],

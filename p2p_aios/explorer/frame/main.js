@@ -8,6 +8,7 @@ import { go, to, usePath } from "./router.js";
 import { html, render, useEffect, useRef, useState } from "./view.js";
 
 import { AccountPage } from "../pages/account.js";
+import { AgentPage, AgentsPage, DisputePage } from "../pages/agents/agents.js";
 import { BlockPage } from "../pages/block.js";
 import { BlocksPage } from "../pages/blocks.js";
 import { ChecksPage } from "../pages/checks.js";
@@ -25,6 +26,7 @@ import { OverviewPage } from "../pages/overview.js";
 import { ProposalPage } from "../pages/dao/proposal.js";
 import { ProviderPage } from "../pages/data/provider.js";
 import { ReadPage, ReadsPage } from "../pages/reads.js";
+import { ReceiptPage } from "../pages/agents/receipt.js";
 import { RoundPage } from "../pages/learning/round.js";
 import { RulesPage } from "../pages/rules.js";
 import { SearchPage } from "../pages/search.js";
@@ -50,6 +52,10 @@ const PAGES = {
   round: [RoundPage, "learning"],
   models: [ModelsPage, "models"],
   model: [ModelPage, "models"],
+  agents: [AgentsPage, "agents"],
+  agent: [AgentPage, "agents"],
+  dispute: [DisputePage, "agents"],
+  receipt: [ReceiptPage, "agents"],
   standards: [StandardsPage, "standards"],
   standard: [StandardPage, "standards"],
   verdict: [VerdictPage, "standards"],
@@ -75,7 +81,7 @@ const PAGES = {
   search: [SearchPage, ""],
 };
 const NAVIGATION = [
-  ["overview", "Overview"], ["blocks", "Blocks"], ["learning", "Learning"], ["models", "Models"],
+  ["overview", "Overview"], ["blocks", "Blocks"], ["learning", "Learning"], ["models", "Models"], ["agents", "Agents"],
   ["standards", "Fairness"], ["contracts", "Contracts"], ["dao", "DAO"], ["work", "Jobs and workers"],
   ["data", "Data"], ["storage", "Storage"], ["validators", "Validators"], ["epoch", "Epochs"],
   ["supply", "Supply"], ["rules", "Rules"], ["node", "This node"], ["reads", "All reads"],
@@ -164,7 +170,7 @@ function Top() {
     <section class="top" aria-label="Search and connection">
       <form role="search" onSubmit=${search}>
         <input name="text" type="search" autocomplete="off" spellcheck=${false} maxlength="200"
-          aria-label="Search" placeholder="Height, hash, address, id or model" />
+          aria-label="Search" placeholder="Height, hash, address, id, model or agent" />
       </form>
       <${Live} />
       <${Theme} />

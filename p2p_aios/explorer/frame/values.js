@@ -2,7 +2,7 @@
 
 import { CallData } from "./call_data.js";
 import { parameterText, powerText } from "./dao.js";
-import { allMillionths, bytes, count, duration, words } from "./format.js";
+import { allMillionths, bytes, count, duration, textOfHex, words } from "./format.js";
 import { CAUSES, detail, happening } from "./happenings.js";
 import { Amount, Height, Id, Moment, Plain, Quote } from "./parts.js";
 import { to } from "./router.js";
@@ -16,18 +16,19 @@ const PAGES = {
   block: "block", parent: "block", hash: "block", transaction: "transaction",
   transaction_ids: "transaction", replaced_by: "transaction", task: "task", job: "job", deal: "file",
   dataset: "dataset", datasets: "dataset", sources: "dataset", previous: "dataset", audit: "transaction",
+  dispute: "dispute", lost: "dispute",
 };
 /** Fields with the number of something that has a page of that name. */
-const NUMBERED = new Set(["model", "standard", "proposal"]);
+const NUMBERED = new Set(["model", "standard", "proposal", "agent"]);
 const MILLIONTHS = new Set(["parity_difference", "equalized_odds_difference", "error_difference", "f_normalised", "deviation", "norm"]);
 const HEIGHTS = new Set(["height", "deadline", "expires", "opened", "closed", "executed", "ready_from", "ready_until"]);
 const POWERS = new Set(["power", "own", "received", "yes", "no", "abstain", "quorum"]);
 /** Words of the chain for a state or a kind. */
-const WORDS = new Set(["state", "status", "phase", "kind", "verdict", "objective", "fault", "support"]);
+const WORDS = new Set(["state", "status", "phase", "kind", "verdict", "objective", "fault", "support", "skill"]);
 /** Texts that people chose: never read as an amount. */
 const TEXTS = new Set(["network", "version", "code", "type", "kind", "chapter"]);
 /** Free texts, such as the names of columns, groups and classes: shown as they are, whatever they look like. */
-const VERBATIM = new Set(["name", "detail", "column", "group", "values", "positive", "method", "channel"]);
+const VERBATIM = new Set(["name", "detail", "column", "group", "values", "positive", "method", "channel", "endpoint"]);
 /** What a proposer has written. */
 const QUOTED = new Set(["title", "description"]);
 /** Fields with bytes that only a contract understands. They can look like an amount. */
@@ -66,6 +67,10 @@ const Fieldset = ({ record }) => html`
 
 function readField(record, key) {
   const value = record[key];
+  // A dispute makes its question public, as JSON. Claims, findings and disputes have only the hash of an output.
+  if (key === "input" && record.claim) return html`<${Quote} text=${textOfHex(value)} />`;
+  if (key === "output" && value && (record.skill || record.jury || Object.keys(record).length === 1)) return html`<${Plain} id=${value} />`;
+  if (key === "threshold" && record.skill) return allMillionths(value);
   // What a contract has stored is a record with only a `value`.
   const isCallData = CALL_DATA.has(key) || Object.keys(record).join() === "value";
   if (isCallData && typeof value === "string" && HEX.test(value)) return html`<${CallData} record=${{ ...record, ...record.call }} part=${key} />`;

@@ -1,7 +1,8 @@
-// Finds whatever has an id: a block, a transaction, an account, a task, a job, a dataset, a file, a contract
-// or a peer, models by their names, and proposals by their numbers.
+// Finds whatever has an id: a block, a transaction, an account, a task, a job, a dataset, a file, a contract,
+// a dispute or a peer, models and agents by their names, and proposals and agents by their numbers.
 
 import { connection } from "../frame/connection.js";
+import { words } from "../frame/format.js";
 import { Card, Page } from "../frame/parts.js";
 import { goInstead, to } from "../frame/router.js";
 import { html, useEffect, useState } from "../frame/view.js";
@@ -12,13 +13,14 @@ const BY_HASH = [
   ["job.get", "id", "job", "Job"],
   ["storage.deal", "id", "file", "Stored file"],
   ["data.get", "id", "dataset", "Dataset"],
+  ["agent.dispute", "id", "dispute", "Dispute"],
   ["tx.get", "id", "transaction", "Transaction"],
   ["block.get", "hash", "block", "Block"],
 ];
 
 const MODEL_NAME = /^((?<owner>aios1\w+)\/)?(?<name>[a-z0-9._-]{1,64})(@(?<version>\d{1,9}))?$/;
-/** Pages of the newest models in which a name without an owner is searched. */
-const MODEL_PAGES_MAX = 5;
+/** Pages of the newest models and agents in which a name without an owner is searched. */
+const PAGES_MAX = 5;
 
 export function SearchPage({ path: [given = ""] }) {
   const text = given.trim();
@@ -39,19 +41,19 @@ export function SearchPage({ path: [given = ""] }) {
 
 const Nothing = () => html`
   <p>This node knows nothing with this id. You can search for the height or hash of a block, the id of
-  a transaction, a task, a job, a dataset or a stored file, the address of an account or a contract, the id of a peer, the name of a model, a channel such as <code>dao/income</code>, and a proposal such as <code>proposal 3</code>.</p>
+  a transaction, a task, a job, a dataset, a dispute or a stored file, the address of an account or a contract, the id of a peer, the name of a model or an agent, a channel such as <code>dao/income</code>, and a number such as <code>proposal 3</code> or <code>agent 2</code>.</p>
 `;
 
 async function find(text) {
   if (/^\d{1,15}$/.test(text)) return [{ name: "Block", path: ["block", text] }];
-  const [, proposal] = /^proposal\s*#?(\d{1,15})$/i.exec(text) ?? [];
-  if (proposal) return [{ name: "Proposal", path: ["proposal", proposal] }];
+  const [, page, number] = /^(proposal|agent)\s*#?(\d{1,15})$/.exec(text.toLowerCase()) ?? [];
+  const numbered = page ? [{ name: `${words(page)} ${number}`, path: [page, number] }] : [];
   if (/^dao\//i.test(text)) return findChannel(text.toLowerCase().slice("dao/".length));
   const named = MODEL_NAME.exec(text.toLowerCase());
-  if (named?.groups.owner) return findModels(named.groups);
+  if (named?.groups.owner) return findNamed(named.groups);
   if (/^aios1/i.test(text)) return findAddress(text.toLowerCase());
   const hash = text.toLowerCase().replace(/^0x/, "");
-  if (!/^[0-9a-f]{64}$/.test(hash)) return [...await findPeer(text), ...(named ? await findModels(named.groups) : [])];
+  if (!/^[0-9a-f]{64}$/.test(hash)) return [...numbered, ...await findPeer(text), ...(named ? await findNamed(named.groups) : [])];
   const hits = await Promise.all(BY_HASH.map(async ([method, parameter, page, name]) => {
     try {
       await connection.call(method, { [parameter]: hash });
@@ -75,18 +77,31 @@ async function findChannel(name) {
   return channel ? [{ name: "Channel", path: model ? ["model", model] : ["dao"] }] : [];
 }
 
-/** Names belong to accounts, so each hit says whose model it is. */
-async function findModels({ owner, name, version }) {
+/** Names belong to accounts, so each hit says whose model or agent it is. */
+async function findNamed({ owner, name, version }) {
+  const read = (subject, params, recordOf) => (owner
+    ? connection.call(`${subject}.find`, { owner, name, ...params }).then((found) => [recordOf(found)], () => [])
+    : readNewest(`${subject}.list`, recordOf));
+  const models = await read("model", { version: version && Number(version) }, (record) => record);
+  const agents = version ? [] : await read("agent", {}, ({ record }) => record);
+  return [
+    ...models
+      .filter((record) => record.name === name && (!version || record.version === Number(version)))
+      .map((record) => ({ name: `Model ${name}@${record.version} of ${record.owner}`, path: ["model", record.number] })),
+    ...agents
+      .filter(({ spec }) => spec.name === name)
+      .map((record) => ({ name: `Agent ${record.number}, ${name}, of ${record.owner}`, path: ["agent", record.number] })),
+  ];
+}
+
+async function readNewest(method, recordOf) {
   const records = [];
-  if (owner) records.push(await connection.call("model.find", { owner, name, version: version && Number(version) }).catch(() => ({})));
-  for (let page = 0; !owner && page < MODEL_PAGES_MAX && records.at(-1)?.number !== 1; page += 1) {
-    const older = await connection.call("model.list", { before: records.at(-1)?.number }).catch(() => []);
+  for (let page = 0; page < PAGES_MAX && records.at(-1)?.number !== 1; page += 1) {
+    const older = await connection.call(method, { before: records.at(-1)?.number }).catch(() => []);
     if (older.length === 0) break;
-    records.push(...older);
+    records.push(...older.map(recordOf));
   }
-  return records
-    .filter((record) => record.name === name && (!version || record.version === Number(version)))
-    .map((record) => ({ name: `Model ${name}@${record.version} of ${record.owner}`, path: ["model", record.number] }));
+  return records;
 }
 
 async function findPeer(text) {

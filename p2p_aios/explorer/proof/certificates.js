@@ -68,7 +68,7 @@ export async function checkCertificate(shapes, { epoch, members }, chainId, { ba
   }
 }
 
-function isSigned(publicKey, digest, signature) {
+export function isSigned(publicKey, digest, signature) {
   const [key, signed] = [publicKey, signature].map(hexToBytes);
   return key.length === 33 && signed.length === 64 && verify(signed, digest, key, SIGNED);
 }

@@ -104,7 +104,7 @@ function heightOf({ height }, latest) {
 }
 
 /** The state after one block. Each record is proven when it is read for the first time. */
-class ProvenState {
+export class ProvenState {
   #records = new Map();
 
   constructor(light, header) {

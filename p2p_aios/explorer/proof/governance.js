@@ -30,7 +30,7 @@ export const GOVERNANCE_VIEWS = {
 
 const getDao = async (state) => await state.get("Dao") ?? NO_DAO;
 
-const getChannel = (state, name) => state.get("ModelChannel", sha256(utf8ToBytes(name)));
+export const getChannel = (state, name) => state.get("ModelChannel", sha256(utf8ToBytes(name)));
 
 async function viewDao(state) {
   const editions = (await state.get("ActiveChapters")).active.map(({ edition }) => edition);

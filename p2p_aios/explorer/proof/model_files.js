@@ -2,11 +2,13 @@
 // those of `aios model export`: see `compute/export/weights.py` and `compute/features/document.py`.
 
 import { connection } from "../frame/connection.js";
-import { areEqual, concatBytes, decode, parseCid, sha256, utf8ToBytes } from "./codec.js";
+import { areEqual, concatBytes, decode, formatCid, parseCid, sha256, utf8ToBytes } from "./codec.js";
 import { ProofFault } from "./fault.js";
 import { Shapes } from "./shapes.js";
 
 const FIXED_ONE = 2 ** 24;
+/** Version 1, raw bytes, and a sha256 of 32 bytes. */
+const CID_START = Uint8Array.of(1, 0x55, 0x12, 32);
 /** `added`: [name, shape, default] of the fields that came later. */
 const record = (fields, ...added) => ({ fields: [...Object.entries(fields), ...added] });
 const TEXTS = { list: "text" };
@@ -16,8 +18,8 @@ const FEATURES = new Shapes({
   types: {
     FeaturesDocument: record({
       version: "int",
-      label: { variants: { 1: "ClassLabel", 2: "NumberLabel" } },
-      features: { list: { variants: { 1: "NumberFeature", 2: "CategoryFeature", 3: "DateFeature", 4: "TextFeature", 5: "VectorFeature", 7: "BasketFeature" } } },
+      label: { variants: { 1: "ClassLabel", 2: "NumberLabel", 3: "AnswerLabel" } },
+      features: { list: { variants: { 1: "NumberFeature", 2: "CategoryFeature", 3: "DateFeature", 4: "TextFeature", 5: "VectorFeature", 6: "TokenFeature", 7: "BasketFeature" } } },
       missing: TEXTS,
       clip: "int",
     }, ["fairness", { optional: "FairnessTerms" }, null]),
@@ -25,10 +27,13 @@ const FEATURES = new Shapes({
     SensitiveColumn: record({ name: "text", values: TEXTS, has_bands: "bool" }),
     ClassLabel: record({ name: "text", classes: TEXTS }),
     NumberLabel: record(SCALED),
+    AnswerLabel: record({ name: "text" }),
     NumberFeature: record({ ...SCALED, marks_missing: "bool" }),
     CategoryFeature: record({ name: "text", categories: TEXTS, marks_missing: "bool" }),
     DateFeature: record({ ...SCALED, marks_missing: "bool", cycles: { list: "DateCycle" } }),
     TextFeature: record({ name: "text", buckets: "int" }),
+    TokenFeature: record({ name: "text", base: "PretrainedBase", length: "int", is_chat: "bool" }),
+    PretrainedBase: record({ name: "text", id: "hex", parameters: "int" }),
     BasketFeature: record({ name: "text", size: "int" }),
     VectorFeature: record({ name: "text", size: "int" }),
     DateCycle: { words: { 1: "season", 2: "weekday", 3: "hour" } },
@@ -40,6 +45,14 @@ export async function makeFeatures(cid) {
   const features = FEATURES.decode("FeaturesDocument", await fetchBlob(cid));
   if (features.version !== 1) throw new ProofFault("features_too_new", "this page does not know the version of these features");
   return utf8ToBytes(`${JSON.stringify({ ...features, fairness: features.fairness ?? undefined }, null, 2)}\n`);
+}
+
+/** The CID of the features of a model for which the chain names none: `compute.export.manifest.plain_features`. */
+export function plainFeatures({ kind, layers, objective }) {
+  const classes = Array.from({ length: kind === "logistic" ? 2 : layers.at(-1) }, (_, number) => String(number));
+  const label = objective === "regression" ? { type: "NumberLabel", name: "y", center: "0", scale: "1" } : { type: "ClassLabel", name: "y", classes };
+  const features = [{ type: "VectorFeature", name: "x", size: layers[0] }];
+  return formatCid(concatBytes(CID_START, sha256(FEATURES.encode("FeaturesDocument", { version: 1, label, features, missing: [], clip: 127 }))));
 }
 
 /** `model.safetensors` of a built-in family with these widths. */

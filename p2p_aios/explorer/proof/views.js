@@ -5,6 +5,7 @@
 // the answer alone has is marked as reported: the state does not have it, or its rules change often. A wrong
 // rule here would accuse an honest node.
 
+import { AGENT_VIEWS } from "./agents.js";
 import { bytesToHex, concatBytes, eightBytes, hexToBytes, parseAddress, parseCid, sha256, utf8ToBytes } from "./codec.js";
 import { findObjections, makeReport } from "./fairness.js";
 import { GOVERNANCE_VIEWS } from "./governance.js";
@@ -104,6 +105,7 @@ export const VIEWS = {
     await state.get("ContractValue", concatBytes(parseAddress(address), sha256(hexToBytes(key)))) ?? { value: "" }
   ),
   ...GOVERNANCE_VIEWS,
+  ...AGENT_VIEWS,
 };
 
 const hexOf = (address) => bytesToHex(parseAddress(address));

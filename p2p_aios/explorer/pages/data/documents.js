@@ -1,6 +1,7 @@
 // The Croissant document of a dataset. It is in the transaction that registered the dataset, so it is proven
 // like this transaction. Its owner wrote it, and the chain does not check what it says.
 
+import { textOfHex } from "../../frame/format.js";
 import { useRead } from "../../frame/reading.js";
 import { to } from "../../frame/router.js";
 import { html, useMemo } from "../../frame/view.js";
@@ -15,8 +16,7 @@ export function useDocument({ transaction }) {
 /** An object, whatever the owner has sent. */
 function parse(hex) {
   try {
-    const text = new TextDecoder().decode(Uint8Array.from(hex.match(/../g), (each) => parseInt(each, 16)));
-    return Object(JSON.parse(text));
+    return Object(JSON.parse(textOfHex(hex)));
   } catch {
     return {};
   }

@@ -1,0 +1,90 @@
+// Checks the receipt of an answer against the chain: `compute/sdk/answer_checks.py`. The node is asked only for
+// the proofs of records, so it sees neither the input nor the output.
+
+import { ProvenState } from "./checker.js";
+import { addressOf, formatAddress, hexToBytes } from "./codec.js";
+import { markOf, proven } from "./marks.js";
+import { plainFeatures } from "./model_files.js";
+import { readReceipt } from "./receipts.js";
+import { VIEWS } from "./views.js";
+
+/**
+ * {verdict, reasons}. The verdict is "malformed", "false", "foreign", "unproven" or "genuine". Only a genuine
+ * receipt has more: {receipt, signer, record, task, agent, mark}, and `notes` on what could not be checked.
+ */
+export async function checkAnswer(light, text) {
+  let read;
+  try {
+    read = readReceipt(light.shapes, text);
+  } catch (fault) {
+    return { verdict: "malformed", reasons: [`This page cannot read it: ${fault.message}.`] };
+  }
+  const { receipt, isWrapped, forgeries } = read;
+  if (forgeries.length > 0) return { verdict: "false", reasons: forgeries };
+  if (receipt.chain !== light.first.chain_id) {
+    return { verdict: "foreign", reasons: [`Its signature and its hashes fit, but its model can only be checked on chain ${receipt.chain}.`] };
+  }
+  const found = { reasons: [], notes: isWrapped ? ["What stands around the receipt. Nobody has signed it."] : [] };
+  const mark = await markOf(async () => {
+    const state = new ProvenState(light, await light.latest());
+    Object.assign(found, await compareModel(state, receipt.claim, found), { agent: await compareAgent(state, receipt, found) });
+    return proven(state.header.height);
+  });
+  if (found.reasons.length > 0) return { verdict: "false", reasons: found.reasons };
+  if (mark.state !== "proven") return { verdict: "unproven", reasons: [mark.why] };
+  return { verdict: "genuine", ...found, receipt, mark, signer: formatAddress(addressOf(hexToBytes(receipt.signer))) };
+}
+
+/** {record, task}; one of them can be null. */
+async function compareModel(state, claim, { reasons, notes }) {
+  const record = claim.model && await VIEWS["model.get"](state, { number: claim.model });
+  const id = claim.model === null ? claim.task : record?.task ?? null;
+  const task = id && await state.get("LearningTask", hexToBytes(id));
+  if ((record ?? task) === null) {
+    reasons.push(claim.model === null ? "The chain does not have its task." : `The chain has no model ${claim.model}.`);
+    return {};
+  }
+  const hasWeights = record ? record.best === claim.weights : await hasSettled(state, task, claim.weights);
+  if (!hasWeights || claim.task !== id) reasons.push("The weights are not those of the model that the receipt names.");
+  const { features, model } = task?.spec ?? record;
+  if (claim.features !== (features ?? plainFeatures(model))) {
+    if (features !== null || claim.agent !== null) reasons.push("The features are not those of the model.");
+    else notes.push("The features: the chain names none for this model.");
+  }
+  if (record && claim.height < record.height) reasons.push("The model did not exist at the height of the answer.");
+  return { record, task };
+}
+
+async function hasSettled(state, task, weights) {
+  for (let round = task.round; round >= 0; round -= 1) {
+    if ((await VIEWS["learn.round"](state, { task: task.id, round }))?.aggregate === weights) return true;
+  }
+  return false;
+}
+
+/** The agent as it is now. Null if the receipt names none. */
+async function compareAgent(state, { claim, signer }, { reasons, notes }) {
+  if (claim.agent === null) return null;
+  const readAt = (own) => VIEWS["agent.get"](own, { number: claim.agent });
+  const agent = await readAt(state);
+  const spec = agent?.record.spec;
+  if (spec?.public_key !== signer || spec.name !== claim.name) {
+    reasons.push(agent === null ? `The chain has no agent ${claim.agent}.` : `The signer is not agent ${claim.agent}.`);
+    return null;
+  }
+  let then = agent;
+  if (spec.channel !== null && agent.model !== claim.model) {
+    const { light, header: last } = state;
+    if (claim.height > last.height) throw new Error(`this is not the model of dao/${spec.channel}, and the node does not have block ${claim.height} yet`);
+    // Nodes forget old states.
+    then = await light.header(claim.height).then((header) => readAt(new ProvenState(light, header))).catch(() => undefined);
+  }
+  if (then === undefined) {
+    notes.push(`Its model: it is not that of dao/${spec.channel} now, and the node cannot prove that it was in block ${claim.height}.`);
+  } else if (then === null) {
+    reasons.push("The agent did not exist at the height of the answer.");
+  } else if (then.model !== claim.model) {
+    reasons.push(then.model === null ? "The agent had no model to answer with." : `The agent had to answer with model ${then.model}.`);
+  }
+  return agent;
+}
