@@ -16,7 +16,9 @@ async function call(path, body) {
   const sent = body ? { method: "POST", body: JSON.stringify(body) } : {};
   const response = await fetch(path, { headers, ...sent });
   if (response.ok) return response;
-  throw Object.assign(new Error((await response.json()).error.message), { status: response.status });
+  // A proxy in front of the hub may answer with anything.
+  const told = await response.json().catch(() => null);
+  throw Object.assign(new Error(told?.error?.message ?? `The hub answers with status ${response.status}.`), { status: response.status });
 }
 
 async function* events(response) {
@@ -30,9 +32,9 @@ async function* events(response) {
 
 function field(name, schema) {
   const choices = (schema.enum ?? schema.examples ?? []).flat().filter((choice) => choice !== null);
-  if (schema.type === "array") return make("label", {}, name, make("textarea", { name, placeholder: choices.join(", ") }));
+  if (schema.type === "array") return make("label", {}, `${name}, separated by commas`, make("textarea", { name, placeholder: choices.join(", ") }));
   const list = `choices-${lists++}`;
-  const input = make("input", { name, list, autocomplete: "off", placeholder: schema.default ?? "" });
+  const input = make("input", { name, list, autocomplete: "off", placeholder: schema.default ?? schema.description ?? "" });
   return make("label", {}, name, input, make("datalist", { id: list }, choices.map((value) => make("option", { value }))));
 }
 
@@ -51,28 +53,34 @@ function table(caption, rows) {
   return make("table", {}, make("caption", {}, caption), make("tbody", {}, lines));
 }
 
-const chance = (name, p) => [name, make("meter", { value: p, "aria-label": name }), `${(100 * p).toFixed(1)} %`];
+const chance = (name, p) => [name, make("progress", { value: p, "aria-hidden": true }), `${(100 * p).toFixed(1)} %`];
+const digits = (value, options) => value.toLocaleString("en", { maximumSignificantDigits: 6, ...options });
+const effect = (value, isProbability) => (
+  isProbability ? `${digits(100 * value, { signDisplay: "always", maximumSignificantDigits: 3 })} points` : digits(value, { signDisplay: "always" })
+);
 const gap = (value) => value?.toFixed(3) ?? "unknown";
 
 function headline(output) {
   if (output.abstained) return "No decision: the model is too unsure.";
   if (output.embedding) return `${output.embedding.slice(0, 6).map((n) => n.toFixed(4)).join(", ")}, … (${output.embedding.length} numbers)`;
-  return output.text ?? output.decision;
+  return typeof output.decision === "number" ? digits(output.decision) : output.text ?? output.decision;
 }
 
 function shown({ output, fairness, receipt }) {
   const text = JSON.stringify(receipt, null, 1);
   const href = `data:application/json,${encodeURIComponent(text)}`;
   return [
-    make("p", { class: "result" }, headline(output)),
+    !output.items && make("p", { class: "result" }, headline(output)),
+    output.items?.length === 0 && make("p", {}, "No other item is left."),
     output.unknown_values?.length > 0 && make("p", { class: "fault" }, `The model has not learned the value of ${output.unknown_values.join(", ")}.`),
     output.truncated && make("p", { class: "fault" }, "The model has read only the beginning of the text."),
+    output.finish_reason === "length" && make("p", { class: "fault" }, "The answer was cut off at its limit of tokens."),
     table("Probabilities", output.classes?.map((own) => chance(own.class, own.probability))),
     table("Recommended", output.items?.map((own) => chance(own.item, own.probability))),
-    table("What each feature adds", output.reasons?.map((own) => [own.feature, own.effect.toLocaleString("en", { signDisplay: "always", maximumSignificantDigits: 3 })])),
+    table(`What each feature adds to the ${output.classes ? "highest probability" : "number"}`, output.reasons?.map((own) => [own.feature, effect(own.effect, "classes" in output)])),
     table("The model's gaps between groups", fairness?.gaps.map((own) => [own.column, `parity ${gap(own.parity_difference)}, errors ${gap(own.error_difference)}`])),
     make("details", {}, make("summary", {}, "Receipt"), make("pre", {}, text)),
-    make("p", { class: "note" }, make("a", { href, download: "answer.json" }, "Save the receipt"), " and check it: ", make("code", {}, "aios verify answer answer.json")),
+    make("p", { class: "note" }, make("a", { href, download: "answer.json" }, "Save the receipt"), " and check it: ", make("code", {}, "aios verify answer answer.json"), ", or in the explorer of its chain."),
   ].filter(Boolean);
 }
 
@@ -86,37 +94,40 @@ function skillForm(agent, skill, { description, input }) {
   // Not `form.addEventListener`: a field with that name would hide it.
   EventTarget.prototype.addEventListener.call(form, "submit", async (event) => {
     event.preventDefault();
+    if (button.ariaDisabled === "true") return;
     const values = new FormData(form);
     const asked = isText ? { message: values.get("text") } : { arguments: Object.fromEntries(entries.map(([name, schema]) => [name, valueOf(values.get(name), schema)])) };
     const growing = make("p", { class: "result" });
     answer.replaceChildren(growing);
-    button.disabled = true;
+    // A button that is `disabled` loses the focus of the keyboard.
+    button.ariaDisabled = "true";
     try {
       for await (const told of events(await call(`agents/${agent.name}`, { skill, stream: true, ...asked }))) {
         if (told.error) throw new Error(told.error.message);
         if (told.receipt) answer.replaceChildren(...shown(told));
         else growing.append(told.piece);
       }
+      if (growing.isConnected) throw new Error("The answer broke off before its receipt.");
     } catch (error) {
       answer.replaceChildren(make("p", { class: "fault" }, error.message));
     }
-    button.disabled = false;
+    button.ariaDisabled = "false";
   });
   return form;
 }
 
 function agentSection(agent) {
-  const coins = (units) => `${Number(units) / 1e8} AIOS`;
+  const coins = (units) => `${(Number(units) / 1e8).toLocaleString("en", { maximumFractionDigits: 8 })} AIOS`;
   const terms = agent.agent ? `Agent ${agent.agent}, with a bond of ${coins(agent.bond)}.` : "Not registered.";
   const paid = agent.price !== "0" && make("p", {}, `A call costs ${coins(agent.price)}. This page cannot pay: use `, make("code", {}, "aios agent ask"), ".");
-  const forms = Object.entries(agent.skills).map(([skill, own]) => skillForm(agent, skill, own));
+  const forms = Object.entries(agent.skills).map(([skill, own]) => (paid ? make("p", {}, own.description) : skillForm(agent, skill, own)));
   const about = make("p", { class: "note" }, `Model ${agent.model ?? agent.weights}. ${terms}`);
-  return make("section", { "data-agent": agent.name }, make("h2", {}, agent.name), about, paid, forms);
+  return make("section", { "data-agent": agent.name }, make("h2", {}, agent.name), about, forms, paid);
 }
 
 function keyForm(why) {
-  const input = make("input", { type: "password", autocomplete: "off", required: "", pattern: "[!-~]+" });
-  const form = make("form", {}, make("p", {}, why), make("label", {}, "API key", input), make("button", {}, "Open"));
+  const input = make("input", { name: "key", type: "password", autocomplete: "off", required: "", pattern: "[!-~]+" });
+  const form = make("form", {}, make("p", { role: "status" }, why), make("label", {}, "API key", input), make("button", {}, "Open"));
   form.addEventListener("submit", (event) => {
     event.preventDefault();
     apiKey = input.value;
@@ -131,6 +142,7 @@ async function open() {
   } catch (error) {
     const why = apiKey ? "The hub does not know this key." : "This hub needs an API key.";
     main.replaceChildren(error.status === 401 ? keyForm(why) : make("p", { class: "fault" }, error.message));
+    main.querySelector("input")?.focus();
   }
 }
 
