@@ -74,13 +74,15 @@ async function compareAgent(state, { claim, signer }, { reasons, notes }) {
   }
   let then = agent;
   if (spec.channel !== null && agent.model !== claim.model) {
-    const { light, header: last } = state;
-    if (claim.height > last.height) throw new Error(`this is not the model of dao/${spec.channel}, and the node does not have block ${claim.height} yet`);
+    const { light } = state;
     // Nodes forget old states.
     then = await light.header(claim.height).then((header) => readAt(new ProvenState(light, header))).catch(() => undefined);
   }
   if (then === undefined) {
-    notes.push(`Its model: it is not that of dao/${spec.channel} now, and the node cannot prove that it was in block ${claim.height}.`);
+    const { promoted } = await VIEWS["gov.channel"](state, { name: spec.channel });
+    const why = `This node cannot prove what dao/${spec.channel} had in block ${claim.height}.`;
+    if (promoted.includes(claim.model)) notes.push(`The DAO has promoted this model, and another one since. ${why}`);
+    else reasons.push(`The DAO has never promoted this model, or has taken it back. ${why}`);
   } else if (then === null) {
     reasons.push("The agent did not exist at the height of the answer.");
   } else if (then.model !== claim.model) {
