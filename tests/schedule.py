@@ -22,6 +22,7 @@ PATIENT = {
     *("test_wheel", "test_storage_grants", "test_testnet_bitcoin", "test_node_history"),
     *("test_pump_on_ray", "test_scan_on_ray", "test_bench_on_ray", "test_quickstart"),
     *("test_torch_page", "test_notebook", "test_fine_tuning", "test_recommendation"),
+    "test_agents_pages",
 }
 """Slow live tests that judge no speed, and pass on a busy machine. They run with the small ones."""
 CALCULATIONS = (

@@ -16,6 +16,7 @@ from tests.sources import PACKAGES, python_files, shown, tree
 pytestmark = pytest.mark.xdist_group("sources")
 BY_CODE = {
     "compute/export/figures.py": "why an update was paid, or not",
+    "compute/hub/protocols/http.py": "the HTTP status and OpenAI's name that a code is told with",
     "p2p_aios/cli/account/commands.py": "a receipt's code",
     "p2p_aios/cli/doctor/diagnosis.py": "names the remedy for a damaged file",
     "p2p_aios/cli/key/commands.py": "says which damage of a file it repairs",

@@ -20,6 +20,7 @@ from compute.answers.skills import (
     ReadQuestion,
     arguments_schema,
     array,
+    is_exact_number,
     malformed,
     parse_object,
     read_text,
@@ -200,10 +201,10 @@ def _checked(feature: Feature, value: Any) -> Any:
     name = feature.name
     if isinstance(feature, VectorFeature):
         is_list = isinstance(value, list) and len(value) == feature.size
-        if not is_list or any(type(cell) not in (int, float) for cell in value):
+        if not is_list or not all(map(is_exact_number, value)):
             raise malformed(f"{quoted(name)} must be a list of {feature.size} numbers", name)
-    elif isinstance(value, list | dict):
-        raise malformed(f"{quoted(name)} must be a number, a text or null", name)
+    elif not (isinstance(value, str | bool | None) or is_exact_number(value)):
+        raise malformed(f"{quoted(name)} must be a number below 2^53, a text or null", name)
     return value
 
 

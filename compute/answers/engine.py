@@ -22,7 +22,7 @@ from compute.export.recommending import is_recommender
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
 from p2p_aios.types.agents import AgentKind
-from p2p_aios.types.answers import Question, Skill
+from p2p_aios.types.answers import ModelQuestion, Skill
 from p2p_aios.units import Hash
 
 if TYPE_CHECKING:
@@ -110,7 +110,7 @@ class Engine:
         return cast("ChatSkill", self._skills[Skill.CHAT])
 
     def step(
-        self, added: Mapping[int, Question], dropped: Collection[int] = ()
+        self, added: Mapping[int, ModelQuestion], dropped: Collection[int] = ()
     ) -> dict[int, AnswerStep]:
         """Questions have numbers, and canonical inputs. Only a chat takes several steps."""
         steps: dict[int, AnswerStep] = {}
@@ -131,7 +131,7 @@ class Engine:
             steps |= _answer(cast(BatchSkill, self._skills[kind]), batch)
         return steps | self._advance() if self._chats else steps
 
-    def answer(self, question: Question) -> AnswerStep:
+    def answer(self, question: ModelQuestion) -> AnswerStep:
         """The last step of a single question, whose input may be any bytes."""
         try:
             canonical(parse_object(question.input, "an input"))

@@ -1,6 +1,7 @@
 """The receipt of an answer: a signed claim, with the input and the output whose hashes it has."""
 
 import json
+import os
 from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
@@ -18,7 +19,7 @@ from p2p_aios.documents import (
     read_file,
 )
 from p2p_aios.errors import Invalid
-from p2p_aios.types.answers import ANSWER_VERSION, AnswerClaim, DisputeAnswer, Question
+from p2p_aios.types.answers import ANSWER_VERSION, AnswerClaim, DisputeAnswer, ModelQuestion
 from p2p_aios.units import Hash, PublicKey, Signature
 
 RECEIPT_BYTES_MAX: Final = 64 << 20
@@ -46,7 +47,7 @@ class AnswerReceipt:
         return self.signed.claim
 
     @property
-    def question(self) -> Question:
+    def question(self) -> ModelQuestion:
         return self.claim.question(encode_input(self.input))
 
     @property
@@ -104,10 +105,11 @@ def parse_receipt(value: Any) -> AnswerReceipt:
         raise _malformed(fault.message) from None
 
 
-def read_receipt(path: Path) -> AnswerReceipt:
+def read_receipt(path: str | os.PathLike[str]) -> AnswerReceipt:
     """Raises Invalid(`receipt_unreadable`), and as `parse_receipt`."""
     try:
-        return parse_receipt(parse_json(decode_text(read_file(path, RECEIPT_BYTES_MAX)), float))
+        text = decode_text(read_file(Path(path), RECEIPT_BYTES_MAX))
+        return parse_receipt(parse_json(text, float))
     except (FileMissing, FileUnreadable) as fault:
         raise Invalid("receipt_unreadable", str(fault)) from None
     except FileMalformed as fault:

@@ -14,6 +14,7 @@ from compute.answers.skills import (
     arguments_schema,
     array,
     check_names,
+    is_exact_number,
     malformed,
     parse_object,
     read_number,
@@ -42,7 +43,8 @@ class RecommendSkill:
     def read(self, arguments: Json) -> Json:
         check_names(arguments, ["items", "top"])
         items = arguments.get("items")
-        if not isinstance(items, list) or any(type(i) not in (str, int, float) for i in items):
+        is_list = isinstance(items, list)
+        if not is_list or not all(type(own) is str or is_exact_number(own) for own in items or ()):
             raise malformed("`items` must be a list of the known items", "items")
         return {"items": items, "top": read_number(arguments, "top", _TOP)}
 

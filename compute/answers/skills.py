@@ -1,5 +1,6 @@
 """What all skills share: their interface, canonical JSON, and the checks of their arguments."""
 
+import json
 from collections.abc import Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final, Protocol
@@ -9,19 +10,20 @@ import rfc8785
 from p2p_aios.documents import FileMalformed, parse_json
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
-from p2p_aios.types.answers import INPUT_BYTES_MAX, Question, Skill
+from p2p_aios.types.answers import INPUT_BYTES_MAX, ModelQuestion, Skill
 
 Json = dict[str, Any]
 DECIMALS: Final = 6
+NUMBER_MAX: Final = 2**53 - 1
 PROBABILITY: Final = {"type": "number", "minimum": 0, "maximum": 1}
 COUNT: Final = {"type": "integer", "minimum": 0}
-SEED: Final = {"type": "integer", "minimum": 0, "maximum": 2**53 - 1}
+SEED: Final = {"type": "integer", "minimum": 0, "maximum": NUMBER_MAX}
 TEXT: Final = {"type": "string"}
 
 
 @dataclass(frozen=True, slots=True)
 class ReadQuestion:
-    question: Question
+    question: ModelQuestion
     arguments: Json
     """As `ModelSkill.read` gives them."""
 
@@ -49,11 +51,20 @@ class BatchSkill(ModelSkill, Protocol):
 
 
 def canonical(value: Any) -> bytes:
-    """RFC 8785. Raises Invalid(`question_malformed`)."""
+    """RFC 8785. Parsed again, it gives the same. Raises Invalid(`question_malformed`)."""
     try:
-        return rfc8785.dumps(value)
-    except (rfc8785.CanonicalizationError, UnicodeError, RecursionError):
-        raise malformed("it has a number beyond 2^53, or a text that is not UTF-8") from None
+        try:
+            return rfc8785.dumps(value)
+        except rfc8785.IntegerDomainError:
+            # It writes 1e17 as an integer, which it then refuses.
+            return rfc8785.dumps(json.loads(json.dumps(value), parse_int=float))
+    except (ValueError, RecursionError):
+        raise malformed("it has a number that is too large, or a text that is not UTF-8") from None
+
+
+def is_exact_number(value: Any) -> bool:
+    """Whether it is a number whose digits canonical JSON keeps."""
+    return type(value) in (int, float) and abs(value) <= NUMBER_MAX
 
 
 def encode_input(arguments: Json) -> bytes:

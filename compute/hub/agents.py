@@ -24,7 +24,7 @@ from p2p_aios.ledger.agents.records import AgentRecord
 from p2p_aios.ledger.agents.registry import check_serving
 from p2p_aios.ledger.fairness.intervals import Estimate
 from p2p_aios.ledger.fairness.report import FairnessReport
-from p2p_aios.types.answers import ANSWER_VERSION, AnswerClaim, Question, Skill
+from p2p_aios.types.answers import ANSWER_VERSION, AnswerClaim, ModelQuestion, Skill
 from p2p_aios.types.learning import METRIC_ONE
 from p2p_aios.types.model import Objective, pretrained_of
 from p2p_aios.units import Amount, Height
@@ -95,7 +95,7 @@ class HubAnswer:
 
 
 @dataclass(slots=True)
-class Payment:
+class CallPayment:
     """What a call brings along, and what it is told: x402's `PaymentPayload` and its response."""
 
     payload: Json | None = None
@@ -132,7 +132,7 @@ class HubAgent:
         self,
         skill: Skill,
         inputs: Sequence[Json],
-        payment: Payment,
+        payment: CallPayment,
         on_piece: OnPiece | None = None,
     ) -> list[HubAnswer]:
         """One call. It stays with the model that it has begun with.
@@ -174,16 +174,21 @@ class HubAgent:
             "skills": skills,
         }
 
-    def _question(self, skill: Skill, given: Json, read: Json) -> Question:
+    def _question(self, skill: Skill, given: Json, read: Json) -> ModelQuestion:
         seed = threshold = 0
         if skill is Skill.CHAT and (seed := read_number(given, "seed", SEED)) is None:
             seed = secrets.randbits(53) if read["temperature"] else 0
         elif skill in (Skill.DECIDE, Skill.CLASSIFY):
             threshold = round(self.threshold * METRIC_ONE)
-        return Question(skill, encode_input(read), seed, threshold)
+        return ModelQuestion(skill, encode_input(read), seed, threshold)
 
     def _sign(
-        self, served: ServedModel, height: Height, question: Question, input: Json, step: AnswerStep
+        self,
+        served: ServedModel,
+        height: Height,
+        question: ModelQuestion,
+        input: Json,
+        step: AnswerStep,
     ) -> HubAnswer:
         manifest, output = served.manifest, require(step.output, "a last step has an output")
         claim = AnswerClaim(

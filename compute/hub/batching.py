@@ -13,7 +13,7 @@ import trio
 
 from compute.answers.engine import AnswerStep
 from p2p_aios.errors import Trait, Unavailable
-from p2p_aios.types.answers import Question
+from p2p_aios.types.answers import ModelQuestion
 
 TRIES_MAX: Final = 2
 """A question whose engine fails is given to another one. It gives the same answer."""
@@ -25,7 +25,7 @@ class Stepper(Protocol):
     """An `Engine`, or what stands for one on another machine."""
 
     def step(
-        self, added: Mapping[int, Question], dropped: Collection[int] = ()
+        self, added: Mapping[int, ModelQuestion], dropped: Collection[int] = ()
     ) -> dict[int, AnswerStep]: ...
 
 
@@ -40,7 +40,7 @@ class BatchLimits:
 
 @dataclass(slots=True)
 class _Ticket:
-    question: Question
+    question: ModelQuestion
     steps: trio.MemorySendChannel[AnswerStep | None]
     """None: its engine has failed."""
     is_gone: bool = False
@@ -92,7 +92,7 @@ class Batcher:
                 self.close()
 
     async def answer(
-        self, questions: Sequence[Question], on_piece: OnPiece | None = None
+        self, questions: Sequence[ModelQuestion], on_piece: OnPiece | None = None
     ) -> list[AnswerStep]:
         """The last step of each. If this is cancelled, their work stops after the current step.
 
@@ -112,7 +112,7 @@ class Batcher:
                     self._waiting = deque(own for own in self._waiting if not own.is_gone)
         return last
 
-    def _queue(self, question: Question) -> tuple[_Ticket, Any]:
+    def _queue(self, question: ModelQuestion) -> tuple[_Ticket, Any]:
         # Without a bound, a slow reader cannot hold up the batch. The answer has one.
         send, receive = trio.open_memory_channel[AnswerStep | None](inf)
         ticket = _Ticket(question, send)

@@ -9,7 +9,7 @@ from prometheus_client import CollectorRegistry, Counter, Gauge, Histogram, Proc
 
 from compute.answers.skills import Json
 from compute.hub.access import HubAccess
-from compute.hub.agents import HubAgent, HubAnswer, Payment
+from compute.hub.agents import CallPayment, HubAgent, HubAnswer
 from compute.hub.batching import OnPiece
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.tables.names import listed
@@ -67,7 +67,7 @@ class Hub:
         agent: HubAgent,
         skill: Skill,
         inputs: Sequence[Json],
-        payment: Payment,
+        payment: CallPayment,
         on_piece: OnPiece | None = None,
     ) -> list[HubAnswer]:
         """`HubAgent.ask`, counted."""

@@ -9,7 +9,7 @@ from compute.answers.engine import AnswerStep, Engine
 from compute.cluster.joining import join_cluster
 from compute.export.model import TrainedModel
 from compute.hub.batching import Stepper
-from p2p_aios.types.answers import Question
+from p2p_aios.types.answers import ModelQuestion
 from p2p_aios.types.model import pretrained_of
 
 START_S_MAX: Final = 600
@@ -63,7 +63,7 @@ class _RemoteEngine:
         self._actor = actor
 
     def step(
-        self, added: Mapping[int, Question], dropped: Collection[int] = ()
+        self, added: Mapping[int, ModelQuestion], dropped: Collection[int] = ()
     ) -> dict[int, AnswerStep]:
         import ray
 

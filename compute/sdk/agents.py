@@ -34,7 +34,7 @@ from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.units import Address, Amount
 
 __all__ = [
-    "AnswerReceipt", "HubClient", "draft_agent", "find_agent", "list_agents", "open_purse",
+    "HubClient", "draft_agent", "find_agent", "list_agents", "open_purse",
     "parse_receipt", "quote_dispute", "read_receipt", "recompute_answer", "verify_answer",
     "verify_answer_offline",
 ]  # fmt: skip

@@ -4,7 +4,7 @@ import ssl
 from base64 import b64encode
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Final
 from urllib.parse import quote
 
@@ -16,7 +16,7 @@ from compute.sdk.vouchers import (
     ANSWER_S_MAX,
     REQUIRED_HEADER,
     SIGNATURE_HEADER,
-    Purse,
+    VoucherPurse,
     decode_header,
     encode_header,
     payee_of,
@@ -25,12 +25,12 @@ from p2p_aios.codec.url import check_token, parse_url
 from p2p_aios.errors import Invalid, Trait, Unavailable
 
 CONNECT_S_MAX: Final = 10
-FindPurse = Callable[[int], Awaitable[Purse]]
+FindPurse = Callable[[int], Awaitable[VoucherPurse]]
 """Gets the number of the agent that wants to be paid."""
 
 
 @dataclass(frozen=True, slots=True)
-class AgentAnswer:
+class HubReply:
     output: Json
     fairness: Json | None
     """As the hub tells it. `verify_answer` proves the figures."""
@@ -63,10 +63,14 @@ class HubClient:
         async with self._open("GET", quote(name, "")) as response:
             return _parse(await _read(response))
 
-    async def fetch_proofs(self, name: str) -> str:
-        """For `AnswerReceipt.proofs`. Only an agent that serves a folder has them."""
-        async with self._open("GET", f"{quote(name, '')}/proofs") as response:
-            return b64encode(await _read(response)).decode()
+    async def add_proofs(self, reply: HubReply) -> HubReply:
+        """If the agent serves a folder, the receipt can then be checked without it, or a chain."""
+        claim = reply.receipt.claim
+        if claim.agent is not None or not (await self.describe(claim.name)).get("has_proofs"):
+            return reply
+        async with self._open("GET", f"{quote(claim.name, '')}/proofs") as response:
+            proofs = b64encode(await _read(response)).decode()
+        return replace(reply, receipt=replace(reply.receipt, proofs=proofs))
 
     async def ask(
         self,
@@ -76,9 +80,9 @@ class HubClient:
         *,
         skill: str | None = None,
         on_text: Callable[[str], None] | None = None,
-        purse: Purse | FindPurse | None = None,
+        purse: VoucherPurse | FindPurse | None = None,
         writes_off: bool = False,
-    ) -> AgentAnswer:
+    ) -> HubReply:
         """message: what a person would type. arguments: by the skill's schema; they go first.
         on_text: gets the pieces of a chat. writes_off: pay on, although an answer is missing.
 
@@ -86,7 +90,7 @@ class HubClient:
         """
         fields = {"message": message, "arguments": arguments, "skill": skill}
         body = canonical(fields | {"stream": on_text is not None})
-        if not isinstance(purse, Purse):
+        if not isinstance(purse, VoucherPurse):
             try:
                 return await self._call(name, body, on_text, {})
             except Invalid as fault:
@@ -107,8 +111,8 @@ class HubClient:
         return await self._pay(name, body, on_text, purse)
 
     async def _pay(
-        self, name: str, body: bytes, on_text: Callable[[str], None] | None, purse: Purse
-    ) -> AgentAnswer:
+        self, name: str, body: bytes, on_text: Callable[[str], None] | None, purse: VoucherPurse
+    ) -> HubReply:
         async with purse.paying() as payment:
             answer = await self._call(
                 name, body, on_text, {SIGNATURE_HEADER: encode_header(payment)}
@@ -121,7 +125,7 @@ class HubClient:
 
     async def _call(
         self, name: str, body: bytes, on_text: Callable[[str], None] | None, headers: dict[str, str]
-    ) -> AgentAnswer:
+    ) -> HubReply:
         headers = headers | {"content-type": "application/json"}
         async with self._open("POST", quote(name, ""), content=body, headers=headers) as response:
             last = await _read(response, on_text)
@@ -135,7 +139,7 @@ class HubClient:
         if forgeries := receipt.find_forgeries():
             raise _faulty(forgeries[0])
         fairness = result.get("fairness")
-        return AgentAnswer(receipt.output, fairness if type(fairness) is dict else None, receipt)
+        return HubReply(receipt.output, fairness if type(fairness) is dict else None, receipt)
 
     @asynccontextmanager
     async def _open(self, method: str, path: str, **more: Any) -> AsyncIterator[httpx.Response]:

@@ -61,7 +61,7 @@ def decode_header(text: str) -> Json:
 
 
 @dataclass(frozen=True, slots=True)
-class Purse:
+class VoucherPurse:
     """The deposit of one key with one agent. `open_purse` makes it."""
 
     key: KeyPair
@@ -124,7 +124,7 @@ class Purse:
 
 async def open_purse(
     client: Client, key: KeyPair, agent: int, home: str | os.PathLike[str]
-) -> Purse:
+) -> VoucherPurse:
     """home: a folder for its notes. Raises Invalid: `unknown_agent`, `unknown_deposit`."""
     chain, _ = await client.chain()
     record = (await client.read(get_agent, GetAgent(agent))).record
@@ -132,7 +132,7 @@ async def open_purse(
     folder = Path(home, "purses")
     folder.mkdir(mode=0o700, parents=True, exist_ok=True)
     path = folder / f"{chain.hex()[:16]}-{agent}-{format_address(key.address)}"
-    return Purse(key, chain, record, deposit.collected, path)
+    return VoucherPurse(key, chain, record, deposit.collected, path)
 
 
 def payee_of(required: Any) -> int | None:

@@ -43,7 +43,7 @@ class Skill(IntEnum):
 
 
 @dataclass(frozen=True, slots=True)
-class Question:
+class ModelQuestion:
     """With a model, it determines the output."""
 
     skill: Skill
@@ -81,8 +81,8 @@ class AnswerClaim:
     def digest(self, chain_id: Hash) -> Hash:
         return signing_digest("answer", chain_id, schema.encode(self))
 
-    def question(self, input: bytes) -> Question:
-        return Question(self.skill, input, self.seed, self.threshold)
+    def question(self, input: bytes) -> ModelQuestion:
+        return ModelQuestion(self.skill, input, self.seed, self.threshold)
 
 
 @dataclass(frozen=True, slots=True)
@@ -158,7 +158,7 @@ class DisputeEnded(Event, tag=151, since=2):
 class RepeatAnswer(WorkRequest, tag=64):
     """Calculate the finding of a dispute. Inputs: `blobs`. Answer: `AnswerRepeated`."""
 
-    question: Question
+    question: ModelQuestion
     model: ModelSpec
     weights: Cid
     features: Cid | None

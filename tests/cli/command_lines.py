@@ -105,6 +105,9 @@ SAMPLES: Final[dict[str, str]] = {
     "FOLDER|FILE": "contract",
     "CONTRACT": "1",
     "PROPOSAL": "1",
+    "AGENT": "1",
+    "AGENT...": "model",
+    "RECEIPT": "answer.json",
     "gov delegate ADDRESS|KEY": "none",  # another one would succeed only once
     "TITLE": "Title",
     "yes|no|abstain": "yes",

@@ -59,7 +59,7 @@ def test_an_answer_as_json_is_a_receipt_too(served, receipt, run):
         (lambda own: [own], "receipt_malformed"),
         (lambda own: own | {"proofs": "AAAA"}, "receipt_malformed"),
         (lambda own: own | {"signature": "00"}, "receipt_malformed"),
-        (lambda own: own | {"input": {"age": 1e300, "n": 2**60}}, "receipt_malformed"),
+        (lambda own: own | {"input": {"age": 10**400}}, "receipt_malformed"),
         (lambda own: own | {"claim": own["claim"] | {"version": 2}}, "receipt_too_new"),
     ],
 )

@@ -20,14 +20,15 @@ def test_no_page_is_stale() -> None:
     assert stale == [], f"rewrite them with: {COMMAND}"
 
 
-def first_cells(heading: str) -> str:
-    """The first column of the table under a heading of the page on the RPC."""
-    section = (REFERENCE / "rpc.md").read_text().partition(f"## {heading}\n")[2].partition("\n#")[0]
+def first_cells(heading: str, page: str = "rpc.md") -> str:
+    """The first column of the table under a heading of a page."""
+    section = (REFERENCE / page).read_text().partition(f"## {heading}\n")[2].partition("\n#")[0]
     return " ".join(re.findall(r"^\| (.*?) \|", section, re.M)[1:])
 
 
-def test_the_routes_are_those_of_a_node() -> None:
-    told = re.findall(r"`(.*?)`", re.sub("{.*?}", "{}", first_cells("HTTP routes")))
+def test_the_routes_are_those_of_a_node_and_a_hub() -> None:
+    cells = first_cells("HTTP routes") + first_cells("Routes", "hub.md")
+    told = re.findall(r"`(.*?)`", re.sub("{.*?}", "{}", cells))
     assert set(told) == {*list_routes(), "GET /ws"}
 
 

@@ -1,5 +1,6 @@
 """A chain in this process with a trained model, for agents that are registered."""
 
+import time
 from contextlib import asynccontextmanager
 from dataclasses import dataclass, replace
 
@@ -57,7 +58,7 @@ class AgentChain:
 
 @asynccontextmanager
 async def open_chain():
-    genesis = replace(GENESIS, chapters=CHAPTERS)
+    genesis = replace(GENESIS, chapters=CHAPTERS, timestamp_ms=time.time_ns() // 10**6)
     async with (
         open_solo(genesis, VALIDATOR) as solo,
         serving(backend=solo) as served,

@@ -7,6 +7,8 @@ from random import Random
 import jsonschema
 import numpy as np
 import pytest
+from hypothesis import example, given
+from hypothesis import strategies as st
 
 from compute.answers import language
 from compute.answers.engine import Engine, skills_of
@@ -21,7 +23,7 @@ from compute.verify.answers import repeat_answer
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
-from p2p_aios.types.answers import Question, RepeatAnswer, Skill
+from p2p_aios.types.answers import ModelQuestion, RepeatAnswer, Skill
 from p2p_aios.types.model import ModelKind, ModelSpec, Objective, pretrained_of
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
 from tests.compute.export.test_trained_model import untrained
@@ -49,7 +51,7 @@ ASKED = [
 
 
 def answer(model, skill, arguments, **more):
-    return Engine(model).answer(Question(skill, canonical(arguments), **more)).require().output
+    return Engine(model).answer(ModelQuestion(skill, canonical(arguments), **more)).require().output
 
 
 @pytest.mark.parametrize(("name", "skill", "inputs"), ASKED)
@@ -58,7 +60,7 @@ def test_an_answer_keeps_its_schema_and_does_not_depend_on_the_batch(
 ):
     model, chance = models[name].model, Random(1)
     own, engine = skills_of(model)[skill], Engine(model)
-    questions = [Question(skill, canonical(arguments), seed=7) for arguments in inputs]
+    questions = [ModelQuestion(skill, canonical(arguments), seed=7) for arguments in inputs]
     alone = [engine.answer(question) for question in questions]
     for arguments, step in zip(inputs, alone, strict=True):
         jsonschema.validate(arguments, own.input_schema)
@@ -66,7 +68,7 @@ def test_an_answer_keeps_its_schema_and_does_not_depend_on_the_batch(
         assert step.digest == sha256(canonical(step.output))
     monkeypatch.setattr(language, "PROMPT_STEP", 5)
     waiting, ended = list(enumerate(questions)), {}
-    unfit = Question(skill, canonical(inputs[0] | {"age": "old", "items": ["?!"]}))
+    unfit = ModelQuestion(skill, canonical(inputs[0] | {"age": "old", "items": ["?!"]}))
     while len(ended) < len(questions):
         count = chance.randrange(6)
         added, waiting = dict(waiting[:count]), waiting[count:]
@@ -141,6 +143,8 @@ def test_a_chat_and_a_ranking_are_those_of_the_commands(models):
         ("plans", Skill.DECIDE, ROW | {"AGE": 1}, "question_malformed"),
         ("plans", Skill.DECIDE, ROW | {"age": [1]}, "question_malformed"),
         ("plans", Skill.DECIDE, ROW | {"joined": "secret"}, "question_malformed"),
+        ("plans", Skill.DECIDE, ROW | {"age": 1e17}, "question_malformed"),
+        ("shop", Skill.RECOMMEND, {"items": [2**60]}, "question_malformed"),
         ("plans", Skill.DECIDE, [], "question_malformed"),
         ("plans", Skill.CHAT, CHATS[0], "skill_missing"),
         ("intents", Skill.CLASSIFY, {"text": " "}, "question_malformed"),
@@ -163,6 +167,20 @@ def test_unfit_questions(models, name, skill, arguments, code):
     assert "secret" not in refusal.value.message
 
 
+SCALARS = st.one_of(
+    st.none(), st.text(), st.integers(), st.floats(allow_nan=False, allow_infinity=False)
+)
+
+
+@given(
+    st.recursive(SCALARS, lambda own: st.lists(own) | st.dictionaries(st.text(), own), max_leaves=6)
+)
+@example(1e17)
+def test_canonical_json_is_read_as_it_was_written(value):
+    """Otherwise an honest agent would sign what validators refuse."""
+    assert canonical(json.loads(canonical(value))) == canonical(value)
+
+
 def repeated(model, question, bases):
     blobs = [write_parameters(model.parameters), encode_features(model.features)]
     asked = RepeatAnswer(question, model.family.spec, *map(cid_of, blobs), bases)
@@ -171,7 +189,7 @@ def repeated(model, question, bases):
 
 @pytest.mark.parametrize(("name", "skill", "inputs"), ASKED)
 def test_a_validator_finds_the_same_output_or_says_nothing(models, name, skill, inputs):
-    model, question = models[name].model, Question(skill, canonical(inputs[1]), 3, 500_000)
+    model, question = models[name].model, ModelQuestion(skill, canonical(inputs[1]), 3, 500_000)
     bases = NONE_ALLOWED
     if base := pretrained_of(model.family.spec):
         with pytest.raises(Invalid, match="base_not_allowed"):

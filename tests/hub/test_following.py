@@ -29,7 +29,7 @@ from tests.rpc.world import ALICE, BOB, make_blocks
 
 
 async def verify(chain, receipt, checkpoint=None):
-    trusted = replace(checkpoint or await chain.client.checkpoint(), timestamp_ms=10**15)
+    trusted = checkpoint or await chain.client.checkpoint()
     async with Client(chain.url, checked=trusted) as light:
         return await verify_answer(light, receipt)
 

@@ -24,6 +24,7 @@ from p2p_aios.sdk import Client, sign_action
 from p2p_aios.sdk.socket import open_socket
 from p2p_aios.solo.chain import open_solo
 from p2p_aios.types.action import Action
+from p2p_aios.types.agents import FundDeposit
 from p2p_aios.types.cardchecks import SEALED_SALT_BYTES, OrderCheck
 from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.contracts import contract_address
@@ -33,6 +34,8 @@ from p2p_aios.types.model_records import ImportModel
 from p2p_aios.types.storage import OfferStorage, OrderStorage
 from p2p_aios.types.views import BlockSummary, EventNotice, NodeStatus, PeerView, ReceiptNotice
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Hash, Height, Millis
+from tests.compute.export import training
+from tests.ledger.agents.entries import disputing, entry
 from tests.ledger.contracts.deploying import COUNTER, deployment
 from tests.ledger.datasets.test_datasets import record
 from tests.ledger.fairness.test_standards import MODEL, STANDARD, UNFAIR
@@ -73,7 +76,7 @@ WITHOUT_PARAMETERS = (
     "supply.history",
     "worker.list",
 )
-OWN_TESTS = ("gov.", "storage.", "object.", "data.", "fairness.", "contract.")
+OWN_TESTS = ("agent.", "gov.", "storage.", "object.", "data.", "fairness.", "contract.")
 
 
 def validator(described: dict[str, Any]) -> Draft7Validator:
@@ -302,6 +305,24 @@ async def test_answers_about_the_dao_satisfy_their_schemas() -> None:
             "gov.votes": {"number": 1},
             "gov.power": {"address": format_address(VALIDATOR.address)},
             "gov.channel": {"name": "loans"},
+        }.items():
+            check(name, asked, (await served.call(name, asked))["result"])
+
+
+async def test_answers_about_agents_satisfy_their_schemas() -> None:
+    async with serving() as served:
+        solo, alice = served.backend, format_address(ALICE.address)
+        await training.register_worker(solo)
+        await training.train_on_chain(solo)
+        await solo.act((ALICE, entry(ALICE)))
+        await solo.act((ALICE, FundDeposit(1, 1)))
+        (id,) = await solo.act((ALICE, disputing(solo.chain.chain_id, ALICE)))
+        for name, asked in {
+            "agent.get": {"number": 1},
+            "agent.find": {"owner": alice, "name": "loans"},
+            "agent.list": {},
+            "agent.deposit": {"agent": 1, "payer": alice},
+            "agent.dispute": {"id": id.hex()},
         }.items():
             check(name, asked, (await served.call(name, asked))["result"])
 

@@ -16,9 +16,9 @@ from compute.hub.hub import Hub
 from compute.hub.protocols.http import (
     BODY_BYTES_MAX,
     BODY_S_MAX,
-    Fault,
     HubCall,
     HubEndpoint,
+    HubFault,
     dump,
     status_of,
 )
@@ -31,8 +31,6 @@ from p2p_aios.rpc.http.bodies import JSON_TYPE, read_body
 from p2p_aios.types.answers import Skill
 
 VERSION: Final = "1.0"
-CARD_PATH: Final = "/.well-known/agent-card.json"
-KEYS_PATH: Final = "/.well-known/jwks.json"
 MODES: Final = ["text/plain", JSON_TYPE]
 _ERRORS: Final = {
     "PARSE_ERROR": (-32700, "the body is no JSON"),
@@ -61,10 +59,10 @@ def routes(hub: Hub) -> list[Route]:
     card, keys = (HubEndpoint(hub, "a2a", own, is_open=True) for own in (_send_card, _list_keys))
     rpc = HubEndpoint(hub, "a2a", _answer, _describe_error)
     return [
-        *(Route(path, rpc, methods=["POST"]) for path in ("/a2a/{name}", "/a2a/{name}/")),
-        Route(f"/a2a/{{name}}{CARD_PATH}", card, methods=["GET"]),
-        Route(CARD_PATH, card, methods=["GET"]),
-        Route(KEYS_PATH, keys, methods=["GET"]),
+        Route("/a2a/{name}", rpc, methods=["POST"]),
+        Route("/a2a/{name}/.well-known/agent-card.json", card, methods=["GET"]),
+        Route("/.well-known/agent-card.json", card, methods=["GET"]),
+        Route("/.well-known/jwks.json", keys, methods=["GET"]),
     ]
 
 
@@ -72,7 +70,8 @@ async def _send_card(hub: Hub, call: HubCall) -> None:
     """At the root, that of the first agent."""
     agent = hub.agent(call.request.path_params.get("name") or next(iter(hub.agents)))
     card, address = _card_of(hub, agent), format_address(agent.key.address)
-    header = {"alg": "ES256K", "typ": "JOSE", "kid": address, "jku": hub.url + KEYS_PATH}
+    keys = f"{hub.url}/.well-known/jwks.json"
+    header = {"alg": "ES256K", "typ": "JOSE", "kid": address, "jku": keys}
     protected = _base64(dump(header))
     signature = agent.key.sign_digest(sha256(f"{protected}.{_base64(canonical(card))}".encode()))
     body = dump(card | {"signatures": [{"protected": protected, "signature": _base64(signature)}]})
@@ -206,7 +205,7 @@ def _refusal(reason: str) -> Invalid:
     return Invalid("a2a_refused", _ERRORS[reason][1], reason=reason)
 
 
-def _describe_error(call: HubCall, fault: Fault) -> tuple[int, Json]:
+def _describe_error(call: HubCall, fault: HubFault) -> tuple[int, Json]:
     """What HTTP has a status for keeps it. All else is an error of JSON-RPC alone."""
     status, reason = status_of(fault), fault.details.get("reason")
     number = _ERRORS[reason][0] if reason else {400: -32602, 413: -32600}.get(status, -32603)

@@ -3,6 +3,7 @@
 import secrets
 import time
 from base64 import b64encode
+from functools import partial
 from typing import Final
 
 import numpy as np
@@ -45,15 +46,12 @@ _NEUTRAL: Final[NeutralValues] = {
 
 
 def routes(hub: Hub) -> list[Route]:
-    handlers = (
-        ("/v1/chat/completions", _complete, "POST"),
-        ("/v1/embeddings", _embed, "POST"),
-        ("/v1/models", _list_models, "GET"),
-        ("/v1/models/{name}", _show_model, "GET"),
-    )
+    own = partial(HubEndpoint, hub, "openai", describe_error=openai_error)
     return [
-        Route(path, HubEndpoint(hub, "openai", handle, openai_error), methods=[method])
-        for path, handle, method in handlers
+        Route("/v1/chat/completions", own(_complete), methods=["POST"]),
+        Route("/v1/embeddings", own(_embed), methods=["POST"]),
+        Route("/v1/models", own(_list_models), methods=["GET"]),
+        Route("/v1/models/{name}", own(_show_model), methods=["GET"]),
     ]
 
 

@@ -12,7 +12,7 @@ from starlette.responses import Response
 from starlette.types import Message, Receive, Scope, Send
 
 from compute.answers.skills import Json, parse_object
-from compute.hub.agents import Payment
+from compute.hub.agents import CallPayment
 from compute.hub.hub import Hub
 from compute.sdk import vouchers
 from p2p_aios.errors import Invalid, Unavailable
@@ -40,7 +40,7 @@ _OPENAI_CODES: Final = {
     "unauthorized": "invalid_api_key",
     "context_exceeded": "context_length_exceeded",
 }
-Fault = Invalid | Unavailable
+HubFault = Invalid | Unavailable
 
 
 class HubCall:
@@ -49,7 +49,7 @@ class HubCall:
     def __init__(self, request: Request, send: Send) -> None:
         self.request, self._send = request, send
         header = request.headers.get(vouchers.SIGNATURE_HEADER)
-        self.payment = Payment(None if header is None else vouchers.decode_header(header))
+        self.payment = CallPayment(None if header is None else vouchers.decode_header(header))
         self.status = 499
         """As nginx names it, while a caller that leaves would have got nothing."""
         self.is_streaming = False
@@ -90,11 +90,11 @@ class HubCall:
         await self._send({"type": "http.response.start", "status": status, "headers": pairs})
 
 
-def status_of(fault: Fault) -> int:
+def status_of(fault: HubFault) -> int:
     return _STATUS.get(fault.code, 503 if isinstance(fault, Unavailable) else 400)
 
 
-def plain_error(_: HubCall | None, fault: Fault) -> tuple[int, Json]:
+def plain_error(_: HubCall | None, fault: HubFault) -> tuple[int, Json]:
     """OpenAI's shape, with the codes of AIOS."""
     status, param = status_of(fault), fault.details.get("param")
     kind = _OPENAI_TYPES.get(status, "invalid_request_error")
@@ -102,7 +102,7 @@ def plain_error(_: HubCall | None, fault: Fault) -> tuple[int, Json]:
     return status, {"error": error}
 
 
-def openai_error(call: HubCall, fault: Fault) -> tuple[int, Json]:
+def openai_error(call: HubCall, fault: HubFault) -> tuple[int, Json]:
     """With the codes that programs for OpenAI look for."""
     status, body = plain_error(call, fault)
     body["error"]["code"] = _OPENAI_CODES.get(fault.code, fault.code)
@@ -116,7 +116,7 @@ class HubEndpoint:
     hub: Hub
     protocol: str
     handle: Callable[[Hub, HubCall], Awaitable[Json | None]]
-    describe_error: Callable[[HubCall, Fault], tuple[int, Json]] = plain_error
+    describe_error: Callable[[HubCall, HubFault], tuple[int, Json]] = plain_error
     is_open: bool = False
     """Whether it needs no API key."""
 
@@ -135,7 +135,7 @@ class HubEndpoint:
         finally:
             self.hub.metrics.requests.labels(self.protocol, key, call.status).inc()
 
-    async def _refuse(self, call: HubCall, fault: Fault) -> None:
+    async def _refuse(self, call: HubCall, fault: HubFault) -> None:
         status, body = self.describe_error(call, fault)
         if call.is_streaming:
             await call.emit(body, body.get("type"))

@@ -15,14 +15,14 @@ from starlette.routing import Route
 from starlette.types import Message
 
 from compute.answers.skills import Json, ModelSkill
-from compute.hub.agents import RECEIPT_KEY, HubAgent, Payment
+from compute.hub.agents import RECEIPT_KEY, CallPayment, HubAgent
 from compute.hub.hub import Hub
 from compute.hub.protocols.http import (
     BODY_BYTES_MAX,
     BODY_S_MAX,
-    Fault,
     HubCall,
     HubEndpoint,
+    HubFault,
     status_of,
 )
 from compute.sdk.vouchers import SIGNATURE_HEADER, decode_header
@@ -120,12 +120,12 @@ def _describe(name: str, agent: HubAgent, skill: ModelSkill) -> types.Tool:
     )
 
 
-def _payment_of(context: ServerRequestContext[Any]) -> Payment:
+def _payment_of(context: ServerRequestContext[Any]) -> CallPayment:
     given: Any = dict(context.meta or {}).get(PAYMENT_KEY)
     header = context.request and context.request.headers.get(SIGNATURE_HEADER)
     if given is None:
-        return Payment(decode_header(header) if header else None)
-    return Payment(given if isinstance(given, dict) else {})
+        return CallPayment(decode_header(header) if header else None)
+    return CallPayment(given if isinstance(given, dict) else {})
 
 
 def _result(structured: Json | None, text: str, meta: Json | None) -> types.CallToolResult:
@@ -135,7 +135,7 @@ def _result(structured: Json | None, text: str, meta: Json | None) -> types.Call
     return types.CallToolResult(content=content, structured_content=structured, **more)
 
 
-def _describe_error(_: HubCall, fault: Fault) -> tuple[int, Json]:
+def _describe_error(_: HubCall, fault: HubFault) -> tuple[int, Json]:
     number = types.INTERNAL_ERROR if isinstance(fault, Unavailable) else types.INVALID_REQUEST
     error = {"code": number, "message": str(fault)}
     return status_of(fault), {"jsonrpc": "2.0", "id": None, "error": error}

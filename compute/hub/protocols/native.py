@@ -1,5 +1,6 @@
 """The hub's own routes: its page, health, metrics, and the plain way to ask an agent."""
 
+from functools import partial
 from pathlib import Path
 from typing import Final
 
@@ -21,19 +22,16 @@ _FIELDS: Final = {"message": str, "arguments": dict, "skill": str, "stream": boo
 
 
 def routes(hub: Hub) -> list[Route]:
-    def route(path: str, handle: object, method: str = "GET", is_open: bool = False) -> Route:
-        endpoint = HubEndpoint(hub, "native", handle, is_open=is_open)  # type: ignore[arg-type]
-        return Route(path, endpoint, methods=[method])
-
+    own = partial(HubEndpoint, hub, "native")
     return [
-        route("/agents/{name}", _ask, "POST"),
-        route("/agents/{name}", _describe),
-        route("/agents/{name}/proofs", _send_proofs),
-        route("/agents", _list),
-        route("/metrics", _send_metrics),
-        route("/health", _send_health, is_open=True),
-        route("/", _send_page, is_open=True),
-        route("/page/{file}", _send_page, is_open=True),
+        Route("/agents/{name}", own(_ask), methods=["POST"]),
+        Route("/agents/{name}", own(_describe), methods=["GET"]),
+        Route("/agents/{name}/proofs", own(_send_proofs), methods=["GET"]),
+        Route("/agents", own(_list), methods=["GET"]),
+        Route("/metrics", own(_send_metrics), methods=["GET"]),
+        Route("/health", own(_send_health, is_open=True), methods=["GET"]),
+        Route("/", own(_send_page, is_open=True), methods=["GET"]),
+        Route("/page/{file}", own(_send_page, is_open=True), methods=["GET"]),
     ]
 
 

@@ -8,7 +8,7 @@ from starlette.routing import Route
 
 from compute.answers.skills import Json, malformed
 from compute.hub.hub import Hub
-from compute.hub.protocols.http import Fault, HubCall, HubEndpoint, openai_error
+from compute.hub.protocols.http import HubCall, HubEndpoint, HubFault, openai_error
 from compute.hub.protocols.openai import (
     NEUTRAL,
     ChatReply,
@@ -158,6 +158,6 @@ def _event(call: HubCall, kind: str) -> Json:
     return {"type": kind, "sequence_number": number}
 
 
-def _describe_error(call: HubCall, fault: Fault) -> tuple[int, Json]:
+def _describe_error(call: HubCall, fault: HubFault) -> tuple[int, Json]:
     status, body = openai_error(call, fault)
     return status, body["error"] | body | _event(call, "error") if call.is_streaming else body

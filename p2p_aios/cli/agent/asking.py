@@ -3,6 +3,7 @@
 import json
 import os
 import sys
+from contextlib import nullcontext
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -20,8 +21,8 @@ from p2p_aios.system.terminal import say, say_piece
 from p2p_aios.types.answers import INPUT_BYTES_MAX
 
 if TYPE_CHECKING:
-    from compute.sdk.hub_client import AgentAnswer
-    from compute.sdk.vouchers import Purse
+    from compute.sdk.hub_client import HubReply
+    from compute.sdk.vouchers import VoucherPurse
     from p2p_aios.ledger.agents.records import AgentRecord
     from p2p_aios.sdk import Client
 
@@ -78,26 +79,21 @@ def ask_agent(
     # Anybody can register an agent, and name an endpoint that collects keys.
     api_key = os.environ.get("AIOS_API_KEY") if hub or url == HUB_DEFAULT else None
 
-    async def run(client: "Client") -> "AgentAnswer":
-        async def find_purse(number: int) -> "Purse":
+    async def run(client: "Client") -> "HubReply":
+        async def find_purse(number: int) -> "VoucherPurse":
             return await open_purse(client, unlock(key, passphrase_file), number, current().home)
 
         async with HubClient(url, api_key) as caller:
             on_text = None if current().is_json else say_piece
             more: dict[str, Any] = {"skill": skill, "on_text": on_text, "writes_off": write_off}
             answer = await caller.ask(name, text, arguments, purse=find_purse, **more)
-            own = answer.receipt
-            if receipt and not own.claim.agent and (await caller.describe(name)).get("has_proofs"):
-                own = replace(own, proofs=await caller.fetch_proofs(name))
-            return replace(answer, receipt=own)
+            return await caller.add_proofs(answer) if receipt else answer
 
-    if receipt is None:
-        _show(ask(run), entry)
-        return
     # Opened first: a paid answer must not be lost for a wrong path.
-    with open_result(receipt, is_private=True) as file:
+    with open_result(receipt, is_private=True) if receipt else nullcontext() as file:
         answer = ask(run)
-        file.write(json.dumps(answer.receipt.to_json(), indent=1).encode() + b"\n")
+        if file is not None:
+            file.write(json.dumps(answer.receipt.to_json(), indent=1).encode() + b"\n")
     _show(answer, entry)
 
 
@@ -153,7 +149,7 @@ def _read_pairs(pairs: list[str]) -> dict[str, Any]:
     return arguments
 
 
-def _show(answer: "AgentAnswer", entry: "AgentRecord | None") -> None:
+def _show(answer: "HubReply", entry: "AgentRecord | None") -> None:
     from p2p_aios.cli.agent.answers import answer_fields
 
     signed = answer.receipt.signed

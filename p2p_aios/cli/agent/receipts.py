@@ -178,7 +178,7 @@ def dispute(
         f"It costs {format_amount(price)} AIOS. If the answer is false, you get half of "
         f"{format_amount(bond)} AIOS.",
     )
-    if not yes and not (sys.stdin.isatty() and typer.confirm("Go on?", err=True)):
+    if not yes and not _is_confirmed():
         raise Invalid("dispute_unconfirmed", "nothing was sent; --yes agrees to this")
     id, status = send(signing, receipt.dispute)
     sent = describe_sent(id, status) | {"price": show_amount(price)}
@@ -192,6 +192,13 @@ def dispute(
     warn(_ENDINGS[ended.status])
     if ended.status is not DisputeStatus.UPHELD:
         raise typer.Exit(EXIT_DIFFERENT)
+
+
+def _is_confirmed() -> bool:
+    if not sys.stdin.isatty():
+        return False
+    warn("Type yes to go on.")
+    return sys.stdin.readline().strip().lower() in ("y", "yes")
 
 
 _ENDINGS: Final = {

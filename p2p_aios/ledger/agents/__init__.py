@@ -1,1 +1,1 @@
-"""The chapter `agents`: their `registry`, the `deposits` of their callers, and `disputes`."""
+"""Agents: their `registry`, the `deposits` of their callers, and `disputes`."""

@@ -13,7 +13,7 @@ from p2p_aios.ledger.schedule import Due
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import Count, number_key, table
 from p2p_aios.types.agents import AgentNumber, AgentParameters, RegisterAgent
-from p2p_aios.types.answers import DisputeId, DisputeStatus, Question
+from p2p_aios.types.answers import DisputeId, DisputeStatus, ModelQuestion
 from p2p_aios.types.learning import ModelNumber
 from p2p_aios.units import Address, Amount, Hash, Height
 
@@ -81,7 +81,7 @@ class Dispute:
 class DisputedQuestion:
     """Apart from its dispute, so that the votes need not write it again."""
 
-    question: Question
+    question: ModelQuestion
 
 
 @dataclass(frozen=True, slots=True)

@@ -103,7 +103,7 @@ const Agent = ({ record, record: { number, spec }, status, model, height }) => h
     <//>
     ${status === "alive" && html`
       <${Card} title="Ask it" mark=${null}>
-        ${spec.price !== "0" && html`<${Command} text=${`aios agent deposit ${number} AMOUNT`} />`}
+        ${spec.price !== "0" && html`<${Command} text=${`aios agent deposit ${number} 5`} />`}
         <${Command} text=${`aios agent ask ${number} MESSAGE --receipt answer.json`} />
         <p>Then <a class="in-text" href=${to("receipt")}>check the receipt</a>.</p>
       <//>

@@ -1,0 +1,109 @@
+"""The manual's two pages about agents, word for word, with a real validator, hub and Ray."""
+
+import json
+import os
+import re
+import shlex
+import subprocess
+from contextlib import contextmanager
+from dataclasses import replace
+
+import pytest
+import trio
+
+from compute.answers.receipts import sign_claim
+from compute.answers.skills import canonical
+from compute.sdk import agents
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.crypto.keystore import load_keystore
+from p2p_aios.sdk import Client
+from p2p_aios.system.children import python_command
+from testnet.ensemble.control import take_down
+from testnet.folder.layout import layout_at, read_plan, variables
+from tests.live.manual import Step, follow, run, steps_of, text_of
+from tests.sdk.test_learning import run_example
+
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
+FREE, REGISTERED = "how-to/agents.md", "how-to/agent-registry.md"
+
+
+@contextmanager
+def serving(folder, own, *options):
+    """The URL of `aios agent serve loans`. It must end well, and log no question and no failure."""
+    command = ("--json", "agent", "serve", "loans", "--listen", "127.0.0.1:0", *options)
+    env = {name: value for name, value in os.environ.items() if name[:5] != "AIOS_"}
+    with subprocess.Popen(
+        python_command("p2p_aios.cli.main", *command),
+        cwd=folder,
+        env=env | own | {"AIOS_HOME": str(folder / "home")},
+        stdout=subprocess.PIPE,
+        stderr=subprocess.PIPE,
+        text=True,
+    ) as hub:
+        try:
+            yield json.loads(hub.stdout.readline())["url"]
+        finally:
+            hub.terminate()
+        assert not re.search("income|Ray cannot", hub.communicate()[1])
+        assert hub.returncode == 0
+
+
+def examples(page):
+    return re.findall(r"^```python\n(.*?)^```$", text_of(page), re.M | re.S)
+
+
+def exporting(own):
+    return Step(shlex.join(["export", *map("=".join, own.items())]))
+
+
+def test_the_pages(tmp_path, monkeypatch, capsys):
+    monkeypatch.chdir(tmp_path)
+    training, registering, listing, paying, closing, retiring = steps_of(REGISTERED)
+    layout = layout_at(tmp_path / "net")
+    try:
+        follow(tmp_path, steps_of("how-to/fairness.md")[0], training, registering)
+        own = variables(layout, read_plan(layout))
+        joining = exporting(own)
+
+        async def use(example):
+            bob = load_keystore(layout.wallet("bob"), None)
+            async with Client(own["AIOS_RPC"]) as plain:
+                checkpoint = await plain.checkpoint()
+            async with Client(own["AIOS_RPC"], checked=checkpoint) as client:
+                await run_example(example, {"client": client, "bob": bob})
+
+        with serving(tmp_path, own, "--ray", own["AIOS_RAY_ADDRESS"], "--replicas", "2") as url:
+            waiting = Step(f"until aios agent list | grep -F {url}; do :; done")
+            follow(tmp_path, joining, waiting, listing, paying, closing)
+            trio.run(use, *examples(REGISTERED))
+            assert capsys.readouterr().out == "ALIVE 1\n()\n"
+            follow(tmp_path, joining, retiring)
+        dispute(tmp_path, joining.commands, load_keystore(layout.wallet("alice"), None))
+    finally:
+        trio.run(take_down, layout)
+    with serving(tmp_path, {"AIOS_RPC": own["AIOS_RPC"]}) as url:
+        follow(tmp_path, exporting({"AIOS_RPC": own["AIOS_RPC"], "AIOS_HUB": url}), *steps_of(FREE))
+        trio.run(run_example, "\n".join(examples(FREE)).replace("http://127.0.0.1:8700", url), {})
+    assert capsys.readouterr().out == "yes\n()\n()\n()\n"
+    shown = "".join(examples(FREE) + examples(REGISTERED))
+    assert [name for name in agents.__all__ if f"agents.{name}(" not in shown] == []
+
+
+def dispute(folder, joining, owner):
+    """A true receipt is dismissed, and a false one costs the bond, also after the retirement."""
+    true = agents.read_receipt(folder / "answer.json")
+    output = true.output | {"decision": "no"}
+    claim = replace(true.claim, output=sha256(canonical(output)))
+    false = replace(true, output=output, signed=sign_claim(owner, true.signed.chain, claim))
+    (folder / "false.json").write_text(json.dumps(false.to_json()))
+    told = run(
+        folder,
+        joining,
+        "! aios agent dispute false.json",
+        "! aios agent dispute answer.json --yes",
+        "aios agent dispute false.json --yes",
+        "! aios verify answer false.json --recompute",
+        "aios agent show 1",
+    )
+    words = ("public, for good", "dispute_unconfirmed", "dismissed", "upheld", "another answer")
+    assert re.search(".*".join((*words, "slashed")), told, re.S), told
