@@ -31,6 +31,7 @@ from compute.exact.token_rows import CUT
 from compute.export.model import TrainedModel, softmax
 from compute.fairness.tally import decide
 from compute.features.document import (
+    TEXT_BYTES_MAX,
     CategoryFeature,
     ClassLabel,
     DateFeature,
@@ -80,7 +81,9 @@ class DecideSkill:
             return read_text(arguments)
         given = {}
         for name, value in arguments.items():
-            if (own := self._names.get(column_key(name))) is None:
+            # The key of a long name can take minutes.
+            own = self._names.get(column_key(name)) if len(name) <= 2 * TEXT_BYTES_MAX else None
+            if own is None:
                 known = listed([feature.name for feature in self._features])
                 raise malformed(f"the model has no feature {quoted(name)}; it has {known}")
             if own in given:

@@ -17,6 +17,7 @@ from compute.answers.skills import (
     array,
     check_names,
     malformed,
+    read_list,
     read_number,
     read_text,
     record,
@@ -126,8 +127,7 @@ class ChatSkill(TunedSkill):
     def read(self, arguments: Json) -> Json:
         """Without the seed, which is a part of the question."""
         check_names(arguments, self.input_schema["properties"])
-        messages = arguments.get("messages")
-        if not isinstance(messages, list) or not messages:
+        if not (messages := read_list(arguments, "messages")):
             raise malformed("`messages` must be a list with at least one message", "messages")
         for message in messages:
             is_pair = isinstance(message, dict) and message.keys() == {"role", "content"}

@@ -17,6 +17,7 @@ from compute.answers.skills import (
     is_exact_number,
     malformed,
     parse_object,
+    read_list,
     read_number,
     record,
 )
@@ -42,9 +43,8 @@ class RecommendSkill:
 
     def read(self, arguments: Json) -> Json:
         check_names(arguments, ["items", "top"])
-        items = arguments.get("items")
-        is_list = isinstance(items, list)
-        if not is_list or not all(type(own) is str or is_exact_number(own) for own in items or ()):
+        items = read_list(arguments, "items")
+        if not all(type(own) is str or is_exact_number(own) for own in items):
             raise malformed("`items` must be a list of the known items", "items")
         return {"items": items, "top": read_number(arguments, "top", _TOP)}
 

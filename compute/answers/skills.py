@@ -14,6 +14,7 @@ from p2p_aios.types.answers import INPUT_BYTES_MAX, ModelQuestion, Skill
 
 Json = dict[str, Any]
 DECIMALS: Final = 6
+LIST_MAX: Final = 4096
 NUMBER_MAX: Final = 2**53 - 1
 PROBABILITY: Final = {"type": "number", "minimum": 0, "maximum": 1}
 COUNT: Final = {"type": "integer", "minimum": 0}
@@ -100,6 +101,15 @@ def check_names(arguments: Mapping[str, Any], known: Collection[str]) -> None:
         if name not in known:
             why = f"there is no argument {quoted(name)}; there are {listed(list(known))}"
             raise malformed(why, name[:64])
+
+
+def read_list(arguments: Json, name: str) -> list[Any]:
+    """Raises Invalid: `question_malformed`, `question_too_large`."""
+    if not isinstance(values := arguments.get(name), list):
+        raise malformed(f"`{name}` must be a list", name)
+    if len(values) > LIST_MAX:
+        raise Invalid("question_too_large", f"`{name}` may have {LIST_MAX:,} entries", param=name)
+    return values
 
 
 def read_text(arguments: Json) -> Json:

@@ -7,12 +7,12 @@ numbered as they come, so nothing that is made here depends on their names.
 
 from collections.abc import Collection
 from dataclasses import dataclass
-from unicodedata import ucd_3_2_0
 
 import numpy as np
 
 from compute.exact.quantize import Float32s, Int64s
 from compute.features.cells import DistinctTexts, class_key, tidy, value_key
+from p2p_aios.tables.names import compose
 
 
 @dataclass(frozen=True, slots=True)
@@ -66,6 +66,6 @@ def number_users(users: DistinctTexts, missing: Collection[str]) -> Int64s:
     places: dict[str, int] = {}
     numbers = [
         places.setdefault(name, len(places)) if name and value_key(name) not in missing else -1
-        for name in (ucd_3_2_0.normalize("NFKC", tidy(text)) for text in users.texts)
+        for name in (compose(tidy(text)) for text in users.texts)
     ]
     return np.array(numbers, np.int64)[users.indices]

@@ -145,8 +145,8 @@ class HubAgent:
         with batcher.holding(len(inputs)):
             read = [own.read(arguments) for arguments in inputs]
             questions = [self._question(skill, *pair) for pair in zip(inputs, read, strict=True)]
-            cashier = self.cashier
-            async with cashier.charging(payment.payload) if cashier else nullcontext() as response:
+            charge = self.cashier and self.cashier.charging(payment.payload, len(inputs))
+            async with charge or nullcontext() as response:
                 payment.response = response
                 steps = await batcher.answer(questions, on_piece)
         results = zip(questions, read, steps, strict=True)

@@ -65,7 +65,7 @@ class Cashier:
             self._payers[address_of(tab.voucher.payer)] = _Payer(tab)
 
     @asynccontextmanager
-    async def charging(self, payload: Json | None) -> AsyncIterator[Json]:
+    async def charging(self, payload: Json | None, questions: int = 1) -> AsyncIterator[Json]:
         """Charge for the call inside. The value is x402's `SettleResponse`.
 
         Raises Invalid(`payment_required`), with x402's `PaymentRequired` as the detail `required`;
@@ -79,7 +79,10 @@ class Cashier:
         response = {"success": True, "payer": format_address(address), "transaction": ""}
         try:
             yield response | {"network": self._accepted["network"], "amount": str(price)}
-        except AiosError:
+        except AiosError as fault:
+            # One unfit question must not make the work for the others free.
+            if questions > 1 and isinstance(fault, Invalid):
+                raise
             with trio.CancelScope(shield=True):
                 async with payer.turn:
                     assert payer.tab is not None

@@ -116,15 +116,15 @@ class AgentFollower:
     async def follow(self) -> None:
         """A new model answers only when it is ready. The old one finishes its calls."""
         agent, (number, height) = self.agent, await self._read()
-        agent.is_withdrawn = number is None
         if number is None:
+            agent.is_withdrawn = True
             return
         old = served = agent.served
         if number != old.number:
             served = await fetch_served(self.client, number, old.model.family.modules)
             await self.start(agent, served)
             log.info("%s answers with model %d from now on", agent.name, number)
-        served.height, agent.served = height, served
+        served.height, agent.served, agent.is_withdrawn = height, served, False
         if served is not old and old.batcher is not None:
             old.batcher.close()
             self._renewal = 0

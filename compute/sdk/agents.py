@@ -79,9 +79,9 @@ async def draft_agent(
 
 
 async def quote_dispute(client: Client, receipt: AnswerReceipt) -> tuple[Amount, Amount]:
-    """The price of `receipt.dispute`, and the bond at stake. The node does not see the input.
+    """The most that `receipt.dispute` costs, and the bond at stake. No node sees the input.
 
-    Raises Invalid: `receipt_forged`, `agent_unbonded`, `unknown_agent`, `unknown_model`.
+    Raises Invalid: `receipt_forged`, `agent_unbonded`, `unknown_agent`.
     """
     claim, (chain, _) = receipt.claim, await client.chain()
     for why in receipt.find_forgeries() or ["it is of another chain"] * (
@@ -94,7 +94,9 @@ async def quote_dispute(client: Client, receipt: AnswerReceipt) -> tuple[Amount,
     check_bonded(view.record, view.height + 1)
     if view.record.spec.public_key != receipt.signed.signer:
         raise Invalid("receipt_forged", f"agent {claim.agent} has not signed this receipt")
-    model = await find_model(client, str(view.record.spec.model or claim.model or 0))
+    model = None
+    with suppress(Invalid):
+        model = await find_model(client, str(view.record.spec.model or claim.model or 0))
     return dispute_price(await client.params(), model), view.record.bond
 
 

@@ -113,6 +113,9 @@ def verify_answer_offline(
         trusts = find_anchor(proven, trusted)
     except Invalid as fault:
         return AnswerVerification((f"the proofs are not of its model: {fault.message}",))
+    if folder is None and trusts == "folder":
+        why = "the proofs in the receipt begin with a committee that nothing proves"
+        return AnswerVerification((f"{why}; ask a node, or give a checkpoint or the model",))
     if proven.header.chain_id != receipt.signed.chain:
         return AnswerVerification(("the receipt is of another chain than the proofs",))
     verification = _compare(receipt, proven, (), trusts)
@@ -181,7 +184,11 @@ async def _compare_agent(
     claim, spec, model = receipt.claim, agent.record.spec, agent.model
     if (spec.public_key, spec.name) != (receipt.signed.signer, claim.name):
         return [f"the signer is not agent {agent.record.number}"], []
+    if claim.model is None:
+        return ["the receipt names no model, as that of a registered agent must"], []
     if spec.channel is not None and model != claim.model:
+        if claim.height > agent.height:
+            return [f"this is not the agent's model, and the node is only at {agent.height}"], []
         try:
             model = (
                 await client.read(get_agent, GetAgent(agent.record.number), claim.height)

@@ -3,7 +3,7 @@
 import ssl
 from base64 import b64encode
 from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass, replace
 from typing import Any, Final
 from urllib.parse import quote
@@ -23,6 +23,7 @@ from compute.sdk.vouchers import (
 )
 from p2p_aios.codec.url import check_token, parse_url
 from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.types.answers import Skill
 
 CONNECT_S_MAX: Final = 10
 FindPurse = Callable[[int], Awaitable[VoucherPurse]]
@@ -138,6 +139,8 @@ class HubClient:
             raise _faulty(fault.message) from None
         if forgeries := receipt.find_forgeries():
             raise _faulty(forgeries[0])
+        if not _is_about(receipt, parse_object(body, "the question")):
+            raise _faulty("it has answered another question")
         fairness = result.get("fairness")
         return HubReply(receipt.output, fairness if type(fairness) is dict else None, receipt)
 
@@ -152,6 +155,20 @@ class HubClient:
         except httpx.HTTPError as error:
             why = f"no hub answers at {self.url} ({error or type(error).__name__})"
             raise Unavailable("hub_unreachable", why, Trait.AGAIN) from None
+
+
+def _is_about(receipt: AnswerReceipt, asked: Json) -> bool:
+    """Whether the input keeps what was asked, as far as that can be told without the model."""
+    input, skill, given, message = receipt.input, receipt.claim.skill, Json(), asked["message"]
+    if message is not None and skill in (Skill.CLASSIFY, Skill.EMBED):
+        given = {"text": message}
+    elif message is not None and skill is Skill.CHAT:
+        given = {"messages": [{"role": "user", "content": message}]}
+    elif message is not None:
+        with suppress(Invalid):
+            given = parse_object(message, "the message")
+    given |= asked["arguments"] or {}
+    return all(value is None or input.get(name, value) == value for name, value in given.items())
 
 
 async def _read(response: httpx.Response, on_text: Callable[[str], None] | None = None) -> bytes:

@@ -1,6 +1,7 @@
 """Names of columns: when two are the same, and what a column without one is called."""
 
 from collections.abc import Sequence
+from itertools import groupby
 from typing import Final
 from unicodedata import ucd_3_2_0
 
@@ -13,7 +14,7 @@ _INVISIBLE: Final = dict.fromkeys(map(ord, "\ufeff\u200b\u2060"))
 
 def column_key(name: str) -> str:
     """Equal for names that differ only in case, Unicode form, or blanks around their words."""
-    folded = ucd_3_2_0.normalize("NFKC", fold_letters(name))
+    folded = compose(fold_letters(name))
     return " ".join(folded.translate(_INVISIBLE).split())
 
 
@@ -24,8 +25,19 @@ def fold_letters(text: str) -> str:
     """
     if text.isascii():
         return text.lower()
-    letters = ucd_3_2_0.normalize("NFKC", text)
-    return "".join(c if ucd_3_2_0.category(c) == "Cn" else c.casefold() for c in letters)
+    return "".join(c if _is_later(c) else c.casefold() for c in compose(text))
+
+
+def compose(text: str) -> str:
+    """NFKC of Unicode 3.2. Python would sort later marks by its own, newer tables."""
+    if text.isascii():
+        return text
+    runs = ((is_later, "".join(run)) for is_later, run in groupby(text, _is_later))
+    return "".join(run if is_later else ucd_3_2_0.normalize("NFKC", run) for is_later, run in runs)
+
+
+def _is_later(letter: str) -> bool:
+    return ucd_3_2_0.category(letter) == "Cn"
 
 
 def default_name(place: int) -> str:

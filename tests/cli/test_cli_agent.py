@@ -2,11 +2,15 @@
 
 import json
 import shutil
+from base64 import b64encode
+from dataclasses import replace
 
 import pytest
 
+from compute.export.proofs import read_proofs
 from compute.hub.following import open_served_folder
 from p2p_aios.cli.agent import asking
+from p2p_aios.codec import schema
 from tests.compute.export.training import export, register_worker, train_on_chain
 from tests.hub.serving import ROW, agents_of, hub_in_thread
 
@@ -44,6 +48,15 @@ def test_a_receipt_is_checked_without_a_chain(served, receipt, run):
     receipt.write_text(receipt.read_text().replace('"decision": "senior"', '"decision": "basic"'))
     changed = run("verify", "answer", "answer.json")
     assert (changed.code, changed.out) == (1, "✗ the output is not the one that was signed\n")
+
+
+def test_a_receipt_cannot_bring_its_own_committee(served, receipt, run):
+    proofs = read_proofs(served[0])
+    late = replace(proofs, first=proofs.handovers[-1].following, handovers=())
+    own = {"proofs": b64encode(schema.encode(late)).decode()}
+    receipt.write_text(json.dumps(json.loads(receipt.read_text()) | own))
+    checked = run("verify", "answer", "answer.json")
+    assert (checked.code, "nothing proves" in checked.out) == (1, True)
 
 
 def test_an_answer_as_json_is_a_receipt_too(served, receipt, run):

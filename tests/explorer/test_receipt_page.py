@@ -182,9 +182,15 @@ async def test_an_agent_of_a_channel_is_held_to_the_model_of_its_time(tmp_path):
             (signed(solo, now), "genuine", ""),
             (signed(solo, before, height=now.height), "false", "had to answer with model 2"),
             (signed(solo, before, height=before.height - 1), "false", "agent did not exist"),
-            (signed(solo, before, height=10**9), "false", "has taken it back"),
-            (signed(solo, await claim_of(solo, 1), height=10**9), "genuine", "another one since"),
+            (signed(solo, before, height=10**9), "false", "had to answer with model 2"),
         ]
+        forgotten = before.height - 2
+        cases += [
+            (signed(solo, before, height=forgotten), "false", "has taken it back"),
+            (signed(solo, await claim_of(solo, 1), height=forgotten), "genuine", "another one"),
+        ]
+        prove = solo.prove_block
+        solo.prove_block = lambda height: prove(0 if height == forgotten else height)
         async with proving(tmp_path, solo) as browser:
             await check_verdicts(browser, cases)
             await visit(browser, "agent/1")

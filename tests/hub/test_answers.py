@@ -15,6 +15,7 @@ from compute.answers.engine import Engine, skills_of
 from compute.answers.skills import canonical
 from compute.exact.parameters import write_parameters
 from compute.export.recommending import Recommender
+from compute.features.cells import value_key
 from compute.features.document import encode_features, numbered_features
 from compute.features.fit import fit_features
 from compute.pretrained.bases import find_base
@@ -145,6 +146,8 @@ def test_a_chat_and_a_ranking_are_those_of_the_commands(models):
         ("plans", Skill.DECIDE, ROW | {"joined": "secret"}, "question_malformed"),
         ("plans", Skill.DECIDE, ROW | {"age": 1e17}, "question_malformed"),
         ("shop", Skill.RECOMMEND, {"items": [2**60]}, "question_malformed"),
+        ("plans", Skill.DECIDE, {"a" + "\u0301" * 600: 1}, "question_malformed"),
+        ("shop", Skill.RECOMMEND, {"items": [1] * 5000}, "question_too_large"),
         ("plans", Skill.DECIDE, [], "question_malformed"),
         ("plans", Skill.CHAT, CHATS[0], "skill_missing"),
         ("intents", Skill.CLASSIFY, {"text": " "}, "question_malformed"),
@@ -179,6 +182,12 @@ SCALARS = st.one_of(
 def test_canonical_json_is_read_as_it_was_written(value):
     """Otherwise an honest agent would sign what validators refuse."""
     assert canonical(json.loads(canonical(value))) == canonical(value)
+
+
+@pytest.mark.parametrize("later", ["\u1dc2", "\U00010efd"])
+def test_marks_after_unicode_3_2_stay_as_they_are(later):
+    """Python 3.11 knows only the first. An agent and a validator may run different ones."""
+    assert value_key(f"E\u0301e{later}\u0301") == f"ée{later}\u0301"
 
 
 def repeated(model, question, bases):

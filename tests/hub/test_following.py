@@ -99,6 +99,8 @@ async def test_it_switches_with_the_dao_and_drops_no_request(chain):
         assert (checks.differences, checks.notes) == ((), ())
     stale = signed_again(last_old, height=newest.claim.height)
     assert "had to answer with model 2" in (await verify(chain, stale, early)).differences[0]
+    for changes, why in (({"model": None}, "names no model"), ({"height": 10**9}, "is only at")):
+        assert why in (await verify(chain, signed_again(last_old, **changes))).differences[0]
     await make_blocks(chain.solo, 2 * chain.solo.chain.params.epoch_blocks)
     assert "taken it back" in (await verify(chain, last_old)).differences[0]
     await chain.enact(promote(1), promote(2))

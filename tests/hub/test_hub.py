@@ -1,5 +1,6 @@
 """The hub as a server: load, callers that leave, engines that fail, keys, TLS and metrics."""
 
+import json
 import logging
 import threading
 from datetime import datetime
@@ -124,6 +125,23 @@ async def test_a_chat_goes_on_after_its_engine_has_failed(models, monkeypatch, c
         assert await hub.ask("assistant", "secret", LONG) == whole
     assert caplog.text.count("an engine has failed") == 3
     assert "secret" not in caplog.text
+
+
+@pytest.mark.parametrize(
+    ("name", "asked", "answered"),
+    [
+        ("plans", [None, ROW], ROW | {"age": 18}),
+        ("plans", [json.dumps(ROW)], ROW | {"age": 18}),
+        ("intents", ["aaa"], {"text": "xyz"}),
+    ],
+)
+async def test_a_caller_notices_the_answer_to_another_question(models, name, asked, answered):
+    (agent,) = agents_of(models, name)
+    honest = agent.ask
+    agent.ask = lambda skill, _, *rest: honest(skill, [answered], *rest)
+    async with open_hub([agent]) as url, HubClient(url) as hub:
+        with pytest.raises(Unavailable, match="another question"):
+            await hub.ask(name, *asked)
 
 
 async def test_keys_have_their_own_limits(models, monkeypatch):

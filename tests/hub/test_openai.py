@@ -141,6 +141,7 @@ def test_what_cannot_be_honoured_is_refused(client, path, body, param):
     ("content", "status", "code"),
     [
         (b"{", 400, "question_malformed"),
+        (b'{"model":"shop","input":"tea 1","metadata":{"a":1e999}}', 400, "question_malformed"),
         (b"\xff", 400, "question_malformed"),
         (b"[" * 100_000, 400, "question_malformed"),
         (json.dumps(HELLO | {"messages": chat("\ud800")}), 400, "question_malformed"),
@@ -150,5 +151,6 @@ def test_what_cannot_be_honoured_is_refused(client, path, body, param):
     ],
 )
 def test_malformed_and_oversized_requests(url, content, status, code):
-    response = httpx.post(f"{url}/v1/chat/completions", content=content, trust_env=False)
+    path = "responses" if "metadata" in str(content[:99]) else "chat/completions"
+    response = httpx.post(f"{url}/v1/{path}", content=content, trust_env=False)
     assert (response.status_code, response.json()["error"]["code"]) == (status, code)

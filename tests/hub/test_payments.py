@@ -7,6 +7,7 @@ import trio
 from x402.http import utils as x402
 from x402.schemas import PaymentPayload
 
+from compute.hub.agents import CallPayment
 from compute.hub.server import HubSettings, serve_hub
 from compute.sdk.agents import HubClient, open_purse
 from compute.sdk.vouchers import encode_header
@@ -14,6 +15,7 @@ from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.agents.queries import GetDeposit, get_deposit
 from p2p_aios.types.agents import CloseDeposit, FundDeposit
+from p2p_aios.types.answers import Skill
 from p2p_aios.units import AIOS, ZERO_HASH
 from tests.hub.chain import eventually
 from tests.hub.serving import ROW, open_hub
@@ -120,6 +122,15 @@ async def test_a_caller_signs_for_no_second_call_without_an_answer(chain, purse,
         with pytest.raises(Invalid, match="deposit is used up"):
             await hub.ask("plans", arguments=ROW, purse=purse)
     assert await collected(chain) == CALLS * PRICE
+
+
+async def test_one_unfit_question_does_not_make_the_others_free(chain, purse, tmp_path):
+    agent = await chain.agent()
+    async with open_hub([agent], chain.client, tmp_path):
+        for code in ("question_malformed", "payment_required"):
+            with pytest.raises(Invalid, match=code):
+                async with purse.paying() as payload:
+                    await agent.ask(Skill.DECIDE, [ROW, ROW | {"age": "x"}], CallPayment(payload))
 
 
 async def test_a_closing_deposit_is_collected_and_pays_no_more(chain, purse, tmp_path):

@@ -154,7 +154,7 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     test_standards.settle(audited, test_standards.FAIR)
     Deployed(audited, COUNTER).call("run")
     found |= check_records(cloud.world) | check_records(audited)
-    governed = test_changes.audited(test_standards.FAIR)
+    governed = test_changes.audited(test_standards.FAIR, test_standards.FAIR)
     governed.do((VALIDATORS[3], DelegateVotes(VALIDATORS[0].address)))
     call = CallAsDao(Deployed(governed, COUNTER).address, "run", b"", 0)
     governed.propose(test_changes.OPEN, test_changes.promote(1), RetireModel("loans", 1), call)
@@ -163,8 +163,9 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     governed.vote(1, Support.YES, VALIDATORS[0])
     governed.reach(1, ProposalState.READY)
     assert governed.carry_out(1) == "ok"
+    governed.enact(test_changes.promote(2))
     governed.last_id(ALICE, entry(ALICE, model=None, channel="loans"))
-    governed.do((BOB, FundDeposit(1, 1)), (ALICE, disputing(governed.chain_id, ALICE)))
+    governed.do((BOB, FundDeposit(1, 1)), (ALICE, disputing(governed.chain_id, ALICE, model=2)))
     found |= check_records(governed)
     assert found | {INFLUENCE_UNITS.prefix} == RULEBOOK.tables.keys()
 

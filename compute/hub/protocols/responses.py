@@ -6,7 +6,7 @@ from typing import Any, Final
 
 from starlette.routing import Route
 
-from compute.answers.skills import Json, malformed
+from compute.answers.skills import Json, canonical, malformed
 from compute.hub.hub import Hub
 from compute.hub.protocols.http import HubCall, HubEndpoint, HubFault, openai_error
 from compute.hub.protocols.openai import (
@@ -91,9 +91,11 @@ class _ResponseDraft:
     def __init__(self, call: HubCall, model: str, body: Json) -> None:
         self._call, self._item = call, f"msg_{secrets.token_hex(12)}"
         self._place = {"item_id": self._item, "output_index": 0, "content_index": 0}
+        echoed = {name: body.get(name, default) for name, default in _ECHOED.items()}
+        canonical(echoed)  # refuses what is no JSON, such as 1e999
         self._begun = {
             **_FIXED,
-            **{name: body.get(name, default) for name, default in _ECHOED.items()},
+            **echoed,
             **dict.fromkeys(("completed_at", "incomplete_details", "usage")),
             "id": f"resp_{secrets.token_hex(12)}",
             "created_at": int(time.time()),

@@ -81,6 +81,8 @@ def ask_agent(
 
     async def run(client: "Client") -> "HubReply":
         async def find_purse(number: int) -> "VoucherPurse":
+            if entry is not None and number != entry.number:
+                raise Unavailable("hub_faulty", f"the hub wants your voucher for agent {number}")
             return await open_purse(client, unlock(key, passphrase_file), number, current().home)
 
         async with HubClient(url, api_key) as caller:

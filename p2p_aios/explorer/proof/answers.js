@@ -72,8 +72,12 @@ async function compareAgent(state, { claim, signer }, { reasons, notes }) {
     reasons.push(agent === null ? `The chain has no agent ${claim.agent}.` : `The signer is not agent ${claim.agent}.`);
     return null;
   }
+  if (claim.model === null) {
+    reasons.push("The receipt names no model, as that of a registered agent must.");
+    return agent;
+  }
   let then = agent;
-  if (spec.channel !== null && agent.model !== claim.model) {
+  if (spec.channel !== null && agent.model !== claim.model && claim.height <= agent.height) {
     const { light } = state;
     // Nodes forget old states.
     then = await light.header(claim.height).then((header) => readAt(new ProvenState(light, header))).catch(() => undefined);

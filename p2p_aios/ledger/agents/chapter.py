@@ -105,9 +105,11 @@ AGENT_CHAPTER: Final = Chapter(
         records.DISPUTES,
         records.DISPUTED_QUESTIONS,
         records.AGENT_INDEX,
+        records.TENURES,
     ),
     parameters=agents.AgentParameters,
     has_defaults=True,
     begin_block=disputes.end_overdue,
+    follow_block=registry.follow_channels,
     queries=QUERIES,
 )

@@ -14,6 +14,7 @@ from p2p_aios.ledger.agents.records import (
     DISPUTED_QUESTIONS,
     DISPUTES,
     DISPUTES_OPEN_MAX,
+    TENURES,
     AgentRecord,
     Dispute,
     DisputedQuestion,
@@ -23,6 +24,7 @@ from p2p_aios.ledger.agents.records import (
 )
 from p2p_aios.ledger.chapter import Situation
 from p2p_aios.ledger.environment import Environment
+from p2p_aios.ledger.governance.records import channel_key
 from p2p_aios.ledger.jury import (
     Jury,
     answer_seal,
@@ -49,7 +51,6 @@ from p2p_aios.types.answers import (
     SealDispute,
     answer_work,
 )
-from p2p_aios.types.model import is_exact
 from p2p_aios.types.model_records import ModelRecord
 from p2p_aios.units import Address, Amount, Hash, Height
 
@@ -57,8 +58,8 @@ JURY_BLOCKS: Final = 2400
 """How long the committee has for a dispute: twenty minutes."""
 
 
-def dispute_price(params: Params, model: ModelRecord) -> Amount:
-    return price_of_work(params, answer_work(model.model))
+def dispute_price(params: Params, model: ModelRecord | None) -> Amount:
+    return Amount(0) if model is None else price_of_work(params, answer_work(model.model))
 
 
 def no_bond(agent: int | None) -> Invalid:
@@ -74,11 +75,11 @@ def check_bonded(agent: AgentRecord, height: int) -> None:
 
 def check_dispute(
     here: Situation, action: DisputeAnswer, height: int
-) -> tuple[AgentRecord, ModelRecord]:
+) -> tuple[AgentRecord, ModelRecord | None]:
     """An agent is held to its registered model, whatever it has signed. One that follows a channel
-    is held to the model that it has named.
+    is held to the model that it has named. None: the channel never had that, so the claim is false.
 
-    Raises Invalid: `agent_unbonded`, `unknown_agent`, `receipt_forged`, `dispute_impossible`;
+    Raises Invalid: `agent_unbonded`, `unknown_agent`, `receipt_forged`;
     Unavailable(`disputes_full`).
     """
     claim = action.claim
@@ -89,9 +90,13 @@ def check_dispute(
     is_own = is_signed(agent.spec.public_key, claim.digest(here.chain_id), action.signature)
     if not is_own or sha256(action.input) != claim.input:
         raise Invalid("receipt_forged", f"agent {agent.number} has not signed this receipt")
-    model = here.state.get(MODELS, number_key(agent.spec.model or claim.model or 0))
-    if model is None or not is_exact(model.model):
-        raise Invalid("dispute_impossible", "the receipt names no model that validators can repeat")
+    number = agent.spec.model
+    if agent.spec.channel is not None:
+        key = channel_key(agent.spec.channel) + number_key(claim.model or 0)
+        if here.state.get(TENURES, key) is None:
+            return agent, None
+        number = claim.model
+    model = here.state.require(MODELS, number_key(number or 0))
     if len(index_of(here.state).open) == DISPUTES_OPEN_MAX:
         raise Unavailable(
             "disputes_full", f"validators are busy with {DISPUTES_OPEN_MAX} disputes; try again"
@@ -108,15 +113,17 @@ def dispute_answer(env: Environment, sender: Address, action: DisputeAnswer) -> 
     debit(state, sender, price)
     add(state, "reserve", price)
     jury = Jury(context.epoch, price)
-    dispute = Dispute(
-        id, agent.number, sender, model.number, claim.output, DisputeStatus.OPEN, jury
-    )
+    number = None if model is None else model.number
+    dispute = Dispute(id, agent.number, sender, number, claim.output, DisputeStatus.OPEN, jury)
+    put_agent(state, replace(agent, disputes=agent.disputes + 1))
+    env.events.append(DisputeOpened(id, agent.number, sender, price))
+    if model is None:
+        _end(env, dispute, DisputeStatus.UPHELD)
+        return
     state.put(DISPUTES, id, dispute)
     state.put(DISPUTED_QUESTIONS, id, DisputedQuestion(claim.question(action.input)))
-    put_agent(state, replace(agent, disputes=agent.disputes + 1))
     index, due = index_of(state), Due(Height(context.height + JURY_BLOCKS), id, price)
     state.put(AGENT_INDEX, b"", replace(index, open=with_due(index.open, due)))
-    env.events.append(DisputeOpened(id, agent.number, sender, price))
 
 
 def check_seal(state: State, sender: Address, action: SealDispute) -> Dispute:
@@ -163,6 +170,8 @@ def _find(state: State, id: DisputeId) -> Dispute:
         raise Unavailable(
             "unknown_dispute", "the dispute does not exist at this height", Trait.EARLY
         )
+    if dispute.model is None:
+        raise Invalid("not_on_panel", "nobody was asked to repeat this answer")
     return dispute
 
 

@@ -66,7 +66,8 @@ class Dispute:
     id: DisputeId
     agent: AgentNumber
     challenger: Address
-    model: ModelNumber
+    model: ModelNumber | None
+    """With which the answer is repeated. None if the agent has named one that it never had."""
     output: Hash
     """As the agent has signed it."""
     status: DisputeStatus
@@ -85,6 +86,13 @@ class DisputedQuestion:
 
 
 @dataclass(frozen=True, slots=True)
+class ChannelTenure:
+    """A channel has had a model. Its own record forgets that after a roll-back."""
+
+    model: ModelNumber
+
+
+@dataclass(frozen=True, slots=True)
 class AgentIndex:
     agents: Count = 0
     open: Annotated[tuple[Due, ...], Size(0, DISPUTES_OPEN_MAX)] = ()
@@ -100,6 +108,8 @@ DISPUTES: Final = table(b"\x63", Dispute)
 DISPUTED_QUESTIONS: Final = table(b"\x64", DisputedQuestion)
 """Both by id."""
 AGENT_INDEX: Final = table(b"\x65", AgentIndex, remembered=4)
+TENURES: Final = table(b"\x66", ChannelTenure)
+"""By the key of the channel, and the `number_key` of the model."""
 
 
 def name_key(owner: Address, name: str) -> bytes:
@@ -132,6 +142,13 @@ def require_agent(state: State, number: int) -> AgentRecord:
 
 def put_agent(state: State, agent: AgentRecord) -> None:
     state.put(AGENTS, number_key(agent.number), agent)
+
+
+def note_tenure(state: State, key: bytes) -> None:
+    """key: of a channel, if there is one."""
+    channel = state.get(CHANNELS, key)
+    if channel is not None and channel.model is not None:
+        state.put(TENURES, key + number_key(channel.model), ChannelTenure(channel.model))
 
 
 def model_of(state: State, spec: RegisterAgent) -> int | None:

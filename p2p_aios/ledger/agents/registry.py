@@ -13,6 +13,7 @@ from p2p_aios.ledger.agents.records import (
     AgentRecord,
     index_of,
     name_key,
+    note_tenure,
     parameters_of,
     put_agent,
     require_agent,
@@ -79,7 +80,14 @@ def register_agent(env: Environment, sender: Address, spec: RegisterAgent) -> No
     state.put(AGENT_INDEX, b"", replace(index, agents=number))
     state.put(AGENT_NAMES, name_key(sender, spec.name), AgentPointer(number))
     put_agent(state, AgentRecord(number, sender, spec, spec.bond, env.context.height, _lease(env)))
+    if spec.channel is not None:  # its model may be older than this chapter
+        note_tenure(state, channel_key(spec.channel))
     env.events.append(AgentRegistered(number, sender, spec.name, spec.bond))
+
+
+def follow_channels(env: Environment) -> None:
+    for key in env.state.written(CHANNELS):
+        note_tenure(env.state, key)
 
 
 def check_renewal(state: State, sender: Address, action: RenewAgent) -> AgentRecord:

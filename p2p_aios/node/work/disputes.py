@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import ClassVar, Final
 
+from p2p_aios.errors import require
 from p2p_aios.ledger.agents.records import DISPUTED_QUESTIONS, DISPUTES, Dispute, index_of
 from p2p_aios.ledger.learning.models import MODELS
 from p2p_aios.ledger.state import State, StateReader
@@ -45,7 +46,7 @@ async def _repeat(tools: Tools, id: DisputeId) -> AnswerFinding:
         state = State(reader)
         dispute = state.require(DISPUTES, id)
         question = state.require(DISPUTED_QUESTIONS, id).question
-        record = state.require(MODELS, number_key(dispute.model))
+        record = state.require(MODELS, number_key(require(dispute.model, "it is open")))
     request = RepeatAnswer(question, record.model, record.best, record.features, tools.bases)
     for cid in request.blobs:
         limit = update_bytes_max(record.model) if cid == record.best else DOCUMENT_BYTES_MAX

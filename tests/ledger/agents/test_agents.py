@@ -187,8 +187,18 @@ def test_an_agent_follows_its_channel():
         world.enact(change)
         models.append(view(world).model)
     assert models == [None, 1, 2, 1]
-    assert world.do((BOB, disputing(world.chain_id, ALICE, model=2))) == ("ok",)
-    assert world.do((BOB, disputing(world.chain_id, ALICE, model=9))) == ("dispute_impossible",)
+    rolled_back = world.last_id(BOB, disputing(world.chain_id, ALICE, model=2))
+    assert status(world, rolled_back) is DisputeStatus.OPEN
+
+
+@pytest.mark.parametrize("model", [None, 2, 9])
+def test_naming_a_model_that_the_channel_never_had_costs_the_bond_at_once(model):
+    world = audited(FAIR)
+    world.enact(OPEN, promote(1))
+    world.last_id(ALICE, entry(ALICE, model=None, channel="loans"))
+    id = world.last_id(BOB, disputing(world.chain_id, ALICE, model=model))
+    assert (status(world, id), view(world).status) == (DisputeStatus.UPHELD, AgentStatus.SLASHED)
+    assert world.do((VALIDATORS[0], SealDispute(id, ZERO_HASH))) == ("not_on_panel",)
 
 
 def test_a_deposit_pays_each_voucher_once_and_leaves_late(world):

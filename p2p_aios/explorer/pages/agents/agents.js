@@ -138,7 +138,7 @@ function Dispute({ id, agent, challenger, model, output, status, jury: { price, 
       <${Card} title="Dispute">
         <${Fields} rows=${[
           ["Agent", html`<a href=${to("agent", agent)}>Agent ${agent}</a>`],
-          ["Repeated with", html`<${ModelName} number=${model} />`],
+          ["Repeated with", model === null ? "Nothing: the receipt names a model that its channel never had" : html`<${ModelName} number=${model} />`],
           ["Question and receipt", html`<${Id} page="transaction" id=${id} />`],
           ["Hash of the signed output", html`<${Plain} id=${output} />`],
           ["Challenger", html`<${Id} page="account" id=${challenger} />`],
