@@ -1,7 +1,8 @@
 """Tokens per second of a chat through a hub, beside those of `aios model chat`.
 
 The latter is its `Assistant`, in this process. Both get the same prompts and seeds, in turns. A
-time includes reading the prompt, but not loading the model.
+time includes reading the prompt, but not loading the model. The `Assistant` keeps what a prompt has
+in common with the one before it, such as the template's system message. A hub reads all of it.
 """
 
 import time
@@ -20,7 +21,8 @@ from testnet.lab.bench.scratch import scratch_testnet
 
 TOPICS: Final = ("the sea", "a forest", "a train", "winter", "a city", "a dog", "bread", "the moon")
 """There is one chat about each."""
-TEMPERATURE: Final = 1.0
+TEMPERATURE: Final = 1.5
+"""So high that a model which was tuned for short answers gives long ones, too."""
 TOKENS_MAX: Final = 96
 ANSWER_S_MAX: Final = 600.0
 
