@@ -31,7 +31,6 @@ from compute.exact.token_rows import CUT
 from compute.export.model import TrainedModel, softmax
 from compute.fairness.tally import decide
 from compute.features.document import (
-    TEXT_BYTES_MAX,
     CategoryFeature,
     ClassLabel,
     DateFeature,
@@ -51,6 +50,7 @@ from p2p_aios.types.learning import METRIC_ONE
 LISTED_MAX: Final = 5
 """Of classes, and of reasons."""
 ENUM_MAX: Final = 64
+OTHER_NAMES_CHARS_MAX: Final = 4096
 REASON_CELLS_MAX: Final = 1 << 20
 """Most inputs of all rows for the reasons of one decision. A wider model gives none."""
 
@@ -67,29 +67,28 @@ class DecideSkill:
         count = len(self._features)
         is_small = count <= REASONED_FEATURES_MAX and count * self._spans[-1][1] <= REASON_CELLS_MAX
         self._reasoned = count if count > 1 and is_small else 0
-        self._names = {column_key(name): name for name in model.features.column_names}
+        self._names = {column_key(feature.name): feature.name for feature in self._features}
         self.skill = Skill.CLASSIFY if self._is_text else Skill.DECIDE
         what = "of a text" if self._is_text else "from the features of one case"
         self.description = f"Predicts {quoted(label.name)} {what}."
         cells = {feature.name: _schema_of(feature) for feature in self._features}
-        self.input_schema = arguments_schema({"text": TEXT} if self._is_text else cells)
+        self.input_schema = arguments_schema({"text": TEXT}) if self._is_text else record(cells)
         self.output_schema = self._describe_output()
 
     def read(self, arguments: Json) -> Json:
-        """The label and sensitive columns may be given, and are left out."""
+        """As in a prediction, further columns of a row are left out. Each feature must be there."""
         if self._is_text:
             return read_text(arguments)
-        given = {}
+        names, given = self.input_schema["properties"], {}
+        # The key of a long name can take minutes.
+        if sum(len(name) for name in arguments if name not in names) > OTHER_NAMES_CHARS_MAX:
+            raise Invalid("question_too_large", "the names that are no features are too long")
         for name, value in arguments.items():
-            # The key of a long name can take minutes.
-            own = self._names.get(column_key(name)) if len(name) <= 2 * TEXT_BYTES_MAX else None
-            if own is None:
-                known = listed([feature.name for feature in self._features])
-                raise malformed(f"the model has no feature {quoted(name)}; it has {known}")
-            if own in given:
-                raise malformed(f"{quoted(own)} is given twice", own)
-            given[own] = value
-        if absent := [feature.name for feature in self._features if feature.name not in given]:
+            if (own := name if name in names else self._names.get(column_key(name))) in given:
+                raise malformed(f"{quoted(own or '')} is given twice", own)
+            if own is not None:
+                given[own] = value
+        if absent := [name for name in names if name not in given]:
             raise malformed(f"give {listed(absent)}; null is a missing value", absent[0])
         return {feature.name: _checked(feature, given[feature.name]) for feature in self._features}
 

@@ -98,8 +98,7 @@ class Engine:
         self._skills = skills_of(model)
         self._chats: dict[int, RunningChat] = {}
         if Skill.CHAT in self._skills:
-            self._chatting.pretrained.coder.check_template()
-            self._chatting.decoder.logits([0])
+            _ = self._chatting.opening
         else:
             model.family.outputs(model.parameters, np.zeros((1, model.features.width), np.int32))
         if Skill.EMBED in self._skills:

@@ -1,7 +1,8 @@
 """Embeddings and chats of a fine-tuned model."""
 
 from collections.abc import Sequence
-from dataclasses import dataclass, field
+from copy import deepcopy
+from dataclasses import dataclass
 from functools import cached_property
 from typing import Final
 
@@ -23,7 +24,7 @@ from compute.answers.skills import (
     record,
 )
 from compute.exact.quantize import Int32s
-from compute.exact.transformer.decoder import Decoder, KeyValueCache
+from compute.exact.transformer.decoder import Decoder, KeyValueCache, shared_length
 from compute.exact.transformer.encoder import Encoder
 from compute.exact.transformer.sampling import TokenSampling
 from compute.models.lora.recipe import LoraRecipe
@@ -98,7 +99,7 @@ class RunningChat:
     end: int
     """Where the answer begins, and where it ends at the latest."""
     sampling: TokenSampling
-    cache: KeyValueCache = field(default_factory=KeyValueCache)
+    cache: KeyValueCache
     text: str = ""
     output: Json | None = None
 
@@ -123,6 +124,15 @@ class ChatSkill(TunedSkill):
     @cached_property
     def decoder(self) -> Decoder:
         return self.pretrained.load(Decoder).adapted(self._recipe.factors(self._parameters))
+
+    @cached_property
+    def opening(self) -> KeyValueCache:
+        """What the template puts before a first message. Nothing of a caller is kept, so the time
+        of an answer tells nothing about other chats."""
+        chats = (self.from_text(text)["messages"] for text in "ab")
+        prompts, cache = list(map(self.pretrained.coder.encode_chat, chats)), KeyValueCache()
+        self.decoder.next_logits(prompts[0][: max(1, shared_length(prompts))], cache)
+        return cache
 
     def read(self, arguments: Json) -> Json:
         """Without the seed, which is a part of the question."""
@@ -151,7 +161,9 @@ class ChatSkill(TunedSkill):
         sizes.check_tokens(prompt, before=1)
         sampling = TokenSampling(arguments["temperature"], arguments["top_p"], asked.question.seed)
         end = min(context, len(prompt) + arguments["max_tokens"])
-        return RunningChat(prompt, len(prompt), end, sampling)
+        cache = deepcopy(self.opening)
+        del cache.tokens[shared_length([[*cache.tokens, 0], prompt]) :]
+        return RunningChat(prompt, len(prompt), end, sampling, cache)
 
     def advance(self, chats: Sequence[RunningChat]) -> None:
         """One pass for all: a token more for those that answer, a part of the others' prompts."""

@@ -106,7 +106,7 @@ def check_names(arguments: Mapping[str, Any], known: Collection[str]) -> None:
 def read_list(arguments: Json, name: str) -> list[Any]:
     """Raises Invalid: `question_malformed`, `question_too_large`."""
     if not isinstance(values := arguments.get(name), list):
-        raise malformed(f"`{name}` must be a list", name)
+        raise malformed(f"`{name}` must be a list in JSON, with [ and ]", name)
     if len(values) > LIST_MAX:
         raise Invalid("question_too_large", f"`{name}` may have {LIST_MAX:,} entries", param=name)
     return values

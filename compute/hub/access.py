@@ -6,7 +6,7 @@ import stat
 from collections import Counter
 from collections.abc import Iterator, Mapping
 from contextlib import AbstractContextManager, contextmanager, nullcontext
-from dataclasses import dataclass, field
+from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from typing import Annotated, Final
 from urllib.parse import urlsplit
@@ -93,7 +93,9 @@ class HubAccess:
         if self._public is not None:
             return "", self._public.spending(address_group(host_of(request)))
         if self._keys:
-            raise Invalid("unauthorized", "this hub needs an API key, as a bearer token")
+            raise Invalid(
+                "unauthorized", "this hub needs an API key as a bearer token, or in $AIOS_API_KEY"
+            )
         return "", nullcontext()
 
 
@@ -105,14 +107,24 @@ def read_api_keys(path: Path) -> dict[str, ApiKey]:
             raise FileMalformed(f"other users can read it; run `chmod 600 {path}`")
         if not tables or not all(isinstance(table, dict) for table in tables.values()):
             raise FileMalformed('it needs a table for each caller, such as [shop] key = "…"')
-        keys = {name: schema.from_json(ApiKey, table) for name, table in tables.items()}
+        keys = {name: _read_key(number, tables[name]) for number, name in enumerate(tables, 1)}
         secrets = {own.key for own in keys.values() if own.key.isascii() and " " not in own.key}
         if len(secrets) < len(keys):
             raise FileMalformed("each key must be different, and ASCII without blanks")
         return keys
-    except (FileMissing, FileUnreadable, FileMalformed, Invalid) as fault:
-        why = fault.message if isinstance(fault, Invalid) else str(fault)
-        raise Invalid("api_keys_malformed", f"cannot use the API keys in {path}: {why}") from None
+    except (FileMissing, FileUnreadable, FileMalformed) as fault:
+        raise Invalid("api_keys_malformed", f"cannot use the API keys in {path}: {fault}") from None
+
+
+def _read_key(number: int, table: dict[str, object]) -> ApiKey:
+    """The name of a table is not repeated: it may be a key in the wrong place."""
+    try:
+        return schema.from_json(ApiKey, asdict(ApiKey("")) | table)
+    except Invalid:
+        raise FileMalformed(
+            f"table {number} needs a `key` of 16 to 256 characters, and may have the whole numbers "
+            "`calls_per_minute` and `concurrent`, from 1"
+        ) from None
 
 
 def read_certificate(certificate: Path, key: Path | None) -> ssl.SSLContext:

@@ -114,6 +114,14 @@ class HubAgent:
     cashier: Cashier | None = None
     is_withdrawn: bool = False
     """Whether the DAO has left its channel without a model."""
+    is_cut_off: bool = False
+    """Whether the last attempt to read its entry has failed."""
+
+    def check_healthy(self) -> None:
+        """Raises as `check_ready`, and Unavailable(`node_unreachable`) if it cannot be paid."""
+        self.check_ready()
+        if self.cashier is not None and self.is_cut_off:
+            raise Unavailable("node_unreachable", "the hub cannot read deposits", Trait.AGAIN)
 
     def check_ready(self) -> None:
         """Raises Invalid(`agent_ended`), Unavailable(`agent_modelless`)."""

@@ -112,7 +112,9 @@ class Cashier:
             raise self._unpaid(f"a call costs {price} AIOS; see `aios agent deposit`")
         try:
             if payload.get("x402Version") != X402_VERSION:
-                raise Invalid("payment_required", "it is no payload of x402, version 2")
+                raise Invalid(
+                    "payment_required", "it is no payload of x402, version 2, as JSON in base64"
+                )
             voucher = schema.from_json(Voucher, payload.get("payload"))
             check_voucher(self._chain, voucher)
         except Invalid as fault:

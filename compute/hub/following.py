@@ -115,7 +115,13 @@ class AgentFollower:
 
     async def follow(self) -> None:
         """A new model answers only when it is ready. The old one finishes its calls."""
-        agent, (number, height) = self.agent, await self._read()
+        agent = self.agent
+        try:
+            number, height = await self._read()
+        except Unavailable:
+            agent.is_cut_off = True
+            raise
+        agent.is_cut_off = False
         if number is None:
             agent.is_withdrawn = True
             return

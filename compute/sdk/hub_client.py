@@ -43,7 +43,7 @@ class HubClient:
 
     def __init__(self, url: str, api_key: str | None = None) -> None:
         """Raises Invalid: `url_malformed`, `token_malformed`."""
-        self.url = parse_url(url)
+        self.url = parse_url(url).removesuffix("/v1")
         bearer = api_key and f"Bearer {check_token(api_key, 'the API key')}".encode()
         self._http = httpx.AsyncClient(
             headers={b"accept-encoding": b"identity"}
@@ -153,7 +153,7 @@ class HubClient:
                     raise _fault_in(_parse(await _read(response)), response.status_code, required)
                 yield response
         except httpx.HTTPError as error:
-            why = f"no hub answers at {self.url} ({error or type(error).__name__})"
+            why = f"no hub answers at {self.url} ({_describe(error)})"
             raise Unavailable("hub_unreachable", why, Trait.AGAIN) from None
 
 
@@ -202,6 +202,15 @@ def _fault_in(body: Json, status: int, required: Json) -> Invalid | Unavailable:
     if status == 429 or status >= 500:
         return Unavailable(code[:64], message[:1000], Trait.AGAIN)
     return Invalid(code[:64], message[:1000], **({"required": required} if required else {}))
+
+
+def _describe(error: BaseException) -> str:
+    cause: BaseException | None = error
+    while cause is not None and not isinstance(cause, ssl.SSLCertVerificationError):
+        cause = cause.__cause__ or cause.__context__
+    if cause is None:
+        return str(error) or type(error).__name__
+    return f"its certificate is not trusted: {cause.verify_message}; see $SSL_CERT_FILE"
 
 
 def _faulty(why: str) -> Unavailable:

@@ -8,6 +8,7 @@ import httpx2
 import mcp
 from mcp.client.streamable_http import streamable_http_client
 
+from compute.answers.receipts import AnswerReceipt
 from compute.answers.skills import Json
 from compute.hub.agents import RECEIPT_KEY
 from compute.sdk import agents
@@ -28,7 +29,7 @@ ANSWER_S_MAX: Final = 60.0
 
 @dataclass(frozen=True, slots=True)
 class CheckedAnswer:
-    receipt: agents.AnswerReceipt
+    receipt: AnswerReceipt
     verification: AnswerVerification
 
 
@@ -54,7 +55,7 @@ async def ask_and_verify(dao: GovernStory) -> CheckedAnswer:
             return CheckedAnswer(receipt, await _verify(dao, light, receipt))
 
 
-async def _ask_over_mcp(url: str, tool: str, arguments: Json) -> agents.AnswerReceipt:
+async def _ask_over_mcp(url: str, tool: str, arguments: Json) -> AnswerReceipt:
     async with (
         httpx2.AsyncClient(trust_env=False, timeout=ANSWER_S_MAX) as http,
         mcp.Client(streamable_http_client(f"{url}/mcp", http_client=http)) as client,
@@ -71,9 +72,7 @@ async def _ask_over_mcp(url: str, tool: str, arguments: Json) -> agents.AnswerRe
     return receipt
 
 
-async def _verify(
-    dao: GovernStory, light: Client, receipt: agents.AnswerReceipt
-) -> AnswerVerification:
+async def _verify(dao: GovernStory, light: Client, receipt: AnswerReceipt) -> AnswerVerification:
     proven = await agents.verify_answer(light, receipt)
     checks = agents.recompute_answer(proven, receipt, await fetch_model(light, source_of(receipt)))
     changed = replace(receipt, output=receipt.output | {"decision": "another one"})

@@ -62,7 +62,7 @@ def test_a_receipt_cannot_bring_its_own_committee(served, receipt, run):
 def test_an_answer_as_json_is_a_receipt_too(served, receipt, run):
     answer = run("agent", "ask", "plans", json.dumps(ROW), "--hub", served[1], "--json").out
     receipt.write_bytes(answer.replace("\n", "\r\n").encode("utf-8-sig"))
-    assert "unknown_model" in run("verify", "answer", "answer.json").err
+    assert run("verify", "answer", "answer.json").code == 3
     assert run("verify", "answer", "answer.json", "--model", str(served[0])).code == 0
 
 
@@ -90,6 +90,9 @@ def test_the_registry(node, run, monkeypatch):
     assert run("agent", "list").out == "none\n"
     entry = run("agent", "register", "plans", "--price", "0.5", "--bond", "7", "--json").json
     assert (entry["status"], entry["price"], entry["kind"]) == ("alive", "50000000", "decision")
+    with monkeypatch.context() as away:
+        away.setattr("p2p_aios.cli.agent.serving.probe_chain", lambda: None)
+        assert "is your registered agent" in run("agent", "serve", "plans").err
     assert "agent_exists" in run("agent", "register", "1").err
     shown = run("agent", "show", f"{entry['owner']}/plans", "--json").json
     assert shown["skills"]["decide"]["input"]["required"] == list(ROW)

@@ -103,7 +103,7 @@ def test_an_unsure_model_abstains_and_names_values_that_it_has_not_learned(model
 
 def test_spellings_of_a_row_give_one_answer(models):
     model = models["plans"].model
-    typed = {"Age ": " 70.0", "TOWN": "oslo", "joined": "5.1.2023 10:00", "plan": "basic"}
+    typed = {"Age ": " 70.0", "TOWN": "oslo", "joined": "5.1.2023 10:00", "plan": "basic", "id": 7}
     assert answer(model, Skill.DECIDE, typed) == answer(model, Skill.DECIDE, ROW)
 
 
@@ -125,8 +125,9 @@ def test_a_regression_and_a_vector():
     assert output["decision"] == str(model.predict(np.array([[0.1, -2, 1e-7]]))[0])
 
 
-def test_a_chat_and_a_ranking_are_those_of_the_commands(models):
-    model, messages = models["assistant"].model, chat("aaa é")
+@pytest.mark.parametrize("first", [[], [{"role": "system", "content": "x"}], chat("a", "b")])
+def test_a_chat_and_a_ranking_are_those_of_the_commands(models, first):
+    model, messages = models["assistant"].model, first + chat("aaa é")
     said = Assistant(model).answer(messages, TokenSampling(0.8, 0.9, 5), 20)
     asked = {"messages": messages, "temperature": 0.8, "top_p": 0.9, "max_tokens": 20}
     output = answer(model, Skill.CHAT, asked, seed=5)
@@ -140,13 +141,12 @@ def test_a_chat_and_a_ranking_are_those_of_the_commands(models):
     ("name", "skill", "arguments", "code"),
     [
         ("plans", Skill.DECIDE, {"age": 3}, "question_malformed"),
-        ("plans", Skill.DECIDE, ROW | {"colour": "red"}, "question_malformed"),
         ("plans", Skill.DECIDE, ROW | {"AGE": 1}, "question_malformed"),
         ("plans", Skill.DECIDE, ROW | {"age": [1]}, "question_malformed"),
         ("plans", Skill.DECIDE, ROW | {"joined": "secret"}, "question_malformed"),
         ("plans", Skill.DECIDE, ROW | {"age": 1e17}, "question_malformed"),
         ("shop", Skill.RECOMMEND, {"items": [2**60]}, "question_malformed"),
-        ("plans", Skill.DECIDE, {"a" + "\u0301" * 600: 1}, "question_malformed"),
+        ("plans", Skill.DECIDE, {"a" + "\u0301" * 6000: 1}, "question_too_large"),
         ("shop", Skill.RECOMMEND, {"items": [1] * 5000}, "question_too_large"),
         ("plans", Skill.DECIDE, [], "question_malformed"),
         ("plans", Skill.CHAT, CHATS[0], "skill_missing"),

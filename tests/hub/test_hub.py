@@ -195,9 +195,9 @@ async def test_tls(models, tmp_path, monkeypatch):
     with pytest.raises(Invalid, match="certificate_unusable"):
         read_certificate(certificate, None)
     async with open_hub(agents_of(models, "plans"), tls=read_certificate(certificate, key)) as url:
-        for wrong in (url, url.replace("https", "http")):
+        for wrong, why in ((url, "not trusted"), (url.replace("https", "http"), "")):
             async with HubClient(wrong) as hub:
-                with pytest.raises(Unavailable, match="hub_unreachable"):
+                with pytest.raises(Unavailable, match=f"hub_unreachable.*{why}"):
                     await hub.describe("plans")
         monkeypatch.setenv("SSL_CERT_FILE", str(certificate))
         async with HubClient(url) as hub:
@@ -250,6 +250,12 @@ def test_unfit_files_of_keys_are_refused_without_their_keys(tmp_path, text, mode
     with pytest.raises(Invalid, match="api_keys_malformed") as refusal:
         read_api_keys(path)
     assert SHOP[:9] not in refusal.value.message
+
+
+def test_a_key_has_limits_by_default(tmp_path):
+    (path := tmp_path / "keys.toml").write_text(f'[a]\nkey = "{SHOP}"\nconcurrent = 2')
+    path.chmod(0o600)
+    assert read_api_keys(path) == {"a": ApiKey(SHOP, 600, 2)}
 
 
 @pytest.mark.parametrize("folder", ["My Model (2)", "7", "模型", "a" * 64, "a._b-", "x_1.2"])

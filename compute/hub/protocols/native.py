@@ -83,7 +83,7 @@ async def _send_health(hub: Hub, call: HubCall) -> None:
     states = {}
     for name, agent in hub.agents.items():
         try:
-            agent.check_ready()
+            agent.check_healthy()
             states[name] = "ready"
         except (Invalid, Unavailable) as fault:
             states[name] = fault.code

@@ -27,13 +27,14 @@ def _known_fields(output: dict[str, Any]) -> dict[str, str]:
         return {"embedding": f"{first}, … ({len(output['embedding'])} numbers; --json has all)"}
     if "items" in output:
         return {"items": _ranked(output["items"], "item") or "there are no others"}
-    fields = {"decision": str(output["decision"])}
+    decision = output["decision"]
+    fields = {"decision": f"{decision:.8g}" if isinstance(decision, float) else str(decision)}
     if "classes" in output:
         if output["abstained"]:
             fields["decision"] = "none: the model is too unsure"
         fields["probabilities"] = _ranked(output["classes"], "class")
     if reasons := output.get("reasons"):
-        fields["reasons"] = ", ".join(f"{r['feature']} {r['effect']:+.3g}" for r in reasons)
+        fields["reasons"] = ", ".join(f"{r['feature']} {r['effect']:+g}" for r in reasons)
     if unknown := output.get("unknown_values"):
         fields["warning"] = f"the model has not learned the value of {', '.join(unknown)}"
     if output.get("truncated"):

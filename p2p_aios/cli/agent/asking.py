@@ -15,7 +15,7 @@ from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, u
 from p2p_aios.cli.shell.display import emit_fields, emit_json, warn
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec.url import parse_url
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.system.files import open_result
 from p2p_aios.system.terminal import say, say_piece
 from p2p_aios.types.answers import INPUT_BYTES_MAX
@@ -25,6 +25,10 @@ if TYPE_CHECKING:
     from compute.sdk.vouchers import VoucherPurse
     from p2p_aios.ledger.agents.records import AgentRecord
     from p2p_aios.sdk import Client
+
+
+def _parse_hub(text: str) -> str:
+    return parse_url(text if "://" in text else f"http://{text}")
 
 
 def ask_agent(
@@ -47,7 +51,7 @@ def ask_agent(
     hub: Annotated[
         str | None,
         typer.Option(
-            parser=checked(parse_url),
+            parser=checked(_parse_hub),
             envvar="AIOS_HUB",
             metavar="URL",
             help=f"Default: the agent's endpoint on the chain, or else {HUB_DEFAULT}.",
@@ -96,7 +100,7 @@ def ask_agent(
         answer = ask(run)
         if file is not None:
             file.write(json.dumps(answer.receipt.to_json(), indent=1).encode() + b"\n")
-    _show(answer, entry)
+    _show(answer, entry, arguments)
 
 
 def _find_entry(text: str, hub: str | None) -> "AgentRecord | None":
@@ -107,7 +111,12 @@ def _find_entry(text: str, hub: str | None) -> "AgentRecord | None":
     from p2p_aios.ledger.agents.queries import AgentStatus
     from p2p_aios.ledger.agents.registry import check_serving
 
-    view = ask(lambda client: look_up(client, text))
+    try:
+        view = ask(lambda client: look_up(client, text))
+    except Invalid as fault:
+        if is_bare and fault.has(Trait.ABSENT):
+            fault.message += ". For one that is not registered, name its hub with --hub"
+        raise
     check_serving(view.record)
     if view.status is AgentStatus.DEAD:
         warn(f"agent {view.record.number} has stopped renewing its entry")
@@ -151,12 +160,16 @@ def _read_pairs(pairs: list[str]) -> dict[str, Any]:
     return arguments
 
 
-def _show(answer: "HubReply", entry: "AgentRecord | None") -> None:
+def _show(answer: "HubReply", entry: "AgentRecord | None", arguments: dict[str, Any]) -> None:
     from p2p_aios.cli.agent.answers import answer_fields
+    from p2p_aios.tables.names import column_key, listed
 
     signed = answer.receipt.signed
     if entry and (signed.claim.agent, signed.signer) != (entry.number, entry.spec.public_key):
         warn(f"warning: agent {entry.number} has not signed this answer; no bond is behind it")
+    used = {*map(column_key, answer.receipt.input), "seed"}
+    if unused := [name for name in arguments if column_key(name) not in used]:
+        warn(f"the model does not use {listed(unused)}")
     if current().is_json:
         receipt = replace(answer.receipt, proofs=None).to_json()
         emit_json({"output": answer.output, "fairness": answer.fairness, "receipt": receipt})

@@ -5,7 +5,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 import typer
 
 from p2p_aios.cli.agent import asking, receipts, serving
-from p2p_aios.cli.agent.options import HUB_DEFAULT, AgentArgument, look_up
+from p2p_aios.cli.agent.options import HUB_DEFAULT, AgentArgument, look_up, note_registration
 from p2p_aios.cli.model.options import BeforeOption
 from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.arguments import checked
@@ -69,6 +69,7 @@ def register(
         action = await draft_agent(
             client, key, model, endpoint, name=name, owner=owner, on_warning=warn, **terms
         )
+        note_registration(key.address, action.name, is_registered=True)
         if signing.no_wait:
             return describe_sent(await client.send(key, action, fee=signing.amount), None)
         wait = {"fee": signing.amount, "timeout_s": signing.timeout_s}
@@ -134,6 +135,8 @@ def retire(agent: AgentArgument, signing: Signing) -> None:
     is_waiting = record.free is not None and record.bond > 0
     action = (agents.WithdrawAgentBond if is_waiting else agents.RetireAgent)(record.number)
     sent = describe_sent(*send(signing, action))
+    if not is_waiting:
+        note_registration(record.owner, record.spec.name, is_registered=False)
     view = ask(lambda client: look_up(client, str(record.number)))
     emit_fields(_fields(view) | sent)
     if view.record.free is not None and view.record.bond and not is_waiting:
@@ -171,9 +174,10 @@ def deposit(
     if amount is not None:
         sent = describe_sent(*send(signing, agents.FundDeposit(record.number, Amount(amount))))
     elif withdraw:
-        is_open = ask(lambda client: client.read(get_deposit, asked)).free is None
+        is_open = (before := ask(lambda client: client.read(get_deposit, asked))).free is None
         action = (agents.CloseDeposit if is_open else agents.WithdrawDeposit)(record.number)
         sent = describe_sent(*send(signing, action))
+        sent |= {} if is_open or signing.no_wait else {"returned": show_amount(before.balance)}
     if sent and signing.no_wait:
         emit_fields(sent)
         return

@@ -1,6 +1,7 @@
 """How a command names an agent, and whether there is a chain to ask."""
 
 from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
@@ -8,6 +9,7 @@ import typer
 from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.display import warn
 from p2p_aios.cli.shell.session import current
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.units import Address, Hash
 
@@ -43,3 +45,19 @@ def probe_chain() -> Hash | None:
         return None
 
     return trio.run(probe)
+
+
+def registration_note(owner: Address, name: str) -> Path:
+    """While it exists, the name means no folder, even if no node answers. Otherwise a hub that
+    starts before its node would give a paid agent away."""
+    return current().home / "registered-agents" / f"{format_address(owner)}-{name}"
+
+
+def note_registration(owner: Address, name: str, is_registered: bool) -> None:
+    with suppress(OSError, Invalid):
+        note = registration_note(owner, name)
+        if is_registered:
+            note.parent.mkdir(mode=0o700, parents=True, exist_ok=True)
+            note.touch()
+        else:
+            note.unlink(missing_ok=True)

@@ -16,7 +16,7 @@ from p2p_aios.cli.shell.signing import Signing, describe_sent, send, show_amount
 from p2p_aios.cli.shell.verdicts import EXIT_DIFFERENT, tell_trust, tell_verdict, trust_node
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import address_of, format_address
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.answers import DisputeStatus
 from p2p_aios.units import Hash, format_amount
 
@@ -41,10 +41,11 @@ def verify_answer(
         Path | None, typer.Option(metavar="FOLDER", help="Use this model folder, and no node.")
     ] = None,
 ) -> None:
-    """Check the receipt of an answer, and follow it back to the data. Status 1 means it is false.
+    """Check the receipt of an answer, and follow it back to the data.
 
     The node must prove the agent and the model. Without a node of that chain, the proofs come from
-    a folder with the agent's name, or from the receipt.
+    a folder with the agent's name, or from the receipt. Status 1 means that it is false, or does
+    not fit the folder that you gave, or is no receipt. Status 3: its model is not to be had.
 
     \b
     aios verify answer answer.json
@@ -63,8 +64,8 @@ def verify_answer(
     elif folder or receipt.find_forgeries() or (receipt.proofs and not recompute):
         checks = agents.verify_answer_offline(receipt, folder, current().read_trusted())
     else:
-        raise Invalid(
-            "unknown_model",
+        raise Unavailable(
+            "node_unreachable",
             f"no node of the receipt's chain answers at {current().rpc}, and its model is not "
             "here; give --rpc, or the model's folder with --model",
         )
@@ -175,7 +176,7 @@ def dispute(
     price, bond = ask(lambda client: quote_dispute(client, receipt))
     warn(
         f"A dispute makes this input public, for good: {brief(receipt.input)}",
-        f"It costs {format_amount(price)} AIOS. If the answer is false, you get half of "
+        f"It costs {format_amount(price)} AIOS and a fee. If the answer is false, you get half of "
         f"{format_amount(bond)} AIOS.",
     )
     if not yes and not _is_confirmed():

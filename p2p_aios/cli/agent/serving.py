@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated
 
 import typer
 
-from p2p_aios.cli.agent.options import probe_chain
+from p2p_aios.cli.agent.options import note_registration, probe_chain, registration_note
 from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, signing_name, unlock
 from p2p_aios.cli.shell.bases import fetch_base_of
@@ -21,6 +21,7 @@ from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.process import ending_signals, spare_collector
 from p2p_aios.system.terminal import log_to_stderr, say
+from p2p_aios.types.model_records import check_name
 from p2p_aios.units import format_amount
 
 if TYPE_CHECKING:
@@ -159,6 +160,8 @@ class _Opener:
         if is_model_folder(text):
             served = following.open_served_folder(Path(text), self.modules)
             return HubAgent(following.name_after(Path(text).resolve().name), self._signer, served)
+        if "/" in text and Path(text).is_dir():
+            raise Invalid("unknown_model", f"{text} is no model folder: it has no model.json")
         try:
             return ask(partial(self._fetch, text, self._signer))
         except Unavailable as fault:
@@ -181,12 +184,25 @@ class _Opener:
         from compute.sdk.agents import find_owned
         from p2p_aios.cli.shell.keyring import key_address
 
-        with suppress(Invalid):
+        try:
+            check_name(text)
             owner = key_address(signing_name(self.key))
-            if self.reads_registry and "/" not in text and self._has_chain:
-                view = ask(lambda client: find_owned(client, owner, text))
-                return None if view is None or view.record.has_ended else view
-        return None
+        except Invalid:
+            return None
+        if not self.reads_registry:
+            return None
+        if not self._has_chain:
+            if current().folder and registration_note(owner, text).exists():
+                raise Unavailable(
+                    "node_unreachable",
+                    f"{text} is your registered agent, and no node answers at {current().rpc}; "
+                    f"./{text} would serve the folder for free",
+                )
+            return None
+        view = ask(lambda client: find_owned(client, owner, text))
+        is_serving = view is not None and not view.record.has_ended
+        note_registration(owner, text, is_serving)
+        return view if is_serving else None
 
     @cached_property
     def _has_chain(self) -> bool:

@@ -31,7 +31,9 @@ from p2p_aios.units import UINT64_MAX, Address, Amount, Hash, Height
 
 def no_deposit(agent: int) -> Invalid:
     return Invalid(
-        "unknown_deposit", f"no deposit of this key for agent {agent}; see `aios agent deposit`"
+        "unknown_deposit",
+        f"no deposit of this key for agent {agent}; `aios agent deposit {agent} AMOUNT` makes one. "
+        "For one with an earlier agent of this name, give that number",
     )
 
 

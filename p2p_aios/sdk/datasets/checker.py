@@ -22,7 +22,6 @@ from p2p_aios.provenance.croissant import read_cards
 from p2p_aios.provenance.order import CardReading, CheckingOrder
 from p2p_aios.provenance.recount import compare_cards
 from p2p_aios.pump.packed import ReadChunk, open_packed
-from p2p_aios.pump.source import require_libraries
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.datasets.documents import read_document
 from p2p_aios.sdk.storage.node_store import NodeStore
@@ -68,10 +67,8 @@ class ReadingTrail:
 async def check_card(order: CheckingOrder) -> CardReading:
     """Count the rows again.
 
-    Raises Invalid(`pump_not_installed`), as `compare_cards`, and Unavailable if the file cannot be
-    read now.
+    Raises as `compare_cards`, and Unavailable if the file cannot be read now.
     """
-    require_libraries()
     async with Client(order.node, order.token) as client:
         record = await client.read(get_dataset, GetDataset(order.dataset))
         published = read_cards(await read_document(client, record))

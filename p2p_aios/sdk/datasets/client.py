@@ -55,7 +55,6 @@ from p2p_aios.pump.order import MINUTES_PER_DAY, PumpOrder
 from p2p_aios.pump.outlet import OutletOrder, write_out
 from p2p_aios.pump.packed import checked_chunk, open_packed
 from p2p_aios.pump.redaction import mark_of
-from p2p_aios.pump.source import require_libraries
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.datasets.chunks import open_network_store
 from p2p_aios.sdk.datasets.documents import RegisteredDataset, read_document
@@ -174,14 +173,13 @@ class DatasetClient:
     async def cards(self, folder: Path | str, labels: Sequence[str] = ()) -> tuple[DataCard, ...]:
         """A data card for each table. Nothing is published.
 
-        Raises Invalid: `unknown_column`, `too_many_values`, `chunk_missing`, `pump_not_installed`.
+        Raises Invalid: `unknown_column`, `too_many_values`, `chunk_missing`.
         """
         return await self._make_cards(Path(folder), read_manifest(Path(folder)), labels)
 
     async def _make_cards(
         self, folder: Path, dataset: Dataset, labels: Sequence[str]
     ) -> tuple[DataCard, ...]:
-        require_libraries()
         known = {column.name for table in dataset.tables for column in table.columns}
         if unknown := set(labels) - known:
             raise Invalid(
@@ -369,7 +367,6 @@ class DatasetClient:
                 "this is not the data that was registered, or the salt or key is wrong",
             )
         published = (await self._describe(record)).cards
-        require_libraries()
         with self._open_chunks(folder) as chunk_store:
             await _check_rows(dataset, published, chunk_store)
         return salt

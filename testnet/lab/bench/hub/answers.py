@@ -18,6 +18,7 @@ import numpy as np
 import pyarrow as pa
 import trio
 
+from compute.answers.receipts import AnswerReceipt
 from compute.answers.skills import Json
 from compute.planning.wishes import TaskWishes
 from compute.sdk import agents
@@ -142,7 +143,7 @@ async def _train_and_register(
 
 async def compare_with_bare(
     hub: str, bare: str, bodies: list[Json], seconds: float
-) -> tuple[dict[str, float], list[agents.AnswerReceipt]]:
+) -> tuple[dict[str, float], list[AnswerReceipt]]:
     """Figures, and some receipts. hub, bare: the URLs of an agent.
 
     Raises Unavailable(`check_failed`), also if the two give different outputs.
@@ -166,7 +167,7 @@ async def compare_with_bare(
 
 
 async def _check_receipts(
-    layout: Layout, plan: Plan, receipts: list[agents.AnswerReceipt]
+    layout: Layout, plan: Plan, receipts: list[AnswerReceipt]
 ) -> dict[str, float]:
     """The first check also connects, and proves the committee from the genesis."""
     times_ms = []

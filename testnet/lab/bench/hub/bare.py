@@ -18,13 +18,13 @@ from compute.answers.decisions import DecideSkill
 from compute.answers.skills import ReadQuestion
 from compute.export.model import load_model
 from compute.hub.agents import THRESHOLD
-from p2p_aios.types.answers import Question
+from p2p_aios.types.answers import ModelQuestion
 from p2p_aios.types.learning import METRIC_ONE
 
 
 def serve_bare(folder: str) -> None:
     skill = DecideSkill(load_model(folder))
-    question = Question(skill.skill, b"", 0, round(THRESHOLD * METRIC_ONE))
+    question = ModelQuestion(skill.skill, b"", 0, round(THRESHOLD * METRIC_ONE))
 
     async def answer(request: Request) -> JSONResponse:
         asked = ReadQuestion(question, (await request.json())["arguments"])
