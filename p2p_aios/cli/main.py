@@ -32,7 +32,7 @@ HEADINGS: Final = {
         "testnet": "Run a whole AIOS network on this machine.",
         "learn": "Train a model together with others.",
         "model": "Save and download models, predict and chat with them.",
-        "agent": "Serve models as agents, and ask them. Each answer has a receipt.",
+        "agent": "Serve models as agents, and get a receipt with each answer.",
         "fairness": "Hold models to a standard of fairness.",
         "worker": "Contribute data and computing power.",
         "job": "Pay for a single calculation.",

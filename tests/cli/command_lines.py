@@ -108,6 +108,9 @@ SAMPLES: Final[dict[str, str]] = {
     "AGENT": "1",
     "AGENT...": "model",
     "RECEIPT": "answer.json",
+    "[MESSAGE]": "hello",
+    "[AMOUNT]": "1",
+    "ITEM...": "tea",
     "gov delegate ADDRESS|KEY": "none",  # another one would succeed only once
     "TITLE": "Title",
     "yes|no|abstain": "yes",

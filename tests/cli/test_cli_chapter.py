@@ -47,7 +47,7 @@ def table(run: Run) -> list[list[str]]:
 def test_a_validator_without_coins_adopts_new_parameters(
     run: Run, validator: Node, tmp_path: Path
 ) -> None:
-    assert table(run)[:2] == [
+    assert table(run)[:3:2] == [
         ["chapter", "version", "state", "epoch", "votes", "known"],
         ["compute", "2", "active", "0", "-", "yes"],
     ]
@@ -61,7 +61,7 @@ def test_a_validator_without_coins_adopts_new_parameters(
     with validator.paused():
         first = 9 * GENESIS.params.epoch_blocks + 1
         validator.call(make_blocks, validator.backend, first - validator.backend.chain.tip.height)
-        assert table(run)[1] == ["compute", "2", "active", "9", "-", "yes"]
+        assert table(run)[2] == ["compute", "2", "active", "9", "-", "yes"]
     (active, *_) = run("chapter", "list", "--json").json
     assert active["edition"]["parameters"] == DEARER.hex()
 

@@ -24,7 +24,7 @@ from p2p_aios.units import Amount, parse_amount
 if TYPE_CHECKING:
     from p2p_aios.sdk import Client
 
-app = new_group("Serve models as agents, and ask them. Each answer has a receipt.")
+app = new_group("Serve models as agents, and get a receipt with each answer.")
 app.command()(spread(serving.serve))
 app.command("ask")(asking.ask_agent)
 _LISTED = ("number", "name", "kind", "status", "model", "price", "bond", "endpoint")

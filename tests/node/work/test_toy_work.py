@@ -84,5 +84,5 @@ def test_a_node_without_ray_does_what_needs_none() -> None:
     work = Dispatcher(tools, (*WORK, GIVE, replace(GIVE, needs_gateway=False)))
     assert [each.kind for each in work.figures()] == [
         *("inspect", "seal", "attest", "audit", "report"),
-        *("count", "testify", "read", "return", "give"),
+        *("count", "testify", "repeat", "rule", "read", "return", "give"),
     ]
