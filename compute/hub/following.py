@@ -1,7 +1,6 @@
 """Agents from a folder or from the chain, and keeping the latter in step with it."""
 
 import logging
-import re
 from collections.abc import Awaitable, Callable, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
@@ -55,12 +54,6 @@ async def fetch_served(
     manifest, proven = chained.manifest, chained.proven
     report = proven.report_of(manifest.best.cid)
     return ServedModel(await chained.fetch(client), manifest, report, proven.header.height)
-
-
-def name_after(text: str) -> str:
-    """A valid name that is like that of a folder."""
-    name = re.sub(r"[^a-z0-9]{2,}|[^a-z0-9._]", "-", text.lower())[:58].strip("._-")
-    return name if re.search("[a-z]", name) else f"model-{name}".rstrip("-")
 
 
 async def open_registered(

@@ -3,13 +3,16 @@
 `compute.hub` serves them. docs/how-to/agents.md has examples.
 """
 
+import re
 from collections.abc import Collection
 from contextlib import suppress
+from pathlib import Path
 from typing import Final
 
 from compute.answers.engine import kind_of, schemas_of, skills_of
 from compute.answers.receipts import AnswerReceipt, parse_receipt, read_receipt
 from compute.answers.skills import canonical
+from compute.export.manifest import is_model_folder
 from compute.export.model import TrainedModel
 from compute.planning.tables import OnWarning, log
 from compute.sdk.answer_checks import recompute_answer, verify_answer, verify_answer_offline
@@ -50,6 +53,12 @@ def listing_of(model: TrainedModel, endpoint: str) -> AgentListing:
     return AgentListing(parse_url(endpoint), kind_of(skills), sha256(canonical(schemas_of(skills))))
 
 
+def name_after(text: str) -> str:
+    """A valid name that is like that of a folder."""
+    name = re.sub(r"[^a-z0-9]{2,}|[^a-z0-9._]", "-", text.lower())[:58].strip("._-")
+    return name if re.search("[a-z]", name) else f"model-{name}".rstrip("-")
+
+
 async def draft_agent(
     client: Client,
     key: KeyPair,
@@ -69,7 +78,8 @@ async def draft_agent(
     await require_chapter(client, NAME, 1, "an agent")
     record = await find_model(client, model, owner or key.address, on_warning=on_warning)
     channel = channel_in(model)
-    name = name or channel or record.name
+    own = name_after(Path(model).resolve().name) if is_model_folder(model) else record.name
+    name = name or channel or own
     check_name(name)
     if bond:
         check_accepted(record, await share_accepting(client, record), "a bond")

@@ -62,7 +62,7 @@ def test_a_validator_without_coins_adopts_new_parameters(
         first = 9 * GENESIS.params.epoch_blocks + 1
         validator.call(make_blocks, validator.backend, first - validator.backend.chain.tip.height)
         assert table(run)[2] == ["compute", "2", "active", "9", "-", "yes"]
-    (active, *_) = run("chapter", "list", "--json").json
+    (_, active, *_) = run("chapter", "list", "--json").json
     assert active["edition"]["parameters"] == DEARER.hex()
 
 

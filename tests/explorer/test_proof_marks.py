@@ -34,6 +34,7 @@ from p2p_aios.units import ZERO_HASH, Address, Amount, Hash, Height, Millis
 from testnet.lab.browser import Browser, find_chromium, open_browser
 from tests.explorer.proving import PROVEN
 from tests.explorer.test_contract_pages import contract_reads
+from tests.explorer.test_agent_pages import agent_reads
 from tests.explorer.test_dao_pages import DAO_READS
 from tests.explorer.test_fairness_pages import FAIRNESS_READS
 from tests.explorer.test_model_pages import MODEL_READS
@@ -269,8 +270,9 @@ async def test_a_reader_sees_each_lie(chain: Chain, tmp_path: Path) -> None:
     await FOUNDERS.extend(chain, pay)
     node = Liar(chain)
     lies = lies_about(full, chain.tip.height) | lies_about_files(full, provider)
-    # The pages show no offers. Models, fairness, contracts and the DAO have their own tests.
+    # The pages show no offers. Models, fairness, contracts, DAO and agents have their own tests.
     elsewhere = dict((*MODEL_READS, *FAIRNESS_READS, *DAO_READS, *contract_reads(ALICE.address)))
+    elsewhere |= dict(agent_reads(full.task))
     assert PROVEN - {"learn.offer", *elsewhere} <= {what for _, what, _ in lies.values()}
     async with exploring(node, tmp_path / "browser") as (browser, url):
         await open_page(browser, f"{url}/#/supply")

@@ -8,6 +8,7 @@ import trio
 from compute.answers.receipts import sign_claim
 from compute.answers.skills import canonical
 from compute.sdk.agents import HubClient, quote_dispute, recompute_answer, verify_answer
+from compute.sdk.models import export_model
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.agents.queries import AgentStatus
@@ -61,6 +62,11 @@ async def test_it_is_alive_while_it_is_served_and_stops_when_it_retires(chain):
         await eventually(has_ended)
         with pytest.raises(Invalid, match="agent_ended"):
             await hub.ask("plans", arguments=ROW)
+
+
+async def test_an_agent_is_called_as_its_folder_so_that_serve_finds_it(chain, tmp_path):
+    await export_model(chain.client, 1, folder := tmp_path / "My Plans")
+    assert (await chain.register(str(folder))).name == "my-plans"
 
 
 async def test_it_switches_with_the_dao_and_drops_no_request(chain):

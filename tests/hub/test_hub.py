@@ -17,9 +17,8 @@ from cryptography.hazmat.primitives.serialization import Encoding, NoEncryption,
 
 from compute.answers.engine import Engine
 from compute.hub.access import ApiKey, read_api_keys, read_certificate
-from compute.hub.following import name_after
 from compute.hub.server import HubSettings
-from compute.sdk.agents import HubClient
+from compute.sdk.agents import HubClient, name_after
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.model_records import check_name
 from tests.hub.serving import ROW, agents_of, open_hub

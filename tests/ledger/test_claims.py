@@ -13,6 +13,8 @@ from p2p_aios.ledger.chapters import RULEBOOK
 CLAIMS: Final = {
     "Grant.reader": "a gift: it binds the reader to nothing",
     "OfferStorage.node": "reserves nothing; readers try all addresses that are named for a peer",
+    "RegisterAgent.public_key": "it must be the key of the sender",
+    "Voucher.payer": "the voucher has its signature",
     "RegisterValidator.peer_id": "its key signs the sender's address",
     "RegisterValidator.peer_proof": "this signature",
     "RegisterValidator.public_key": "it signs the transaction",

@@ -14,6 +14,6 @@ from testnet.lab.bench.learning.rounds import write_lesson
 def test_clients_learn_in_a_ray_cluster(tmp_path: Path, mode: str) -> None:
     lesson = write_lesson(tmp_path / "lesson.npz", 4)
     command = (*python_command("testnet.lab.bench.learning.classroom", mode), str(lesson), "12")
-    accuracies = run_program(command, {}, tmp_path).printed["accuracies"]
+    accuracies = run_program(command, {"PYTHONUNBUFFERED": ""}, tmp_path).printed["accuracies"]
     assert len(accuracies) == 12
     assert accuracies[-1] > 0.6

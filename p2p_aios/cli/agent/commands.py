@@ -40,11 +40,12 @@ def register(
     model: Annotated[
         str,
         typer.Argument(
-            metavar="MODEL", help="A model of the chain. dao/CHANNEL follows what the DAO promotes."
+            metavar="MODEL",
+            help="A model of the chain, or its folder. dao/CHANNEL follows what the DAO promotes.",
         ),
     ],
     signing: Signing,
-    name: Annotated[str | None, typer.Option(help="Default: that of the model.")] = None,
+    name: Annotated[str | None, typer.Option(help="Default: that of the model or folder.")] = None,
     price: Annotated[int | None, _amount("AIOS for one call. Default: it is free.")] = None,
     bond: Annotated[int | None, _amount("AIOS that one false answer loses. Default: none.")] = None,
     endpoint: Annotated[

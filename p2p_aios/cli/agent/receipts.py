@@ -82,7 +82,7 @@ def verify_answer(
 def _folder_of(receipt: "AnswerReceipt", file: Path) -> Path | None:
     """One with the name of the agent and with its weights, here or beside the receipt."""
     from compute.export.manifest import is_model_folder, read_manifest
-    from compute.hub.following import name_after
+    from compute.sdk.agents import name_after
 
     claim = receipt.claim
     for folder in (own for place in (Path(), file.parent) for own in sorted(place.glob("*/"))):

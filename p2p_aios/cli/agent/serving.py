@@ -153,13 +153,14 @@ class _Opener:
         from compute.export.manifest import is_model_folder
         from compute.hub import following
         from compute.hub.agents import HubAgent
+        from compute.sdk.agents import name_after
 
         if (view := self._registered(text)) is not None:
             key, modules = self._own_key, self.modules
             return ask(lambda client: following.open_registered(client, view, key, modules))
         if is_model_folder(text):
             served = following.open_served_folder(Path(text), self.modules)
-            return HubAgent(following.name_after(Path(text).resolve().name), self._signer, served)
+            return HubAgent(name_after(Path(text).resolve().name), self._signer, served)
         if "/" in text and Path(text).is_dir():
             raise Invalid("unknown_model", f"{text} is no model folder: it has no model.json")
         try:
@@ -170,7 +171,8 @@ class _Opener:
 
     async def _fetch(self, text: str, key: KeyPair, client: "Client") -> "HubAgent":
         from compute.hub.agents import HubAgent
-        from compute.hub.following import fetch_served, name_after
+        from compute.hub.following import fetch_served
+        from compute.sdk.agents import name_after
         from compute.sdk.naming import channel_in, find_source
 
         source = await find_source(client, text, own_keys(), warn)

@@ -108,10 +108,13 @@ def main(arguments: Sequence[str]) -> None:
     mode, path, rounds = arguments
     record = LearningRecord()
     with open_head(ACTORS) as address:
+        import ray
+
         from compute.cluster.driver import open_driver
 
         open_driver(address, NODE_IP)
         asyncio.run(learn(path, load(path), int(rounds), mode == "batched", record))
+        ray.shutdown()  # a driver without its head is ended before it has flushed its output
     record.write()
 
 
