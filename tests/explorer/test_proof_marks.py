@@ -33,8 +33,8 @@ from p2p_aios.types.views import TransactionState, TransactionStatus
 from p2p_aios.units import ZERO_HASH, Address, Amount, Hash, Height, Millis
 from testnet.lab.browser import Browser, find_chromium, open_browser
 from tests.explorer.proving import PROVEN
-from tests.explorer.test_contract_pages import contract_reads
 from tests.explorer.test_agent_pages import agent_reads
+from tests.explorer.test_contract_pages import contract_reads
 from tests.explorer.test_dao_pages import DAO_READS
 from tests.explorer.test_fairness_pages import FAIRNESS_READS
 from tests.explorer.test_model_pages import MODEL_READS

@@ -14,7 +14,7 @@ import httpx
 import trio
 
 from compute.answers.skills import Json
-from compute.hub.following import name_after
+from compute.sdk.agents import name_after
 from compute.sdk.pretrained import Assistant, TokenSampling
 from testnet.demo.servers import serving_agents
 from testnet.lab.bench.scratch import scratch_testnet
