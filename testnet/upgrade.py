@@ -5,17 +5,20 @@ no node is left behind by the vote.
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Invalid, Trait, Unavailable
-from p2p_aios.ledger.activation.chapter import ACTIVATION
-from p2p_aios.ledger.activation.queries import ChaptersView, list_chapters
-from p2p_aios.ledger.chapters import FIRST_EDITIONS
-from p2p_aios.ledger.query import NoParameters
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.adoption import (
+    active_versions,
+    adopted_for,
+    missing_editions,
+    read_chapters,
+    with_coming_parameters,
+)
 from p2p_aios.types.activation import AdoptChapter, Edition
 from p2p_aios.types.views import NodeStatus
 from p2p_aios.units import Epoch
@@ -52,30 +55,19 @@ async def upgrade_testnet(layout: Layout, tell: Tell, *, waits: bool) -> list[Ch
     async with open_clients(plan) as clients:
         offered = _common_editions(await ask_all(clients))
         client = clients[plan.nodes[0].name]
-        chapters = await _read(client)
+        chapters = await read_chapters(client)
         upgrades = []
         if plan.preset == QUICK_PRESET:
-            params, active = await client.params(), _active(chapters)
+            params, active = await client.params(), active_versions(chapters)
             offered = [one if one.chapter in active else quicken(one, params) for one in offered]
         for edition in missing_editions(chapters, offered):
             tell(f"voting for {edition.chapter} {edition.version}")
             epoch = await _adopt(client, keys, edition)
-            before = _active(chapters).get(edition.chapter)
+            before = active_versions(chapters).get(edition.chapter)
             upgrades.append(ChapterUpgrade(edition.chapter, before, edition.version, epoch))
         if waits and upgrades:
             await _wait(client, upgrades, tell)
         return upgrades
-
-
-def missing_editions(chapters: ChaptersView, offered: Sequence[Edition]) -> list[Edition]:
-    """Later versions of the chain's chapters, and chapters with which every new chain begins."""
-    reached = dict.fromkeys((edition.chapter for edition in FIRST_EDITIONS), 0)
-    reached |= {ACTIVATION.name: ACTIVATION.version} | _active(chapters)
-    return [
-        edition
-        for edition in offered
-        if edition.version > reached.get(edition.chapter, edition.version)
-    ]
 
 
 def _common_editions(statuses: dict[str, NodeStatus | None]) -> list[Edition]:
@@ -104,34 +96,25 @@ def _common_editions(statuses: dict[str, NodeStatus | None]) -> list[Edition]:
 
 async def _adopt(client: Client, keys: Sequence[KeyPair], edition: Edition) -> Epoch:
     """Vote with one key after the other, until it is adopted. Returns its first epoch."""
-    chapters = await _read(client)
+    chapters = await read_chapters(client)
     last = "too little weight"
     for key in [*keys] * BALLOTS_MAX:
-        if (epoch := _adopted_for(chapters, edition)) is not None:
+        if (epoch := adopted_for(chapters, edition)) is not None:
             return epoch
-        # The vote replaces what was adopted for this chapter, so it takes over those parameters.
-        coming = {dated.edition.chapter: dated.edition.parameters for dated in chapters.coming}
-        wanted = replace(edition, parameters=coming.get(edition.chapter, edition.parameters))
+        wanted = with_coming_parameters(chapters, edition)
         try:
             await client.send_and_wait(key, AdoptChapter(wanted, chapters.epoch_min))
         except Invalid as refusal:
             # An epoch has ended, the key has no seat, or its vote stands already.
             last = refusal.message
-        chapters = await _read(client)
-    if (epoch := _adopted_for(chapters, edition)) is not None:
+        chapters = await read_chapters(client)
+    if (epoch := adopted_for(chapters, edition)) is not None:
         return epoch
     raise Invalid(
         "upgrade_failed",
         f"the testnet's own validators could not adopt {edition.chapter} {edition.version} "
         f"({last}); other validators can vote with `aios chapter adopt`",
     )
-
-
-def _adopted_for(chapters: ChaptersView, edition: Edition) -> Epoch | None:
-    for dated in (*chapters.active, *chapters.coming):
-        if (dated.edition.chapter, dated.edition.version) == (edition.chapter, edition.version):
-            return dated.epoch
-    return None
 
 
 async def _wait(client: Client, upgrades: Sequence[ChapterUpgrade], tell: Tell) -> None:
@@ -142,7 +125,7 @@ async def _wait(client: Client, upgrades: Sequence[ChapterUpgrade], tell: Tell) 
         left_s = (first - height) * genesis.params.block_interval_ms // 1000
         tell(f"the new rules begin with block {first:,}, in about {left_s} s")
         height = await wait_height(client, height + 1, STALL_S_MAX)
-    active = _active(await _read(client))
+    active = active_versions(await read_chapters(client))
     for upgrade in upgrades:
         if active.get(upgrade.chapter) != upgrade.after:
             raise Invalid(
@@ -150,11 +133,3 @@ async def _wait(client: Client, upgrades: Sequence[ChapterUpgrade], tell: Tell) 
                 f"{upgrade.chapter} {upgrade.after} needs other parameters than the chain has; "
                 "vote for them with `aios chapter adopt --parameters`",
             )
-
-
-def _active(chapters: ChaptersView) -> dict[str, int]:
-    return {dated.edition.chapter: dated.edition.version for dated in chapters.active}
-
-
-async def _read(client: Client) -> ChaptersView:
-    return await client.read(list_chapters, NoParameters())

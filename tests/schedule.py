@@ -23,6 +23,7 @@ PATIENT = {
     *("test_pump_on_ray", "test_scan_on_ray", "test_bench_on_ray", "test_quickstart"),
     *("test_torch_page", "test_notebook", "test_fine_tuning", "test_recommendation"),
     "test_agents_pages",
+    "test_qa_hosts",
 }
 """Slow live tests that judge no speed, and pass on a busy machine. They run with the small ones."""
 CALCULATIONS = (

@@ -29,6 +29,7 @@ BY_CODE = {
     "p2p_aios/rpc/jsonrpc/registry.py": "tells a misfit of the schema as one of the parameters",
     "p2p_aios/sdk/transactions.py": "a receipt's code",
     "testnet/lab/bench/ledger/contracts.py": "a receipt's code",
+    "testnet/lab/bench/network/tx.py": "a receipt's code",
     "testnet/demo/view.py": "why an update was paid, or not",
 }
 

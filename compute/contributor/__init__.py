@@ -2,6 +2,7 @@
 
 Read in this order: `agent` (holds the key), `orders` (who may ask for work), `requests` (what it is
 asked), then the work: `rounds` with `commitments` and `refusals`, `assigned_jobs`, `examiner`.
-`worker` is the process: `enrolment`, `registration`, `agent_socket`, and for Ray `joining` and
-`actor`. `examining` is an examiner without Ray. `data` has the rows.
+A contributor starts with `enrolment`, `loading` and `registration`. `standalone` runs it through
+the RPC of a node, and `examining` an examiner. `worker` runs it in an operator's Ray cluster, with
+`agent_socket`, `joining` and `actor`. `data` has the rows.
 """

@@ -50,10 +50,14 @@ class AssignedJobs:
         job = without_terms(asked)
         if job not in self._finished:
             check_blobs(asked.inputs, blobs)
-            self._remember(
-                job, self._agent.once(asked, lambda: run_job(asked, blobs, self._agent.trainer))
-            )
+            self._remember(job, self._agent.once(asked, partial(self._calculate, asked, blobs)))
         return self._finished[job]
+
+    def _calculate(self, asked: RunJob, blobs: Sequence[bytes]) -> JobOutput:
+        trainer = self._agent.trainer
+        if asked.kind in (JobKind.TRAIN, JobKind.STANDING):
+            return run_job(asked, blobs, trainer)
+        return trainer.runner(partial(run_job, asked, blobs, None))
 
     def _remember(self, job: RunJob, output: JobOutput) -> None:
         finished = self._finished

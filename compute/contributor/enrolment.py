@@ -1,10 +1,13 @@
 """Finds the settings of a contributor when it joins: its folder, its chain and its address."""
 
+import logging
+from collections.abc import Sequence
 from ipaddress import IPv4Address, ip_address
 from pathlib import Path
 from typing import Final
 
 from compute.cluster.environment import address_here
+from compute.contributor.orders import ChainSource
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.documents import (
     FileMalformed,
@@ -15,6 +18,7 @@ from p2p_aios.documents import (
 )
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.sdk.client import Client
+from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.system.refusal import reason
 from p2p_aios.units import Address, Hash
 
@@ -23,6 +27,8 @@ PIN: Final = "chain-id"
 PIN_BYTES_MAX: Final = 1024
 LOOPBACK_FIRST: Final = 160
 """Workers choose loopback addresses whose last number is from here to 254."""
+
+log = logging.getLogger(__name__)
 
 
 def default_folder(home: Path, contributor: Address) -> Path:
@@ -44,7 +50,11 @@ def parse_chain_id(text: str) -> Hash:
 
 
 async def settle_chain(
-    folder: Path, named: Hash | None, rpc: str | None, token: str | None
+    folder: Path,
+    named: Hash | None,
+    rpc: str | None,
+    token: str | None,
+    ca_file: Path | None = None,
 ) -> Hash:
     """Find the id of the chain: from `named`, or else from `folder`, or else from the node.
 
@@ -56,7 +66,7 @@ async def settle_chain(
     """
     pinned = _read_pin(folder)
     known = named or pinned
-    told = await _ask_chain(rpc, token, is_needed=known is None)
+    told = await _ask_chain(rpc, token, ca_file, is_needed=known is None)
     for other, owner in ((pinned, f"{folder} belongs to"), (told, f"the node at {rpc} follows")):
         if known is not None and other is not None and other != known:
             raise Invalid(
@@ -69,6 +79,41 @@ async def settle_chain(
     if pinned is None:
         _write_pin(folder, chain_id)
     return chain_id
+
+
+async def settle_source(
+    folder: Path,
+    urls: Sequence[str],
+    token: str | None,
+    named: Hash | None,
+    checkpoint: Trusted | None,
+    ca_file: Path | None,
+) -> ChainSource:
+    """The nodes and the chain of a standalone contributor. token: of the first node.
+
+    Only if neither `named`, `checkpoint` nor `folder` knows the chain, the first node that answers
+    is believed. Raises as `settle_chain`, and Invalid(`nodes_malformed`).
+    """
+    if not urls:
+        raise Invalid("nodes_malformed", "name at least one node")
+    folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+    known = named or (checkpoint.chain_id if checkpoint else None)
+    if known is None and _read_pin(folder) is None:
+        for url in urls:
+            own = token if url == urls[0] else None
+            known = await _ask_chain(url, own, ca_file, is_needed=url == urls[-1])
+            if known is not None:
+                log.warning(
+                    "first contact: %s says that the chain is %s. This is trusted and remembered "
+                    "from now on. Compare it with the id that the founders have published, or use "
+                    "--chain-id, --genesis or --checkpoint",
+                    url,
+                    known.hex(),
+                )
+                break
+    chain_id = await settle_chain(folder, known, None, None)
+    first, others = urls[0], tuple(urls[1:])
+    return ChainSource(first, token, chain_id, folder, checkpoint, others, named is None, ca_file)
 
 
 def address_towards(head: str, contributor: Address) -> str:
@@ -85,11 +130,13 @@ def address_towards(head: str, contributor: Address) -> str:
     return str(IPv4Address(network + LOOPBACK_FIRST + offset))
 
 
-async def _ask_chain(rpc: str | None, token: str | None, is_needed: bool) -> Hash | None:
+async def _ask_chain(
+    rpc: str | None, token: str | None, ca_file: Path | None, *, is_needed: bool
+) -> Hash | None:
     if rpc is None:
         return None
     try:
-        async with Client(rpc, token) as client:
+        async with Client(rpc, token, ca_file=ca_file) as client:
             return (await client.status()).chain_id
     except AiosError:
         if is_needed:

@@ -11,11 +11,11 @@ import logging
 from collections import OrderedDict
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Any, Final, Protocol
+from typing import Any, Final, Generic, Protocol
 
 import trio
 
-from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.compute.records import JOBS, JobStatus
 from p2p_aios.ledger.learning.records import (
     ROUNDS,
@@ -31,6 +31,7 @@ from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.system.files import replace_file
 from p2p_aios.types.activation import Version
+from p2p_aios.types.block import Header
 from p2p_aios.types.genesis import Genesis, chain_id
 from p2p_aios.types.job_work import RunJob
 from p2p_aios.types.learning import is_plain_training
@@ -95,6 +96,26 @@ class ChainSource:
     folder: Path
     checkpoint: Trusted | None = None
     """Committee that the owner trusts. If it is set, the stored one is not used."""
+    others: tuple[str, ...] = ()
+    """URLs of further nodes, for a standalone contributor. They do not get the token."""
+    trusts_first: bool = False
+    """Whether a standalone contributor may take its first committee from a node without proof, if
+    the chain is too old to be checked from its genesis."""
+    ca_file: Path | None = None
+    """As for `Client`."""
+
+
+@dataclass(frozen=True, slots=True)
+class ProvenRecord(Generic[Record]):
+    """What the latest final state has at a key."""
+
+    record: Record | None
+    proof: StateProof
+    """It has been checked."""
+
+    @property
+    def header(self) -> Header:
+        return self.proof.finality.headers[0]
 
 
 class ProvenOrders:
@@ -108,8 +129,36 @@ class ProvenOrders:
         self._read: OrderedDict[tuple[bytes, bytes], Any] = OrderedDict()
         """Records that were read once, by table and key."""
 
+    @property
+    def trusted(self) -> Trusted | None:
+        """The newest committee that it has checked."""
+        return self._kept
+
+    def use(self, client: Client) -> None:
+        """Read through this client from now on. It must check proofs."""
+        self._client = client
+
+    async def prove(self, table: Table[Record], key: bytes = b"") -> ProvenRecord[Record]:
+        """A record with its proof, through the client of `use`. Raises as `Client.record`."""
+        client = require(self._client, "a client is in use")
+
+        async def read() -> ProvenRecord[Record]:
+            proof = await client.prove_state(table.prefix + key)
+            record = await client.record(table, key, proof=proof)
+            return ProvenRecord(record, proof)
+
+        try:
+            proven = await read()
+        except Unavailable as fault:
+            if not fault.has(Trait.UNPROVEN):
+                raise
+            # A later question may have got its answer first.
+            proven = await read()
+        self._keep(client.trusted)
+        return proven
+
     async def order_of_round(self, asked: TrainRound) -> OrderedRound:
-        task = await self._read_once(TASKS, asked.task)
+        task = await self.read_once(TASKS, asked.task)
         round_ = await self._record(ROUNDS, round_key(asked.task, asked.round), asked.proof)
         if task is None or round_ is None or round_.phase is not RoundPhase.COMMIT:
             raise _unknown("the round does not accept commitments")
@@ -144,7 +193,7 @@ class ProvenOrders:
         seat = next((each for each in round_.rows if each.owner == asked.worker), None)
         if seat is None:
             raise _differs()
-        offer = await self._read_once(ROW_OFFERS, seat.offer)
+        offer = await self.read_once(ROW_OFFERS, seat.offer)
         if offer is None:
             raise _differs()
         return DueSlice(offer.terms.root, seat.slice)
@@ -183,8 +232,8 @@ class ProvenOrders:
         if self._client is not None:
             await self._client.aclose()
 
-    async def _read_once(self, table: Table[Record], key: bytes) -> Record | None:
-        """As `_record`, where only what never changes is needed: what somebody has ordered."""
+    async def read_once(self, table: Table[Record], key: bytes) -> Record | None:
+        """A proven record, where only what never changes is needed: what somebody has ordered."""
         place = (table.prefix, key)
         if place not in self._read:
             record = await self._record(table, key)
@@ -226,12 +275,12 @@ async def _open(source: ChainSource) -> Client:
     """Raises Invalid: `chain_differs`, `checkpoint_malformed`; and as `Client.chain`."""
     trusted: Trusted | Genesis | None = choose_start(source)
     if trusted is None:
-        async with Client(source.url, source.token) as client:
+        async with Client(source.url, source.token, ca_file=source.ca_file) as client:
             trusted = (await client.chain())[1]
     found = trusted.chain_id if isinstance(trusted, Trusted) else chain_id(trusted)
     if found != source.chain_id:
         raise Invalid("chain_differs", f"{source.url} or the checkpoint has chain {found.hex()}")
-    return Client(source.url, source.token, checked=trusted)
+    return Client(source.url, source.token, checked=trusted, ca_file=source.ca_file)
 
 
 def choose_start(source: ChainSource) -> Trusted | None:

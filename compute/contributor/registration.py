@@ -12,10 +12,12 @@ from compute.contributor.agent import Agent
 from compute.exact.shard import Shard
 from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid, Trait
 from p2p_aios.ledger.activation.queries import list_chapters
 from p2p_aios.ledger.compute.chapter import COMPUTE_2
-from p2p_aios.ledger.compute.queries import WorkerView
+from p2p_aios.ledger.compute.queries import WorkerView, view_worker
+from p2p_aios.ledger.compute.records import WORKERS
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.signing import choose_terms
 from p2p_aios.sdk.client import Client, require_success
@@ -24,7 +26,7 @@ from p2p_aios.types.model import Activation, ModelKind, ModelSpec
 from p2p_aios.types.pretrained import AcceptedBases
 from p2p_aios.types.views import GatewayState
 from p2p_aios.types.workload import evaluation_work
-from p2p_aios.units import Address, Amount
+from p2p_aios.units import AIOS, Address, Amount, format_amount
 
 RETRY_S: Final = 3.0
 PLACE_S: Final = 20.0
@@ -32,6 +34,12 @@ PLACE_S: Final = 20.0
 PASSING: Final = (Trait.LATER, Trait.OUTRUN, Trait.PAST)
 """Traits of errors after which another attempt can succeed, for example when the account gets its
 first coins."""
+SPARE: Final = 10 * AIOS
+"""What a new contributor should have besides its bond."""
+DISPLACED: Final = (
+    "this worker is no longer registered: it was retired, or a higher bond took its place; to get a"
+    " new place, start it again, perhaps with a higher --bond"
+)
 
 log = logging.getLogger(__name__)
 MEASURE_S: Final = 0.3
@@ -63,21 +71,7 @@ async def register(agent: Agent, client: Client, offer: WorkerOffer) -> Amount:
     told = ""
     while True:
         try:
-            home = offer.home or await _home_of(client)
-            listed = await _find_place(agent, client)
-            if offer.bond is not None:
-                bond = offer.bond
-            elif listed is not None:
-                bond = listed.bond
-            else:
-                bond = (await client.params()).worker_bond_min
-            action = agent.offer(home, offer.capacity, bond, offer.speed)
-            if await _takes_protection(client):
-                action = replace(action, protection=agent.protection, bases=offer.bases)
-            if listed is not None and _is_same(listed, action):
-                return bond
-            await _submit(agent, client, action)
-            return bond
+            return await try_register(agent, client, offer)
         except AiosError as error:
             if isinstance(error, Invalid) and not error.has(*PASSING):
                 raise
@@ -85,6 +79,45 @@ async def register(agent: Agent, client: Client, offer: WorkerOffer) -> Amount:
                 log.warning("not registered yet: %s", error)
             told = str(error)
         await trio.sleep(RETRY_S)
+
+
+async def try_register(agent: Agent, client: Client, offer: WorkerOffer) -> Amount:
+    """One attempt of `register`. Also raises the errors after which that tries again."""
+    home = offer.home or await _home_of(client)
+    listed = await find_place(agent, client)
+    if offer.bond is not None:
+        bond = offer.bond
+    elif listed is not None:
+        bond = listed.bond
+    else:
+        bond = (await client.params()).worker_bond_min
+    action = agent.offer(home, offer.capacity, bond, offer.speed)
+    if await _takes_protection(client):
+        action = replace(action, protection=agent.protection, bases=offer.bases)
+    if listed is None:
+        await _require_coins(agent, client, bond)
+    if listed is None or not _is_same(listed, action):
+        await _submit(agent, client, action)
+    return bond
+
+
+async def _require_coins(agent: Agent, client: Client, bond: Amount) -> None:
+    balance = (await client.account(agent.address)).balance
+    if balance <= bond and not await _is_retiring(agent, client):
+        coins = format_amount(Amount(bond + SPARE - balance))
+        raise Invalid(
+            "funds_insufficient",
+            f"the account has {format_amount(balance)} AIOS, but needs {format_amount(bond)} as "
+            "its bond, and a few more for updates and fees. Somebody with coins must run: "
+            f"aios tx send {format_address(agent.address)} {coins}",
+            Trait.LATER,
+        )
+
+
+async def _is_retiring(agent: Agent, client: Client) -> bool:
+    """Whether its former bond is still locked, and counts. This needs no check of the proof: the
+    chain refuses a registration without coins."""
+    return (await client.prove_state(WORKERS.prefix + agent.address)).value is not None
 
 
 async def watch_place(agent: Agent, client: Client, bases: AcceptedBases | None = None) -> None:
@@ -95,12 +128,9 @@ async def watch_place(agent: Agent, client: Client, bases: AcceptedBases | None 
     while True:
         await trio.sleep(PLACE_S)
         try:
-            listed = await _find_place(agent, client)
+            listed = await find_place(agent, client)
             if listed is None:
-                log.warning(
-                    "this worker is no longer registered: it was retired, or a higher bond took its"
-                    " place; to get a new place, start it again, perhaps with a higher --bond"
-                )
+                log.warning(DISPLACED)
                 return
             if listed.protection is None and await _takes_protection(client):
                 await _submit(
@@ -129,7 +159,12 @@ async def _home_of(client: Client) -> Address:
     return status.validator
 
 
-async def _find_place(agent: Agent, client: Client) -> WorkerView | None:
+async def find_place(agent: Agent, client: Client) -> WorkerView | None:
+    """Its registration. None if it has none, or is retired."""
+    if client.trusted is not None:
+        # The list of all workers would need a proof for each.
+        worker = await client.record(WORKERS, agent.address)
+        return view_worker(worker) if worker is not None and worker.kinds else None
     return next((w for w in await client.workers() if w.address == agent.address), None)
 
 

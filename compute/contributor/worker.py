@@ -32,19 +32,16 @@ from compute.cluster.raylet import (
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.agent_socket import open_agent_socket
 from compute.contributor.data.origin import DataOrigin
-from compute.contributor.data.own_rows import OwnRows, open_rows
+from compute.contributor.loading import await_data, load_granted
 from compute.contributor.orders import ChainSource, ProvenOrders
 from compute.contributor.registration import WorkerOffer, measure_speed, register, watch_place
 from compute.contributor.requests import default_answers
 from p2p_aios.crypto.keys import KeyPair, format_address
-from p2p_aios.errors import AiosError, Invalid, Trait
 from p2p_aios.sdk.client import Client
 from p2p_aios.system.children import python_command
-from p2p_aios.types.compute import JobKind
 from p2p_aios.units import Amount
 
 JOINING_SECONDS_MAX: Final = 90.0
-GRANT_POLL_S: Final = 2.0
 
 log = logging.getLogger(__name__)
 
@@ -70,6 +67,8 @@ class WorkerConfig:
     rpc_token: str | None = field(repr=False)
     """Bearer token of that node."""
     offer: WorkerOffer
+    ca_file: Path | None = None
+    """As for `Client`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +89,7 @@ async def run_worker(config: WorkerConfig, key: KeyPair, notices: WorkerCallback
     """
     check_token(config.token_file)
     claim_folder(config.ray_folder)
-    data = await _load_granted(config, key)
+    data = await load_granted(config.data, config.policy, key)
     orders = None if config.source is None else ProvenOrders(config.source)
     agent = Agent(key, config.policy, data, config.folder, orders)
     socket_path = config.ray_folder / "agent.sock"
@@ -121,10 +120,9 @@ async def run_worker(config: WorkerConfig, key: KeyPair, notices: WorkerCallback
             trio.open_nursery() as nursery,
         ):
             if data is None:
-                log.warning("nobody has granted the data to this contributor yet: it waits")
-                nursery.start_soon(_await_data, config, agent, key)
+                nursery.start_soon(await_data, config.data, config.policy, agent, key)
             if config.rpc_url is not None:
-                nursery.start_soon(_register, config, agent, orders, has_joined, notices)
+                nursery.start_soon(_register, config, key, agent, orders, has_joined, notices)
             await supervise_raylet(raylet, wait_for_head, join)
 
     try:
@@ -133,41 +131,6 @@ async def run_worker(config: WorkerConfig, key: KeyPair, notices: WorkerCallback
         if orders is not None:
             await orders.aclose()
         shutil.rmtree(config.ray_folder, ignore_errors=True)
-
-
-async def _load_granted(config: WorkerConfig, key: KeyPair) -> OwnRows | None:
-    """The data. None if the owner has not granted it yet. Raises as `open_rows`."""
-    try:
-        data = await open_rows(config.data, key)
-    except Invalid as fault:
-        if not fault.has(Trait.EARLY):
-            raise
-        return None
-    if JobKind.TRAIN in config.policy.kinds:
-        # Otherwise it would get seats in rounds for which it cannot train.
-        config.policy.consent.check_rows(data.count)
-        if isinstance(fault_of_plain := data.without_features, Invalid):
-            log.info(
-                "its rows are ready for tasks with features. Only for tasks without them: %s",
-                fault_of_plain.message,
-            )
-    return data
-
-
-async def _await_data(config: WorkerConfig, agent: Agent, key: KeyPair) -> None:
-    """The owner's delegate gives the key when the contributor is drawn."""
-    data, told = None, ""
-    while data is None:
-        await trio.sleep(GRANT_POLL_S)
-        try:
-            data = await _load_granted(config, key)
-        except AiosError as fault:
-            # Its owner may have granted it wrongly. This must not end the contributor's other work.
-            if str(fault) != told:
-                log.warning("the data cannot be used yet: %s", fault)
-            told = str(fault)
-    agent.trainer.receive(data)
-    log.info("the data is here: %d rows", data.count)
 
 
 async def _join(config: WorkerConfig, raylet_config: RayletConfig, name: str) -> None:
@@ -200,6 +163,7 @@ async def _join(config: WorkerConfig, raylet_config: RayletConfig, name: str) ->
 
 async def _register(
     config: WorkerConfig,
+    key: KeyPair,
     agent: Agent,
     orders: ProvenOrders | None,
     has_joined: trio.Event,
@@ -211,7 +175,9 @@ async def _register(
     if orders is not None:
         await orders.wait_proven()
     assert config.rpc_url is not None
-    async with Client(config.rpc_url, config.rpc_token) as client:
+    async with Client(
+        config.rpc_url, config.rpc_token, signer=key, ca_file=config.ca_file
+    ) as client:
         offer = replace(config.offer, speed=await trio.to_thread.run_sync(measure_speed))
         notices.registered(await register(agent, client, offer))
         await watch_place(agent, client, offer.bases)

@@ -1,7 +1,6 @@
 """Who may call the hub, and how often."""
 
 import os
-import ssl
 import stat
 from collections import Counter
 from collections.abc import Iterator, Mapping
@@ -23,7 +22,7 @@ from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.rpc.client_limits import Rates
 from p2p_aios.rpc.http.access import host_name, host_of, is_cross_site
-from p2p_aios.system.refusal import reason
+from p2p_aios.rpc.http.tls import read_certificate as read_certificate
 
 KEYS_BYTES_MAX: Final = 1 << 20
 
@@ -125,17 +124,3 @@ def _read_key(number: int, table: dict[str, object]) -> ApiKey:
             f"table {number} needs a `key` of 16 to 256 characters, and may have the whole numbers "
             "`calls_per_minute` and `concurrent`, from 1"
         ) from None
-
-
-def read_certificate(certificate: Path, key: Path | None) -> ssl.SSLContext:
-    """Both are PEM. Raises Invalid(`certificate_unusable`)."""
-    context = ssl.create_default_context(ssl.Purpose.CLIENT_AUTH)
-    try:
-        context.load_cert_chain(certificate, key, password="")
-    except OSError as error:
-        unfit = "they must be PEM files that belong together, without a passphrase"
-        why = unfit if isinstance(error, ssl.SSLError) else reason(error)
-        raise Invalid(
-            "certificate_unusable", f"cannot use the certificate {certificate} and its key: {why}"
-        ) from None
-    return context

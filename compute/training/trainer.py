@@ -1,8 +1,10 @@
 """Makes updates for others from a contributor's data. No other module does this."""
 
 import secrets
+from collections.abc import Callable
 from dataclasses import dataclass
-from typing import Final, Protocol
+from functools import partial
+from typing import Final, Protocol, TypeVar
 
 from compute.exact.quantize import Int32s
 from compute.models.family import family_of
@@ -17,6 +19,19 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.fairness import FairnessTerms
 from p2p_aios.types.model import ModelSpec, TrainingPlan, check_model
 from p2p_aios.types.protection import Protection
+
+T = TypeVar("T")
+
+
+class WorkRunner(Protocol):
+    """Where a contributor calculates."""
+
+    def __call__(self, work: Callable[[], T], /) -> T:
+        """The result of `work`, which can be pickled. Raises what it raises."""
+
+
+def run_here(work: Callable[[], T], /) -> T:
+    return work()
 
 
 class RowSource(Protocol):
@@ -62,6 +77,8 @@ class Trainer:
         self._data = data
         self._consent = consent
         self._budget = budget
+        self.runner: WorkRunner = run_here
+        """It gets the rows, so it must belong to their owner. All checks stay here."""
 
     def receive(self, data: LocalData | RowSource) -> None:
         self._data = data
@@ -125,7 +142,8 @@ class Trainer:
             check_overtime()
             self._budget.spend(plan.epochs, noise)
             # The order of the rows is secret, because it shows which rows a step has used.
-            return train_update(spec, plan, base, data, secrets.token_bytes(32), dp_sgd)
+            work = partial(train_update, spec, plan, base, data, secrets.token_bytes(32), dp_sgd)
+        return self.runner(partial(_run_allowed, consent, asked.documents, work))
 
     def _source(self) -> LocalData | RowSource:
         if self._data is None:
@@ -134,3 +152,8 @@ class Trainer:
                 "the contributor has no key for its data yet: it comes from the owner",
             )
         return self._data
+
+
+def _run_allowed(consent: Consent, documents: tuple[bytes, ...], work: Callable[[], T]) -> T:
+    with allowing(consent.modules, documents, consent.device, consent.bases):
+        return work()

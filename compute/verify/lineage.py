@@ -35,6 +35,7 @@ from p2p_aios.types.datasets import DatasetId, dataset_id
 from p2p_aios.types.learning import TaskId
 from p2p_aios.types.model_records import ModelRecord
 from p2p_aios.types.transaction import transaction_id
+from p2p_aios.types.views import TransactionStatus
 from p2p_aios.units import Cid
 
 if TYPE_CHECKING:
@@ -78,7 +79,8 @@ async def trace_model(
     Raises as `verify_settled_round`; Corrupt(`metadata_mismatch`).
     """
     view = await client.task(task)
-    sent = (await client.transaction(task)).transaction.body
+    # Its block may be dropped. The id is proof enough.
+    sent = (await client.request("tx.get", TransactionStatus, id=task.hex())).transaction.body
     differences = []
     if transaction_id(sent) != task or sent.action != view.specification:
         differences.append("the task is not the one that its submitter has signed")

@@ -7,11 +7,12 @@ the output stopped first. Errors go to stderr as one message with their code in 
 """
 
 import errno
+import os
 import sys
 from collections.abc import Sequence
 from contextlib import suppress
 from pathlib import Path
-from typing import Annotated, Any, Final
+from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
@@ -26,6 +27,9 @@ from p2p_aios.system.paths import expand_home, expand_variables
 from p2p_aios.system.process import use_one_thread
 from p2p_aios.system.refusal import fault_of, reason
 from p2p_aios.system.terminal import escape_python_reports, join_lines, say, warn
+
+if TYPE_CHECKING:
+    from p2p_aios.crypto.keys import KeyPair
 
 HEADINGS: Final = {
     "Training": {
@@ -64,10 +68,11 @@ HEADINGS: Final = {
     },
     "Running a node": {
         "node": "Run a node, and show its status.",
+        "network": "Found a network with others, and admit its members.",
         "validator": "Vote on blocks, or choose who does.",
         "provider": "Store files for others, and earn coins.",
         "chapter": "Show the rules of the chain, and vote for new ones.",
-        "db": "Check, replay, compact and migrate a chain.",
+        "db": "Check, replay, archive, compact and migrate a chain.",
     },
     "Experiments": {
         "bench": "Measure AIOS on this machine, and compare it with others.",
@@ -142,7 +147,15 @@ def root(
 ) -> None:
     """AIOS: train models together, on a blockchain that anyone can check."""
     invariant(not is_version, "the callback of --version ends the command")
-    session.open_session(rpc, is_json, profile or "", checkpoint)
+    session.open_session(rpc, is_json, profile or "", checkpoint, _unlock)
+
+
+def _unlock(name: str) -> "KeyPair":
+    # Imported here, so that commands without a key start faster.
+    from p2p_aios.cli.shell.arguments import unlock
+
+    file = os.environ.get("AIOS_PASSPHRASE_FILE")
+    return unlock(name, Path(file) if file else None)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:
@@ -193,15 +206,19 @@ def hoist(arguments: list[str]) -> list[str]:
     group = _group(arguments)
     if group not in GROUPS or group in WITH_OWN_OPTIONS:
         return arguments
+    nodes = [at for at, word in enumerate(arguments) if word.partition("=")[0] == "--rpc"]
+    # A contributor takes several nodes, and parses them itself.
+    has_several = group == "worker" and len(nodes) > 1 and nodes[0] > arguments.index(group)
+    moved = tuple(name for name in GLOBAL if name != "--rpc" or not has_several)
     front: list[str] = []
     rest: list[str] = []
     words = iter(arguments)
     for word in words:
         if word == "--":
             rest += [word, *words]
-        elif word == "--json" or word.startswith(tuple(f"{name}=" for name in GLOBAL)):
+        elif word == "--json" or word.startswith(tuple(f"{name}=" for name in moved)):
             front.append(word)
-        elif word in GLOBAL:
+        elif word in moved:
             front += [word, *(value for value in [next(words, None)] if value is not None)]
         else:
             rest.append(word)

@@ -33,7 +33,10 @@ def hear(x: Instance, seat: Seat, message: CommitteeMessage) -> None:
             view = ballot.view
         case _:
             return
-    x.memory.hear(x.address(seat), (x.epoch, view))
+    if x.memory.is_lost:
+        x.memory.present[x.address(seat)] = x.epoch, view
+    if not isinstance(message, Listening):
+        x.memory.hear(x.address(seat), (x.epoch, view))
 
 
 def take_back(x: Instance, seat: Seat, vote: Vote) -> None:
@@ -56,30 +59,63 @@ def regain_if_due(x: Instance) -> None:
     if not x.memory.is_lost or x.seat is None:
         return
     if _is_beginning(x):
-        _regain(x, START)
+        regain(x, START)
         return
     reached = x.memory.reached(x.roster)
-    if reached is None:
+    if reached is None or _is_watching(x, reached):
         return
     epoch, view = reached
     if epoch < x.epoch:
-        _regain(x, (x.epoch, View(1)))
+        regain(x, (x.epoch, View(1)))
     elif x.certified_view > view and _is_before_last(x):
-        _regain(x, (x.epoch, x.certified_view))
+        regain(x, (x.epoch, x.certified_view))
 
 
-def _regain(x: Instance, position: Position) -> None:
+def regain(x: Instance, position: Position) -> None:
+    """Sign in the views after `position`."""
     x.memory.regain(position)
     x.out.persist(Forgotten(*position))
 
 
+def _is_watching(x: Instance, reached: Position) -> bool:
+    """Whether a restored validator must still look for its original.
+
+    The original may sign until the watch is over, so the members must be heard again after that.
+    """
+    watch = x.memory.watch
+    if watch is None:
+        return False
+    was_over = watch.is_over
+    for view, round_ in sorted(x.rounds.items()):
+        position = x.epoch, view
+        if position <= reached or not round_.certificates:
+            continue
+        is_turn = x.roster.leader(view) == x.seat
+        has_proposed = is_turn and round_.certified() is not None
+        if has_proposed or any(x.seat in held.seats for held in round_.certificates.values()):
+            was_over &= not watch.note_signed(position)
+        else:
+            watch.note_unsigned(position, is_turn=is_turn)
+    if watch.is_over and not was_over:
+        x.memory.heard.clear()
+    return not was_over
+
+
 def _is_beginning(x: Instance) -> bool:
     """Whether the network is new: members with a quorum of the weight know no certificate."""
+    if x.memory.watch is not None:
+        return False
     if len(x.roster.committee.members) == 1:
         return True  # nobody else ever got a vote of ours
     if x.epoch > 0 or x.view > 1 or x.candidates.tip.height > 0:
         return False
-    there = [x.roster.seat_of(m) for m, place in x.memory.heard.items() if place == (0, 1)]
+    return is_quorum_here(x)
+
+
+def is_quorum_here(x: Instance) -> bool:
+    """Whether members with a quorum of the weight, ourselves included, are in our view."""
+    here = x.epoch, x.view
+    there = [x.roster.seat_of(m) for m, place in x.memory.present.items() if place == here]
     seats = [seat for seat in (x.seat, *there) if seat is not None]
     return is_quorum(x.roster.weight_of(seats), x.roster.total)
 

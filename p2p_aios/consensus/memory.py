@@ -27,6 +27,10 @@ signs from the second one on.
 validator itself, are in the first view of epoch 0, and nobody has sent a certificate. Then there
 are no forgotten votes. If a member has votes of the listening validator, it sends them back, so
 that the validator does not contradict even those.
+
+**A restored validator** knows that its network is not new. It also looks for its original before it
+listens (`doppelganger`). Members without a memory may have gone back, so their `Listening` does not
+count as being heard. If the others are no quorum, only the operator can go on (`resuming`).
 """
 
 from collections.abc import Iterable
@@ -34,7 +38,15 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from p2p_aios.consensus.committee import Roster
-from p2p_aios.consensus.records import Forgotten, JournalRecord, Position, position_of
+from p2p_aios.consensus.doppelganger import DoppelgangerWatch
+from p2p_aios.consensus.records import (
+    Forgotten,
+    JournalRecord,
+    Position,
+    Restored,
+    Resumed,
+    position_of,
+)
 from p2p_aios.errors import Corrupt
 from p2p_aios.types.block import Proposal
 from p2p_aios.types.committee import is_quorum
@@ -54,6 +66,13 @@ class Memory:
     heard: dict[Address, Position] = field(default_factory=dict)
     """Position of each other member when it was first heard. Used only while `forgotten` is
     None."""
+    present: dict[Address, Position] = field(default_factory=dict)
+    """The same for the last message of each member, also of those without a memory."""
+    watch: DoppelgangerWatch | None = None
+    """While a restored validator has no memory."""
+    resumed: Resumed | None = None
+    earlier: Position = START
+    """The highest value that `forgotten` has had."""
 
     @property
     def is_lost(self) -> bool:
@@ -73,8 +92,10 @@ class Memory:
 
     def regain(self, forgotten: Position) -> None:
         """Allow votes after this position. From now on, the journal has all of them."""
-        self.forgotten = forgotten
+        self.forgotten = self.earlier = max(self.earlier, forgotten)
         self.heard.clear()
+        self.present.clear()
+        self.watch = self.resumed = None
 
     def reached(self, roster: Roster) -> Position | None:
         """The lowest position that members with a quorum of the weight had not passed when they
@@ -97,10 +118,14 @@ def memory_of(records: Iterable[JournalRecord], chain_id: Hash) -> Memory:
     Raises Corrupt(`journal_foreign`) if the journal belongs to another chain. Its votes and
     certificates look valid, but mean nothing here.
     """
-    forgotten: Position | None = None
+    memory = Memory(None)
     for record in records:
         if isinstance(record, Proposal) and record.block.header.chain_id != chain_id:
             raise Corrupt("journal_foreign", "the journal belongs to another chain; move it away")
         if isinstance(record, Forgotten):
-            forgotten = max(forgotten or START, position_of(record))
-    return Memory(forgotten)
+            memory.regain(position_of(record))
+        elif isinstance(record, Restored):
+            memory = Memory(None, watch=DoppelgangerWatch(), earlier=memory.earlier)
+        elif isinstance(record, Resumed) and memory.is_lost:
+            memory.resumed = record
+    return memory

@@ -7,7 +7,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Variants
 from p2p_aios.types.block import BLOCK_BYTES_MAX, Proposal
 from p2p_aios.types.vote import Certificate, Vote
-from p2p_aios.units import UINT64_MAX, Epoch, View
+from p2p_aios.units import UINT64_MAX, Epoch, Height, View
 
 
 @dataclass(frozen=True, slots=True)
@@ -29,11 +29,32 @@ class Forgotten:
     view: View
 
 
+@dataclass(frozen=True, slots=True)
+class Restored:
+    """The node comes from a backup or a copy. The original may have signed anything, and may still
+    run. This holds until the next `Forgotten`.
+
+    Programs that do not know this record refuse the journal, so they cannot overlook it.
+    """
+
+
+@dataclass(frozen=True, slots=True)
+class Resumed:
+    """If the chain stands still at one of these heights, we need not wait for a later certificate
+    (see `resuming`). This holds until the next `Forgotten` or `Restored`."""
+
+    lowest: Height
+    highest: Height
+
+
 JournalRecord = Annotated[
-    Proposal | Vote | Certificate | Silenced | Forgotten,
-    Variants({1: Proposal, 2: Vote, 3: Certificate, 4: Silenced, 5: Forgotten}),
+    Proposal | Vote | Certificate | Silenced | Forgotten | Restored | Resumed,
+    Variants(
+        {1: Proposal, 2: Vote, 3: Certificate, 4: Silenced, 5: Forgotten, 6: Restored, 7: Resumed},
+        since={6: 2, 7: 2},
+    ),
 ]
-"""A proposal for which we have voted (also our own), our own vote, a certificate, or one of the two
+"""A proposal for which we have voted (also our own), our own vote, a certificate, or one of the
 records above."""
 
 
@@ -55,6 +76,8 @@ def position_of(record: JournalRecord) -> Position:
             return epoch, View(UINT64_MAX)
         case Forgotten(epoch, view):
             return epoch, view
+        case Restored() | Resumed():
+            return Epoch(0), View(0)
 
 
 def encode_record(record: JournalRecord) -> bytes:

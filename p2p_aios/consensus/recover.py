@@ -9,7 +9,14 @@ from p2p_aios.consensus.events import Now, StepOutputs
 from p2p_aios.consensus.instance import Identity, Instance
 from p2p_aios.consensus.listening import tell_listening
 from p2p_aios.consensus.memory import Memory
-from p2p_aios.consensus.records import Forgotten, JournalRecord, Silenced, position_of
+from p2p_aios.consensus.records import (
+    Forgotten,
+    JournalRecord,
+    Restored,
+    Resumed,
+    Silenced,
+    position_of,
+)
 from p2p_aios.consensus.voting import enter_view, finalize_notarized
 from p2p_aios.errors import invariant
 from p2p_aios.types.block import Proposal
@@ -62,7 +69,7 @@ def restore_records(x: Instance, records: Iterable[JournalRecord]) -> None:
                 _restore_vote(x, record)
             case Proposal():
                 _restore_proposal(x, record)
-            case Forgotten():
+            case Forgotten() | Restored() | Resumed():
                 pass  # `memory` has read it
 
 

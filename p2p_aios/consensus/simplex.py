@@ -148,12 +148,14 @@ from p2p_aios.consensus.proposing import lead_if_due, receive_built
 from p2p_aios.consensus.reception import Reception
 from p2p_aios.consensus.records import JournalRecord, position_of
 from p2p_aios.consensus.recover import begin_instance, restore_records, resume
+from p2p_aios.consensus.resuming import resume_if_due
 from p2p_aios.consensus.timing import next_deadline
 from p2p_aios.consensus.voting import (
     accept_certificate,
     is_decided,
     nullify_if_due,
     rebroadcast_if_due,
+    silence_if_forgotten,
 )
 from p2p_aios.errors import invariant
 from p2p_aios.types.committee import Committee
@@ -256,6 +258,7 @@ class Simplex:
         while changed:
             verify_next(x, now)
             regain_if_due(x)
+            resume_if_due(x, now)
             changed = finalize_if_due(x)
             if not x.is_closed:
                 changed |= lead_if_due(x, now)
@@ -305,6 +308,7 @@ class Simplex:
             self._replace_instance(committee, now)
             return
         if not is_decided(self._x, anchor.certificate.ballot):
+            silence_if_forgotten(self._x, anchor.certificate)
             accept_certificate(self._x, anchor.certificate, now)
 
     def _replace_instance(self, committee: Committee, now: Now) -> None:

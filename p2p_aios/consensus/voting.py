@@ -99,12 +99,13 @@ def receive_certificate(x: Instance, seat: Seat, certificate: Certificate, now: 
     except Invalid as error:
         x.out.emit(Refused(x.address(seat), error.code))
         return
-    _silence_if_forgotten(x, certificate)
+    silence_if_forgotten(x, certificate)
     x.round(ballot.view).show(ballot.kind, seat)
     accept_certificate(x, certificate, now)
 
 
-def _silence_if_forgotten(x: Instance, certificate: Certificate) -> None:
+def silence_if_forgotten(x: Instance, certificate: Certificate) -> None:
+    """Look for a vote of ours in a valid certificate for a ballot that is not decided yet."""
     # The certificate has our signature, but we do not know this vote. Either the journal is out of
     # date, or another process signs with our key. So that we cannot contradict ourselves, we sign
     # nothing more in this epoch.

@@ -13,7 +13,7 @@ docs/how-to/extending.md says how to add or change a chapter. All functions are 
 """
 
 from collections.abc import Callable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Any, Generic, TypeVar
 
 from p2p_aios.codec.versions import FIRST_SCHEMA
@@ -107,6 +107,28 @@ class Rule(Generic[A]):
         return self.weight(action) + self.stores(params, action) + shared
 
 
+@dataclass(frozen=True, slots=True, eq=False)
+class Guard(Generic[A]):
+    """A condition that a chapter sets for the action of another chapter."""
+
+    action: type[A]
+    check: Callable[[State, Address, A], None]
+    """Raises Invalid if the sender may not take the action."""
+
+    def around(self, rule: Rule[A]) -> Rule[A]:
+        """The rule with this condition before its own ones, in the mempool and in a block."""
+
+        def check(here: Situation, sender: Address, action: A) -> None:
+            self.check(here.state, sender, action)
+            rule.check(here, sender, action)
+
+        def apply(env: Environment, sender: Address, action: A) -> None:
+            self.check(env.state, sender, action)
+            rule.apply(env, sender, action)
+
+        return replace(rule, check=check, apply=apply)
+
+
 def on_state(check: Callable[[State, Address, A], object]) -> RuleCheck[A]:
     """A check that needs only the state, as a rule takes it."""
     return lambda here, sender, action: check(here.state, sender, action)
@@ -182,3 +204,5 @@ class Chapter:
     it is, unless this version has `first_records` of its own, which then run in its place."""
     schema: int = FIRST_SCHEMA
     """The newest schema version (`codec.versions`) that its actions and parameters may use."""
+    guards: tuple[Guard[Any], ...] = ()
+    """Conditions for the actions of other chapters, in all their versions."""

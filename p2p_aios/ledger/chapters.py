@@ -11,6 +11,7 @@ from p2p_aios.ledger.fairness.chapter import FAIRNESS
 from p2p_aios.ledger.governance.chapter import GOVERNANCE
 from p2p_aios.ledger.learning.chapter import LEARNING
 from p2p_aios.ledger.learning.chapter_2 import LEARNING_2
+from p2p_aios.ledger.membership.chapter import MEMBERSHIP
 from p2p_aios.ledger.money.chapter import MONEY
 from p2p_aios.ledger.oracle.chapter import ORACLE_CHAPTER
 from p2p_aios.ledger.registry.chapter import REGISTRY
@@ -33,11 +34,20 @@ CHAPTERS: Final = (
     SCORES,
     GOVERNANCE,
     AGENT_CHAPTER,
+    MEMBERSHIP,
 )
 RULEBOOK: Final = Rulebook(ACTIVATION, CHAPTERS)
 FIRST_EDITIONS: Final = tuple(
     edition
     for edition in RULEBOOK.newest
-    if edition.chapter != ORACLE_CHAPTER.name and RULEBOOK.chapter(edition) is not ACTIVATION
+    if edition.chapter not in (ORACLE_CHAPTER.name, MEMBERSHIP.name)
+    and RULEBOOK.chapter(edition) is not ACTIVATION
 )
-"""What a new chain follows: the newest rules. The oracle is left out: it needs a schedule."""
+"""What a new chain follows: the newest rules. The oracle is left out, because it needs a schedule,
+and membership, because it closes the network."""
+CLOSED_EDITIONS: Final = tuple(
+    edition
+    for edition in RULEBOOK.newest
+    if edition in FIRST_EDITIONS or edition.chapter == MEMBERSHIP.name
+)
+"""What a new chain follows if only admitted accounts may validate and contribute."""

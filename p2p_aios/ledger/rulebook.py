@@ -15,7 +15,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.tagged import Vocabulary
 from p2p_aios.codec.versions import FIRST_SCHEMA, version_of
 from p2p_aios.errors import Invalid, Outdated, invariant
-from p2p_aios.ledger.activation.records import ACTIVE
+from p2p_aios.ledger.activation.records import ACTIVE, ActiveChapters
 from p2p_aios.ledger.bounds import check_params
 from p2p_aios.ledger.chapter import Chapter, Rule, stores_nothing
 from p2p_aios.ledger.environment import Environment
@@ -49,6 +49,10 @@ class Rules:
         self._rules = {
             rule.action: (rule, chapter.schema) for chapter in rules for rule in rules[chapter]
         }
+        for guard in (guard for chapter in rules for guard in chapter.guards):
+            if guard.action in self._rules:
+                rule, schema_version = self._rules[guard.action]
+                self._rules[guard.action] = guard.around(rule), schema_version
 
     def find(self, action: Action) -> Rule[Any]:
         """Raises Invalid(`unknown_action`), also for an action that uses a later addition.
@@ -120,13 +124,18 @@ class Rulebook:
         events = {event for chapter in self.chapters for event in chapter.events}
         self.vocabulary = Vocabulary((*self._versions, *events))
         self._select = lru_cache(EDITIONS_REMEMBERED)(self._find)
+        self._latest: tuple[ActiveChapters, Rules] | None = None
+        """Each admission asks for the rules, and nearly always with the same decoded record."""
 
     def rules(self, state: State) -> Rules:
         """The rules for the block after `state`, unless this block activates others.
 
         Raises Outdated if the chain uses an edition that this program does not contain.
         """
-        return self._select(state.require(ACTIVE).editions)
+        active, latest = state.require(ACTIVE), self._latest
+        if latest is None or latest[0] is not active:
+            latest = self._latest = active, self._select(active.editions)
+        return latest[1]
 
     def query(self, query: Query[P, V]) -> Query[P, V]:
         """The query that answers in place of `query`: as the version that the state follows."""

@@ -21,7 +21,7 @@ A peer is always named by its binary libp2p peer id.
 
 Read in this order: `node`, which opens the rest, and `config`. Then from the lowest layer up:
 `identity`, `scopes`, `penalties`, `rate_limit`, `admission`, `wire`, `lifetime`. `overrides`,
-`connection` and `swarm` make libp2p safer and faster for the `host`. On it run `streams` with
-`outbox`, `gossip` with `pubsub` and `router`, `requests`, `peers`, `visits`, `providers` and
-`bitswap`.
+`connection`, `dialing` and `swarm` make libp2p safer and faster for the `host`. On it run `streams`
+with `outbox`, `gossip` with `pubsub` and `router`, `requests`, `peers`, `discovery` with `book`,
+`visits`, `providers` and `bitswap`.
 """

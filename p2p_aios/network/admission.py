@@ -122,6 +122,9 @@ class StrangersShare:
 
     async def wait_to_send(self, peer: bytes, size: int) -> None:
         """Wait until there is time to send so many bytes to this peer."""
+        await self.charge(peer, MIB_MS * size / (1 << 20))
+
+    async def charge(self, peer: bytes, ms: float) -> None:
+        """Count processor time that an answer has taken, and wait until the share allows it."""
         if not self._is_known(peer):
-            ms = MIB_MS * size / (1 << 20)
             await trio.sleep(self._limiter.spend(self._find_group(peer), ms, trio.current_time()))

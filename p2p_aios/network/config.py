@@ -1,6 +1,7 @@
 """Configuration of the network."""
 
 from dataclasses import dataclass, field
+from pathlib import Path
 from typing import Final
 
 from p2p_aios.units import Hash
@@ -27,6 +28,12 @@ class NetworkConfig:
     """Multiaddresses, with /p2p/, of the peers to stay connected to."""
     connections_max: int = CONNECTIONS_MAX
     known_reserved: int = KNOWN_CONNECTIONS_RESERVED
+    announce: str | None = None
+    """Multiaddress under which others reach the node, if this is not the first of `listen`."""
+    discovers: bool = False
+    """Whether the node exchanges addresses with its peers, and connects to nodes that it finds."""
+    book: Path | None = None
+    """File of the address book. Without one, the book ends with the process."""
 
     @property
     def chain_tag(self) -> str:

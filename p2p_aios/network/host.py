@@ -7,6 +7,7 @@ limited time.
 """
 
 import logging
+import re
 from collections.abc import AsyncIterator, Awaitable, Callable
 from contextlib import asynccontextmanager
 from dataclasses import dataclass
@@ -26,7 +27,8 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.network.admission import Admission, ConnectionInfo, StrangersShare
 from p2p_aios.network.config import NetworkConfig
-from p2p_aios.network.identity import PeerAddress, address_of, format_peer
+from p2p_aios.network.dialing import explain, resolve
+from p2p_aios.network.identity import PeerAddress, address_of, announced_address, format_peer
 from p2p_aios.network.lifetime import open_shielded
 from p2p_aios.network.overrides import install_overrides
 from p2p_aios.network.penalties import CROWDING, GARBAGE, NUISANCE, Penalties
@@ -37,6 +39,10 @@ INBOUND_STREAMS_MAX: Final = 64
 """Largest number of open inbound streams of one peer."""
 OPEN_STREAM_S_MAX: Final = 5.0
 DIAL_S_MAX: Final = 2 * UPGRADE_S_MAX
+IDENTIFY_S_MAX: Final = 5.0
+IDENTIFY_POLL_S: Final = 0.05
+_CHAIN_PROTOCOL: Final = re.compile(r"/aios/([0-9a-f]{16})/")
+"""The beginning of `NetworkConfig.protocol`."""
 
 log = logging.getLogger(__name__)
 
@@ -67,6 +73,8 @@ class Host:
         self.config = config
         self.peer: bytes = bytes(peer_id.to_bytes())
         """Our own binary peer id."""
+        announce = config.announce
+        self._announced = None if announce is None else announced_address(announce, self.peer)
         self._admission = Admission(self.peer, config.connections_max, config.known_reserved)
         self.penalties = Penalties()
         self._swarm = GuardedSwarm(key_pair, peer_id, config.connections_max, self._admit)
@@ -78,6 +86,8 @@ class Host:
         self._swarm.register_notifee(_Notifee(self))
         self.strangers = StrangersShare(self.is_known, self._group_of)
         self._inbound_streams: dict[bytes, int] = {}
+        self._dialled: dict[bytes, PeerAddress] = {}
+        self._chains: dict[bytes, str] = {}
         self._arrivals: dict[bytes, trio.Event] = {}
         self._departures: dict[bytes, trio.Event] = {}
 
@@ -85,6 +95,11 @@ class Host:
     def addresses(self) -> tuple[str, ...]:
         """Our multiaddresses, for peers that want to connect."""
         return tuple(address_of(str(a), self.peer) for a in self.lib.get_transport_addrs())
+
+    @property
+    def announced(self) -> str | None:
+        """The multiaddress that others are told. None if the host does not listen."""
+        return self._announced or next(iter(self.addresses), None)
 
     def serve(self, protocol: str, handler: ProtocolHandler) -> None:
         """Call `handler` with each inbound stream of a protocol.
@@ -114,6 +129,9 @@ class Host:
             raise Unavailable(
                 "peer_not_connected", f"there is no connection to {format_peer(peer)}"
             )
+        if self.is_foreign(peer) and _CHAIN_PROTOCOL.match(protocol):
+            # It would refuse, and ban us for asking again: also after the genesis is mended.
+            raise Unavailable("stream_refused", f"{format_peer(peer)} follows another chain")
         try:
             with trio.fail_after(OPEN_STREAM_S_MAX):
                 return Stream(await self.lib.new_stream(ID(peer), [protocol]))
@@ -126,15 +144,26 @@ class Host:
     async def dial(self, address: PeerAddress) -> None:
         """Connect to a peer, unless there is a connection.
 
-        Raises Unavailable(`dial_failed`).
+        Raises Unavailable(`dial_failed`), as `dialing.explain` makes it.
         """
         if self.is_connected(address.peer):
             return
-        try:
-            with trio.fail_after(DIAL_S_MAX):
-                await self._swarm.dial_addr(Multiaddr(address.address), ID(address.peer))
-        except Exception as error:  # noqa: BLE001 - as in open_stream
-            raise Unavailable("dial_failed", f"{address.address}: {error or type(error)}") from None
+        failures = []
+        for place in await resolve(address):
+            try:
+                with trio.fail_after(DIAL_S_MAX):
+                    await self._swarm.dial_addr(Multiaddr(place), ID(address.peer))
+            except Exception as error:  # noqa: BLE001 - as in open_stream
+                failures.append(explain(address, error))
+            else:
+                if self.is_connected(address.peer):
+                    self._dialled[address.peer] = address
+                return
+        raise max(failures, key=lambda failure: failure.details["found"] is not None)
+
+    def dialled(self, peer: bytes) -> PeerAddress | None:
+        """The address at which we have found a connected peer. None if it came by itself."""
+        return self._dialled.get(peer)
 
     def is_connected(self, peer: bytes) -> bool:
         return any(not c.is_closed for c in self._swarm.get_connections(ID(peer)))
@@ -167,6 +196,31 @@ class Host:
     def speaks(self, peer: bytes, protocol: str) -> bool:
         """Whether a connected peer has told us that it serves a protocol."""
         return bool(self.lib.get_peerstore().supports_protocols(ID(peer), [protocol]))
+
+    def chain_of(self, peer: bytes) -> str | None:
+        """The `chain_tag` of a connected peer. Nodes of all releases name it in their protocols.
+
+        Empty for another program, such as one of IPFS. None if the peer has not told us yet.
+        """
+        store = self.lib.get_peerstore()
+        if peer not in self._chains and self.is_connected(peer) and store.has_peer(ID(peer)):
+            protocols = store.get_protocols(ID(peer))
+            tags = {named[1] for each in protocols if (named := _CHAIN_PROTOCOL.match(each))}
+            own = self.config.chain_tag
+            if protocols:
+                self._chains[peer] = own if own in tags else min(tags, default="")
+        return self._chains.get(peer)
+
+    async def wait_chain(self, peer: bytes) -> str | None:
+        """As `chain_of`, but give a new peer the time to tell it."""
+        with trio.move_on_after(IDENTIFY_S_MAX):
+            while self.is_connected(peer) and self.chain_of(peer) is None:
+                await trio.sleep(IDENTIFY_POLL_S)
+        return self.chain_of(peer)
+
+    def is_foreign(self, peer: bytes) -> bool:
+        """Whether a connected peer is a node of another chain."""
+        return self.chain_of(peer) not in (None, "", self.config.chain_tag)
 
     def penalize(self, peer: bytes, points: int, why: str) -> None:
         """Add penalty points. Above the limit, the peer is disconnected and refused for a while."""
@@ -246,6 +300,9 @@ class _Notifee(INotifee):
     async def disconnected(self, _network: Any, conn: Any) -> None:
         peer = conn.muxed_conn.peer_id.to_bytes()
         log.debug("peer=%s disconnected", format_peer(peer))
+        self._host._chains.pop(peer, None)
+        if not self._host.is_connected(peer):
+            self._host._dialled.pop(peer, None)
         self._host._note(peer, self._host._departures)
 
     async def opened_stream(self, network: Any, stream: Any) -> None:
@@ -282,7 +339,7 @@ def _describe(connection: Any) -> PeerConnection:
 async def open_host(config: NetworkConfig) -> AsyncIterator[Host]:
     """Start a host. At the end of the context, all its tasks have ended.
 
-    Raises Unavailable(`listen_failed`), Invalid(`key_malformed`).
+    Raises Unavailable(`listen_failed`), Invalid(`key_malformed`, `address_malformed`).
     """
     host = Host(config)
     for address in config.listen:

@@ -10,9 +10,12 @@ from typing import Final
 
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid
+from p2p_aios.network.scopes import Scope, is_wildcard, may_tell, split_address
 
 PEER_PREFIX: Final = bytes.fromhex("0025 0802 1221")
 """An identity multihash of 37 bytes, then protobuf: key type secp256k1, and a key of 33 bytes."""
+ADDRESS_CHARS_MAX: Final = 160
+"""Longest address, with its peer id, that nodes can tell each other."""
 BASE58: Final = "123456789ABCDEFGHJKLMNPQRSTUVWXYZabcdefghijkmnopqrstuvwxyz"
 
 
@@ -24,6 +27,8 @@ class PeerAddress:
     """Binary peer id."""
     address: str
     """Multiaddress with its /p2p/ part."""
+    scope: Scope = Scope.MACHINE
+    """A host name in it counts only for IP addresses that reach at least so far."""
 
 
 def peer_id_of(secret: bytes) -> bytes:
@@ -59,6 +64,31 @@ def parse_peer(text: str) -> bytes:
 def address_of(listen: str, peer: bytes) -> str:
     """The multiaddress for others: the one to listen on, with the peer id at the end."""
     return f"{listen}/p2p/{format_peer(peer)}"
+
+
+def announced_address(announce: str, peer: bytes) -> str:
+    """The setting `network.announce`, with the peer id. Raises Invalid(`address_malformed`)."""
+    parts = split_address(announce)
+    if parts is None or parts.port == 0 or is_wildcard(announce):
+        why = "write the address and port at which others reach this node, e.g. /dns4/NAME/tcp/9645"
+    elif parts.peer not in (None, format_peer(peer)):
+        why = f"this node has peer id {format_peer(peer)}; leave out the /p2p/ part"
+    elif len(whole := address_of(announce.partition("/p2p/")[0], peer)) > ADDRESS_CHARS_MAX:
+        why = f"with the peer id, it can have at most {ADDRESS_CHARS_MAX} characters"
+    else:
+        return whole
+    raise Invalid("address_malformed", f"network.announce is {announce!r}; {why}")
+
+
+def read_told(text: str, scope: Scope) -> PeerAddress | None:
+    """An address that a peer of this scope has named. None if it does not count (`scopes`)."""
+    parts = split_address(text) if len(text) <= ADDRESS_CHARS_MAX else None
+    if parts is None or parts.peer is None or not may_tell(scope, text):
+        return None
+    try:
+        return PeerAddress(parse_peer(parts.peer), text, scope)
+    except Invalid:
+        return None
 
 
 def parse_address(text: str) -> PeerAddress:

@@ -8,6 +8,7 @@ import trio
 
 from p2p_aios.network.bitswap import Bitswap
 from p2p_aios.network.config import NetworkConfig
+from p2p_aios.network.discovery import Discovery
 from p2p_aios.network.gossip import Gossip, open_gossip
 from p2p_aios.network.host import Host, open_host
 from p2p_aios.network.lifetime import unwrapped
@@ -30,6 +31,8 @@ class Network:
     bitswap: Bitswap
     records: ProviderRecords
     visits: Visits
+    snapshots: Requests
+    discovery: Discovery
 
     @property
     def peer(self) -> bytes:
@@ -38,13 +41,13 @@ class Network:
 
     @property
     def addresses(self) -> tuple[str, ...]:
-        """Our multiaddresses, for peers that want to connect."""
+        """The multiaddresses on which we listen. Others are told `host.announced`."""
         return self.host.addresses
 
 
 @asynccontextmanager
 async def open_network(config: NetworkConfig) -> AsyncIterator[Network]:
-    """Listen, and stay connected to the configured peers, until the context ends.
+    """Listen, stay connected to the configured peers, and find others, until the context ends.
 
     Raises Unavailable(`listen_failed`), Invalid(`key_malformed`, `address_malformed`).
     """
@@ -59,10 +62,13 @@ async def open_network(config: NetworkConfig) -> AsyncIterator[Network]:
             Bitswap(host),
             ProviderRecords(host, visits),
             visits,
+            Requests(host, "snapshot"),
+            Discovery(host),
         )
         async with trio.open_nursery() as nursery:
             nursery.start_soon(network.committee.run)
             nursery.start_soon(network.peers.run)
+            nursery.start_soon(network.discovery.run)
             nursery.start_soon(network.bitswap.run)
             nursery.start_soon(network.visits.run)
             try:

@@ -39,6 +39,8 @@ class ConfiguredPeers:
         """From the configuration."""
         self._learned: dict[bytes, tuple[PeerAddress, ...]] = {}
         """From other peers. They may be wrong, and never replace configured ones."""
+        self._failures: dict[bytes, Unavailable] = {}
+        """Why the last attempt at a configured address has failed."""
         self._scopes: dict[bytes, trio.CancelScope] = {}
         self._nursery: trio.Nursery | None = None
         for text in addresses:
@@ -82,6 +84,7 @@ class ConfiguredPeers:
         """Remove a peer and disconnect from it."""
         self._addresses.pop(peer, None)
         self._learned.pop(peer, None)
+        self._failures.pop(peer, None)
         self._host.set_known("configured", self.configured())
         scope = self._scopes.pop(peer, None)
         if scope is not None:
@@ -95,11 +98,16 @@ class ConfiguredPeers:
         """The configured addresses of a peer."""
         return tuple(each.address for each in self._addresses.get(peer, ()))
 
+    def failures(self) -> list[Unavailable]:
+        """For each configured peer that cannot be reached, the error of `Host.dial`."""
+        return [each for peer, each in self._failures.items() if not self._host.is_connected(peer)]
+
     def connected(self) -> tuple[PeerConnection, ...]:
-        """One connection for each connected peer (the older one if there are two)."""
+        """One connection for each peer (the older one of two), except nodes of other chains."""
         by_peer: dict[bytes, PeerConnection] = {}
         for connection in self._host.connections():
-            by_peer.setdefault(connection.peer, connection)
+            if not self._host.is_foreign(connection.peer):
+                by_peer.setdefault(connection.peer, connection)
         return tuple(by_peer.values())
 
     async def run(self) -> None:
@@ -133,6 +141,7 @@ class ConfiguredPeers:
                     failures += 1
                     if not self._host.is_connected(peer):
                         await self._await_arrival(peer, _delay_s(failures))
+                self._failures.pop(peer, None)
                 await self._host.wait_disconnected(peer)
                 log.info("peer=%s disconnected", format_peer(peer))
                 await self._await_arrival(peer, _delay_s(0))
@@ -153,6 +162,8 @@ class ConfiguredPeers:
             log.info("peer=%s connected address=%s", format_peer(peer), address.address)
         except Unavailable as error:
             log.debug("peer=%s %s", format_peer(peer), error.message)
+            if address in self._addresses.get(peer, ()):
+                self._failures[peer] = error.again()
 
 
 def _delay_s(failures: int) -> float:

@@ -212,6 +212,8 @@ class ProviderRecords:
     def _own_addresses(self, server: bytes) -> list[bytes]:
         """Our addresses, as a server can reach them."""
         listening = [str(each) for each in self._host.lib.get_transport_addrs()]
+        if (announce := self._host.config.announce) is not None:
+            listening.insert(0, announce.partition("/p2p/")[0])
         for remote in self._remotes_of(server):
             own = _address_towards(remote.rpartition(":")[0])
             listening = [each.replace("/ip4/0.0.0.0/", f"/ip4/{own}/") for each in listening]

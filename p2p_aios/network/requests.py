@@ -72,9 +72,10 @@ class _Kind(IntEnum):
 class Requests:
     """Sends and answers requests."""
 
-    def __init__(self, host: Host) -> None:
+    def __init__(self, host: Host, protocol: str = "request") -> None:
+        """A new kind of request needs a protocol of its own: older nodes cannot decode it."""
         self._host = host
-        self._protocol = host.config.protocol("request")
+        self._protocol = host.config.protocol(protocol)
         self._handler: AnswerHandler | None = None
         self._asking = trio.CapacityLimiter(ASKING_MAX)
         self._asking_strangers = trio.CapacityLimiter(ASKING_STRANGERS_MAX)

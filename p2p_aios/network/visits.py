@@ -2,6 +2,7 @@
 
 import logging
 from collections.abc import Iterable
+from dataclasses import replace
 from typing import Final
 
 import trio
@@ -9,7 +10,7 @@ import trio
 from p2p_aios.errors import Unavailable
 from p2p_aios.network.host import Host
 from p2p_aios.network.identity import PeerAddress
-from p2p_aios.network.scopes import Scope, may_name, scope_of_address, scope_of_peer
+from p2p_aios.network.scopes import Scope, may_tell, scope_of_address, scope_of_peer
 
 VISIT_S: Final = 30.0
 """After this time without use, a connection is closed. Others need the place at the provider."""
@@ -42,9 +43,10 @@ class Visits:
         """Whether to connect to an address that a stranger has written on the chain.
 
         It must reach as far as the network does. So private addresses count only if the known peers
-        have such addresses, too: in a local network, or on one machine.
+        have such addresses, too: in a local network, or on one machine. A host name is checked when
+        it is resolved.
         """
-        return may_name(self._network_scope(), address.address)
+        return may_tell(self._network_scope(), address.address)
 
     async def run(self) -> None:
         """Run until cancelled."""
@@ -78,7 +80,7 @@ class Visits:
             self._until_s[address.peer] = now_s + VISIT_S
             with trio.move_on_after(CONNECT_S_MAX):
                 try:
-                    await self._host.dial(address)
+                    await self._host.dial(replace(address, scope=self._network_scope()))
                     return
                 except Unavailable as error:
                     log.debug("%s", error)

@@ -2,23 +2,26 @@
 
 import logging
 from collections.abc import AsyncIterator
-from contextlib import AsyncExitStack, asynccontextmanager
-from ipaddress import ip_address
+from contextlib import AsyncExitStack, asynccontextmanager, closing
 from pathlib import Path
 from typing import Final
 
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.documents import find_dangling
 from p2p_aios.errors import Unavailable
-from p2p_aios.ledger.lookup import read_validator
 from p2p_aios.network.config import NetworkConfig
 from p2p_aios.network.identity import format_peer
 from p2p_aios.network.node import Network, open_network
+from p2p_aios.network.scopes import is_wildcard
 from p2p_aios.node.archivist import retention_periods
 from p2p_aios.node.chain.finality import Finality
+from p2p_aios.node.chain.keeping import kept_history
 from p2p_aios.node.chain.local_chain import Chain, open_chain
 from p2p_aios.node.config import NodeConfig
-from p2p_aios.node.identity import NodeKeys
+from p2p_aios.node.identity import NodeKeys, load_checkpoint
+from p2p_aios.node.joining.checkpoint import follow_checkpoint
+from p2p_aios.node.joining.join import join_chain
+from p2p_aios.node.joining.offering import Offering
 from p2p_aios.node.parts import Parts
 from p2p_aios.node.peers.answering import Answering
 from p2p_aios.node.peers.blobs import BlobService
@@ -39,6 +42,7 @@ from p2p_aios.node.work.dormant import BitcoinWork
 from p2p_aios.node.work.gateway import Gateway, GatewayConfig, open_gateway
 from p2p_aios.node.work.kinds import Kinds, make_tools
 from p2p_aios.node.work.revealed import WaitingReveals
+from p2p_aios.sdk.proofs import Trusted, trust_genesis
 from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.storage.columns import ColumnStore
 from p2p_aios.storage.retention import describe_period
@@ -48,6 +52,7 @@ from p2p_aios.store.writer import SerialWriter
 from p2p_aios.system.refusal import reason
 from p2p_aios.system.sandbox.callfilter import is_available
 from p2p_aios.types.genesis import Genesis, chain_id
+from p2p_aios.units import Hash
 
 GATEWAY_LOG: Final = "gateway.log"
 
@@ -63,25 +68,24 @@ async def open_parts(
     Raises Invalid for an invalid genesis or address; Unavailable: `data_unwritable`,
     `listen_failed`, `store_locked`, `journal_in_use`; Corrupt.
     """
-    _make_folder(data := config.node.data)
+    checkpoint = await _begin_at_checkpoint(config, genesis, identity)
     async with AsyncExitStack() as stack:
-        store = stack.enter_context(_open_store(config, genesis))
+        store = stack.enter_context(_open_store(config, genesis, program))
         chain = await open_chain(genesis, store, SerialWriter(), program.rulebook)
         blob_store, columns = _open_files(stack, config, chain)
         network = await stack.enter_async_context(
-            open_network(_network_config(config, chain, identity))
+            open_network(network_config(config, chain.chain_id, identity))
         )
         finality = Finality(chain)
+        follow_checkpoint(chain, finality, checkpoint)
         transactions = TransactionPool(chain, network.gossip)
         committee = CommitteeMap(chain, network)
         introductions = Introductions(network, committee)
-        network.requests.serve(Answering(chain, blob_store, introductions, columns).answer)
-        network.bitswap.serve(PublicBlocks(blob_store))
+        _serve_peers(network, chain, blob_store, introductions, columns)
         catchup = SyncDriver(chain, network, transactions, finality)
         beacon, voting = None, None
         if identity.validator is not None:
-            journal = open_journal(data / "journal")
-            stack.callback(journal.close)
+            journal = stack.enter_context(closing(open_journal(config.node.data / "journal")))
             beacon = Beacon(chain, transactions, identity.validator)
             await beacon.follow()
             voting = Voting(
@@ -124,12 +128,45 @@ async def open_parts(
             storage=storage,
             introductions=introductions,
             announcements=Announcements(blob_store, network.records),
+            problems=catchup.problems,
         )
 
 
-def _open_store(config: NodeConfig, genesis: Genesis) -> ChainStore:
+async def _begin_at_checkpoint(
+    config: NodeConfig, genesis: Genesis, identity: NodeKeys
+) -> Trusted | None:
+    """Make the data folder. With a checkpoint, fetch a snapshot if the node has no block yet."""
+    make_folder(config.node.data)
+    if config.node.checkpoint is None:
+        return None
+    checkpoint = load_checkpoint(config.node.checkpoint, genesis)
+    with ChainStore.open(config.node.data / "chain", chain_id(genesis)) as store:
+        tip = store.tip()
+    # A checkpoint from before the first block: the chain may wait for this node to begin.
+    if (tip is None or tip.height == 0) and checkpoint != trust_genesis(genesis):
+        network = network_config(config, checkpoint.chain_id, identity)
+        await join_chain(config.node.data, genesis, checkpoint, network)
+    return checkpoint
+
+
+def _serve_peers(
+    network: Network,
+    chain: Chain,
+    blobs: BlobStore,
+    introductions: Introductions,
+    columns: ColumnStore,
+) -> None:
+    network.requests.serve(Answering(chain, blobs, introductions, columns).answer)
+    network.bitswap.serve(PublicBlocks(blobs))
+    offering = Offering(chain.snapshot, chain.params.epoch_blocks, network.host.strangers.charge)
+    network.snapshots.serve(offering.answer)
+
+
+def _open_store(config: NodeConfig, genesis: Genesis, program: NodeProgram) -> ChainStore:
     kept = config.store.keep_blocks or None
-    return ChainStore.open(config.node.data / "chain", chain_id(genesis), keep_blocks=kept)
+    days, folder = config.store.keep_history_days, config.node.data / "chain"
+    history = kept_history(days, genesis.params, program.rulebook.vocabulary)
+    return ChainStore.open(folder, chain_id(genesis), keep_blocks=kept, history=history)
 
 
 def _open_files(
@@ -154,8 +191,8 @@ def _provider_address(config: NodeConfig, network: Network) -> str:
     """The address that a storage provider tells its readers. Empty if it is not known."""
     if config.provider is not None and config.provider.node:
         return config.provider.node
-    address = network.addresses[0]
-    return "" if ip_address(address.split("/")[2]).is_unspecified else address
+    address = network.host.announced or ""
+    return "" if is_wildcard(address) else address
 
 
 def _choose_work(config: NodeConfig, program: NodeProgram) -> Kinds:
@@ -164,8 +201,6 @@ def _choose_work(config: NodeConfig, program: NodeProgram) -> Kinds:
     if is_available():
         log.info("data cards are checked in a sandbox: seccomp")
         kinds += CardWork(config.rpc).kinds()
-    else:
-        log.warning("this machine has no seccomp for a sandbox: the node checks no data cards")
     if config.bitcoin is None:
         return kinds
     return kinds + BitcoinWork(config.bitcoin, config.node.data / "bitcoin").kinds()
@@ -184,13 +219,11 @@ async def _open_calculator(
 ) -> Calculator:
     if gateway is None:
         log.info("no Ray: this validator judges in a child process, and has no contributors")
-    if missing := config.missing_packages():
-        log.error("compute.modules needs what this Python does not have: %s", ", ".join(missing))
     local = GatewayConfig(config.node.data / GATEWAY_LOG)
     return await stack.enter_async_context(open_calculator(gateway or Gateway(None), local))
 
 
-def _make_folder(data: Path) -> None:
+def make_folder(data: Path) -> None:
     """Raises Unavailable(`data_unwritable`)."""
     if (link := find_dangling(data)) is not None:
         raise Unavailable(
@@ -203,12 +236,15 @@ def _make_folder(data: Path) -> None:
         raise Unavailable("data_unwritable", f"cannot make {data}: {reason(error)}") from None
 
 
-def _network_config(config: NodeConfig, chain: Chain, identity: NodeKeys) -> NetworkConfig:
+def network_config(config: NodeConfig, chain: Hash, identity: NodeKeys) -> NetworkConfig:
     return NetworkConfig(
         secret=identity.peer.secret,
-        chain_id=chain.chain_id,
+        chain_id=chain,
         listen=(config.network.listen,),
         peers=config.network.peers,
+        announce=config.network.announce,
+        discovers=config.network.discover,
+        book=config.node.data / "peers.json",
     )
 
 
@@ -221,14 +257,4 @@ def _log_identity(chain: Chain, network: Network, identity: NodeKeys) -> None:
         format_address(identity.validator.address) if identity.validator else "none",
         chain.tip.height,
     )
-    if identity.validator is not None:
-        with chain.state() as state:
-            registered = read_validator(state, identity.validator.address)
-        if registered is None:
-            log.warning("the validator key is not registered, so this node does not vote")
-        elif registered.peer_id != network.peer:
-            log.error(
-                "this validator is registered under peer %s, but this node has another peer key;"
-                " the committee will refuse its connections",
-                format_peer(registered.peer_id),
-            )
+    log.info("address=%s", network.host.announced)

@@ -58,11 +58,11 @@ from pathlib import Path
 from typing import Annotated, Any, Final, NewType, TypeVar
 
 from p2p_aios.codec.limits import Range, Size
-from p2p_aios.codec.url import check_token
+from p2p_aios.codec.url import check_token, parse_url
 from p2p_aios.crypto.keys import parse_address
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_toml, shown_name
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.rpc.config import DefaultSchema, RpcLimits
+from p2p_aios.rpc.config import URLS_MAX, DefaultSchema, RpcLimits
 from p2p_aios.system.paths import expand_home, with_folders
 from p2p_aios.types.pretrained import OWNER_PARAMETERS, AllowedBases
 from p2p_aios.types.storage import PRICED_LEAVES
@@ -93,6 +93,8 @@ class NodeSection:
     """Keystore with the key that signs votes and attestations."""
     passphrase_file: Path | None = None
     """The first line is the passphrase of the keystores. Leave it out if they are not encrypted."""
+    checkpoint: Path | None = None
+    """File of `aios node checkpoint`. With it, a new node begins with a snapshot of the state."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -101,6 +103,11 @@ class NetworkSection:
     """Multiaddr on which the node accepts connections."""
     peers: tuple[str, ...] = ()
     """Multiaddrs of peers. The node connects to them, and connects again after an interruption."""
+    announce: str | None = None
+    """Multiaddr under which others reach the node, if this is not `listen`."""
+    discover: bool = True
+    """Whether the node exchanges addresses. If not, it tells its own to nobody, and connects only
+    to `peers` and to the members of its committee."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -115,6 +122,12 @@ class RpcSection:
     limits: RpcLimits = field(default_factory=RpcLimits)
     default_schema: DefaultSchema = 1
     """For clients that name no schema version. 0 adds the fields of release a59466b."""
+    tls_certificate: Path | None = None
+    """PEM file with the certificate and its chain. With it, other machines must speak TLS."""
+    tls_key: Path | None = None
+    """PEM file with the key of the certificate, unless that file contains it."""
+    urls: tuple[str, ...] = ()
+    """All URLs under which clients sign in. Needed behind a proxy or a forwarded port."""
 
     @property
     def address(self) -> tuple[str, int]:
@@ -195,6 +208,8 @@ class ProviderSection:
 class StoreSection:
     keep_blocks: int = 7200
     """Number of recent blocks whose states are kept, at least KEEP_BLOCKS_MIN. 0: all (archive)."""
+    keep_history_days: Days | None = None
+    """For how long blocks and their receipts are kept. By default, for ever."""
     blob_quota_bytes: int = 8 << 30
     """Largest total size of the stored blobs."""
     keep_models_days: Days | None = None
@@ -268,6 +283,8 @@ def _check_values(config: NodeConfig) -> None:
     `address_malformed`, `amount_malformed`."""
     place = "rpc.token"
     _ = config.rpc.address
+    if len(config.rpc.urls) > URLS_MAX or any(len(parse_url(u)) > 1000 for u in config.rpc.urls):
+        raise Invalid("config_out_of_range", f"rpc.urls has at most {URLS_MAX} short URLs")
     if config.rpc.token is not None and check_token(config.rpc.token, place) != config.rpc.token:
         raise Invalid("token_malformed", f"{place} must not begin or end with white space")
     if config.bitcoin is not None and not (config.bitcoin.blocks or config.bitcoin.core):
@@ -278,6 +295,12 @@ def _check_values(config: NodeConfig) -> None:
     if config.provider is not None:
         _ = config.provider.offer
     keep, quota = config.store.keep_blocks, config.store.blob_quota_bytes
+    if keep == 0 and config.store.keep_history_days not in (None, float("inf")):
+        raise Invalid(
+            "config_out_of_range",
+            "store.keep_blocks = 0 keeps all states with their blocks; remove it, or remove "
+            "store.keep_history_days",
+        )
     if keep != 0 and keep < KEEP_BLOCKS_MIN:
         raise Invalid(
             "config_out_of_range",

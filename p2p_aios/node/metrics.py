@@ -117,6 +117,16 @@ class _Read(Collector):
         if self._parts.calculator is not None:
             yield from measure_calculator(self._parts.calculator)
         yield from self._work()
+        yield from self._problems()
+
+    def _problems(self) -> Iterator[Metric]:
+        problems = self._parts.problems.current()
+        fatal = sum(problem.is_fatal for problem in problems)
+        yield _gauge("fatal_problems", "Problems that keep the node from the chain.", fatal)
+        named = GaugeMetricFamily("aios_problem", "1 while a problem lasts.", labels=["code"])
+        for problem in problems:
+            named.add_metric([problem.code], 1)
+        yield named
 
     def _consensus(self) -> Iterator[Metric]:
         tip, voting = self._parts.chain.tip, self._parts.voting
@@ -166,6 +176,9 @@ class _Read(Collector):
             count = sum(each.direction == direction for each in connections)
             peers.add_metric([direction], count)
         yield peers
+        yield _gauge(
+            "network_addresses", "Entries of the address book.", len(network.discovery.book)
+        )
         mesh = GaugeMetricFamily(
             "aios_network_gossip_neighbours",
             "Peers to which this node sends the messages of a topic directly.",

@@ -1,11 +1,12 @@
 """The parts of a running node, for functions that need several of them."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.network.node import Network
 from p2p_aios.node.chain.finality import Finality
 from p2p_aios.node.chain.local_chain import Chain
+from p2p_aios.node.diagnosis.problems import Problems
 from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.node.peers.catchup import SyncDriver
 from p2p_aios.node.peers.introductions import Introductions
@@ -52,3 +53,4 @@ class Parts:
     """None for an observer."""
     introductions: Introductions | None = None
     announcements: Announcements | None = None
+    problems: Problems = field(default_factory=Problems)

@@ -17,6 +17,7 @@ from p2p_aios.network.gossip import Topic
 from p2p_aios.node.assembly import open_parts
 from p2p_aios.node.chain.candidate import Candidate
 from p2p_aios.node.config import NodeConfig, load_config
+from p2p_aios.node.diagnosis.checkup import Checkup
 from p2p_aios.node.identity import NodeKeys, load_genesis, load_identity
 from p2p_aios.node.logs import configure_logging
 from p2p_aios.node.metrics import Metrics
@@ -122,6 +123,7 @@ async def serve_node(
         nursery.start_soon(parts.transactions.run)
         nursery.start_soon(parts.catchup.run)
         nursery.start_soon(spreader.run)
+        nursery.start_soon(Checkup(parts, config, program.rulebook).run)
         if parts.announcements is not None:
             nursery.start_soon(parts.announcements.run)
         nursery.start_soon(_follow, parts)

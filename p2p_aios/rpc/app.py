@@ -21,11 +21,14 @@ from starlette.websockets import WebSocket
 from p2p_aios.codec.url import is_loopback
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.config import RpcConfig
-from p2p_aios.rpc.http.access import AccessControl, SameSite, host_of
+from p2p_aios.rpc.guests.sign_in import SignIn
+from p2p_aios.rpc.http.access import AccessControl, SameSite, caller_of, host_of
 from p2p_aios.rpc.http.bodies import JSON_TYPE, CountedResponse, Unsent, read_body, refuse, take
+from p2p_aios.rpc.http.caller import Caller
 from p2p_aios.rpc.jsonrpc.dispatch import CallDispatcher, CallMeter
 from p2p_aios.rpc.jsonrpc.registry import Service, read_schema
 from p2p_aios.rpc.methods import make_methods
+from p2p_aios.rpc.probes import Probes
 from p2p_aios.rpc.transfer.blobs import BlobRoutes
 from p2p_aios.rpc.transfer.ipfs import IpfsGateway
 from p2p_aios.rpc.websocket import WebSocketSession
@@ -34,6 +37,8 @@ BODY_S_MAX: Final = 10
 """Time limit for receiving the body of a request."""
 REQUESTS_MAX: Final = 256
 """Largest number of JSON-RPC messages at the same time. Most of them may be waiting for a block."""
+SIGN_IN_CALLS: Final = 2
+"""To check a signature counts as so many calls."""
 CLOSE_REFUSED: Final = 1008
 """Close code of a WebSocket whose URL is wrong (RFC 6455 §7.4.1: policy violation)."""
 
@@ -61,7 +66,7 @@ class RpcApp:
             take(self._requests)
             try:
                 body = await read_body(request, self._limits.body_bytes_max, BODY_S_MAX)
-                answer = await self._dispatcher(request).answer(body)
+                answer = await self._dispatcher(request, caller_of(request)).answer(body)
             finally:
                 self._requests.release()
         except (Invalid, Unavailable) as fault:
@@ -73,26 +78,29 @@ class RpcApp:
     async def open_session(self, socket: WebSocket) -> None:
         """`/ws`"""
         try:
-            dispatcher = self._dispatcher(socket)
+            dispatcher = self._dispatcher(socket, caller_of(socket))
         except Invalid as fault:
             await socket.accept()
             await socket.close(CLOSE_REFUSED, fault.code)
             return
-        await WebSocketSession(socket, dispatcher, self._unsent).run()
 
-    def _dispatcher(self, caller: HTTPConnection) -> CallDispatcher:
-        host = host_of(caller)
-        is_exempt = self._access.is_exempt(host, caller.headers)
-        version = read_schema(caller.query_params, self._service.schema)
+        async def renew() -> CallDispatcher:
+            caller = await self._access.identify(host_of(socket), socket.headers)
+            return self._dispatcher(socket, caller)
+
+        await WebSocketSession(socket, dispatcher, self._unsent, renew).run()
+
+    def _dispatcher(self, request: HTTPConnection, caller: Caller) -> CallDispatcher:
+        version = read_schema(request.query_params, self._service.schema)
         return CallDispatcher(
-            self._service.for_client(host, is_exempt, version),
+            self._service.for_client(caller, version),
             self._methods,
-            self._access.is_authorized(caller.headers),
+            caller.is_operator,
             self._limits.batch_max,
             partial(self._access.charge, caller),
             partial(self._access.charge_afterwards, caller),
             self._meter,
-            partial(self._access.take_turn, caller),
+            partial(self._access.throttle.take_turn, caller.name),
             self._access.throttle.is_awaited,
         )
 
@@ -102,13 +110,26 @@ def make_app(
     config: RpcConfig,
     access: AccessControl,
     meter: CallMeter,
+    sign_in: SignIn,
     routes: Sequence[BaseRoute] = (),
 ) -> ASGIApp:
     """The application. `routes` (an explorer, metrics) come before its own routes."""
     rpc = RpcApp(service, config, access, meter)
     blobs = BlobRoutes(service, access, config.limits)
     gateway = IpfsGateway(service, access, blobs)
+    probes = Probes(service.backend)
+
+    async def admit(request: Request) -> Response:
+        try:
+            access.charge(caller_of(request), SIGN_IN_CALLS if request.method == "POST" else 1)
+            return await sign_in.answer(request)
+        except (Invalid, Unavailable) as fault:
+            return refuse(fault)
+
     own = [
+        Route("/health", probes.health, methods=["GET"]),
+        Route("/ready", probes.ready, methods=["GET"]),
+        Route("/sign-in", admit, methods=["GET", "POST"]),
         Route("/", rpc.call, methods=["POST"]),
         Route("/blob", blobs.put, methods=["PUT"]),
         Route("/blob/{cid}", blobs.put, methods=["PUT"]),
@@ -117,4 +138,4 @@ def make_app(
         Route("/ipfs/{cid}/{path:path}", gateway.get, methods=["GET", "OPTIONS"]),
         WebSocketRoute("/ws", rpc.open_session),
     ]
-    return SameSite(Starlette(routes=[*routes, *own]), is_loopback(config.host))
+    return SameSite(Starlette(routes=[*routes, *own]), is_loopback(config.host), config.urls)

@@ -12,6 +12,8 @@ from p2p_aios.errors import Trait, Unavailable
 CLIENTS_MAX: Final = 4096
 """Number of addresses that are remembered. If there are more, the one with the oldest call is
 forgotten, and then counts as new."""
+WAIT_S_MAX: Final = 10
+"""Longest wait for a slot. The workers of a round all ask at the same moment."""
 
 
 class Rates:
@@ -83,6 +85,9 @@ class ConnectionLimits:
         self._client_slots_max = client_slots_max
         self._held: dict[str, list[trio.CancelScope]] = {}
         """The slots of each client, oldest first."""
+        self._holders: dict[trio.CancelScope, str] = {}
+        self._patient: set[str] = set()
+        self._waiting = trio.lowlevel.ParkingLot()
 
     @contextmanager
     def hold(self, host: str, is_own: bool) -> Iterator[trio.CancelScope]:
@@ -98,35 +103,73 @@ class ConnectionLimits:
         client = "" if is_own else address_group(host)
         held = self._held.get(client, [])
         if not is_own and len(held) >= self._client_slots_max:
-            raise Unavailable(
-                "overloaded",
-                "too many connections or transfers from your address; try again soon",
-                Trait.AGAIN,
-            )
-        if sum(map(len, self._held.values())) >= self._slots_max:
+            raise _too_many()
+        if len(self._holders) >= self._slots_max:
             self._make_room(0 if is_own else len(held) + 1)
         with trio.CancelScope() as scope:
-            self._held.setdefault(client, []).append(scope)
+            self._enter(client, scope)
             try:
                 yield scope
             finally:
-                self._leave(client, scope)
+                self._leave(scope)
+                self._waiting.unpark_all()
+
+    def hand_over(self, slot: trio.CancelScope, client: str) -> None:
+        """From now on, count a slot as one of `client`. Raises Unavailable(`overloaded`)."""
+        if self._holders.get(slot, "") in ("", client):
+            return
+        if len(self._held.get(client, [])) >= self._client_slots_max:
+            raise _too_many()
+        self._leave(slot)
+        self._enter(client, slot)
+
+    async def wait(self, client: str) -> None:
+        """Return when `hold` would find a slot for this client, or after WAIT_S_MAX.
+
+        Clients that wait do not take each other's slots before that time.
+        """
+        with trio.move_on_after(WAIT_S_MAX):
+            while not self._has_room(len(self._held.get(client, []))):
+                await self._waiting.park()
+        self._patient = self._patient & self._held.keys() | {client}
+
+    def _has_room(self, held: int) -> bool:
+        greediest = self._greediest()
+        may_take = greediest not in self._patient and len(self._held.get(greediest, [])) > held + 1
+        is_free = len(self._holders) < self._slots_max or (bool(greediest) and may_take)
+        return is_free and held < self._client_slots_max
+
+    def _greediest(self) -> str:
+        """The client with the most slots, apart from this machine. Empty if there is none."""
+        others = [client for client in self._held if client]
+        return max(others, key=lambda client: len(self._held[client]), default="")
 
     def _make_room(self, spared: int) -> None:
         """Free a slot of the client with the most slots, if it has more than `spared`."""
-        others = [client for client in self._held if client]
-        greediest = max(others, key=lambda client: len(self._held[client]), default="")
+        greediest = self._greediest()
         if not greediest or len(self._held[greediest]) <= spared:
             raise Unavailable(
                 "overloaded", "too many connections or transfers; try again soon", Trait.AGAIN
             )
         oldest = self._held[greediest][0]
-        self._leave(greediest, oldest)
+        self._leave(oldest)
         oldest.cancel()
 
-    def _leave(self, client: str, scope: trio.CancelScope) -> None:
-        held = self._held.get(client, [])
-        if scope in held:
-            held.remove(scope)
-        if not held:
-            self._held.pop(client, None)
+    def _enter(self, client: str, scope: trio.CancelScope) -> None:
+        self._held.setdefault(client, []).append(scope)
+        self._holders[scope] = client
+
+    def _leave(self, scope: trio.CancelScope) -> None:
+        client = self._holders.pop(scope, None)
+        if client is not None:
+            self._held[client].remove(scope)
+            if not self._held[client]:
+                del self._held[client]
+
+
+def _too_many() -> Unavailable:
+    return Unavailable(
+        "overloaded",
+        "too many connections or transfers from your address; try again soon",
+        Trait.AGAIN,
+    )

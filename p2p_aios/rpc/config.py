@@ -1,12 +1,14 @@
 """The configuration of the RPC."""
 
 from dataclasses import dataclass, field
-from typing import Annotated
+from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.versions import FIRST_SCHEMA
-from p2p_aios.rpc.jsonrpc.dispatch import BATCH_MAX
 
+BATCH_MAX: Final = 100
+"""Largest number of calls in one message."""
+URLS_MAX: Final = 16
 DefaultSchema = Annotated[int, Range(0, FIRST_SCHEMA)]
 """The schema version for clients that name none. 0 serves programs for release a59466b. The client
 of 023ca4c refuses its fields."""
@@ -35,6 +37,16 @@ class RpcLimits:
     without the token. 0: they get only blobs that the node has."""
     limits_loopback: bool = False
     """Whether the limits for a client address also apply to programs on this machine."""
+    sign_in: bool = True
+    """Whether accounts may sign in with their key: see `rpc.guests`."""
+    account_bytes_per_hour: Annotated[int, Range(0, 1 << 50)] = 256 << 20
+    """What an account that has signed in may upload. It may use all of it at once."""
+    worker_bytes_per_hour: Annotated[int, Range(0, 1 << 50)] = 1 << 30
+    """The same for a worker or examiner with a bond, besides one blob for each seat in a round."""
+    account_fetched_bytes_per_s: Annotated[int, Range(0, 1 << 40)] = 8 << 20
+    """As `fetched_bytes_per_s`, for all accounts without a bond that have signed in."""
+    worker_fetched_bytes_per_s: Annotated[int, Range(0, 1 << 40)] = 32 << 20
+    """The same for all workers and examiners."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,3 +58,10 @@ class RpcConfig:
     """Bearer token for methods that change the state. If it is None, everybody may call them."""
     limits: RpcLimits = field(default_factory=RpcLimits)
     default_schema: DefaultSchema = FIRST_SCHEMA
+    tls_certificate: Annotated[str, Size(1, 4096)] | None = None
+    """Path of a PEM file. With it, other machines must speak TLS."""
+    tls_key: Annotated[str, Size(1, 4096)] | None = None
+    urls: Annotated[tuple[Annotated[str, Size(1, 1024)], ...], Size(0, URLS_MAX)] = ()
+    """All URLs under which clients sign in. Empty: those that the node can tell by itself."""
+    announced: Annotated[str, Size(1, 255)] | None = None
+    """Name or IP address under which other nodes reach this machine."""

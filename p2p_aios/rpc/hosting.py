@@ -6,7 +6,7 @@ from typing import Any, Final
 
 import trio
 
-from p2p_aios.errors import require
+from p2p_aios.errors import Trait, Unavailable, require
 from p2p_aios.explorer.files import explorer_routes
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.rulebook import Rulebook
@@ -111,7 +111,13 @@ class Publisher:
                     await trio.sleep(FOLLOWERS_POLL_S)
 
     async def _publish(self, height: Height) -> None:
-        block = require(await self._backend.block_at(height), "a final block is on disk")
-        outcome = require(await self._backend.outcome_at(height), "so is its outcome")
+        try:
+            block = require(await self._backend.block_at(height), "a final block is on disk")
+            outcome = require(await self._backend.outcome_at(height), "so is its outcome")
+        except Unavailable as fault:
+            if not fault.has(Trait.GONE):
+                raise
+            self._feed.drop_followers()
+            return
         self._published = height
         self._feed.publish(block, outcome)

@@ -4,13 +4,15 @@ import logging
 import socket
 import ssl
 from collections.abc import Sequence
+from contextlib import suppress
 from typing import Any, Final
 
 import trio
 from starlette.routing import BaseRoute
 from starlette.types import ASGIApp
 
-from p2p_aios.errors import Unavailable
+from p2p_aios.codec.url import is_loopback
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.rpc.app import make_app
@@ -19,14 +21,21 @@ from p2p_aios.rpc.chain.feed import Feed
 from p2p_aios.rpc.chain.fetches import Fetches
 from p2p_aios.rpc.client_limits import ConnectionLimits
 from p2p_aios.rpc.config import RpcConfig
+from p2p_aios.rpc.guests.sign_in import SignIn
+from p2p_aios.rpc.guests.standing import Standings
+from p2p_aios.rpc.guests.uploads import UploadQuotas
 from p2p_aios.rpc.http.access import AccessControl
-from p2p_aios.rpc.http.connection import Connection
-from p2p_aios.rpc.http.listening import open_listeners, url_of
+from p2p_aios.rpc.http.caller import Caller
+from p2p_aios.rpc.http.connection import IDLE_S_MAX, Connection
+from p2p_aios.rpc.http.listening import certificate_of, open_listeners, url_of
+from p2p_aios.rpc.http.tls import ServerCertificate
 from p2p_aios.rpc.jsonrpc.dispatch import CallMeter
 from p2p_aios.rpc.jsonrpc.registry import Service
 
 DEAD_S: Final = 60
 """If a client does not acknowledge bytes for this time, its connection is closed."""
+TLS_HANDSHAKE: Final = b"\x16"
+"""The first byte of a client that speaks TLS (RFC 8446 §5.1)."""
 _FULL: Final = b"HTTP/1.1 503 Service Unavailable\r\nconnection: close\r\ncontent-length: 0\r\n\r\n"
 
 log = logging.getLogger(__name__)
@@ -49,11 +58,19 @@ async def serve_rpc(
     result of `open_listeners`, if the caller has already opened them. Raises as `open_listeners`,
     and Corrupt (in a group).
     """
-    access = AccessControl(config)
-    fetches = Fetches(config.limits.fetched_bytes_per_s)
-    service = Service(backend, feed, rulebook, fetches=fetches, schema=config.default_schema)
-    app = make_app(service, config, access, meter or CallMeter(), routes)
-    await serve_app(app, access, config, listeners, task_status=task_status)
+    certificate, standings = certificate_of(config), Standings(backend)
+    sign_in = SignIn(config, backend.chain_id, standings, certificate)
+    access = AccessControl(config, sign_in)
+    service = Service(
+        backend,
+        feed,
+        rulebook,
+        fetches=Fetches(config.limits),
+        schema=config.default_schema,
+        quotas=UploadQuotas(backend, standings, config.limits),
+    )
+    app = make_app(service, config, access, meter or CallMeter(), sign_in, routes)
+    await serve_app(app, access, config, listeners, tls=certificate, task_status=task_status)
 
 
 async def serve_app(
@@ -62,11 +79,15 @@ async def serve_app(
     config: RpcConfig,
     listeners: Sequence[trio.SocketListener] | None = None,
     *,
-    tls: ssl.SSLContext | None = None,
+    tls: ssl.SSLContext | ServerCertificate | None = None,
     task_status: Any = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serve any web application within the limits of `access`. Arguments, start value and errors as
-    in `serve_rpc`."""
+    in `serve_rpc`.
+
+    tls: a context speaks only TLS. With a certificate, programs on this machine may also speak
+    plain HTTP: their bytes never leave it, and the certificate rarely names 127.0.0.1.
+    """
     if listeners is None:
         listeners = await open_listeners(config)
     async with trio.open_nursery() as connections:
@@ -80,7 +101,10 @@ class Acceptor:
     """Serves new connections, up to the limits."""
 
     def __init__(
-        self, app: ASGIApp, access: AccessControl, tls: ssl.SSLContext | None = None
+        self,
+        app: ASGIApp,
+        access: AccessControl,
+        tls: ssl.SSLContext | ServerCertificate | None = None,
     ) -> None:
         self._app = app
         self._tls = tls
@@ -97,11 +121,42 @@ class Acceptor:
             await trio.aclose_forcefully(stream)
             return
         try:
-            with self._slots.hold(client[0], self._access.is_own(client[0])):
+            with self._slots.hold(client[0], self._access.is_own(client[0])) as slot:
                 _give_up_on_the_dead(stream)
-                await Connection(self._app, self._access, stream, client, self._tls).run()
+                await self._serve(stream, client, slot)
         except Unavailable:
-            await _turn_away(stream)
+            if self._tls is None:
+                await _turn_away(stream)
+        finally:
+            await trio.aclose_forcefully(stream)
+
+    async def _serve(
+        self, stream: trio.SocketStream, client: tuple[str, int], slot: trio.CancelScope
+    ) -> None:
+        tls, is_plain = self._tls, False
+        if isinstance(tls, ServerCertificate):
+            first = await _peek(stream)
+            if not first:
+                return
+            is_plain = first != TLS_HANDSHAKE
+            tls = None if is_plain else tls.context()
+        is_local = is_loopback(client[0]) or client[0] == stream.socket.getsockname()[0]
+
+        def admit(caller: Caller) -> None:
+            is_limited = self._access.limits.limits_loopback and not caller.is_operator
+            if is_plain and (is_limited or not is_local):
+                raise Invalid("tls_required", "this node speaks TLS: write https:// in its URL")
+            if caller.is_bonded:
+                self._slots.hand_over(slot, caller.name)
+
+        await Connection(self._app, self._access, stream, client, tls, admit).run()
+
+
+async def _peek(stream: trio.SocketStream) -> bytes:
+    """The first byte of the client, which stays unread. Empty if it sends none."""
+    with trio.move_on_after(IDLE_S_MAX), suppress(OSError):
+        return await stream.socket.recv(1, socket.MSG_PEEK)
+    return b""
 
 
 async def _turn_away(stream: trio.SocketStream) -> None:
@@ -110,7 +165,6 @@ async def _turn_away(stream: trio.SocketStream) -> None:
             await stream.send_all(_FULL)
         except trio.BrokenResourceError:
             log.debug("a refused client left early")
-    await trio.aclose_forcefully(stream)
 
 
 def _give_up_on_the_dead(stream: trio.SocketStream) -> None:

@@ -8,6 +8,7 @@
 connection is closed with code 4008.
 """
 
+from collections.abc import Awaitable, Callable
 from contextlib import suppress
 from dataclasses import dataclass, replace
 from typing import Final
@@ -44,8 +45,16 @@ class Subscription:
 class WebSocketSession:
     """One WebSocket, with its running calls and its subscriptions."""
 
-    def __init__(self, socket: WebSocket, dispatcher: CallDispatcher, unsent: Unsent) -> None:
+    def __init__(
+        self,
+        socket: WebSocket,
+        dispatcher: CallDispatcher,
+        unsent: Unsent,
+        renew: Callable[[], Awaitable[CallDispatcher]],
+    ) -> None:
+        """renew: gives the dispatcher for the rights that the client has now."""
         self._socket = socket
+        self._renew = renew
         self._dispatcher = dispatcher
         self._unsent = unsent
         self._feed = dispatcher.service.feed
@@ -80,6 +89,9 @@ class WebSocketSession:
     async def _answer(self, message: bytes, nursery: trio.Nursery) -> None:
         opened: list[Subscription] = []
         try:
+            if self._dispatcher.service.caller.guest is not None:
+                # Its token and its bond may end before its connection.
+                self._dispatcher = await self._renew()
             methods = {**self._dispatcher.methods, **self._session_methods(opened)}
             answer = await replace(self._dispatcher, methods=methods).answer(message)
             if answer is not None:

@@ -3,8 +3,10 @@
 Read `client` first, then what it is made of:
 
 - `calls`, `failover`, `transport`: a call, at any of the nodes, over HTTP.
+- `credentials`, `authorities`: signing in with a key, and the certificates that are trusted.
 - `transactions`, `sender`, `outbox`: signing and sending, each transaction once.
 - `reading`, `checking`, `light`, `proofs`: answers that are trusted, or proven.
+  `checkpoint` is where the trust begins, and `ranges` reads a whole state.
 - `following`, `subscription`, `socket`: notices of new blocks and events.
 
 `storage` and `datasets` build on a client, and are loaded only by those who import them.

@@ -69,6 +69,7 @@ from p2p_aios.sdk.answers import hex_of
 from p2p_aios.sdk.blobs import BLOB_BYTES_MAX, Blobs
 from p2p_aios.sdk.calls import Calls
 from p2p_aios.sdk.checking import CheckingReader
+from p2p_aios.sdk.credentials import ClientAccess, Signer
 from p2p_aios.sdk.failover import TRIES, Nodes
 from p2p_aios.sdk.following import Subscriptions
 from p2p_aios.sdk.inputs import prepare_action
@@ -117,19 +118,25 @@ class Client:
         tries: int = TRIES,
         outboxes: Path | None = None,
         rulebook: Rulebook = RULEBOOK,
+        signer: Signer | None = None,
+        ca_file: Path | str | None = None,
     ) -> None:
         """The client sends the `token` to each node, and asks each one up to `tries` times.
+
+        Without a token, it signs in with the key `signer` where a node demands one. For https, it
+        trusts the system's authorities, and those in `ca_file`, by default in $AIOS_CA_FILE.
 
         Programs on one machine that send from the same account should use the same folder for
         `outboxes`. Then they take turns, and each knows what the others have sent, even if they use
         different nodes.
 
-        Raises Invalid: `url_malformed`, `nodes_malformed`, and as `trust_genesis`.
+        Raises Invalid: `url_malformed`, `nodes_malformed`, `ca_file_unusable`; as `trust_genesis`.
         """
         urls = [url] if isinstance(url, str) else url
         trusted = trust_genesis(checked) if isinstance(checked, Genesis) else checked
         self._rulebook = rulebook
-        self._nodes = Nodes([*map(parse_url, urls)], token, tries)
+        access = ClientAccess(signer, None if trusted is None else trusted.chain_id, ca_file)
+        self._nodes = Nodes([*map(parse_url, urls)], token, tries, access)
         self._calls = Calls(self._nodes, rulebook.vocabulary)
         self._origin = Origin(self._calls, checked)
         self._reader: ChainReader = (

@@ -3,10 +3,13 @@
 Every RPC method may be called twice: reads change nothing, and a transaction or blob that is
 submitted again keeps its id. So a call without an answer is repeated. The number of attempts is
 limited, and the pauses between them double. An Invalid is an answer, so the call is not repeated.
+
+A node that answers, but says at `/ready` that it is stalled or behind, is left for one that is not.
 """
 
 import random
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Any, BinaryIO, Final, TypeVar
 
 import trio
@@ -14,6 +17,7 @@ import trio
 from p2p_aios import aliases
 from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.sdk.credentials import ClientAccess
 from p2p_aios.sdk.transport import MethodCall, Transport
 
 TRIES: Final = 3
@@ -30,10 +34,18 @@ T = TypeVar("T")
 class Nodes:
     """Transports to the nodes of one chain. The last one that answered is asked first."""
 
-    def __init__(self, urls: Sequence[str], token: str | None, tries: int = TRIES) -> None:
+    def __init__(
+        self,
+        urls: Sequence[str],
+        token: str | None,
+        tries: int = TRIES,
+        access: ClientAccess | None = None,
+    ) -> None:
         if not 1 <= len(urls) <= NODES_MAX:
             raise Invalid("nodes_malformed", f"name one to {NODES_MAX} nodes, not {len(urls)}")
-        self._transports = [Transport(url, token) for url in urls]
+        self._transports = [Transport(url, token, access) for url in urls]
+        for transport in self._transports if len(urls) > 1 else ():
+            transport.has_ready_rival = partial(self.has_ready_rival, transport)
         self._urls = list(urls)
         self.tries = max(1, tries)
         """Number of attempts at each node."""
@@ -43,6 +55,25 @@ class Nodes:
     def url(self) -> str:
         """URL of the node that is asked next."""
         return self._urls[self._current]
+
+    @property
+    def transport(self) -> Transport:
+        """The node that is asked next."""
+        return self._transports[self._current]
+
+    async def has_ready_rival(self, own: Transport) -> bool:
+        """Whether another node than `own` is ready. If none is, the whole chain may stand still,
+        and a stalled node is as good as any."""
+
+        async def probe(transport: Transport) -> None:
+            if await transport.is_ready():
+                probes.cancel_scope.cancel()
+
+        async with trio.open_nursery() as probes:
+            for transport in self._transports:
+                if transport is not own:
+                    probes.start_soon(probe, transport)
+        return probes.cancel_scope.cancel_called
 
     @property
     def count(self) -> int:

@@ -7,8 +7,8 @@
 
 Each committee finalizes blocks that contain a hash of the next committee. So a client that was
 offline can follow the committees from the last known one to the current one. It has to store only a
-few hundred bytes, and needs about 10 KB of proofs per epoch. Only archive nodes know very old
-committees.
+few hundred bytes, and needs about 10 KB of proofs per epoch. Nodes keep these proofs for the last
+4,096 epochs.
 """
 
 import time
@@ -168,7 +168,7 @@ class LightClient:
                 )
             known = self._known[max(each for each in self._known if each <= epoch)]
             behind = epoch - known.committee.epoch
-            _require_recent(known)
+            require_recent(known)
             if behind > EPOCHS_WALK_MAX:
                 raise Invalid(
                     "checkpoint_needed",
@@ -245,7 +245,8 @@ class _ProvenState:
         return self._values[key]
 
 
-def _require_recent(trusted: Trusted) -> None:
+def require_recent(trusted: Trusted) -> None:
+    """Raises Invalid(`checkpoint_needed`)."""
     age_ms = int(time.time() * 1000) - trusted.timestamp_ms
     if age_ms > TRUSTING_MS:
         raise Invalid(

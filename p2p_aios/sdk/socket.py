@@ -1,9 +1,10 @@
 """A WebSocket connection to a node, for calls and for the notices of subscriptions."""
 
 import json
+import ssl
 from collections import deque
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from math import inf
 from typing import Any, Final
 
@@ -18,6 +19,7 @@ from trio_websocket import (
 
 from p2p_aios.codec.url import bearer_header
 from p2p_aios.errors import Trait, Unavailable
+from p2p_aios.sdk.authorities import read_authorities
 from p2p_aios.sdk.failover import TRIES, hint_s
 from p2p_aios.sdk.transport import ANSWER_S_MAX, SCHEMA_QUERY, fault_of
 
@@ -127,8 +129,16 @@ class NodeSocket:
 
 
 @asynccontextmanager
-async def open_socket(url: str, token: str | None) -> AsyncIterator[NodeSocket]:
-    """Connect to the node whose HTTP address is `url`; raises Unavailable(`node_unreachable`)."""
+async def open_socket(
+    url: str, token: str | None, tls: ssl.SSLContext | None = None
+) -> AsyncIterator[NodeSocket]:
+    """Connect to the node whose HTTP address is `url`. tls: by default as `read_authorities`.
+
+    Raises Unavailable(`node_unreachable`), also if TLS fails: only a call says why. Raises
+    the error with which the node refuses.
+    """
+    if tls is None and url.lower().startswith("https"):
+        tls = read_authorities()
     headers = [(b"authorization", bearer_header(token))] if token else None
     try:
         # We do not use the time-out of the library, because it only works after the server's first
@@ -136,6 +146,7 @@ async def open_socket(url: str, token: str | None) -> AsyncIterator[NodeSocket]:
         with trio.move_on_after(CONNECT_S_MAX) as patience:
             async with open_websocket_url(
                 _socket_url(url),
+                tls,
                 extra_headers=headers,
                 message_queue_size=QUEUE_MAX,
                 max_message_size=MESSAGE_BYTES_MAX,
@@ -149,6 +160,8 @@ async def open_socket(url: str, token: str | None) -> AsyncIterator[NodeSocket]:
             "subscription_lost", "the node stopped answering; subscribe again"
         ) from None
     except ConnectionRejected as error:
+        with suppress(ValueError, KeyError, TypeError, RecursionError):
+            raise fault_of(json.loads(error.body)["error"]) from None
         raise Unavailable(
             "node_unreachable", f"{url} refused: {error.status_code}", Trait.AGAIN
         ) from None

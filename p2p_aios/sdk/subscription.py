@@ -20,6 +20,7 @@ from p2p_aios import aliases
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.sdk.calls import Calls
 from p2p_aios.sdk.failover import PAUSE_S_FIRST, PAUSE_S_MAX
+from p2p_aios.sdk.transport import READY_S
 from p2p_aios.types.views import PAGE_MAX, BlockSummaries, BlockSummary, NodeStatus
 from p2p_aios.units import Height
 
@@ -99,12 +100,14 @@ async def _follow(
     while True:
         url, before = nodes.url, progress and progress.place
         try:
-            async with open_socket(url, token) as socket:
+            node = nodes.transport
+            await node.greet()
+            async with open_socket(url, token or await node.socket_token(), node.tls) as socket:
                 tip = await _subscribe(calls, socket, topic)
                 if progress is None:
                     progress = _Progress(tip)
                     yield None
-                reader = _Reader(calls, socket, topic, progress, tip)
+                reader = _Reader(calls, socket, topic, progress, tip, node.greet)
                 while True:
                     for notice in await reader.next_batch():
                         yield notice
@@ -182,8 +185,10 @@ class _Reader(Generic[T]):
         topic: SubscriptionTopic[T],
         progress: _Progress,
         tip: Height,
+        greet: Callable[[], Awaitable[None]] = trio.lowlevel.checkpoint,
     ) -> None:
-        """Raises Unavailable(`subscription_gap`)."""
+        """greet: `Transport.greet` of its node. Raises Unavailable(`subscription_gap`)."""
+        self._greet = greet
         self._calls = calls
         self._socket = socket
         self._topic = topic
@@ -228,12 +233,18 @@ class _Reader(Generic[T]):
         return self._summaries.popleft()
 
     async def _live(self) -> T:
+        """Raises Unavailable(`node_not_ready`) if the node is stalled, and another one is not."""
+        nodes, asked_s = self._calls.nodes, trio.current_time()
         while True:
-            with trio.move_on_after(QUIET_S_MAX):
+            with trio.move_on_after(QUIET_S_MAX if nodes.count == 1 else min(QUIET_S_MAX, READY_S)):
                 notice: T = self._calls.read(self._topic.kind, await self._socket.next_notice())
                 return notice
-            self._progress.pass_over(self._stood)
-            self._stood = await _height(self._calls, self._socket)
+            # On this connection, so that it is noticed if it is dead.
+            height = await _height(self._calls, self._socket)
+            if trio.current_time() >= asked_s + QUIET_S_MAX:
+                self._progress.pass_over(self._stood)
+                self._stood, asked_s = height, trio.current_time()
+            await self._greet()
 
     def _new(self, notices: Sequence[T]) -> list[T]:
         return [each for each in notices if self._progress.take(self._topic.height_of(each))]

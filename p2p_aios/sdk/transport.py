@@ -5,19 +5,23 @@ its own, and every `aios` command would wait for it.
 """
 
 import json
-from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import AbstractAsyncContextManager
+from collections.abc import AsyncIterable, AsyncIterator, Awaitable, Callable, Iterator, Sequence
+from contextlib import AbstractAsyncContextManager, contextmanager
+from functools import partial
 from io import BytesIO
+from math import inf
 from typing import Any, BinaryIO, Final
 
 import httpcore
 import trio
 
 from p2p_aios import aliases
-from p2p_aios.codec.url import bearer_header
+from p2p_aios.codec.url import bearer_header, check_token
 from p2p_aios.codec.versions import SCHEMA_VERSION
 from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.sdk.authorities import read_authorities, tls_fault
+from p2p_aios.sdk.credentials import ClientAccess, Credentials, unsupported
 
 ANSWER_BYTES_MAX: Final = 64 << 20
 """Largest JSON answer that is accepted."""
@@ -27,6 +31,9 @@ ANSWER_S_MAX: Final = 40
 GREETING_S_MAX: Final = 5
 """Time-out for the first answer of a node. If nothing answers at this port, the client need not
 wait as long as for a call."""
+READY_S: Final = 5
+"""For how long a client of several nodes remembers whether one is ready."""
+SIGN_IN_BYTES_MAX: Final = 4096
 CONNECTIONS_MAX: Final = 16
 IDLE_S_MAX: Final = 5
 """An idle connection is closed after this time."""
@@ -39,6 +46,8 @@ TRAITS: Final = {trait.name.lower(): trait for trait in Trait}
 
 Head = tuple[int, dict[bytes, bytes]]
 """Status and headers of an answer."""
+Body = bytes | Callable[[], AsyncIterator[bytes]] | None
+"""A function gives the pieces from the beginning, each time that it is called."""
 Failure: Final = (httpcore.TimeoutException, httpcore.NetworkError, httpcore.ProtocolError)
 MethodCall = tuple[str, dict[str, Any]]
 """Method and parameters."""
@@ -47,15 +56,25 @@ MethodCall = tuple[str, dict[str, Any]]
 class Transport:
     """One node, over a few connections that stay open."""
 
-    def __init__(self, url: str, token: str | None = None) -> None:
-        self._headers = [(b"authorization", bearer_header(token))] if token else []
+    def __init__(
+        self, url: str, token: str | None = None, access: ClientAccess | None = None
+    ) -> None:
+        """Raises Invalid: `token_malformed`, `ca_file_unusable`."""
+        access = access or ClientAccess()
+        token = check_token(token, "the token of the node") if token else None
+        self._credentials = Credentials(url, token, access, self._exchange_sign_in)
+        self.tls = read_authorities(access.ca_file) if url.lower().startswith("https") else None
         self._http = httpcore.AsyncConnectionPool(
-            max_connections=CONNECTIONS_MAX, keepalive_expiry=IDLE_S_MAX
+            ssl_context=self.tls, max_connections=CONNECTIONS_MAX, keepalive_expiry=IDLE_S_MAX
         )
         self._url = url
         self._is_met = False
         """Whether the node has answered anything yet."""
         self._last_id = 0
+        self.has_ready_rival: Callable[[], Awaitable[bool]] | None = None
+        """Tells whether another node of the client is ready. None if it has no other."""
+        self._is_ready = False
+        self._probed_s = -inf
 
     async def aclose(self) -> None:
         await self._http.aclose()
@@ -65,10 +84,7 @@ class Transport:
         `node_unreachable`."""
         self._last_id += 1
         request = {"jsonrpc": "2.0", "id": self._last_id, "method": method, "params": params}
-        answer = await self._post(request)
-        if not isinstance(answer, dict):
-            raise _malformed("an answer must be an object")
-        return _result(answer)
+        return _result(await self._post(request))
 
     async def batch(self, calls: Sequence[MethodCall]) -> list[Any | AiosError]:
         """The result or the error of each call, in the order of `calls`."""
@@ -95,16 +111,15 @@ class Transport:
         cid: needed if it is not that of raw bytes.
         """
         path, headers = "/blob" if cid is None else f"/blob/{cid}", {}
-        content: bytes | AsyncIterator[bytes]
+        content: Body
         if isinstance(data, bytes):
             content = data
         elif isinstance(data, bytearray | memoryview):
             headers["content-length"] = str(len(data))
-            content = _parts(data)
+            content = partial(_parts, data)
         else:
             headers["content-length"] = str(data.seek(0, 2))
-            data.seek(0)
-            content = _pieces(data)
+            content = partial(_pieces, data)
         status, body = await self._request(
             "PUT", path + SCHEMA_QUERY, content, headers, ANSWER_BYTES_MAX
         )
@@ -142,7 +157,7 @@ class Transport:
         status, _ = await self._request("HEAD", f"/blob/{cid}", None, {}, 0, heads.append)
         if status not in (200, 404):
             raise _malformed(f"HTTP {status}")
-        return int(heads[0][1].get(b"content-length", 0)) if status == 200 else None
+        return int(heads[-1][1].get(b"content-length", 0)) if status == 200 else None
 
     async def copy_blob(self, cid: str, file: BinaryIO) -> None:
         """Append to `file` what it lacks of the blob. Its content is not checked."""
@@ -170,31 +185,113 @@ class Transport:
         _, answer = await self._request("POST", f"/{SCHEMA_QUERY}", body, headers, ANSWER_BYTES_MAX)
         return _parse(answer)
 
+    async def is_ready(self) -> bool:
+        """Whether the node answers, and does not say that it is stalled or behind."""
+        if trio.current_time() >= self._probed_s + READY_S:
+            try:
+                await self._probe()
+            except Unavailable:
+                self._is_ready, self._probed_s = False, trio.current_time()
+        return self._is_ready
+
+    async def _probe(self) -> None:
+        """An older node has no such route. It counts as ready."""
+        with self._failures():
+            async with self._stream("HEAD", "/ready", None, {}, GREETING_S_MAX) as response:
+                await response.aread()
+        self._is_met, self._is_ready = True, response.status != 503
+        self._probed_s = trio.current_time()
+
+    async def greet(self) -> None:
+        """See whether the node is worth asking.
+
+        Raises Unavailable: `node_not_ready` if another node is ready, and as `_failures`.
+        """
+        if self.has_ready_rival is not None:
+            if not self._is_met or trio.current_time() >= self._probed_s + READY_S:
+                await self._probe()
+            if not self._is_ready and await self.has_ready_rival():
+                raise not_ready(self._url)
+        elif not self._is_met:
+            with self._failures():
+                async with self._stream("HEAD", "/", None, {}, GREETING_S_MAX):
+                    self._is_met = True
+
+    async def socket_token(self) -> str | None:
+        """The token for a new WebSocket. It cannot tell that a token is too old."""
+        self._credentials.doubt()
+        await self._credentials.prepare()
+        return self._credentials.token
+
+    async def _exchange_sign_in(self, request: Any) -> Any:
+        verb, body = ("GET", None) if request is None else ("POST", json.dumps(request).encode())
+        headers = {"content-type": "application/json"}
+        (status, _), answer = await self._send(verb, "/sign-in", body, headers, SIGN_IN_BYTES_MAX)
+        if status in (404, 405):
+            raise unsupported(self._url)
+        return _parse(answer) if status == 200 else _result(_parse(answer))
+
     async def _request(
         self,
         verb: str,
         path: str,
-        body: bytes | AsyncIterator[bytes] | None,
+        body: Body,
         headers: dict[str, str],
         bytes_max: int,
         meet: Callable[[Head], object] = lambda _: None,
         take: Callable[[AsyncIterable[bytes]], Awaitable[None]] | None = None,
     ) -> tuple[int, bytes]:
         """Status and body of the answer. If it is a success and `take` is given, the body goes
-        there. `meet` sees the head of the answer first."""
-        try:
-            if not self._is_met:
-                async with self._stream("HEAD", "/", None, {}, GREETING_S_MAX):
-                    self._is_met = True
-            async with self._stream(verb, path, body, headers, ANSWER_S_MAX) as response:
+        there. `meet` sees the head of the answer first.
+
+        If the node demands a token, this signs in and sends the request once more.
+        """
+        send = partial(self._send, verb, path, body, headers, bytes_max, meet, take)
+        await self.greet()
+        # A refusal may get lost while a large body is still being sent.
+        await self._credentials.prepare(is_needed=verb == "PUT")
+        token = self._credentials.token
+        (status, told), answer = await send()
+        is_demanded = status == 401 or (verb == "POST" and _demands_token(answer))
+        if (is_demanded or b"www-authenticate" in told) and await self._credentials.renew(
+            token, is_optional=not is_demanded
+        ):
+            (status, _), answer = await send()
+        return status, answer
+
+    async def _send(
+        self,
+        verb: str,
+        path: str,
+        body: Body,
+        headers: dict[str, str],
+        bytes_max: int,
+        meet: Callable[[Head], object] = lambda _: None,
+        take: Callable[[AsyncIterable[bytes]], Awaitable[None]] | None = None,
+    ) -> tuple[Head, bytes]:
+        content = body() if callable(body) else body
+        with self._failures():
+            async with self._stream(verb, path, content, headers, ANSWER_S_MAX) as response:
                 is_success = 200 <= response.status < 300
-                meet((response.status, {name.lower(): value for name, value in response.headers}))
+                head = response.status, {name.lower(): value for name, value in response.headers}
+                meet(head)
                 if take is not None and is_success:
                     await take(response.aiter_stream())
-                    return response.status, b""
-                limit = bytes_max if is_success else ANSWER_BYTES_MAX
-                return response.status, await _read_all(response, limit)
+                    return head, b""
+                answer = await _read_all(response, bytes_max if is_success else ANSWER_BYTES_MAX)
+        if response.status == 503 and not answer:
+            raise Unavailable("overloaded", f"{self._url} is too busy; try again", Trait.AGAIN)
+        return head, answer
+
+    @contextmanager
+    def _failures(self) -> Iterator[None]:
+        """Raises Unavailable: `node_unreachable`, `certificate_untrusted`, `tls_absent`."""
+        try:
+            yield
         except Failure as error:
+            self._credentials.doubt()
+            if isinstance(error, httpcore.ConnectError) and (wrong := tls_fault(self._url, error)):
+                raise wrong from None
             fault = Unavailable(
                 "node_unreachable",
                 f"no answer from {self._url} ({_reason(error)}); is the node running?",
@@ -214,17 +311,20 @@ class Transport:
         answer_s_max: float,
     ) -> AbstractAsyncContextManager[httpcore.Response]:
         given = [(name.encode("ascii"), value.encode("ascii")) for name, value in headers.items()]
+        if token := self._credentials.token:
+            given.append((b"authorization", bearer_header(token)))
         limits = dict.fromkeys(("read", "write", "pool"), answer_s_max)
         return self._http.stream(
             verb,
             f"{self._url}{path}",
-            headers=[*self._headers, *given],
+            headers=given,
             content=body,
             extensions={"timeout": {"connect": CONNECT_S_MAX, **limits}},
         )
 
 
 async def _pieces(file: BinaryIO) -> AsyncIterator[bytes]:
+    file.seek(0)
     while piece := await trio.to_thread.run_sync(file.read, PIECE_BYTES):
         yield piece
 
@@ -259,6 +359,24 @@ def _require_size(size: int, bytes_max: int) -> None:
         raise Invalid("answer_too_large", f"more than {bytes_max} bytes arrived")
 
 
+def _demands_token(body: bytes) -> bool:
+    """Whether a call was refused for lack of a token. Nodes of all releases say it in this way."""
+    if b'"unauthorized"' not in body:
+        return False
+    parsed = _parse(body)
+    for answer in parsed if isinstance(parsed, list) else [parsed]:
+        match answer:
+            case {"error": {"data": {"code": "unauthorized"}}}:
+                return True
+    return False
+
+
+def not_ready(url: str) -> Unavailable:
+    return Unavailable(
+        "node_not_ready", f"{url} is stalled or behind", Trait.AGAIN, Trait.ELSEWHERE
+    )
+
+
 def fault_of(error: Any) -> AiosError:
     """The exception of the node, from the `error` member of a response.
 
@@ -275,7 +393,9 @@ def fault_of(error: Any) -> AiosError:
         return _malformed(f"error {str(error)[:200]}")
 
 
-def _result(answer: dict[str, Any]) -> Any:
+def _result(answer: Any) -> Any:
+    if not isinstance(answer, dict):
+        raise _malformed("an answer must be an object")
     result = _result_or_fault(answer)
     if isinstance(result, AiosError):
         raise result

@@ -6,49 +6,59 @@ So the store always contains the exact state after one block.
 The table `state` contains the latest state and answers reads. Another table contains the trie nodes
 by their append ids, for proofs and for the roots of the next block. Each block has a *stale list*:
 the trie nodes of the previous block that this block no longer uses. When the block is more than
-`keep_blocks` behind the tip, the nodes of its list are deleted (`pruning`).
+`keep_blocks` behind the tip, the nodes of its list are deleted (`pruning`). Much later, the
+block itself may go (`dropping`).
+
+Empty blocks are first written to a file of their own, which costs far less (`tail`).
 """
 
 import time
-from collections.abc import Iterator, Sequence
+from collections.abc import Callable, Iterator, Mapping
+from contextlib import suppress
 from pathlib import Path
-from typing import Final, Self
+from typing import Final, Self, TypeVar
 
-from p2p_aios.codec import schema
-from p2p_aios.errors import Corrupt, invariant
+from p2p_aios.errors import Corrupt, Unavailable
+from p2p_aios.store.dropping import KeptHistory, drop_history
+from p2p_aios.store.filling import (
+    FirstBlock,
+    add_records,
+    clear_store,
+    finish_filling,
+    read_filling,
+)
 from p2p_aios.store.lmdb import MAP_BYTES_FIRST, LmdbEnvironment, Upgrades, open_environment
+from p2p_aios.store.overlay import ChangeRecorder, apply_changes
 from p2p_aios.store.pruning import prune
 from p2p_aios.store.snapshot import (
-    BLOCKS,
-    CERTIFICATES,
     CHAIN,
-    HEIGHTS,
+    FILLING,
     META,
     NODES,
-    OUTCOMES,
-    ROOTS,
     STALE,
     STATE,
     TABLES,
     TIP,
-    TRANSACTIONS,
-    BlockRecord,
     FinalizedBatch,
     Snapshot,
     StoredTip,
     StoreFigures,
     TransactionPosition,
-    height_key,
-    read_tip,
 )
-from p2p_aios.store.transaction import Writer
+from p2p_aios.store.tail import NO_TAIL, Tail, TailFile
+from p2p_aios.store.transaction import Reader, Writer
+from p2p_aios.store.writing import GAP_VERSION, KIND, VERSION, put_batch
 from p2p_aios.trie.roots import Roots
 from p2p_aios.units import Hash, Height
 
-KIND: Final = "aios chain"
-VERSION: Final = 2
 UPGRADES: Final[Upgrades] = {}
 """Whoever raises VERSION adds the step from the former one. A new, empty table needs neither."""
+TAIL_FRAMES_MAX: Final = 256
+"""After so many commits into the tail, the database takes them over: every two minutes."""
+TAIL_NODES_MAX: Final = 128
+"""Blocks that change more trie nodes are not tried as a frame."""
+
+T = TypeVar("T")
 
 
 class ChainStore:
@@ -57,10 +67,25 @@ class ChainStore:
     Each read sees the newest commit. If several reads must see the same state, use `snapshot`.
     """
 
-    def __init__(self, environment: LmdbEnvironment, keep_blocks: int | None) -> None:
+    def __init__(
+        self,
+        environment: LmdbEnvironment,
+        keep_blocks: int | None,
+        history: KeptHistory | None = None,
+        sync: bool = True,
+    ) -> None:
         """For `ChainStore.open` only."""
         self._environment = environment
         self._keep_blocks = keep_blocks
+        self._history = history
+        self._tail_file = TailFile(environment.folder, is_owner=True, sync=sync)
+        self._tail = NO_TAIL
+        # States are deleted only when the database takes the tail over.
+        self._frames_max = (
+            TAIL_FRAMES_MAX if keep_blocks is None else min(TAIL_FRAMES_MAX, keep_blocks // 8)
+        )
+        self._is_dropping = False
+        """While this is set, each commit drops a step of old blocks."""
         self._commits = 0
         self._commit_s = 0.0
 
@@ -70,6 +95,7 @@ class ChainStore:
         chain_id: Hash,
         *,
         keep_blocks: int | None = None,
+        history: KeptHistory | None = None,
         may_upgrade: bool = True,
         sync: bool = True,
         map_bytes: int = MAP_BYTES_FIRST,
@@ -77,7 +103,9 @@ class ChainStore:
         """Open or create the store of the chain `chain_id`.
 
         keep_blocks: the minimum number of blocks behind the tip whose tries are kept. None keeps
-        all. Raises as `open_environment`, and Corrupt(`store_other_chain`).
+        all. history: which blocks are kept. None keeps all.
+
+        Raises as `open_environment`, and Corrupt(`store_other_chain`).
         """
         environment = open_environment(
             folder,
@@ -86,12 +114,14 @@ class ChainStore:
             TABLES,
             upgrades=UPGRADES,
             may_upgrade=may_upgrade,
+            newest=GAP_VERSION,
             sync=sync,
             map_bytes=map_bytes,
         )
+        store = ChainStore(environment, keep_blocks, history, sync)
         try:
             with environment.read() as reader:
-                found = reader.get(META, CHAIN)
+                found, tip = reader.get(META, CHAIN), reader.get(META, TIP)
             if found is None:
                 environment.write(lambda writer: writer.put(META, CHAIN, chain_id))
             elif found != chain_id:
@@ -99,10 +129,11 @@ class ChainStore:
                     "store_other_chain",
                     f"{folder} contains chain {found.hex()}; name another folder, or its genesis",
                 )
-            store = ChainStore(environment, keep_blocks)
+            store._tail = store._tail_file.read_on(Tail(tip, {}))
+            store._tail_file.flush()  # A killed process may not have done this.
             store.tip()
         except BaseException:
-            environment.close()
+            store.close()
             raise
         return store
 
@@ -110,23 +141,91 @@ class ChainStore:
         """Write new final blocks to disk, in one transaction.
 
         The first block of an empty store may have any height. All other blocks must follow the tip.
-        Raises as `LmdbEnvironment.write`.
+        Raises Unavailable(`store_filling`), and as `LmdbEnvironment.write`.
         """
         begun_s = time.perf_counter()
-        self._environment.write(lambda writer: _commit(writer, batch, self._keep_blocks))
+        if not self._commit_to_tail(batch):
+            self._is_dropping = self._write(lambda writer: self._commit_to_database(writer, batch))
         self._commits += 1
         self._commit_s += time.perf_counter() - begun_s
 
+    def _commit_to_tail(self, batch: FinalizedBatch) -> bool:
+        """Returns False, and writes nothing, if the batch belongs into the database."""
+        tail = self._tail
+        if tail.base is None or tail.frames >= self._frames_max or self._is_dropping:
+            return False
+        nodes = sum(len(record.nodes) for record in batch.blocks)
+        if nodes > TAIL_NODES_MAX or any(record.transactions for record in batch.blocks):
+            return False
+        with self._read() as reader:
+            recorder = ChangeRecorder(reader)
+            put_batch(recorder, batch)
+        longer = self._tail_file.append(tail, recorder.changes)
+        self._tail = longer or tail
+        return longer is not None
+
+    def _commit_to_database(self, writer: Writer, batch: FinalizedBatch) -> bool:
+        """Returns whether old blocks were dropped."""
+        if writer.get(META, FILLING) is not None:
+            raise Unavailable(
+                "store_filling",
+                "the node has only a part of a snapshot; start it with its checkpoint again",
+            )
+        put_batch(writer, batch)
+        tip = batch.blocks[-1].height
+        if self._keep_blocks is None:
+            return False
+        prune(writer, self._keep_blocks, tip, len(self._tail.changes.get(STALE, ())))
+        transactions = sum(len(record.transactions) for record in batch.blocks)
+        return self._history is not None and drop_history(writer, self._history, tip, transactions)
+
+    def _write(self, change: Callable[[Writer], T]) -> T:
+        """One transaction that takes the tail over, and then runs `change`."""
+
+        def both(writer: Writer) -> tuple[T, bytes | None]:
+            apply_changes(writer, self._tail.changes)
+            return change(writer), writer.get(META, TIP)
+
+        result, tip = self._environment.write(both)
+        self._tail = Tail(tip, {})
+        return result
+
+    def _read(self) -> Reader:
+        tail = self._tail
+        return tail.above(self._environment.read())
+
+    def fill(self, records: Mapping[bytes, bytes | None], progress: bytes) -> None:
+        """Add records of the state to a store without blocks, in one transaction (`filling`).
+
+        Raises as `update_state` and `LmdbEnvironment.write`.
+        """
+        self._write(lambda writer: add_records(writer, records, progress))
+
+    def filling_progress(self) -> bytes | None:
+        """That of the last `fill`, or None if the store is empty or has a chain."""
+        with self._read() as reader:
+            filling = read_filling(reader)
+        return None if filling is None else filling.progress
+
+    def finish_filling(self, first: FirstBlock) -> None:
+        """Make a block the tip. Raises Invalid(`state_incomplete`) if it has another state."""
+        self._write(lambda writer: finish_filling(writer, first))
+
+    def clear(self) -> None:
+        """Delete everything, be it a chain or a part of a state."""
+        self._write(clear_store)
+        self._tail_file.clear()
+
     def snapshot(self) -> Snapshot:
         """A consistent view of the current state."""
-        return Snapshot(self._environment.read())
+        return Snapshot(self._read())
 
     def tip(self) -> StoredTip | None:
         with self.snapshot() as snapshot:
             return snapshot.tip()
 
     def read_state(self, key: bytes) -> bytes | None:
-        with self._environment.read() as reader:
+        with self._read() as reader:
             return reader.get(STATE, key)
 
     def state_items(self, prefix: bytes = b"") -> Iterator[tuple[bytes, bytes]]:
@@ -135,7 +234,7 @@ class ChainStore:
             yield from snapshot.state_items(prefix)
 
     def read_node(self, node_id: bytes) -> bytes | None:
-        with self._environment.read() as reader:
+        with self._read() as reader:
             return reader.get(NODES, node_id)
 
     def read_roots(self, height: int) -> Roots | None:
@@ -164,7 +263,7 @@ class ChainStore:
 
     def figures(self) -> StoreFigures:
         """Current sizes. This is fast: it reads no table."""
-        with self._environment.read() as reader:
+        with self._read() as reader:
             return StoreFigures(
                 state_entries=reader.count(STATE),
                 trie_nodes=reader.count(NODES),
@@ -175,7 +274,7 @@ class ChainStore:
 
     def page_bytes(self) -> dict[str, int]:
         """Bytes of the pages of each table, without free pages."""
-        with self._environment.read() as reader:
+        with self._read() as reader:
             return {table: reader.page_bytes(table) for table in TABLES}
 
     @property
@@ -192,8 +291,15 @@ class ChainStore:
     def sync(self) -> None:
         """Write everything to disk. Only needed if the store was opened with sync=False."""
         self._environment.sync()
+        self._tail_file.flush()
 
     def close(self) -> None:
+        """Close the store. After a commit, the database alone then has the whole chain."""
+        if self._commits and self._tail.frames:
+            with suppress(Unavailable, Corrupt):  # If the disk is full, the tail still counts.
+                self._write(lambda _: None)
+        self._tail = NO_TAIL
+        self._tail_file.close()
         self._environment.close()
 
     def __enter__(self) -> Self:
@@ -201,54 +307,3 @@ class ChainStore:
 
     def __exit__(self, *_: object) -> None:
         self.close()
-
-
-def _commit(writer: Writer, batch: FinalizedBatch, keep_blocks: int | None) -> None:
-    invariant(len(batch.blocks) > 0, "a batch has at least one block")
-    tip = read_tip(writer)
-    before = None if tip is None else tip.height
-    for record in batch.blocks:
-        invariant(before in (None, record.height - 1), "each block follows the previous one")
-        _put_block(writer, record)
-        before = record.height
-    _put_state(writer, batch.blocks)
-    _put_nodes(writer, batch)
-    last = batch.blocks[-1]
-    next_id = max(batch.next_id, 0 if tip is None else tip.next_id)
-    tip = StoredTip(last.height, last.block_hash, last.roots, next_id)
-    writer.put(META, TIP, schema.encode(tip))
-    if keep_blocks is not None:
-        prune(writer, keep_blocks, last.height)
-
-
-def _put_block(writer: Writer, record: BlockRecord) -> None:
-    key = height_key(record.height)
-    writer.append(BLOCKS, key, record.block)
-    writer.append(OUTCOMES, key, record.outcome)
-    writer.append(ROOTS, key, schema.encode(record.roots))
-    writer.append(STALE, key, b"".join(sorted(record.stale)))
-    if record.certificate is not None:
-        writer.append(CERTIFICATES, key, record.certificate)
-    writer.put(HEIGHTS, record.block_hash, key)
-    for index, transaction in enumerate(record.transactions):
-        writer.put(TRANSACTIONS, transaction, key + index.to_bytes(4, "big"))
-
-
-def _put_state(writer: Writer, blocks: Sequence[BlockRecord]) -> None:
-    latest: dict[bytes, bytes | None] = {}
-    for record in blocks:
-        latest.update(record.state)
-    for key in sorted(latest):
-        value = latest[key]
-        if value is None:
-            writer.delete(STATE, key)
-        else:
-            writer.put(STATE, key, value)
-
-
-def _put_nodes(writer: Writer, batch: FinalizedBatch) -> None:
-    nodes = sorted(pair for record in batch.blocks for pair in record.nodes.items())
-    if nodes:
-        last_id = int.from_bytes(nodes[-1][0], "big")
-        invariant(last_id < batch.next_id, "the next append id is higher than that of each node")
-    writer.put_ascending(NODES, nodes)

@@ -22,7 +22,7 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Corrupt, Invalid
 from p2p_aios.store.chain import ChainStore
-from p2p_aios.store.snapshot import BLOCKS, NODES, STATE, Snapshot, StoredTip
+from p2p_aios.store.snapshot import BLOCKS, NODES, OUTCOME_BYTES_MAX, STATE, Snapshot, StoredTip
 from p2p_aios.trie.codec import PASH_CODEC, STATE_CODEC, NodeCodec, state_path
 from p2p_aios.trie.lookup import lookup, walk
 from p2p_aios.trie.nodes import Branch, Leaf, bytes_of
@@ -31,8 +31,6 @@ from p2p_aios.types.block import BLOCK_BYTES_MAX, Block, Header, block_hash, tra
 from p2p_aios.types.receipt import BlockOutcome, receipts_root
 from p2p_aios.units import Hash
 
-OUTCOME_BYTES_MAX: Final = 64 << 20
-"""Size limit for the decoder of stored outcomes."""
 PROBLEMS_MAX: Final = 20
 """Largest number of problems in a report."""
 PROGRESS_STEP: Final = 8192
@@ -83,6 +81,8 @@ def check_chain(store: ChainStore, progress: CheckProgress = lambda *_: None) ->
             tip, counts = snapshot.tip(), snapshot.counts()
         except Corrupt as error:
             return CheckReport(-1, 0, 0, 0, 0, (error.message,))
+        if tip is None and snapshot.is_filling():
+            return CheckReport(-1, 0, counts[STATE], counts[NODES], 0, ())
         if tip is None:
             left = sum(counts[table] for table in (BLOCKS, STATE, NODES))
             problems = (f"no tip, but {left} entries",) if left else ()
@@ -100,9 +100,12 @@ def check_chain(store: ChainStore, progress: CheckProgress = lambda *_: None) ->
 def _check_blocks(check: _Check, tip: StoredTip, count: int) -> None:
     """Check that no height is missing, and that each block follows the previous one."""
     before: tuple[int, Hash | None] | None = None
-    for height, encoded, _ in check.snapshot.blocks(0):
-        if height % PROGRESS_STEP == 0:
-            check.progress("blocks", height, count)
+    first = check.snapshot.first_height()
+    for number, (height, encoded, _) in enumerate(check.snapshot.blocks(0)):
+        if number % PROGRESS_STEP == 0:
+            check.progress("blocks", number, count)
+        if height == first and first > 1 and check.snapshot.has_gap():
+            before = None
         if before is not None and height != before[0] + 1:
             check.blame(f"blocks {before[0] + 1} to {height - 1} are missing")
             before = None
@@ -146,7 +149,8 @@ def _check_block(
 def _check_outcome(check: _Check, height: int, header: Header) -> None:
     stored = check.snapshot.read_outcome(height)
     if stored is None:
-        check.blame(f"the receipts of block {height} are missing")
+        if not (check.snapshot.has_gap() and height == check.snapshot.first_height()):
+            check.blame(f"the receipts of block {height} are missing")
         return
     try:
         outcome = schema.decode(BlockOutcome, stored, OUTCOME_BYTES_MAX)

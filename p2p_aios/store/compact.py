@@ -12,10 +12,11 @@ from pathlib import Path
 from typing import Final
 
 from p2p_aios.errors import Invalid, Unavailable, invariant
-from p2p_aios.store.chain import KIND, UPGRADES, VERSION
+from p2p_aios.store.chain import UPGRADES
 from p2p_aios.store.lmdb import DATA_FILE, LmdbEnvironment, open_environment
 from p2p_aios.store.snapshot import META, TABLES
 from p2p_aios.store.transaction import Reader
+from p2p_aios.store.writing import GAP_VERSION, KIND, VERSION
 from p2p_aios.system.refusal import reason
 
 COPY_FOLDER: Final = "compacting"
@@ -37,7 +38,9 @@ def compact_chain(folder: Path) -> Compaction:
     """
     require_chain(folder)
     copy = folder / COPY_FOLDER
-    opening = open_environment(folder, KIND, VERSION, TABLES, upgrades=UPGRADES, may_upgrade=False)
+    opening = open_environment(
+        folder, KIND, VERSION, TABLES, upgrades=UPGRADES, may_upgrade=False, newest=GAP_VERSION
+    )
     with opening as environment:
         before = (folder / DATA_FILE).stat().st_size
         try:
@@ -72,7 +75,7 @@ def _require_room(folder: Path, size: int) -> None:
 def _compare(environment: LmdbEnvironment, copy: Path) -> None:
     """Check that the copy can be opened, and has the same tip and number of entries."""
     with (
-        open_environment(copy, KIND, VERSION, TABLES) as copied,
+        open_environment(copy, KIND, VERSION, TABLES, newest=GAP_VERSION) as copied,
         environment.read() as original,
         copied.read() as other,
     ):

@@ -170,15 +170,23 @@ class LmdbEnvironment:
         self.close()
 
     def prepare(
-        self, kind: str, version: int, tables: Sequence[str], upgrades: Upgrades, may_upgrade: bool
+        self,
+        kind: str,
+        version: int,
+        tables: Sequence[str],
+        upgrades: Upgrades,
+        may_upgrade: bool,
+        newest: int,
     ) -> None:
         """Bring the data into this format, then open the tables. For `open_environment` only."""
         if self._env.stat()["entries"] == 0:
             self._transact(partial(self._stamp, kind, version))
-        stored = check_stored_format(self._env, self.folder, kind, version, upgrades, may_upgrade)
+        stored = check_stored_format(
+            self._env, self.folder, kind, version, upgrades, may_upgrade, newest
+        )
         for old in range(stored, version):
             self._transact(partial(self._upgrade, upgrades[old], kind, old + 1, tables))
-        self._tables = self._transact(partial(self._open_tables, tables))
+        self._tables = self._transact(partial(self._open_tables, [*tables, _ABOUT.decode()]))
 
     def _upgrade(
         self, step: Callable[[Writer], None], kind: str, to: int, tables: Sequence[str], txn: Any
@@ -203,12 +211,14 @@ def open_environment(
     *,
     upgrades: Upgrades = NO_UPGRADES,
     may_upgrade: bool = True,
+    newest: int = 0,
     sync: bool = True,
     map_bytes: int = MAP_BYTES_FIRST,
 ) -> LmdbEnvironment:
     """Open or create the environment in `folder`. Its format is named by `kind` and `version`.
 
-    An older format is converted with `upgrades`, or refused if not `may_upgrade`.
+    An older format is converted with `upgrades`, or refused if not `may_upgrade`. Later formats up
+    to `newest` are used as they are: the owner gives them to some data with `stamp_format`.
     With sync=False, a commit survives a crash of the process, but not of the machine.
     Raises Unavailable: `store_locked`, `store_failed`, `locks_missing`; Corrupt(`store_damaged`);
     and as `check_stored_format`.
@@ -221,7 +231,7 @@ def open_environment(
             env = undo.enter_context(_open_lmdb(folder, sync, map_bytes))
             refuse_truncated(folder, env)
             environment = LmdbEnvironment(folder, env, lock)
-            environment.prepare(kind, version, tables, upgrades, may_upgrade)
+            environment.prepare(kind, version, tables, upgrades, may_upgrade, newest)
             flush_path(folder)
             undo.pop_all()
             return environment
@@ -229,6 +239,11 @@ def open_environment(
         raise fault(error, folder) from error
     except OSError as error:
         raise Unavailable("store_failed", f"{folder} cannot be used: {reason(error)}") from None
+
+
+def stamp_format(writer: Writer, kind: str, version: int) -> None:
+    """Change the number of the format together with the data."""
+    writer.put(_ABOUT.decode(), _FORMAT, cbor.encode((kind, version)))
 
 
 def _open_lmdb(folder: Path, sync: bool, map_bytes: int) -> Any:
@@ -246,7 +261,13 @@ def _open_lmdb(folder: Path, sync: bool, map_bytes: int) -> Any:
 
 
 def check_stored_format(
-    env: Any, folder: Path, kind: str, version: int, upgrades: Upgrades, may_upgrade: bool
+    env: Any,
+    folder: Path,
+    kind: str,
+    version: int,
+    upgrades: Upgrades,
+    may_upgrade: bool,
+    newest: int = 0,
 ) -> int:
     """The format of an open environment, if this program can use it.
 
@@ -263,7 +284,12 @@ def check_stored_format(
         raise Corrupt("store_foreign", f"{folder} contains another database, and no {kind}")
     if (kind, stored) == MIGRATED_FORMAT and stored not in (version, *upgrades):
         raise migration_due(folder)
-    check_format(folder, stored, version, upgrades)
+    check_format(
+        folder,
+        stored,
+        version if stored <= version else max(version, min(stored, newest)),
+        upgrades,
+    )
     if stored < version and not may_upgrade:
         raise Unavailable(
             "store_upgrade_due",

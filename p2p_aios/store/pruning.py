@@ -21,14 +21,16 @@ PRUNE_ROUND_LISTS_MAX: Final = 16
 """Largest number of lists that are merged. Up to this many more blocks keep their tries."""
 
 
-def prune(writer: Writer, keep_blocks: int, tip: int) -> None:
+def prune(writer: Writer, keep_blocks: int, tip: int, added: int = 0) -> None:
     """Delete the nodes of the stale lists that are more than `keep_blocks` behind the tip.
+
+    added: number of further lists that this commit has taken over from the tail.
 
     Raises Corrupt(`store_damaged`) if such a node is missing.
     """
     round_lists = max(1, min(PRUNE_ROUND_LISTS_MAX, keep_blocks // 4))
     nodes = 0
-    for _ in range(PRUNE_LISTS_MAX):
+    for _ in range(PRUNE_LISTS_MAX + added):
         first = next(writer.items(STALE), None)
         if first is None or nodes >= PRUNE_NODES_MAX:
             return

@@ -88,7 +88,8 @@ def read_segment(path: Path, *, is_last: bool) -> Segment:
 
 def read_records(segment: Segment) -> Iterator[JournalRecord]:
     """All records of a segment without an incomplete frame. Raises Corrupt(`journal_damaged`)."""
-    for _, payload in _frames(segment.path.read_bytes(), segment.salt, segment.path):
+    data = segment.path.read_bytes()[: segment.size]
+    for _, payload in _frames(data, segment.salt, segment.path):
         yield from _records(payload, segment.path)
 
 
@@ -154,7 +155,8 @@ def _frame_at(data: bytes, offset: int, salt: bytes) -> bytes | None:
 
 def _has_frame_after(data: bytes, offset: int, salt: bytes) -> bool:
     """Whether a complete frame follows a damaged one. Then the damage is not from a crash."""
-    return any(_frame_at(data, at, salt) is not None for at in range(offset + 1, len(data)))
+    end = len(data.rstrip(b"\0"))
+    return any(_frame_at(data, at, salt) is not None for at in range(offset + 1, end))
 
 
 def _records(payload: bytes, path: Path) -> Iterator[JournalRecord]:

@@ -2,14 +2,19 @@
 
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
-from typing import Annotated, Any, Final, Self
+from typing import Annotated, Final, Self, TypeVar
 
 from p2p_aios.codec import schema
+from p2p_aios.codec.cbor import MESSAGE_BYTES_MAX
 from p2p_aios.codec.limits import Range
-from p2p_aios.errors import Corrupt, Invalid
+from p2p_aios.errors import Corrupt, Invalid, Trait, Unavailable
+from p2p_aios.store.overlay import ChangeRecorder
 from p2p_aios.store.transaction import Reader
 from p2p_aios.trie.nodes import ID_BYTES
 from p2p_aios.trie.roots import Roots
+from p2p_aios.types.handover import Handover
+from p2p_aios.types.receipt import Receipt
+from p2p_aios.types.transaction import RawTransaction
 from p2p_aios.units import UINT64_MAX, Hash, Height
 
 META: Final = "meta"
@@ -22,6 +27,8 @@ STATE: Final = "state"
 NODES: Final = "nodes"
 STALE: Final = "stale"
 ROOTS: Final = "roots"
+HANDOVERS: Final = "handovers"
+LASTING: Final = "lasting"
 TABLES: Final = (
     META,
     BLOCKS,
@@ -33,9 +40,19 @@ TABLES: Final = (
     NODES,
     STALE,
     ROOTS,
+    HANDOVERS,
+    LASTING,
 )
+LATER_TABLES: Final = (HANDOVERS, LASTING)
+"""A store lacks them if only earlier versions have written it."""
 CHAIN: Final = b"chain"
 TIP: Final = b"tip"
+GAP: Final = b"gap"
+FILLING: Final = b"filling"
+OUTCOME_BYTES_MAX: Final = 64 << 20
+"""Size limit for the decoder of stored outcomes."""
+
+T = TypeVar("T")
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,6 +96,8 @@ class FinalizedBatch:
     blocks: Sequence[BlockRecord]
     next_id: int
     """First append id that no node of these blocks has."""
+    handovers: Sequence[Handover] = ()
+    """Of the epochs that end with one of these blocks."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -104,6 +123,15 @@ class TransactionPosition:
     index: int
 
 
+@dataclass(frozen=True, slots=True)
+class LastingTransaction:
+    """A transaction that is kept although its block is dropped."""
+
+    height: Height
+    raw: RawTransaction
+    receipt: Receipt
+
+
 class Snapshot:
     """A consistent view of the chain. Use it as a context manager, and only for a short time."""
 
@@ -116,6 +144,42 @@ class Snapshot:
     def tip(self) -> StoredTip | None:
         """The latest block, or None if the store is empty."""
         return read_tip(self._reader)
+
+    def has_gap(self) -> bool:
+        """Whether blocks after the genesis are missing on purpose."""
+        return self._reader.get(META, GAP) is not None
+
+    def is_filling(self) -> bool:
+        """Whether the store has a part of a state, and no blocks yet (`filling`)."""
+        return self._reader.get(META, FILLING) is not None
+
+    def first_height(self) -> Height:
+        """Height of the oldest block after the genesis: 1, unless blocks are missing before it.
+
+        If the store began with the state after this block, its outcome is not known.
+        """
+        for key, _ in self._reader.items(BLOCKS, first=height_key(1)):
+            return Height(int.from_bytes(key, "big"))
+        return Height(1)
+
+    def first_outcome_height(self) -> Height:
+        """Height from which on the store has all blocks with their outcomes."""
+        for key, _ in self._reader.items(OUTCOMES, first=height_key(1)):
+            return Height(int.from_bytes(key, "big"))
+        tip = self.tip()
+        return Height(1 if tip is None else tip.height + 1)
+
+    def require_kept(self, height: int) -> None:
+        """Raises Unavailable(`history_pruned`) if a block or its outcome is too old."""
+        if self.has_gap() and 0 < height < (first := self.first_outcome_height()):
+            raise history_pruned(f"block {height}", first)
+
+    def read_handover(self, epoch: int) -> Handover | None:
+        """From the committee of a finished epoch to the next one, if it is kept."""
+        if not self._reader.has_table(HANDOVERS):
+            return None
+        value = self._reader.get(HANDOVERS, height_key(epoch))
+        return None if value is None else decode_stored(Handover, value)
 
     def read_state(self, key: bytes) -> bytes | None:
         return self._reader.get(STATE, key)
@@ -132,7 +196,7 @@ class Snapshot:
     def read_roots(self, height: int) -> Roots | None:
         """Roots after a block. None if the block is unknown or its tries were deleted."""
         value = self._reader.get(ROOTS, height_key(height))
-        return None if value is None else _decode(Roots, value)
+        return None if value is None else decode_stored(Roots, value)
 
     def read_block(self, height: int) -> bytes | None:
         return self._reader.get(BLOCKS, height_key(height))
@@ -155,8 +219,13 @@ class Snapshot:
             Height(int.from_bytes(value[:8], "big")), int.from_bytes(value[8:], "big")
         )
 
+    def read_lasting(self, transaction: bytes) -> bytes | None:
+        """An encoded `LastingTransaction`."""
+        return self._reader.get(LASTING, transaction) if self._reader.has_table(LASTING) else None
+
     def blocks(self, first: int) -> Iterator[tuple[Height, bytes, bytes | None]]:
-        """(height, block, certificate or None) from height `first` to the tip."""
+        """(height, block, certificate or None) from height `first` to the tip, without those
+        before `first_height`."""
         for key, block in self._reader.items(BLOCKS, first=height_key(first)):
             yield Height(int.from_bytes(key, "big")), block, self._reader.get(CERTIFICATES, key)
 
@@ -173,7 +242,8 @@ class Snapshot:
 
     def counts(self) -> dict[str, int]:
         """Number of entries in each table."""
-        return {table: self._reader.count(table) for table in TABLES}
+        reader = self._reader
+        return {table: reader.count(table) if reader.has_table(table) else 0 for table in TABLES}
 
     def close(self) -> None:
         self._reader.close()
@@ -185,14 +255,27 @@ class Snapshot:
         self.close()
 
 
-def read_tip(reader: Reader) -> StoredTip | None:
+def read_tip(reader: Reader | ChangeRecorder) -> StoredTip | None:
     value = reader.get(META, TIP)
-    return None if value is None else _decode(StoredTip, value)
+    return None if value is None else decode_stored(StoredTip, value)
 
 
-def _decode(kind: type, value: bytes) -> Any:
+def history_pruned(what: str, first: int) -> Unavailable:
+    """The error for something in the blocks before `first`."""
+    return Unavailable(
+        "history_pruned",
+        f"{what} is too old for this node, which has the blocks from {first} on; ask a node that "
+        "keeps all blocks",
+        Trait.ELSEWHERE,
+        Trait.GONE,
+        first_height=first,
+    )
+
+
+def decode_stored(kind: type[T], value: bytes, bytes_max: int = MESSAGE_BYTES_MAX) -> T:
+    """Raises Corrupt(`store_damaged`)."""
     try:
-        return schema.decode(kind, value)
+        return schema.decode(kind, value, bytes_max)
     except Invalid as error:
         raise Corrupt("store_damaged", f"a {kind.__name__} record is damaged: {error}") from None
 

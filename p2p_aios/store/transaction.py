@@ -35,6 +35,9 @@ class Reader:
         self._txn = txn
         self._done = done
 
+    def has_table(self, table: str) -> bool:
+        return table in self._tables
+
     def get(self, table: str, key: bytes) -> bytes | None:
         try:
             value: bytes | None = self._txn.get(key, None, self._tables[table])
@@ -115,6 +118,10 @@ class Writer(Reader):
         """Delete several keys. Returns how many of them existed."""
         handle, delete = self._tables[table], self._txn.delete
         return sum([delete(key, b"", handle) for key in keys])
+
+    def clear(self, table: str) -> None:
+        """Delete all keys of a table."""
+        self._txn.drop(self._tables[table], delete=False)
 
     def drop(self, table: str) -> None:
         """Delete a table that the next format does not have. Only for the steps of an upgrade."""

@@ -87,14 +87,19 @@ def check_transaction(raw: bytes, chain_id: Hash, vocabulary: Vocabulary) -> Che
         )
     if is_high_s(transaction.signature):
         raise Invalid("signature_high_s", "use the low s of the two equivalent signatures")
-    # `raw` is canonical, so the bytes between the array head and the signature are the encoded
-    # body.
-    digest = signing_digest("transaction", chain_id, raw[1:-_SIGNATURE_FIELD_BYTES])
+    digest = encoded_transaction_id(raw, chain_id)
     if not is_signed(body.sender, digest, transaction.signature):
         raise Invalid(
             "signature_invalid", "the signature does not match the sender and this transaction"
         )
     return CheckedTransaction(raw, digest, address_of(body.sender), body)
+
+
+def encoded_transaction_id(raw: bytes, chain_id: Hash) -> Hash:
+    """As `transaction_id`, for a transaction that was once decoded."""
+    # `raw` is canonical, so the bytes between the array head and the signature are the encoded
+    # body.
+    return signing_digest("transaction", chain_id, raw[1:-_SIGNATURE_FIELD_BYTES])
 
 
 def raw_digest(raw: bytes) -> Hash:

@@ -67,6 +67,22 @@ class WorkView:
 
 
 WORK_KINDS_MAX: Final = 64
+PROBLEMS_MAX: Final = 32
+PROBLEM_BYTES_MAX: Final = 1024
+
+
+@dataclass(frozen=True, slots=True)
+class NodeProblem:
+    """Something that is wrong with a node now."""
+
+    code: Text
+    """Such as `wrong_chain` or `stalled`. docs/how-to/peers.md lists them."""
+    message: Annotated[str, Size(0, PROBLEM_BYTES_MAX)]
+    """What is wrong."""
+    is_fatal: bool
+    """Whether the node cannot follow the chain because of it, so that its answers may be old."""
+    remedy: Annotated[str, Size(0, PROBLEM_BYTES_MAX)] = ""
+    """What its operator can do."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -100,6 +116,8 @@ class NodeStatus:
     """One entry for each kind of duty. Empty for a node that has no duties."""
     chapters: Annotated[tuple[Edition, ...], Size(0, CHAPTERS_MAX), Since(2)] = ()
     """The newest version of each chapter that the node's program contains."""
+    problems: Annotated[tuple[NodeProblem, ...], Size(0, PROBLEMS_MAX), Since(2)] = ()
+    """The fatal ones come first. Empty for a healthy node."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -63,6 +63,7 @@ def write_digits(layout: Layout, plan: Plan) -> None:
             save_local_data(folder / "data.npz", data)
     for place, name in enumerate(EXAMINERS):
         own = slice(place, None, len(EXAMINERS))
+        layout.examiner(name).mkdir(parents=True, exist_ok=True)
         save_local_data(layout.examiner(name) / "data.npz", LocalData(test.x[own], test.y[own]))
     layout.digits.mkdir(parents=True, exist_ok=True)
     layout.test_shard.write_bytes(write_shard(make_shard(test.x, test.y)))

@@ -26,7 +26,7 @@ from p2p_aios.store.lmdb import (
     check_stored_format,
     refuse_truncated,
 )
-from p2p_aios.store.snapshot import STATE, TABLES, Snapshot
+from p2p_aios.store.snapshot import LATER_TABLES, STATE, TABLES, Snapshot
 from p2p_aios.store.transaction import Reader, fault
 from p2p_aios.system.files import try_lock
 from p2p_aios.trie.codec import STATE_CODEC
@@ -180,7 +180,8 @@ def open_old_chain(folder: Path) -> Iterator[OldChain]:
             stack.callback(env.close)
             refuse_truncated(folder, env)
             check_stored_format(env, folder, *MIGRATED_FORMAT, NO_UPGRADES, may_upgrade=False)
-            tables = {table: env.open_db(table.encode(), create=False) for table in TABLES}
+            stored = [table for table in TABLES if table not in LATER_TABLES]
+            tables = {table: env.open_db(table.encode(), create=False) for table in stored}
             snapshot = stack.enter_context(Snapshot(Reader(tables, env.begin(), lambda: None)))
         except lmdb.Error as error:
             raise fault(error) from error

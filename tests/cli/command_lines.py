@@ -18,7 +18,9 @@ from p2p_aios.cli.node.folder import NodeFolder, write_node_folder
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.crypto.pkcs8 import encode_pem
+from p2p_aios.node.backup.writing import write_backup
 from p2p_aios.node.chain.local_chain import open_chain
+from p2p_aios.node.founding import encode_document
 from p2p_aios.sdk.contracts import create_contract
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.writer import SerialWriter
@@ -27,6 +29,7 @@ from testnet.folder.creation import Asked, prepare
 from testnet.folder.layout import layout_at
 from tests.compute.pretrained.tiny import write_pretrained
 from tests.live.test_gateway_ray import BASE, SHARD, rows
+from tests.node.entries import entry_of
 from tests.pump.datasets import pump
 from tests.rpc.world import BOB, GENESIS
 
@@ -110,6 +113,7 @@ SAMPLES: Final[dict[str, str]] = {
     "RECEIPT": "answer.json",
     "[MESSAGE]": "hello",
     "[AMOUNT]": "1",
+    "[SCENARIO]...": "partition",
     "ITEM...": "tea",
     "gov delegate ADDRESS|KEY": "none",  # another one would succeed only once
     "TITLE": "Title",
@@ -118,6 +122,14 @@ SAMPLES: Final[dict[str, str]] = {
     "[ARGUMENTS]": "1",
     "--owner": "bob",
     "--mnist": "mnist",
+    "network found --announce": "127.0.0.1",
+    "ENTRY...": "north.json",
+    "ADDRESS|KEY...": "bob",
+    "node certificate NAME...": "localhost",
+    "BACKUP": "backup.zip",
+    "CHECKPOINT": "checkpoint.json",
+    "node resume --height": "0",
+    "chapter upgrade --epoch": "9",
     "OLD": "node.toml",
     "NEW": "../migrated",
 }
@@ -143,6 +155,7 @@ STARTERS: Final = {
         "econ",
         "explorer",
         "testnet train",
+        "testnet qa",
     ),
 }
 """Groups and commands that run for long, or wait for events, once nothing hinders them."""
@@ -203,6 +216,7 @@ def fill(folder: Path) -> None:
     (folder / "task.toml").write_text(example_task().replace("[64, 64, 10]", "[6, 8, 3]"))
     create_contract(folder / "contract")
     write_pretrained(folder / "tiny")
+    (folder / "north.json").write_bytes(encode_document(entry_of(0)))
     (folder / "base.bin").write_bytes(BASE)
     (folder / "test.bin").write_bytes(SHARD)
     save_local_data(folder / "data.npz", rows(1))
@@ -227,4 +241,5 @@ def fill(folder: Path) -> None:
         file.rename(folder / file.name)
     with ChainStore.open(folder / "data" / "chain", chain_id(GENESIS)) as store:
         trio.run(open_chain, GENESIS, store, SerialWriter())
+    write_backup(folder / "node.toml", folder / "backup.zip", lambda _: None)
     prepare(layout_at(folder / "net"), Asked(nodes=1, workers=0, has_ray=False))

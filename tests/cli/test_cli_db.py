@@ -9,7 +9,7 @@ import pytest
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keystore import save_keystore
 from p2p_aios.errors import Invalid
-from p2p_aios.store.chain import KIND, VERSION
+from p2p_aios.store.chain import GAP_VERSION, KIND, VERSION
 from p2p_aios.store.lmdb import open_environment
 from p2p_aios.store.snapshot import BLOCKS, CERTIFICATES, OUTCOMES, STATE, TABLES, height_key
 from p2p_aios.types.activation import Edition
@@ -174,7 +174,8 @@ async def test_a_replay_takes_the_rules_of_another_program(run: Run, tmp_path: P
 
 async def test_a_chain_that_is_too_new_is_not_called_damaged(run: Run, config: str) -> None:
     folder = Path(config).parent / "data" / "chain"
-    open_environment(folder, KIND, VERSION + 1, TABLES, upgrades={VERSION: lambda _: None}).close()
+    steps = dict.fromkeys((VERSION, GAP_VERSION), lambda _: None)
+    open_environment(folder, KIND, GAP_VERSION + 1, TABLES, upgrades=steps).close()
     for command in ("check", "replay", "compact"):
         ran = run("db", command, "--config", config)
         assert (ran.code, "[store_too_new]" in ran.err, "damaged" in ran.err) == (4, True, False)

@@ -6,6 +6,7 @@ import socket
 import time
 from collections.abc import Iterable
 from dataclasses import replace
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from types import SimpleNamespace
 from typing import Any
@@ -18,8 +19,9 @@ from p2p_aios.cli.doctor.commands import judge
 from p2p_aios.cli.doctor.diagnosis import Finding
 from p2p_aios.cli.doctor.judging import judge_work
 from p2p_aios.codec.url import parse_url
+from p2p_aios.crypto.certificate import make_certificate
 from p2p_aios.system.sandbox import callfilter
-from p2p_aios.types.views import GatewayState, SeatState, WorkView
+from p2p_aios.types.views import GatewayState, NodeProblem, SeatState, WorkView
 from p2p_aios.units import Millis
 from tests.cli.conftest import Node, Run
 from tests.rpc.world import STATUS
@@ -131,17 +133,14 @@ def test_a_configured_node_that_runs_is_asked(
 
 
 def test_peers_that_nobody_reaches_are_told(run: Run, tmp_path: Path) -> None:
+    """Real peers are in tests/live/test_node_problems.py."""
     file = tmp_path / "node.toml"
-    with socket.socket() as peer:
-        peer.bind(("127.0.0.1", 0))
-        peer.listen()
-        there = f"/ip4/127.0.0.1/tcp/{peer.getsockname()[1]}/p2p/{PEER}"
-        gone = f"/ip4/127.0.0.1/tcp/9/p2p/{PEER}"
-        listed = f'/tcp/0"\npeers = ["{there}", "{gone}"]'
-        file.write_text(NODE.format(network=0, rpc=9).replace('/tcp/0"', listed))
-        found = of(run("doctor", "--config", str(file), "--json").json, "peers")
-    assert [each["state"] for each in found] == ["ok", "warning"]
-    assert "127.0.0.1:9 cannot be reached" in found[1]["detail"]
+    listed = f'/tcp/0"\npeers = ["/ip4/127.0.0.1/tcp/9/p2p/{PEER}", "nowhere"]\nannounce = "x"'
+    file.write_text(NODE.format(network=0, rpc=9).replace('/tcp/0"', listed))
+    found = of(run("doctor", "--config", str(file), "--json").json, "peers")
+    assert [each["state"] for each in found] == ["fault", "warning", "fault"]
+    assert "network.announce" in found[0]["detail"]
+    assert "nothing listens there" in found[1]["detail"]
     file.write_text(NODE.format(network=0, rpc=9))
     (alone,) = of(run("doctor", "--config", str(file), "--json").json, "peers")
     assert (alone["state"], "aios node address" in alone["remedy"]) == ("warning", True)
@@ -164,6 +163,15 @@ def test_the_ray_head_and_its_token(
     monkeypatch.setenv("AIOS_RAY_ADDRESS", address)
     found = of(run("doctor", "--rpc", "127.0.0.1:9", "--json").json, "ray head")
     assert [each["state"] for each in found] == ["warning", "fault"]
+
+
+@pytest.mark.parametrize(("days", "state"), [(90, "ok"), (3, "warning"), (-1, "fault")])
+def test_a_certificate_that_ends_is_told(tmp_path: Path, days: int, state: str) -> None:
+    now, file = datetime.now(UTC), tmp_path / "both.pem"
+    assert states([diagnosis.check_certificate(file, None)]) == ["fault"]
+    times = now - timedelta(days=9), now + timedelta(days=days)
+    file.write_bytes(b"".join(make_certificate(["localhost"], *times)))
+    assert states([diagnosis.check_certificate(file, None)]) == [state]
 
 
 def set_library(monkeypatch: pytest.MonkeyPatch, **functions: Any) -> None:
@@ -244,7 +252,7 @@ def test_a_node_at_an_ipv6_address_is_asked_there(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asked: list[str] = []
-    monkeypatch.setattr(doctor, "_check_node", lambda place: asked.append(place) or ())
+    monkeypatch.setattr(doctor, "_check_node", lambda place, _: asked.append(place) or ())
     file = tmp_path / "node.toml"
     file.write_text(NODE.format(network=0, rpc=8645).replace("127.0.0.1:8645", "[::1]:8645"))
     run("doctor", "--config", str(file))
@@ -333,7 +341,11 @@ def test_a_node_s_own_words_are_judged() -> None:
     assert states(judge(well, "x", now_s - 60)) == ["fault"]
     assert states(judge(well, "x", now_s + 60, is_growing=True)) == ["fault"]
     assert states(judge(well, "x", now_s + 2, is_growing=True)) == ["ok"]
-    assert states(judge(replace(well, peers=0), "x", now_s)) == ["ok", "warning"]
+    assert states(judge(replace(well, peers=0), "x", now_s)) == ["ok"], "a lone validator"
+    alone = replace(well, peers=0, seat=SeatState.NONE)
+    assert states(judge(alone, "x", now_s)) == ["ok", "warning"]
+    told = replace(alone, problems=(NodeProblem("no_peers", "alone", True, "connect"),))
+    assert list(judge(told, "x", now_s)) == [Finding("node", "fault", "no_peers: alone", "connect")]
     down = replace(well, gateway=GatewayState.DOWN)
     assert states(judge(down, "x", now_s)) == ["ok", "fault"]
     for seat, state in ((SeatState.LISTENING, "warning"), (SeatState.SILENCED, "fault")):

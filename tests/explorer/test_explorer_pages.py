@@ -236,3 +236,15 @@ async def test_an_account_shows_its_contributions(tmp_path: Path) -> None:
                 "document.querySelector('main').innerText.includes('Model updates')"
             )
             assert browser.complaints == []
+
+
+async def test_an_epoch_that_has_just_ended_waits_for_its_payouts(tmp_path: Path) -> None:
+    async with open_world() as solo, browsing(tmp_path) as browser:
+        await make_blocks(solo, solo.chain.params.epoch_blocks - await solo.height())
+        async with serving(backend=solo, routes=explorer_routes()) as served:
+            await browser.send("Page.navigate", url=served.url)
+            await visit(browser, "epoch/0")
+            await browser.until("document.body.innerText.includes('The next block pays them')")
+            await make_blocks(solo, 1)
+            await browser.until("document.querySelector('table[aria-label=Payouts] td')")
+            assert await browser.run("document.querySelector('[role=alert]')") is None

@@ -44,6 +44,8 @@ OWN: Final = {
     "JobAudit.findings",
     "LearningRound.members",
     "LearningRound.seats",
+    "MemberIndex.accounts",
+    "OpenVotes.votes",
     "Oracle.reporters",
     "ProposalRecord.effects",
     "ReadCheck.reports",

@@ -33,6 +33,7 @@ from tests.ledger.datasets.test_datasets import register
 from tests.ledger.fairness import test_standards
 from tests.ledger.governance import test_changes
 from tests.ledger.learning.test_examiners import offer
+from tests.ledger.membership import test_membership
 from tests.ledger.oracle.test_oracle import open_oracle
 from tests.ledger.storage.columns import PROVIDERS_HERE, Cloud
 from tests.ledger.world import (
@@ -166,7 +167,9 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     governed.enact(test_changes.promote(2))
     governed.last_id(ALICE, entry(ALICE, model=None, channel="loans"))
     governed.do((BOB, FundDeposit(1, 1)), (ALICE, disputing(governed.chain_id, ALICE, model=2)))
-    found |= check_records(governed)
+    closed = test_membership.new_world()
+    test_membership.vote(closed, [BOB], True, (0,))
+    found |= check_records(governed) | check_records(closed)
     assert found | {INFLUENCE_UNITS.prefix} == RULEBOOK.tables.keys()
 
 

@@ -27,7 +27,7 @@ UNMEASURED: Final = {
     *("AdoptChapter", "RetireValidator", "ReturnValidator", "SetBeaconAnchor"),
     *("SealDormant", "ReportDormant", "ProveStorage", "ReportReads"),
     *("OfferRows", "WithdrawRows", "ImportModel", "AcceptBases"),
-    *("CastVote", "DelegateVotes", "CancelProposal"),
+    *("CastVote", "DelegateVotes", "CancelProposal", "DecideMembership"),
 }
 """With these, a stranger reaches only small records, or the same one in the whole block."""
 METERED: Final = {"DeployContract", "CallContract", "SubmitProposal", "ExecuteProposal"}

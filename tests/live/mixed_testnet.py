@@ -15,6 +15,7 @@ from pathlib import Path
 
 import trio
 
+from p2p_aios.params import PRESETS
 from testnet.ensemble.readiness import until_ready
 from testnet.ensemble.roster import AIOS, WORKER, stages_of
 from testnet.ensemble.supervise import supervise
@@ -46,4 +47,6 @@ if __name__ == "__main__":
         logging.getLogger("httpx").setLevel(logging.WARNING)
         trio.run(partial(supervise, layout, compose, until_ready, None, sys.stdin.fileno()))
     else:
+        # New rules need two epochs of notice, and the test waits for them.
+        PRESETS["fast"] = replace(PRESETS["fast"], epoch_blocks=16, founding_epochs=200)
         create(layout, Wish(nodes=4, workers=2))

@@ -82,13 +82,13 @@ class Cluster:
     async def start_observer(self, name: str = "observer") -> Member:
         return await self.start(name, NodeKeys(key(name), None))
 
-    async def start(self, name: str, identity: NodeKeys) -> Member:
+    async def start(self, name: str, identity: NodeKeys, checkpoint: Path | None = None) -> Member:
         """A new member, or the same again after `stop`."""
         folder = self.folder / name
         member = Member(name, folder, identity)
         peers = tuple(m.parts.network.addresses[0] for m in self.members if m.serving is not None)
         config = NodeConfig(
-            NodeSection(folder, folder, folder),
+            NodeSection(folder, folder, folder, checkpoint=checkpoint),
             NetworkSection("/ip4/127.0.0.1/tcp/0", peers),
             RpcSection("127.0.0.1:0"),
             bitcoin=self.bitcoin,

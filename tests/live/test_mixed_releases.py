@@ -1,10 +1,14 @@
-"""Validators, contributors and clients of release 023ca4c work together with those of today.
+"""A network of release 023ca4c is upgraded while it runs, and both programs work together.
 
-Two validators of four run each program, so neither side can finalize a block or settle a round
-alone. Each contributor is served by a node of the other program. The release made all folders.
+The validators are replaced one by one under load. Halfway, two of four run each program, so neither
+side can finalize a block or settle a round alone, and each contributor is served by a node of the
+other program. At the end, the validators adopt the new chapters. The release made all folders.
 """
 
+import json
 import os
+import subprocess
+from contextlib import asynccontextmanager
 from dataclasses import dataclass
 from pathlib import Path
 
@@ -12,15 +16,21 @@ import pytest
 import trio
 
 from p2p_aios import __version__
-from p2p_aios.crypto.keystore import load_keystore
+from p2p_aios.crypto.keystore import generate_key, load_keystore
+from p2p_aios.ledger.chapters import FIRST_EDITIONS
 from p2p_aios.ledger.learning.records import RoundPhase
+from p2p_aios.sdk.adoption import active_versions, read_chapters
+from p2p_aios.system.children import python_command
 from p2p_aios.types.committee import is_quorum
 from p2p_aios.types.learning import Verdict
+from p2p_aios.types.money import Transfer
+from p2p_aios.units import AIOS
 from testnet import faults
 from testnet.ensemble.control import start_supervisor, take_down, wait_ready
 from testnet.ensemble.processes import command_of, find_processes
 from testnet.folder.layout import EXAMINING, layout_at, read_plan
 from testnet.health.inspection import compare_nodes, wait_height
+from testnet.rolling import check_undisturbed, wait_voting
 from tests.live.standing_testnet import Standing
 from tests.releases.old_program import TODAY, Program, find_release, refusals
 from tests.sources import PACKAGES
@@ -32,6 +42,10 @@ NEW_SERVICES = ("node-1", "node-3", "worker-0")
 """The home of worker-0 is node-0, and that of worker-1 is node-1."""
 SUPERVISOR = ("-m", "tests.live.mixed_testnet")
 CHAIN_S_MAX = 120
+WAITING_MAX = 40
+"""Transfers. A node takes only 64 of one account, however slow the machine is."""
+LOST_VIEWS_MAX = 6
+"""In a row. A stopped leader costs one, and a busy machine some more until Δ has grown."""
 
 
 @dataclass(frozen=True)
@@ -69,7 +83,7 @@ def mixed(tmp_path_factory):
     old.run(*SUPERVISOR, layout.root)
     mixed = Mixed(layout, read_plan(layout), old)
     for service in mixed.plan.service_names():
-        mixed.link(service, TODAY if service in NEW_SERVICES else old)
+        mixed.link(service, TODAY if service == "worker-0" else old)
     reader, writer = os.pipe()
     with pytest.MonkeyPatch.context() as patch:
         patch.setenv("PYTHONPATH", old.variables["PYTHONPATH"])
@@ -85,16 +99,22 @@ def mixed(tmp_path_factory):
     assert find_processes(mixed.plan.id) == ()
 
 
-def test_two_releases_run_one_chain_and_a_validator_changes_sides(mixed):
-    """The steps depend on each other, and the last one changes the network."""
+def test_a_network_is_upgraded_while_it_runs(mixed):
+    """The steps depend on each other."""
+    trio.run(replace_validators, mixed, NEW_NODES)
     trio.run(check_programs, mixed)
     paid = pay_across(mixed)
     work = mixed.ask(mixed.old, NEW_NODES[0], "order_work")
     trio.run(check_round, mixed, bytes.fromhex(work["task"]))
     height = trio.run(check_chain, mixed)
     check_clients(mixed, height=height, payment=paid["payment"], **work)
-    assert set(mixed.restarts().values()) == {0}
-    trio.run(upgrade_validator, mixed, OLD_NODES[0])
+    # Contributors of the release cannot read the records of the new rules.
+    trio.run(replace_program, mixed, "worker-1")
+    trio.run(replace_validators, mixed, OLD_NODES)
+    trio.run(adopt_new_chapters, mixed)
+    trio.run(check_end, mixed)
+    replaced = {"node-0", "node-1", "node-2", "node-3", "worker-1"}
+    assert {name: n for name, n in mixed.restarts().items() if n} == dict.fromkeys(replaced, 1)
 
 
 async def check_programs(mixed):
@@ -139,7 +159,8 @@ async def check_chain(mixed):
         epoch_blocks = (await client.params()).epoch_blocks
         height = max((await client.status()).height, epoch_blocks + 8)
         await mixed.reach(height, CHAIN_S_MAX)
-        for epoch in (0, 1):
+        now = (await client.block()).header.epoch
+        for epoch in (now, now + 1):
             weights = {
                 seat.address: seat.weight for seat in (await client.committee(epoch)).members
             }
@@ -178,24 +199,96 @@ def missing(old, new, place="", *, are_values_compared=True):
     return lacking
 
 
-async def upgrade_validator(mixed, node):
+@asynccontextmanager
+async def under_load(mixed, node):
+    """A client of this node pays all the time. Each transfer must become final exactly once."""
+    payer, payee = load_keystore(mixed.layout.wallet("treasury"), None), generate_key().address
+    sent, is_over = [], trio.Event()
+
+    async def pay(client):
+        while not is_over.is_set():
+            sent.append(await client.send(payer, Transfer(payee, AIOS)))
+            if len(sent) > WAITING_MAX:
+                await client.wait(sent[-WAITING_MAX], CHAIN_S_MAX)
+            await trio.sleep(0.05)
+
+    async with mixed.client(node) as client:
+        first = await wait_height(client, 1, CHAIN_S_MAX)
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(pay, client)
+            yield client
+            is_over.set()
+        last = await client.wait(sent[-1], CHAIN_S_MAX)
+        await wait_height(client, last.height, CHAIN_S_MAX)
+        assert await check_undisturbed(client, first, sent, LOST_VIEWS_MAX) == ()
+        assert (await client.account(payee)).balance == len(sent) * AIOS
+
+
+async def replace_program(mixed, service):
+    with faults.kept_down(mixed.layout, service) as killed:
+        mixed.link(service, TODAY)
+    await faults.wait_restarted(mixed.layout, service, killed)
+
+
+async def replace_validators(mixed, nodes):
     """Today's program goes on with the folder of an old validator, which then votes again."""
-    name, address = f"node-{node}", mixed.validator(node)
-    with faults.kept_down(mixed.layout, name) as killed:
-        mixed.link(name, TODAY)
-    await faults.wait_restarted(mixed.layout, name, killed)
-    async with mixed.client(node) as upgraded, mixed.client(OLD_NODES[1]) as witness:
-        await wait_height(upgraded, (await witness.status()).height + 2, CHAIN_S_MAX)
-        assert (await upgraded.status()).version == __version__
-        has_proposed = has_voted = False
-        with trio.fail_after(CHAIN_S_MAX):
-            async with witness.subscribe_blocks() as blocks:
-                async for summary in blocks:
-                    members = (await witness.committee(summary.header.epoch)).members
-                    certificate = (await witness.block(summary.header.height)).certificate
-                    seats = certificate.seats if certificate else ()
-                    has_voted |= address in [members[seat].address for seat in seats]
-                    has_proposed |= summary.header.proposer == address
-                    if has_voted and has_proposed:
-                        break
+    async with under_load(mixed, min(set(range(4)) - set(nodes))) as witness:
+        await mixed.reach(8, CHAIN_S_MAX)  # a founder that came late listens for some blocks
+        for node in nodes:
+            await replace_program(mixed, f"node-{node}")
+            async with mixed.client(node) as upgraded:
+                await wait_height(upgraded, (await witness.status()).height, CHAIN_S_MAX)
+                assert (await upgraded.status()).version == __version__
+            await wait_voting(witness, mixed.validator(node))
+
+
+async def aios(mixed, node, *words):
+    """A command of the operator of a node, who has a home of its own."""
+    home = {"AIOS_HOME": str(mixed.layout.node(f"node-{node}") / "home")}
+    command = python_command("p2p_aios.cli.main", "--json", "--rpc", mixed.plan.nodes[node].url)
+    done = await trio.run_process(
+        [*command, *map(str, words)],
+        env=os.environ | home,
+        stdin=subprocess.DEVNULL,
+        capture_stdout=True,
+        check=False,
+    )
+    return json.loads(done.stdout)
+
+
+async def adopt_new_chapters(mixed):
+    """Each operator runs one command. If the agreed epoch was too early, they do so again."""
+
+    async def vote(node, epoch):
+        key = mixed.layout.node(f"node-{node}") / "validator.pem"
+        told = await aios(mixed, node, "chapter", "upgrade", "--epoch", epoch, "--key", key)
+        if "error" in told:
+            assert told["error"]["code"] == "activation_too_soon", told
+            late.append(node)
+
+    async with under_load(mixed, 0) as client:
+        assert active_versions(await read_chapters(client))["learning"] == 1
+        late = [0]
+        while late:
+            late.clear()
+            epoch = (await read_chapters(client)).epoch_min + 2
+            async with trio.open_nursery() as nursery:
+                for node in range(4):
+                    nursery.start_soon(vote, node, epoch)
+        await mixed.reach(epoch * (await client.params()).epoch_blocks + 3, CHAIN_S_MAX)
+        active = active_versions(await read_chapters(client))
+    active.pop("activation", None)
+    assert active == {edition.chapter: edition.version for edition in FIRST_EDITIONS}
+    assert "membership" not in active
+
+
+async def check_end(mixed):
     assert await compare_nodes(mixed.plan.nodes) == ()
+    for node in mixed.plan.nodes:
+        assert "voted twice" not in mixed.layout.log(node.name).read_text()
+    config = mixed.layout.node("node-0") / "config.toml"
+    replayed = await aios(mixed, 0, "db", "replay", "--config", config)
+    async with mixed.client(1) as client:
+        await wait_height(client, replayed["height"], CHAIN_S_MAX)
+        assert (await client.block(replayed["height"])).hash.hex() == replayed["block"]
+        assert sum(validator.seat is not None for validator in await client.validators()) == 4

@@ -135,7 +135,7 @@ async def test_hosts_of_different_chains_share_no_topic(loopback, accept_all):
         other.peers.add(one.addresses[0])
         for node in (one, other):
             await node.gossip.join(Topic.BLOCKS, accept_all)
-        await loopback.until(lambda: bool(one.peers.connected()))
+        await loopback.until(lambda: one.host.is_foreign(other.peer))
         await trio.sleep(0.3)
         assert not one.gossip.neighbours(Topic.BLOCKS)
         assert not other.gossip.neighbours(Topic.BLOCKS)

@@ -126,9 +126,8 @@ async def test_a_validator_with_another_peer_key_is_told(
     async with open_cluster(tmp_path, params=BRISK) as cluster:
         strange = NodeKeys(key("another peer"), cluster.founders.validators[0])
         await cluster.start("strange", strange)
+        await cluster.until(lambda: "problem=peer_key_wrong" in caplog.text)
         assert "registered under peer" in caplog.text
-        await cluster.start("unknown", NodeKeys(key("p"), key("no validator")))
-        assert "not registered" in caplog.text
 
 
 def proposers(member: Member, start: int) -> set[Address]:

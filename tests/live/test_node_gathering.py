@@ -1,8 +1,10 @@
 """The updates of a round come with one request from each home, and no home can stop the others."""
 
+import math
 from pathlib import Path
 
 import pytest
+import trio
 
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Trait, Unavailable
@@ -80,3 +82,26 @@ async def test_a_silent_home_is_waited_for_once(
         for _ in range(3):
             await scene.blobs.expect({cid_of(b"update"): HOME})
         assert asked == [scene.peer.peer]
+
+
+@pytest.mark.parametrize("is_frozen", [False, True])
+async def test_known_peers_are_asked_for_what_the_home_does_not_send(
+    tmp_path, monkeypatch, is_frozen
+):
+    """The contributor has changed to another node."""
+    async with open_scene(tmp_path) as scene:
+        request = scene.own.requests.request
+
+        async def ask(peer, payload, **limits):
+            if peer != b"home":
+                return await request(peer, payload, **limits)
+            await trio.sleep(math.inf if is_frozen else 0)
+            return encode_response(SmallBlobs((None,)))
+
+        monkeypatch.setattr(scene.blobs._holders, "node_of", lambda _: b"home")
+        monkeypatch.setattr(scene.own.requests, "request", ask)
+        scene.own.host.set_known("test", frozenset({scene.peer.peer}))
+        cid = scene.theirs.put(b"update")
+        with trio.fail_after(30):
+            await scene.blobs.expect({cid: HOME})
+        assert scene.store.has(cid)

@@ -118,7 +118,7 @@ def test_a_damaged_disk_stops_it(node: NodeProcess) -> None:
     process.communicate()
     (journal,) = sorted((node.folder / "data" / "journal").glob("*.journal"))
     damaged = bytearray(journal.read_bytes())
-    damaged[len(damaged) // 2] ^= 1
+    damaged[len(damaged.rstrip(b"\0")) // 2] ^= 1
     journal.write_bytes(damaged)
     code, line = node.run()
     assert (code, "[journal_damaged]" in line) == (CORRUPT, True)

@@ -17,9 +17,9 @@ Bench = Callable[[str], dict[str, Any]]
 def bench(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> Bench:
     """Runs one for five seconds. A long warm-up would only improve the figures."""
 
-    def run(name: str) -> dict[str, Any]:
+    def run(name: str, seconds: int = 5) -> dict[str, Any]:
         monkeypatch.setattr(f"testnet.lab.bench.network.{name}.WARM_UP_S", 1.0)
-        return AiosHere({"AIOS_HOME": str(tmp_path)})("bench", name, "--seconds", 5)
+        return AiosHere({"AIOS_HOME": str(tmp_path)})("bench", name, "--seconds", seconds)
 
     return run
 
@@ -32,8 +32,13 @@ def test_the_finality_bench_prints_one_object_last(bench: Bench) -> None:
     assert result["machine"]["cores"] > 0
 
 
-def test_transfers_are_taken_and_every_one_succeeds(bench: Bench) -> None:
-    figures = bench("tx")["figures"]
+def test_transfers_are_taken_and_every_one_succeeds(bench: Bench, monkeypatch) -> None:
+    monkeypatch.setattr("testnet.lab.bench.network.tx.RATES_PER_S", (200, 400))
+    monkeypatch.setattr("testnet.lab.bench.network.tx.SUSTAINED_SHARE", 0)
+    figures = bench("tx", seconds=1)["figures"]
+    assert figures["saturation_per_s"] == 400
+    assert figures["at_400_latency_p50_ms"] > 0
+    assert figures["signature_ratio"] > 1
     assert figures["finalized_per_s"] > 0
     assert figures["block_interval_p50_ms"] >= 500
     assert (figures["refused"], figures["failed"], figures["forks"]) == (0, 0, 0)

@@ -36,7 +36,8 @@ class Outside:
 
     async def dial(self, address: PeerAddress) -> None:
         self.dialled.append(address.peer)
-        if address == CLOSED:
+        self.scope = address.scope
+        if address.peer == CLOSED.peer:
             raise Unavailable("dial_failed", "no")
         self.connected.add(address.peer)
 
@@ -71,7 +72,7 @@ async def test_connections_end_when_nobody_uses_them(
         ("/ip4/0.0.0.0/tcp/1", "/ip4/10.0.0.1/tcp/22", False),
         ("/ip4/1.1.1.1/tcp/1", "/ip4/127.0.0.1/tcp/22", False),
         ("/ip4/127.0.0.1/tcp/1", "/ip4/127.0.0.1/tcp/2", True),
-        ("/ip4/0.0.0.0/tcp/1", "/dns4/localhost/tcp/22", False),
+        ("/ip4/0.0.0.0/tcp/1", "/dnsaddr/localhost/tcp/22", False),
         ("/ip4/0.0.0.0/tcp/1", "/ip4/1.1.1.1/tcp/22/ip4/127.0.0.1/p2p/peer", False),
         ("/ip4/0.0.0.0/tcp/1", "/ip6/2600::1/ip4/127.0.0.1/tcp/22", False),
     ],
@@ -79,6 +80,14 @@ async def test_connections_end_when_nobody_uses_them(
 def test_strangers_cannot_send_a_node_everywhere(own: str, address: str, is_allowed: bool) -> None:
     host: Any = Outside(own)
     assert Visits(host).allows(PeerAddress(b"x", address)) is is_allowed
+
+
+async def test_a_name_on_the_chain_must_lead_as_far_as_the_network_reaches() -> None:
+    host: Any = Outside()
+    named = PeerAddress(b"x", "/dns4/localhost/tcp/22")
+    assert Visits(host).allows(named)
+    await Visits(host).connect([named])
+    assert host.scope is Scope.WORLD
 
 
 @pytest.mark.parametrize(

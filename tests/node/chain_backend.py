@@ -22,6 +22,7 @@ class ChainBackend(StoredBackend):
             work=None,
             voting=None,
             gateway=None,
+            problems=SimpleNamespace(current=tuple),
             catchup=SimpleNamespace(is_behind=False),
             network=SimpleNamespace(peers=SimpleNamespace(connected=tuple)),
         )

@@ -7,6 +7,7 @@ import shutil
 import subprocess
 import sys
 from collections.abc import Callable
+from functools import partial
 from pathlib import Path
 
 import pytest
@@ -23,7 +24,8 @@ from p2p_aios.rpc.accounts.index import ATTEMPTS_MAX, NO_BLOCKS, Coverage, open_
 from p2p_aios.rpc.chain.projection import decode_transaction
 from p2p_aios.sdk.client import Client
 from p2p_aios.solo.chain import Solo
-from p2p_aios.store.snapshot import BLOCKS, height_key
+from p2p_aios.store.snapshot import BLOCKS, OUTCOMES, height_key
+from p2p_aios.store.transaction import Writer
 from p2p_aios.types.action import Action
 from p2p_aios.types.block import block_hash
 from p2p_aios.types.compute import JobKind, RetireWorker, SubmitJob
@@ -224,7 +226,8 @@ async def test_it_works_without_its_folder_until_the_next_start(tmp_path: Path) 
 def forget_blocks(solo: Solo, last: int) -> None:
     """As a node would that keeps only the newest blocks."""
     keys = [height_key(height) for height in range(1, last + 1)]
-    solo.chain.store._environment.write(lambda writer: writer.delete_each(BLOCKS, keys))
+    for table in (BLOCKS, OUTCOMES):
+        solo.chain.store._write(partial(Writer.delete_each, table=table, keys=keys))
 
 
 async def test_it_tells_from_which_block_on_it_is_complete(tmp_path: Path) -> None:

@@ -69,6 +69,7 @@ WITHOUT_PARAMETERS = (
     "chapter.list",
     "learn.list",
     "model.bases",
+    "network.members",
     "node.peers",
     "node.status",
     "rpc.discover",

@@ -2,7 +2,7 @@
 
 from collections import Counter
 from collections.abc import AsyncIterator
-from contextlib import asynccontextmanager
+from contextlib import ExitStack, asynccontextmanager
 
 import pytest
 import trio
@@ -82,3 +82,15 @@ async def test_programs_of_this_machine_always_get_in_and_are_never_cut() -> Non
         assert full.held == {"192.0.2.1": 0, "": 4}
         await full.come("192.0.2.2", 1)
         assert full.held["192.0.2.2"] == 0
+
+
+async def test_a_worker_waits_for_other_workers_but_not_for_a_greedy_stranger(autojump_clock):
+    for greedy, is_worker in (("192.0.2.1", False), ("worker 1", True)):
+        slots, begun_s = ConnectionLimits(3, 3), autojump_clock.current_time()
+        with ExitStack() as stack:
+            for _ in range(3):
+                if is_worker:
+                    await slots.wait(greedy)
+                stack.enter_context(slots.hold(greedy, False))
+            await slots.wait("worker 2")
+        assert (trio.current_time() > begun_s) == is_worker

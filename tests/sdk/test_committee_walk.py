@@ -16,6 +16,7 @@ from p2p_aios.ledger.registry.queries import GetCommittee, get_committee
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.sdk import Client, Trusted, light, trust_genesis
 from p2p_aios.sdk.proofs import TRUSTING_MS
+from p2p_aios.store import writing
 from p2p_aios.types.block import FinalizedBlock
 from p2p_aios.types.committee import Committee
 from p2p_aios.types.money import Transfer
@@ -41,8 +42,11 @@ async def archive(tmp_path: Path) -> AsyncIterator[Chain]:
 
 
 @pytest.fixture
-async def pruned(archive: Chain, tmp_path: Path) -> AsyncIterator[Chain]:
-    """The same chain, of whose states the last six are kept."""
+async def pruned(
+    archive: Chain, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> AsyncIterator[Chain]:
+    """The same chain, of whose states the last six are kept, and of its handovers two."""
+    monkeypatch.setattr(writing, "HANDOVERS_KEPT", 2)
     async with FOUNDERS.open_chain(tmp_path / "pruned", keep_blocks=6) as opened:
         await replay(opened, [await block_of(archive, height) for height in range(1, TIP + 1)])
         yield opened

@@ -137,7 +137,7 @@ def make_chain(folder: Path, version: int) -> bytes:
 
 
 def test_nothing_uses_a_chain_that_is_too_new(tmp_path: Path) -> None:
-    before = make_chain(tmp_path, chain.VERSION + 1)
+    before = make_chain(tmp_path, chain.GAP_VERSION + 1)
     for use in (lambda folder: ChainStore.open(folder, ZERO_HASH), open_reading, compact_chain):
         with pytest.raises(Outdated, match=r"store_too_new.*install a newer version of AIOS"):
             use(tmp_path)

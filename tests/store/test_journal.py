@@ -1,11 +1,13 @@
 """The journal keeps every record that `append` returned for, whatever a crash does to its tail."""
 
 import os
+import shutil
+import time
 from pathlib import Path
 
 import pytest
 
-from p2p_aios.consensus.records import Forgotten, JournalRecord, Silenced
+from p2p_aios.consensus.records import Forgotten, JournalRecord, Restored, Silenced
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Corrupt, Unavailable
 from p2p_aios.store.journal import Journal, open_journal
@@ -90,22 +92,21 @@ def test_what_was_appended_comes_back_in_order(tmp_path: Path) -> None:
 
 
 def test_a_torn_last_append_is_cut_off_whole_at_every_length(tmp_path: Path) -> None:
-    journal = written(tmp_path, [vote(1)])
+    written(tmp_path, [vote(1)]).close()
     whole = the_segment(tmp_path).stat().st_size
-    journal.append([proposal(2), vote(2)])
-    journal.close()
+    written(tmp_path, [proposal(2), vote(2)]).close()
     data = the_segment(tmp_path).read_bytes()
     for length in [*range(whole, whole + 12), *range(whole + 12, len(data), 37), len(data) - 1]:
-        the_segment(tmp_path).write_bytes(data[:length])
-        assert reopened(tmp_path) == [vote(1)]
-        assert the_segment(tmp_path).stat().st_size == whole
+        for zeros in (0, 65_536):
+            the_segment(tmp_path).write_bytes(data[:length] + bytes(zeros))
+            assert reopened(tmp_path) == [vote(1)]
+            assert the_segment(tmp_path).stat().st_size == whole
 
 
 def test_a_torn_append_whose_pages_never_came_is_cut_off(tmp_path: Path) -> None:
-    journal = written(tmp_path, [vote(1)])
+    written(tmp_path, [vote(1)]).close()
     whole = the_segment(tmp_path).stat().st_size
-    journal.append([proposal(2), vote(2)])
-    journal.close()
+    written(tmp_path, [proposal(2), vote(2)]).close()
     data = bytearray(the_segment(tmp_path).read_bytes())
     data[whole : whole + 40] = bytes(40)
     the_segment(tmp_path).write_bytes(data)
@@ -123,10 +124,9 @@ def test_appending_goes_on_after_a_torn_tail(tmp_path: Path) -> None:
 
 
 def test_damage_before_the_tail_is_corrupt_wherever_it_is(tmp_path: Path) -> None:
-    journal = written(tmp_path, [vote(1)], [vote(2)])
+    written(tmp_path, [vote(1)], [vote(2)]).close()
     before_last = the_segment(tmp_path).stat().st_size
-    journal.append([vote(3)])
-    journal.close()
+    written(tmp_path, [vote(3)]).close()
     data = the_segment(tmp_path).read_bytes()
     for position in range(0, before_last, 7):
         damaged = bytearray(data)
@@ -165,12 +165,11 @@ def test_a_crash_while_a_segment_is_begun_loses_nothing(tmp_path: Path) -> None:
 
 def test_bytes_that_strangers_choose_never_pass_for_a_frame(tmp_path: Path) -> None:
     """A transaction that holds a copy of a real frame, inside a torn append, stays torn."""
-    journal = written(tmp_path, [vote(1)])
+    written(tmp_path, [vote(1)]).close()
     start = the_segment(tmp_path).stat().st_size
-    journal.append([vote(2)])
+    written(tmp_path, [vote(2)]).close()
     frame = the_segment(tmp_path).read_bytes()[start:]
-    journal.append([proposal(3, (frame * 3,)), vote(3)])
-    journal.close()
+    written(tmp_path, [proposal(3, (frame * 3,)), vote(3)]).close()
     path = the_segment(tmp_path)
     path.write_bytes(path.read_bytes()[:-1])
     assert reopened(tmp_path) == [vote(1), vote(2)]
@@ -231,11 +230,9 @@ def test_a_disk_that_fills_up_at_a_new_segment_closes_the_journal(
     """The record itself is durable; the segment after it cannot be begun."""
     journal = written(tmp_path, segment_bytes_max=1)
     real = getattr(os, call)
-    calls: list[int] = []
 
     def fill_up(*arguments: object) -> object:
-        calls.append(1)
-        if call == "fsync" or len(calls) > 1:
+        if call == "fsync" or len(list(tmp_path.glob("*.journal"))) > 1:
             raise OSError(28, "No space left on device")
         return real(*arguments)
 
@@ -316,3 +313,45 @@ def test_append_is_durable_before_it_returns(
     journal = written(tmp_path, [vote(1), vote(2)])
     assert len(synced) == 1
     journal.close()
+
+
+def test_small_appends_seldom_change_the_size_of_the_file(tmp_path: Path) -> None:
+    journal, sizes = written(tmp_path), set()
+    records = [vote(view) for view in range(1, 800)]
+    for record in records:
+        journal.append([record])
+        sizes.add(the_segment(tmp_path).stat().st_size)
+    assert len(sizes) == 2
+    assert list(journal.replay()) == records
+    journal.close()
+
+
+def is_copy(folder: Path) -> bool:
+    journal = open_journal(folder)
+    journal.close()
+    return journal.is_copy
+
+
+@pytest.mark.parametrize("copy", [shutil.copy, shutil.copy2, os.link])
+def test_a_copy_is_known_until_it_is_adopted(tmp_path: Path, copy) -> None:
+    original, moved, saved = tmp_path / "original", tmp_path / "moved", tmp_path / "saved"
+    written(original, [vote(1)]).close()
+    original.rename(moved)
+    assert not is_copy(moved)
+    time.sleep(0.02)  # the times of files may be coarse
+    shutil.copytree(moved, saved, copy_function=copy)
+    assert [is_copy(saved), is_copy(saved)] == [True, True]
+    journal = open_journal(saved)
+    journal.adopt([Restored()])
+    journal.close()
+    assert not is_copy(saved)
+    assert reopened(saved) == [vote(1), Restored()]
+
+
+def test_a_copy_that_is_put_back_over_the_original_is_known(tmp_path: Path) -> None:
+    original, saved = tmp_path / "original", tmp_path / "saved"
+    written(original, [vote(1)]).close()
+    shutil.copytree(original, saved)
+    written(original, [vote(2)]).close()
+    shutil.copytree(saved, original, dirs_exist_ok=True)
+    assert is_copy(original)

@@ -53,7 +53,10 @@ def test_the_load_is_valid_and_each_account_keeps_to_one_node_in_order(tmp_path:
     genesis = load_genesis(layout.genesis_file)
     funded = {account.address: account.balance for account in genesis.accounts}
     assert all(funded[key.address] == 7 for key in KEYS)
-    by_node = tx.sign_all(layout, KEYS, 4)
+    by_node = [
+        tx.sign_batches(genesis, keys, range(3), 0) + tx.sign_batches(genesis, keys, range(3, 4), 9)
+        for keys in (KEYS[node :: tx.NODES] for node in range(tx.NODES))
+    ]
     seen: set[bytes] = set()
     for batches in by_node:
         nonces: Counter[bytes] = Counter()
@@ -68,6 +71,29 @@ def test_the_load_is_valid_and_each_account_keeps_to_one_node_in_order(tmp_path:
         assert set(nonces.values()) == {4}
         assert not seen & nonces.keys()
         seen |= nonces.keys()
+
+
+def step_with(offered_per_s, per_block):
+    """Blocks at two a second, of which those from 2 s to 6 s are measured."""
+    step = tx.RateStep(offered_per_s, from_s=2, until_s=6)
+    for n in range(20):
+        count = per_block if 4 < n <= 12 else 7
+        step.blocks.append(tx.Sighting(n, 500 * n, count, n / 2, 0.4 * n, 100, 0.05))
+    return step
+
+
+def test_the_saturation_is_the_last_offer_that_became_final():
+    steps = [step_with(600, 300), step_with(1200, 590), step_with(2000, 500)]
+    chain, raw = bytes(32), bytes(100)
+    steps[1].sent = [(1.0, [raw]), (3.0, [raw, b"never final"])]
+    figures, peers = tx.summarize(steps, chain, {tx.encoded_transaction_id(raw, chain): 3.75})
+    assert figures["saturation_per_s"] == figures["offered_per_s"] == 1200
+    assert (figures["finalized_per_s"], figures["at_2000_finalized_per_s"]) == (1180, 1000)
+    assert figures["at_1200_latency_p50_ms"] == figures["at_1200_latency_p95_ms"] == 750
+    assert figures["node_cpu_ms_per_transfer"] == round(400 / (4 * 590), 3)
+    assert figures["signature_ratio"] == round(400 / (4 * 590) / 0.05, 3)
+    assert peers == {"signature_check_node_cpu_ms_per_transfer": 0.05}
+    assert tx.summarize(steps[2:], chain, {})[0]["saturation_per_s"] == 0
 
 
 def test_executing_counts_every_phase(monkeypatch: pytest.MonkeyPatch) -> None:

@@ -212,7 +212,7 @@ def test_a_new_testnet_begins_with_the_newest_rules(made: Layout) -> None:
     newest = {}
     for chapter in CHAPTERS:
         newest[chapter.name] = max(chapter.version, newest.get(chapter.name, 0))
-    del newest["oracle"]
+    del newest["oracle"], newest["membership"]
     assert {edition["chapter"]: edition["version"] for edition in named} == newest
 
 

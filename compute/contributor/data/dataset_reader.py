@@ -55,7 +55,7 @@ async def read_dataset(order: ReadingOrder, file: int) -> RowsForm:
             return await trio.Path(chunk_store.fetch(chunk)).read_bytes()
 
         return await _parse(order, read_manifest(folder), read, file)
-    async with Client(order.node, order.token) as client:
+    async with Client(order.node, order.token, ca_file=order.ca_file) as client:
         store = NodeStore(client)
         if order.stored is not None:
             dataset, fetch = await open_packed(await _open(store, order.stored))

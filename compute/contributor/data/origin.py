@@ -3,6 +3,7 @@
 import logging
 import zipfile
 from collections.abc import Sequence
+from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from textwrap import shorten
@@ -22,7 +23,9 @@ from p2p_aios.documents import FileMalformed
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.pump.network_store import OBJECTS, read_objects
 from p2p_aios.sdk.client import Client
+from p2p_aios.sdk.credentials import ClientAccess
 from p2p_aios.sdk.storage.node_store import NodeStore, find_key
+from p2p_aios.sdk.transport import Transport
 from p2p_aios.storage.objects.decoding import read_label, read_map
 from p2p_aios.storage.objects.keys import OwnerKeys
 from p2p_aios.storage.objects.transfer import fetch_map
@@ -60,6 +63,8 @@ class DataOrigin:
     """Memory that the rows of a dataset may need."""
     reading: TableOptions = DEFAULT_OPTIONS
     """For a table in a file."""
+    ca_file: Path | None = None
+    """As for `Client`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,6 +99,7 @@ class ReadingOrder:
     """None: the numbers are taken as they are."""
     is_parsed: bool = True
     """False: only the manifest is read."""
+    ca_file: WordText | None = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,8 +117,13 @@ class RowsForm:
 async def order_reading(origin: DataOrigin, reader: KeyPair) -> ReadingOrder:
     """For a dataset, with the keys that open it. Raises as `find_key` and `open_chunks`."""
     place = origin.place
+    ca_file = None if origin.ca_file is None else str(origin.ca_file.absolute())
     order = ReadingOrder(
-        origin.use, node=origin.node, token=origin.token, bytes_max=origin.bytes_max
+        origin.use,
+        node=origin.node,
+        token=origin.token,
+        bytes_max=origin.bytes_max,
+        ca_file=ca_file,
     )
     if not isinstance(place, Path):
         return replace(order, stored=await _open_stored(place, origin, reader))
@@ -120,16 +131,16 @@ async def order_reading(origin: DataOrigin, reader: KeyPair) -> ReadingOrder:
     return replace(order, folder=str(place.absolute()), chunks=chunks)
 
 
-async def describe_dataset(order: ReadingOrder) -> RowsForm:
+async def describe_dataset(order: ReadingOrder, reader: KeyPair) -> RowsForm:
     """Raises as `dataset_reader.read_dataset`."""
     with open_memory_file() as file:
-        return await _read(replace(order, is_parsed=False), file)
+        return await _read(replace(order, is_parsed=False), reader, file)
 
 
-async def read_plain(order: ReadingOrder) -> LocalData:
+async def read_plain(order: ReadingOrder, reader: KeyPair) -> LocalData:
     """Raises as `dataset_reader.read_dataset`."""
     with open_memory_file() as file:
-        form = await _read(order, file)
+        form = await _read(order, reader, file)
         written = map_rows(file, form.rows, len(form.features))
     data = await trio.to_thread.run_sync(_checked, written)
     tell_features(data, form.features)
@@ -137,7 +148,11 @@ async def read_plain(order: ReadingOrder) -> LocalData:
 
 
 async def read_with_features(
-    order: ReadingOrder, document: "FeaturesDocument", columns: Sequence[str], is_protected: bool
+    order: ReadingOrder,
+    reader: KeyPair,
+    document: "FeaturesDocument",
+    columns: Sequence[str],
+    is_protected: bool,
 ) -> tuple[LocalData, AppliedCounts]:
     """Raises as `dataset_reader.read_dataset`."""
     from compute.features.document import NumberLabel, encode_features, tokens_of
@@ -149,7 +164,7 @@ async def read_with_features(
 
         use = replace(use, base=str(find_base(tokens.base).folder))
     with open_memory_file() as file:
-        form = await _read(replace(order, features=use), file)
+        form = await _read(replace(order, features=use), reader, file)
         written = map_rows(file, form.rows, use.width)
     assert form.counts is not None
     x, y = written.x[: form.counts.kept], written.y[: form.counts.kept]
@@ -197,7 +212,7 @@ def shorten_names(names: Sequence[str]) -> str:
 
 
 async def _open_stored(cid: Cid, origin: DataOrigin, reader: KeyPair) -> OpenedObject:
-    async with Client(origin.node, origin.token) as client:
+    async with Client(origin.node, origin.token, signer=reader, ca_file=origin.ca_file) as client:
         map_ = await fetch_map(NodeStore(client), cid)
         return OpenedObject(cid, Hash(await find_key(client, cid, map_, reader)))
 
@@ -208,7 +223,7 @@ async def open_chunks(folder: Path, origin: DataOrigin, owner: KeyPair) -> tuple
     Raises Invalid(`object_locked`), Unavailable(`object_unavailable`).
     """
     keys, found = OwnerKeys(owner), []
-    async with Client(origin.node, origin.token) as client:
+    async with Client(origin.node, origin.token, signer=owner, ca_file=origin.ca_file) as client:
         for chunk, cid in read_objects(folder / OBJECTS).items():
             data = await NodeStore(client).get(cid)
             if data is None:
@@ -218,8 +233,15 @@ async def open_chunks(folder: Path, origin: DataOrigin, owner: KeyPair) -> tuple
     return tuple(found)
 
 
-async def _read(order: ReadingOrder, file: int) -> RowsForm:
-    """Run the reader, which writes the rows to this file."""
+async def _read(order: ReadingOrder, reader: KeyPair, file: int) -> RowsForm:
+    """Run the child that writes the rows to this file.
+
+    It must not have the account's key. So this process signs in, and passes on a fresh token.
+    """
+    if order.token is None and (order.stored is not None or order.chunks):
+        access = ClientAccess(reader, ca_file=order.ca_file)
+        async with aclosing(Transport(order.node, access=access)) as node:
+            order = replace(order, token=await node.socket_token())
     answer = await ask_child(python_command(READER, file), schema.to_json(order), files=(file,))
     if answer is None:
         raise Unavailable("data_unreadable", "the process that reads the dataset was ended")

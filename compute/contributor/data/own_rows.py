@@ -151,14 +151,14 @@ async def open_rows(origin: DataOrigin, reader: KeyPair) -> OwnRows:
         opener = _open_arrays if is_arrays(place) else _open_table
         return await trio.to_thread.run_sync(opener, place, origin)
     order = await order_reading(origin, reader)
-    form = await describe_dataset(order)
+    form = await describe_dataset(order, reader)
     plain: LocalData | Invalid = _unlabelled()
     if origin.use.label:
         try:
-            plain = await read_plain(order)
+            plain = await read_plain(order, reader)
         except Invalid as fault:
             plain = _unless_fatal(fault)
-    holding = _HeldDataset(order, form.features, form.label)
+    holding = _HeldDataset(order, reader, form.features, form.label)
     return OwnRows(holding, form.rows, plain, origin.bytes_max)
 
 
@@ -166,7 +166,7 @@ async def load_data(origin: DataOrigin, reader: KeyPair) -> LocalData:
     """The rows as they are, without features. Raises Invalid(`data_malformed`); as `open_rows`."""
     place = origin.place
     if not isinstance(place, Path) or place.is_dir():
-        return await read_plain(await order_reading(origin, reader))
+        return await read_plain(await order_reading(origin, reader), reader)
     plain = (await open_rows(origin, reader)).without_features
     if isinstance(plain, Invalid):
         raise plain
@@ -262,6 +262,7 @@ class _HeldDataset:
     """It may come from a stranger. So a sandbox parses it again for each document."""
 
     order: ReadingOrder
+    reader: KeyPair = field(repr=False)
     features: tuple[str, ...]
     label: str
 
@@ -271,7 +272,9 @@ class _HeldDataset:
         usable = [*self.features, self.label] if self.label else self.features
         columns = choose_columns(usable, self.label, document)
         try:
-            data, counts = trio.run(read_with_features, self.order, document, columns, is_protected)
+            data, counts = trio.run(
+                read_with_features, self.order, self.reader, document, columns, is_protected
+            )
         except Invalid:
             raise
         except AiosError as fault:

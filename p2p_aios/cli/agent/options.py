@@ -36,11 +36,9 @@ def probe_chain() -> Hash | None:
     """The id of the chain of the session's node. None if no node answers."""
     import trio
 
-    from p2p_aios.sdk import Client
-
     async def probe() -> Hash | None:
         with trio.move_on_after(PROBE_S_MAX), suppress(Invalid, Unavailable):
-            async with Client(current().rpc, current().token, tries=1) as client:
+            async with current().client(tries=1) as client:
                 return (await client.chain())[0]
         return None
 

@@ -232,12 +232,11 @@ async def _run(agents: list["HubAgent"], settings: "HubSettings") -> None:
     import trio
 
     from compute.hub.server import serve_hub
-    from p2p_aios.sdk import Client
 
     session = current()
     checked = session.read_trusted()
     async with (
-        Client(session.rpc, session.token, checked=checked, outboxes=session.outboxes) as client,
+        session.client(checked) as client,
         trio.open_nursery() as nursery,
     ):
         home = session.home if any(agent.entry for agent in agents) else None

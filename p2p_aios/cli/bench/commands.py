@@ -27,9 +27,9 @@ class Bench:
     """Its name in `testnet.lab.bench`."""
     measures: str
     takes: str | None = None
-    """Option of its function `measure`: `seconds`, `largest`, `environments`, `megabytes`, `rows`
-    and `environments`, `attack` and `seconds`, `data` and `work`, `protection` and `data`, or
-    `encoder`, `decoder` and `data`."""
+    """Option of its function `measure`: `seconds`, `largest`, `environments`, `megabytes`,
+    `rows` and `environments`, `attack` and `seconds`, `data` and `work`, `protection`
+    and `data`, or `encoder`, `decoder` and `data`."""
     has_page: bool = False
     """Whether its function `write_page` makes a page in Markdown from the figures."""
 
@@ -40,7 +40,9 @@ BENCHES: Final = {
         "time between blocks, and until a transfer is final (four validators)",
         "seconds",
     ),
-    "tx": Bench("network.tx", "transfers per second (four validators, batches of 100)", "seconds"),
+    "tx": Bench(
+        "network.tx", "transfers per second, in steps up to saturation (four validators)", "seconds"
+    ),
     "execute": Bench(
         "ledger.execute", "time for the parts of a block: signatures, execution, trie and disk"
     ),
@@ -50,6 +52,7 @@ BENCHES: Final = {
     "node": Bench(
         "network.node", "memory and processor time of idle nodes (four validators)", "seconds"
     ),
+    "join": Bench("network.join", "time for a new node to join an old chain with a snapshot"),
     "unpaid": Bench(
         "network.unpaid",
         "effect of 12,000 transactions that cannot be included (four validators)",
@@ -73,6 +76,10 @@ BENCHES: Final = {
         "rounds of federated learning, beside Flower and pfl",
         "environments",
         has_page=True,
+    ),
+    "contributors": Bench(
+        "learning.contributors",
+        "rounds with 50 contributors without Ray, and their bytes and seconds (four validators)",
     ),
     "train": Bench(
         "learning.train", "models from published tables, beside a training in one place", "data"
@@ -234,6 +241,20 @@ def _hub(
     run_bench("hub", as_json or current().is_json, seconds=seconds, chat=chat, recommend=recommend)
 
 
+def _join(
+    accounts: Annotated[int | None, typer.Option(help="Size of the state.", min=1)] = None,
+    as_json: JsonOption = False,
+) -> None:
+    run_bench("join", as_json or current().is_json, accounts=accounts)
+
+
+def _contributors(
+    count: Annotated[int, typer.Option(help="Number of contributors.", min=2, max=256)] = 50,
+    as_json: JsonOption = False,
+) -> None:
+    run_bench("contributors", as_json or current().is_json, contributors=count)
+
+
 def _command_of(name: str) -> Callable[..., None]:
     """Create the command of a benchmark, with its options."""
 
@@ -300,7 +321,12 @@ def _command_of(name: str) -> Callable[..., None]:
     return described if BENCHES[name].has_page else commands[BENCHES[name].takes]
 
 
+_OWN: Final[dict[str, Callable[..., None]]] = {
+    "hub": _hub,
+    "join": _join,
+    "contributors": _contributors,
+}
 app.command()(bucketing)
 for _name, _bench in BENCHES.items():
     _help = f"{_bench.measures[0].upper()}{_bench.measures[1:]}."
-    app.command(_name, help=_help)(_hub if _name == "hub" else _command_of(_name))
+    app.command(_name, help=_help)(_OWN.get(_name) or _command_of(_name))

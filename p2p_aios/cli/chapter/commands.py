@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from p2p_aios.cli.shell.arguments import checked
+from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, unlock
 from p2p_aios.cli.shell.display import emit_fields, emit_table
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import new_group
@@ -30,7 +30,7 @@ from p2p_aios.ledger.activation.queries import ChaptersView, list_chapters
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.params import Params
-from p2p_aios.system.terminal import warn
+from p2p_aios.system.terminal import say, warn
 from p2p_aios.types.activation import (
     CHAPTERS_MAX,
     PARAMETER_BYTES_MAX,
@@ -40,7 +40,7 @@ from p2p_aios.types.activation import (
 )
 from p2p_aios.types.views import Natural
 from p2p_aios.types.vote import SEATS_MAX
-from p2p_aios.units import Address, Epoch
+from p2p_aios.units import Epoch
 
 if TYPE_CHECKING:
     from p2p_aios.sdk.client import Client
@@ -74,7 +74,7 @@ class ChapterRow:
     """Whether this program has its rules."""
 
 
-ChapterRows = Annotated[tuple[ChapterRow, ...], Size(1, 2 * CHAPTERS_MAX + SEATS_MAX)]
+ChapterRows = Annotated[tuple[ChapterRow, ...], Size(0, 2 * CHAPTERS_MAX + SEATS_MAX)]
 
 
 @app.command("list")
@@ -121,6 +121,8 @@ def adopt(
     aios chapter adopt learning --version 2 --key validator.pem
     aios chapter adopt learning --version 2 --epoch 40 --key validator.pem
     """
+    from p2p_aios.sdk.adoption import is_free_vote
+
     edition = checked(_parse_edition)(name, version, parameters)
     key = signing.unlock()
     chapters, params = ask(_read_chapters)
@@ -132,6 +134,42 @@ def adopt(
     submit(signing, vote, key=key)
     if not current().is_json:
         emit_fields({"vote": f"{name} {version} from epoch {vote.epoch}"})
+
+
+@app.command()
+def upgrade(
+    epoch: Annotated[
+        int,
+        typer.Option(
+            metavar="E", min=0, max=2**63, help="First epoch with the new rules, as agreed by all."
+        ),
+    ],
+    key: KeyOption = "default",
+    no_wait: Annotated[
+        bool, typer.Option("--no-wait", help="Do not wait for the votes of other validators.")
+    ] = False,
+    passphrase_file: PassphraseOption = None,
+) -> None:
+    """Vote for all chapters that are newer in this program, with the key of a validator.
+
+    Every validator runs this with the same epoch. The chain keeps one vote of each, so the command
+    waits until a chapter is adopted, and then votes for the next one. You can repeat it. It never
+    votes for a chapter that is a choice of its own, such as `membership` or `oracle`.
+
+    \b
+    aios chapter upgrade --epoch 40 --key validator.pem
+    """
+    from p2p_aios.sdk.adoption import vote_for_newest
+
+    signer = unlock(key, passphrase_file)
+    editions = ask(lambda it: vote_for_newest(it, signer, Epoch(epoch), warn, waits=not no_wait))
+    chapters, _ = ask(_read_chapters)
+    new = {(edition.chapter, edition.version) for edition in editions}
+    rows = [row for row in list_rows(chapters) if (row.edition.chapter, row.edition.version) in new]
+    if rows or current().is_json:
+        emit_table(tuple(rows), ChapterRows, COLUMNS)
+    else:
+        say("the chain already follows the newest rules")
 
 
 async def _read_chapters(client: "Client") -> tuple[ChaptersView, Params]:
@@ -177,12 +215,6 @@ def _objection(edition: Edition, chapters: ChaptersView, params: Params) -> str 
     if RULEBOOK.complete(edition, active.get(edition.chapter), params) is None:
         return f"{called} refuses these parameters. The chain will never follow it with them"
     return None
-
-
-def is_free_vote(chapters: ChaptersView, validator: Address) -> bool:
-    """Whether the chain waives the fee: the vote replaces none that can still count."""
-    former = (vote for vote in chapters.votes if vote.validator == validator)
-    return all(vote.epoch < chapters.epoch_min for vote in former)
 
 
 def choose_epoch(chapters: ChaptersView, edition: Edition, wanted: int | None) -> Epoch:

@@ -1,4 +1,4 @@
-"""`aios db`: checks, replays, compacts and migrates the chain on disk."""
+"""`aios db`: checks, replays, archives, compacts and migrates the chain on disk."""
 
 import shlex
 import sys
@@ -9,6 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Any
 
 import typer
 
+from p2p_aios.cli.db import archives
 from p2p_aios.cli.shell.arguments import ConfigOption, checked, parse_owner
 from p2p_aios.cli.shell.display import emit, emit_fields
 from p2p_aios.cli.shell.plugins import new_group
@@ -23,7 +24,8 @@ if TYPE_CHECKING:
     from p2p_aios.ledger.rulebook import Rulebook
     from testnet.migration.migrate import MigrationReport
 
-app = new_group("Check, replay, compact and migrate a chain.")
+app = new_group("Check, replay, archive, compact and migrate a chain.")
+app.command()(archives.archive)
 
 
 @app.command()
@@ -79,6 +81,14 @@ def replay(
             help="Where the new state is kept meanwhile. Default: the folder for temporary files.",
         ),
     ] = None,
+    archive: Annotated[
+        str | None,
+        typer.Option(
+            "--archive",
+            metavar="ARCHIVE",
+            help="Begin with the blocks of this archive: its name, or its folder.",
+        ),
+    ] = None,
 ) -> None:
     """Execute all blocks again with the rules of this program, and compare the results.
 
@@ -86,28 +96,40 @@ def replay(
     before your node uses it. The command names the first block and field that differ, and then
     returns status 4.
 
+    A node that lacks old blocks needs an archive (`aios db archive`). Nothing in it is trusted.
+
     \b
     aios db replay --config mynode/node.toml
+    aios db replay --config mynode/node.toml --archive bafy...
     """
-    from contextlib import closing
+    from contextlib import ExitStack, closing
     from tempfile import TemporaryDirectory
 
     from p2p_aios.node.chain.replay import replay_chain
     from p2p_aios.node.config import load_config
     from p2p_aios.node.identity import load_genesis
     from p2p_aios.store.compact import require_chain
+    from p2p_aios.store.lmdb import DATA_FILE
     from p2p_aios.store.reading import open_reading
+    from p2p_aios.types.genesis import chain_id
 
     node, rulebook = load_config(config).node, _load_rulebook(program)
     genesis, folder = load_genesis(node.genesis), node.data / "chain"
-    require_chain(folder)
+    if archive is None:
+        require_chain(folder)
     try:
         temporary = TemporaryDirectory(prefix="aios-replay-", dir=scratch)
     except OSError as error:
         place = scratch or "the folder for temporary files"
         raise Unavailable("folder_unwritable", f"cannot write {place}: {reason(error)}") from None
-    with temporary as name, closing(open_reading(folder)) as store, open_progress("blocks") as show:
-        done = replay_chain(genesis, store.snapshot, rulebook, Path(name), show)
+    with temporary as name, ExitStack() as stack:
+        own, place = None, Path(name)
+        if (folder / DATA_FILE).is_file():
+            own = stack.enter_context(closing(open_reading(folder))).snapshot
+        old = None if archive is None else archives.find_archive(archive, chain_id(genesis), place)
+        blocks, height = ((), 0) if old is None else (old.blocks(), old.index.height)
+        show = stack.enter_context(open_progress("blocks"))
+        done = replay_chain(genesis, own, rulebook, place, show, blocks, height)
     emit_fields({**asdict(done), "block": done.block.hex(), "verdict": "same"})
 
 

@@ -6,7 +6,7 @@ import shutil
 import sys
 import textwrap
 import time
-from collections.abc import Awaitable, Callable, Iterator, Sequence
+from collections.abc import Awaitable, Callable, Iterator
 from dataclasses import asdict
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final, TypeVar
@@ -14,17 +14,19 @@ from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 import typer
 
 from p2p_aios.cli.doctor import diagnosis
-from p2p_aios.cli.doctor.diagnosis import Finding
+from p2p_aios.cli.doctor.diagnosis import Finding, finding_of
 from p2p_aios.cli.doctor.judging import check_modules, judge_work, read_metrics
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec.url import format_url
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.node.diagnosis.progress import SET_CLOCK
 from p2p_aios.storage.retention import describe_period
 from p2p_aios.store.formats import is_old_genesis, migration_due
 from p2p_aios.system.terminal import escape, say
 from p2p_aios.types.retention import Retention
 from p2p_aios.types.views import NodeStatus, SeatState
+from p2p_aios.units import Hash
 
 if TYPE_CHECKING:
     from p2p_aios.sdk.client import Client
@@ -40,7 +42,6 @@ SECOND_LOOK_S: Final = 1.5
 ANSWER_S_MAX: Final = 5.0
 FULL_PERCENT: Final = 80
 """From this share of the blob quota on, the operator is warned that models may soon give way."""
-PEERS_DIALLED_MAX: Final = 8
 RPC_PORT: Final = 8645
 NETWORK_PORT: Final = 9645
 """Default port for other nodes, as in `aios node init`."""
@@ -52,13 +53,14 @@ _MUTE: Final = (
     "if this is your node, read its log: the process that serves clients does not work; after an"
     " upgrade, restart the node"
 )
-_SET_CLOCK: Final = "set the clock: start chrony, systemd-timesyncd or ntpd"
+_JUDGED_HERE: Final = frozenset({"ray_down", "rounds_unscored"})
+"""Problems that `judge_work` finds as well, also in nodes of earlier releases."""
 _SILENT: Final = {
     SeatState.LISTENING: (
         "warning",
         "the validator does not vote yet: its journal does not contain its earlier votes",
         "wait: it votes again soon after it has heard the others; if there are no new blocks,"
-        " too many validators lost their journals: start one that still has it",
+        " start all other validators, and then see `aios node resume --help`",
     ),
     SeatState.SILENCED: (
         "fault",
@@ -83,9 +85,10 @@ def doctor(
     """Find problems, and say how to solve them.
 
     This command checks packages, disk space, open files, clock, compiler, sandbox, keys, left-over
-    Ray processes, the head of the Ray cluster, and the node: its peers, its space for models, and
-    whether it can judge rounds. If no node runs, it checks the ports that a node needs. It returns
-    status 1 if something does not work.
+    Ray processes, the head of the Ray cluster, and the node: the problems that it reports, its
+    space for models, and whether it can judge rounds. If no node runs, it checks the ports that a
+    node needs. With --config, it then connects to the peers, and compares their peer ids and
+    chains. It returns status 1 if something does not work.
 
     \b
     aios doctor
@@ -139,7 +142,11 @@ def _check_here() -> Iterator[Finding]:
 
 def _check_config(file: Path) -> Iterator[Finding]:
     """Check a node by its configuration: its status, or if it does not run, what it needs."""
+    # Imported here: they bring libp2p along.
+    from p2p_aios.cli.doctor.peers import check_announced, check_peers
     from p2p_aios.node.config import load_config
+    from p2p_aios.node.identity import load_genesis
+    from p2p_aios.types.genesis import chain_id
 
     try:
         config = load_config(file)
@@ -147,25 +154,35 @@ def _check_config(file: Path) -> Iterator[Finding]:
         yield Finding("configuration", "fault", fault.message, f"edit {file}")
         return
     yield Finding("configuration", "ok", str(file))
+    chain = None
     if is_old_genesis(config.node.genesis):
         yield _migration_due(config.node.genesis)
+    else:
+        try:
+            chain = chain_id(load_genesis(config.node.genesis))
+            yield Finding("genesis", "ok", f"chain {chain.hex()}")
+        except AiosError as fault:
+            yield Finding("genesis", "fault", fault.message, "get the genesis.json of the network")
+    yield from check_announced(config)
     yield diagnosis.check_disk(config.node.data)
     for key in (config.node.peer_key, config.node.validator_key):
         if key is not None and not key.is_file():
             yield Finding("keys", "fault", f"{key} is missing", "restore it, or aios node init")
     yield from check_modules(config)
+    if config.rpc.tls_certificate is not None:
+        yield diagnosis.check_certificate(config.rpc.tls_certificate, config.rpc.tls_key)
     if (section := config.compute) is not None and section.ray_address is not None:
         yield from diagnosis.check_ray_head(section.ray_address, section.ray_token_file)
     host, port = config.rpc.address
     try:
-        yield from _check_node(format_url(host, port))
+        yield from _check_node(format_url(host, port), chain)
     except AiosError as fault:
         if fault.details.get("is_mute"):
             yield Finding("node", "warning", fault.message, _MUTE)
         yield diagnosis.check_port("rpc", host, port)
         if listen := _TCP.match(config.network.listen):
             yield diagnosis.check_port("network", listen[1], int(listen[2]))
-        yield from _check_peers(config.network.peers)
+        yield from check_peers(config, chain)
 
 
 def _migration_due(place: Path) -> Finding:
@@ -173,25 +190,19 @@ def _migration_due(place: Path) -> Finding:
     return Finding("migration", "fault", detail, remedy)
 
 
-def _check_peers(peers: Sequence[str]) -> Iterator[Finding]:
-    """For a node that does not run: check whether its peers can be reached."""
-    remedy = "ask somebody who runs a node for the output of `aios node address`"
-    if not peers:
-        yield Finding("peers", "warning", "network.peers is empty", remedy)
-    for peer in peers[:PEERS_DIALLED_MAX]:
-        if found := _TCP.match(peer):
-            yield diagnosis.check_dial("peers", found[1], int(found[2]), remedy)
-
-
-def _check_node(place: str) -> Iterator[Finding]:
+def _check_node(place: str, chain_id: Hash | None = None) -> Iterator[Finding]:
     """Check a running node. Raises as the client if the node does not answer."""
     status, now_s = _status(place), time.time()
+    if chain_id not in (None, status.chain_id):
+        detail = f"{place} follows chain {status.chain_id.hex()}, not that of this genesis"
+        remedy = "if this is the node, restart it; otherwise choose another rpc port in node.toml"
+        yield Finding("genesis", "fault", detail, remedy)
     age_s, is_growing = now_s - status.timestamp_ms / 1000, False
     if age_s > CLOCK_BEHIND_S_MAX and not status.is_syncing:
         time.sleep(SECOND_LOOK_S)
         again = _status(place)
         is_growing = again.height > status.height and not again.is_syncing
-    metrics = read_metrics(place) if status.work else ""
+    metrics = read_metrics(place, current().ca_file) if status.work else ""
     yield from judge(status, place, now_s, is_growing=is_growing, metrics=metrics)
     try:
         yield judge_store(_ask_briefly(place, lambda client: client.blobs.retention()))
@@ -238,29 +249,38 @@ def judge(
 
     is_growing: whether a second request showed a new block, and the node is not catching up.
     """
+    problems = {each.code: each for each in status.problems}
+    yield from (finding_of(each) for code, each in problems.items() if code not in _JUDGED_HERE)
+    # A node needs some seconds to be sure of a problem, and those of earlier releases name none.
+    if "clock_wrong" not in problems and not any(each.is_fatal for each in status.problems):
+        yield _judge_tip(status, place, now_s, is_growing)
+        is_enough = status.seat is SeatState.VOTING and status.height > 0
+        is_fresh = now_s - status.timestamp_ms / 1000 < CLOCK_BEHIND_S_MAX
+        if status.peers == 0 and not (is_enough and is_fresh):
+            remedy = "add nodes to network.peers in node.toml, and open its port in the firewall"
+            yield Finding("node", "warning", "the node has no peers", remedy)
+    if status.seat in _SILENT:
+        yield Finding("seat", *_SILENT[status.seat])
+    yield from judge_work(status, metrics)
+
+
+def _judge_tip(status: NodeStatus, place: str, now_s: float, is_growing: bool) -> Finding:
     age_s = now_s - status.timestamp_ms / 1000
     told = f"{place}: height {status.height}, peers {status.peers}, version {status.version}"
     if age_s < -CLOCK_AHEAD_S_MAX:
         detail = f"{told}; its last block is {-age_s:.1f} s ahead of this machine's clock"
-        yield Finding("clock", "fault", detail, _SET_CLOCK)
-    elif status.clock_behind_ms > 1000 * CLOCK_AHEAD_S_MAX:
+        return Finding("clock", "fault", detail, SET_CLOCK)
+    if status.clock_behind_ms > 1000 * CLOCK_AHEAD_S_MAX:
         behind_s = status.clock_behind_ms / 1000
         detail = f"{told}; its last block is {behind_s:.1f} s ahead of the node's own clock"
-        yield Finding("clock", "fault", detail, _SET_CLOCK)
-    elif age_s > CLOCK_BEHIND_S_MAX and is_growing:
+        return Finding("clock", "fault", detail, SET_CLOCK)
+    if age_s > CLOCK_BEHIND_S_MAX and is_growing:
         detail = f"{told}; new blocks look {age_s:.0f} s old: this machine's clock is ahead"
-        yield Finding("clock", "fault", detail, _SET_CLOCK)
-    elif age_s > TIP_AGE_S_MAX and status.height > 0:
+        return Finding("clock", "fault", detail, SET_CLOCK)
+    if age_s > TIP_AGE_S_MAX and status.height > 0:
         remedy = "see `aios node status`: is it catching up? if not, check its log and the clock"
-        yield Finding("node", "warning", f"{told}; its last block is {age_s:.0f} s old", remedy)
-    else:
-        yield Finding("node", "ok", told)
-    if status.seat in _SILENT:
-        yield Finding("seat", *_SILENT[status.seat])
-    if status.peers == 0:
-        remedy = "add nodes to network.peers in its node.toml, and open its port in the firewall"
-        yield Finding("node", "warning", "the node has no peers", remedy)
-    yield from judge_work(status, metrics)
+        return Finding("node", "warning", f"{told}; its last block is {age_s:.0f} s old", remedy)
+    return Finding("node", "ok", told)
 
 
 def _print(findings: list[Finding]) -> None:

@@ -10,6 +10,7 @@ import stat
 import sys
 from collections.abc import Iterator
 from dataclasses import dataclass
+from datetime import UTC, datetime, timedelta
 from importlib import metadata
 from pathlib import Path
 from typing import Final
@@ -20,12 +21,14 @@ from p2p_aios.documents import shown
 from p2p_aios.errors import Invalid
 from p2p_aios.system.refusal import reason
 from p2p_aios.system.sandbox.callfilter import is_available
+from p2p_aios.types.views import NodeProblem
 
 FREE_BYTES_LEAST: Final = 256 << 20
 """With less free space, a node stops soon."""
 FREE_BYTES_GOOD: Final = 4 << 30
 FILES_LEAST: Final = 1024
 """Open files that a node with all its peers and clients needs."""
+RENEW_BEFORE: Final = timedelta(days=14)
 DIAL_S_MAX: Final = 2.0
 COMPILERS: Final = ("cc", "gcc", "clang")
 DISTRIBUTION: Final = "p2p-aios"
@@ -45,6 +48,13 @@ class Finding:
     detail: str
     remedy: str | None = None
     """What to do, or None if there is no problem."""
+
+
+def finding_of(problem: NodeProblem, subject: str = "node") -> Finding:
+    state = "fault" if problem.is_fatal else "warning"
+    if problem.code == "clock_wrong":  # the node still serves, but its operator has to act
+        subject, state = "clock", "fault"
+    return Finding(subject, state, f"{problem.code}: {problem.message}", problem.remedy)
 
 
 def check_packages(distribution: str = DISTRIBUTION) -> Iterator[Finding]:
@@ -166,6 +176,20 @@ def check_ray_head(address: str, token_file: Path | None) -> Iterator[Finding]:
             "copy the token file of `aios worker head`, and set AIOS_RAY_TOKEN_FILE to its path"
         )
         yield Finding("ray head", "fault", detail, remedy)
+
+
+def check_certificate(certificate: Path, key: Path | None) -> Finding:
+    """Check the certificate with which a node serves TLS."""
+    from p2p_aios.rpc.http.tls import ServerCertificate
+
+    try:
+        found = ServerCertificate(certificate, key)
+    except Invalid as fault:
+        return Finding("tls", "fault", fault.message, "correct rpc.tls_certificate or rpc.tls_key")
+    detail = f"{certificate} is valid until {found.expires:%Y-%m-%d}"
+    if found.expires > datetime.now(UTC) + RENEW_BEFORE:
+        return Finding("tls", "ok", detail)
+    return Finding("tls", "fault" if found.is_expired else "warning", detail, "renew it")
 
 
 def check_compiler() -> Finding:

@@ -3,9 +3,11 @@
 import re
 from collections.abc import Iterator
 from contextlib import suppress
+from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from p2p_aios.cli.doctor.diagnosis import Finding
+from p2p_aios.node.diagnosis.abilities import UNSCORED, check_packages
 from p2p_aios.types.views import GatewayState, NodeStatus
 
 if TYPE_CHECKING:
@@ -15,13 +17,6 @@ JOINING_MS_MAX: Final = 60_000
 """A gateway that needs longer to join its cluster probably never will."""
 METRICS_BYTES_MAX: Final = 1 << 20
 METRICS_S_MAX: Final = 5.0
-UNSCORED: Final = {
-    "module_not_allowed": "if you trust the module that its log names, add it to compute.modules",
-    "base_not_allowed": "if you want such tasks, add the model that its log names to compute.bases",
-    "torch_missing": "install AIOS with the extra `torch`, and restart the node",
-    "module_broken": "install the module that its log names, with the version of the task",
-}
-"""Why rounds were not scored, if this machine is the cause, and what to do."""
 _READ_LOG: Final = "read gateway.log in its data folder"
 
 
@@ -62,17 +57,20 @@ def _count(metrics: str, sample: str) -> int:
 
 def check_modules(config: "NodeConfig") -> Iterator[Finding]:
     """Check that the PyTorch modules which a node allows are installed."""
-    if missing := config.missing_packages():
-        detail = f"compute.modules needs what this Python does not have: {', '.join(missing)}"
-        remedy = "install that beside AIOS; PyTorch comes with the extra `torch`"
-        yield Finding("judging", "fault", detail, remedy)
+    for problem in check_packages(config):
+        yield Finding("judging", "fault", problem.message, problem.remedy)
 
 
-def read_metrics(url: str) -> str:
+def read_metrics(url: str, ca_file: Path | None = None) -> str:
     """The metrics of a node. Empty if it does not tell them."""
     import httpx
 
-    asking = httpx.stream("GET", f"{url}/metrics", timeout=METRICS_S_MAX, trust_env=False)
+    from p2p_aios.sdk.authorities import read_authorities
+
+    trusted = read_authorities(ca_file)
+    asking = httpx.stream(
+        "GET", f"{url}/metrics", timeout=METRICS_S_MAX, trust_env=False, verify=trusted
+    )
     with suppress(httpx.HTTPError), asking as response:
         return next(response.iter_bytes(METRICS_BYTES_MAX), b"").decode(errors="replace")
     return ""

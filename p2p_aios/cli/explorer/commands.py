@@ -43,13 +43,13 @@ def explorer(
 
     from p2p_aios.cli.explorer.remote import serve_explorer
 
-    url = current().rpc
+    url, ca_file = current().rpc, current().ca_file
     trusted = current().read_trusted()
     chain_id, genesis = ask(lambda client: client.chain())
 
     async def serve() -> None:
         async with trio.open_nursery() as nursery:
-            page = await nursery.start(serve_explorer, url, port) + page_path(trusted)
+            page = await nursery.start(serve_explorer, url, port, ca_file) + page_path(trusted)
             emit_fields(
                 {"page": page, "node": url, "network": genesis.network, "chain_id": chain_id.hex()}
             )

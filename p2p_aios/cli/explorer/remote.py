@@ -7,6 +7,7 @@ Only the page's WebSocket is forwarded. The page only reads, so the node needs n
 none: whoever reaches this port can do no more than at the node itself.
 """
 
+from pathlib import Path
 from typing import Any
 
 import trio
@@ -14,32 +15,38 @@ from starlette.applications import Starlette
 from starlette.routing import WebSocketRoute
 from starlette.websockets import WebSocket
 
-from p2p_aios.errors import Unavailable
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.explorer.files import explorer_routes
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.http.access import AccessControl, SameSite
 from p2p_aios.rpc.server import serve_app
+from p2p_aios.sdk.authorities import read_authorities
 from p2p_aios.sdk.socket import NodeSocket, open_socket
 
 
 async def serve_explorer(
-    node: str, port: int, *, task_status: Any = trio.TASK_STATUS_IGNORED
+    node: str,
+    port: int,
+    ca_file: Path | None = None,
+    *,
+    task_status: Any = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serve until cancelled. The start value is the URL of the page, without a slash at the end.
 
     node: URL of the node's RPC. port: on the loopback interface; 0 selects a free one.
 
-    Raises as `open_listeners`.
+    Raises as `open_listeners` and `read_authorities`.
     """
+    tls = read_authorities(ca_file) if node.lower().startswith("https") else None
 
     async def forward(page: WebSocket) -> None:
         try:
-            async with open_socket(node, None) as remote:
+            async with open_socket(node, None, tls) as remote:
                 await page.accept()
                 async with trio.open_nursery() as ways:
                     ways.start_soon(_send_questions, page, remote, ways.cancel_scope)
                     ways.start_soon(_send_answers, remote, page, ways.cancel_scope)
-        except Unavailable:
+        except (Invalid, Unavailable):
             # The page sees the end of its connection, and tries again.
             return
 

@@ -101,6 +101,7 @@ def export(
     aios model export 3f9c... -o model --with-rounds --days 30
     aios model export intents --merged -o merged
     """
+    current().signers.append(owning.unlock)
     if is_merged:
         from compute.export.merged import write_merged
 

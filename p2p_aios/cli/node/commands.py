@@ -2,19 +2,21 @@
 
 import json
 from pathlib import Path
-from typing import Annotated
 
-import typer
-
+from p2p_aios.cli.node.backup import backup, restore, resume
+from p2p_aios.cli.node.certificate import certificate
+from p2p_aios.cli.node.creating import init
+from p2p_aios.cli.node.service import service
+from p2p_aios.cli.node.snapshot import snapshot
+from p2p_aios.cli.node.status import peers, status
 from p2p_aios.cli.shell.arguments import ConfigOption, OutOption, StdoutOption
-from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, emit_table
+from p2p_aios.cli.shell.display import emit_fields, emit_json
 from p2p_aios.cli.shell.files import write_file
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.codec import schema
 from p2p_aios.sdk.checkpoint import encode_checkpoint
 from p2p_aios.system.terminal import say
-from p2p_aios.types.views import Peers
 
 app = new_group("Run a node, and show its status.")
 
@@ -45,31 +47,8 @@ def run(config: ConfigOption = Path("node.toml")) -> None:
     run_node(config)
 
 
-@app.command()
-def init(
-    folder: Annotated[Path, typer.Argument(metavar="FOLDER", help="New folder for the node.")],
-    genesis: Annotated[Path, typer.Option(help="Genesis file of the chain. It is copied.")],
-    listen: Annotated[
-        str, typer.Option(help="Multiaddress for other nodes.")
-    ] = "/ip4/0.0.0.0/tcp/9645",
-    rpc_listen: Annotated[str, typer.Option(help="host:port for clients.")] = "127.0.0.1:8645",
-    peers: Annotated[
-        list[str] | None,
-        typer.Option("--peer", help="Multiaddress of another node. Repeat it for more nodes."),
-    ] = None,
-    is_validator: Annotated[
-        bool, typer.Option("--validator", help="Also create a key for a validator.")
-    ] = False,
-) -> None:
-    """Create the folder of a node: configuration, genesis and keys.
-
-    \b
-    aios node init mynode --genesis genesis.json --peer /ip4/192.0.2.1/tcp/9645/p2p/16Uiu2...
-    """
-    from p2p_aios.cli.node.folder import NodeFolder, write_node_folder
-
-    wanted = NodeFolder(folder, genesis, listen, rpc_listen, tuple(peers or ()), is_validator)
-    emit_fields(write_node_folder(wanted))
+app.command()(init)
+app.command()(certificate)
 
 
 @app.command()
@@ -100,7 +79,7 @@ def checkpoint(
     """Save the current committee of a node that you trust.
 
     With this checkpoint you can check the answers of other nodes, even if your last contact with
-    the chain was too long ago.
+    the chain was too long ago. A new node can begin with it, and skip all earlier blocks.
 
     \b
     aios node checkpoint --rpc http://192.0.2.1:8645 --out checkpoint.json
@@ -120,47 +99,31 @@ def checkpoint(
 def address(config: ConfigOption = Path("node.toml")) -> None:
     """Print the multiaddress of a node, for others who want to connect. The node need not run.
 
-    If the result contains 0.0.0.0, replace this by the address of the machine.
+    It is `network.announce`, or else `network.listen`. If the result contains 0.0.0.0, set
+    `network.announce` to the address at which others reach the machine.
 
     \b
     aios node address --config mynode/node.toml
     """
     # Imported here: they bring libp2p along.
-    from p2p_aios.network.identity import address_of, peer_id_of
+    from p2p_aios.network.identity import address_of, announced_address, peer_id_of
     from p2p_aios.node.config import load_config
     from p2p_aios.node.identity import load_identity
 
     loaded = load_config(config)
     peer = peer_id_of(load_identity(loaded).peer.secret)
-    reached = address_of(loaded.network.listen, peer)
+    listen, announce = loaded.network.listen, loaded.network.announce
+    reached = address_of(listen, peer) if announce is None else announced_address(announce, peer)
     if current().is_json:
         emit_json({"address": reached})
     else:
         say(reached)
 
 
-@app.command()
-def status() -> None:
-    """Show the status of a node: chain, height, peers, compute gateway and work.
-
-    \b
-    aios node status
-    aios node status --rpc http://127.0.0.1:8646 --json
-    """
-    found = ask(lambda client: client.status())
-    emit(found, apart=("work", "chapters"))
-    if found.work and not current().is_json:
-        say()
-        emit_table(found.work, None, ("kind", "due", "under_way", "done", "failed"))
-
-
-@app.command()
-def peers() -> None:
-    """List the nodes to which the node is connected.
-
-    \b
-    aios node peers
-    """
-    found = ask(lambda client: client.peers())
-    columns = ("peer_id", "address", "validator", "is_inbound", "height", "round_trip_ms")
-    emit_table(found, Peers, columns)
+app.command()(snapshot)
+app.command()(status)
+app.command()(peers)
+app.command()(service)
+app.command()(backup)
+app.command()(restore)
+app.command()(resume)

@@ -1,17 +1,48 @@
 """Writes the folder of a new node: everything that `aios node run` needs."""
 
 import json
-from dataclasses import dataclass
+import secrets
+import shutil
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from datetime import UTC, datetime, timedelta
 from pathlib import Path
 from typing import Final
 
-from p2p_aios.codec import schema
-from p2p_aios.crypto.keys import format_address
+from p2p_aios.cli.node.certificate import CLOCK_SKEW
+from p2p_aios.codec.url import is_loopback
+from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import generate_key, save_keystore
+from p2p_aios.crypto.publichalf import write_public_half
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.network.identity import parse_address
+from p2p_aios.node.config import RpcSection, load_config
+from p2p_aios.node.founding import encode_document, is_founding, peer_address, read_founding
+from p2p_aios.node.identity import load_checkpoint, load_genesis
+from p2p_aios.rpc.http.tls import read_certificate
+from p2p_aios.sdk.checkpoint import encode_checkpoint
+from p2p_aios.system.files import replace_file
 from p2p_aios.system.refusal import reason
 from p2p_aios.types.genesis import chain_id
 
+CONFIG_FILE: Final = "node.toml"
+GENESIS_FILE: Final = "genesis.json"
+CHECKPOINT_FILE: Final = "checkpoint.json"
+CERTIFICATE_FILE: Final = "rpc.crt"
+CERTIFICATE_KEY_FILE: Final = "rpc.key"
+VALIDITY: Final = timedelta(days=3650)
+_EXAMPLES: Final = {
+    "validator_key": "validator.pem",
+    "passphrase_file": "passphrase",
+    "checkpoint": CHECKPOINT_FILE,
+    "announce": "/dns4/node.example.org/tcp/9645",
+    "token": "a long random text",
+    "tls_certificate": "fullchain.pem",
+    "tls_key": "privkey.pem",
+    "keep_history_days": 7,
+}
+"""What the comments show for the settings that a node does without."""
 _CONFIG: Final = """\
 # Configuration of an AIOS node. Paths are relative to this file. Unknown keys are errors.
 
@@ -19,16 +50,22 @@ _CONFIG: Final = """\
 genesis = "genesis.json"    # parameters and first accounts of the chain
 data = "data"               # folder for chain, journal and blobs; it is created
 peer_key = "peer.pem"       # key of this node on the peer-to-peer network
-{validator}
-# passphrase_file = "passphrase"    # file whose first line is the passphrase of the keys
+{validator_key}    # key with which a validator votes
+{passphrase_file}    # file whose first line is the passphrase of the keys
+{checkpoint}    # a new node then begins with a snapshot of the state
 
 [network]
 listen = {listen}
 peers = {peers}             # multiaddresses of other nodes
+{announce}    # where others reach this node
+# discover = true                   # whether the node exchanges addresses with its peers
 
 [rpc]
 listen = {rpc_listen}
-# token = "a long random text"      # needed if other machines can connect
+{token}      # needed if other machines can connect
+{tls_certificate}    # with it, other machines must speak TLS
+{tls_key}    # key of the certificate
+# urls = []                         # under which clients sign in, if a proxy stands in front
 # history = true                    # whether the node keeps the histories of accounts
 # default_schema = 1                # 0 adds the fields of release a59466b to its answers
 
@@ -42,6 +79,11 @@ listen = {rpc_listen}
 # batch_max = 100                   # calls in one message
 # body_bytes_max = 1048576          # size of one message
 # blob_bytes_max = 67108864         # size of one uploaded blob
+# sign_in = true                    # whether accounts may sign in with their key
+# account_bytes_per_hour = 268435456        # uploads of an account that has signed in
+# worker_bytes_per_hour = 1073741824        # the same for a worker or examiner with a bond
+# account_fetched_bytes_per_s = 8388608     # fetched from peers for all such accounts
+# worker_fetched_bytes_per_s = 33554432     # the same for all workers and examiners
 
 # [compute]                         # a validator also judges rounds without this section
 # ray_address = "127.0.0.2:6379"    # these three: its own Ray cluster, for contributors
@@ -64,8 +106,9 @@ listen = {rpc_listen}
 # price = "0.00002"                 # lowest price for one GiB in one epoch
 # node = ""                         # where readers reach this node, if not under network.listen
 
-# [store]
+{store}
 # keep_blocks = 7200                # past blocks whose state is kept; 0 keeps all
+{keep_history_days}    # for how long blocks and their receipts are kept
 # blob_quota_bytes = 8589934592
 # keep_models_days = 365            # after the end of their task; or "forever"
 # keep_rounds_days = 30             # the same for all that is needed to verify the rounds
@@ -84,40 +127,47 @@ class NodeFolder:
     rpc_listen: str
     peers: tuple[str, ...]
     is_validator: bool
+    announce: str | None = None
+    checkpoint: Path | None = None
+    """It is copied."""
+    tls_certificate: Path | None = None
+    """It stays where it is, like its key, because other programs renew them."""
+    tls_key: Path | None = None
+    keep_history_days: float | None = None
+    passphrase: str | None = field(default=None, repr=False)
+    """Of the keys. None: they are not encrypted."""
+    passphrase_file: Path | None = None
+    """Where the node finds the passphrase."""
+    self_signed: str | None = None
+    """Host name or IP address for which a new certificate is made."""
 
 
 def write_node_folder(wanted: NodeFolder) -> dict[str, str | None]:
     """Write the folder, which must not exist yet. Returns the values to show to the user.
 
-    Raises Invalid: `address_malformed`, `folder_exists`; Unavailable(`folder_unwritable`); and as
-    `load_genesis`.
+    Raises Invalid: `address_malformed`; and as `new_node_folder`,
+    `load_genesis`, `read_founding` and `load_checkpoint`.
     """
-    # Imported here: it brings libp2p along.
-    from p2p_aios.network.identity import parse_address
-    from p2p_aios.node.identity import load_genesis
-
     for peer in wanted.peers:
         parse_address(peer)
-    genesis = load_genesis(wanted.genesis)
-    text = json.dumps(schema.to_json(genesis), indent=1) + "\n"
-    try:
-        wanted.folder.mkdir(parents=True, mode=0o700)
-        (wanted.folder / "genesis.json").write_text(text)
-        (wanted.folder / "node.toml").write_text(render_config(wanted))
-    except FileExistsError:
-        raise Invalid(
-            "folder_exists", f"{wanted.folder} already exists; choose a new folder"
-        ) from None
-    except OSError as error:
-        raise Unavailable(
-            "folder_unwritable", f"cannot write {wanted.folder}: {reason(error)}"
-        ) from None
-    save_keystore(wanted.folder / "peer.pem", generate_key(), None)
-    made = {"config": str(wanted.folder / "node.toml"), "chain_id": chain_id(genesis).hex()}
-    if not wanted.is_validator:
-        return {**made, "validator": None}
-    validator = generate_key()
-    save_keystore(wanted.folder / "validator.pem", validator, None)
+    if is_founding(wanted.genesis):
+        founding = read_founding([wanted.genesis])
+        founders = [peer_address(entry.claim) for entry in founding.entries]
+        wanted = replace(wanted, peers=tuple(dict.fromkeys((*wanted.peers, *founders))))
+        genesis = founding.genesis
+    else:
+        genesis = load_genesis(wanted.genesis)
+    trusted = None if wanted.checkpoint is None else load_checkpoint(wanted.checkpoint, genesis)
+    with new_node_folder(wanted) as told:
+        replace_file(wanted.folder / GENESIS_FILE, encode_document(genesis), 0o644)
+        if trusted is not None:
+            replace_file(wanted.folder / CHECKPOINT_FILE, encode_checkpoint(trusted), 0o644)
+        save_key(wanted, "peer", generate_key())
+        made = {**told, "chain_id": chain_id(genesis).hex()}
+        if not wanted.is_validator:
+            return {**made, "validator": None}
+        validator = generate_key()
+        save_key(wanted, "validator", validator)
     return {
         **made,
         "validator": format_address(validator.address),
@@ -125,13 +175,102 @@ def write_node_folder(wanted: NodeFolder) -> dict[str, str | None]:
     }
 
 
-def render_config(wanted: NodeFolder) -> str:
+@contextmanager
+def new_node_folder(wanted: NodeFolder) -> Iterator[dict[str, str]]:
+    """Create the folder with its configuration, and give the values to show to the user.
+
+    The caller adds the other files. After an error, the folder is gone, so that the user can repeat
+    the command. Raises Invalid: `certificate_unusable`, `folder_exists`;
+    Unavailable(`folder_unwritable`); and as `load_config`.
+    """
+    host, _ = RpcSection(wanted.rpc_listen).address
+    token = None if is_loopback(host) else secrets.token_urlsafe(32)
+    config = wanted.folder / CONFIG_FILE
+    told = {"config": str(config)} | ({"rpc_token": f"see {config}"} if token else {})
+    if wanted.self_signed is not None:
+        told["tls_certificate"] = str(wanted.folder / CERTIFICATE_FILE)
+    with writing(wanted.folder):
+        try:
+            wanted.folder.mkdir(parents=True, mode=0o700)
+        except FileExistsError:
+            raise Invalid(
+                "folder_exists", f"{wanted.folder} already exists; choose a new folder"
+            ) from None
+        try:
+            replace_file(config, render_config(wanted, token).encode(errors="surrogateescape"))
+            load_config(config)
+            _prepare_certificate(wanted)
+            yield told
+        except BaseException:
+            shutil.rmtree(wanted.folder, ignore_errors=True)
+            raise
+
+
+@contextmanager
+def writing(folder: Path) -> Iterator[None]:
+    """Raises Unavailable(`folder_unwritable`) for an error of the system."""
+    try:
+        yield
+    except OSError as error:
+        raise Unavailable("folder_unwritable", f"cannot write {folder}: {reason(error)}") from None
+
+
+def save_key(wanted: NodeFolder, name: str, key: KeyPair) -> None:
+    """Write NAME.pem. If it is encrypted, NAME.pub tells its address without the passphrase."""
+    path = wanted.folder / f"{name}.pem"
+    save_keystore(path, key, wanted.passphrase)
+    if wanted.passphrase:
+        write_public_half(path, key)
+
+
+def render_config(wanted: NodeFolder, token: str | None = None) -> str:
     """The configuration file, with comments."""
-    line = 'validator_key = "validator.pem"    # key with which a validator votes'
-    # JSON strings and lists of strings are also valid TOML.
+    chosen = {
+        "validator_key": "validator.pem" if wanted.is_validator else None,
+        "passphrase_file": wanted.passphrase_file,
+        "checkpoint": None if wanted.checkpoint is None else CHECKPOINT_FILE,
+        "announce": wanted.announce,
+        "token": token,
+        "tls_certificate": wanted.tls_certificate,
+        "tls_key": wanted.tls_key,
+        "keep_history_days": wanted.keep_history_days,
+    }
+    if wanted.self_signed is not None:
+        chosen |= {"tls_certificate": CERTIFICATE_FILE, "tls_key": CERTIFICATE_KEY_FILE}
+    lines = {
+        name: f"# {name} = {_toml(_EXAMPLES[name])}"
+        if value is None
+        else f"{name} = {_toml(value)}"
+        for name, value in chosen.items()
+    }
     return _CONFIG.format(
-        validator=line if wanted.is_validator else f"# {line}",
-        listen=json.dumps(wanted.listen),
-        peers=json.dumps(wanted.peers),
-        rpc_listen=json.dumps(wanted.rpc_listen),
+        **lines,
+        store="# [store]" if wanted.keep_history_days is None else "[store]",
+        listen=_toml(wanted.listen),
+        peers=_toml(wanted.peers),
+        rpc_listen=_toml(wanted.rpc_listen),
     )
+
+
+def _toml(value: object) -> str:
+    """JSON's strings, lists and finite numbers are also valid TOML."""
+    if isinstance(value, float):
+        return repr(value)
+    plain = str(value.absolute()) if isinstance(value, Path) else value
+    return json.dumps(plain, ensure_ascii=False)
+
+
+def _prepare_certificate(wanted: NodeFolder) -> None:
+    """Check the certificate that the user has, or make one. Raises as `read_certificate`."""
+    if wanted.self_signed is not None:
+        # Imported here: most nodes have no certificate.
+        from p2p_aios.crypto.certificate import make_certificate
+
+        now = datetime.now(UTC)
+        public, secret = make_certificate([wanted.self_signed], now - CLOCK_SKEW, now + VALIDITY)
+        replace_file(wanted.folder / CERTIFICATE_FILE, public, 0o644)
+        replace_file(wanted.folder / CERTIFICATE_KEY_FILE, secret)
+    elif wanted.tls_certificate is not None:
+        read_certificate(wanted.tls_certificate, wanted.tls_key)
+    elif wanted.tls_key is not None:
+        raise Invalid("certificate_unusable", "--tls-key needs --tls-certificate")

@@ -168,10 +168,12 @@ def unlock(name: str, passphrase_file: Path | None) -> KeyPair:
     from p2p_aios.crypto.keystore import read_keystore
 
     name = signing_name(name)
-    keystore = read_keystore(key_path(name))
-    if not keystore.is_encrypted:
-        return keystore.open(None)
-    return keystore.open(read_passphrase(passphrase_file, f"Passphrase of {name}"))
+    path, unlocked = key_path(name), current().unlocked
+    if path not in unlocked:
+        keystore, question = read_keystore(path), f"Passphrase of {name}"
+        passphrase = read_passphrase(passphrase_file, question) if keystore.is_encrypted else None
+        unlocked[path] = keystore.open(passphrase)
+    return unlocked[path]
 
 
 def signing_name(name: str) -> str:

@@ -10,9 +10,9 @@ Commands of other packages (entry points in `aios.commands`) can use them, too:
 import os
 from collections.abc import Awaitable, Callable
 from contextvars import ContextVar
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
-from typing import TYPE_CHECKING, Final, TypeVar
+from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import typer
 
@@ -22,6 +22,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.system.paths import find_home
 
 if TYPE_CHECKING:
+    from p2p_aios.crypto.keys import KeyPair
     from p2p_aios.sdk import Client, Trusted
 
 RPC_DEFAULT: Final = "http://127.0.0.1:8645"
@@ -44,6 +45,14 @@ class Session:
     """Name of the profile on the command line, or empty."""
     checkpoint: Path | None = None
     """File with a committee that the user trusts. Then nodes must prove what they say."""
+    ca_file: Path | None = None
+    """File with further authorities for https."""
+    unlock: "Callable[[str], KeyPair] | None" = field(default=None, repr=False, compare=False)
+    """Opens a key by its name."""
+    signers: "list[Callable[[], KeyPair]]" = field(default_factory=list, repr=False, compare=False)
+    """What gives the keys of this command. The last one signs in, if a node demands a token."""
+    unlocked: "dict[Path, KeyPair]" = field(default_factory=dict, repr=False, compare=False)
+    """Keys by their files, so that nobody is asked twice for a passphrase."""
 
     @property
     def home(self) -> Path:
@@ -63,6 +72,29 @@ class Session:
         """Folder in which commands record what they have sent, so that others see it."""
         return None if self.folder is None else self.folder / "outbox"
 
+    def find_signer(self) -> "KeyPair | None":
+        """The key that signs in: that of the command, or else of the profile."""
+        if self.signers:
+            return self.signers[-1]()
+        if self.unlocked:
+            return next(iter(self.unlocked.values()))
+        return None if self.key is None or self.unlock is None else self.unlock(self.key)
+
+    def client(self, checked: "Trusted | None" = None, **options: Any) -> "Client":
+        """A client of the node. Without a token, it signs in when it has to."""
+        from p2p_aios.sdk import Client
+
+        signer = None if self.token else self.find_signer
+        return Client(
+            self.rpc,
+            self.token,
+            checked=checked,
+            outboxes=self.outboxes,
+            signer=signer,
+            ca_file=self.ca_file,
+            **options,
+        )
+
     def read_trusted(self) -> "Trusted | None":
         """The committee in `checkpoint`. Raises Invalid(`checkpoint_malformed`)."""
         from p2p_aios.sdk.checkpoint import read_checkpoint
@@ -74,7 +106,11 @@ _CURRENT: Final[ContextVar[Session]] = ContextVar("session")
 
 
 def open_session(
-    rpc: str | None, is_json: bool, profile: str | None = None, checkpoint: Path | None = None
+    rpc: str | None,
+    is_json: bool,
+    profile: str | None = None,
+    checkpoint: Path | None = None,
+    unlock: "Callable[[str], KeyPair] | None" = None,
 ) -> Session:
     """Create the session. The command line goes first, then the environment, then the profile.
 
@@ -87,12 +123,14 @@ def open_session(
     home, before = find_home("AIOS_HOME", ".aios"), _CURRENT.get(None)
     if profile is None and before is not None:
         profile, checkpoint = before.profile, checkpoint or before.checkpoint
+        unlock = before.unlock
     settings = Settings(None, {}) if home is None else read_settings(home)
     chosen = settings.find(profile or os.environ.get("AIOS_PROFILE") or None)
     given = rpc or os.environ.get("AIOS_RPC")
     # The token belongs to one node. Do not send it to another one.
     token = None if given and _url(given) != _url(chosen.rpc or RPC_DEFAULT) else chosen.token
     trusted = checkpoint or os.environ.get("AIOS_CHECKPOINT") or chosen.checkpoint
+    authorities = os.environ.get("AIOS_CA_FILE") or chosen.ca_file
     session = Session(
         _url(given or chosen.rpc or RPC_DEFAULT),
         is_json,
@@ -101,6 +139,8 @@ def open_session(
         chosen.key,
         profile or "",
         Path(trusted) if trusted else None,
+        Path(authorities) if authorities else None,
+        unlock,
     )
     _CURRENT.set(session)
     return session
@@ -137,7 +177,6 @@ def ask(
     # Imported here, so that commands without a node start faster.
     import trio
 
-    from p2p_aios.sdk import Client
     from p2p_aios.sdk.checkpoint import renew_checkpoint
 
     session = current()
@@ -145,10 +184,8 @@ def ask(
     checked = checked or session.read_trusted()
 
     async def run() -> T:
-        token = None if rpc else session.token
-        async with Client(
-            rpc or session.rpc, token, checked=checked, outboxes=session.outboxes
-        ) as client:
+        asked = replace(session, rpc=rpc, token=None) if rpc else session
+        async with asked.client(checked) as client:
             answer = await question(client)
             if file is not None and client.trusted not in (None, checked):
                 renew_checkpoint(file, client.trusted)

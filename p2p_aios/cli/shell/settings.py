@@ -7,6 +7,7 @@
     key = "alice"                   # signs if there is no --key
     token = "…"                     # bearer token of the node
     checkpoint = "…/checkpoint.json"  # committee that you trust: the node must prove what it says
+    ca_file = "…/node.crt"          # certificates that you trust, besides those of the system
 
 The command line and the environment override the profile. Unknown keys are errors.
 """
@@ -41,6 +42,8 @@ class Profile:
     """Bearer token of the node."""
     checkpoint: str | None = None
     """File with a committee. With it, commands check the answers of the node."""
+    ca_file: str | None = None
+    """File with further authorities for https, or with the node's own certificate."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,6 +19,7 @@ from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.testnet.demo import demo
 from p2p_aios.cli.testnet.processes import Folder, kill, logs
+from p2p_aios.cli.testnet.qa import qa
 from p2p_aios.cli.testnet.train import train
 from p2p_aios.params import PRESETS
 from p2p_aios.system.terminal import escape, say
@@ -238,6 +239,7 @@ def upgrade(
 
 app.command()(logs)
 app.command()(kill)
+app.command()(qa)
 
 
 def _up_attached(layout: "Layout", is_json: bool) -> None:

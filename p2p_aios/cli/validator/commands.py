@@ -9,6 +9,7 @@ from p2p_aios.cli.shell.arguments import (
     AddressArgument,
     ConfigOption,
     FeeOption,
+    PassphraseOption,
     TimeoutOption,
     checked,
     parse_owner,
@@ -62,11 +63,13 @@ def register(
     fee: FeeOption = None,
     no_wait: NoWaitOption = False,
     timeout_s: TimeoutOption = 30,
+    passphrase_file: PassphraseOption = None,
 ) -> None:
     """Offer a node as a validator, and lock its bond.
 
     The key of the validator pays bond and fee, so send it some coins first. The node should already
-    run. It gets a seat when it has enough influence: its own, and that of its backers.
+    run. It gets a seat when it has enough influence: its own, and that of its backers. A closed
+    network must admit the key first: see `aios network admit`.
 
     \b
     aios node init mynode --genesis genesis.json --validator
@@ -78,7 +81,7 @@ def register(
     from p2p_aios.node.config import load_config
     from p2p_aios.node.identity import load_identity
 
-    identity = load_identity(load_config(config))
+    identity = load_identity(load_config(config), passphrase_file)
     key = identity.validator
     if key is None:
         raise Invalid(

@@ -7,15 +7,17 @@ from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
+import trio
 import typer
 
 from p2p_aios.cli.shell.arguments import checked, parse_owner
 from p2p_aios.cli.shell.bases import allowed_bases
-from p2p_aios.cli.shell.session import current
+from p2p_aios.cli.shell.session import current, reopen_session
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.codec.cid import parse_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.types.compute import SUBMITTERS_MAX
+from p2p_aios.types.genesis import chain_id
 from p2p_aios.types.pretrained import OWNER_PARAMETERS
 from p2p_aios.units import Cid, Hash
 
@@ -37,6 +39,59 @@ DataOption = Annotated[
         "network.",
     ),
 ]
+NodesOption = Annotated[
+    list[str] | None,
+    typer.Option(
+        "--rpc",
+        metavar="URL",
+        help="The node to use. Repeat it for more: if one fails, the next one is used. Default: "
+        "$AIOS_RPC, then the profile, then port 8645.",
+    ),
+]
+
+
+@dataclass(frozen=True, slots=True)
+class ChainOptions:
+    """Options that name the nodes and their chain."""
+
+    rpc: NodesOption = None
+    chain_id: Annotated[
+        str | None,
+        typer.Option(
+            metavar="HEX", help="Id of the chain to sign for. Default: the chain of the node."
+        ),
+    ] = None
+    genesis: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Sign only for the chain of this genesis.")
+    ] = None
+
+    def open_nodes(self, as_json: bool) -> list[str]:
+        """The URLs of the nodes. The first one becomes that of the session."""
+        urls: list[str] = []
+        for given in reversed(self.rpc or [current().rpc]):
+            reopen_session(given, as_json)
+            urls.insert(0, current().rpc)
+        return list(dict.fromkeys(urls))
+
+    def named(self) -> Hash | None:
+        """The id of the chain, if an option names it. Raises as `load_genesis`."""
+        from compute.contributor.enrolment import parse_chain_id
+
+        if self.genesis is None:
+            return checked(parse_chain_id)(self.chain_id) if self.chain_id else None
+        if self.chain_id:
+            raise typer.BadParameter("use either --chain-id or --genesis")
+        from p2p_aios.node.identity import load_genesis
+
+        return chain_id(load_genesis(self.genesis))
+
+    def source(self, urls: list[str], folder: Path) -> "ChainSource":
+        """For a standalone contributor. Raises as `settle_source`."""
+        from compute.contributor.enrolment import settle_source
+
+        session = current()
+        known = (self.named(), session.read_trusted())
+        return trio.run(settle_source, folder, urls, session.token, *known, session.ca_file)
 
 
 class LeastProtection(StrEnum):
@@ -199,8 +254,11 @@ class ConsentOptions:
 
         if self.is_cluster_trusted:
             return None
-        checkpoint = current().read_trusted()
-        return ChainSource(current().rpc, current().token, chain_id, folder, checkpoint)
+        session = current()
+        checkpoint, ca_file = session.read_trusted(), session.ca_file
+        return ChainSource(
+            session.rpc, session.token, chain_id, folder, checkpoint, ca_file=ca_file
+        )
 
 
 def parse_data(text: str) -> Path | Cid:
@@ -264,4 +322,7 @@ class DataOptions:
         bytes_max = default_limit()
         if self.memory is not None:
             bytes_max = self.memory << 30
-        return DataOrigin(place, use, current().rpc, current().token, bytes_max, reading.options())
+        session, options = current(), reading.options()
+        return DataOrigin(
+            place, use, session.rpc, session.token, bytes_max, options, session.ca_file
+        )

@@ -18,7 +18,7 @@ from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.shell.table_options import TableReading
-from p2p_aios.cli.worker.options import DataOptions
+from p2p_aios.cli.worker.options import ChainOptions, DataOptions
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.system.process import ONE_THREAD
@@ -124,7 +124,9 @@ def _read_rows(
     return known, shape
 
 
+@spread
 def examine(
+    chain: ChainOptions,
     key: KeyOption = "default",
     folder: RowsFolder = None,
     fee_max: Annotated[str, typer.Option(help="Highest fee of one transaction, in AIOS.")] = "0.1",
@@ -132,30 +134,27 @@ def examine(
 ) -> None:
     """Reveal your offered test rows when they are due, until you press Ctrl-C.
 
-    This needs only a node, and no Ray cluster. `aios worker join` does the same while it runs. A
+    This needs only a node, and no token. `aios worker join` does the same while it runs. A
     slice is revealed only if the chain proves that the contributors have committed to their
     updates.
 
     \b
     aios worker examine --key carol
+    aios worker examine --key carol --rpc https://a.example.org --rpc https://b.example.org
     """
     # This must happen before the next line imports numpy.
     os.environ.update(ONE_THREAD)
     from compute.cluster.raylet import run_until_signalled
     from compute.contributor import enrolment
     from compute.contributor.examining import run_examiner
-    from compute.contributor.orders import ChainSource
 
-    limit, session = checked(parse_amount)(fee_max), current()
-    trusted = session.read_trusted()
+    limit, urls = checked(parse_amount)(fee_max), chain.open_nodes(False)
     keys = unlock(key, passphrase_file)
-    kept = folder or enrolment.default_folder(session.home, keys.address)
-    kept.mkdir(parents=True, exist_ok=True, mode=0o700)
-    chain = trio.run(enrolment.settle_chain, kept, None, session.rpc, session.token)
-    source = ChainSource(session.rpc, session.token, chain, kept, trusted)
-    name = format_address(keys.address)
-    emit_fields({"examiner": name, "chain": chain.hex(), "folder": str(kept)})
+    kept = folder or enrolment.default_folder(current().home, keys.address)
     log_to_stderr()
+    source = chain.source(urls, kept)
+    name = format_address(keys.address)
+    emit_fields({"examiner": name, "chain": source.chain_id.hex(), "folder": str(kept)})
     trio.run(run_until_signalled, partial(run_examiner, keys, source, limit))
 
 

@@ -14,6 +14,8 @@ class Chain {
   #watchers = new Set();
   #isFilling = false;
   #drawing = null;
+  /** The node has no blocks before this one. */
+  #first = 1;
 
   constructor() {
     connection.follow("blocks", (summary) => this.#receive(summary), () => this.#fill());
@@ -40,7 +42,7 @@ class Chain {
     this.#isFilling = true;
     try {
       const { height, chain_id: id } = await connection.call("node.status");
-      if (this.last !== undefined && this.last.header.chain_id !== id) this.blocks = [];
+      if (this.last !== undefined && this.last.header.chain_id !== id) [this.blocks, this.#first] = [[], 1];
       for (;;) {
         // More blocks arrive in the meantime.
         const last = Math.max(height, this.last?.header.height ?? 0);
@@ -50,8 +52,9 @@ class Chain {
         if (read[0]?.header.height !== first) break;
         this.#add(read);
       }
-    } catch {
+    } catch (fault) {
       // The next connection, or the next block, tries again.
+      this.#first = fault.data?.first_height ?? this.#first;
     } finally {
       this.#isFilling = false;
     }
@@ -60,7 +63,7 @@ class Chain {
   /** The lowest height that is kept and not known; one more than `last` where there is none. */
   #firstMissing(last) {
     const known = new Set(this.blocks.map((each) => each.header.height));
-    let next = Math.max(1, last - BLOCKS_KEPT + 1);
+    let next = Math.max(this.#first, last - BLOCKS_KEPT + 1);
     while (known.has(next)) next += 1;
     return next;
   }

@@ -126,7 +126,7 @@ class Connection {
     const call = this.#settle(message.id);
     if (call === undefined) return;
     if (message.error === undefined) call.resolve((call.isExact ? parseExact(text) : message).result);
-    else call.reject(new Refusal(message.error.data?.code ?? "refused", message.error.message));
+    else call.reject(Object.assign(new Refusal(message.error.data?.code ?? "refused", message.error.message), { data: message.error.data }));
   }
 
   #settle(id) {

@@ -24,7 +24,7 @@ export function EpochPage({ path: [name] }) {
         ${number > 0 && html`<a href=${to("epoch", number - 1)}>Previous</a>`}
         ${number < tip.epoch && html`<a href=${to("epoch", number + 1)}>Next</a>`}
       </nav>
-      ${tip.height < last ? html`<${Running} blocks=${blocks} />` : html`<${Settled} blocks=${blocks} />`}
+      ${tip.height < last ? html`<${Running} blocks=${blocks} />` : html`<${Settled} blocks=${blocks} isPaid=${tip.height > last} />`}
       <${Committee} epoch=${number} />
     <//>
   `;
@@ -47,7 +47,7 @@ function Running({ blocks: { first, last, done, length } }) {
 }
 
 /** An epoch that has ended. Its last block fixes the rewards, and the next ones pay them. */
-function Settled({ blocks: { first, last } }) {
+function Settled({ blocks: { first, last }, isPaid }) {
   const found = useRead("block.get", { height: last, outcome: true });
   return html`
     <${Answer} of=${found}>${({ outcome: { events } }) => {
@@ -59,7 +59,9 @@ function Settled({ blocks: { first, last } }) {
             note=${`${percent(Number(closed.treasury), Number(closed.pool))} of the pool`} />
         <//>
         <div class="grid">
-          <${Payouts} epoch=${closed.epoch} height=${last + 1} />
+          ${isPaid
+            ? html`<${Payouts} epoch=${closed.epoch} height=${last + 1} />`
+            : html`<${Card} title="Paid to contributors"><p class="empty">The next block pays them.</p><//>`}
           <${Card} title="Contributions" note=${html`fixed in block <${Height} height=${last} />`}>
             <${Table} label="Contributions" rows=${closed.kinds.map((each, place) => ({ ...each, name: KINDS[place] }))}
               columns=${KIND_COLUMNS} keyOf=${(each) => each.name} />

@@ -42,6 +42,7 @@ export function SearchPage({ path: [given = ""] }) {
 const Nothing = () => html`
   <p>This node knows nothing with this id. You can search for the height or hash of a block, the id of
   a transaction, a task, a job, a dataset, a dispute or a stored file, the address of an account or a contract, the id of a peer, the name of a model or an agent, a channel such as <code>dao/income</code>, and a number such as <code>proposal 3</code> or <code>agent 2</code>.</p>
+  <p>If this node does not keep all blocks, it does not find older blocks and transactions.</p>
 `;
 
 async function find(text) {

@@ -30,6 +30,7 @@ from p2p_aios.node.chain.candidate import (
     build_candidate,
     execute_candidate,
 )
+from p2p_aios.rpc.chain.handovers import committees_of
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.snapshot import BlockRecord, FinalizedBatch, Snapshot
 from p2p_aios.store.states import FinalizedState
@@ -37,6 +38,8 @@ from p2p_aios.store.writer import SerialWriter
 from p2p_aios.trie.roots import NO_ROOTS, Roots, update_state
 from p2p_aios.types.block import BLOCK_BYTES_MAX, Block, block_hash
 from p2p_aios.types.genesis import Genesis, chain_id
+from p2p_aios.types.handover import Handover
+from p2p_aios.types.proof import FinalityProof
 from p2p_aios.types.receipt import BlockOutcome
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.types.vote import Certificate
@@ -195,12 +198,14 @@ class Chain:
         """Write new final blocks, the oldest first. certificate: that of the last one."""
         final = self._branches.way(self.tip.hash, blocks[-1])[::-1]
         invariant([c.hash for c in final] == list(blocks), "final blocks follow the tip")
+        ended = self._ending_ancestry(final[-1])
 
         def write() -> None:
             records = [block_record(candidate, None) for candidate in final[:-1]]
             records.append(block_record(final[-1], certificate))
             next_id = max(candidate.change.next_id for candidate in final)
-            self.store.commit(FinalizedBatch(records, next_id))
+            handovers = [] if ended is None else [self._handover(ended, certificate)]
+            self.store.commit(FinalizedBatch(records, next_id, handovers))
 
         await self._writer.run(write)
         last = final[-1]
@@ -210,6 +215,19 @@ class Chain:
         )
         self._branches.rebase(last.hash)
         return final
+
+    def _ending_ancestry(self, candidate: Candidate) -> Ancestry | None:
+        """That of a block which ends its epoch. No block of the next epoch is final before it."""
+        is_last = candidate.block.header.height % self.params.epoch_blocks == 0
+        return self.ancestry(candidate.hash) if is_last else None
+
+    def _handover(self, ended: Ancestry, certificate: Certificate) -> Handover:
+        header = ended.layers[0].block.header
+        with self.store.snapshot() as snapshot:
+            state = self.pre_state(ended, snapshot)
+            return Handover(
+                *committees_of(state, header.epoch), FinalityProof((header,), certificate)
+            )
 
     def _keep(self, candidate: Candidate) -> Candidate:
         if candidate.block.header.height > self.tip.height:
@@ -231,8 +249,8 @@ async def open_chain(
 ) -> Chain:
     """Open the chain in `store`. If the store is empty, the chain starts with `genesis`.
 
-    Raises Invalid for an invalid genesis, Corrupt if the data on disk is damaged, and Outdated if
-    the chain uses a chapter that `rulebook` does not contain.
+    Raises Unavailable(`store_filling`), Invalid for an invalid genesis, Corrupt if the data on disk
+    is damaged, and Outdated if the chain uses a chapter that `rulebook` does not contain.
     """
     if store.tip() is None:
         await writer.run(store.commit, genesis_batch(genesis, rulebook))

@@ -84,6 +84,8 @@ class Answering:
         if request.start == 0:  # genesis is not a block, and every peer has it
             return
         with self._chain.snapshot() as snapshot:
+            if request.start < snapshot.first_height():
+                return
             for height, block, certificate in snapshot.blocks(request.start):
                 if height >= request.start + request.count:
                     return

@@ -11,6 +11,7 @@ this for all of them. An error there is a fault of this node, and stops it.
 
 import logging
 import math
+from collections.abc import Iterator
 from typing import Final, assert_never
 
 import trio
@@ -26,6 +27,7 @@ from p2p_aios.network.penalties import GARBAGE
 from p2p_aios.network.pubsub import ValidationResult
 from p2p_aios.node.chain.finality import Finality
 from p2p_aios.node.chain.local_chain import Chain
+from p2p_aios.node.diagnosis.problems import Problems
 from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.sync.events import (
     Ask,
@@ -51,6 +53,7 @@ from p2p_aios.types.request import (
     decode_response,
     encode_request,
 )
+from p2p_aios.types.views import NodeProblem
 from p2p_aios.types.vote import Certificate
 from p2p_aios.units import Hash, Height, Millis
 
@@ -61,6 +64,8 @@ QUIET_MS: Final = 1_500
 PAUSE_S_MAX: Final = 8.0
 """Longest time until peers are asked again. The time doubles while nobody is ahead. The reason for
 a slow chain may be a lack of processor time, and each request needs some."""
+STRANDED_MS: Final = 10_000
+"""A node that got a block within this time is not stranded, whatever a peer claims."""
 STATUS_S_MAX: Final = 3.0
 LOOKS_PER_S_MAX: Final = 10
 """Largest number of requests per second for clients that look at the heights."""
@@ -92,6 +97,9 @@ class SyncDriver:
         self._asked_s = -math.inf
         self.heights: dict[bytes, Height] = {}
         """Last known height of each connected peer."""
+        self._lacking: dict[bytes, Height] = {}
+        """The peers that have not sent this node's next block, and its height at that time."""
+        self.problems = Problems()
 
     @property
     def is_behind(self) -> bool:
@@ -166,6 +174,7 @@ class SyncDriver:
         pause_s = POLL_S
         while True:
             self._forget_gone()
+            self.problems.report("history", *self._check_stranded())
             is_quiet = _now_ms() - self._moved_ms >= QUIET_MS
             if not is_quiet or self._may_lag():
                 pause_s = POLL_S
@@ -173,6 +182,19 @@ class SyncDriver:
                 pause_s = min(2 * pause_s, PAUSE_S_MAX)
                 await self.ask_around()
             await trio.sleep(POLL_S)
+
+    def _check_stranded(self) -> Iterator[NodeProblem]:
+        """Whether all peers that are ahead have dropped the next block."""
+        needed = self._chain.tip.height + 1
+        ahead = [peer for peer, height in self.heights.items() if height >= needed]
+        is_stuck = _now_ms() - self._moved_ms >= STRANDED_MS
+        if is_stuck and ahead and all(self._lacking.get(peer) == needed for peer in ahead):
+            yield NodeProblem(
+                "blocks_dropped",
+                f"the peers are ahead, but none of them keeps block {needed}",
+                is_fatal=True,
+                remedy="stop the node and run `aios node snapshot`, or add a peer with all blocks",
+            )
 
     def _may_lag(self) -> bool:
         """Whether a connected peer is ahead, or its height is not known yet."""
@@ -184,6 +206,7 @@ class SyncDriver:
         connected = {connection.peer for connection in self._network.peers.connected()}
         for gone in self.heights.keys() - connected:
             del self.heights[gone]
+            self._lacking.pop(gone, None)
             self._post(PeerLost(gone))
 
     async def _hear(self, message: GossipMessage) -> ValidationResult:
@@ -239,6 +262,8 @@ class SyncDriver:
             response = decode_response(answer)
             if isinstance(response, Blocks):
                 event = BlocksReceived(ask.peer, ask.number, response.blocks)
+                if not response.blocks and ask.request.start == self._chain.tip.height + 1:
+                    self._lacking[ask.peer] = ask.request.start
         except (Invalid, Unavailable) as error:
             log.debug("peer=%s blocks: %s", format_peer(ask.peer), error)
         await self._send.send(event)

@@ -1,9 +1,9 @@
 """Committee members find each other.
 
-A new validator knows only the peers in its configuration, but it must exchange votes with every
-member. So it asks the peers that it knows for the others, and tells them its own address. Only the
-addresses of committee members are passed on. Nobody can take their place with a wrong address,
-because each connection proves the peer id.
+A validator must exchange votes with every member. It looks for them in its address book. It also
+asks the peers that it knows, and tells them its own address: unlike `network.discovery`, this names
+all members at once, and nodes of earlier releases take part. Nobody can take the place of a member
+with a wrong address, because each connection proves the peer id.
 
 Some of those who answer may lie. So `network.scopes` decides which addresses count, and for each
 member, a peer can name only one. Then the right one is among them, and is tried soon.
@@ -11,17 +11,15 @@ member, a peer can name only one. Then the right one is among them, and is tried
 
 import logging
 import random
-from collections.abc import Sequence
+from collections.abc import Iterable, Sequence
 from typing import Final
 
 import trio
 
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.network.host import PeerConnection
-from p2p_aios.network.identity import PeerAddress, address_of, format_peer, parse_address
+from p2p_aios.network.identity import ADDRESS_CHARS_MAX, PeerAddress, format_peer, read_told
 from p2p_aios.network.node import Network
-from p2p_aios.network.peers import ADDRESSES_PER_PEER_MAX
-from p2p_aios.network.scopes import Scope, may_name, scope_of_peer
+from p2p_aios.network.scopes import Scope, may_name
 from p2p_aios.node.voting.committee_map import CommitteeMap
 from p2p_aios.types.request import (
     ADDRESSES_MAX,
@@ -31,12 +29,11 @@ from p2p_aios.types.request import (
     encode_request,
 )
 
+FIRST_ASK_S: Final = 1.0
 ASK_S: Final = 5.0
-"""Pause between two questions, as long as a member is not connected."""
+"""Longest pause between two questions, as long as a member is not connected."""
 ANSWER_S_MAX: Final = 3.0
 ANSWER_BYTES_MAX: Final = 64 * 1024
-ANY_HOST: Final = "/ip4/0.0.0.0/"
-"""A node that listens on all interfaces does not know under which address others see it."""
 
 log = logging.getLogger(__name__)
 
@@ -47,72 +44,72 @@ class Introductions:
     def __init__(self, network: Network, committee: CommitteeMap) -> None:
         self._network = network
         self._committee = committee
-        self._told: dict[bytes, str] = {}
-        """Addresses that members have told about themselves."""
 
     async def run(self) -> None:
         """Find missing members until cancelled. For validators."""
+        pause_s = FIRST_ASK_S
         while True:
             await self._drop_former()
             if self._network.peer in self._committee.peers and self._missing():
                 await self._find_missing()
-            await trio.sleep(ASK_S)
+            await trio.sleep(pause_s)
+            pause_s = min(2 * pause_s, ASK_S)
 
     def introduce(self, peer: bytes, own: Sequence[str]) -> MemberAddresses:
         """Answer a peer, and remember its own address if it is a member."""
-        members, scope = self._committee.peers, self._scope_of(peer)
-        self._told = {each: known for each, known in self._told.items() if each in members}
+        discovery, members = self._network.discovery, self._committee.peers
         if own and peer in members:
-            self._remember(peer, own[0], scope)
-        known = [address for member in members for address in self._addresses_of(member)]
-        # Addresses in a private network are of no use to others, and none of their business.
-        known = [address for address in known if may_name(scope, address)]
+            discovery.note_own(peer, own[0])
+        if not discovery.is_on:
+            return MemberAddresses(())
+        scope = discovery.scope_of(peer)
+        known = [address for member in members for address in self._addresses_of(member, scope)]
         return MemberAddresses(tuple(known[:ADDRESSES_MAX]))
 
     def _missing(self) -> frozenset[bytes]:
         connected = {connection.peer for connection in self._network.peers.connected()}
         return self._committee.peers - connected - {self._network.peer}
 
-    def _remember(self, peer: bytes, address: str, scope: Scope) -> None:
-        for connection in self._connections(peer):
-            host = connection.remote.rpartition(":")[0]
-            address = address.replace(ANY_HOST, f"/ip4/{host}/")
-        if may_name(scope, address) and _peer_of(address) == peer:
-            self._told[peer] = address
-
-    def _addresses_of(self, member: bytes) -> tuple[str, ...]:
+    def _addresses_of(self, member: bytes, scope: Scope) -> list[str]:
         """Only what is certain: not what others have named."""
-        for connection in self._connections(member):
-            if connection.direction == "outbound":
-                host, _, port = connection.remote.rpartition(":")
-                family = "ip6" if ":" in host else "ip4"
-                return (address_of(f"/{family}/{host}/tcp/{port}", member),)
-        told = self._told.get(member)
-        return self._network.peers.addresses_of(member) if told is None else (told,)
-
-    def _connections(self, peer: bytes) -> list[PeerConnection]:
-        return [each for each in self._network.peers.connected() if each.peer == peer]
-
-    def _scope_of(self, peer: bytes) -> Scope:
-        return scope_of_peer(each.remote for each in self._connections(peer))
+        discovery = self._network.discovery
+        if discovery.book.is_private(member):
+            return []
+        configured = self._network.peers.addresses_of(member)
+        fitting = [each for each in configured if len(each) <= ADDRESS_CHARS_MAX]
+        return discovery.introduce(member, scope) or [a for a in fitting if may_name(scope, a)]
 
     async def _find_missing(self) -> None:
-        """Ask the known peers, and try to connect to the members that they name."""
+        """Try to connect to members: at once with the book, then with what the known peers name."""
         named: dict[bytes, list[PeerAddress]] = {}
-        for connection in self._network.peers.connected():
-            # Anybody can connect to this node. It does not ask strangers.
-            if self._network.host.is_known(connection.peer):
-                for address in self._choose(connection.peer, await self._ask(connection.peer)):
-                    named.setdefault(address.peer, []).append(address)
-        for member, addresses in named.items():
-            few = random.sample(addresses, min(len(addresses), ADDRESSES_PER_PEER_MAX))
+        self._learn(self._missing() - self._network.peers.learned(), named)
+
+        async def collect(teller: bytes) -> None:
+            for address in self._choose(teller, await self._ask(teller)):
+                named.setdefault(address.peer, []).append(address)
+
+        async with trio.open_nursery() as nursery:
+            for connection in self._network.peers.connected():
+                # Anybody can connect to this node. It does not ask strangers.
+                if self._network.host.is_known(connection.peer):
+                    nursery.start_soon(collect, connection.peer)
+        self._learn(self._missing(), named)
+
+    def _learn(self, members: Iterable[bytes], named: dict[bytes, list[PeerAddress]]) -> None:
+        for member in members:
+            book = self._network.discovery.book.addresses_of(member)
+            # A reached address keeps its place, and so do those that known peers name.
+            ranked = [*book[:1], *_shuffled(named.get(member, [])), *_shuffled(book[1:])]
+            distinct = {each.address: each for each in ranked}
             try:
-                self._network.peers.learn(member, few)
+                if distinct:
+                    self._network.peers.learn(member, list(distinct.values()))
             except Invalid as error:  # there is no room for more peers
                 log.warning("peer=%s %s", format_peer(member), error)
 
     async def _ask(self, peer: bytes) -> Sequence[str]:
-        question = GetAddresses(self._network.addresses[:1])
+        own = self._network.discovery.own_address(peer)
+        question = GetAddresses(() if own is None else (own,))
         try:
             answer = decode_response(
                 await self._network.requests.request(
@@ -129,10 +126,9 @@ class Introductions:
 
     def _choose(self, teller: bytes, addresses: Sequence[str]) -> list[PeerAddress]:
         """At most one address for each missing member."""
-        scope, missing = self._scope_of(teller), self._missing()
-        usable = [address for address in addresses if may_name(scope, address)]
-        by_peer = {peer: address for address in usable if (peer := _peer_of(address)) in missing}
-        return [PeerAddress(peer, address) for peer, address in by_peer.items() if peer]
+        scope, missing = self._network.discovery.scope_of(teller), self._missing()
+        usable = [address for text in addresses if (address := read_told(text, scope))]
+        return list({each.peer: each for each in usable if each.peer in missing}.values())
 
     async def _drop_former(self) -> None:
         """Forget those who are no longer members, so that there is always room for new ones."""
@@ -140,8 +136,5 @@ class Introductions:
             await self._network.peers.forget(peer)
 
 
-def _peer_of(address: str) -> bytes | None:
-    try:
-        return parse_address(address).peer
-    except Invalid:
-        return None
+def _shuffled(addresses: list[PeerAddress]) -> list[PeerAddress]:
+    return random.sample(addresses, len(addresses))

@@ -11,7 +11,8 @@ over. Four rules protect the node against this:
 `searching` implements the first three.
 
 The updates of a learning round are at the homes of their contributors. If each came with its own
-request, the panel would often miss the next block.
+request, the panel would often miss the next block. A contributor that has changed to another node
+has left its update there. So known peers are asked for what a home does not send soon.
 """
 
 import logging
@@ -54,6 +55,8 @@ transaction that reveals it."""
 
 ASKED_MAX: Final = 8
 """Largest number of nodes that are asked for a blob if nobody knows its home."""
+HOME_S: Final = 0.5
+"""Time for the homes, before other nodes are asked too."""
 
 
 log = logging.getLogger(__name__)
@@ -211,28 +214,39 @@ class Gatherer:
     async def gather(self, homes: Mapping[Cid, Address | None], needed_max: int) -> None:
         """Fetch the blobs that this node lacks, as long as it needs fewer bytes than this.
 
-        homes: the validators whose nodes should have them. None: unknown, so several nodes are
-        asked. Large blobs and those that no node sends are missing after this.
+        homes: the validators whose nodes should have them. Several nodes are asked if it is None,
+        or if the home does not send the blob. Large blobs and those that no node sends are missing
+        after this.
         """
-        wanted: dict[bytes, list[Cid]] = {}
-        for cid, home in homes.items():
-            if self._store.has(cid):
-                continue
-            if home is None:
-                peers = self._puller.known_peers(ASKED_MAX)
-            else:
-                peers = [self._holders.node_of(home)]
-            for peer in peers:
-                wanted.setdefault(peer, []).append(cid)
+        asked: set[tuple[bytes, Cid]] = set()
 
-        async def fetch(peer: bytes, cids: Sequence[Cid]) -> None:
+        def assign(*, is_anywhere: bool) -> dict[bytes, list[Cid]]:
+            wanted: dict[bytes, list[Cid]] = {}
+            known = self._puller.known_peers(ASKED_MAX)
+            for cid, home in homes.items():
+                if self._store.has(cid):
+                    continue
+                for peer in known if is_anywhere or home is None else [self._holders.node_of(home)]:
+                    if (peer, cid) not in asked:
+                        asked.add((peer, cid))
+                        wanted.setdefault(peer, []).append(cid)
+            return wanted
+
+        async def fetch(peer: bytes, cids: Sequence[Cid], answered: trio.Event) -> None:
             await self._fetch(peer, cids, needed_max)
+            answered.set()
             if all(map(self._store.has, homes)):
                 nursery.cancel_scope.cancel()  # nobody has to wait for the other peers
 
         async with trio.open_nursery() as nursery:
-            for peer, cids in wanted.items():
-                nursery.start_soon(fetch, peer, cids)
+            for is_anywhere in (False, True):
+                answers = []
+                for peer, cids in assign(is_anywhere=is_anywhere).items():
+                    answers.append(trio.Event())
+                    nursery.start_soon(fetch, peer, cids, answers[-1])
+                with trio.move_on_after(HOME_S):
+                    for answered in answers:
+                        await answered.wait()
 
     async def _fetch(self, peer: bytes, cids: Sequence[Cid], needed_max: int) -> None:
         async with self._asking.take(peer):

@@ -18,7 +18,7 @@ import trio
 
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.ledger.activation.records import ACTIVE
 from p2p_aios.ledger.admission import check_admission
 from p2p_aios.ledger.inclusion import check_fee
@@ -35,6 +35,7 @@ from p2p_aios.node.chain.local_chain import Ancestry, Chain
 from p2p_aios.node.pool.checks import SharedChecks
 from p2p_aios.node.pool.early import EARLY_BLOCKS, EarlyTransactions
 from p2p_aios.params import Params
+from p2p_aios.rpc.chain.running import Submission
 from p2p_aios.types.action import Action
 from p2p_aios.types.transaction import CheckedTransaction, TransactionBatch
 from p2p_aios.units import Address, Amount, Hash, Height
@@ -94,12 +95,23 @@ class TransactionPool:
         Unavailable with the codes of `check_transaction`, `check_admission` and `Mempool.add`.
         """
         (transaction,) = await self.check((raw,))
-        if not self.mempool.contains(transaction.id):
+        with self._chain.state() as state:
+            return self._take(state, transaction, replaces)
+
+    async def submit_all(self, submissions: Sequence[Submission]) -> list[Hash | AiosError]:
+        """As `submit` for each transaction, in order. Returns the id or the refusal of each."""
+        await self.check_ahead([each.raw for each in submissions])
+        results: list[Hash | AiosError] = []
+        for low in range(0, len(submissions), ADMISSIONS_MAX):
+            await trio.lowlevel.checkpoint()
             with self._chain.state() as state:
-                self._admit(state, transaction, replaces=replaces)
-            self._renewals.watch(transaction.id, self._chain.tip.height)
-            self._fresh.set()
-        return transaction.id
+                for each in submissions[low : low + ADMISSIONS_MAX]:
+                    try:
+                        transaction = self._checks.result(each.raw)
+                        results.append(self._take(state, transaction, each.replaces))
+                    except (Invalid, Unavailable) as refusal:
+                        results.append(refusal)
+        return results
 
     async def submit_own(self, key: KeyPair, action: Action, fee: Amount | None = None) -> Hash:
         """Sign and submit an action with a key of this node. By default, it has the minimum fee.
@@ -236,6 +248,16 @@ class TransactionPool:
             is_sound_unread, raws, self._chain.chain_id, limiter=self._gossip_checks
         )
         return ValidationResult.IGNORE if is_sound else ValidationResult.REJECT
+
+    def _take(
+        self, state: StateReader, transaction: CheckedTransaction, replaces: Hash | None
+    ) -> Hash:
+        """Handle a transaction of a client. Returns its id."""
+        if not self.mempool.contains(transaction.id):
+            self._admit(state, transaction, replaces=replaces)
+            self._renewals.watch(transaction.id, self._chain.tip.height)
+            self._fresh.set()
+        return transaction.id
 
     def _hear(self, state: StateReader, transaction: CheckedTransaction, until: Height) -> bool:
         """Handle a transaction from gossip. Returns whether to forward it."""

@@ -43,6 +43,27 @@ async def open_rpc_process(config: NodeConfig, program: NodeProgram) -> AsyncIte
             nursery.cancel_scope.cancel()
 
 
+def rpc_config_of(config: NodeConfig) -> RpcConfig:
+    section = config.rpc
+    host, port = section.address
+    certificate, key = (
+        None if file is None else str(file) for file in (section.tls_certificate, section.tls_key)
+    )
+    # A multiaddress begins with /PROTOCOL/HOST/.
+    announced = (config.network.announce or "").lower().split("/")[2:3]
+    return RpcConfig(
+        host,
+        port,
+        section.token,
+        section.limits,
+        section.default_schema,
+        certificate,
+        key,
+        section.urls,
+        announced=next(filter(None, announced), None),
+    )
+
+
 class RpcProcess:
     """The node's view of the process."""
 
@@ -63,11 +84,9 @@ class RpcProcess:
 
         The port stays open if the child ends and is started again.
 
-        Raises Invalid(`token_required`), Unavailable(`port_unavailable`).
+        Raises as `open_listeners`.
         """
-        section = self._config.rpc
-        host, port = section.address
-        config = RpcConfig(host, port, section.token, section.limits, section.default_schema)
+        config = rpc_config_of(self._config)
         self._listeners = await open_listeners(config)
         self._parts, self._node = parts, LocalNode(parts, metrics)
         begin = Begin(

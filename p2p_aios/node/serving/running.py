@@ -7,7 +7,7 @@ from pathlib import Path
 import trio
 
 import p2p_aios
-from p2p_aios.errors import AiosError, Invalid, Unavailable
+from p2p_aios.errors import AiosError
 from p2p_aios.network.identity import format_peer
 from p2p_aios.node.metrics import Metrics
 from p2p_aios.node.parts import Parts
@@ -51,6 +51,7 @@ class LocalNode:
             gateway=self._gateway_state(),
             uptime_ms=Millis(int((trio.current_time() - self._started_s) * 1000)),
             work=() if self._parts.work is None else self._parts.work.figures(),
+            problems=self._parts.problems.current(),
         )
 
     async def peers(self) -> tuple[PeerView, ...]:
@@ -86,16 +87,7 @@ class LocalNode:
         return Undecided(watched.transaction.raw, is_void, watched.replaced_by)
 
     async def submit_all(self, submissions: Sequence[Submission]) -> list[Hash | AiosError]:
-        transactions = self._parts.transactions
-        await transactions.check_ahead([each.raw for each in submissions])
-        results: list[Hash | AiosError] = []
-        for each in submissions:
-            try:
-                # Each call lets other tasks run first, for example consensus.
-                results.append(await transactions.submit(each.raw, each.replaces))
-            except (Invalid, Unavailable) as refusal:
-                results.append(refusal)
-        return results
+        return await self._parts.transactions.submit_all(submissions)
 
     async def has_blob(self, cid: Cid) -> bool:
         return self._parts.blobs.store.has(cid)

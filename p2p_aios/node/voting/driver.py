@@ -51,6 +51,7 @@ from p2p_aios.node.peers.catchup import SyncDriver
 from p2p_aios.node.pool.transactions import TransactionPool
 from p2p_aios.node.voting.beacon import Beacon
 from p2p_aios.node.voting.committee_map import CommitteeMap, StreamEvent
+from p2p_aios.node.voting.restoring import doubt_copy
 from p2p_aios.node.voting.throttle import Throttle
 from p2p_aios.node.voting.watch import Watch
 from p2p_aios.store.journal import Journal
@@ -105,6 +106,7 @@ class Voting:
         self._throttle = Throttle(chain.params)
         self.unseated = trio.Event()
         """Set as soon as there is an epoch without a seat of this validator."""
+        doubt_copy(journal, chain.chain_id, chain.tip.height)
         self.core = Simplex(
             Identity(chain.chain_id, chain.params, key),
             anchor_of(chain),

@@ -33,6 +33,7 @@ class Watch:
         self._seat = SeatState.VOTING
         self._offset_ms = now.wall_ms - now.monotonic_ms
         self._warned_ms = now.monotonic_ms - REPEAT_MS
+        self._has_told_original = False
 
     def look(self, core: Simplex, now: Now, *, is_behind: bool) -> None:
         """is_behind: the node is fetching old blocks. A silent seat is normal then."""
@@ -40,6 +41,14 @@ class Watch:
         if state is not self._seat and state is not SeatState.NONE and not is_behind:
             self._seat = state
             _tell_seat(core, state)
+        watch = core.instance.memory.watch
+        if watch is not None and watch.signed is not None and not self._has_told_original:
+            self._has_told_original = True
+            log.error(
+                "epoch=%d view=%d the original of this restored validator still votes: our seat"
+                " signs nothing while it does; stop one of the two nodes for good",
+                *watch.signed,
+            )
         self._look_at_clock(core.tip.timestamp_ms - now.wall_ms, now)
 
     def _look_at_clock(self, ahead_ms: int, now: Now) -> None:
@@ -74,6 +83,7 @@ def _tell_seat(core: Simplex, state: SeatState) -> None:
             log.log(
                 logging.WARNING if core.tip.height else logging.INFO,
                 "epoch=%d the journal does not know what our seat signed before: it signs nothing"
-                " until the other members are heard and certify another view",
+                " until the other members are heard and certify another view; if the chain stands"
+                " still without it, see `aios node resume --help`",
                 epoch,
             )

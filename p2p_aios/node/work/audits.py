@@ -11,8 +11,8 @@ from p2p_aios.ledger.lookup import read_job
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.node.peers.blobs import JOBS_QUARTERS
 from p2p_aios.node.work.gateway import Inputs
-from p2p_aios.node.work.jobs import INPUT_BYTES_MAX
 from p2p_aios.node.work.kinds import DutyKind, Seen, Source, Tools, seal_salt
+from p2p_aios.node.work.worker_duties import INPUT_BYTES_MAX
 from p2p_aios.types.audit import ReportOutput, SealOutput, output_seal
 from p2p_aios.types.compute import JobId
 from p2p_aios.types.job_work import JobRepeated, RepeatJob

@@ -1,40 +1,19 @@
 """The duty of a compute job: have the contributor run it that the chain has drawn."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
 from functools import partial
 from typing import Final
 
 from p2p_aios.errors import Unavailable
-from p2p_aios.ledger.compute.records import JOBS, ComputeJob, JobStatus
+from p2p_aios.ledger.compute.records import JOBS, ComputeJob
 from p2p_aios.ledger.lookup import list_open_jobs, read_job
 from p2p_aios.ledger.state import StateReader
 from p2p_aios.node.peers.blobs import JOBS_QUARTERS
 from p2p_aios.node.work.gateway import Inputs
-from p2p_aios.node.work.kinds import DutyKind, Seen, Source, Tools
-from p2p_aios.types.compute import JobId, JobKind
-from p2p_aios.types.gateway import Terms
-from p2p_aios.types.job_work import RunJob
-from p2p_aios.units import Address, Hash
-
-INPUT_BYTES_MAX: Final = 256 << 20
-"""Most bytes of one job's inputs together: they pass through this process."""
-
-
-@dataclass(frozen=True, slots=True)
-class JobDuty:
-    """Have a contributor run the job that it was drawn for."""
-
-    job: JobId
-    assignment: int
-    worker: Address
-
-
-def _find(seen: Seen[ComputeJob]) -> list[JobDuty]:
-    job = seen.record
-    if job.status is not JobStatus.ASSIGNED or job.worker is None:
-        return []
-    return [JobDuty(job.id, job.nonce, job.worker)]
+from p2p_aios.node.work.kinds import DutyKind, Source, Tools
+from p2p_aios.node.work.worker_duties import INPUT_BYTES_MAX, JobDuty, find_job, order_job
+from p2p_aios.types.compute import JobKind
+from p2p_aios.units import Hash
 
 
 async def _run(tools: Tools, duty: JobDuty) -> Hash:
@@ -47,18 +26,7 @@ async def _run(tools: Tools, duty: JobDuty) -> Hash:
     for cid in dict.fromkeys(order.inputs):
         room -= await tools.blobs.hold(cid, room, JOBS_QUARTERS)
     load = partial(tools.blobs.fetch, quarters=JOBS_QUARTERS)
-
-    def run(terms: Terms) -> RunJob:
-        return RunJob(
-            worker=duty.worker,
-            terms=terms,
-            job=duty.job,
-            assignment=duty.assignment,
-            kind=order.kind,
-            inputs=order.inputs,
-            arguments=order.arguments,
-        )
-
+    run = partial(order_job, duty, order)
     if order.kind is JobKind.STANDING:
         # So small that it need not wait for the other work of this contributor.
         return await tools.contributors.sign(duty.worker, run)
@@ -71,4 +39,4 @@ def _list_jobs(state: StateReader) -> Iterator[tuple[bytes, ComputeJob]]:
 
 
 OPEN_JOBS: Final = Source(JOBS, _list_jobs)
-RUN_JOB: Final = DutyKind(JobDuty, "job", OPEN_JOBS, _find, _run)
+RUN_JOB: Final = DutyKind(JobDuty, "job", OPEN_JOBS, lambda seen: find_job(seen.record), _run)

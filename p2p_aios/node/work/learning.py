@@ -1,7 +1,7 @@
 """The duties of contributors in learning rounds: train, reveal the update, reveal test rows."""
 
 from collections.abc import Iterator
-from dataclasses import dataclass
+from functools import partial
 from typing import Final, Protocol
 
 import trio
@@ -11,99 +11,38 @@ from p2p_aios.ledger.learning.records import (
     ROUNDS,
     LearningRound,
     LearningTask,
-    RoundPhase,
     round_key,
 )
 from p2p_aios.ledger.lookup import list_running_rounds, read_round, read_task
 from p2p_aios.ledger.state import StateReader
 from p2p_aios.node.work.gateway import Inputs
-from p2p_aios.node.work.kinds import DutyKind, Seen, Source, Tools
+from p2p_aios.node.work.kinds import DutyKind, Source, Tools
+from p2p_aios.node.work.worker_duties import (
+    ExamineDuty,
+    RevealDuty,
+    TrainDuty,
+    find_examiners,
+    find_reveals,
+    find_training,
+    order_training,
+    training_inputs,
+)
 from p2p_aios.rpc.chain.history import prove_state
 from p2p_aios.types.gateway import Terms
-from p2p_aios.types.learning import Round, TaskId, is_plain_training, task_documents
-from p2p_aios.types.learning_work import RevealRound, RevealSlice, TrainRound
-from p2p_aios.types.model import DOCUMENT_BYTES_MAX
+from p2p_aios.types.learning import Round, TaskId
+from p2p_aios.types.learning_work import RevealRound, RevealSlice
 from p2p_aios.types.proof import StateProof
-from p2p_aios.types.workload import update_bytes_max
-from p2p_aios.units import Address, Hash
-
-
-@dataclass(frozen=True, slots=True)
-class TrainDuty:
-    """Have a contributor train and commit."""
-
-    task: TaskId
-    round: Round
-    worker: Address
-
-
-@dataclass(frozen=True, slots=True)
-class RevealDuty:
-    """Have a contributor reveal the update that it committed to."""
-
-    task: TaskId
-    round: Round
-    worker: Address
-
-
-@dataclass(frozen=True, slots=True)
-class ExamineDuty:
-    """Have an examiner reveal its test rows."""
-
-    task: TaskId
-    round: Round
-    worker: Address
-
-
-def _find_training(seen: Seen[LearningRound]) -> list[TrainDuty]:
-    found = seen.record
-    if found.phase is not RoundPhase.COMMIT:
-        return []
-    idle = (seat.worker for seat in found.seats if seat.is_awaited)
-    return [TrainDuty(found.task, found.number, worker) for worker in idle]
-
-
-def _find_reveals(seen: Seen[LearningRound]) -> list[RevealDuty]:
-    found = seen.record
-    if found.phase is not RoundPhase.REVEAL:
-        return []
-    hidden = (s.worker for s in found.seats if s.commitment is not None and s.update is None)
-    return [RevealDuty(found.task, found.number, worker) for worker in hidden]
-
-
-def _find_examiners(seen: Seen[LearningRound]) -> list[ExamineDuty]:
-    found = seen.record
-    if found.phase is not RoundPhase.REVEAL:
-        return []
-    hidden = (seat.owner for seat in found.rows if seat.rows is None)
-    return [ExamineDuty(found.task, found.number, owner) for owner in hidden]
+from p2p_aios.units import Hash
 
 
 async def _train(tools: Tools, duty: TrainDuty) -> Hash:
     task, round_ = await read_both(tools, duty)
-    spec, base = task.spec, round_.base
-    await tools.blobs.hold(base, update_bytes_max(spec.model))
-    documents = task_documents(spec)
-    for cid in documents:
-        await tools.blobs.hold(cid, DOCUMENT_BYTES_MAX)
+    named = training_inputs(task.spec, round_.base)
+    for cid, bytes_max in named:
+        await tools.blobs.hold(cid, bytes_max)
     proof = await trio.to_thread.run_sync(_prove_round, tools, duty)
-
-    def order(terms: Terms) -> TrainRound:
-        return TrainRound(
-            worker=duty.worker,
-            terms=terms,
-            task=duty.task,
-            round=duty.round,
-            model=spec.model,
-            plan=spec.plan,
-            update_limit=spec.update_limit,
-            base=base,
-            momentum=spec.momentum,
-            proof=proof,
-            specification=None if is_plain_training(spec) else spec,
-        )
-
-    inputs = Inputs((base, *documents), tools.blobs.fetch)
+    order = partial(order_training, duty, task.spec, round_.base, proof)
+    inputs = Inputs(tuple(cid for cid, _ in named), tools.blobs.fetch)
     return await tools.contributors.work(duty.worker, order, inputs)
 
 
@@ -159,6 +98,12 @@ def _list_rounds(state: StateReader) -> Iterator[tuple[bytes, LearningRound]]:
 
 
 OPEN_ROUNDS: Final = Source(ROUNDS, _list_rounds)
-TRAIN: Final = DutyKind(TrainDuty, "train", OPEN_ROUNDS, _find_training, _train)
-REVEAL: Final = DutyKind(RevealDuty, "reveal", OPEN_ROUNDS, _find_reveals, _reveal)
-EXAMINE: Final = DutyKind(ExamineDuty, "examine", OPEN_ROUNDS, _find_examiners, _examine)
+TRAIN: Final = DutyKind(
+    TrainDuty, "train", OPEN_ROUNDS, lambda seen: find_training(seen.record), _train
+)
+REVEAL: Final = DutyKind(
+    RevealDuty, "reveal", OPEN_ROUNDS, lambda seen: find_reveals(seen.record), _reveal
+)
+EXAMINE: Final = DutyKind(
+    ExamineDuty, "examine", OPEN_ROUNDS, lambda seen: find_examiners(seen.record), _examine
+)

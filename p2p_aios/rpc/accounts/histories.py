@@ -32,7 +32,7 @@ from p2p_aios.rpc.accounts.index import (
 )
 from p2p_aios.store.snapshot import Snapshot
 from p2p_aios.types.history import AccountHistory, HistoryEntry, HistoryPlace
-from p2p_aios.units import Address, Height
+from p2p_aios.units import ZERO_HASH, Address, Height
 
 SCAN_S_MAX: Final = 0.01
 """After this time, a scan reads no further block."""
@@ -108,13 +108,13 @@ class AccountHistories:
             recent, covered = tuple(self._unwritten.get(account, ())), self._coverage
             read = partial(self._read, self._index, account, recent, before, limit)
             try:
-                entries = await trio.to_thread.run_sync(read)
+                entries, first = await trio.to_thread.run_sync(read)
             except IndexUnusable as fault:
                 self._is_damaged = True
                 self._news.set()
                 log.warning("the account index is damaged: %s", fault)
                 raise _unready() from None
-        return AccountHistory(entries, covered.first, covered.last)
+        return AccountHistory(entries, max(first, covered.first), covered.last)
 
     async def _run_once(self) -> None:
         """Open the index and follow the chain, until there is a problem with the index."""
@@ -137,10 +137,11 @@ class AccountHistories:
         index = open_index(self._folder)
         covered = index.coverage
         with self._snapshot() as snapshot:
-            is_ours = covered == NO_BLOCKS or snapshot.find_block(covered.last_hash) == covered.last
+            is_empty = covered.last < covered.first
+            is_ours = is_empty or snapshot.find_block(covered.last_hash) == covered.last
         if not is_ours:
             index.close()
-            raise IndexUnusable("it belongs to another chain")
+            raise IndexUnusable("it belongs to another chain, or to blocks that are dropped")
         return index
 
     async def _close(self) -> None:
@@ -183,7 +184,9 @@ class AccountHistories:
         noted = [
             (account, place) for account, places in self._unwritten.items() for place in places
         ]
-        index.extend(noted, self._coverage)
+        with self._snapshot() as snapshot:
+            first = snapshot.first_outcome_height() if snapshot.has_gap() else None
+        index.extend(noted, self._coverage, first)
 
     def _scan(self, covered: Coverage) -> Scan:
         """Read further blocks for a short time."""
@@ -192,15 +195,13 @@ class AccountHistories:
         with self._snapshot() as snapshot:
             tip = snapshot.tip()
             last = 0 if tip is None else tip.height
+            if covered.last + 1 < (kept := snapshot.first_outcome_height()):
+                # The node does not have the blocks up to here. The history begins later.
+                covered = Coverage(kept, Height(kept - 1), ZERO_HASH)
             while covered.last < last and time.perf_counter() - begun_s < SCAN_S_MAX:
-                first, height = covered.first, Height(covered.last + 1)
-                block = self._load(snapshot, height)
-                if block is None:
-                    # The node no longer has the blocks up to here. The history begins later.
-                    first = height = next(snapshot.blocks(height))[0]
-                    block = self._load(snapshot, height)
-                block = require(block, "each stored block has an outcome")
-                covered = Coverage(first, height, block.hash)
+                height = Height(covered.last + 1)
+                block = require(self._load(snapshot, height), "each stored block has an outcome")
+                covered = Coverage(covered.first, height, block.hash)
                 noted += [(each, HistoryPlace(height, index)) for each, index in block.concerned()]
         return Scan(noted, covered, covered.last >= last)
 
@@ -211,8 +212,8 @@ class AccountHistories:
         recent: Sequence[HistoryPlace],
         before: HistoryPlace | None,
         limit: int,
-    ) -> tuple[HistoryEntry, ...]:
-        """recent: places in memory, ascending."""
+    ) -> tuple[tuple[HistoryEntry, ...], Height]:
+        """Also returns the oldest block that the node has. recent: places in memory, ascending."""
         written, covered = index.find(account, before, limit)
         places = [
             place
@@ -223,13 +224,16 @@ class AccountHistories:
         entries: list[HistoryEntry] = []
         loaded: tuple[Height, StoredBlock | None] = (Height(0), None)
         with self._snapshot() as snapshot:
+            first = snapshot.first_outcome_height()
             for place in (*places, *written)[:limit]:
+                if place.height < first:
+                    break
                 if loaded[0] != place.height:
                     loaded = place.height, self._load(snapshot, place.height)
                 if loaded[1] is None or not loaded[1].concerns(account, place.index):
                     raise IndexUnusable(f"block {place.height} does not concern the account")
                 entries.append(loaded[1].describe(account, place))
-        return tuple(entries)
+        return tuple(entries), first
 
     def _load(self, snapshot: Snapshot, height: Height) -> StoredBlock | None:
         block, outcome = snapshot.read_block(height), snapshot.read_outcome(height)

@@ -15,6 +15,7 @@ from collections import defaultdict
 from collections.abc import Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass
+from itertools import islice
 from pathlib import Path
 from typing import Final, Self
 
@@ -37,6 +38,8 @@ _ABOUT: Final = "coverage"
 _COVERAGE: Final = b"blocks"
 PLACES_MAX: Final = 64
 """Places in one record. Together they need far less space than records of their own."""
+SWEPT_RECORDS: Final = 4096
+"""Least number of records that a write looks at for dropped blocks."""
 _PLACE_BYTES: Final = 8
 _INVERTED: Final = bytes(255 - byte for byte in range(256))
 """Translates bytes so that their order is reversed."""
@@ -69,9 +72,15 @@ class AccountIndex:
         """For `open_index` only."""
         self._environment = environment
         self.coverage = coverage
+        self._swept = b""
+        """Key at which the search for records of dropped blocks goes on."""
 
-    def extend(self, noted: Sequence[Noted], coverage: Coverage) -> None:
+    def extend(
+        self, noted: Sequence[Noted], coverage: Coverage, first: Height | None = None
+    ) -> None:
         """Add the places of further blocks in one transaction, which is on disk afterwards.
+
+        first: the oldest block that the node has. Some records before it are deleted each time.
 
         Raises IndexUnusable, and Unavailable as `LmdbEnvironment.write`.
         """
@@ -79,13 +88,15 @@ class AccountIndex:
         for account, place in noted:
             by_account[account].append(_pack(place))
 
-        def change(writer: Writer) -> None:
+        def change(writer: Writer) -> bytes:
+            swept = b"" if first is None else _sweep(writer, self._swept, first, 2 * len(noted))
             for account in sorted(by_account):  # neighbours are on the same page
                 _append(writer, account, by_account[account])
             writer.put(_ABOUT, _COVERAGE, schema.encode(coverage))
+            return swept
 
         with _noticing_damage():
-            self._environment.write(change)
+            self._swept = self._environment.write(change)
         self.coverage = coverage
 
     def find(
@@ -198,6 +209,15 @@ def _append(writer: Writer, account: Address, packed: list[bytes]) -> None:
     for begin in range(0, len(places), PLACES_MAX):
         record = places[begin : begin + PLACES_MAX]
         writer.put(_ENTRIES, _key(account, record[0]), b"".join(record))
+
+
+def _sweep(writer: Writer, start: bytes, first: Height, more: int) -> bytes:
+    """Delete records that end before block `first`, from a key on. Returns where to go on."""
+    count = SWEPT_RECORDS + more
+    records = list(islice(writer.items(_ENTRIES, start), count))
+    old = [key for key, places in records if _unpack(places[-_PLACE_BYTES:]).height < first]
+    writer.delete_each(_ENTRIES, old)
+    return records[-1][0] if len(records) == count else b""
 
 
 def _key(account: Address, first: bytes) -> bytes:

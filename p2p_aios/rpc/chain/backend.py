@@ -43,8 +43,15 @@ class Backend(Protocol):
         """Height of the last finalized block."""
         ...
 
+    async def first_height(self) -> Height:
+        """From this height on, the node has all blocks. 1 if it lacks none."""
+        ...
+
     async def block_at(self, height: Height) -> FinalizedBlock | None:
-        """The finalized block at `height`. There is none at height 0."""
+        """The finalized block at `height`. There is none at height 0.
+
+        Raises Unavailable(`history_pruned`) if it is too old, as `outcome_at` does.
+        """
         ...
 
     async def height_of(self, block: Hash) -> Height | None:

@@ -57,11 +57,15 @@ class Follower:
         try:
             self._send.send_nowait(finalized)
         except trio.WouldBlock:
-            self.is_slow = True
-            self._send.close()
-            self._on_overflow()
+            self.drop()
             return False
         return True
+
+    def drop(self) -> None:
+        """End the queue, because the follower would miss blocks."""
+        self.is_slow = True
+        self._send.close()
+        self._on_overflow()
 
 
 class Feed:
@@ -83,6 +87,12 @@ class Feed:
         if self._followers:
             seen = Finalized(finalized.block, outcome)
             self._followers = [each for each in self._followers if each.offer_nowait(seen)]
+
+    def drop_followers(self) -> None:
+        """They are so far behind that the node no longer has their next block."""
+        dropped, self._followers = self._followers, []
+        for follower in dropped:
+            follower.drop()
 
     @property
     def count(self) -> int:

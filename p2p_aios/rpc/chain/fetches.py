@@ -2,7 +2,7 @@
 
 A call of a hundred bytes can cost the node 64 MiB and questions to a hundred peers. So clients
 without the token get only what the node has, unless its operator allows them a number of bytes per
-second (`RpcLimits.fetched_bytes_per_s`).
+second (`RpcLimits.fetched_bytes_per_s`), or they sign in.
 """
 
 from typing import Final
@@ -12,6 +12,8 @@ import trio
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.rpc.chain.running import PULLS_MAX
 from p2p_aios.rpc.client_limits import ConnectionLimits, Rates
+from p2p_aios.rpc.config import RpcLimits
+from p2p_aios.rpc.http.caller import Caller
 
 CLIENT_PULLS_MAX: Final = 4
 """Largest number of blobs that the node fetches from its peers at the same time for one client
@@ -29,10 +31,29 @@ WAIT_S_MAX: Final = 10.0
 class Fetches:
     """The blobs that the node fetches for clients."""
 
-    def __init__(self, bytes_per_s: int = 0) -> None:
-        self.is_allowed = bytes_per_s > 0
-        """Whether the node fetches anything for clients without the token."""
+    def __init__(self, limits: RpcLimits | None = None) -> None:
+        limits = limits or RpcLimits()
         self.slots = ConnectionLimits(PULLS_MAX, CLIENT_PULLS_MAX)
+        self._strangers = FetchBudget(limits.fetched_bytes_per_s)
+        self._accounts = FetchBudget(limits.account_fetched_bytes_per_s)
+        self._workers = FetchBudget(limits.worker_fetched_bytes_per_s)
+        self.is_for_guests = limits.sign_in and (
+            self._accounts.is_allowed or self._workers.is_allowed
+        )
+        """Whether it can help to sign in."""
+
+    def budget_of(self, caller: Caller) -> "FetchBudget":
+        """One kind of client cannot use up the budget of another."""
+        if caller.guest is None:
+            return self._strangers
+        return self._workers if caller.is_bonded else self._accounts
+
+
+class FetchBudget:
+    """The bytes for all clients of one kind."""
+
+    def __init__(self, bytes_per_s: int) -> None:
+        self.is_allowed = bytes_per_s > 0
         self._all = Rates(max(1, bytes_per_s), BURST_BYTES)
         self._each = Rates(max(1, bytes_per_s // CLIENT_SHARE), BURST_BYTES)
 

@@ -56,7 +56,7 @@ def read_range(
 
 def prove_finality(snapshot: Snapshot, height: Height) -> FinalityProof:
     """Prove that a block is final. Raises Invalid(`unknown_block`),
-    Unavailable(`finality_unproven`)."""
+    Unavailable: `finality_unproven`, `history_pruned`."""
     if height == 0:
         raise Invalid("unknown_block", "the genesis has no header; use chain.genesis", Trait.EARLY)
     first = _header(snapshot, height)
@@ -75,5 +75,6 @@ def prove_finality(snapshot: Snapshot, height: Height) -> FinalityProof:
 def _header(snapshot: Snapshot, height: Height) -> Header:
     block = snapshot.read_block(height)
     if block is None:
+        snapshot.require_kept(height)
         raise Invalid("unknown_block", f"no finalized block at height {height}", Trait.EARLY)
     return schema.decode(Block, block, BLOCK_BYTES_MAX).header

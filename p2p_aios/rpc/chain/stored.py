@@ -6,7 +6,7 @@ from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from functools import partial
 from pathlib import Path
-from typing import BinaryIO, Final, Generic, TypeVar
+from typing import BinaryIO, Final, Generic, TypeVar, cast
 
 import trio
 
@@ -16,14 +16,16 @@ from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.compute.queries import JobView, view_job
 from p2p_aios.ledger.compute.records import JOBS, JobStatus
 from p2p_aios.ledger.query import Query
+from p2p_aios.ledger.registry.queries import GetCommittee
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.rpc.accounts.histories import AccountHistories
-from p2p_aios.rpc.chain.history import prove_finality, prove_state, read_range
+from p2p_aios.rpc.chain.handovers import kept_committee, prove_block
+from p2p_aios.rpc.chain.history import prove_state, read_range
 from p2p_aios.rpc.chain.projection import decode_transaction
 from p2p_aios.rpc.chain.reading import note_reading
 from p2p_aios.rpc.chain.running import RunningNode, Submission
 from p2p_aios.rpc.chain.submissions import Submissions
-from p2p_aios.store.snapshot import Snapshot
+from p2p_aios.store.snapshot import LastingTransaction, Snapshot
 from p2p_aios.store.states import FinalizedState, HistoricalState
 from p2p_aios.types.block import BLOCK_BYTES_MAX, Block, FinalizedBlock
 from p2p_aios.types.compute import JobId
@@ -103,6 +105,10 @@ class StoredBackend:
         with self._snapshot() as snapshot:
             return _height_of(snapshot)
 
+    async def first_height(self) -> Height:
+        with self._snapshot() as snapshot:
+            return snapshot.first_outcome_height() if snapshot.has_gap() else Height(1)
+
     async def block_at(self, height: Height) -> FinalizedBlock | None:
         block = await self._blocks.get(height)
         if block is None:
@@ -148,6 +154,8 @@ class StoredBackend:
         if height is None:
             with self._snapshot() as snapshot:
                 found = query.answer(FinalizedState(snapshot), self._params, asked)
+                if found is None and isinstance(asked, GetCommittee) and asked.epoch is not None:
+                    found = cast("V | None", kept_committee(snapshot, asked.epoch))
                 if found is None:
                     height = query.last_known(self._params, asked, _height_of(snapshot))
             if height is None:
@@ -201,7 +209,8 @@ class StoredBackend:
         return await trio.to_thread.run_sync(read, limiter=self._range_reads)
 
     async def prove_block(self, height: Height | None) -> FinalityProof:
-        return await trio.to_thread.run_sync(self._prove, prove_finality, height)
+        prover = partial(prove_block, epoch_blocks=self._params.epoch_blocks)
+        return await trio.to_thread.run_sync(self._prove, prover, height)
 
     async def put_blob(self, draft: Path, cid: Cid) -> None:
         await self._node.adopt_blob(draft, cid)
@@ -249,8 +258,9 @@ class StoredBackend:
             return None
         with self._snapshot() as snapshot:
             stored = snapshot.read_block(height)
-        if stored is None:
-            return None
+            if stored is None:
+                snapshot.require_kept(height)
+                return None
         note_reading(len(stored) // BLOCK_EASE)
         return schema.decode(Block, stored, BLOCK_BYTES_MAX)
 
@@ -259,14 +269,21 @@ class StoredBackend:
             return None
         with self._snapshot() as snapshot:
             stored = snapshot.read_outcome(height)
-        if stored is None:
-            return None
+            if stored is None:
+                snapshot.require_kept(height)
+                return None
         note_reading(len(stored))
         return schema.decode(BlockOutcome, stored, STORED_BYTES_MAX, self._vocabulary)
 
     async def _find_final(self, id: Hash) -> TransactionStatus | None:
         with self._snapshot() as snapshot:
             place = snapshot.find_transaction(id)
+            lasting = snapshot.read_lasting(id) if place is None else None
+        if lasting is not None:
+            kept = schema.decode(LastingTransaction, lasting, STORED_BYTES_MAX, self._vocabulary)
+            signed = decode_transaction(kept.raw, self._vocabulary)
+            state = TransactionState.FINALIZED
+            return TransactionStatus(id, state, signed, kept.height, kept.receipt)
         if place is None:
             return None
         block = await self._blocks.get(place.height)

@@ -14,7 +14,7 @@ from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.mempool.checked import CheckedCache
 from p2p_aios.params import Params
 from p2p_aios.rpc.chain.running import RunningNode, Submission
-from p2p_aios.store.snapshot import Snapshot
+from p2p_aios.store.snapshot import Snapshot, history_pruned
 from p2p_aios.store.states import FinalizedState
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Hash, Height
@@ -89,9 +89,9 @@ class Submissions:
             return result
         if result.has(Trait.PAST):
             # A client may send a transaction again that is already final.
-            id = self._checked.check(submission.raw).id
-            if self._is_final(id):
-                return id
+            transaction = self._checked.check(submission.raw)
+            if self._is_final(transaction):
+                return transaction.id
         raise result
 
     def _forget_early(self) -> None:
@@ -119,6 +119,14 @@ class Submissions:
             state = FinalizedState(snapshot)
             check_admission(self._rulebook, state, self._params, height, transaction)
 
-    def _is_final(self, id: Hash) -> bool:
+    def _is_final(self, transaction: CheckedTransaction) -> bool:
+        """Raises Unavailable(`history_pruned`) if it may be in a block that this node lacks."""
+        earliest = max(1, transaction.body.expires - self._params.transaction_lifetime_blocks)
         with self._snapshot() as snapshot:
-            return snapshot.find_transaction(id) is not None
+            if snapshot.find_transaction(transaction.id) is not None:
+                return True
+            if snapshot.has_gap() and earliest < (first := snapshot.first_outcome_height()):
+                fault = history_pruned("the block that may have this transaction", first)
+                fault.mark(Trait.UNDECIDED)
+                raise fault
+        return False

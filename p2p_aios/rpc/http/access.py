@@ -1,7 +1,9 @@
 """Decides who may call the node, and how often."""
 
 import hmac
+from collections.abc import Sequence
 from typing import Final
+from urllib.parse import urlsplit
 
 import trio
 from starlette.datastructures import Headers
@@ -13,69 +15,80 @@ from p2p_aios.codec.url import is_loopback
 from p2p_aios.errors import Invalid
 from p2p_aios.rpc.client_limits import Rates
 from p2p_aios.rpc.config import RpcConfig
+from p2p_aios.rpc.guests.sign_in import TOKEN_PREFIX, SignIn
 from p2p_aios.rpc.http.bodies import refuse
+from p2p_aios.rpc.http.caller import Caller
 from p2p_aios.rpc.http.throttle import ByteThrottle
 
 PAUSE_S_MAX: Final = 20.0
 """Longest pause of a transfer whose client has used too much. Transfers have time limits."""
 _READING: Final = ("GET", "HEAD", "OPTIONS")
+_PROBES: Final = ("/health", "/ready")
+"""Load balancers ask for these with any `Host`."""
+OPEN_PATHS: Final = (*_PROBES, "/sign-in")
+"""They also answer a client whose token has ended."""
 
 
 class AccessControl:
-    """Checks the token, and counts the recent calls of each client address."""
+    """Checks tokens, and counts the recent calls of each client."""
 
-    def __init__(self, config: RpcConfig) -> None:
+    def __init__(self, config: RpcConfig, sign_in: SignIn | None = None) -> None:
         self._token = config.token
+        self._sign_in = sign_in if config.limits.sign_in else None
         self.limits = config.limits
         self._rates = Rates(config.limits.calls_per_s, config.limits.calls_burst)
         self.throttle = ByteThrottle(config.limits)
 
-    def is_authorized(self, headers: Headers) -> bool:
-        """Whether this client may change the state."""
+    async def identify(self, host: str, headers: Headers) -> Caller:
+        """Who sends a request with these headers. A page of another site is a stranger."""
+        is_own = self.is_own(host) and not is_cross_site(headers)
         if self._token is None:
-            return True
+            return Caller(host, is_operator=True, is_exempt=is_own)
         scheme, _, given = headers.get("authorization", "").partition(" ")
+        token = given.strip() if scheme.lower() == "bearer" else ""
         # Headers are bytes. Starlette always decodes them as Latin-1.
-        shown = given.strip().encode("latin-1")
-        return scheme.lower() == "bearer" and hmac.compare_digest(shown, self._token.encode())
+        if hmac.compare_digest(token.encode("latin-1"), self._token.encode()):
+            return Caller(host, is_operator=True, is_exempt=True)
+        if self._sign_in is None or not token.startswith(TOKEN_PREFIX):
+            return Caller(host, is_operator=False, is_exempt=is_own)
+        guest = await self._sign_in.find_guest(token)
+        return Caller(host, False, is_own, guest, is_lapsed=guest is None)
 
-    def charge(self, caller: HTTPConnection, calls: int) -> None:
+    def charge(self, caller: Caller, calls: int) -> None:
         """Raises Unavailable(`rate_limited`)."""
-        if not self.is_exempt(host_of(caller), caller.headers):
-            self._rates.take(host_of(caller), calls, trio.current_time())
+        if not caller.is_exempt:
+            self._rates.take(caller.name, calls, trio.current_time())
 
-    def charge_afterwards(self, caller: HTTPConnection, calls: int) -> None:
+    def charge_afterwards(self, caller: Caller, calls: int) -> None:
         """Count calls that cost more than expected. If it is too much, the next calls are
         refused."""
-        if calls > 0 and not self.is_exempt(host_of(caller), caller.headers):
-            self._rates.owe(host_of(caller), calls, trio.current_time())
+        if calls > 0 and not caller.is_exempt:
+            self._rates.owe(caller.name, calls, trio.current_time())
 
-    async def slow_down(self, caller: HTTPConnection, calls: int) -> None:
+    async def slow_down(self, caller: Caller, calls: int) -> None:
         """As `charge_afterwards`, but wait if it is too much. For work that goes on."""
-        if not self.is_exempt(host_of(caller), caller.headers):
-            owed_s = self._rates.owe(host_of(caller), calls, trio.current_time())
+        if not caller.is_exempt:
+            owed_s = self._rates.owe(caller.name, calls, trio.current_time())
             await trio.sleep(min(owed_s, PAUSE_S_MAX))
 
     def is_own(self, host: str) -> bool:
         """Whether the client is a program on this machine. Such programs have no limits."""
         return is_loopback(host) and not self.limits.limits_loopback
 
-    def is_exempt(self, host: str, headers: Headers) -> bool:
-        """Whether there are no limits for this client. A page of another site is a stranger."""
-        if self.is_own(host) and not is_cross_site(headers):
-            return True
-        return self._token is not None and self.is_authorized(headers)
 
-    async def take_turn(self, caller: HTTPConnection) -> None:
-        """Let others run, then continue when it is this client's turn."""
-        await self.throttle.take_turn(host_of(caller))
+def caller_of(request: HTTPConnection) -> Caller:
+    """Who sent the request. `rpc.http.connection` has asked `AccessControl.identify`."""
+    caller: Caller = request.scope["caller"]
+    return caller
 
 
 class SameSite:
     """Refuses requests that a browser sends on behalf of another site, except for `/ipfs/`."""
 
-    def __init__(self, app: ASGIApp, is_loopback: bool) -> None:
+    def __init__(self, app: ASGIApp, is_loopback: bool, urls: Sequence[str] = ()) -> None:
+        """urls: under which a proxy on this machine offers the server."""
         self._app = app
+        self._names = {urlsplit(url).hostname for url in urls}
         self._is_loopback = is_loopback
 
     async def __call__(self, scope: Scope, receive: Receive, send: Send) -> None:
@@ -83,7 +96,8 @@ class SameSite:
         host = headers.get("host", "").lower()
         is_public = scope.get("method") in _READING and scope["path"].startswith("/ipfs/")
         fault: Invalid | None = None
-        if self._is_loopback and not is_loopback(host_name(host)):
+        is_named = is_loopback(host_name(host)) or host_name(host) in self._names
+        if self._is_loopback and not is_named and scope["path"] not in _PROBES:
             fault = Invalid(
                 "host_wrong", "this node answers to 127.0.0.1, [::1] and localhost only"
             )

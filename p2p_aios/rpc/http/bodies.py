@@ -22,6 +22,12 @@ _STATUS: Final = {
     "range_wrong": 416,
     "content_type_wrong": 415,
     "unauthorized": 401,
+    "sign_in_expired": 401,
+    "sign_in_off": 403,
+    "sign_in_url_wrong": 403,
+    "account_empty": 403,
+    "upload_quota_used": 429,
+    "length_required": 411,
     "host_wrong": 403,
     "origin_wrong": 403,
     "blob_unavailable": 404,
@@ -58,9 +64,11 @@ def refuse(fault: Invalid | Unavailable) -> Response:
     """A JSON-RPC error for the whole message, with a suitable HTTP status."""
     status = _STATUS.get(fault.code, 503 if isinstance(fault, Unavailable) else 400)
     # The rest of the request is not read, so the connection cannot be used for another one.
-    return Response(
-        write_json(error_response(fault)), status, {"connection": "close"}, media_type=JSON_TYPE
-    )
+    headers = {"connection": "close"}
+    if status == 401 or fault.details.get("sign_in"):
+        # RFC 9110 §11.6.1: with a token, the answer might be another one.
+        headers["www-authenticate"] = "Bearer"
+    return Response(write_json(error_response(fault)), status, headers, media_type=JSON_TYPE)
 
 
 class Unsent:

@@ -7,6 +7,7 @@ they are handled. If a client breaks the protocol, its connection is closed, and
 import logging
 import re
 import ssl
+from collections.abc import Callable
 from typing import Final
 from urllib.parse import unquote
 
@@ -15,10 +16,12 @@ import trio
 from starlette.datastructures import Headers
 from starlette.types import ASGIApp, Scope
 
-from p2p_aios.errors import is_corrupt
-from p2p_aios.rpc.http.access import AccessControl
+from p2p_aios.errors import Invalid, Unavailable, is_corrupt
+from p2p_aios.rpc.http.access import OPEN_PATHS, AccessControl
+from p2p_aios.rpc.http.bodies import refuse
+from p2p_aios.rpc.http.caller import Caller
 from p2p_aios.rpc.http.exchange import Exchange
-from p2p_aios.rpc.http.throttle import CONNECTION_STEPS, REQUEST_STEPS, Visitor
+from p2p_aios.rpc.http.throttle import CONNECTION_STEPS, HANDSHAKE_STEPS, REQUEST_STEPS, Visitor
 from p2p_aios.rpc.http.upgraded import Frames, fault_of, is_upgrade, refusal
 from p2p_aios.rpc.http.wire import Wire
 
@@ -45,14 +48,17 @@ class Connection:
         stream: trio.SocketStream,
         client: tuple[str, int],
         tls: ssl.SSLContext | None = None,
+        admit: Callable[[Caller], None] = lambda _: None,
     ) -> None:
+        """admit: is told who sends each request. If it raises, the request is refused."""
         self._app = app
+        self._admit = admit
         self._access = access
         self._stream = stream
         self._client = client
         self._server = stream.socket.getsockname()[:2]
         self._wire = Wire(stream, tls)
-        self._scheme = "http" if tls is None else "https"
+        self._is_secure = tls is not None
         self._visitor = Visitor(access.throttle, client[0])
         self._visitor.is_exempt = access.is_own(client[0])
 
@@ -60,6 +66,8 @@ class Connection:
         """Serve until either side closes. Raises only Corrupt (in a group)."""
         try:
             async with trio.open_nursery() as nursery:
+                if self._is_secure:
+                    await self._visitor.step(HANDSHAKE_STEPS)
                 nursery.start_soon(self._wire.read_ahead, nursery.cancel_scope)
                 await self._visitor.step(CONNECTION_STEPS)
                 while await self._serve_request():
@@ -107,14 +115,23 @@ class Connection:
 
     async def _answer(self, http: h11.Connection, request: h11.Request) -> bool:
         scope = self._scope(request)
-        self._visitor.is_exempt = self._access.is_exempt(self._client[0], Headers(scope=scope))
+        scope["caller"] = caller = await self._access.identify(
+            self._client[0], Headers(scope=scope)
+        )
+        self._visitor.name, self._visitor.is_exempt = caller.name, caller.is_exempt
+        try:
+            self._admit(caller)
+            if caller.is_lapsed and not is_upgrade(request) and scope["path"] not in OPEN_PATHS:
+                raise Invalid("sign_in_expired", "the token is no longer valid; sign in again")
+        except (Invalid, Unavailable) as fault:
+            return await Exchange(http, self._wire, self._visitor).run(refuse(fault), scope)
         if not is_upgrade(request):
             return await Exchange(http, self._wire, self._visitor).run(self._app, scope)
         status = fault_of(request)
         if status or not isinstance(http.next_event(), h11.EndOfMessage):
             await self._wire.write(refusal(http, status or 400))
             return False
-        scope.update(type="websocket", scheme="ws", subprotocols=[])
+        scope.update(type="websocket", scheme="wss" if self._is_secure else "ws", subprotocols=[])
         frames = Frames(http, self._wire, self._visitor, self._access.limits.body_bytes_max)
         await frames.run(self._app, scope)
         return False
@@ -126,7 +143,7 @@ class Connection:
             "asgi": {"version": "3.0", "spec_version": "2.4"},
             "http_version": request.http_version.decode(),
             "method": request.method.decode(),
-            "scheme": self._scheme,
+            "scheme": "https" if self._is_secure else "http",
             "path": unquote(path.decode()),
             "raw_path": path,
             "query_string": query,

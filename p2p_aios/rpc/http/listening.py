@@ -2,7 +2,9 @@
 process."""
 
 import errno
+import logging
 from collections.abc import Sequence
+from pathlib import Path
 from typing import Final
 
 import trio
@@ -10,20 +12,39 @@ import trio
 from p2p_aios.codec.url import format_url, is_loopback
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.config import RpcConfig
+from p2p_aios.rpc.http.tls import ServerCertificate
 from p2p_aios.system.refusal import reason
 
 TAKEN_S_MAX: Final = 3.0
 TAKEN_POLL_S: Final = 0.05
 
+log = logging.getLogger(__name__)
+
 
 async def open_listeners(config: RpcConfig) -> list[trio.SocketListener]:
-    """Open the sockets. Raises Invalid(`token_required`), Unavailable(`port_unavailable`)."""
+    """Open the sockets.
+
+    Raises Invalid: `token_required`, `certificate_unusable`; Unavailable(`port_unavailable`).
+    """
     if config.token is None and not is_loopback(config.host):
         raise Invalid(
             "token_required",
             f"the RPC would be open to others on {config.host}; set a token or use 127.0.0.1",
         )
+    if (certificate := certificate_of(config)) is not None and certificate.is_expired:
+        # No reason to stop a validator: it reads the files again when they change.
+        log.warning("the certificate of the RPC expired at %s; renew it", certificate.expires)
     return await listen(config)
+
+
+def certificate_of(config: RpcConfig) -> ServerCertificate | None:
+    """Raises Invalid(`certificate_unusable`)."""
+    key = None if config.tls_key is None else Path(config.tls_key)
+    if config.tls_certificate is not None:
+        return ServerCertificate(Path(config.tls_certificate), key)
+    if key is not None:
+        raise Invalid("certificate_unusable", "rpc.tls_key needs rpc.tls_certificate")
+    return None
 
 
 async def listen(config: RpcConfig) -> list[trio.SocketListener]:
@@ -55,4 +76,5 @@ async def _listen(config: RpcConfig) -> list[trio.SocketListener]:
 
 def url_of(config: RpcConfig, listeners: Sequence[trio.SocketListener]) -> str:
     """Base URL of the sockets."""
-    return format_url(config.host, listeners[0].socket.getsockname()[1])
+    port = listeners[0].socket.getsockname()[1]
+    return format_url(config.host, port, is_secure=config.tls_certificate is not None)

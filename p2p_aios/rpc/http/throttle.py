@@ -23,6 +23,8 @@ them."""
 ANSWER_STEPS: Final = 16
 """Steps of a turn in which calls are answered."""
 CONNECTION_STEPS: Final = 16
+HANDSHAKE_STEPS: Final = 64
+"""In addition, for TLS."""
 REQUEST_STEPS: Final = 8
 """Steps of each request, in addition to the lines of its head."""
 BYTES_PER_STEP: Final = 1024
@@ -64,7 +66,8 @@ class Visitor:
 
     def __init__(self, throttle: ByteThrottle, host: str) -> None:
         self._throttle = throttle
-        self._host = host
+        self.name = host
+        """Whose steps they are: see `Caller.name`."""
         self._steps = 0
         """Steps since its last turn."""
         self.is_exempt = False
@@ -80,14 +83,14 @@ class Visitor:
         """Count all steps since the last turn and `steps` more, and wait for the next turn."""
         steps, self._steps = self._steps + steps, 0
         if steps and not self.is_exempt:
-            await trio.sleep(self._throttle.charge(self._host, steps))
-        await self._throttle.take_turn(self._host, steps)
+            await trio.sleep(self._throttle.charge(self.name, steps))
+        await self._throttle.take_turn(self.name, steps)
 
     def leave(self) -> None:
         """Count the remaining steps. The next connection from the same address may have to wait for
         them."""
         if not self.is_exempt:
-            self._throttle.charge(self._host, self._steps)
+            self._throttle.charge(self.name, self._steps)
 
 
 class FairQueue:

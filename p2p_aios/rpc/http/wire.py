@@ -21,6 +21,8 @@ WRITE_S_MAX: Final = 10
 LINGER_S_MAX: Final = 1
 """Time between our last byte and closing the socket. If it is closed while there is unread data,
 the client may lose our answer."""
+_ENDED: Final = (trio.BrokenResourceError, trio.ClosedResourceError, trio.BusyResourceError)
+"""Busy: reading sends the handshake of TLS, and this can meet the end of the connection."""
 
 
 class Wire:
@@ -41,7 +43,7 @@ class Wire:
     async def read_ahead(self, scope: trio.CancelScope) -> None:
         """Read until the client leaves. Then cancel `scope`."""
         self._scope = scope
-        with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
+        with suppress(*_ENDED):
             while data := await self._stream.receive_some(READ_BYTES_MAX):
                 if self._is_finished:
                     continue
@@ -89,6 +91,6 @@ class Wire:
         self._is_finished = True
         self._has_room.set()
         async with self._writing:
-            with suppress(trio.BrokenResourceError, trio.ClosedResourceError):
+            with suppress(*_ENDED):
                 await self._plain.send_eof()
         await trio.sleep(LINGER_S_MAX)

@@ -17,6 +17,8 @@ import trio
 
 from p2p_aios.errors import AiosError, Corrupt, Invalid, Trait, Unavailable
 from p2p_aios.rpc.chain.reading import count_reading
+from p2p_aios.rpc.config import BATCH_MAX
+from p2p_aios.rpc.http.caller import Caller
 from p2p_aios.rpc.jsonrpc.faults import error_response
 from p2p_aios.rpc.jsonrpc.registry import Method, Prepare, Service, read_parameters
 
@@ -24,8 +26,6 @@ SUCCESS: Final = "ok"
 OTHER: Final = "other"
 """Used instead of a method's name for unknown methods, and for messages that are refused as a
 whole."""
-BATCH_MAX: Final = 100
-"""Largest number of calls in one message."""
 VALUES_PER_CALL_MAX: Final = 64
 """Largest number of JSON values in a message, for each call that it may contain. The whole message
 is parsed at once, and many small values take much longer than one text of the same size."""
@@ -83,7 +83,7 @@ class CallDispatcher:
     service: Service
     methods: Mapping[str, Method]
     is_authorized: bool
-    """Whether the client may change the state."""
+    """Whether the client has the rights of the operator."""
     batch_max: int = BATCH_MAX
     charge: Callable[[int], None] = lambda _: None
     """Called with the number of calls before they run. Can raise Unavailable(`rate_limited`)."""
@@ -156,7 +156,7 @@ class CallDispatcher:
             if method is None:
                 raise Invalid("unknown_method", f"there is no method {name[:64]!r}")
             if method.needs_token and not self.is_authorized:
-                raise Invalid("unauthorized", f"{name} needs the node's bearer token")
+                _require_guest(method, self.service.caller)
             return ParsedCall(id, method, read_parameters(method.parameters, params))
         except Invalid as fault:
             return ParsedCall(id, method, fault)
@@ -214,6 +214,17 @@ class CallDispatcher:
                 Trait.ELSEWHERE,
                 Trait.UNDECIDED,
             ) from None
+
+
+def _require_guest(method: Method, caller: Caller) -> None:
+    """Raises Invalid: `unauthorized`, `operator_only`."""
+    if caller.guest is None:
+        raise Invalid("unauthorized", f"{method.name} needs the node's bearer token")
+    if not method.is_for_guests:
+        raise Invalid(
+            "operator_only",
+            f"{method.name} needs the token of the node's operator; signing in is not enough",
+        )
 
 
 class _Turn:

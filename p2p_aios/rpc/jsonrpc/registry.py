@@ -13,19 +13,22 @@ optional. So the whole interface can be described from the registry alone.
 
 import re
 from collections.abc import Awaitable, Callable, Mapping, Sequence
+from contextlib import AbstractAsyncContextManager, nullcontext
 from dataclasses import MISSING, dataclass, field, fields, make_dataclass, replace
 from functools import cache
 from typing import Annotated, Any, Final, TypeVar, cast
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.versions import FIRST_SCHEMA, SCHEMA_VERSION, Since, record_fields
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, require
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.query import Query
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.rpc.chain.backend import Backend
 from p2p_aios.rpc.chain.feed import Feed
 from p2p_aios.rpc.chain.fetches import Fetches
+from p2p_aios.rpc.guests.uploads import UploadQuotas
+from p2p_aios.rpc.http.caller import Caller
 from p2p_aios.units import Height
 
 P = TypeVar("P")
@@ -39,18 +42,23 @@ class Service:
     backend: Backend
     feed: Feed
     rulebook: Rulebook = RULEBOOK
-    client: str = ""
-    """Address of the client that calls."""
-    is_exempt: bool = True
-    """Whether the client has no limits: a program on this machine, or one with the token."""
+    caller: Caller = field(default_factory=Caller)
     fetches: Fetches = field(default_factory=Fetches)
     """Counts what the node fetches from its peers for clients."""
     schema: int = FIRST_SCHEMA
     """The schema version of the answers."""
+    quotas: UploadQuotas | None = None
+    """None if the server has no guests."""
 
-    def for_client(self, host: str, is_exempt: bool, schema: int = FIRST_SCHEMA) -> "Service":
+    def for_client(self, caller: Caller, schema: int = FIRST_SCHEMA) -> "Service":
         """The same service, for the calls of one client."""
-        return replace(self, client=host, is_exempt=is_exempt, schema=schema)
+        return replace(self, caller=caller, schema=schema)
+
+    def uploading(self, size: int) -> AbstractAsyncContextManager[None]:
+        """The context of an upload of the caller. Raises as `UploadQuotas.reserve`."""
+        if self.caller.guest is None:
+            return nullcontext()
+        return require(self.quotas, "guests have quotas").reserve(self.caller.guest, size)
 
 
 def read_schema(query: Mapping[str, str], default: int) -> int:
@@ -88,6 +96,8 @@ class Method:
     prepare: Prepare | None = None
     """Runs once for all calls in a message whose methods share it. It never changes an answer, even
     if it fails."""
+    is_for_guests: bool = False
+    """Whether an account that has signed in may call it, although it needs a token."""
 
     def write(self, result: Any, version: int | None = None) -> Any:
         """Convert the result of a handler to JSON, in the shape of a schema version."""
@@ -100,6 +110,7 @@ def method(
     result: Any,
     *,
     needs_token: bool = False,
+    is_for_guests: bool = False,
     is_on_socket: bool = False,
     prepare: Callable[[Service, Sequence[P]], Awaitable[None]] | None = None,
 ) -> Callable[[Callable[[Service, P], Awaitable[Any]]], Method]:
@@ -107,7 +118,17 @@ def method(
 
     def build(handle: Callable[[Service, P], Awaitable[Any]]) -> Method:
         summary = (handle.__doc__ or "").partition("\n")[0]
-        return Method(name, parameters, result, handle, needs_token, summary, is_on_socket, prepare)
+        return Method(
+            name,
+            parameters,
+            result,
+            handle,
+            needs_token,
+            summary,
+            is_on_socket,
+            prepare,
+            is_for_guests,
+        )
 
     return build
 

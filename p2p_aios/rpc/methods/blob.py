@@ -34,7 +34,7 @@ class NameBlob:
     cid: Cid
 
 
-@method("blob.put", PutBlob, Cid, needs_token=True)
+@method("blob.put", PutBlob, Cid, needs_token=True, is_for_guests=True)
 async def put_blob(service: Service, asked: PutBlob) -> Cid:
     """Store base64 data. Returns its CID."""
     try:
@@ -45,7 +45,10 @@ async def put_blob(service: Service, asked: PutBlob) -> Cid:
         ) from None
     if len(data) > SMALL_BLOB_BYTES_MAX:
         raise Invalid("blob_too_large", "the blob is too large for JSON; use PUT /blob")
-    async with open_draft(service.backend.uploads, _whole(data), SMALL_BLOB_BYTES_MAX) as draft:
+    async with (
+        service.uploading(len(data)),
+        open_draft(service.backend.uploads, _whole(data), SMALL_BLOB_BYTES_MAX) as draft,
+    ):
         await service.backend.put_blob(draft.path, draft.cid)
     return draft.cid
 
@@ -77,32 +80,46 @@ async def find_blob(service: Service, cid: Cid, fetched_bytes_max: int) -> Binar
     Raises Unavailable: `blob_unavailable`, `overloaded`, `rate_limited`.
     """
     file: BinaryIO | None = None
-    if await service.backend.has_blob(cid):
+    caller, fetches = service.caller, service.fetches
+    is_here = await service.backend.has_blob(cid)
+    if not is_here and caller.is_bonded:
+        await fetches.slots.wait(caller.name)
+    if is_here:
         file = await service.backend.open_blob(cid)
     else:
-        with service.fetches.slots.hold(service.client, service.is_exempt) as slot:
+        with fetches.slots.hold(caller.name, caller.is_exempt) as slot:
             file = await _fetch(service, cid, fetched_bytes_max)
         if slot.cancelled_caught:
             raise outdone()
     if file is None:
-        raise Unavailable("blob_unavailable", await _why_absent(service, cid), Trait.UNSERVED)
+        fault = Unavailable("blob_unavailable", await _why_absent(service, cid), Trait.UNSERVED)
+        if fetches.is_for_guests and not (
+            caller.guest or caller.is_operator or _may_fetch(service)
+        ):
+            fault.details["sign_in"] = True
+        raise fault
     return file
 
 
 async def _fetch(service: Service, cid: Cid, bytes_max: int) -> BinaryIO | None:
     """Open a blob that is not in the store of the node."""
-    if service.is_exempt:
+    caller, budget = service.caller, service.fetches.budget_of(service.caller)
+    if caller.is_exempt:
         return await service.backend.open_blob(cid, bytes_max)
     # The node may store it for somebody else. Then it makes a copy.
     file = await service.backend.open_blob(cid)
     if file is not None:
         note_reading(_size_of(file))
-    elif service.fetches.is_allowed:
-        await service.fetches.begin(service.client)
+    elif budget.is_allowed:
+        await budget.begin(caller.name)
         file = await service.backend.open_blob(cid, bytes_max)
         if file is not None:
-            service.fetches.charge(service.client, _size_of(file))
+            budget.charge(caller.name, _size_of(file))
     return file
+
+
+def _may_fetch(service: Service) -> bool:
+    return service.caller.is_exempt or service.fetches.budget_of(service.caller).is_allowed
 
 
 def _size_of(file: BinaryIO) -> int:
@@ -116,7 +133,7 @@ async def _why_absent(service: Service, cid: Cid) -> str:
     (blob,) = (await service.backend.retention([cid])).blobs
     if blob.deleted_ms is not None:
         return f"the blob was {describe_retention(blob)}; another node may keep it longer"
-    if service.is_exempt or service.fetches.is_allowed:
+    if _may_fetch(service):
         return "neither this node nor its peers have it, or it is too large for this; try later"
     return "this node does not have it, and asks its peers only for clients with its token"
 

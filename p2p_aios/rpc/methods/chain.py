@@ -9,6 +9,7 @@ from p2p_aios.ledger.money.queries import AccountView, get_account
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.rpc.chain.projection import summarize, view_block
 from p2p_aios.rpc.jsonrpc.registry import Service, answer_query, method
+from p2p_aios.store.snapshot import history_pruned
 from p2p_aios.types.block import FinalizedBlock
 from p2p_aios.types.genesis import Genesis
 from p2p_aios.types.history import AccountHistory, HistoryPlace
@@ -82,9 +83,10 @@ async def _height(service: Service, asked: GetBlock) -> Height:
         return await service.backend.height()
     height = await service.backend.height_of(asked.hash)
     if height is None:
-        raise Invalid(
-            "unknown_block", f"no finalized block has hash {asked.hash.hex()}", Trait.EARLY
-        )
+        name = asked.hash.hex()
+        if (first := await service.backend.first_height()) > 1:
+            raise history_pruned(f"block {name}, if it exists,", first)
+        raise Invalid("unknown_block", f"no finalized block has hash {name}", Trait.EARLY)
     return height
 
 

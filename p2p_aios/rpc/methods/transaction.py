@@ -49,7 +49,9 @@ async def submit_ahead(service: Service, asked: Sequence[SubmitTransaction]) -> 
     await service.backend.submit_ahead(submissions)
 
 
-@method("tx.submit", SubmitTransaction, Hash, needs_token=True, prepare=submit_ahead)
+@method(
+    "tx.submit", SubmitTransaction, Hash, needs_token=True, is_for_guests=True, prepare=submit_ahead
+)
 async def submit(service: Service, asked: SubmitTransaction) -> Hash:
     """Submit a signed transaction. Returns its id, or an error that says what is wrong with it."""
     return await service.backend.submit(asked.raw, asked.replaces)
@@ -60,7 +62,7 @@ async def get(service: Service, asked: GetTransaction) -> TransactionStatus:
     """A transaction with its state and its receipt."""
     status = await service.backend.transaction(asked.id)
     if status is None:
-        raise _unknown(asked.id)
+        raise await _unknown(service, asked.id)
     return status
 
 
@@ -76,7 +78,7 @@ async def wait(service: Service, asked: WaitTransaction) -> TransactionStatus:
                 break
             await published.wait()
     if status is None:
-        raise _unknown(asked.id)
+        raise await _unknown(service, asked.id)
     return status
 
 
@@ -97,11 +99,21 @@ def submission_of(name: str, kind: type, result: Any) -> Method:
 
     handle.__doc__ = f"`tx.submit` for a transaction that contains {kind.__name__}."
     # Not `submit_ahead`, because the transaction may contain another action.
-    build = method(name, SubmitTransaction, result, needs_token=True, prepare=check_ahead)
+    build = method(
+        name, SubmitTransaction, result, needs_token=True, is_for_guests=True, prepare=check_ahead
+    )
     return build(handle)
 
 
-def _unknown(id: Hash) -> Invalid:
+async def _unknown(service: Service, id: Hash) -> Invalid:
+    if (first := await service.backend.first_height()) > 1:
+        return Invalid(
+            "unknown_transaction",
+            f"{id.hex()} is in no block from height {first} on, and does not wait here; it may be "
+            "in an older block: ask a node that keeps all blocks",
+            Trait.ELSEWHERE,
+            first_height=first,
+        )
     return Invalid(
         "unknown_transaction",
         f"{id.hex()} is not final and does not wait here; it may have expired",

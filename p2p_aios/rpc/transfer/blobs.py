@@ -21,8 +21,9 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.chain.reading import count_reading
 from p2p_aios.rpc.client_limits import ConnectionLimits
 from p2p_aios.rpc.config import RpcLimits
-from p2p_aios.rpc.http.access import AccessControl, host_of, is_cross_site
+from p2p_aios.rpc.http.access import AccessControl, caller_of, is_cross_site
 from p2p_aios.rpc.http.bodies import JSON_TYPE, refuse
+from p2p_aios.rpc.http.caller import Caller
 from p2p_aios.rpc.jsonrpc.dispatch import write_json
 from p2p_aios.rpc.jsonrpc.registry import Service, read_schema
 from p2p_aios.rpc.methods.blob import find_blob, outdone
@@ -49,6 +50,8 @@ BLOB_GRACE_S: Final = 10
 """Additional time for each download."""
 BLOB_BYTES_PER_CALL: Final = 1 << 14
 """Number of bytes that count as one call."""
+BONDED_BYTES_PER_CALL: Final = 1 << 17
+"""The same for a worker. After the largest model, it still has calls for its transactions."""
 _RANGE: Final = re.compile(r"bytes=([0-9]{0,15})-([0-9]{0,15})", re.ASCII | re.IGNORECASE)
 
 
@@ -73,13 +76,15 @@ class BlobRoutes:
         blobs whose CID is not that of raw bytes.
         """
         try:
-            if not self._access.is_authorized(request.headers):
+            caller = caller_of(request)
+            if not caller.is_operator and caller.guest is None:
                 raise Invalid("unauthorized", "PUT /blob needs the node's bearer token")
             named = request.path_params.get("cid")
             expected = None if named is None else parse_cid(named)
             version = read_schema(request.query_params, self._service.schema)
-            self._access.charge(request, 1)
+            self._access.charge(caller, 1)
             view: BlobView | None = None
+            await self._queue_up(caller)
             with self.hold(request):
                 view = await self._store(request, expected)
             if view is None:
@@ -89,16 +94,25 @@ class BlobRoutes:
         return Response(write_json(schema.to_json(view, version=version)), media_type=JSON_TYPE)
 
     async def _store(self, request: Request, expected: Cid | None) -> BlobView:
-        backend = self._service.backend
+        service = self._service.for_client(caller_of(request))
+        backend = service.backend
+        is_chunked = (
+            "transfer-encoding" in request.headers or "content-length" not in request.headers
+        )
+        if is_chunked and service.caller.guest is not None:
+            raise Invalid("length_required", "send Content-Length, so that your quota is known")
         size = int(request.headers.get("content-length", self._bytes_max))
         if size > self._bytes_max:
             raise Invalid("body_too_large", f"at most {self._bytes_max} bytes are accepted here")
         seconds_max = BLOB_S_MAX + size / BLOB_BYTES_PER_S_MIN
         with trio.move_on_after(seconds_max):
             try:
-                async with open_draft(
-                    backend.uploads, request.stream(), self._bytes_max, expected
-                ) as draft:
+                async with (
+                    service.uploading(size),
+                    open_draft(
+                        backend.uploads, request.stream(), self._bytes_max, expected
+                    ) as draft,
+                ):
                     await backend.put_blob(draft.path, draft.cid)
                     return BlobView(draft.cid, draft.size)
             except ClientDisconnect:
@@ -111,7 +125,7 @@ class BlobRoutes:
         """`GET /blob/<cid>`: its bytes, or those in `Range`. `HEAD`: only their number."""
         try:
             cid = parse_cid(request.path_params["cid"])
-            self._access.charge(request, 1)
+            self._access.charge(caller_of(request), 1)
             return await self.answer(request, cid)
         except (Invalid, Unavailable) as fault:
             return refuse(fault)
@@ -120,6 +134,9 @@ class BlobRoutes:
         self, request: Request, cid: Cid, fetched_bytes_max: int = BLOB_BYTES_MAX
     ) -> Response:
         """The blob, or the part that the request names. Raises as `find` and `read_range`."""
+        caller = caller_of(request)
+        bytes_per_call = BONDED_BYTES_PER_CALL if caller.is_bonded else BLOB_BYTES_PER_CALL
+        await self._queue_up(caller)
         with ExitStack() as stack:
             stack.enter_context(self.hold(request))
             is_head = request.method == "HEAD"
@@ -128,28 +145,30 @@ class BlobRoutes:
                 file = stack.enter_context(await self.find(request, cid, bytes_max))
             size = file.seek(0, os.SEEK_END)
             # A few bytes, or only the size, can cost a copy of the whole blob.
-            self._access.charge_afterwards(request, reading.bytes // BLOB_BYTES_PER_CALL)
+            self._access.charge_afterwards(caller, reading.bytes // bytes_per_call)
             part = read_range(request.headers.get("range"), size)
             if is_head:
                 return Response(headers=blob_headers(cid, size, part))
             sent = (size if part is None else part.length) - reading.bytes
-            self._access.charge_afterwards(request, sent // BLOB_BYTES_PER_CALL)
+            self._access.charge_afterwards(caller, sent // bytes_per_call)
             return _Sending(stack.pop_all(), cid, file, size, part)
         raise outdone()
 
     def hold(self, request: Request) -> AbstractContextManager[object]:
         """A slot for one transfer. See `ConnectionLimits.hold`."""
-        host = host_of(request)
-        return self._slots.hold(
-            host, self._access.is_own(host) and not is_cross_site(request.headers)
-        )
+        caller = caller_of(request)
+        is_own = self._access.is_own(caller.host) and not is_cross_site(request.headers)
+        return self._slots.hold(caller.name, is_own)
+
+    async def _queue_up(self, caller: Caller) -> None:
+        """A worker waits for a slot, where others are refused: its round has a deadline."""
+        if caller.is_bonded:
+            await self._slots.wait(caller.name)
 
     async def find(self, request: Request, cid: Cid, fetched_bytes_max: int) -> BinaryIO:
         """Raises as `find_blob`, and Unavailable(`deadline_exceeded`)."""
-        host = host_of(request)
-        is_exempt = self._access.is_exempt(host, request.headers)
         with trio.move_on_after(BLOB_S_MAX):
-            service = self._service.for_client(host, is_exempt)
+            service = self._service.for_client(caller_of(request))
             return await find_blob(service, cid, fetched_bytes_max)
         raise Unavailable("deadline_exceeded", "the blob was not found in time; try later")
 

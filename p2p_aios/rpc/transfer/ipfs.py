@@ -5,7 +5,7 @@ a browser never shows one as a page.
 
 Pages of all sites may read this route. It changes nothing, and whoever knows a CID may have its
 block. They have the limits of strangers, also on the node's own machine: see
-`AccessControl.is_exempt`.
+`AccessControl.identify`.
 
 Source: Trustless Gateway Specification and Path Gateway Specification (specs.ipfs.tech).
 """
@@ -22,7 +22,7 @@ from starlette.responses import Response
 
 from p2p_aios.codec.cid import format_cid, parse_cid, version_0_of
 from p2p_aios.errors import Invalid, Trait, Unavailable
-from p2p_aios.rpc.http.access import AccessControl
+from p2p_aios.rpc.http.access import AccessControl, caller_of
 from p2p_aios.rpc.http.bodies import refuse
 from p2p_aios.rpc.jsonrpc.registry import Service
 from p2p_aios.rpc.methods.blob import outdone
@@ -78,7 +78,7 @@ class IpfsGateway:
     async def get(self, request: Request) -> Response:
         """`GET`, `HEAD`, and the `OPTIONS` with which a browser asks whether it may."""
         try:
-            self._access.charge(request, 1)
+            self._access.charge(caller_of(request), 1)
             if request.method == "OPTIONS":
                 return Response(None, 204, _ALWAYS | _PREFLIGHT)
             kind = choose_type(request.query_params, _accepted(request))
@@ -133,7 +133,7 @@ class IpfsGateway:
         if len(block) > BLOCK_BYTES_MAX:
             raise Invalid("not_a_file", "the block is larger than IPFS allows: use GET /blob/<cid>")
         # A small file may name the same tiny block a million times.
-        await self._access.slow_down(request, 1 + len(block) // BLOB_BYTES_PER_CALL)
+        await self._access.slow_down(caller_of(request), 1 + len(block) // BLOB_BYTES_PER_CALL)
         return bytes(block)
 
     async def _wait_for_place(self, request: Request, cid: Cid) -> Response:

@@ -9,6 +9,7 @@ from p2p_aios.provenance.card import DataCard
 from p2p_aios.provenance.croissant import parse_document, read_cards, read_licence
 from p2p_aios.sdk import Client
 from p2p_aios.types.datasets import RegisterDataset
+from p2p_aios.types.views import TransactionStatus
 
 
 @dataclass(frozen=True, slots=True)
@@ -36,10 +37,9 @@ async def read_document(client: Client, record: DatasetRecord) -> bytes:
 
     Raises Corrupt(`metadata_mismatch`) if it is not the one that the record names.
     """
-    block = await client.block(record.height, has_transactions=True)
-    sent = dict(zip(block.transaction_ids, block.transactions or (), strict=False))
-    found = sent.get(record.transaction)
-    action = None if found is None else found.body.action
+    # Nodes keep it when they drop its block. The hash in the record is proof enough.
+    found = await client.request("tx.get", TransactionStatus, id=record.transaction.hex())
+    action = found.transaction.body.action
     if not isinstance(action, RegisterDataset) or sha256(action.metadata) != record.metadata:
         raise Corrupt("metadata_mismatch", "the node sent another document than the record names")
     return action.metadata

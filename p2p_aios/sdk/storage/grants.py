@@ -42,7 +42,8 @@ async def find_public_key(client: Client, address: Address) -> PublicKey:
             return sender
     raise Invalid(
         "unknown_public_key",
-        f"{format_address(address)} has signed no transaction yet: ask for the public key",
+        f"{format_address(address)} has signed no transaction yet, or none that this node still "
+        "has: ask for the public key",
     )
 
 

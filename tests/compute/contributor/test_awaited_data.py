@@ -7,7 +7,7 @@ from typing import Any
 import pytest
 import trio
 
-from compute.contributor import worker
+from compute.contributor import loading
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.agent_socket import open_agent_socket
 from compute.contributor.requests import default_answers
@@ -31,9 +31,9 @@ async def test_a_useless_grant_does_not_end_the_contributor(
 
     received: list[LocalData] = []
     agent: Any = SimpleNamespace(trainer=SimpleNamespace(receive=received.append))
-    monkeypatch.setattr(worker, "GRANT_POLL_S", 0.0)
-    monkeypatch.setattr(worker, "_load_granted", load)
-    await worker._await_data(SimpleNamespace(), agent, KEY)  # type: ignore[arg-type]
+    monkeypatch.setattr(loading, "GRANT_POLL_S", 0.0)
+    monkeypatch.setattr(loading, "load_granted", load)
+    await loading.await_data(SimpleNamespace(), SimpleNamespace(), agent, KEY)  # type: ignore[arg-type]
     assert received == [rows]
 
 

@@ -10,6 +10,7 @@ from typing import Any
 import numpy as np
 import pytest
 
+from compute.contributor.data import origin as origins
 from compute.contributor.data.origin import DataOrigin, open_chunks
 from compute.contributor.data.own_rows import load_data
 from compute.contributor.data.tables import TableUse, choose_features, choose_table, read_rows
@@ -33,6 +34,8 @@ from p2p_aios.types.grants import Grant, GrantFile
 from tests.pump.datasets import pump
 from tests.rpc.serving import serving
 from tests.rpc.test_openrpc import FILE
+from tests.rpc.test_rpc_sign_in import TOKEN
+from tests.rpc.test_rpc_tls import secured
 from tests.rpc.world import ALICE
 
 OWNER, READER, STRANGER = (KeyPair.from_secret(bytes([number]) * 32) for number in (1, 2, 3))
@@ -169,3 +172,25 @@ def test_missing_values_are_refused(tmp_path: Path, place: int) -> None:
     folder = make_dataset(tmp_path, [*ROWS[:2], tuple(hole)])
     with pytest.raises(Invalid, match=f"'{'abc'[place - 1]}' has missing values"):
         read_here(folder, TableUse(label="c"))
+
+
+async def test_the_reader_of_a_dataset_gets_the_authority_and_a_token_but_no_key(
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    orders, ask_child = [], origins.ask_child
+
+    async def listen(command, order, **options):
+        orders.append(order)
+        return await ask_child(command, order, **options)
+
+    monkeypatch.setattr(origins, "ask_child", listen)
+    config = secured(tmp_path / "tls")
+    ca_file = Path(config.tls_certificate)
+    async with serving(config) as served, Client(served.url, TOKEN, ca_file=ca_file) as client:
+        encoder = ObjectEncoder(OwnerKeys(ALICE), ErasureCode(2, 4))
+        packed = PackedFolder(make_dataset(tmp_path), encoder.segment_bytes)
+        stored = await put_object(NodeStore(client), encoder, packed, "clinic", packed.files)
+        check_rows(await load_data(DataOrigin(stored.cid, USE, served.url, ca_file=ca_file), ALICE))
+    (order,) = orders
+    assert order["token"] not in (None, TOKEN)
+    assert ALICE.secret.hex() not in json.dumps(order)

@@ -32,7 +32,9 @@ async def test_the_pages_follow_a_testnet(testnet: Standing, tmp_path: Path) -> 
             found = await visit(browser, path)
             # The first epoch may be over.
             assert found == title or (path == "epoch" and found.isdigit())
-            assert await browser.run("document.querySelector('[role=alert]')") is None
+            assert await browser.run("document.querySelector('[role=alert]')?.innerText") is None, (
+                path
+            )
         seen = await browser.run(HEIGHT)
         await browser.until(f"{HEIGHT} > {seen} + 3")
         assert browser.complaints == []

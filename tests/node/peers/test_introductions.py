@@ -6,8 +6,10 @@ from typing import Any
 
 import pytest
 
+from p2p_aios.network.config import NetworkConfig
+from p2p_aios.network.discovery import Discovery
 from p2p_aios.network.host import PeerConnection
-from p2p_aios.network.identity import format_peer, peer_id_of
+from p2p_aios.network.identity import format_peer, parse_address, peer_id_of
 from p2p_aios.network.peers import ADDRESSES_PER_PEER_MAX, ConfiguredPeers
 from p2p_aios.node.peers.introductions import Introductions
 
@@ -18,6 +20,7 @@ class Host:
     """As much of the host as introductions need. It records to whom the node would connect."""
 
     peer = OWN
+    config = NetworkConfig(bytes(32), bytes(32), discovers=True)
 
     def __init__(self, hosts: dict[bytes, str]) -> None:
         self.hosts = hosts
@@ -34,6 +37,15 @@ class Host:
     def set_known(self, *_: Any) -> None:
         pass
 
+    def serve(self, *_: Any) -> None:
+        pass
+
+    def dialled(self, _: bytes) -> None:
+        return None
+
+    def is_foreign(self, _: bytes) -> bool:
+        return False
+
 
 def address(peer: bytes, host: str = "0.0.0.0") -> str:
     return f"/ip4/{host}/tcp/9645/p2p/{format_peer(peer)}"
@@ -48,7 +60,8 @@ def introductions(*configured: str, **hosts: str) -> Introductions:
             for name, at in hosts.items()
         }
     )
-    network: Any = SimpleNamespace(peer=OWN, host=host, peers=ConfiguredPeers(host, configured))
+    peers = ConfiguredPeers(host, configured)
+    network: Any = SimpleNamespace(peer=OWN, host=host, peers=peers, discovery=Discovery(host))
     committee: Any = SimpleNamespace(peers=frozenset({OWN, MEMBER, OTHER}))
     return Introductions(network, committee)
 
@@ -77,6 +90,18 @@ def test_nobody_outside_learns_private_addresses() -> None:
     known = introductions(*NEAR, stranger="1.1.1.1")
     known.introduce(MEMBER, [address(MEMBER)])
     assert known.introduce(STRANGER, []).addresses == ()
+
+
+def test_a_private_member_is_not_introduced() -> None:
+    known = introductions(*NEAR)
+    known._network.discovery.book.set_private(OTHER, True)
+    assert known.introduce(STRANGER, []).addresses == ()
+
+
+def test_a_member_can_announce_a_name() -> None:
+    known, named = introductions(), f"/dns4/localhost/tcp/9645/p2p/{format_peer(MEMBER)}"
+    known.introduce(MEMBER, [named])
+    assert known.introduce(STRANGER, []).addresses == (named,)
 
 
 async def dialled(known: Introductions, answers: dict[bytes, Sequence[str]]) -> list[str]:
@@ -108,6 +133,16 @@ async def test_nobody_can_send_the_node_into_the_network_of_its_operator(
     there = address(OTHER, named)
     found = await dialled(introductions(member=teller), {MEMBER: [there]})
     assert found == ([there] if is_believed else [])
+
+
+async def test_lies_do_not_displace_the_address_at_which_a_member_was_reached() -> None:
+    known, right = introductions(), address(OTHER, "192.0.2.5")
+    book = known._network.discovery.book
+    book.reach(parse_address(right), lambda _: True)
+    for number in range(20):
+        book.hear(parse_address(address(OTHER, f"192.0.2.{100 + number}")), f"liar {number}")
+    named = address(OTHER, "192.0.2.6")
+    assert (await dialled(known, {MEMBER: [named]}))[:2] == [right, named]
 
 
 async def test_strangers_are_not_asked() -> None:

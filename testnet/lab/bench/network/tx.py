@@ -1,31 +1,40 @@
-"""Measure how many transfers per second a testnet of four validators finalizes.
+"""Find out how many transfers per second a testnet of four validators can finalize.
 
-The nodes run on this machine, without Ray, and the sender uses the same cores. All transfers are
-signed before the measurement. They are sent in RPC batches: a batch has one transfer of each of a
-hundred accounts, and the later transfers of these accounts go to the same node. The number of final
-transfers is read afterwards, from the receipts of the finalized blocks. No comparable program is
-available as a package.
+The offer rises in steps, until the chain no longer follows. The nodes run on this machine, without
+Ray, and the sender uses the same cores. So the transfers of a step are signed before it begins, and
+blocks are read after the last one. Transfers are sent in RPC batches: a batch has one transfer of
+each of a hundred accounts, and the later transfers of these accounts go to the same node. Latency
+counts from when a batch was due, so a node that answers slowly cannot hide its delay.
+
+The figures of a step begin with `at_` and its offer. `saturation_per_s` is the highest offer that
+the chain sustained. The others are of the step that finalized most. No comparable program is
+available as a package: the peer is one check of a signature, timed during that step.
 """
 
-from collections.abc import Iterator
+import math
+import time
+from collections.abc import AsyncIterable, Callable, Sequence
 from dataclasses import dataclass, field
-from typing import Any, Final
+from itertools import pairwise
+from statistics import fmean
+from typing import Final
 
 import trio
 
-from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.crypto.keys import KeyPair, is_signed
 from p2p_aios.crypto.keystore import generate_key
-from p2p_aios.errors import AiosError, invariant
-from p2p_aios.ledger.signing import sign_action
+from p2p_aios.errors import AiosError, Unavailable, invariant
+from p2p_aios.ledger.signing import expiry, sign_action
 from p2p_aios.node.identity import load_genesis
-from p2p_aios.params import Params
 from p2p_aios.sdk import Client
-from p2p_aios.types.genesis import chain_id
+from p2p_aios.types.genesis import Genesis, chain_id
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.receipt import SUCCESS
+from p2p_aios.types.transaction import encoded_transaction_id
+from p2p_aios.types.views import BlockSummary
 from p2p_aios.units import AIOS, Amount, Hash, Height
 from testnet.ensemble.control import open_testnet
-from testnet.folder.layout import Layout, Plan
 from testnet.health.inspection import compare_nodes
 from testnet.lab.bench import Measured
 from testnet.lab.bench.scratch import scratch_testnet
@@ -35,151 +44,251 @@ from testnet.quantiles import median, quantile
 NAME: Final = "tx"
 
 NODES: Final = 4
-SECONDS: Final = 20.0
-WARM_UP_S: Final = 4.0
-"""Time until blocks are equally full. It is not measured."""
-OFFERED_PER_S: Final = 1_200
-"""Rate at which all senders together try to send. The chain may accept less."""
+RATES_PER_S: Final = (600, 1_200, 1_600, 2_000, 2_400, 3_000, 4_000, 6_000, 8_000, 12_000)
+"""What all senders together offer in each step."""
+SUSTAINED_SHARE: Final = 0.95
+"""The chain sustains an offer if at least this share of it becomes final in the same time."""
+SECONDS: Final = 8.0
+WARM_UP_S: Final = 2.0
+"""Time of each step until blocks are equally full. It is not measured."""
 BATCH: Final = 100
-BACKLOG_MAX: Final = 3_000
-"""Transfers that may be sent and not yet final. At this limit the senders wait."""
+BACKLOG_S_MAX: Final = 3.0
+"""If the offer of so many seconds is sent and not yet final, the senders wait."""
+PATIENCE_S: Final = 60.0
+"""For the last transfers of a step to become final."""
 POLL_S: Final = 0.02
+CHECKS_PER_BLOCK: Final = 20
+"""Signatures that the sender checks, to time them on cores that are as busy as the nodes'."""
 ACCOUNTS_PER_NODE: Final = 500
 BALANCE: Final = Amount(1_000 * AIOS)
 AMOUNT: Final = Amount(1_000)
 
 
-@dataclass(slots=True)
-class Load:
-    """What was sent, and what became final."""
+@dataclass(frozen=True, slots=True)
+class Sighting:
+    """A block, at the moment when the first node reported it as final."""
 
-    sent: int = 0
-    refused: int = 0
-    final: int = 0
-    """Number of transactions in the finalized blocks."""
-    heights: list[Height] = field(default_factory=list)
-    """Heights of the blocks that became final during the measurement."""
-    intervals_ms: list[float] = field(default_factory=list)
-    """Time between the timestamps of consecutive blocks."""
-    is_measuring: bool = False
-    cpu_s: float = 0.0
-    """Processor time of all nodes during the measurement."""
-    rss_mb: float = 0.0
+    height: Height
+    timestamp_ms: int
+    transactions: int
+    at_s: float
+    cpu_s: float
+    """Processor time of all nodes so far."""
+    rss_mb: float
     """Memory of the largest node."""
+    signature_ms: float
+    """Processor time of one check of a signature."""
 
 
-def measure(seconds: float = SECONDS) -> Measured:
-    """Returns (figures, peers), measured over `seconds` of load after a warm-up."""
-    return trio.run(_measure, seconds)
+@dataclass(slots=True)
+class RateStep:
+    """What happened at one offer."""
+
+    offered_per_s: int
+    from_s: float
+    until_s: float
+    """Start and end of the measurement."""
+    backlog: int = 0
+    """Transfers that are sent, and neither refused nor final."""
+    refused: int = 0
+    sent: list[tuple[float, list[bytes]]] = field(default_factory=list)
+    """Each batch, with the time at which it was due."""
+    blocks: list[Sighting] = field(default_factory=list)
+
+    @property
+    def measured(self) -> list[Sighting]:
+        """The blocks of the measurement, after the last one before it. At least two."""
+        before = max(1, sum(block.at_s <= self.from_s for block in self.blocks))
+        until = sum(block.at_s <= self.until_s for block in self.blocks)
+        return self.blocks[min(before, len(self.blocks) - 1) - 1 : max(until, before + 1)]
+
+    @property
+    def final_per_s(self) -> float:
+        first, *later = self.measured
+        return sum(block.transactions for block in later) / (later[-1].at_s - first.at_s)
+
+    @property
+    def is_sustained(self) -> bool:
+        return self.final_per_s >= SUSTAINED_SHARE * self.offered_per_s
+
+    @property
+    def cpu_ms(self) -> float:
+        """Processor time for each transfer and node."""
+        first, *later = self.measured
+        final = sum(block.transactions for block in later)
+        return 1000 * (later[-1].cpu_s - first.cpu_s) / (NODES * max(1, final))
 
 
-async def _measure(seconds: float) -> Measured:
+def measure(seconds: float = SECONDS, report: Callable[[str], None] = lambda _: None) -> Measured:
+    """Returns (figures, peers). Each step is measured over `seconds`, after a warm-up.
+
+    Raises Unavailable(`testnet_slow`) if transfers that a node took do not become final.
+    """
+    return trio.run(_measure, seconds, report)
+
+
+async def _measure(seconds: float, report: Callable[[str], None]) -> Measured:
     senders = [generate_key() for _ in range(NODES * ACCOUNTS_PER_NODE)]
     funds = tuple((key.address, BALANCE) for key in senders)
+    steps: list[RateStep] = []
     with scratch_testnet(NODES, funds) as (layout, plan):
-        count = int(OFFERED_PER_S * (WARM_UP_S + seconds + 1))
-        batches = sign_all(layout, senders, -(-count // (NODES * BATCH)))
-        async with open_testnet(layout) as state:
-            load = await _run(plan, batches, seconds, node_pids(plan, state))
-            final, failed = await _count_receipts(plan, load.heights)
+        genesis, urls = load_genesis(layout.genesis_file), [node.url for node in plan.nodes]
+        async with open_testnet(layout) as state, Client(urls[0]) as client:
+            pids, signed = node_pids(plan, state), 0
+            for rate in RATES_PER_S:
+                count = math.ceil(rate * (WARM_UP_S + seconds) / (NODES * BATCH))
+                numbers, height = range(signed, signed + count), (await client.status()).height
+                batches = [
+                    sign_batches(genesis, senders[n::NODES], numbers, height) for n in range(NODES)
+                ]
+                signed += count
+                steps.append(step := await _offer(urls, pids, batches, rate, seconds))
+                report(f"{rate:,} offered, {step.final_per_s:,.0f} final per second")
+                # After a refusal, the later nonces of that account would wait for ever.
+                if step.refused or not step.is_sustained:
+                    break
+            final_s, failed = await _read_blocks(client, steps)
             forks = await compare_nodes(plan.nodes)
+    figures, peers = summarize(steps, chain_id(genesis), final_s)
+    return figures | {"failed": float(failed), "forks": float(len(forks))}, peers
+
+
+def summarize(steps: Sequence[RateStep], chain: Hash, final_s: dict[Hash, float]) -> Measured:
+    """final_s: when each transfer became final, by its id."""
+    best = max(steps, key=lambda step: step.final_per_s)
+    blocks = best.measured
+    intervals_ms = [b.timestamp_ms - a.timestamp_ms for a, b in pairwise(blocks)]
+    signature_ms = fmean(block.signature_ms for block in blocks)
     figures = {
-        "finalized_per_s": final / seconds,
-        "block_interval_p50_ms": median(load.intervals_ms),
-        "block_interval_p95_ms": quantile(load.intervals_ms, 0.95),
-        "offered_per_s": float(OFFERED_PER_S),
-        "node_cpu_ms_per_transfer": 1000 * load.cpu_s / (NODES * max(1, final)),
-        "rss_mb": load.rss_mb,
-        "refused": float(load.refused),
-        "failed": float(failed),
-        "forks": float(len(forks)),
+        "saturation_per_s": max((s.offered_per_s for s in steps if s.is_sustained), default=0),
+        "finalized_per_s": best.final_per_s,
+        "offered_per_s": best.offered_per_s,
+        "block_interval_p50_ms": median(intervals_ms),
+        "block_interval_p95_ms": quantile(intervals_ms, 0.95),
+        "node_cpu_ms_per_transfer": best.cpu_ms,
+        "signature_ratio": best.cpu_ms / signature_ms,
+        "rss_mb": blocks[-1].rss_mb,
+        "refused": sum(step.refused for step in steps),
     }
-    return {name: round(value, 2) for name, value in figures.items() if value is not None}, {}
-
-
-def sign_all(layout: Layout, senders: list[KeyPair], rounds: int) -> list[list[list[bytes]]]:
-    """The batches for each node, in the order in which they must be sent."""
-    genesis = load_genesis(layout.genesis_file)
-    chain, params = chain_id(genesis), genesis.params
-    return [list(_batches(chain, params, senders[node::NODES], rounds)) for node in range(NODES)]
-
-
-def _batches(
-    chain: Hash, params: Params, senders: list[KeyPair], count: int
-) -> Iterator[list[bytes]]:
-    invariant(len(senders) % BATCH == 0, "a batch holds one transfer of each sender")
-    groups = [senders[low : low + BATCH] for low in range(0, len(senders), BATCH)]
-    for number in range(count):
-        nonce, group = divmod(number, len(groups))
-        yield [
-            _transfer(chain, params, key, nonce, groups[group][index - 1])
-            for index, key in enumerate(groups[group])
+    for step in steps:
+        latencies_ms = [
+            1000 * (at_s - due_s)
+            for due_s, batch in step.sent
+            for raw in batch
+            if due_s >= step.from_s and (at_s := final_s.get(encoded_transaction_id(raw, chain)))
         ]
+        figures |= {
+            f"at_{step.offered_per_s}_finalized_per_s": step.final_per_s,
+            f"at_{step.offered_per_s}_latency_p50_ms": median(latencies_ms),
+            f"at_{step.offered_per_s}_latency_p95_ms": quantile(latencies_ms, 0.95),
+            f"at_{step.offered_per_s}_cpu_ms_per_transfer": step.cpu_ms,
+        }
+    known = {name: round(float(value), 3) for name, value in figures.items() if value is not None}
+    return known, {"signature_check_node_cpu_ms_per_transfer": round(signature_ms, 4)}
 
 
-def _transfer(chain: Hash, params: Params, key: KeyPair, nonce: int, to: KeyPair) -> bytes:
-    expires = Height(params.transaction_lifetime_blocks)
-    pay = Transfer(to.address, AMOUNT)
-    return sign_action(key, chain, params, pay, nonce=nonce, expires=expires).raw
+def sign_batches(
+    genesis: Genesis, senders: list[KeyPair], numbers: range, height: Height
+) -> list[list[bytes]]:
+    """The batches with these numbers for one node, in the order in which they must be sent."""
+    invariant(len(senders) % BATCH == 0, "a batch holds one transfer of each sender")
+    chain, params, groups = chain_id(genesis), genesis.params, len(senders) // BATCH
+    expires = expiry(params, height)
+    batches: dict[int, list[bytes]] = {number: [] for number in numbers}
+    # Account by account, because preparing a key takes longer than signing.
+    for index, key in enumerate(senders):
+        pay = Transfer(senders[index - 1].address, AMOUNT)
+        for number in numbers:
+            nonce, group = divmod(number, groups)
+            if group == index // BATCH:
+                signed = sign_action(key, chain, params, pay, nonce=nonce, expires=expires)
+                batches[number].append(signed.raw)
+    return list(batches.values())
 
 
-async def _run(
-    plan: Plan, batches: list[list[list[bytes]]], seconds: float, pids: list[int]
-) -> Load:
-    load = Load()
-    async with trio.open_nursery() as nursery:
-        await nursery.start(_follow, plan.nodes[0].url, load)
-        for index, node in enumerate(plan.nodes):
-            nursery.start_soon(_send, node.url, batches[index], load, index / NODES)
-        await trio.sleep(WARM_UP_S)
-        load.is_measuring, before = True, node_usage(pids)
-        await trio.sleep(seconds)
-        load.is_measuring, after = False, node_usage(pids)
-        load.cpu_s, load.rss_mb = after.cpu_s - before.cpu_s, after.rss_mb
-        nursery.cancel_scope.cancel()
-    return load
+async def _offer(
+    urls: list[str], pids: list[int], batches: list[list[list[bytes]]], rate: int, seconds: float
+) -> RateStep:
+    """Send each node its batches, and wait until they are final."""
+    async with Client(urls[0]) as client, client.subscribe_blocks() as blocks:
+        from_s = trio.current_time() + WARM_UP_S
+        step = RateStep(rate, from_s, from_s + seconds)
+        with trio.move_on_at(step.until_s + PATIENCE_S):
+            async with trio.open_nursery() as following:
+                following.start_soon(_follow, blocks, pids, step)
+                async with trio.open_nursery() as sending:
+                    for index, url in enumerate(urls):
+                        sending.start_soon(_send, url, batches[index], step, index / NODES)
+                while len(step.blocks) < 2 or (step.backlog > 0 and not step.refused):
+                    await trio.sleep(POLL_S)
+                following.cancel_scope.cancel()
+            return step
+    raise Unavailable("testnet_slow", f"{step.backlog} transfers do not become final")
 
 
-async def _send(url: str, batches: list[list[bytes]], load: Load, offset: float) -> None:
-    """Send one node's batches at its share of the rate.
+async def _send(url: str, batches: list[list[bytes]], step: RateStep, offset: float) -> None:
+    """Send one node's batches at its share of the rate, until the step ends.
 
     `offset` delays the start by a part of the pause between two batches, so that the nodes do not
     all get their batches at the same time.
     """
-    gap_s = BATCH * NODES / OFFERED_PER_S
-    due_s = trio.current_time() + offset * gap_s
+    gap_s = BATCH * NODES / step.offered_per_s
     async with Client(url) as client:
-        for batch in batches:
+        for number, batch in enumerate(batches):
+            due_s = step.from_s - WARM_UP_S + (number + offset) * gap_s
             await trio.sleep_until(due_s)
-            due_s = max(due_s + gap_s, trio.current_time() - gap_s)
-            while load.sent - load.refused - load.final > BACKLOG_MAX:
+            while step.backlog > BACKLOG_S_MAX * step.offered_per_s and not step.refused:
                 await trio.sleep(POLL_S)
-            load.sent += len(batch)
-            answers = await client.submit_all(batch)
-            load.refused += sum(isinstance(answer, AiosError) for answer in answers)
+            # The next step needs all nonces of this one.
+            if (
+                trio.current_time() > step.until_s
+                and len(step.blocks) > 1
+                and not step.is_sustained
+            ):
+                return
+            step.backlog += len(batch)
+            step.sent.append((due_s, batch))
+            refused = sum(isinstance(each, AiosError) for each in await client.submit_all(batch))
+            step.refused += refused
+            step.backlog -= refused
 
 
-async def _follow(url: str, load: Load, task_status: Any = trio.TASK_STATUS_IGNORED) -> None:
-    previous_ms: int | None = None
-    async with Client(url) as client, client.subscribe_blocks() as blocks:
-        task_status.started()
-        async for summary in blocks:
-            header = summary.header
-            load.final += summary.transactions
-            if load.is_measuring:
-                load.heights.append(header.height)
-                if previous_ms is not None:
-                    load.intervals_ms.append(header.timestamp_ms - previous_ms)
-            previous_ms = header.timestamp_ms
+async def _follow(blocks: AsyncIterable[BlockSummary], pids: list[int], step: RateStep) -> None:
+    async for summary in blocks:
+        at_s, usage, header = trio.current_time(), node_usage(pids), summary.header
+        step.backlog -= summary.transactions
+        step.blocks.append(
+            Sighting(
+                header.height,
+                header.timestamp_ms,
+                summary.transactions,
+                at_s,
+                usage.cpu_s,
+                usage.rss_mb,
+                _signature_ms(),
+            )
+        )
 
 
-async def _count_receipts(plan: Plan, heights: list[Height]) -> tuple[int, int]:
-    """Number of transactions in these blocks that succeeded, and that failed."""
-    codes: list[str] = []
-    async with Client(plan.nodes[-1].url) as client:
-        for height in heights:
-            block = await client.block(height, has_outcome=True)
-            invariant(block.outcome is not None, "the outcome was asked for")
-            assert block.outcome is not None
-            codes += [receipt.code for receipt in block.outcome.receipts]
-    return codes.count(SUCCESS), len(codes) - codes.count(SUCCESS)
+def _signature_ms() -> float:
+    """Processor time of one check. Each has another digest, as at a node."""
+    key = generate_key()
+    digests = [sha256(key.address + bytes((number,))) for number in range(CHECKS_PER_BLOCK)]
+    signatures = [key.sign_digest(digest) for digest in digests]
+    begun_s = time.thread_time()
+    for digest, signature in zip(digests, signatures, strict=True):
+        invariant(is_signed(key.public_key, digest, signature), "it was just signed")
+    return 1000 * (time.thread_time() - begun_s) / CHECKS_PER_BLOCK
+
+
+async def _read_blocks(client: Client, steps: list[RateStep]) -> tuple[dict[Hash, float], int]:
+    """When each transaction became final, and how many of them failed."""
+    final_s: dict[Hash, float] = {}
+    failed = 0
+    for seen in (block for step in steps for block in step.blocks):
+        block = await client.block(seen.height, has_outcome=True)
+        invariant(block.outcome is not None, "the outcome was asked for")
+        assert block.outcome is not None
+        final_s |= dict.fromkeys(block.transaction_ids, seen.at_s)
+        failed += sum(receipt.code != SUCCESS for receipt in block.outcome.receipts)
+    return final_s, failed

@@ -1,0 +1,92 @@
+"""Registers a standalone contributor, and keeps its registration up to date.
+
+Validators look for an update first at the home of its worker. So the home is the validator whose
+node is in use, and moves with the contributor. An observer is no home: then any member of the
+committee is named, and validators find the update by asking their peers.
+"""
+
+import logging
+from collections.abc import Callable
+from dataclasses import replace
+from typing import Final
+
+import trio
+
+from compute.contributor.agent import Agent
+from compute.contributor.registration import (
+    DISPLACED,
+    RETRY_S,
+    WorkerOffer,
+    find_place,
+    try_register,
+)
+from compute.contributor.standalone.contact import NodeContact
+from p2p_aios.errors import Invalid, Trait, require
+from p2p_aios.sdk.client import Client
+from p2p_aios.units import Address, Amount
+
+SETTLED_S: Final = 60.0
+"""The home moves after so long with another node. Each move costs a fee."""
+REGISTERING_S: Final = 20.0
+
+log = logging.getLogger(__name__)
+
+
+class PlaceKeeper:
+    """The place of one agent as a worker."""
+
+    def __init__(
+        self, agent: Agent, contact: NodeContact, registered: Callable[[Amount], None]
+    ) -> None:
+        """registered: is called once, with the bond."""
+        self._agent = agent
+        self._contact = contact
+        self._registered = registered
+        self._offer: WorkerOffer | None = None
+        self._ready = trio.Event()
+        self._is_lost = False
+
+    def begin(self, offer: WorkerOffer) -> None:
+        """The contributor is ready for new work."""
+        self._offer = offer
+        self._ready.set()
+
+    async def keep(self, client: Client) -> None:
+        """Raises as `try_register`, except while it waits for coins."""
+        await self._ready.wait()
+        told = ""
+        while not self._contact.is_established:
+            try:
+                bond = await self._register(client)
+            except Invalid as fault:
+                if not fault.has(Trait.LATER):
+                    raise
+                if str(fault) != told:
+                    log.warning("not registered yet, waiting: %s", fault.message)
+                told = str(fault)
+                await trio.sleep(RETRY_S)
+            else:
+                self._contact.is_established = True
+                self._registered(bond)
+        while not self._is_lost:
+            await trio.sleep(SETTLED_S)
+            # It must not come back by itself after its owner has retired it.
+            self._is_lost = await find_place(self._agent, client) is None
+            if self._is_lost:
+                log.warning(DISPLACED)
+            else:
+                await self._register(client)
+
+    async def _register(self, client: Client) -> Amount:
+        offer = require(self._offer, "it is ready")
+        with self._contact.patiently(REGISTERING_S):
+            home = offer.home or await self._choose_home(client)
+            return await try_register(self._agent, client, replace(offer, home=home))
+
+    async def _choose_home(self, client: Client) -> Address:
+        if (validator := (await client.status()).validator) is not None:
+            return validator
+        if (listed := await find_place(self._agent, client)) is not None:
+            return listed.home
+        members = require(client.trusted, "it checks proofs").committee.members
+        return members[int.from_bytes(self._agent.address, "big") % len(members)].address

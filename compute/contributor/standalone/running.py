@@ -1,0 +1,108 @@
+"""Runs a standalone contributor or examiner. It listens on no port, and imports no Ray."""
+
+from collections.abc import AsyncIterator, Awaitable, Callable
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import dataclass, replace
+
+import trio
+
+from compute.contributor.agent import Agent, Policy
+from compute.contributor.data.origin import DataOrigin
+from compute.contributor.loading import await_data, load_granted
+from compute.contributor.orders import ChainSource, ProvenOrders
+from compute.contributor.registration import WorkerOffer, measure_speed
+from compute.contributor.standalone.contact import PATIENCE_S_MAX, NodeContact
+from compute.contributor.standalone.own_cluster import OwnCluster, open_runner
+from compute.contributor.standalone.performing import DutyPerformer
+from compute.contributor.standalone.place import PlaceKeeper
+from compute.contributor.standalone.watch import DutyWatch
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.errors import AiosError, Corrupt, Invalid, Unavailable, first_error
+from p2p_aios.ledger.registry.records import CHAIN
+from p2p_aios.params import Params
+from p2p_aios.sdk.client import Client
+from p2p_aios.units import Amount
+
+
+@dataclass(frozen=True, slots=True)
+class StandaloneConfig:
+    source: ChainSource
+    """Its nodes, and its folder."""
+    data: DataOrigin
+    policy: Policy
+    offer: WorkerOffer | None
+    """None: it does not register."""
+    cluster: OwnCluster | None = None
+    """None: it calculates in this process."""
+
+
+async def run_standalone(
+    config: StandaloneConfig, key: KeyPair, registered: Callable[[Amount], None] = lambda _: None
+) -> None:
+    """Contribute until cancelled. registered: is called with the bond.
+
+    Raises as `load_granted`, `open_runner` and `follow_chain`.
+    """
+    orders, contact = ProvenOrders(config.source), NodeContact(config.source, key)
+    agent = Agent(key, config.policy, None, config.source.folder, orders)
+    place = PlaceKeeper(agent, contact, registered)
+    keep = None if config.offer is None else place.keep
+    async with _open_tasks() as nursery, AsyncExitStack() as stack:
+        # After a crash, a reveal may be due. It must not wait for the data.
+        nursery.start_soon(follow_chain, agent, orders, contact, keep)
+        if config.cluster is not None:
+            runner = open_runner(config.cluster, config.policy.consent.device)
+            agent.trainer.runner = await stack.enter_async_context(runner)
+        data = await load_granted(config.data, config.policy, key)
+        if data is None:
+            nursery.start_soon(await_data, config.data, config.policy, agent, key)
+        else:
+            agent.trainer.receive(data)
+        if config.offer is not None:
+            place.begin(replace(config.offer, speed=await trio.to_thread.run_sync(measure_speed)))
+        await trio.sleep_forever()
+
+
+async def follow_chain(
+    agent: Agent,
+    orders: ProvenOrders,
+    contact: NodeContact,
+    keep_place: Callable[[Client], Awaitable[None]] | None = None,
+) -> None:
+    """Do the duties of the agent until cancelled, through one node after the other.
+
+    Raises Corrupt, and what all nodes have refused at the start: see `NodeContact.leave`.
+    """
+    watch = DutyWatch(agent.address, agent.folder, orders, contact)
+    performer = DutyPerformer(agent, orders, contact, watch)
+    params: Params | None = None
+    while True:
+        try:
+            async with await contact.open(orders.trusted) as client, _open_tasks() as nursery:
+                orders.use(client)
+                if params is None:
+                    # It may have to follow the committees of many hours.
+                    with contact.patiently(PATIENCE_S_MAX):
+                        _, genesis = await client.chain()
+                        await orders.prove(CHAIN)
+                    params = genesis.params
+                if keep_place is None:
+                    contact.is_established = True
+                else:
+                    nursery.start_soon(keep_place, client)
+                nursery.start_soon(watch.listen, client)
+                await performer.run(client, params)
+        except (Invalid, Unavailable) as fault:
+            await contact.leave(fault)
+
+
+@asynccontextmanager
+async def _open_tasks() -> AsyncIterator[trio.Nursery]:
+    """A nursery that raises one error of AIOS, instead of a group of them."""
+    try:
+        async with trio.open_nursery() as nursery:
+            yield nursery
+    except BaseExceptionGroup as group:
+        if group.split(AiosError)[1] is not None:
+            raise
+        raise first_error(group, Corrupt, AiosError) from None

@@ -1,0 +1,101 @@
+"""Runs a contributor or an examiner in a program, as `aios worker join` and `examine` do.
+
+    consent = Consent(submitters=frozenset({alice}))
+    await contribute([url], key, Path("mine.csv"), Path("worker"), consent=consent)
+
+Both need only the RPC of a node, and run until they are cancelled.
+"""
+
+from collections.abc import Callable, Sequence
+from pathlib import Path
+from typing import Final
+
+import trio
+
+from compute.contributor.agent import Policy
+from compute.contributor.data.origin import DataOrigin
+from compute.contributor.data.tables import TableUse
+from compute.contributor.enrolment import settle_source
+from compute.contributor.examining import run_examiner
+from compute.contributor.orders import ChainSource
+from compute.contributor.registration import WorkerOffer
+from compute.contributor.standalone.own_cluster import OwnCluster
+from compute.contributor.standalone.running import StandaloneConfig, run_standalone
+from compute.models.lora.family import check_trainable
+from compute.pretrained.bases import accept_bases
+from compute.privacy.consent import Consent
+from p2p_aios.codec.url import parse_url
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.sdk.proofs import Trusted
+from p2p_aios.types.compute import JobKind
+from p2p_aios.types.genesis import Genesis, chain_id
+from p2p_aios.units import AIOS, Amount, Cid
+
+__all__ = ["Consent", "OwnCluster", "contribute", "examine"]
+
+FEE_MAX: Final = Amount(AIOS // 10)
+
+
+async def contribute(
+    nodes: str | Sequence[str],
+    key: KeyPair,
+    data: Path | Cid,
+    folder: Path,
+    *,
+    consent: Consent | None = None,
+    checked: Genesis | Trusted | None = None,
+    label: str = "",
+    left_out: Sequence[str] = (),
+    kinds: Sequence[JobKind] = tuple(JobKind),
+    capacity: int = 2,
+    bond: Amount | None = None,
+    fee_max: Amount = FEE_MAX,
+    cluster: OwnCluster | None = None,
+    ca_file: Path | None = None,
+    registered: Callable[[Amount], None] = lambda _: None,
+) -> None:
+    """Register the account of `key` as a worker, and do its work with `data`.
+
+    folder: keeps committed updates and the trusted committee for the next start. consent: by
+    default, the data trains only for this account. checked: by default, the first contact is
+    trusted. ca_file: as for `Client`. registered: is called with the locked bond.
+
+    Raises Invalid or Unavailable if it cannot start. After that, no node can end it.
+    """
+    source, given = await _open_source(nodes, folder, checked, ca_file), consent or Consent()
+    origin = DataOrigin(data, TableUse("", label, tuple(left_out), ()), source.url, ca_file=ca_file)
+    policy = Policy(source.chain_id, fee_max, tuple(sorted(set(kinds))), given)
+    bases = None
+    if given.bases.names:
+        check_trainable(given.device)
+        bases = await trio.to_thread.run_sync(accept_bases, given.bases)
+    offer = WorkerOffer(None, capacity, bond, bases=bases)
+    await run_standalone(StandaloneConfig(source, origin, policy, offer, cluster), key, registered)
+
+
+async def examine(
+    nodes: str | Sequence[str],
+    key: KeyPair,
+    folder: Path,
+    *,
+    checked: Genesis | Trusted | None = None,
+    fee_max: Amount = FEE_MAX,
+    ca_file: Path | None = None,
+) -> None:
+    """Reveal the rows that `aios worker offer-rows` has put into `folder`, when they are due.
+
+    Raises as `contribute`.
+    """
+    await run_examiner(key, await _open_source(nodes, folder, checked, ca_file), fee_max)
+
+
+async def _open_source(
+    nodes: str | Sequence[str],
+    folder: Path,
+    checked: Genesis | Trusted | None,
+    ca_file: Path | None,
+) -> ChainSource:
+    urls = [parse_url(url) for url in ([nodes] if isinstance(nodes, str) else nodes)]
+    if isinstance(checked, Genesis):
+        return await settle_source(folder, urls, None, chain_id(checked), None, ca_file)
+    return await settle_source(folder, urls, None, None, checked, ca_file)

@@ -1,0 +1,10 @@
+"""`aios network`: founds a network, and decides on the members of a closed one."""
+
+from p2p_aios.cli.network.founding import assemble, found, join
+from p2p_aios.cli.network.members import admit, members, remove
+from p2p_aios.cli.shell.plugins import new_group
+
+app = new_group("Found a network with others, and admit its members.")
+
+for command in (found, assemble, join, members, admit, remove):
+    app.command()(command)

@@ -1,0 +1,46 @@
+"""`aios node service`."""
+
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from p2p_aios.cli.shell.arguments import ConfigOption, StdoutOption
+from p2p_aios.cli.shell.display import emit_fields, emit_json
+from p2p_aios.cli.shell.files import write_file
+from p2p_aios.cli.shell.session import current
+from p2p_aios.system.terminal import say
+
+
+def service(
+    config: ConfigOption = Path("node.toml"),
+    out: StdoutOption = None,
+    user: Annotated[
+        str | None,
+        typer.Option(metavar="NAME", help="Who runs the node. Default: the owner of --config."),
+    ] = None,
+    passphrase_file: Annotated[
+        Path | None,
+        typer.Option(
+            metavar="FILE",
+            help="File with the passphrase of the keys. Only root must be able to read it.",
+        ),
+    ] = None,
+) -> None:
+    """Write a systemd unit that runs a node with this installation of AIOS.
+
+    \b
+    aios node service --config mynode/node.toml --out aios.service
+    sudo cp aios.service /etc/systemd/system/ && sudo systemctl enable --now aios
+    """
+    from p2p_aios.node.systemd import render_unit
+
+    unit = render_unit(config, user, passphrase_file)
+    if out is not None:
+        write_file(out, unit.encode())
+        emit_fields({"file": str(out)})
+    elif current().is_json:
+        emit_json({"unit": unit})
+    else:
+        for line in unit.splitlines():
+            say(line)

@@ -1,0 +1,341 @@
+"""`aios worker join`: runs a contributor by itself, or in the Ray cluster of an operator."""
+
+import os
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any, Final
+
+import trio
+import typer
+
+from compute.cluster.environment import check_token, parse_host_port, short_folder
+from p2p_aios.cli.shell.arguments import JsonOption, KeyOption, PassphraseOption, checked, unlock
+from p2p_aios.cli.shell.bases import fetch_allowed
+from p2p_aios.cli.shell.clusters import RayTokenOption, require_token
+from p2p_aios.cli.shell.display import emit_json
+from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.session import current
+from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.cli.worker.options import (
+    ChainOptions,
+    ConsentOptions,
+    DataOption,
+    DataOptions,
+    parse_data,
+)
+from p2p_aios.crypto.keys import format_address, parse_address
+from p2p_aios.errors import Invalid
+from p2p_aios.system.process import ONE_THREAD
+from p2p_aios.system.terminal import join_lines, log_to_stderr, say
+from p2p_aios.types.compute import JobKind
+from p2p_aios.types.pretrained import AcceptedBases
+from p2p_aios.types.protection import Protection
+from p2p_aios.units import FIXED_ONE, Amount, Hash, format_amount, parse_amount
+
+if TYPE_CHECKING:
+    from compute.contributor.agent import Policy
+    from compute.contributor.standalone.own_cluster import OwnCluster
+    from compute.contributor.standalone.running import StandaloneConfig
+    from compute.contributor.worker import WorkerConfig
+    from compute.privacy.consent import Consent
+    from p2p_aios.crypto.keys import KeyPair
+
+KINDS: Final = ",".join(kind.name.lower() for kind in JobKind)
+
+JobKindsOption = Annotated[str, typer.Option(help="Kinds of job to accept, separated by commas.")]
+_ray_option = partial(typer.Option, rich_help_panel="If you use Ray")
+RayFolder = Annotated[
+    Path | None,
+    typer.Option(
+        "--ray-folder",
+        help="Private folder with a short path for Ray's sockets and logs. It is deleted at the "
+        "end. Default: one in /tmp.",
+    ),
+]
+RegisterOption = Annotated[
+    bool, typer.Option("--register/--no-register", help="Register this contributor on the chain.")
+]
+FolderOption = Annotated[
+    Path | None,
+    typer.Option(
+        help="Folder for committed updates. Do not delete it. Default: $AIOS_HOME/workers/ADDRESS."
+    ),
+]
+HomeOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="ADDRESS",
+        help="Home: validator at which others look for your updates. Default: the node.",
+    ),
+]
+BondOption = Annotated[
+    str | None,
+    typer.Option(
+        metavar="AIOS",
+        help="Coins to lock for the place as a worker. `aios worker retire` returns them. Default: "
+        "the minimum. If all places are taken, a higher bond gets one.",
+    ),
+]
+CapacityOption = Annotated[
+    int, typer.Option(min=1, max=64, help="Number of jobs at the same time.")
+]
+
+
+@dataclass(frozen=True, slots=True)
+class RayOptions:
+    """The values of these options."""
+
+    ray: Annotated[
+        str | None,
+        _ray_option(
+            metavar="HOST:PORT",
+            help="Calculate on this Ray cluster of your own. Its machines get your rows.",
+        ),
+    ] = None
+    ray_token_file: RayTokenOption = None
+    address: Annotated[
+        str | None,
+        _ray_option(
+            "--address",
+            metavar="HOST:PORT",
+            envvar="AIOS_RAY_ADDRESS",
+            help="Join the cluster of a node's operator, with this head. The operator can then "
+            "run code on this machine.",
+        ),
+    ] = None
+    token_file: Annotated[
+        Path | None,
+        _ray_option(
+            "--token-file",
+            envvar="AIOS_RAY_TOKEN_FILE",
+            help="Token of the operator's cluster. `aios worker head` creates it.",
+        ),
+    ] = None
+    is_standalone: Annotated[
+        bool,
+        _ray_option(
+            "--standalone", help="Join no operator's cluster, even with $AIOS_RAY_ADDRESS."
+        ),
+    ] = False
+    node_ip: Annotated[
+        str | None,
+        _ray_option(
+            metavar="IP",
+            help="Address of this machine in the operator's cluster. Default: found by itself.",
+        ),
+    ] = None
+    ray_folder: RayFolder = None
+    log_file: Annotated[
+        Path | None, _ray_option(help="File for the output of Ray. Default: FOLDER/ray.log.")
+    ] = None
+
+    def operators(self, nodes: int, is_trusted: bool) -> "tuple[str, Path] | None":
+        """Head and token of the operator's cluster, or None. Raises typer.BadParameter."""
+        if self.address is None or self.is_standalone or self.ray is not None:
+            if is_trusted or self.node_ip or self.ray_folder or self.log_file:
+                raise typer.BadParameter(
+                    "--trust-cluster, --node-ip, --ray-folder and --log-file are only for the "
+                    "cluster of an operator: --address"
+                )
+            return None
+        checked(parse_host_port)(self.address)
+        if self.token_file is None:
+            raise typer.BadParameter("--address needs the token of the cluster: --token-file")
+        if nodes > 1:
+            raise typer.BadParameter("in the cluster of an operator, name only its node with --rpc")
+        return self.address, self.token_file
+
+    def place(self, head: str, keys: "KeyPair") -> str:
+        """Address of this machine in the operator's cluster. Raises as `address_towards`."""
+        from compute.contributor.enrolment import address_towards
+
+        place = self.node_ip or address_towards(head, keys.address)
+        checked(check_host)(place)
+        return place
+
+    def own(self) -> "OwnCluster | None":
+        """Raises typer.BadParameter, and as `check_token`."""
+        from compute.contributor.standalone.own_cluster import OwnCluster
+
+        if self.ray is None:
+            return None
+        token_file = require_token(self.ray, self.ray_token_file)
+        check_token(token_file)
+        return OwnCluster(self.ray, token_file)
+
+
+@spread
+def join(
+    consent: ConsentOptions,
+    data: DataOption,
+    use: DataOptions,
+    reading: TableReading,
+    chain: ChainOptions,
+    cluster: RayOptions,
+    key: KeyOption = "default",
+    is_registered: RegisterOption = True,
+    folder: FolderOption = None,
+    home: HomeOption = None,
+    capacity: CapacityOption = 2,
+    kinds: JobKindsOption = KINDS,
+    bond: BondOption = None,
+    fee_max: Annotated[str, typer.Option(help="Highest fee of one transaction, in AIOS.")] = "0.1",
+    passphrase_file: PassphraseOption = None,
+    as_json: JsonOption = False,
+) -> None:
+    """Contribute data and computing power, until you press Ctrl-C.
+
+    It needs only a connection to a node, and checks all orders with proofs. The key and the data
+    stay in this process. It accepts only the kinds of job and the accounts that you allow. Send the
+    account some AIOS first, for small fees and for bonds. Updates are public, and can reveal
+    something about your data: see docs/concepts/privacy.md.
+
+    \b
+    aios worker join --rpc https://a.example.org --rpc https://b.example.org \\
+        --data mine.csv --leave-out name --key alice --allow-submitter aios1...
+    aios worker join --address 192.168.1.5:6379 --token-file ray.token --data mine.csv
+    """
+    # This must happen before the next line imports numpy.
+    os.environ.update(ONE_THREAD)
+    from compute.contributor import enrolment
+    from compute.contributor.agent import Policy
+    from compute.contributor.registration import WorkerOffer
+    from compute.contributor.standalone.running import StandaloneConfig
+    from compute.contributor.worker import WorkerConfig
+
+    urls, named = chain.open_nodes(as_json), chain.named()
+    operators, own = cluster.operators(len(urls), consent.is_cluster_trusted), cluster.own()
+    allowed, limit = checked(_parse_kinds)(kinds), checked(parse_amount)(fee_max)
+    locked = None if bond is None else checked(parse_amount)(bond)
+    given, validator = checked(consent.consent)(), checked(parse_address)(home) if home else None
+    offer = WorkerOffer(validator, capacity, locked, bases=_open_bases(given))
+    keys, origin = unlock(key, passphrase_file), use.origin(checked(parse_data)(data), reading)
+    kept = folder or enrolment.default_folder(current().home, keys.address)
+    log_to_stderr()
+    if operators is None:
+        source = chain.source(urls, kept)
+        policy = Policy(source.chain_id, limit, allowed, given)
+        alone = StandaloneConfig(source, origin, policy, offer if is_registered else None, own)
+        return _work_alone(alone, keys)
+    place, url = cluster.place(operators[0], keys), current().rpc if is_registered else None
+    chain_id = _settle_chain(kept, named, url)
+    config = WorkerConfig(
+        ray_address=operators[0],
+        node_ip=place,
+        token_file=operators[1],
+        folder=kept,
+        ray_folder=cluster.ray_folder or short_folder(kept),
+        log_file=cluster.log_file or kept / "ray.log",
+        data=origin,
+        policy=Policy(chain_id, limit, allowed, given),
+        source=consent.source(chain_id, kept),
+        rpc_url=url,
+        rpc_token=current().token,
+        offer=offer,
+        ca_file=current().ca_file,
+    )
+    return _work_in_cluster(config, keys)
+
+
+def _settle_chain(folder: Path, named: Hash | None, url: str | None) -> Hash:
+    from compute.contributor.enrolment import settle_chain
+
+    folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+    return trio.run(settle_chain, folder, named, url, current().token, current().ca_file)
+
+
+def _open_bases(consent: "Consent") -> AcceptedBases | None:
+    """Before the chain is told of them. Raises as `check_trainable` and `fetch_allowed`."""
+    if consent.bases.names:
+        from compute.models.lora.family import check_trainable
+
+        check_trainable(consent.device)
+    return fetch_allowed(consent.bases)
+
+
+def _work_alone(config: "StandaloneConfig", keys: "KeyPair") -> None:
+    from compute.cluster.raylet import run_until_signalled
+    from compute.contributor.standalone.running import run_standalone
+
+    _introduce(keys, config.policy, config.source.folder, is_checking=True)
+    work = partial(run_standalone, config, keys, partial(_tell_registered, keys))
+    trio.run(run_until_signalled, work)
+
+
+def _work_in_cluster(config: "WorkerConfig", keys: "KeyPair") -> None:
+    from compute.contributor.worker import WorkerCallbacks, run_worker
+
+    def joined(seconds: float) -> None:
+        text = f"joined {config.ray_address} as {config.node_ip} after {seconds:.1f} s"
+        name = format_address(keys.address)
+        say_event(text, event="joined", address=name, seconds=round(seconds, 3))
+
+    _introduce(keys, config.policy, config.folder, is_checking=config.source is not None)
+    trio.run(run_worker, config, keys, WorkerCallbacks(joined, partial(_tell_registered, keys)))
+
+
+def _introduce(keys: "KeyPair", policy: "Policy", folder: Path, *, is_checking: bool) -> None:
+    name, chain = format_address(keys.address), policy.chain_id.hex()
+    text = join_lines(
+        f"contributor {name}",
+        f"chain {chain}",
+        f"folder {folder}",
+        f"fees up to {format_amount(policy.fee_max)} AIOS",
+        f"trains for {_served(policy, is_checking)}",
+        f"least protection {protection_text(policy.consent.protection)}",
+    )
+    say_event(text, event="agent", address=name, chain_id=chain, folder=str(folder))
+
+
+def _tell_registered(keys: "KeyPair", bond: Amount) -> None:
+    text = join_lines(
+        "registered on the chain: waiting for work",
+        f"{format_amount(bond)} AIOS are locked; `aios worker retire` with this key returns them",
+    )
+    say_event(text, event="registered", address=format_address(keys.address), bond=str(bond))
+
+
+def _served(policy: "Policy", is_checking: bool) -> str:
+    """For whom the contributor trains, in words."""
+    consent = policy.consent
+    if JobKind.TRAIN not in policy.kinds:
+        return "nobody"
+    if not is_checking:
+        return "everybody in the cluster"
+    if consent.is_any_task:
+        return "all learning tasks: any stranger can choose the model that your data trains"
+    named = ", ".join(sorted(map(format_address, consent.submitters)))
+    return f"this account and {named}" if named else "this account only; see --allow-submitter"
+
+
+def say_event(text: str, **fields: Any) -> None:
+    if current().is_json:
+        emit_json(fields)
+    else:
+        say(text)
+
+
+def check_host(host: str) -> None:
+    if host in ("127.0.0.1", "localhost", "0.0.0.0"):
+        raise Invalid(
+            "address_unjoinable",
+            f"Ray replaces {host} by another address; use the address of the machine, or 127.0.0.2 "
+            "to 127.0.0.254 if all members are on this machine (Ray still listens on all network "
+            "interfaces, so use a firewall)",
+        )
+
+
+def _parse_kinds(text: str) -> tuple[JobKind, ...]:
+    names = {kind.name.lower(): kind for kind in JobKind}
+    wanted = [name.strip() for name in text.split(",") if name.strip()]
+    unknown = [name for name in wanted if name not in names]
+    if unknown or not wanted:
+        raise Invalid("kinds_malformed", f"{text!r} is not valid; choose from {', '.join(names)}")
+    return tuple(sorted({names[name] for name in wanted}))
+
+
+def protection_text(least: Protection | None) -> str:
+    if least is None or not least.clip:
+        return "-" if least is None else "none"
+    return f"clip {least.clip / FIXED_ONE:g}, noise {least.noise / FIXED_ONE:g}"

@@ -1,0 +1,1 @@
+"""Closed networks: who may validate and contribute, and how validators decide it."""

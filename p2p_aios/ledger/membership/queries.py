@@ -1,0 +1,69 @@
+"""What clients can read about the members of a network. An open network answers, too."""
+
+from dataclasses import dataclass
+from typing import Annotated, Final
+
+from p2p_aios.codec.limits import Size
+from p2p_aios.ledger.environment import epoch_of
+from p2p_aios.ledger.membership.records import MEMBERS, MEMBERS_MAX, OPEN_VOTES_MAX, votes_of
+from p2p_aios.ledger.query import NoParameters, query
+from p2p_aios.ledger.registry.records import CHAIN, COMMITTEES, epoch_key
+from p2p_aios.ledger.state import State
+from p2p_aios.ledger.table import Count
+from p2p_aios.params import Params
+from p2p_aios.types.committee import Member
+from p2p_aios.types.vote import SEATS_MAX
+from p2p_aios.units import Address
+
+
+@dataclass(frozen=True, slots=True)
+class MembershipMotion:
+    """An admission or a removal that has votes, but not yet enough."""
+
+    account: Address
+    is_admitted: bool
+    """What the voters want."""
+    voters: Annotated[tuple[Address, ...], Size(1, SEATS_MAX)]
+    """Validators with a seat, ascending."""
+    weight: Count
+    """Of the voters. It needs more than 2/3 of `committee_weight`."""
+
+
+@dataclass(frozen=True, slots=True)
+class MembersView:
+    is_closed: bool
+    """If not, everybody may validate and contribute, and the lists are empty."""
+    members: Annotated[tuple[Address, ...], Size(0, MEMBERS_MAX)]
+    """Ascending."""
+    motions: Annotated[tuple[MembershipMotion, ...], Size(0, SEATS_MAX * OPEN_VOTES_MAX)]
+    """Ascending by account."""
+    committee_weight: Count
+
+
+@query("network.members", NoParameters, MembersView)
+def list_members(state: State, params: Params, _: NoParameters) -> MembersView:
+    """Whether the network is closed, its members, and the open votes on accounts."""
+    epoch = epoch_of(state.require(CHAIN).height + 1, params)
+    seated = state.require(COMMITTEES, epoch_key(epoch)).members
+    total = sum(voter.weight for voter in seated)
+    members = state.get(MEMBERS)
+    if members is None:
+        return MembersView(False, (), (), total)
+    voters: dict[Address, list[Member]] = {}
+    for voter in seated:
+        for vote in votes_of(state, voter.address, epoch):
+            if vote.is_admitted != members.has(vote.account):
+                voters.setdefault(vote.account, []).append(voter)
+    motions = tuple(
+        MembershipMotion(
+            account,
+            not members.has(account),
+            tuple(voter.address for voter in voters[account]),
+            sum(voter.weight for voter in voters[account]),
+        )
+        for account in sorted(voters)
+    )
+    return MembersView(True, members.accounts, motions, total)
+
+
+QUERIES: Final = (list_members,)

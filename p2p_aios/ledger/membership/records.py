@@ -1,0 +1,53 @@
+"""The members of a closed network, and the open votes on them."""
+
+from bisect import bisect_left
+from dataclasses import dataclass
+from typing import Annotated, Final
+
+from p2p_aios.codec.limits import Size
+from p2p_aios.ledger.state import State
+from p2p_aios.ledger.table import table
+from p2p_aios.units import Address, Epoch
+
+MEMBERS_MAX: Final = 4096
+"""More than all places for validators, workers and storage providers together."""
+OPEN_VOTES_MAX: Final = 256
+"""Open votes of one validator. After that, its oldest ones are forgotten."""
+VOTE_EPOCHS: Final = 1008
+"""For so many epochs, a vote counts: a week, with the usual blocks."""
+
+
+@dataclass(frozen=True, slots=True)
+class MemberIndex:
+    accounts: Annotated[tuple[Address, ...], Size(0, MEMBERS_MAX)]
+    """Ascending."""
+
+    def has(self, account: Address) -> bool:
+        place = bisect_left(self.accounts, account)
+        return self.accounts[place : place + 1] == (account,)
+
+
+@dataclass(frozen=True, slots=True)
+class MembershipVote:
+    account: Address
+    is_admitted: bool
+    last_epoch: Epoch
+    """After this epoch, it does not count any more."""
+
+
+@dataclass(frozen=True, slots=True)
+class OpenVotes:
+    votes: Annotated[tuple[MembershipVote, ...], Size(1, OPEN_VOTES_MAX)]
+    """At most one on each account, the oldest first."""
+
+
+def votes_of(state: State, validator: Address, epoch: int) -> tuple[MembershipVote, ...]:
+    """The votes of a validator that count in this epoch."""
+    found = state.get(OPEN_VOTES, validator)
+    return tuple(vote for vote in found.votes if vote.last_epoch >= epoch) if found else ()
+
+
+MEMBERS: Final = table(b"\x68", MemberIndex, remembered=4)
+"""An open network does not have this record."""
+OPEN_VOTES: Final = table(b"\x69", OpenVotes, remembered=128)
+"""By address of the validator. Each has its own, so that none can crowd out those of others."""

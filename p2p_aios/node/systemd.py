@@ -1,0 +1,169 @@
+"""The systemd unit that runs a node with this installation of AIOS."""
+
+import os
+import pwd
+import re
+from collections.abc import Iterator
+from pathlib import Path
+from typing import Final
+
+from p2p_aios.crypto.keystore import read_keystore
+from p2p_aios.errors import Invalid
+from p2p_aios.node.config import NodeConfig, load_config
+from p2p_aios.node.identity import CREDENTIAL
+from p2p_aios.system.children import bare_environment, python_command
+
+TEMPORARY: Final = (Path("/tmp"), Path("/var/tmp"))
+FREE_PORT_MIN: Final = 1024
+"""Lower ports need a capability."""
+
+_UNIT: Final = """\
+# Written by `aios node service`. After you have changed the node's paths or ports, run it again.
+
+[Unit]
+Description=AIOS node
+Wants=network-online.target
+After=network-online.target time-sync.target
+RequiresMountsFor={mounts}
+StartLimitIntervalSec=0
+
+[Service]
+Type=exec
+User={user}
+ExecStart={command}
+SyslogIdentifier=aios
+{settings}
+
+# Status 2 is a wrong command line, and 4 damaged data: these need a person.
+Restart=always
+RestartSec=5
+RestartPreventExitStatus=2 4
+# The node gets SIGTERM, and ends its children itself. It also replaces one that was killed.
+KillMode=mixed
+OOMPolicy=continue
+TimeoutStopSec=60
+LimitNOFILE=65536
+# A core file would contain the keys.
+LimitCORE=0
+UMask=0077
+
+NoNewPrivileges=yes
+ProtectSystem=strict
+ProtectHome=read-only
+PrivateDevices=yes
+ProtectClock=yes
+ProtectControlGroups=yes
+ProtectHostname=yes
+ProtectKernelLogs=yes
+ProtectKernelModules=yes
+ProtectKernelTunables=yes
+ProtectProc=invisible
+RestrictAddressFamilies=AF_UNIX AF_INET AF_INET6 AF_NETLINK
+RestrictNamespaces=yes
+RestrictRealtime=yes
+RestrictSUIDSGID=yes
+LockPersonality=yes
+# The node's sandbox needs seccomp. MemoryDenyWriteExecute would stop the compiler of contracts.
+SystemCallArchitectures=native
+SystemCallFilter=@system-service seccomp
+SystemCallErrorNumber=EPERM
+
+[Install]
+WantedBy=multi-user.target
+"""
+
+
+def render_unit(config_file: Path, user: str | None, passphrase_file: Path | None) -> str:
+    """user: by default the owner of the configuration. passphrase_file: only root need read it.
+
+    Raises Invalid: `unknown_service_user`, `service_path_unusable`, `passphrase_required`; and as
+    `load_config` and `read_keystore`.
+    """
+    config = load_config(config_file)
+    config_file = config_file.parent.resolve() / config_file.name
+    account = _find_account(user, config_file)
+    command = python_command("p2p_aios.cli.main", "node", "run", "--config", config_file)
+    settings = (
+        *_credential(config, passphrase_file),
+        *(f"Environment={_quoted(f'{name}={value}')}" for name, value in _variables()),
+        *_places(config, config_file, Path(account.pw_dir)),
+        *_capabilities(config),
+    )
+    return _UNIT.format(
+        mounts=f"{_quoted(config_file.parent)} {_quoted(config.node.data.resolve())}",
+        user=_escaped(account.pw_name),
+        # systemd puts variables into the arguments, but not into the name of the program.
+        command=" ".join(
+            [_quoted(command[0]), *(_quoted(word.replace("$", "$$")) for word in command[1:])]
+        ),
+        settings="\n".join(settings),
+    )
+
+
+def _find_account(user: str | None, config_file: Path) -> pwd.struct_passwd:
+    try:
+        return pwd.getpwuid(config_file.stat().st_uid) if user is None else pwd.getpwnam(user)
+    except (KeyError, ValueError):
+        whom = f"the owner of {config_file}" if user is None else repr(user)
+        raise Invalid(
+            "unknown_service_user", f"{whom} is no user of this machine; name one with --user"
+        ) from None
+
+
+def _variables() -> list[tuple[str, str]]:
+    return sorted(bare_environment().items())
+
+
+def _credential(config: NodeConfig, passphrase_file: Path | None) -> Iterator[str]:
+    if passphrase_file is not None:
+        yield f"LoadCredential={CREDENTIAL}:{_escaped(os.path.abspath(passphrase_file))}"
+        return
+    keys = filter(None, (config.node.peer_key, config.node.validator_key))
+    if config.node.passphrase_file is None and any(read_keystore(k).is_encrypted for k in keys):
+        raise Invalid(
+            "passphrase_required",
+            "the keys are encrypted, and a service cannot ask for their passphrase: name a file "
+            "with it in --passphrase-file",
+        )
+
+
+def _places(config: NodeConfig, config_file: Path, home: Path) -> Iterator[str]:
+    """Where the node may write. A path after a minus need not exist."""
+    node, folder = config.node, config_file.parent
+    data = node.data.resolve()
+    # The node creates its data folder, so it must be allowed to write above it.
+    yield f"ReadWritePaths={_quoted(next(p for p in (data, *data.parents) if os.path.exists(p)))}"
+    kept = filter(None, (config_file, node.genesis, node.peer_key, node.validator_key))
+    yield "ReadOnlyPaths=" + " ".join(_quoted(f"-{path.resolve()}") for path in kept)
+    if config.compute is not None and config.compute.bases:
+        yield f"ReadWritePaths={_quoted(f'-{home}/.cache')}"
+    if config.bitcoin is not None:
+        yield f"ReadWritePaths={_quoted(f'-{config.bitcoin.snapshots.resolve()}')}"
+    has_ray = config.compute is not None and bool(config.compute.ray)
+    used = (folder, data, Path(__file__).resolve())
+    if has_ray or any(path.is_relative_to(place) for path in used for place in TEMPORARY):
+        yield "# No PrivateTmp: the sockets of Ray, or files of this node, are there."
+        yield "ReadWritePaths=/tmp -/var/tmp"
+    else:
+        yield "PrivateTmp=yes"
+
+
+def _capabilities(config: NodeConfig) -> Iterator[str]:
+    ports = [config.rpc.address[1], *map(int, re.findall(r"/tcp/(\d+)", config.network.listen))]
+    if any(0 < port < FREE_PORT_MIN for port in ports):
+        yield "AmbientCapabilities=CAP_NET_BIND_SERVICE"
+        yield "CapabilityBoundingSet=CAP_NET_BIND_SERVICE"
+    else:
+        yield "CapabilityBoundingSet="
+
+
+def _quoted(word: object) -> str:
+    """One word of a list (systemd.syntax)."""
+    return '"' + _escaped(str(word)).replace("\\", "\\\\").replace('"', '\\"') + '"'
+
+
+def _escaped(text: str) -> str:
+    """A value in which systemd would replace specifiers."""
+    if not text.isprintable() or text.endswith(("\\", " ")):
+        raise Invalid("service_path_unusable", f"a unit cannot name {text!r}; rename it")
+    return text.replace("%", "%%")

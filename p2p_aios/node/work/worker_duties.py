@@ -1,0 +1,123 @@
+"""The duties of contributors and examiners: which ones a record asks for, and their requests.
+
+A node does them for the contributors in its Ray cluster (`learning`, `jobs`). A contributor without
+such a cluster does its own. So this module imports nothing of a running node.
+"""
+
+from dataclasses import dataclass
+from typing import Final
+
+from p2p_aios.ledger.compute.records import ComputeJob, JobStatus
+from p2p_aios.ledger.learning.records import LearningRound, RoundPhase
+from p2p_aios.types.compute import JobId, SubmitJob
+from p2p_aios.types.gateway import Terms
+from p2p_aios.types.job_work import RunJob
+from p2p_aios.types.learning import Round, SubmitTask, TaskId, is_plain_training, task_documents
+from p2p_aios.types.learning_work import TrainRound
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX
+from p2p_aios.types.proof import StateProof
+from p2p_aios.types.workload import update_bytes_max
+from p2p_aios.units import Address, Cid
+
+INPUT_BYTES_MAX: Final = 256 << 20
+"""Most bytes of one job's inputs together: they are all in memory."""
+
+
+@dataclass(frozen=True, slots=True)
+class TrainDuty:
+    """Have a contributor train and commit."""
+
+    task: TaskId
+    round: Round
+    worker: Address
+
+
+@dataclass(frozen=True, slots=True)
+class RevealDuty:
+    """Have a contributor reveal the update that it committed to."""
+
+    task: TaskId
+    round: Round
+    worker: Address
+
+
+@dataclass(frozen=True, slots=True)
+class ExamineDuty:
+    """Have an examiner reveal its test rows."""
+
+    task: TaskId
+    round: Round
+    worker: Address
+
+
+@dataclass(frozen=True, slots=True)
+class JobDuty:
+    """Have a contributor run the job that it was drawn for."""
+
+    job: JobId
+    assignment: int
+    worker: Address
+
+
+def find_training(round_: LearningRound) -> list[TrainDuty]:
+    if round_.phase is not RoundPhase.COMMIT:
+        return []
+    idle = (seat.worker for seat in round_.seats if seat.is_awaited)
+    return [TrainDuty(round_.task, round_.number, worker) for worker in idle]
+
+
+def find_reveals(round_: LearningRound) -> list[RevealDuty]:
+    if round_.phase is not RoundPhase.REVEAL:
+        return []
+    hidden = (s.worker for s in round_.seats if s.commitment is not None and s.update is None)
+    return [RevealDuty(round_.task, round_.number, worker) for worker in hidden]
+
+
+def find_examiners(round_: LearningRound) -> list[ExamineDuty]:
+    if round_.phase is not RoundPhase.REVEAL:
+        return []
+    hidden = (seat.owner for seat in round_.rows if seat.rows is None)
+    return [ExamineDuty(round_.task, round_.number, owner) for owner in hidden]
+
+
+def find_job(job: ComputeJob) -> list[JobDuty]:
+    if job.status is not JobStatus.ASSIGNED or job.worker is None:
+        return []
+    return [JobDuty(job.id, job.nonce, job.worker)]
+
+
+def training_inputs(spec: SubmitTask, base: Cid) -> list[tuple[Cid, int]]:
+    """The blobs that go with `order_training`, each with the limit of its size in bytes."""
+    documents = [(cid, DOCUMENT_BYTES_MAX) for cid in task_documents(spec)]
+    return [(base, update_bytes_max(spec.model)), *documents]
+
+
+def order_training(
+    duty: TrainDuty, spec: SubmitTask, base: Cid, proof: StateProof, terms: Terms
+) -> TrainRound:
+    """proof: of the round's record."""
+    return TrainRound(
+        worker=duty.worker,
+        terms=terms,
+        task=duty.task,
+        round=duty.round,
+        model=spec.model,
+        plan=spec.plan,
+        update_limit=spec.update_limit,
+        base=base,
+        momentum=spec.momentum,
+        proof=proof,
+        specification=None if is_plain_training(spec) else spec,
+    )
+
+
+def order_job(duty: JobDuty, order: SubmitJob, terms: Terms) -> RunJob:
+    return RunJob(
+        worker=duty.worker,
+        terms=terms,
+        job=duty.job,
+        assignment=duty.assignment,
+        kind=order.kind,
+        inputs=order.inputs,
+        arguments=order.arguments,
+    )

@@ -1,0 +1,28 @@
+"""Who sends a request."""
+
+from dataclasses import dataclass
+
+from p2p_aios.rpc.guests.standing import GuestAccount
+
+
+@dataclass(frozen=True, slots=True)
+class Caller:
+    host: str = ""
+    """Its IP address."""
+    is_operator: bool = True
+    """Whether it has the node's token, or the node has none."""
+    is_exempt: bool = True
+    """Whether it has no limits for calls: a program on this machine, or one with the token."""
+    guest: GuestAccount | None = None
+    """The account with which it has signed in."""
+    is_lapsed: bool = False
+    """Whether it shows the token of a guest that is no longer valid."""
+
+    @property
+    def is_bonded(self) -> bool:
+        return self.guest is not None and self.guest.is_bonded
+
+    @property
+    def name(self) -> str:
+        """Whose calls and connections its own count as. Only a bond buys limits of one's own."""
+        return self.guest.address.hex() if self.guest and self.guest.is_bonded else self.host

@@ -1,0 +1,149 @@
+"""Votes of a validator for all chapters that its program has and the chain lacks.
+
+The chain keeps one vote for each validator. So all vote for the chapters in the same order, and
+each goes on to the next one when the chain has adopted the last.
+"""
+
+from collections.abc import Callable, Sequence
+from contextlib import suppress
+from dataclasses import replace
+from typing import Final
+
+import trio
+
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger.activation.chapter import ACTIVATION
+from p2p_aios.ledger.activation.queries import ChaptersView, ChapterVote, list_chapters
+from p2p_aios.ledger.chapters import CHAPTERS, FIRST_EDITIONS
+from p2p_aios.ledger.query import NoParameters
+from p2p_aios.sdk.client import Client
+from p2p_aios.types.activation import AdoptChapter, DatedEdition, Edition
+from p2p_aios.units import Address, Amount, Epoch
+
+POLL_S: Final = 0.5
+ATTEMPTS_MAX: Final = 6
+"""A vote can get lost because the node of the validator uses the same nonce."""
+RESEND_S: Final = 5
+SILENCE_S_MAX: Final = 120
+"""So long may the node be away, for example because it restarts."""
+
+
+async def vote_for_newest(
+    client: Client,
+    key: KeyPair,
+    epoch: Epoch,
+    tell: Callable[[str], None],
+    *,
+    waits: bool = True,
+) -> list[Edition]:
+    """Vote until the chain has adopted all newer chapters. It can be repeated. Returns them.
+
+    waits: if not, return as soon as a vote of `key` waits for those of others.
+    Raises Invalid: `node_outdated`, `activation_too_soon`, and as `Client.send_and_wait`.
+    """
+    newest = {chapter.name: Edition(chapter.name, chapter.version) for chapter in CHAPTERS}
+    editions = missing_editions(await read_chapters(client), list(newest.values()))
+    status = await client.status()
+    known = {edition.chapter: edition.version for edition in status.chapters}
+    if any(known.get(edition.chapter, 0) < edition.version for edition in editions):
+        raise Invalid(
+            "node_outdated",
+            f"the node runs AIOS {status.version}, which lacks the new rules; upgrade it first",
+        )
+    for edition in editions:
+        if not await _vote(client, key, DatedEdition(edition, epoch), tell, waits):
+            break
+    return editions
+
+
+async def _vote(
+    client: Client, key: KeyPair, wanted: DatedEdition, tell: Callable[[str], None], waits: bool
+) -> bool:
+    """Returns whether the chain has adopted it.
+
+    It watches the chain, not the transaction: a free vote that comes after the deciding one is
+    dropped without an answer. Only the last attempt waits for one, to tell what is wrong.
+    """
+    called = f"{wanted.edition.chapter} {wanted.edition.version}"
+    attempts, told, due_s = 0, 0, trio.current_time()
+    while adopted_for(chapters := await _read_patiently(client), wanted.edition) is None:
+        if wanted.epoch < chapters.epoch_min:
+            raise Invalid(
+                "activation_too_soon",
+                f"it is too late to adopt {called} for epoch {wanted.epoch}; agree with the other "
+                f"validators on one after {chapters.epoch_min}. What is adopted already stays",
+            )
+        vote = AdoptChapter(with_coming_parameters(chapters, wanted.edition), wanted.epoch)
+        if ChapterVote(key.address, vote.edition, vote.epoch) not in chapters.votes:
+            fee = Amount(0) if is_free_vote(chapters, key.address) else None
+            if trio.current_time() < due_s:
+                await trio.sleep(POLL_S)
+            elif (attempts := attempts + 1) >= ATTEMPTS_MAX:
+                await client.send_and_wait(key, vote, fee=fee)
+            else:
+                due_s = trio.current_time() + POLL_S
+                with suppress(Invalid):  # also if the others have just adopted it
+                    await client.send(key, vote, fee=fee)
+                    due_s += RESEND_S
+            continue
+        votes = sum((v.edition, v.epoch) == (vote.edition, vote.epoch) for v in chapters.votes)
+        if votes != told:
+            tell(f"{called} from epoch {wanted.epoch} needs more votes: it has {(told := votes)}")
+        if not waits:
+            return False
+        await trio.sleep(POLL_S)
+    return True
+
+
+async def _read_patiently(client: Client) -> ChaptersView:
+    gives_up_s = trio.current_time() + SILENCE_S_MAX
+    while True:
+        try:
+            return await read_chapters(client)
+        except Unavailable as error:
+            if Trait.AGAIN not in error.traits or trio.current_time() > gives_up_s:
+                raise
+        await trio.sleep(POLL_S)
+
+
+async def read_chapters(client: Client) -> ChaptersView:
+    return await client.read(list_chapters, NoParameters())
+
+
+def missing_editions(chapters: ChaptersView, offered: Sequence[Edition]) -> list[Edition]:
+    """Later versions of the chain's chapters, and chapters with which every new chain begins.
+
+    So no upgrade closes a network, or starts the oracle.
+    """
+    reached = dict.fromkeys((edition.chapter for edition in FIRST_EDITIONS), 0)
+    reached |= {ACTIVATION.name: ACTIVATION.version} | active_versions(chapters)
+    return [
+        edition
+        for edition in offered
+        if edition.version > reached.get(edition.chapter, edition.version)
+    ]
+
+
+def active_versions(chapters: ChaptersView) -> dict[str, int]:
+    return {dated.edition.chapter: dated.edition.version for dated in chapters.active}
+
+
+def adopted_for(chapters: ChaptersView, edition: Edition) -> Epoch | None:
+    """The first epoch of this version, if it is adopted."""
+    for dated in (*chapters.active, *chapters.coming):
+        if (dated.edition.chapter, dated.edition.version) == (edition.chapter, edition.version):
+            return dated.epoch
+    return None
+
+
+def with_coming_parameters(chapters: ChaptersView, edition: Edition) -> Edition:
+    """A vote replaces what was adopted for its chapter, so it takes over those parameters."""
+    coming = {dated.edition.chapter: dated.edition.parameters for dated in chapters.coming}
+    return replace(edition, parameters=coming.get(edition.chapter, edition.parameters))
+
+
+def is_free_vote(chapters: ChaptersView, validator: Address) -> bool:
+    """Whether the chain waives the fee: the vote replaces none that can still count."""
+    former = (vote for vote in chapters.votes if vote.validator == validator)
+    return all(vote.epoch < chapters.epoch_min for vote in former)

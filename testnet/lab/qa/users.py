@@ -1,0 +1,93 @@
+"""Somebody who types commands of `aios` on a host of their own."""
+
+import json
+import shlex
+import shutil
+from collections.abc import Awaitable, Callable, Iterable
+from pathlib import Path
+from typing import Any, Final, TypeVar
+
+import trio
+
+from p2p_aios.errors import Unavailable
+from p2p_aios.node.config import load_config
+from p2p_aios.system.children import child_environment
+from testnet.ensemble.roster import AIOS
+from testnet.lab.qa.nodes import RPC_PORT
+from testnet.lab.qa.testbed import PATIENCE_S, HostProcess, Testbed
+from testnet.lab.qa.topology import VirtualHost
+
+COMMAND_S_MAX: Final = 2 * PATIENCE_S
+ERROR_CHARS: Final = 400
+T = TypeVar("T")
+
+
+class HostUser:
+    """It has its own home folder. It gets files of others only by `receive`."""
+
+    def __init__(self, testbed: Testbed, host: VirtualHost, home: Path | None = None) -> None:
+        self.host, self.name, self._testbed = host, host.name, testbed
+        self.home = home or testbed.work / host.name
+        self.home.mkdir(exist_ok=True)
+        self.variables: dict[str, str] = {"HOME": str(self.home)}
+
+    def receive(self, *files: Path) -> None:
+        """As by mail."""
+        for file in files:
+            shutil.copy(file, self.home)
+
+    def use_node(self, origin: str, config: Path) -> None:
+        """Let all commands ask its own node. origin: its URL without the port."""
+        token = load_config(config).rpc.token or ""
+        self.variables |= {"AIOS_RPC": f"{origin}:{RPC_PORT}", "AIOS_TOKEN": token}
+
+    async def run(self, line: str) -> str:
+        """line: the words after `aios`. Returns the output.
+
+        Raises Unavailable: `qa_command_failed`, `testnet_slow`.
+        """
+        with trio.move_on_after(COMMAND_S_MAX) as limit:
+            ended = await trio.run_process(
+                self.host.command(*AIOS, *shlex.split(line)),
+                capture_stdout=True,
+                capture_stderr=True,
+                check=False,
+                cwd=self.home,
+                env=child_environment() | self.variables,
+            )
+        if limit.cancelled_caught:
+            self._record(line, "(it does not end)\n")
+            raise Unavailable("testnet_slow", f"`aios {line}` on {self.name} does not end")
+        output, errors = (text.decode(errors="replace") for text in (ended.stdout, ended.stderr))
+        self._record(line, output + errors)
+        if ended.returncode != 0:
+            raise Unavailable(
+                "qa_command_failed",
+                f"`aios {line}` on {self.name} has status {ended.returncode}: "
+                f"{(errors or output).strip()[-ERROR_CHARS:]}",
+            )
+        return output
+
+    async def ask(self, line: str) -> Any:
+        """The same, with `--json`."""
+        return json.loads(await self.run(f"--json {line}"))
+
+    def serve(self, line: str) -> HostProcess:
+        """Start a command that runs until it is stopped."""
+        log = self._testbed.log_of(self.name)
+        process = HostProcess(self.host, (*AIOS, *shlex.split(line)), self.home, log)
+        process.variables = dict(self.variables)
+        self._record(line, f"(see {log.name})\n")
+        self._testbed.services.append(process)
+        process.start()
+        return process
+
+    def _record(self, line: str, output: str) -> None:
+        with self._testbed.log_of("commands").open("a") as log:
+            log.write(f"{self.name}$ aios {line}\n{output}\n")
+
+
+async def side_by_side(users: Iterable[T], act: Callable[[T], Awaitable[object]]) -> None:
+    async with trio.open_nursery() as nursery:
+        for user in users:
+            nursery.start_soon(act, user)
