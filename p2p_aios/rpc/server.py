@@ -140,16 +140,20 @@ class Acceptor:
                 return
             is_plain = first != TLS_HANDSHAKE
             tls = None if is_plain else tls.context()
-        is_local = is_loopback(client[0]) or client[0] == stream.socket.getsockname()[0]
+        is_local = _is_local(client[0], stream)
 
         def admit(caller: Caller) -> None:
-            is_limited = self._access.limits.limits_loopback and not caller.is_operator
-            if is_plain and (is_limited or not is_local):
+            if is_plain and not is_local:
                 raise Invalid("tls_required", "this node speaks TLS: write https:// in its URL")
             if caller.is_bonded:
                 self._slots.hand_over(slot, caller.name)
 
         await Connection(self._app, self._access, stream, client, tls, admit).run()
+
+
+def _is_local(host: str, stream: trio.SocketStream) -> bool:
+    """Whether the client runs on this machine."""
+    return is_loopback(host) or host == stream.socket.getsockname()[0]
 
 
 async def _peek(stream: trio.SocketStream) -> bytes:

@@ -11,6 +11,7 @@ import trio
 from p2p_aios.cli.explorer.remote import serve_explorer
 from p2p_aios.crypto.certificate import make_certificate
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.rpc import server
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.http.listening import open_listeners
 from p2p_aios.sdk import Client
@@ -77,7 +78,8 @@ async def test_a_wrong_certificate_is_named(tmp_path, made, why):
         )
 
 
-async def test_an_unknown_certificate_and_the_wrong_scheme_are_named(tmp_path):
+async def test_an_unknown_certificate_and_the_wrong_scheme_are_named(tmp_path, monkeypatch):
+    monkeypatch.setattr(server, "_is_local", lambda *_: False)
     async with serving(secured(tmp_path)) as served, serving(backend=served.backend) as plain:
         await expect(Unavailable, "certificate_untrusted.*AIOS_CA_FILE", served.url)
         await expect(Invalid, "tls_required.*https://", served.url.replace("https", "http"))
@@ -89,7 +91,7 @@ async def test_programs_on_the_machine_of_the_node_need_no_tls(tmp_path):
     for config in (RpcConfig(port=0), public()):
         async with serving(secured(tmp_path, config, ("node.test",))) as served:
             url = served.url.replace("https", "http")
-            async with Client(url, config.token) as client:
+            async with Client(url) as client:
                 assert (await client.status()).height == 0
 
 
