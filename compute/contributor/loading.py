@@ -30,7 +30,7 @@ async def load_granted(origin: DataOrigin, policy: Policy, key: KeyPair) -> OwnR
         policy.consent.check_rows(data.count)
         if isinstance(fault_of_plain := data.without_features, Invalid):
             log.info(
-                "its rows are ready for tasks with features. Only for tasks without them: %s",
+                "its rows are ready. Only a task without a features document would need more: %s",
                 fault_of_plain.message,
             )
     return data

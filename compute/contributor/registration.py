@@ -15,9 +15,13 @@ from compute.models.initial import initial_parameters
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid, Trait
 from p2p_aios.ledger.activation.queries import list_chapters
+from p2p_aios.ledger.chapter import Chapter
 from p2p_aios.ledger.compute.chapter import COMPUTE_2
 from p2p_aios.ledger.compute.queries import WorkerView, view_worker
 from p2p_aios.ledger.compute.records import WORKERS
+from p2p_aios.ledger.membership.chapter import MEMBERSHIP
+from p2p_aios.ledger.membership.guards import not_admitted
+from p2p_aios.ledger.membership.queries import list_members
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.signing import choose_terms
 from p2p_aios.sdk.client import Client, require_success
@@ -95,23 +99,32 @@ async def try_register(agent: Agent, client: Client, offer: WorkerOffer) -> Amou
     if await _takes_protection(client):
         action = replace(action, protection=agent.protection, bases=offer.bases)
     if listed is None:
-        await _require_coins(agent, client, bond)
+        await _require_ready(agent, client, bond)
     if listed is None or not _is_same(listed, action):
         await _submit(agent, client, action)
     return bond
 
 
-async def _require_coins(agent: Agent, client: Client, bond: Amount) -> None:
-    balance = (await client.account(agent.address)).balance
-    if balance <= bond and not await _is_retiring(agent, client):
+async def _require_ready(agent: Agent, client: Client, bond: Amount) -> None:
+    """Name at once all that a newcomer must ask others for."""
+    lacks: list[Invalid] = []
+    if await _follows(client, MEMBERSHIP):
+        members = (await client.read(list_members, NoParameters())).members
+        if agent.address not in members:
+            lacks.append(not_admitted(agent.address, "contribute"))
+    account = await client.account(agent.address)
+    balance = account.balance
+    # Before the first block, a node can prove nothing.
+    if balance <= bond and not (account.height and await _is_retiring(agent, client)):
         coins = format_amount(Amount(bond + SPARE - balance))
-        raise Invalid(
-            "funds_insufficient",
+        why = (
             f"the account has {format_amount(balance)} AIOS, but needs {format_amount(bond)} as "
             "its bond, and a few more for updates and fees. Somebody with coins must run: "
-            f"aios tx send {format_address(agent.address)} {coins}",
-            Trait.LATER,
+            f"aios tx send {format_address(agent.address)} {coins}"
         )
+        lacks.append(Invalid("funds_insufficient", why))
+    if lacks:
+        raise Invalid(lacks[0].code, "; and ".join(each.message for each in lacks), Trait.LATER)
 
 
 async def _is_retiring(agent: Agent, client: Client) -> bool:
@@ -145,9 +158,14 @@ async def watch_place(agent: Agent, client: Client, bases: AcceptedBases | None 
 
 async def _takes_protection(client: Client) -> bool:
     """Whether the chain follows rules with which a worker can state its least protection."""
+    return await _follows(client, COMPUTE_2)
+
+
+async def _follows(client: Client, chapter: Chapter) -> bool:
+    """Whether the chain has adopted this version, or a later one."""
     active = (await client.read(list_chapters, NoParameters())).active
     versions = {dated.edition.chapter: dated.edition.version for dated in active}
-    return versions.get(COMPUTE_2.name, 0) >= COMPUTE_2.version
+    return versions.get(chapter.name, 0) >= chapter.version
 
 
 async def _home_of(client: Client) -> Address:

@@ -52,7 +52,7 @@ class PlaceKeeper:
         self._ready.set()
 
     async def keep(self, client: Client) -> None:
-        """Raises as `try_register`, except while it waits for coins."""
+        """Raises as `try_register`, except while it waits for coins or admission."""
         await self._ready.wait()
         told = ""
         while not self._contact.is_established:

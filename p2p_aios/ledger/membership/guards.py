@@ -26,7 +26,7 @@ def not_admitted(account: Address, wish: str) -> Invalid:
     return Invalid(
         "not_admitted",
         f"this network is closed: only its members can {wish}. Ask its validators to run "
-        f"`aios network admit {format_address(account)}`",
+        f"`aios network admit {format_address(account)} --key NODE/validator.pem`",
     )
 
 

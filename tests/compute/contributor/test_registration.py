@@ -107,6 +107,13 @@ async def test_a_fee_beyond_the_owners_limit_is_final(tmp_path: Path, tiny_data:
         assert caught.value.code == "fee_over_limit"
 
 
+async def test_before_the_first_block_it_asks_for_coins(tmp_path, tiny_data):
+    poor = agent_of(KeyPair.from_secret(b"\x34" * 32), tmp_path, tiny_data)
+    async with serving() as served, Client(served.url) as client:
+        with pytest.raises(Invalid, match=r"funds_insufficient.*aios tx send"):
+            await registration.try_register(poor, client, WorkerOffer(None, 1))
+
+
 async def test_an_absent_node_is_asked_again(
     tmp_path: Path, tiny_data: LocalData, monkeypatch: pytest.MonkeyPatch
 ) -> None:

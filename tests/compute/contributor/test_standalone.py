@@ -25,6 +25,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.chapters import CLOSED_EDITIONS
 from p2p_aios.ledger.compute.records import JobStatus
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.ledger.lookup import read_account, read_job, read_worker
@@ -34,6 +35,7 @@ from p2p_aios.solo.rounds import find_round
 from p2p_aios.system.children import PYTHON
 from p2p_aios.types.compute import EvaluateArguments, JobKind, SubmitJob
 from p2p_aios.types.learning import CommitUpdate
+from p2p_aios.types.membership import DecideMembership
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.transaction import Transaction, transaction_id
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Millis
@@ -116,11 +118,11 @@ def follow_the_clock(solo):
 
 
 @asynccontextmanager
-async def open_rig(folder, has_events=True, age_days=0):
+async def open_rig(folder, has_events=True, age_days=0, **changes):
     born_ms = time.time_ns() // 10**6 - age_days * 86_400_000
     save_local_data(folder / "mine.npz", ROWS)
     async with AsyncExitStack() as stack:
-        genesis = replace(GENESIS, timestamp_ms=Millis(born_ms))
+        genesis = replace(GENESIS, timestamp_ms=Millis(born_ms), **changes)
         solo = await stack.enter_async_context(open_solo(genesis, VALIDATOR))
         follow_the_clock(solo)
         first = FaultyNode(solo)
@@ -218,6 +220,24 @@ async def test_without_coins_it_says_what_to_do_and_waits(tmp_path, caplog):
         nursery.start_soon(pay, rig)
         async with rig.contributing(poor):
             assert rig.read(read_account, poor.address).balance < 10 * AIOS
+
+
+async def test_a_stranger_asks_for_coins_and_admission_at_once_and_waits(tmp_path, caplog):
+    stranger = KeyPair.from_secret(b"\x34" * 32)
+    name = format_address(stranger.address)
+
+    async def help_it(rig):
+        submit = rig.solo.transactions.submit_own
+        await rig.until(lambda: f"aios network admit {name} --key" in caplog.text)
+        assert f"aios tx send {name} 20" in caplog.text
+        await submit(ALICE, Transfer(stranger.address, Amount(20 * AIOS)))
+        await rig.until(lambda: caplog.text.count("aios network admit") == 2)
+        await submit(VALIDATOR, DecideMembership((stranger.address,), True))
+
+    async with open_rig(tmp_path, chapters=CLOSED_EDITIONS) as rig, trio.open_nursery() as nursery:
+        nursery.start_soon(help_it, rig)
+        async with rig.contributing(stranger):
+            assert caplog.text.count("aios tx send") == 1
 
 
 async def test_the_first_contact_is_told_and_remembered(tmp_path, caplog):
