@@ -172,7 +172,8 @@ def _training(
         rounds=_counted(len(settled), "round"),
         ending=ending if manifest.is_finished else " The task was not finished yet.",
         results=_results(manifest),
-        caveat="The test rows of each round were secret until its updates were fixed."
+        caveat="The test rows of each round were secret until its updates were fixed. Each round "
+        "had other rows, so with few of them, the best round may just have had the easiest."
         if task.spec.examiners
         else "The test rows were public, so contributors could have trained on them.",
         unit=" The RMSE has the unit of the label." * ("RMSE" in figures_of(manifest.best)),
