@@ -55,6 +55,8 @@ def load_genesis(path: Path) -> Genesis:
         raise Unavailable("genesis_unreadable", str(fault)) from None
     except FileMalformed as fault:
         raise Invalid("genesis_malformed", f"{path} is not a genesis: {fault}") from None
+    except Invalid as fault:
+        raise Invalid(fault.code, f"{path} is not a genesis: {fault.message}") from None
 
 
 def load_checkpoint(path: Path, genesis: Genesis) -> Trusted:

@@ -70,5 +70,5 @@ def _describe(error: ssl.SSLCertVerificationError) -> str:
         return "is for another name; use a name that it contains"
     return (
         f"is not trusted ({error.verify_message}); get the certificate or its authority from the "
-        "node's operator, and set AIOS_CA_FILE to that file"
+        "node's operator, and name that file in AIOS_CA_FILE, or add it to the one that is named"
     )

@@ -11,6 +11,7 @@ from pathlib import Path
 import pytest
 
 from p2p_aios.cli.shell.keyring import add_key
+from p2p_aios.cli.worker.options import ChainOptions
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import is_encrypted
 from p2p_aios.errors import Invalid
@@ -62,6 +63,10 @@ def test_founders_get_the_same_chain_whoever_assembles(run):
     assert run("network", "join", "b", "founding.json", "--chain-id", chain).code == 0
     assert run("node", "init", "e", "--genesis", "founding.json").code == 0
     assert chain_id(load_genesis(Path("g.json"))).hex() == chain
+    for file in ("g.json", "founding.json"):
+        assert ChainOptions(genesis=Path(file)).named().hex() == chain
+    with pytest.raises(Invalid, match=r"schema_mismatch: a\.json is not a genesis"):
+        ChainOptions(genesis=Path("a.json")).named()
     for name in "abe":
         config = load_config(Path(name, "node.toml"))
         assert chain_id(load_genesis(config.node.genesis)).hex() == chain
@@ -157,6 +162,15 @@ def test_keys_with_a_passphrase(run, monkeypatch, tmp_path):
     monkeypatch.setenv("CREDENTIALS_DIRECTORY", str(tmp_path))
     hidden = replace(config, node=replace(config.node, passphrase_file=tmp_path / "elsewhere"))
     assert format_address(load_identity(hidden).validator.address) == made["validator"]
+
+
+def test_a_restore_names_a_missing_passphrase_file(run):
+    found(run, "a", "--passphrase-file", "passphrase")
+    run("network", "join", "a", "a.json")
+    assert run("node", "backup", "-c", "a/node.toml", "-o", "a.zip", "--keys-only").code == 0
+    assert "passphrase_file" not in run("node", "restore", "a.zip", "b").err
+    Path("passphrase").unlink()
+    assert "node.passphrase_file" in run("node", "restore", "a.zip", "c").err
 
 
 def test_a_terminal_asks_for_the_passphrase(run, monkeypatch):

@@ -114,7 +114,9 @@ async def test_validators_find_each_other_although_their_only_peer_is_off(tmp_pa
         await cluster.until(lambda: not problems_of(one))
 
 
-async def test_a_wrong_genesis_is_named_by_status_log_metrics_and_doctor(tmp_path, caplog):
+async def test_a_wrong_genesis_is_named_by_status_log_metrics_and_doctor(
+    tmp_path, caplog, monkeypatch
+):
     caplog.set_level(logging.INFO, "p2p_aios.node.diagnosis")
     async with open_cluster(tmp_path, 1) as cluster:
         founders, lone = cluster.founders, await cluster.start_validator(0)
@@ -135,6 +137,10 @@ async def test_a_wrong_genesis_is_named_by_status_log_metrics_and_doctor(tmp_pat
         shown = await aios(tmp_path, "node", "status", "--rpc", lost.serving.url)
         assert shown.stdout.startswith(b"PROBLEM wrong_chain: ")
         await cluster.until(lambda: lone.height > 0 and not problems_of(lone))
+        with monkeypatch.context() as patch:
+            patch.setattr(progress.ChainProgress, "is_quiet", True)
+            await trio.sleep(3 * checkup.LOOK_S)
+            assert "no_peers" not in problems_of(lost)
         await cluster.stop(lost)
 
         (tmp_path / "genesis.json").write_text(json.dumps(schema.to_json(wrong.genesis)))

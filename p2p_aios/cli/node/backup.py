@@ -1,5 +1,6 @@
 """`aios node backup`, `restore` and `resume`."""
 
+import os
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
 
@@ -52,10 +53,17 @@ def restore(
     """
     from p2p_aios.node.backup.contents import CONFIG
     from p2p_aios.node.backup.reading import restore_backup
+    from p2p_aios.node.config import load_config
 
     with open_progress("restoring") as progress:
         contents = restore_backup(file, folder, progress)
     emit_fields({"config": str(folder / CONFIG), **_describe(contents)})
+    passphrase_file = load_config(folder / CONFIG).node.passphrase_file
+    if passphrase_file is not None and not os.path.exists(passphrase_file):
+        warn(
+            f"The file that node.passphrase_file names in {folder / CONFIG} is missing: a backup "
+            "leaves it out. Bring it here, or change that setting."
+        )
     if contents.is_validator:
         warn(
             "Make sure that the original node never runs again. This validator listens to the "

@@ -62,7 +62,10 @@ class ChainOptions:
         ),
     ] = None
     genesis: Annotated[
-        Path | None, typer.Option(metavar="FILE", help="Sign only for the chain of this genesis.")
+        Path | None,
+        typer.Option(
+            metavar="FILE", help="Sign only for the chain of this genesis.json or founding.json."
+        ),
     ] = None
 
     def open_nodes(self, as_json: bool) -> list[str]:
@@ -81,8 +84,11 @@ class ChainOptions:
             return checked(parse_chain_id)(self.chain_id) if self.chain_id else None
         if self.chain_id:
             raise typer.BadParameter("use either --chain-id or --genesis")
+        from p2p_aios.node.founding import is_founding, read_founding
         from p2p_aios.node.identity import load_genesis
 
+        if is_founding(self.genesis):
+            return chain_id(read_founding([self.genesis]).genesis)
         return chain_id(load_genesis(self.genesis))
 
     def source(self, urls: list[str], folder: Path) -> "ChainSource":

@@ -66,8 +66,10 @@ class Checkup:
             seen = self._measure()
             is_idle = seen.is_quiet or seen.height == self._first_height
             is_stuck = is_idle and not seen.has_quorum
-            wrong = check_connections(self._parts.network, is_stuck=is_stuck)
-            report("progress", *wrong, *check_progress(seen))
+            wrong = list(check_connections(self._parts.network, is_stuck=is_stuck))
+            # A fatal one is the cause of the standstill, so other advice would mislead.
+            is_explained = any(each.is_fatal for each in wrong)
+            report("progress", *wrong, *([] if is_explained else check_progress(seen)))
             if trio.current_time() >= abilities_s:
                 abilities_s = trio.current_time() + ABILITIES_S
                 report("abilities", *self._check_chain(seen), *self._check_work())
