@@ -129,6 +129,12 @@ class Agent:
         if kind is not None and kind not in self._policy.kinds:
             raise Invalid("kind_not_allowed", f"this contributor runs no {kind.name.lower()} jobs")
 
+    def proven_orders(self) -> Orders:
+        """Masks rest on what the chain says. Raises Invalid(`order_unproven`)."""
+        if self.orders is None:
+            raise Invalid("order_unproven", "this contributor does not check the chain")
+        return self.orders
+
     def check_submitter(self, submitter: Address, *, is_task: bool) -> None:
         """Whether the data may serve this account. Raises Invalid(`submitter_not_allowed`)."""
         self._policy.consent.check_submitter(self.address, submitter, is_task=is_task)

@@ -6,6 +6,7 @@ commitment.
 
 import os
 import secrets
+import threading
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Annotated, Final
@@ -18,10 +19,13 @@ from p2p_aios.types.gateway import BLOB_BYTES_MAX
 from p2p_aios.types.learning import Round, TaskId
 from p2p_aios.units import Cid, Hash
 
+COMMITMENTS: Final = "commitments"
+"""Folder in a worker's folder."""
 COMMITMENTS_KEPT_MAX: Final = 128
 """Number of updates to keep. Older ones are deleted, because their rounds have ended long ago."""
 _FILE_BYTES_MAX: Final = BLOB_BYTES_MAX + 1024
 _SUFFIX: Final = ".committed"
+_SAVING: Final = threading.Lock()
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,7 +50,7 @@ def make_committed(task: TaskId, round: Round, base: Cid, blob: bytes) -> Commit
 
 
 class CommitmentStore:
-    """The folder of committed updates. One thread at a time may save, and any thread may read."""
+    """The folder of committed updates. Any thread may save and read, but only one for a round."""
 
     def __init__(self, folder: Path) -> None:
         folder.mkdir(parents=True, exist_ok=True, mode=0o700)
@@ -54,6 +58,10 @@ class CommitmentStore:
 
     def save(self, committed: CommittedUpdate) -> None:
         """Save an update. It is on disk when this returns."""
+        with _SAVING:
+            self._save(committed)
+
+    def _save(self, committed: CommittedUpdate) -> None:
         path = self._path(committed.task, committed.round, committed.base)
         draft = path.with_suffix(".draft")
         with draft.open("wb") as file:

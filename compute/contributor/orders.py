@@ -17,15 +17,19 @@ import trio
 
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.compute.records import JOBS, JobStatus
+from p2p_aios.ledger.learning.budgets import BUDGETS
+from p2p_aios.ledger.learning.mask_groups import SHARES, members_of, shares_key
 from p2p_aios.ledger.learning.records import (
     ROUNDS,
     ROW_OFFERS,
     TASKS,
     RoundPhase,
+    RoundSeat,
     round_key,
 )
 from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.ledger.table import Record, Table
+from p2p_aios.node.work.worker_duties import MaskDuty, find_mask_steps
 from p2p_aios.sdk.checkpoint import encode_checkpoint, read_checkpoint
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.proofs import Trusted
@@ -34,10 +38,11 @@ from p2p_aios.types.activation import Version
 from p2p_aios.types.block import Header
 from p2p_aios.types.genesis import Genesis, chain_id
 from p2p_aios.types.job_work import RunJob
-from p2p_aios.types.learning import is_plain_training
-from p2p_aios.types.learning_work import RevealSlice, TrainRound
+from p2p_aios.types.learning import SubmitTask, is_plain_training
+from p2p_aios.types.learning_work import MaskRound, RevealSlice, TrainRound
+from p2p_aios.types.masking import MaskStep, RoundKeys
 from p2p_aios.types.proof import StateProof
-from p2p_aios.units import Address, Hash
+from p2p_aios.units import Address, Cid, Hash
 
 FOLLOWED: Final = "followed.json"
 """File with the checkpoint from which the stored committee was proven."""
@@ -69,6 +74,28 @@ class OrderedRound:
     """Of the chapter `learning`, whose rules the task follows."""
 
 
+@dataclass(frozen=True, slots=True)
+class OrderedStep:
+    """What the chain says about the contributor's group in a masked round."""
+
+    task: SubmitTask
+    base: Cid
+    members: tuple[RoundSeat, ...]
+    """Those that have keys."""
+    posted: dict[Address, bytes]
+    """For UNMASK: the encrypted shares of those that have committed."""
+
+    @property
+    def threshold(self) -> int:
+        return require(self.task.masking, "the round is masked").threshold
+
+    @property
+    def keys(self) -> dict[Address, RoundKeys]:
+        return {
+            seat.worker: seat.mask.keys for seat in self.members if seat.mask and seat.mask.keys
+        }
+
+
 class Orders(Protocol):
     """Finds the account that has ordered a training, and the test rows that are due.
 
@@ -77,6 +104,11 @@ class Orders(Protocol):
     """
 
     async def order_of_round(self, asked: TrainRound) -> OrderedRound: ...
+
+    async def order_of_step(self, asked: MaskRound) -> OrderedStep: ...
+
+    async def spent_privacy(self, worker: Address) -> int:
+        """The cost that the chain has recorded for the worker's updates."""
 
     async def submitter_of_job(self, asked: RunJob) -> Address: ...
 
@@ -174,6 +206,27 @@ class ProvenOrders:
             raise _differs()
         return OrderedRound(task.submitter, task.version)
 
+    async def order_of_step(self, asked: MaskRound) -> OrderedStep:
+        """A round waits for nobody whose group is below its threshold."""
+        task = await self.read_once(TASKS, asked.task)
+        round_ = await self._record(ROUNDS, round_key(asked.task, asked.round), asked.proof)
+        duty = MaskDuty(asked.task, asked.round, asked.worker, asked.step)
+        if task is None or round_ is None or duty not in find_mask_steps(round_):
+            raise _unknown("the round does not wait for this step")
+        (group,) = (s.mask.group for s in round_.seats if s.mask and s.worker == asked.worker)
+        members, posted = members_of(round_, group), {}
+        if asked.step is MaskStep.UNMASK:
+            shares = await self._record(SHARES, shares_key(round_, group, MaskStep.SHARES))
+            if shares is None:
+                raise _unknown("the round is over")
+            pairs = zip(members, shares.by_member, strict=True)
+            posted = {seat.worker: sealed for seat, sealed in pairs if seat.commitment is not None}
+        return OrderedStep(task.spec, round_.base, members, posted)
+
+    async def spent_privacy(self, worker: Address) -> int:
+        recorded = await self._record(BUDGETS, worker)
+        return 0 if recorded is None else recorded.spent
+
     async def submitter_of_job(self, asked: RunJob) -> Address:
         job = await self._record(JOBS, asked.job)
         if job is None or job.status is not JobStatus.ASSIGNED or job.nonce < asked.assignment:
@@ -201,7 +254,9 @@ class ProvenOrders:
     async def is_over(self, asked: TrainRound | RunJob) -> bool:
         if isinstance(asked, TrainRound):
             round_ = await self._record(ROUNDS, round_key(asked.task, asked.round))
-            return round_ is not None and round_.phase > RoundPhase.COMMIT
+            return round_ is not None and (
+                round_.phase > RoundPhase.COMMIT or round_.step not in (None, MaskStep.KEYS)
+            )
         job = await self._record(JOBS, asked.job)
         if job is None or job.nonce < asked.assignment:
             return False

@@ -8,10 +8,11 @@ import trio
 from compute.contributor.agent import Agent
 from compute.contributor.assigned_jobs import AssignedJobs
 from compute.contributor.examiner import Examiner
+from compute.contributor.masked_rounds import MaskWork
 from compute.contributor.rounds import RoundWork
 from p2p_aios.types.gateway import Answered, Contributor, Describe, Handlers, WorkRequest
 from p2p_aios.types.job_work import RunJob
-from p2p_aios.types.learning_work import RevealRound, RevealSlice, TrainRound
+from p2p_aios.types.learning_work import MaskRound, RevealRound, RevealSlice, TrainRound
 
 AgentHandler = Callable[[Any, Sequence[bytes]], Awaitable[Answered[Any]]]
 """Answers a request with its blobs, which come in the order that the request names. Raises Invalid
@@ -30,6 +31,7 @@ def default_handlers(agent: Agent) -> dict[type[WorkRequest], AgentHandler]:
         Describe: describe,
         TrainRound: rounds.train,
         RevealRound: rounds.reveal,
+        MaskRound: MaskWork(agent).take_step,
         RevealSlice: Examiner(agent).reveal,
         RunJob: jobs.run,
     }

@@ -4,19 +4,24 @@ import logging
 from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
-from typing import Final
 
 import trio
 
 from compute.contributor.agent import Agent, check_blobs
-from compute.contributor.commitments import CommitmentStore, CommittedUpdate, make_committed
+from compute.contributor.commitments import (
+    COMMITMENTS,
+    CommitmentStore,
+    CommittedUpdate,
+    make_committed,
+)
+from compute.contributor.masked_rounds import FOLDERS, member_of
 from compute.contributor.refusals import LOGGED, refusal_for
 from compute.exact.parameters import read_model, read_update, write_parameters
 from compute.exact.quantize import Int32s
 from compute.training.local import plan_of_round
 from compute.training.momentum import add_momentum
 from compute.training.trainer import TaskDemands
-from p2p_aios.errors import Corrupt, Invalid, Unavailable
+from p2p_aios.errors import Corrupt, Invalid, Unavailable, require
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.gateway import Answered, Signed
 from p2p_aios.types.learning import (
@@ -27,10 +32,9 @@ from p2p_aios.types.learning import (
     update_commitment,
 )
 from p2p_aios.types.learning_work import RevealRound, TrainRound, trained_blobs
+from p2p_aios.types.masking import AdvertiseKeys, MaskStep
 from p2p_aios.types.model import check_model
-
-COMMITMENTS: Final = "commitments"
-"""Folder in a worker's folder."""
+from p2p_aios.types.shared_noise import shares_noise
 
 log = logging.getLogger(__name__)
 
@@ -42,19 +46,24 @@ class RoundWork:
     def __init__(self, agent: Agent) -> None:
         self._agent = agent
         self._store = CommitmentStore(agent.folder / COMMITMENTS)
+        self._secret = CommitmentStore(agent.folder / FOLDERS[MaskStep.KEYS])
+        """For masked rounds. Nothing in it is ever revealed."""
 
     async def train(self, asked: TrainRound, blobs: Sequence[bytes]) -> Answered[Signed]:
-        """Its commitment. If it cannot train for a proven task of version 2, it declines its seat.
+        """Its commitment, or its keys for a masked round. If it cannot train for a proven task of
+        version 2, it declines its seat.
 
-        Raises Invalid: as `Agent.admit` and `Orders`, `blob_mismatch`. For other tasks also as
-        `Agent.check_submitter`, `update_out_of_range`, and the codes of the training itself.
+        Raises Invalid: `blob_mismatch`, `order_unproven`, and as `Agent.admit` and `Orders`. For
+        other tasks also as `Agent.check_submitter`, `update_out_of_range`, and the codes of the
+        training itself.
         """
         agent = self._agent
         agent.admit(asked.worker, asked.terms, JobKind.TRAIN)
         committed = await self._find(asked)
         if committed is not None:
-            return agent.sign(asked.terms, self._commitment(committed))
-        order = None if agent.orders is None else await agent.orders.order_of_round(asked)
+            return agent.sign(asked.terms, self._commitment(asked, committed))
+        orders = agent.proven_orders() if _is_masked(asked) else agent.orders
+        order = None if orders is None else await orders.order_of_round(asked)
         may_decline = order is not None and order.version > 1
         # Anybody in the cluster can send wrong blobs. That must not cost the seat.
         await trio.to_thread.run_sync(check_blobs, trained_blobs(asked), blobs)
@@ -71,7 +80,7 @@ class RoundWork:
             if not may_decline:
                 raise
             return agent.sign(asked.terms, _decline(asked, fault))
-        return agent.sign(asked.terms, self._commitment(committed))
+        return agent.sign(asked.terms, self._commitment(asked, committed))
 
     async def reveal(self, asked: RevealRound, _: Sequence[bytes]) -> Answered[Signed]:
         """Raises Invalid: as `Agent.admit`, `not_committed`."""
@@ -83,14 +92,17 @@ class RoundWork:
         return self._agent.sign(asked.terms, reveal, found.blob)
 
     async def _find(self, asked: TrainRound | RevealRound) -> CommittedUpdate | None:
-        find = partial(self._store.find, asked.task, asked.round, asked.base)
+        find = partial(self._store_for(asked).find, asked.task, asked.round, asked.base)
         return await trio.to_thread.run_sync(find)
+
+    def _store_for(self, asked: TrainRound | RevealRound) -> CommitmentStore:
+        return self._secret if isinstance(asked, TrainRound) and _is_masked(asked) else self._store
 
     def _commit(
         self, asked: TrainRound, base_blob: bytes, demands: TaskDemands | None
     ) -> CommittedUpdate:
         """The update of a round: trained once, durable, the same ever after."""
-        found = self._store.find(asked.task, asked.round, asked.base)
+        found = self._store_for(asked).find(asked.task, asked.round, asked.base)
         if found is not None:
             return found
         check_model(asked.model)
@@ -99,11 +111,14 @@ class RoundWork:
         work = replace(asked, specification=None)
         blob = self._agent.once(work, lambda: self._train(asked, base, demands))
         committed = make_committed(asked.task, asked.round, asked.base, blob)
-        self._store.save(committed)
+        self._store_for(asked).save(committed)
         return committed
 
     def _train(self, asked: TrainRound, base: Int32s, demands: TaskDemands | None) -> bytes:
         task = asked.specification
+        if task is not None and shares_noise(task):
+            trainer, demands = self._agent.trainer, require(demands, "the task is specified")
+            return write_parameters(trainer.sum_gradients(task, base, demands, asked.worker))
         plan = asked.plan if task is None else plan_of_round(asked.plan, asked.round, task.rounds)
         update = self._agent.trainer.train(asked.model, plan, base, demands)
         blob = write_parameters(add_momentum(update, self._earlier(asked), asked.momentum))
@@ -121,13 +136,21 @@ class RoundWork:
         found = self._store.find_last(asked.task, asked.round - 1)
         return None if found is None else read_model(found.blob, asked.model)
 
-    def _commitment(self, committed: CommittedUpdate) -> CommitUpdate:
+    def _commitment(
+        self, asked: TrainRound, committed: CommittedUpdate
+    ) -> CommitUpdate | AdvertiseKeys:
         task, round, chain_id = committed.task, committed.round, self._agent.chain_id
+        if _is_masked(asked):
+            return AdvertiseKeys(task, round, member_of(self._agent, committed).keys)
         worker = self._agent.address
         commitment = update_commitment(
             chain_id, task, round, worker, committed.base, committed.update, committed.salt
         )
         return CommitUpdate(task, round, commitment)
+
+
+def _is_masked(asked: TrainRound) -> bool:
+    return asked.specification is not None and asked.specification.masking is not None
 
 
 def _demands_of(asked: TrainRound, blobs: Sequence[bytes]) -> TaskDemands:

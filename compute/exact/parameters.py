@@ -77,6 +77,11 @@ def read_update(blob: bytes, spec: ModelSpec, update_limit: int) -> Int32s | Ver
     return Verdict.OUT_OF_RANGE if magnitude > update_limit else values
 
 
+def read_masked(blob: bytes, spec: ModelSpec) -> Int32s | Verdict:
+    """As `read_update`. Under a mask, each value is as likely as any other."""
+    return _read(blob, spec)
+
+
 def _read(blob: bytes, spec: ModelSpec) -> Int32s | Verdict:
     bytes_max = blob_bytes_max(spec)
     if len(blob) > bytes_max:

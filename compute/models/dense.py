@@ -17,12 +17,13 @@ import numpy as np
 from compute.exact.forward import TrailWatch, forward, score_stack
 from compute.exact.layout import GraphNodes, Layer, NamedShape, join_layers, split_layers
 from compute.exact.logistic import class_logits
-from compute.exact.quantize import FRACTION_BITS, Float32s, Int32s, Int64s, dequantize
+from compute.exact.quantize import FRACTION_BITS, Float32s, Float64s, Int32s, Int64s, dequantize
 from compute.exact.shard import Shard
 from compute.models import linear, mlp
 from compute.models.descent import descend
 from compute.models.local_data import Labels, LocalData
 from compute.models.mitigation import d_mitigated, divide_protection
+from compute.models.overtime import check_overtime
 from compute.privacy.dp_sgd import DpSgd, bound_rows
 from p2p_aios.types.learning import Score
 from p2p_aios.types.model import (
@@ -38,6 +39,8 @@ from p2p_aios.types.workload import evaluation_work
 STACK_CELLS_MAX: Final = 1 << 16
 """Largest number of parameters of the models that are scored at once, except for a single one.
 It does not change the result."""
+SUMMED_CELLS_MAX: Final = 1 << 20
+"""Largest number of activations of a layer in memory, for a sum of gradients."""
 _DOMAIN: Final = b"aios/initial/v1"
 _WORDS_PER_DIGEST: Final = 8
 
@@ -105,6 +108,29 @@ class DenseFamily:
 
         descend(plan, models, data, seeds, dp_sgd, mean_gradient)
         return models
+
+    def sum_gradients(
+        self, plan: TrainingPlan, base: Int32s, data: LocalData, clip: float
+    ) -> Float64s:
+        layers, total = split_layers(self.spec, dequantize(base)), np.zeros(len(base))
+        size = max(1, SUMMED_CELLS_MAX // max(self.spec.layers))
+        for start in range(0, len(data.y), size):
+            part, d_loss = data.select(slice(start, start + size)), d_cross_entropy
+            if plan.mitigation is not None:
+                d_loss = partial(d_mitigated, plan.mitigation, part.groups, None)
+            with np.errstate(over="ignore", invalid="ignore"):
+                inputs, signals = backpropagate(self.spec, layers, part.x, part.y, d_loss)
+                bound_rows(DpSgd(clip, 0), inputs, signals)
+            for taken, signal, sums in zip(
+                inputs, signals, split_layers(self.spec, total), strict=True
+            ):
+                # Signals are those of the mean loss. A row with infinite inputs has none.
+                wide = signal.astype(np.float64) * (len(part.y) / clip)
+                weights, bias = sums
+                weights += wide.T @ np.nan_to_num(taken.astype(np.float64), posinf=0, neginf=0)
+                bias += wide.sum(axis=0)
+            check_overtime()
+        return total
 
     def signals(self, parameters: Int32s, x: Float32s, y: Labels) -> list[Float32s]:
         return backpropagate(self.spec, split_layers(self.spec, dequantize(parameters)), x, y)[1]

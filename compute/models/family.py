@@ -5,11 +5,11 @@ a kind that the ledger knows, else in `compute.models.recipe`. The second needs 
 """
 
 from collections.abc import Callable, Iterable, Sequence
-from typing import Final, Protocol
+from typing import Final, Protocol, runtime_checkable
 
 from compute.exact.forward import TrailWatch
 from compute.exact.layout import GraphNodes, NamedShape
-from compute.exact.quantize import Float32s, Int32s
+from compute.exact.quantize import Float32s, Float64s, Int32s
 from compute.exact.shard import Shard
 from compute.models.dense import DenseFamily
 from compute.models.local_data import Labels, LocalData
@@ -77,6 +77,19 @@ class ModelFamily(Protocol):
 
     def add_outputs(self, graph: GraphNodes, parameters: Int32s, x: str) -> str | None:
         """`outputs` in float32, as nodes of an ONNX graph. None if the family has no graph."""
+
+
+@runtime_checkable
+class GradientFamily(Protocol):
+    """An exact family that can also learn in masked rounds with a guarantee."""
+
+    def sum_gradients(
+        self, plan: TrainingPlan, base: Int32s, data: LocalData, clip: float
+    ) -> Float64s:
+        """The sum over the rows of gradient / max(clip, norm of the gradient): (parameters,).
+
+        No row may change the term of another, or cause an error. Calls `check_overtime`.
+        """
 
 
 def family_of(spec: ModelSpec) -> ModelFamily:

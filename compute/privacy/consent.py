@@ -6,6 +6,7 @@ from typing import Final
 from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
+from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import TrainingPlan
 from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
 from p2p_aios.types.protection import NO_PROTECTION, Protection
@@ -41,6 +42,10 @@ class Consent:
     """Where PyTorch trains."""
     bases: AllowedBases = NONE_ALLOWED
     """The pretrained models that it fine-tunes."""
+    partners: frozenset[Address] | None = frozenset()
+    """With whom it shares its noise in masked rounds. None: with all whom a task names."""
+    colluders: int = 1
+    """Shared noise must withstand at least so many of them."""
 
     @property
     def protection(self) -> Protection:
@@ -70,6 +75,22 @@ class Consent:
             "submitter_not_allowed",
             f"this contributor does not train for {format_address(submitter)}",
         )
+
+    def check_sharing(self, owner: Address, task: SubmitTask) -> None:
+        """A share of the noise hides nothing from a submitter who has all other seats of a group.
+
+        Raises Invalid: `partners_unknown`, `colluders_too_few`.
+        """
+        others = {named.address for named in task.contributors} - {owner}
+        if self.partners is not None and (strangers := others - self.partners):
+            raise Invalid(
+                "partners_unknown",
+                f"the task names {format_address(min(strangers))}, who is no --partner",
+            )
+        if task.masking is None or task.masking.colluders < self.colluders:
+            raise Invalid(
+                "colluders_too_few", f"the noise must withstand {self.colluders} colluders"
+            )
 
     def check_rows(self, rows: int) -> None:
         """Raises Invalid(`too_few_rows`)."""

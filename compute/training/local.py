@@ -11,8 +11,8 @@ from typing import Final, assert_never
 
 import numpy as np
 
-from compute.exact.quantize import INT32_MAX, Int32s, quantize
-from compute.models.family import family_of
+from compute.exact.quantize import INT32_MAX, Float64s, Int32s, quantize
+from compute.models.family import GradientFamily, family_of
 from compute.models.local_data import LocalData
 from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.errors import Invalid
@@ -96,6 +96,16 @@ def train_model(
     """
     model: Int32s = _train(spec, plan, base, [data], [seed], dp_sgd)[0]
     return model
+
+
+def sum_gradients(
+    spec: ModelSpec, plan: TrainingPlan, base: Int32s, data: LocalData, clip: float, stated: int
+) -> Float64s:
+    """`GradientFamily.sum_gradients`. If there are more rows than the task has stated, each counts
+    less: a larger sum could be taken for garbage."""
+    family = family_of(spec)
+    assert isinstance(family, GradientFamily)
+    return family.sum_gradients(plan, base, data, clip) * min(1, stated / len(data.y))
 
 
 def plan_of_round(plan: TrainingPlan, round: int, rounds: int) -> TrainingPlan:

@@ -7,18 +7,22 @@ from functools import partial
 from typing import Final, Protocol, TypeVar
 
 from compute.exact.quantize import Int32s
-from compute.models.family import family_of
+from compute.models.family import GradientFamily, family_of
 from compute.models.local_data import LocalData
 from compute.models.overtime import check_overtime
 from compute.models.permission import allowing
 from compute.privacy.budget import PrivacyBudget
 from compute.privacy.consent import Consent
+from compute.privacy.sums import noisy_sum
 from compute.training.exposure import check_base
-from compute.training.local import check_data, check_step, train_update
-from p2p_aios.errors import Invalid, Unavailable
+from compute.training.local import check_data, check_step, sum_gradients, train_update
+from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.types.fairness import FairnessTerms
+from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import ModelSpec, TrainingPlan, check_model
 from p2p_aios.types.protection import Protection
+from p2p_aios.types.shared_noise import noise_share
+from p2p_aios.units import Address
 
 T = TypeVar("T")
 
@@ -144,6 +148,34 @@ class Trainer:
             # The order of the rows is secret, because it shows which rows a step has used.
             work = partial(train_update, spec, plan, base, data, secrets.token_bytes(32), dp_sgd)
         return self.runner(partial(_run_allowed, consent, asked.documents, work))
+
+    def sum_gradients(
+        self, task: SubmitTask, base: Int32s, demands: TaskDemands, owner: Address
+    ) -> Int32s:
+        """For a task that `shares_noise`. The result may leave only under masks.
+
+        Raises Invalid: `privacy_budget_spent`, `protection_impossible`, `data_misshapen`, and as
+        `Consent.check_sharing` and `rows_for`.
+        """
+        consent, spec = self._consent, task.model
+        with allowing(consent.modules, demands.documents, consent.device, consent.bases):
+            check_model(spec)
+            family = family_of(spec)
+            family.check_allowed()
+            dp_sgd = require(consent.dp_sgd_for(task.protection), "a guarantee needs a clip")
+            family.check_protectable()
+            if not isinstance(family, GradientFamily):
+                raise Invalid("protection_impossible", "this model has no gradients of single rows")
+            consent.check_sharing(owner, task)
+            self._budget.check(1, dp_sgd.noise)
+            data = self.rows_for(spec, demands)
+            check_data(spec, data)
+            check_overtime()
+            self._budget.spend(1, dp_sgd.noise)
+            stated = next(named.rows for named in task.contributors if named.address == owner)
+            work = partial(sum_gradients, spec, task.plan, base, data, dp_sgd.clip, stated)
+        gradients = self.runner(partial(_run_allowed, consent, demands.documents, work))
+        return noisy_sum(gradients, noise_share(task))
 
     def _source(self) -> LocalData | RowSource:
         if self._data is None:

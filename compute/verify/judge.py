@@ -5,7 +5,7 @@ Panel members attest these results. `aios verify` uses the same code to check a 
 results are the same on every machine. This is necessary because validators must agree on them.
 """
 
-from collections.abc import Mapping
+from collections.abc import Mapping, Sequence
 from dataclasses import dataclass, replace
 from fractions import Fraction
 from hashlib import sha256
@@ -13,7 +13,7 @@ from hashlib import sha256
 import numpy as np
 
 from compute.exact.aggregation.aggregate import aggregate, next_model
-from compute.exact.parameters import read_model, read_update, write_parameters
+from compute.exact.parameters import read_masked, read_model, read_update, write_parameters
 from compute.exact.quantize import Int32s
 from compute.exact.shard import Shard, read_shard
 from compute.fairness.tally import tally_rows
@@ -27,11 +27,14 @@ from compute.features.document import (
 from compute.features.model_fit import check_features_fit
 from compute.models.evaluate import evaluate, paid_rows
 from compute.models.metrics import add_scores, score_model, score_recommender
+from compute.privacy.sums import with_momentum
 from compute.valuation.measure import measure, reason_of
 from compute.valuation.noise import noise_margin
 from compute.valuation.screening import RoundUpdates, combine_updates
+from compute.verify.sums import GroupUpdates, spread_over_members, sum_groups
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.errors import Invalid, Trait, marking
+from p2p_aios.types.aggregation import updates_needed
 from p2p_aios.types.fairness import columns_of
 from p2p_aios.types.learning import (
     ModelMetrics,
@@ -44,6 +47,7 @@ from p2p_aios.types.learning import (
 )
 from p2p_aios.types.learning_work import InspectRound, JudgeRound, RowSlice
 from p2p_aios.types.model import ModelSpec, check_model, count_classes, pretrained_of
+from p2p_aios.types.shared_noise import shares_noise
 from p2p_aios.units import Cid
 
 BlobsByCid = Mapping[Cid, bytes]
@@ -58,6 +62,15 @@ class Judgement:
     """Blob of the next model."""
 
 
+@dataclass(frozen=True, slots=True)
+class ValuedUpdates:
+    model: Int32s
+    """After the round."""
+    impacts: tuple[int, ...]
+    reference: int
+    reasons: tuple[Reason, ...]
+
+
 def inspect(asked: InspectRound, blobs: BlobsByCid) -> tuple[Verdict, ...]:
     """The verdict for each update of a round, and then for each slice of test rows."""
     verdicts: list[Verdict] = []
@@ -65,11 +78,16 @@ def inspect(asked: InspectRound, blobs: BlobsByCid) -> tuple[Verdict, ...]:
     for cid in asked.updates:
         found = Verdict.UNAVAILABLE
         if cid is not None:
-            values = read_update(blobs[cid], asked.model, asked.update_limit)
+            values = (
+                read_masked(blobs[cid], asked.model)
+                if asked.is_masked
+                else read_update(blobs[cid], asked.model, asked.update_limit)
+            )
             if isinstance(values, Verdict):
                 found = values
             # Compare the decoded values, to find copies that use the other number format.
-            elif (key := sha256(values.data).digest()) in seen:
+            # A copy of a masked update only spoils a sum, and must not cost the original its bond.
+            elif (key := sha256(values.data).digest()) in seen and not asked.is_masked:
                 found = Verdict.DUPLICATE
             else:
                 seen.add(key)
@@ -94,14 +112,33 @@ def judge(asked: JudgeRound, blobs: BlobsByCid) -> Judgement:
         # The price of a round depends on this number. Nobody has paid for more rows.
         raise Invalid("shard_misshapen", f"the task has paid only for {task.test_rows} test rows")
     shards = [paid_rows(task.model, shard) for shard in shards]
-    updates = _updates(asked, blobs)
-    margin = noise_margin(asked.version, asked.weights)
-    given = RoundUpdates(
-        task.aggregation, task.model, base, updates, asked.weights, asked.seed, margin
+    if asked.masks is None:
+        value = _value(asked, blobs, base, _updates(asked, blobs), asked.weights, shards)
+    else:
+        value = _value_sums(asked, blobs, base, sum_groups(asked, asked.masks, blobs), shards)
+    blob = write_parameters(value.model)
+    score, metrics = _score(asked, value.model, shards, features)
+    tallies = () if features is None else tally_rows(task, features.label, value.model, shards)
+    result = RoundResult(
+        cid_of(blob), score, value.impacts, value.reference, value.reasons, metrics, tallies
     )
-    screened = combine_updates(given, shards)
+    return Judgement(result, blob)
+
+
+def _value(
+    asked: JudgeRound,
+    blobs: BlobsByCid,
+    base: Int32s,
+    updates: Int32s,
+    weights: Sequence[int],
+    shards: list[Shard],
+) -> ValuedUpdates:
+    task, margin = asked.task, noise_margin(asked.version, weights)
     older = asked.earlier.models if asked.earlier else ()
     models = {cid: read_model(blobs[cid], task.model) for cid in (asked.base, *older, asked.best)}
+    start = with_momentum(task, base, models[older[0]]) if older and shares_noise(task) else base
+    given = RoundUpdates(task.aggregation, task.model, start, updates, weights, asked.seed, margin)
+    screened = combine_updates(given, shards)
     value = measure(
         task.model,
         screened.model,
@@ -113,17 +150,23 @@ def judge(asked: JudgeRound, blobs: BlobsByCid) -> Judgement:
         margin=margin,
         rivals=[base, models[asked.best]] if pretrained_of(task.model) else (),
     )
-    blob = write_parameters(screened.model)
-    score, metrics = _score(asked, screened.model, shards, features)
-    tallies = () if features is None else tally_rows(task, features.label, screened.model, shards)
     reasons = tuple(
         Reason.LEFT_OUT if seat in screened.blamed else reason_of(value, seat)
         for seat in range(len(updates))
     )
-    result = RoundResult(
-        cid_of(blob), score, value.impacts, value.reference, reasons, metrics, tallies
-    )
-    return Judgement(result, blob)
+    return ValuedUpdates(screened.model, value.impacts, value.reference, reasons)
+
+
+def _value_sums(
+    asked: JudgeRound, blobs: BlobsByCid, base: Int32s, sums: GroupUpdates, shards: list[Shard]
+) -> ValuedUpdates:
+    """Each usable sum counts as one update. If the rule has too few, the model stays."""
+    count = len(sums.updates)
+    value = ValuedUpdates(base, (0,) * count, 1, (Reason.NO_CHANGE,) * count)
+    if count >= updates_needed(asked.task.aggregation):
+        value = _value(asked, blobs, base, np.stack(sums.updates), sums.weights, shards)
+    impacts, reasons = spread_over_members(sums, value.impacts, value.reasons)
+    return replace(value, impacts=impacts, reasons=reasons)
 
 
 def next_blob(asked: JudgeRound, blobs: BlobsByCid) -> bytes:

@@ -17,6 +17,7 @@ from compute.models.permission import allowing
 from compute.verify.judge import inspect, judge, next_blob
 from p2p_aios.codec.cid import cid_of, format_cid, is_cid
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.learning.mask_groups import masks_of
 from p2p_aios.ledger.learning.queries import RoundView, TaskView
 from p2p_aios.ledger.learning.reasons import accepted_code
 from p2p_aios.ledger.learning.records import RoundPhase
@@ -55,12 +56,17 @@ class Verification:
     """The new calculation. None if it is not replayable."""
     contributors: tuple[Address, ...]
     """Contributors whose updates were used, in the order of `result.impacts`."""
+    sums: int | None = None
+    """For a masked round: the number of groups whose sums were calculated again."""
 
     @property
     def confirmed(self) -> str:
         """What is as on the chain, if there are no differences."""
         if self.result is not None:
             scores = "score, fairness report" if self.result.tallies else "score"
+            if self.sums is not None:
+                sums = "1 masked sum" if self.sums == 1 else f"{self.sums} masked sums"
+                return f"from {sums}: model, {scores} and each value are as on the chain"
             return f"model, {scores} and the value of each update are as on the chain"
         return (
             "the model is as on the chain. Its score and the values of the updates are not "
@@ -83,7 +89,8 @@ async def verify_settled_round(client: RoundSource, task: TaskId, number: int) -
     with allowing((), (blobs[cid] for cid in task_documents(judging.task)), bases=None):
         result = judge(judging, blobs).result
     differences = _compare_model(view, verdicts, result.aggregate) + compare_values(view, result)
-    return Verification(differences, result, contributors)
+    sums = None if judging.masks is None else len(judging.masks.groups)
+    return Verification(differences, result, contributors, sums)
 
 
 async def round_blobs(client: RoundSource, task: TaskId, number: int) -> tuple[Cid, ...]:
@@ -116,7 +123,7 @@ async def _read_earlier(client: RoundSource, task: TaskId, view: RoundView) -> E
     previous = await client.round(task, view.previous)
     numbers = compared_rounds(view.round)[1:]
     bases = [(await client.round(task, number)).base for number in numbers]
-    return EarlierWork(tuple(dict.fromkeys(bases)), _used(previous))
+    return EarlierWork(tuple(dict.fromkeys(bases)), () if previous.step else _used(previous))
 
 
 def panel_requests(
@@ -155,10 +162,10 @@ def panel_requests(
         view.best,
         earlier,
         version=version,
+        masks=masks_of(view.task, view.round, view.seats),
     )
-    return InspectRound(
-        spec.model, spec.update_limit, served, rows, columns_of(spec.fairness)
-    ), judging
+    columns, is_masked = columns_of(spec.fairness), spec.masking is not None
+    return InspectRound(spec.model, spec.update_limit, served, rows, columns, is_masked), judging
 
 
 def _used(view: RoundView) -> tuple[Cid, ...]:

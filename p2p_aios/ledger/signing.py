@@ -70,6 +70,11 @@ def choose_terms(
     return replace(terms, fee=_with_least_fee(params, body, RULEBOOK.fee_min).fee)
 
 
+def terms_for_more(terms: Terms, size: int) -> Terms:
+    """From terms without an action, those for an action of this size and weight, in bytes."""
+    return replace(terms, fee=Amount(terms.fee * (size // UNWRITTEN_BYTES + 2)))
+
+
 def _with_least_fee(params: Params, body: TransactionBody, tariff: Tariff) -> TransactionBody:
     while True:
         size = len(schema.encode(Transaction(body, Signature(bytes(64)))))

@@ -14,7 +14,7 @@ from p2p_aios.node.work.disputes import REPEAT, RULE
 from p2p_aios.node.work.fairness import COUNT, TESTIFY
 from p2p_aios.node.work.jobs import RUN_JOB
 from p2p_aios.node.work.kinds import Kinds
-from p2p_aios.node.work.learning import EXAMINE, REVEAL, TRAIN
+from p2p_aios.node.work.learning import EXAMINE, MASK, REVEAL, TRAIN
 from p2p_aios.node.work.panel import ATTEST, INSPECT, SEAL
 from p2p_aios.node.work.reads import CHECK_READS
 from p2p_aios.node.work.returning import RETURN
@@ -22,6 +22,7 @@ from p2p_aios.node.work.returning import RETURN
 WORK: Final[Kinds] = (
     TRAIN,
     REVEAL,
+    MASK,
     EXAMINE,
     INSPECT,
     SEAL,

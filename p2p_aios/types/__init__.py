@@ -6,7 +6,7 @@ Programs import these modules, so none of them moves. By subject:
 - consensus: `committee`, `vote`, `message`, `registry`;
 - coins and rewards: `money`, `contribution`, `oracle`;
 - learning: `model`, `learning`, `learning_events`, `aggregation`, `protection`, `rows`, `workload`,
-  `model_records`, `pretrained`, `blob_checks`;
+  `model_records`, `pretrained`, `blob_checks`, `privacy`, `masking`, `shared_noise`;
 - compute jobs: `compute`, `audit`;
 - storage and data: `storage`, `possession`, `grants`, `datasets`, `cardchecks`;
 - between nodes: `request`;

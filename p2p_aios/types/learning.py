@@ -12,7 +12,7 @@ from typing import Annotated, Final
 from p2p_aios import aliases
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
-from p2p_aios.codec.versions import FIRST_SCHEMA, Since, version_of
+from p2p_aios.codec.versions import FIRST_SCHEMA, Since, members_since, version_of
 from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.types.action import Action
 from p2p_aios.types.aggregation import Aggregation
@@ -20,7 +20,9 @@ from p2p_aios.types.contracts import Policies
 from p2p_aios.types.datasets import DataUse
 from p2p_aios.types.event import Code
 from p2p_aios.types.fairness import FairnessTerms, Tallies
+from p2p_aios.types.masking import Masking
 from p2p_aios.types.model import ModelSpec, TrainingPlan, model_documents
+from p2p_aios.types.privacy import BudgetStatement, Guarantee
 from p2p_aios.types.protection import Protection
 from p2p_aios.units import FIXED_ONE, Address, Amount, Cid, Hash
 
@@ -105,6 +107,11 @@ class SubmitTask(Action, tag=32):
     their groups."""
     policies: Annotated[Policies | None, Since(2)] = None
     """Contracts whose method `allow_task` must accept the task."""
+    masking: Annotated[Masking | None, Since(2)] = None
+    """With it, only the sums of groups of updates are seen."""
+    guarantee: Annotated[Guarantee | None, Since(2)] = None
+    """What all rounds together cost each contributor. The chain checks it against the noise of
+    `protection`. In a masked task, that is the noise of a sum: see `types.shared_noise`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,6 +152,8 @@ class CommitUpdate(Action, tag=33):
     round: Round
     commitment: Hash
     """`update_commitment` of the fields below."""
+    budget: Annotated[BudgetStatement | None, Since(2)] = None
+    """With this update."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,6 +164,7 @@ class RevealUpdate(Action, tag=34):
     round: Round
     update: Cid
     salt: Hash
+    """In a masked round: any value. Nobody can copy a masked update, so nothing has fixed it."""
 
 
 class Verdict(IntEnum):
@@ -207,6 +217,7 @@ Impact = Annotated[int, Range(-(2**62), 2**62)]
 is negative if the update made the model worse."""
 
 
+@members_since(2, SUM_HIDDEN="NO_CHANGE", SUM_GARBAGE="NO_CHANGE")
 class Reason(IntEnum):
     """Why an accepted update was paid, or not."""
 
@@ -225,6 +236,10 @@ class Reason(IntEnum):
     """It neither helped nor harmed."""
     LEFT_OUT = 6
     """It harmed the model, so the panel has combined the updates without it."""
+    SUM_HIDDEN = 7
+    """Too few members of its group have stayed, so their sum was never seen."""
+    SUM_GARBAGE = 8
+    """The sum of its group was garbage, and was left out. Nobody knows who has caused that."""
 
     @property
     def code(self) -> str:
@@ -300,7 +315,7 @@ def task_documents(task: SubmitTask) -> tuple[Cid, ...]:
 def is_plain_training(task: SubmitTask) -> bool:
     """Whether contributors train for the task as under version 1 of `learning`."""
     is_old = max(version_of(task.model), version_of(task.plan)) == FIRST_SCHEMA
-    return is_old and task.features is None and task.protection is None
+    return is_old and (task.features, task.protection, task.masking) == (None, None, None)
 
 
 def refusal_code(verdict: Verdict) -> str:

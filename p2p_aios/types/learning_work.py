@@ -17,6 +17,7 @@ from p2p_aios.types.learning import (
     Verdict,
     task_documents,
 )
+from p2p_aios.types.masking import MaskStep, RoundMasks
 from p2p_aios.types.model import ModelSpec, ModulePath, TrainingPlan
 from p2p_aios.types.pretrained import AcceptedBases, AllowedBases
 from p2p_aios.types.proof import StateProof
@@ -32,7 +33,7 @@ UpdateCids = Annotated[tuple[Cid, ...], Size(0, 256)]
 @dataclass(frozen=True, slots=True)
 class TrainRound(WorkRequest, tag=32):
     """Train from `base` on the contributor's data. Inputs: those of `trained_blobs`. Answer:
-    its signed CommitUpdate, or its DeclineSeat."""
+    its signed CommitUpdate or AdvertiseKeys, or its DeclineSeat."""
 
     worker: Address
     terms: Terms
@@ -64,6 +65,20 @@ class RevealRound(WorkRequest, tag=33):
     task: TaskId
     round: Round
     base: Cid
+
+
+@dataclass(frozen=True, slots=True)
+class MaskRound(WorkRequest, tag=38):
+    """Take a step of a masked round, after KEYS. Answer: the signed ShareSeeds or UnmaskSum, or the
+    signed RevealUpdate with the masked update as a blob."""
+
+    worker: Address
+    terms: Terms
+    task: TaskId
+    round: Round
+    step: MaskStep
+    proof: StateProof | None = None
+    """As that of `TrainRound`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +114,8 @@ class InspectRound(WorkRequest, tag=35):
     rows: Annotated[tuple[RowSlice, ...], Size(0, EXAMINERS_MAX)] = ()
     sensitive: Annotated[SensitiveColumns, Since(2)] = ()
     """The test rows must have groups of these columns."""
+    is_masked: Annotated[bool, Since(2)] = False
+    """Then an update may have any values."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -120,7 +137,7 @@ class EarlierWork:
     models: Annotated[tuple[Cid, ...], Size(1, EARLIER_MODELS_MAX)]
     """Base models of earlier rounds, those of `compared_rounds`, newest first."""
     updates: UpdateCids
-    """Those that the last settled round has used."""
+    """Those that the last settled round has used. Empty if they were masked."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,6 +164,8 @@ class JudgeRound(WorkRequest, tag=34):
     """The version of the chapter `learning` whose rules the task follows."""
     bases: Annotated[AllowedBases | None, Since(2)] = None
     """Pretrained models that the operator of the node allows."""
+    masks: Annotated[RoundMasks | None, Since(2)] = None
+    """For a masked round."""
 
 
 @dataclass(frozen=True, slots=True)

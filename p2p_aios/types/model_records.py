@@ -12,6 +12,7 @@ from p2p_aios.types.event import Event
 from p2p_aios.types.fairness import FairnessTerms, Tallies
 from p2p_aios.types.learning import ModelMetrics, ModelName, ModelNumber, Round, Score, TaskId
 from p2p_aios.types.model import ModelSpec
+from p2p_aios.types.privacy import Guarantee
 from p2p_aios.units import Address, Cid, Height
 
 ModelVersion = Annotated[int, Range(1, 2**32)]
@@ -47,6 +48,8 @@ class ModelRecord:
     """The sensitive columns of its task."""
     tallies: Annotated[Tallies, Since(2)] = ()
     """Of `best`, in their groups."""
+    guarantee: Annotated[Guarantee | None, Since(2)] = None
+    """That of its task. What the base of the task has learned before is not in it."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -52,6 +52,8 @@ _MODULE_WORK: Final = 64
 """How often a PyTorch module uses a parameter for a row. Convolutions use it at many places."""
 _MITIGATION_WORK: Final = 1 << 19
 """With a mitigation, models are scored one by one. Each costs this, however few the rows are."""
+_KEY_WORK: Final = 1 << 16
+"""To agree on the key of a mask. Each parameter of the mask then costs one multiplication."""
 _TEXT_WORK: Final = 8
 """A byte of audit rows costs as much as so many others, because its text is normalised."""
 BYTE_WORK: Final = 128
@@ -172,11 +174,12 @@ def inspection_work(task: SubmitTask) -> int:
 
 def round_work(task: SubmitTask) -> int:
     """Work of a panel member for one round, in multiplications."""
-    valuation = valuation_work(task.model, task.test_rows, task.seats)
+    updates = task.seats if task.masking is None else task.masking.groups
+    valuation = valuation_work(task.model, task.test_rows, updates) + _unmasking_work(task)
     if is_screened(task.aggregation, task.model):
-        valuation += screening_work(task.model, task.test_rows, task.seats)
+        valuation += screening_work(task.model, task.test_rows, updates)
     if task.plan.mitigation is not None:
-        valuation += _valued_models(task.model, task.seats) * _MITIGATION_WORK
+        valuation += _valued_models(task.model, updates) * _MITIGATION_WORK
     # The decisions in the groups take a second pass.
     scoring = evaluation_work(task.model, task.test_rows) * (1 if task.fairness is None else 2)
     scoring += frozen_work(task.model, task.test_rows)
@@ -222,6 +225,16 @@ def check_evaluation(model: ModelSpec, rows: int) -> None:
             f"{rows} rows and {count_parameters(model)} parameters are too much work for a panel; "
             "use a smaller test shard",
         )
+
+
+def _unmasking_work(task: SubmitTask) -> int:
+    """A mask for each update, and one for each pair of which one member has dropped out."""
+    if (masking := task.masking) is None:
+        return 0
+    size = -(-task.seats // masking.groups)
+    stayed = max(masking.threshold, size // 2)
+    masks = task.seats + masking.groups * stayed * (size - stayed)
+    return masks * (count_parameters(task.model) + _KEY_WORK)
 
 
 def _combining_work(model: ModelSpec, updates: int) -> int:

@@ -4,8 +4,8 @@ A duty is done when a proof shows that it is no longer due. If it fails, or the 
 the next node gets its turn. That is harmless: the agent keeps its work, and signs the same
 transaction again.
 
-An update leaves this machine only for a `RevealDuty` or a `ServeDuty`. Both follow from a proof
-that nobody can commit to the round any more.
+An update leaves this machine only for a `RevealDuty`, a `MaskDuty` or a `ServeDuty`. They follow
+from a proof that nobody can commit to the round any more.
 """
 
 import logging
@@ -17,13 +17,18 @@ from typing import Final, assert_never
 import trio
 
 from compute.contributor.agent import Agent
-from compute.contributor.commitments import CommitmentStore
+from compute.contributor.commitments import COMMITMENTS, CommitmentStore
 from compute.contributor.data.slices import OFFERED, SliceStore
 from compute.contributor.orders import ProvenOrders
 from compute.contributor.requests import default_handlers
-from compute.contributor.rounds import COMMITMENTS
 from compute.contributor.standalone.contact import NodeContact
-from compute.contributor.standalone.watch import DutyWatch, OwnDuty, ServeDuty, WatchedRound
+from compute.contributor.standalone.watch import (
+    DutyWatch,
+    OwnDuty,
+    RoundDuty,
+    ServeDuty,
+    WatchedRound,
+)
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Corrupt, Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.compute.records import ComputeJob
@@ -34,9 +39,11 @@ from p2p_aios.node.work.worker_duties import (
     INPUT_BYTES_MAX,
     ExamineDuty,
     JobDuty,
+    MaskDuty,
     RevealDuty,
     TrainDuty,
     order_job,
+    order_mask_step,
     order_training,
     training_inputs,
 )
@@ -55,8 +62,8 @@ FINDING_S: Final = 3.0
 """Time for a node to get a blob from its peers."""
 REST_S: Final = 0.5
 REST_S_MAX: Final = 4.0
-BONDED: Final = (RevealDuty, ExamineDuty, ServeDuty)
-"""Duties whose failure costs a bond."""
+BONDED: Final = (RevealDuty, MaskDuty, ExamineDuty, ServeDuty)
+"""Duties whose failure costs a bond, or the work of a whole group."""
 
 log = logging.getLogger(__name__)
 
@@ -171,6 +178,8 @@ class DutyPerformer:
                 order = partial(
                     RevealRound, duty.worker, task=duty.task, round=duty.round, base=base
                 )
+            case MaskDuty():
+                order = partial(order_mask_step, duty, self._round_of(duty).proof)
             case ExamineDuty():
                 order = partial(RevealSlice, duty.worker, task=duty.task, round=duty.round)
             case JobDuty():
@@ -187,7 +196,7 @@ class DutyPerformer:
         log.info("%s: sent", _describe(duty))
         return await self._await_proof(duty)
 
-    def _round_of(self, duty: TrainDuty | RevealDuty | ExamineDuty | ServeDuty) -> WatchedRound:
+    def _round_of(self, duty: RoundDuty) -> WatchedRound:
         if (seen := self._watch.rounds.get((duty.task, duty.round))) is None:
             raise Unavailable("unknown_round", "the round is over")
         return seen
@@ -298,5 +307,7 @@ class DutyPerformer:
 def _describe(duty: OwnDuty) -> str:
     if isinstance(duty, JobDuty):
         return f"job {duty.job.hex()[:16]}"
+    if isinstance(duty, MaskDuty):
+        return f"step {duty.step.name} of round {duty.round} of task {duty.task.hex()[:16]}"
     what = {TrainDuty: "answer for", RevealDuty: "update for", ExamineDuty: "test rows for"}
     return f"{what.get(type(duty), 'blob of')} round {duty.round} of task {duty.task.hex()[:16]}"

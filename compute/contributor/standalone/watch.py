@@ -34,10 +34,12 @@ from p2p_aios.ledger.table import Record, Table
 from p2p_aios.node.work.worker_duties import (
     ExamineDuty,
     JobDuty,
+    MaskDuty,
     RevealDuty,
     TrainDuty,
     find_examiners,
     find_job,
+    find_mask_steps,
     find_reveals,
     find_training,
 )
@@ -46,6 +48,7 @@ from p2p_aios.types.compute import JobAssigned, JobId
 from p2p_aios.types.event import Event
 from p2p_aios.types.learning import Round, SubmitTask, TaskId
 from p2p_aios.types.learning_events import RevealOpened, RoundOpened
+from p2p_aios.types.masking import MaskStepOpened
 from p2p_aios.types.proof import StateProof
 from p2p_aios.units import Address, Cid, Height
 
@@ -57,7 +60,9 @@ READS_MAX: Final = 16
 """Records that one look reads because of events, and likewise in each search. A long search must
 not delay a reveal."""
 HINTS_MAX: Final = 512
-HEARD: Final = tuple(kind.__name__ for kind in (RoundOpened, RevealOpened, JobAssigned))
+HEARD: Final = tuple(
+    kind.__name__ for kind in (RoundOpened, RevealOpened, MaskStepOpened, JobAssigned)
+)
 
 
 @dataclass(frozen=True, slots=True)
@@ -70,7 +75,8 @@ class ServeDuty:
     blob: Cid
 
 
-OwnDuty = TrainDuty | RevealDuty | ExamineDuty | ServeDuty | JobDuty
+RoundDuty = TrainDuty | RevealDuty | MaskDuty | ExamineDuty | ServeDuty
+OwnDuty = RoundDuty | JobDuty
 
 
 @dataclass(frozen=True, slots=True)
@@ -108,7 +114,13 @@ class DutyWatch:
         """As of the last look."""
         duties: list[OwnDuty] = [duty for job in self.jobs.values() for duty in find_job(job)]
         for watched in self.rounds.values():
-            for find in (find_training, find_reveals, find_examiners, _find_serving):
+            for find in (
+                find_training,
+                find_reveals,
+                find_mask_steps,
+                find_examiners,
+                _find_serving,
+            ):
                 duties += find(watched.record)
         return [duty for duty in duties if duty.worker == self._address]
 
@@ -137,7 +149,7 @@ class DutyWatch:
         match event:
             case JobAssigned() if event.worker == self._address:
                 self._hints[event.job] = None
-            case RoundOpened() | RevealOpened() if self._address in event.seats:
+            case RoundOpened() | RevealOpened() | MaskStepOpened() if self._address in event.seats:
                 self._hints[event.task, event.round] = None
             case RevealOpened() if self._examined.get(event.task, True):
                 self._hints[event.task, event.round] = None

@@ -10,7 +10,7 @@ import numpy as np
 
 from compute.exact.forward import TrailWatch, score_rows
 from compute.exact.layout import GraphNodes, NamedShape
-from compute.exact.quantize import Float32s, Int32s, Int64s
+from compute.exact.quantize import Float32s, Float64s, Int32s, Int64s
 from compute.exact.shard import Shard, join_shards
 from compute.models import permission
 from compute.models.local_data import Labels, LocalData
@@ -72,6 +72,19 @@ class LoraFamily:
             trainer = _trainer(self.recipe, pretrained, permission.device())
             pairs = zip(data, seeds, strict=True)
             return np.stack([trainer.train(plan, base, own, seed, dp_sgd) for own, seed in pairs])
+
+    def sum_gradients(
+        self,
+        plan: TrainingPlan,  # noqa: ARG002
+        base: Int32s,
+        data: LocalData,
+        clip: float,
+    ) -> Float64s:
+        self.check_protectable()
+        pretrained = self._open()
+        with seeded(), running(self.recipe.base.title):
+            trainer = _trainer(self.recipe, pretrained, permission.device())
+            return trainer.sum_gradients(base, data, clip)
 
     def signals(self, parameters: Int32s, x: Float32s, y: Labels) -> list[Float32s]:  # noqa: ARG002
         return []

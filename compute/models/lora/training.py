@@ -9,7 +9,7 @@ from torch.nn import functional
 from torch.nn.utils import parameters_to_vector, vector_to_parameters
 from torch.nn.utils.rnn import pad_sequence
 
-from compute.exact.quantize import Float32s, Int32s, Int64s, dequantize, quantize
+from compute.exact.quantize import Float32s, Float64s, Int32s, Int64s, dequantize, quantize
 from compute.exact.token_rows import TokenRow, read_token_row
 from compute.exact.transformer.layers import batches
 from compute.models.local_data import LocalData
@@ -41,12 +41,7 @@ class LoraTrainer:
         self, plan: TrainingPlan, base: Int32s, data: LocalData, seed: bytes, dp_sgd: DpSgd | None
     ) -> Float32s:
         """Raises Unavailable(`training_too_slow`)."""
-        network = self._network
-        rows = [read_token_row(quantize(cells), self._vocabulary) for cells in data.x]
-        self._states.make_room(rows)
-        vector_to_parameters(
-            torch.tensor(dequantize(base), device=self._device), network.parameters
-        )
+        network, rows = self._network, self._begin(base, data)
         step = self._step_of(make_optimizer(plan, network.trained), dp_sgd)
         random = np.random.default_rng(int.from_bytes(seed, "big"))
         # With protection, the length of one row must not move others into another step.
@@ -57,6 +52,22 @@ class LoraTrainer:
                     step(self._parts([rows[n] for n in batch], data.y[batch]), len(batch))
         trained: Float32s = parameters_to_vector(network.parameters).detach().cpu().numpy()
         return trained
+
+    def sum_gradients(self, base: Int32s, data: LocalData, clip: float) -> Float64s:
+        """As `GradientFamily.sum_gradients`."""
+        from compute.models.pytorch.dp_sgd import sum_clipped
+
+        network, parts = self._network, self._parts(self._begin(base, data), data.y)
+        with torch.enable_grad():
+            return sum_clipped(network.trained, self._mean_loss, network.parameters, parts, clip)
+
+    def _begin(self, base: Int32s, data: LocalData) -> list[TokenRow]:
+        rows = [read_token_row(quantize(cells), self._vocabulary) for cells in data.x]
+        self._states.make_room(rows)
+        vector_to_parameters(
+            torch.tensor(dequantize(base), device=self._device), self._network.parameters
+        )
+        return rows
 
     def _step_of(self, optimizer: Any, dp_sgd: DpSgd | None) -> Any:
         module = self._network.trained

@@ -10,7 +10,7 @@ calculated quickly. Three things differ from its `PrivacyEngine`:
 - A pass uses each row once, without Poisson sampling, as `compute.privacy.budget` assumes.
 """
 
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Callable, Iterable, Iterator, Sequence
 from copy import deepcopy
 from itertools import chain, starmap
 from typing import Any, Final
@@ -20,6 +20,7 @@ from opacus.layers import DPGRU, DPLSTM, DPRNN
 from opacus.optimizers import DPOptimizer
 from torch.nn.attention import SDPBackend, sdpa_kernel
 
+from compute.exact.quantize import Float64s
 from compute.models.overtime import check_overtime
 from compute.privacy.dp_sgd import DpSgd, add_noise
 
@@ -63,6 +64,26 @@ def protected_step(
         optimizer.step()
 
     return step
+
+
+def sum_clipped(
+    module: Any,
+    loss_of: MeanLoss,
+    order: Sequence[Any],
+    parts: Iterable[tuple[Any, Any]],
+    clip: float,
+) -> Float64s:
+    """`GradientFamily.sum_gradients`. order: the trained parameters, as the result has them."""
+    gradients = _RowGradients(module, loss_of)
+    names = {id(parameter): name for name, parameter in gradients.trained.items()}
+    total = torch.zeros(sum(parameter.numel() for parameter in order), dtype=torch.float64)
+    for by_name in chain.from_iterable(starmap(gradients.of, parts)):
+        rows = torch.cat([by_name[names[id(parameter)]].flatten(1) for parameter in order], 1)
+        rows = rows.detach().nan_to_num(0, 0, 0).cpu().double()
+        total += (1 / rows.norm(dim=1).clamp(min=clip)) @ rows
+        check_overtime()
+    found: Float64s = total.numpy()
+    return found
 
 
 class _RowGradients:

@@ -7,5 +7,6 @@ Read in this order: `chapter`, `records`, `phases`, then the life of a task:
 - The `panel` judges: `inspection`, `sealing`, `attestation` with `agreement`.
 - A round ends by `payment` with `debts`, or by `deadlines`. Both lead to `ending`.
 
-`chapter_2` adds `cancelling`, `groups` and `models`. Clients use `queries`, `income` and `reasons`.
+`chapter_2` adds `cancelling`, `groups` and `models`, and for privacy `private`, `budgets`,
+`mask_groups`, `masked` and `unmasking`. Clients use `queries`, `income` and `reasons`.
 """

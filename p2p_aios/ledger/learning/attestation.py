@@ -40,7 +40,7 @@ def check_attestation(
     """Raises Invalid: `unknown_task`, `unknown_round`, `round_not_attesting`, `not_on_panel`,
     `already_attested`, `seal_mismatch`, `attestation_malformed`, `cid_malformed`."""
     task, learning_round = find_round(state, action.task, action.round)
-    was_judged = learning_round.phase in _CLOSED and learning_round.seed is not None
+    was_judged = learning_round.phase in _CLOSED and learning_round.is_judgeable
     if learning_round.phase is not RoundPhase.ATTEST and not was_judged:
         raise Invalid("round_not_attesting", f"the round is in {learning_round.phase.name}")
     check_member(state, learning_round, sender)
@@ -92,6 +92,8 @@ def _check_result(task: LearningTask, learning_round: LearningRound, result: Rou
         raise Invalid(
             "attestation_malformed", "there must be one impact and reason for each used update"
         )
+    elif task.spec.masking is not None and min(result.impacts) < 0:
+        raise Invalid("attestation_malformed", "nobody knows whose harm is in a masked sum")
     elif not are_sound(task.spec.fairness, result.tallies):
         raise Invalid("attestation_malformed", "no rows can give these counts for the groups")
 

@@ -7,6 +7,7 @@ from typing import Final
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.learning.ending import find_round, void_round
+from p2p_aios.ledger.learning.masked import advance_masked
 from p2p_aios.ledger.learning.phases import Cause
 from p2p_aios.ledger.learning.records import TASKS, Ending, LearningTask, RoundPhase, TaskStatus
 from p2p_aios.ledger.learning.rounds import advance_commit, check_commit, with_seat
@@ -76,4 +77,5 @@ def decline_seat(env: Environment, sender: Address, action: DeclineSeat) -> None
         env.state.put(TASKS, task.id, task)
     seat = replace(learning_round.seats[place], refusal=action.refusal)
     env.events.append(SeatDeclined(task.id, task.round, sender, action.refusal))
-    advance_commit(env, task, replace(learning_round, seats=with_seat(learning_round, place, seat)))
+    advance = advance_commit if learning_round.step is None else advance_masked
+    advance(env, task, replace(learning_round, seats=with_seat(learning_round, place, seat)))

@@ -75,6 +75,7 @@ from p2p_aios.types.learning_events import (
     UpdateMissed,
     UpdateRefused,
 )
+from p2p_aios.types.masking import AdvertiseKeys, ShareSeeds, UnmaskSum
 from p2p_aios.types.rows import (
     OfferRows,
     RevealRows,
@@ -102,6 +103,9 @@ RoundStep = (
     | InspectUpdates
     | SealResult
     | AttestRound
+    | AdvertiseKeys
+    | ShareSeeds
+    | UnmaskSum
 )
 
 

@@ -12,6 +12,7 @@ from p2p_aios.ledger.compute.workers import registered_workers
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.learning.ending import void_round
 from p2p_aios.ledger.learning.inspection import close_inspect
+from p2p_aios.ledger.learning.masked import close_masked
 from p2p_aios.ledger.learning.phases import Cause
 from p2p_aios.ledger.learning.records import (
     ROUNDS,
@@ -24,7 +25,9 @@ from p2p_aios.ledger.learning.records import (
 )
 from p2p_aios.ledger.learning.rounds import close_commit, close_reveal
 from p2p_aios.ledger.learning.tasks import try_round
+from p2p_aios.ledger.learning.unmasking import close_unmask
 from p2p_aios.ledger.schedule import overdue
+from p2p_aios.types.masking import MaskStep
 
 TASKS_PER_BLOCK_MAX: Final = 32
 """Largest number of tasks that one block handles."""
@@ -56,6 +59,10 @@ def advance_tasks(env: Environment) -> None:
 def _close_phase(env: Environment, task: LearningTask) -> None:
     learning_round = env.state.require(ROUNDS, round_key(task.id, task.round))
     match learning_round.phase:
+        case RoundPhase.COMMIT if learning_round.step is not None:
+            close_masked(env, task, learning_round)
+        case RoundPhase.SEAL if learning_round.step is MaskStep.UNMASK:
+            close_unmask(env, task, learning_round)
         case RoundPhase.COMMIT:
             close_commit(env, task, learning_round)
         case RoundPhase.REVEAL:

@@ -6,6 +6,7 @@ from types import MappingProxyType
 
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.environment import Environment
+from p2p_aios.ledger.learning.mask_groups import forget_shares
 from p2p_aios.ledger.learning.phases import Cause, change_phase
 from p2p_aios.ledger.learning.records import (
     ROUNDS,
@@ -130,6 +131,7 @@ def close_round(env: Environment, learning_round: LearningRound) -> None:
     """Store a SETTLED or VOIDED round, without the results of single members. Its bonds are already
     handled."""
     leave_seats(env, learning_round)
+    forget_shares(env.state, learning_round)
     members = tuple(replace(each, verdicts=(), result=None) for each in learning_round.members)
     closed = replace(
         learning_round,

@@ -18,8 +18,10 @@ from p2p_aios.ledger.learning.ending import (
     forfeit_bond,
     put_round,
     return_bonds,
+    void_bondless,
     void_round,
 )
+from p2p_aios.ledger.learning.mask_groups import count_kept, lose_groups
 from p2p_aios.ledger.learning.panel import check_member, is_agreed, panel_weights, record_wrong
 from p2p_aios.ledger.learning.phases import Cause, change_phase
 from p2p_aios.ledger.learning.records import (
@@ -31,6 +33,7 @@ from p2p_aios.ledger.learning.records import (
 )
 from p2p_aios.ledger.learning.rows import judge_rows
 from p2p_aios.ledger.learning.tasks import end_round, set_due
+from p2p_aios.ledger.learning.unmasking import open_unmask
 from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.ledger.state import State
 from p2p_aios.types.learning import InspectUpdates, Verdict, refusal_code
@@ -107,6 +110,12 @@ def close_inspect(env: Environment, task: LearningTask, learning_round: Learning
             forfeit_bond(env, task, seat.worker, refusal_code(seat.verdict))
     accepted = tuple(seat.worker for seat in judged.accepted)
     return_bonds(env, task, accepted)
+    if task.spec.masking is not None:
+        threshold = task.spec.masking.threshold
+        judged = lose_groups(judged, threshold, lambda seat: seat.verdict is Verdict.ACCEPTED)
+        if count_kept(judged.accepted) < task.spec.updates_min:
+            void_bondless(env, task, judged, Cause.TOO_FEW)  # nobody has seen anything
+            return
     task = judge_rows(env, task, rows)
     has_rows = not rows or judged.accepted_rows
     if len(accepted) < task.spec.updates_min or not has_rows:
@@ -114,10 +123,19 @@ def close_inspect(env: Environment, task: LearningTask, learning_round: Learning
         end_round(env, close_paid(env, task, judged, accepted, cause), task.model)
         return
     env.state.put(TASKS, task.id, task)
+    _open_seal(env, task, judged)
+
+
+def _open_seal(env: Environment, task: LearningTask, judged: LearningRound) -> None:
     mix = env.state.require(CHAIN).mix
     seed = draw_seed("judging", mix, round_key(task.id, task.round))
     deadline = Height(env.context.height + task.spec.attest_blocks)
-    enter_phase(env, change_phase(judged, Cause.INSPECTED, seed=seed, deadline=deadline))
+    sealing = change_phase(judged, Cause.INSPECTED, seed=seed, deadline=deadline)
+    if task.spec.masking is not None:
+        open_unmask(env, task, sealing)
+        return
+    enter_phase(env, sealing)
+    accepted = tuple(seat.worker for seat in judged.accepted)
     env.events.append(SealOpened(task.id, task.round, accepted, seed, deadline))
 
 

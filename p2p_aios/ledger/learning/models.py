@@ -61,6 +61,7 @@ def record_task(env: Environment, task: LearningTask) -> ModelNumber:
         metrics=task.best_metrics,
         fairness=spec.fairness,
         tallies=task.best_tallies,
+        guarantee=spec.guarantee,
     )
     return _record(env, draft)
 

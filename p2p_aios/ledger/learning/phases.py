@@ -8,7 +8,8 @@
     SETTLED  the round has a new model
     VOIDED   the round has no new model; `LearningRound.code` is the cause
 
-`rounds`, `inspection` and `attestation` handle bonds, payments and events at each change.
+`rounds`, `inspection` and `attestation` handle bonds, payments and events at each change. A masked
+round has further steps within COMMIT and SEAL: `types.masking.MaskStep`.
 """
 
 from dataclasses import replace
@@ -33,7 +34,8 @@ class Cause(StrEnum):
     AGREED = "panel_agreed"
     """More than 2/3 of the panel's weight attested the same result."""
     TOO_FEW = "too_few_updates"
-    """Fewer updates than the task needs were committed or accepted, or none was revealed."""
+    """Fewer updates than the task needs were committed or accepted, or none was revealed. In a
+    masked round, those of a lost group do not count."""
     NO_ROWS = "no_test_rows"
     """The panel can use none of the examiners' test rows."""
     NO_QUORUM = "no_quorum"
@@ -60,6 +62,7 @@ TRANSITIONS: Final = {
     (RoundPhase.INSPECT, Cause.NO_QUORUM): RoundPhase.VOIDED,
     (RoundPhase.INSPECT, Cause.DISPLACED): RoundPhase.VOIDED,
     (RoundPhase.SEAL, Cause.SEALED): RoundPhase.ATTEST,
+    (RoundPhase.SEAL, Cause.TOO_FEW): RoundPhase.VOIDED,
     (RoundPhase.SEAL, Cause.NO_QUORUM): RoundPhase.VOIDED,
     (RoundPhase.SEAL, Cause.DISPLACED): RoundPhase.VOIDED,
     (RoundPhase.ATTEST, Cause.AGREED): RoundPhase.SETTLED,

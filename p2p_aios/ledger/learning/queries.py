@@ -40,6 +40,7 @@ from p2p_aios.types.learning import (
     TaskId,
     Verdict,
 )
+from p2p_aios.types.masking import MaskSeat, MaskStep
 from p2p_aios.types.rows import EXAMINERS_MAX, OfferId
 from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.types.vote import SEATS_MAX
@@ -100,6 +101,8 @@ class SeatView:
     bond: BondState
     refusal: Annotated[SeatRefusal | None, Since(2)] = None
     """Why the contributor has declined the seat."""
+    mask: Annotated[MaskSeat | None, Since(2)] = None
+    """In a masked round."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,6 +150,8 @@ class RoundView:
     """Of the aggregate."""
     tallies: Annotated[Tallies, Since(2)] = ()
     """Its decisions in the groups of the task's sensitive columns."""
+    step: Annotated[MaskStep | None, Since(2)] = None
+    """In a masked round."""
 
 
 Rounds = Annotated[tuple[RoundView, ...], Size(0, PAGE_MAX)]
@@ -256,6 +261,7 @@ def view_round(round_: LearningRound) -> RoundView:
         closed=round_.deadline if is_closed else None,
         metrics=() if settled is None else settled.metrics,
         tallies=() if settled is None else settled.tallies,
+        step=round_.step,
     )
 
 
@@ -275,6 +281,7 @@ def _view_seat(round_: LearningRound, seat: RoundSeat) -> SeatView:
         reason=reason_of_seat(round_, seat),
         bond=bond_state(round_, seat),
         refusal=seat.refusal,
+        mask=seat.mask,
     )
 
 

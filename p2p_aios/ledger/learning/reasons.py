@@ -4,6 +4,7 @@ from enum import IntEnum
 
 from p2p_aios.ledger.learning.records import LearningRound, RoundPhase, RoundSeat
 from p2p_aios.types.learning import Reason, Verdict, refusal_code
+from p2p_aios.types.masking import MaskStep
 
 
 class BondState(IntEnum):
@@ -23,6 +24,9 @@ def reason_of_seat(round_: LearningRound, seat: RoundSeat) -> str | None:
     """
     if seat.refusal is not None:
         return "seat_declined"
+    is_stopped = seat.is_lost or (round_.code and round_.step is MaskStep.KEYS)
+    if seat.commitment is None and seat.mask and seat.mask.keys and is_stopped:
+        return round_.code or Reason.SUM_HIDDEN.code
     if seat.commitment is None:
         return None if round_.phase is RoundPhase.COMMIT else "update_uncommitted"
     if seat.update is None and round_.had_room is not None:

@@ -23,6 +23,7 @@ from p2p_aios.types.learning import (
     TaskId,
     Verdict,
 )
+from p2p_aios.types.masking import MaskSeat, MaskStep
 from p2p_aios.types.rows import EXAMINERS_MAX, OfferId, OfferRows
 from p2p_aios.types.vote import SEATS_MAX
 from p2p_aios.units import Address, Amount, Cid, Epoch, Hash, Height
@@ -189,11 +190,19 @@ class RoundSeat:
     1 / 2^32 of the budget of a round."""
     refusal: Annotated[SeatRefusal | None, Since(2)] = None
     """Set if the contributor has declined the seat."""
+    mask: Annotated[MaskSeat | None, Since(2)] = None
+    """In a masked round."""
 
     @property
     def is_awaited(self) -> bool:
-        """Whether its contributor has neither committed nor declined."""
+        """Whether its contributor has neither trained nor declined, and the round waits for it."""
+        if self.mask is not None and (self.mask.keys is not None or self.mask.is_lost):
+            return False
         return self.commitment is None and self.refusal is None
+
+    @property
+    def is_lost(self) -> bool:
+        return self.mask is not None and self.mask.is_lost
 
 
 @dataclass(frozen=True, slots=True)
@@ -249,6 +258,13 @@ class LearningRound:
     had_room: bool | None = None
     """Whether enough blocks of REVEAL had space for more transactions. If not, nobody lost a bond
     for a missing update. None until REVEAL has ended."""
+    step: Annotated[MaskStep | None, Since(2)] = None
+    """In a masked round."""
+
+    @property
+    def is_judgeable(self) -> bool:
+        """Whether the panel has all that it needs for the result."""
+        return self.seed is not None and self.step in (None, MaskStep.SUMS)
 
     @property
     def revealed(self) -> tuple[RoundSeat, ...]:

@@ -9,6 +9,7 @@ from dataclasses import replace
 from p2p_aios.codec.cid import is_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.environment import Environment
+from p2p_aios.ledger.learning.budgets import record_budget
 from p2p_aios.ledger.learning.ending import (
     enter_phase,
     find_round,
@@ -32,6 +33,7 @@ from p2p_aios.types.learning_events import (
     UpdateCommitted,
     UpdateMissed,
 )
+from p2p_aios.types.masking import MaskStep
 from p2p_aios.types.rows import RevealRows
 from p2p_aios.units import Address, Amount, Hash, Height
 
@@ -40,16 +42,23 @@ def check_commit(state: State, sender: Address, action: CommitUpdate | DeclineSe
     """Check that the seat has not answered yet. Returns the index of the sender's seat.
 
     Raises Invalid: `unknown_task`, `unknown_round`, `round_not_committing`, `not_seated`,
-    `already_committed`, `already_declined`.
+    `already_committed`, `already_declined`, `step_not_awaited`.
     """
     _, learning_round = find_round(state, action.task, action.round)
     if learning_round.phase is not RoundPhase.COMMIT:
         raise Invalid("round_not_committing", f"the round is in {learning_round.phase.name}")
-    place = _place(learning_round, sender)
+    place = place_of(learning_round, sender)
     if learning_round.seats[place].commitment is not None:
         raise Invalid("already_committed", "the sender has already committed an update")
     if learning_round.seats[place].refusal is not None:
         raise Invalid("already_declined", "the sender has declined its seat in this round")
+    is_masked = learning_round.step is not None
+    if is_masked and (
+        isinstance(action, CommitUpdate) or not learning_round.seats[place].is_awaited
+    ):
+        raise Invalid("step_not_awaited", "the round is masked, and waits for no such answer")
+    if is_masked and learning_round.step is not MaskStep.KEYS:
+        raise Invalid("step_not_awaited", "the time for the training is over")
     return place
 
 
@@ -61,15 +70,27 @@ def commit_update(env: Environment, sender: Address, action: CommitUpdate) -> No
     state = env.state
     place = check_commit(state, sender, action)
     task, learning_round = find_round(state, action.task, action.round)
-    debit(state, sender, task.spec.bond)
-    seat = replace(learning_round.seats[place], commitment=action.commitment)
-    committed = replace(
+    if task.version > 1:
+        record_budget(state, sender, task.spec, action.budget)
+    advance_commit(env, task, lock_bond(env, task, learning_round, place, action.commitment))
+
+
+def lock_bond(
+    env: Environment,
+    task: LearningTask,
+    learning_round: LearningRound,
+    place: int,
+    commitment: Hash,
+) -> LearningRound:
+    """The round in which this seat has committed. Raises Invalid(`funds_insufficient`)."""
+    seat = replace(learning_round.seats[place], commitment=commitment)
+    debit(env.state, seat.worker, task.spec.bond)
+    env.events.append(UpdateCommitted(task.id, task.round, seat.worker, task.spec.bond))
+    return replace(
         learning_round,
         seats=with_seat(learning_round, place, seat),
         bonds=Amount(learning_round.bonds + task.spec.bond),
     )
-    env.events.append(UpdateCommitted(task.id, task.round, sender, task.spec.bond))
-    advance_commit(env, task, committed)
 
 
 def advance_commit(env: Environment, task: LearningTask, learning_round: LearningRound) -> None:
@@ -89,7 +110,7 @@ def check_reveal(state: State, chain_id: Hash, sender: Address, action: RevealUp
     _, learning_round = find_round(state, action.task, action.round)
     if learning_round.phase is not RoundPhase.REVEAL:
         raise Invalid("round_not_revealing", f"the round is in {learning_round.phase.name}")
-    place = _place(learning_round, sender)
+    place = place_of(learning_round, sender)
     seat = learning_round.seats[place]
     if seat.commitment is None:
         raise Invalid("not_committed", "the sender did not commit in this round")
@@ -106,7 +127,7 @@ def check_reveal(state: State, chain_id: Hash, sender: Address, action: RevealUp
         action.update,
         action.salt,
     )
-    if expected != seat.commitment:
+    if expected != seat.commitment and seat.mask is None:
         raise Invalid("commitment_mismatch", "update and salt do not match the commitment")
     return place
 
@@ -228,7 +249,7 @@ def _had_room(env: Environment, task: LearningTask, learning_round: LearningRoun
     return window - crowded >= min(window, env.context.params.reveal_blocks_min)
 
 
-def _place(learning_round: LearningRound, worker: Address) -> int:
+def place_of(learning_round: LearningRound, worker: Address) -> int:
     for place, seat in enumerate(learning_round.seats):
         if seat.worker == worker:
             return place

@@ -20,7 +20,7 @@ def check_seal(
     """Raises Invalid: `unknown_task`, `unknown_round`, `round_not_sealing`, `not_on_panel`,
     `already_sealed`."""
     task, learning_round = find_round(state, action.task, action.round)
-    if learning_round.seed is None:
+    if not learning_round.is_judgeable:
         raise Invalid("round_not_sealing", f"the round is in {learning_round.phase.name}")
     check_member(state, learning_round, sender)
     member = learning_round.member(sender)

@@ -19,6 +19,7 @@ from p2p_aios.ledger.learning.debts import DEBTS
 from p2p_aios.ledger.learning.groups import check_fairness
 from p2p_aios.ledger.learning.models import record_task
 from p2p_aios.ledger.learning.pricing import task_bond_min
+from p2p_aios.ledger.learning.private import check_private, seats_needed
 from p2p_aios.ledger.learning.records import (
     ROUNDS,
     TASK_INDEX,
@@ -44,6 +45,7 @@ from p2p_aios.params import Params
 from p2p_aios.types.aggregation import check_aggregation
 from p2p_aios.types.learning import SubmitTask, TaskId
 from p2p_aios.types.learning_events import RoundOpened, RoundVoided, TaskFinished
+from p2p_aios.types.masking import MaskSeat, MaskStep
 from p2p_aios.types.model import PARAMETER_BYTES, check_model, check_plan, count_parameters
 from p2p_aios.types.model_records import check_name
 from p2p_aios.types.protection import check_protection
@@ -60,7 +62,7 @@ def check_task(params: Params, task: SubmitTask) -> None:
     """Raises Invalid: `cid_malformed`, `task_malformed`, `window_too_long`, `window_too_short`,
     `model_malformed`, `model_too_large`, `evaluation_too_large`, `round_too_large`,
     `bond_too_low`, `name_malformed`, `protection_malformed`, `contributors_malformed`, and as
-    `check_aggregation` and `check_fairness`."""
+    `check_aggregation`, `check_fairness` and `check_private`."""
     _check_additions(task)
     if not (is_cid(task.base) and (task.test_shard is None or is_cid(task.test_shard))):
         raise Invalid("cid_malformed", "base and test_shard must be raw or dag-cbor CIDv1s")
@@ -87,6 +89,7 @@ def check_task(params: Params, task: SubmitTask) -> None:
     check_model(task.model)
     if count_parameters(task.model) * PARAMETER_BYTES > params.blob_bytes_max:
         raise Invalid("model_too_large", "the model is too large for one blob")
+    check_private(task)
     check_workload(task)
     if task.bond < (least := task_bond_min(params, task)):
         raise Invalid(
@@ -115,7 +118,7 @@ def try_round(env: Environment, task: LearningTask, offers: Sequence[Worker]) ->
     if _open_round(env, task, offers):
         return True
     named = task.spec.contributors
-    is_hopeless = named and len(named) - len(task.declined) < task.spec.updates_min
+    is_hopeless = named and len(named) - len(task.declined) < seats_needed(task.spec)
     if is_hopeless or env.context.height > task.waiting_until:
         env.events.append(RoundVoided(task.id, task.round, Ending.NO_WORKERS.value))
         finish_task(env, task, Ending.NO_WORKERS.value)
@@ -167,7 +170,7 @@ def _open_round(env: Environment, task: LearningTask, offers: Sequence[Worker]) 
         for worker in offers
         if seating.obstacle(worker) is None and worker.address not in excluded
     ]
-    if len(candidates) < spec.updates_min:
+    if len(candidates) < seats_needed(spec):
         return False
     seed = draw_seed("seats", state.require(CHAIN).mix, round_key(task.id, task.round))
     drawn = draw_weighted(seed, candidates, [worker.chance for worker in candidates], spec.seats)
@@ -183,8 +186,16 @@ def _open_round(env: Environment, task: LearningTask, offers: Sequence[Worker]) 
         previous=task.settled,
         best=task.best,
         seats=tuple(
-            RoundSeat(worker.address, seating.weight(worker), None, None, None, Amount(0))
-            for worker in drawn
+            RoundSeat(
+                worker.address,
+                seating.weight(worker),
+                None,
+                None,
+                None,
+                Amount(0),
+                mask=None if spec.masking is None else MaskSeat(place % spec.masking.groups),
+            )
+            for place, worker in enumerate(drawn)
         ),
         rows=row_seats(task),
         bonds=Amount(0),
@@ -195,6 +206,7 @@ def _open_round(env: Environment, task: LearningTask, offers: Sequence[Worker]) 
         unsealed=None,
         settled=None,
         code=None,
+        step=None if spec.masking is None else MaskStep.KEYS,
     )
     state.put(ROUNDS, round_key(task.id, task.round), opened)
     for worker in workers:

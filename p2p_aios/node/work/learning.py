@@ -1,4 +1,4 @@
-"""The duties of contributors in learning rounds: train, reveal the update, reveal test rows."""
+"""The duties of contributors in learning rounds: train, mask, reveal updates and test rows."""
 
 from collections.abc import Iterator
 from functools import partial
@@ -15,15 +15,18 @@ from p2p_aios.ledger.learning.records import (
 )
 from p2p_aios.ledger.lookup import list_running_rounds, read_round, read_task
 from p2p_aios.ledger.state import StateReader
-from p2p_aios.node.work.gateway import Inputs
+from p2p_aios.node.work.gateway import CALL_S, Inputs
 from p2p_aios.node.work.kinds import DutyKind, Source, Tools
 from p2p_aios.node.work.worker_duties import (
     ExamineDuty,
+    MaskDuty,
     RevealDuty,
     TrainDuty,
     find_examiners,
+    find_mask_steps,
     find_reveals,
     find_training,
+    order_mask_step,
     order_training,
     training_inputs,
 )
@@ -46,7 +49,7 @@ async def _train(tools: Tools, duty: TrainDuty) -> Hash:
     return await tools.contributors.work(duty.worker, order, inputs)
 
 
-def _prove_round(tools: Tools, duty: TrainDuty) -> StateProof:
+def _prove_round(tools: Tools, duty: TrainDuty | MaskDuty) -> StateProof:
     """Contributors believe no order without a proof. All of them would ask for it at once."""
     height = tools.chain.tip.height
     with tools.chain.snapshot() as snapshot:
@@ -60,6 +63,12 @@ async def _reveal(tools: Tools, duty: RevealDuty) -> Hash:
         return RevealRound(duty.worker, terms, duty.task, duty.round, round_.base)
 
     return await tools.contributors.sign(duty.worker, order)
+
+
+async def _mask(tools: Tools, duty: MaskDuty) -> Hash:
+    proof = await trio.to_thread.run_sync(_prove_round, tools, duty)
+    order = partial(order_mask_step, duty, proof)
+    return await tools.contributors.sign(duty.worker, order, timeout_s=CALL_S)
 
 
 async def _examine(tools: Tools, duty: ExamineDuty) -> Hash:
@@ -103,6 +112,9 @@ TRAIN: Final = DutyKind(
 )
 REVEAL: Final = DutyKind(
     RevealDuty, "reveal", OPEN_ROUNDS, lambda seen: find_reveals(seen.record), _reveal
+)
+MASK: Final = DutyKind(
+    MaskDuty, "mask", OPEN_ROUNDS, lambda seen: find_mask_steps(seen.record), _mask
 )
 EXAMINE: Final = DutyKind(
     ExamineDuty, "examine", OPEN_ROUNDS, lambda seen: find_examiners(seen.record), _examine

@@ -7,6 +7,7 @@ from typing import ClassVar, Final
 import trio
 
 from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger.learning.mask_groups import masks_of
 from p2p_aios.ledger.learning.panel import panel_weights
 from p2p_aios.ledger.learning.records import LearningRound, LearningTask, RoundPhase
 from p2p_aios.ledger.lookup import read_round
@@ -93,7 +94,8 @@ def _find_inspection(seen: Seen[LearningRound]) -> list[InspectDuty]:
 
 def _find_seal(seen: Seen[LearningRound]) -> list[SealDuty]:
     found = seen.record
-    is_due = found.phase is RoundPhase.SEAL and found.member(seen.validator).seal is None
+    is_open = found.phase is RoundPhase.SEAL and found.is_judgeable
+    is_due = is_open and found.member(seen.validator).seal is None
     return [SealDuty(found.task, found.number)] if is_due and _is_member(seen) else []
 
 
@@ -123,8 +125,9 @@ async def _inspect(tools: Tools, duty: InspectDuty) -> Hash:
     updates, rows = found[: len(round_.revealed)], found[len(round_.revealed) :]
     sizes = [seat.size for seat in round_.shown_rows]
     slices = tuple(map(RowSlice, rows, sizes))
+    columns, is_masked = columns_of(spec.fairness), spec.masking is not None
     request = InspectRound(
-        spec.model, spec.update_limit, tuple(updates), slices, columns_of(spec.fairness)
+        spec.model, spec.update_limit, tuple(updates), slices, columns, is_masked
     )
     async with tools.slots.take(task.submitter, inspection_work(spec)):
         inputs = Inputs(inspected_blobs(request), tools.blobs.fetch)
@@ -222,7 +225,7 @@ def judge_request(state: StateReader, task: LearningTask, round_: LearningRound)
 
     Raises Unavailable(`round_not_yet`) before the updates are inspected.
     """
-    if round_.seed is None:
+    if round_.seed is None or not round_.is_judgeable:
         raise Unavailable("round_not_yet", "the panel has not inspected the updates yet")
     earlier = None
     if round_.previous is not None:
@@ -230,7 +233,7 @@ def judge_request(state: StateReader, task: LearningTask, round_: LearningRound)
         found = [read_round(state, task.id, number) for number in numbers]
         previous, *rounds = (each for each in found if each is not None)
         bases = tuple(dict.fromkeys(each.base for each in rounds))
-        earlier = EarlierWork(bases, _used_updates(previous))
+        earlier = EarlierWork(bases, () if previous.step else _used_updates(previous))
     shards = tuple(seat.rows for seat in round_.accepted_rows if seat.rows is not None)
     if task.spec.test_shard is not None:
         shards = (task.spec.test_shard,)
@@ -245,6 +248,7 @@ def judge_request(state: StateReader, task: LearningTask, round_: LearningRound)
         round_.best,
         earlier,
         version=task.version,
+        masks=masks_of(task.id, round_.number, round_.seats),
     )
 
 

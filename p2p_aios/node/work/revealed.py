@@ -14,6 +14,7 @@ from p2p_aios.ledger.lookup import read_committee, read_worker
 from p2p_aios.node.work.gateway import Inputs
 from p2p_aios.node.work.kinds import Tools
 from p2p_aios.types.learning import CommitUpdate, RevealUpdate
+from p2p_aios.types.masking import AdvertiseKeys
 from p2p_aios.types.rows import RevealRows
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Address, Cid
@@ -101,7 +102,8 @@ class WaitingReveals:
 
     The panel needs them directly after this block. If it began to fetch them only then, it would
     often miss the next one. A node keeps only transactions whose CID matches the commitment
-    (`ledger.admission`), so nobody can make it fetch more than the round has seats.
+    (`ledger.admission`), so nobody can make it fetch more than the round has seats. In a masked
+    round a seat can name several, but pays a fee for each.
     """
 
     def __init__(self, tools: Tools) -> None:
@@ -116,7 +118,7 @@ class WaitingReveals:
             case RevealUpdate(update=cid) | RevealRows(rows=cid) if len(self._heard) < HEARD_MAX:
                 self._heard[cid] = transaction.sender
                 self._news.set()
-            case CommitUpdate():
+            case CommitUpdate() | AdvertiseKeys():
                 # A child process needs a second to start: more than the panel has to spare.
                 self._tools.calculator.prepare()
 

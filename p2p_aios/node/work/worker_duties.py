@@ -8,12 +8,14 @@ from dataclasses import dataclass
 from typing import Final
 
 from p2p_aios.ledger.compute.records import ComputeJob, JobStatus
+from p2p_aios.ledger.learning.mask_groups import awaited_seats
 from p2p_aios.ledger.learning.records import LearningRound, RoundPhase
 from p2p_aios.types.compute import JobId, SubmitJob
 from p2p_aios.types.gateway import Terms
 from p2p_aios.types.job_work import RunJob
 from p2p_aios.types.learning import Round, SubmitTask, TaskId, is_plain_training, task_documents
-from p2p_aios.types.learning_work import TrainRound
+from p2p_aios.types.learning_work import MaskRound, TrainRound
+from p2p_aios.types.masking import MaskStep
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX
 from p2p_aios.types.proof import StateProof
 from p2p_aios.types.workload import update_bytes_max
@@ -21,6 +23,11 @@ from p2p_aios.units import Address, Cid
 
 INPUT_BYTES_MAX: Final = 256 << 20
 """Most bytes of one job's inputs together: they are all in memory."""
+_MASK_PHASES: Final = {
+    MaskStep.SHARES: RoundPhase.COMMIT,
+    MaskStep.INPUT: RoundPhase.REVEAL,
+    MaskStep.UNMASK: RoundPhase.SEAL,
+}
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,6 +49,16 @@ class RevealDuty:
 
 
 @dataclass(frozen=True, slots=True)
+class MaskDuty:
+    """Have a contributor take a step of a masked round, after its training."""
+
+    task: TaskId
+    round: Round
+    worker: Address
+    step: MaskStep
+
+
+@dataclass(frozen=True, slots=True)
 class ExamineDuty:
     """Have an examiner reveal its test rows."""
 
@@ -60,17 +77,24 @@ class JobDuty:
 
 
 def find_training(round_: LearningRound) -> list[TrainDuty]:
-    if round_.phase is not RoundPhase.COMMIT:
+    if round_.phase is not RoundPhase.COMMIT or round_.step not in (None, MaskStep.KEYS):
         return []
     idle = (seat.worker for seat in round_.seats if seat.is_awaited)
     return [TrainDuty(round_.task, round_.number, worker) for worker in idle]
 
 
 def find_reveals(round_: LearningRound) -> list[RevealDuty]:
-    if round_.phase is not RoundPhase.REVEAL:
+    if round_.phase is not RoundPhase.REVEAL or round_.step is not None:
         return []
     hidden = (s.worker for s in round_.seats if s.commitment is not None and s.update is None)
     return [RevealDuty(round_.task, round_.number, worker) for worker in hidden]
+
+
+def find_mask_steps(round_: LearningRound) -> list[MaskDuty]:
+    step = round_.step
+    if step is None or _MASK_PHASES.get(step) is not round_.phase:
+        return []
+    return [MaskDuty(round_.task, round_.number, worker, step) for worker in awaited_seats(round_)]
 
 
 def find_examiners(round_: LearningRound) -> list[ExamineDuty]:
@@ -109,6 +133,11 @@ def order_training(
         proof=proof,
         specification=None if is_plain_training(spec) else spec,
     )
+
+
+def order_mask_step(duty: MaskDuty, proof: StateProof, terms: Terms) -> MaskRound:
+    """proof: of the round's record."""
+    return MaskRound(duty.worker, terms, duty.task, duty.round, duty.step, proof)
 
 
 def order_job(duty: JobDuty, order: SubmitJob, terms: Terms) -> RunJob:

@@ -1,0 +1,51 @@
+"""The privacy budgets of contributors, as the chain records them.
+
+A contributor enforces its own budget, and states it with each update. The chain adds the cost of
+the round to what it knew. So the record never falls, also if the contributor's files are lost.
+"""
+
+from dataclasses import dataclass, replace
+from typing import Final
+
+from p2p_aios.errors import Invalid
+from p2p_aios.ledger.query import query
+from p2p_aios.ledger.state import State
+from p2p_aios.ledger.table import table
+from p2p_aios.params import Params
+from p2p_aios.types.learning import SubmitTask
+from p2p_aios.types.privacy import BudgetStatement, add_costs, cost_of
+from p2p_aios.units import Address
+
+BUDGETS: Final = table(b"\x1b", BudgetStatement)
+"""By the address of the contributor."""
+
+
+def record_budget(
+    state: State, worker: Address, task: SubmitTask, stated: BudgetStatement | None
+) -> None:
+    """Count one update. A contributor without a record gets one with its first statement, or with
+    its first update for a task that has a guarantee."""
+    known = state.get(BUDGETS, worker)
+    if known is None and stated is None and task.guarantee is None:
+        return
+    known = known or BudgetStatement(0, None)
+    # Where the task leaves the protection to each contributor, only its statement tells the cost.
+    cost = 0 if task.protection is None else cost_of(task.protection, task.plan.epochs)
+    stated = stated or BudgetStatement(0, None)
+    spent = max(stated.spent, add_costs(known.spent, cost))
+    state.put(BUDGETS, worker, replace(stated, spent=spent))
+
+
+@dataclass(frozen=True, slots=True)
+class GetBudget:
+    worker: Address
+
+
+def no_budget(_: GetBudget) -> Invalid:
+    return Invalid("unknown_budget", "this account has stated no privacy budget")
+
+
+@query("learn.budget", GetBudget, BudgetStatement, absent=no_budget)
+def get_budget(state: State, _: Params, asked: GetBudget) -> BudgetStatement | None:
+    """The privacy that a contributor's updates have cost, and its limit."""
+    return state.get(BUDGETS, asked.worker)
