@@ -195,6 +195,26 @@ class ConsentOptions:
             "refusals reveal. Use it with a --noise of 2 or more.",
         ),
     ] = None
+    partners: Annotated[
+        list[str] | None,
+        _consent_option(
+            "--partner",
+            metavar="ADDRESS",
+            help="Share the noise of masked rounds with this contributor. You trust that it is not "
+            "the submitter. Repeat it for more.",
+        ),
+    ] = None
+    is_any_partner: Annotated[
+        bool,
+        _consent_option(
+            "--any-partner",
+            help="Share the noise with all whom a task names. You trust that they are not the "
+            "submitter.",
+        ),
+    ] = False
+    colluders: Annotated[
+        int, _consent_option(min=0, help="Shared noise must withstand so many colluding partners.")
+    ] = 1
     is_cluster_trusted: Annotated[
         bool,
         _consent_option(
@@ -215,6 +235,9 @@ class ConsentOptions:
         submitters = frozenset(checked(parse_owner)(each) for each in self.submitters or ())
         if len(submitters) > SUBMITTERS_MAX:
             raise Invalid("submitters_malformed", f"name at most {SUBMITTERS_MAX} submitters")
+        if self.partners and self.is_any_partner:
+            raise typer.BadParameter("use either --partner or --any-partner")
+        partners = frozenset(checked(parse_owner)(each) for each in self.partners or ())
         return Consent(
             submitters=submitters,
             is_any_task=self.is_any_task,
@@ -226,6 +249,8 @@ class ConsentOptions:
             epsilon_max=self.epsilon_max,
             device=self.device,
             bases=allowed_bases(self.bases or (), self.base_parameters_max),
+            partners=None if self.is_any_partner else partners,
+            colluders=self.colluders,
         )
 
     def _dp_sgd(self) -> "DpSgd | None":
