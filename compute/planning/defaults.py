@@ -6,13 +6,16 @@ docs/how-to/tasks.md has what they reach.
 
 import math
 from collections.abc import Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
+import numpy as np
+
+from compute.exact.quantize import Float32s
 from compute.exact.shard import ROWS_MAX, SHARD_BYTES_MAX
 from compute.features.document import FeaturesDocument, outputs_of
 from compute.features.transform import CELLS_MAX
-from compute.planning.protection import ProtectionWish
+from compute.planning.protection import ProtectionWish, parse_protection
 from compute.planning.wishes import TaskWishes, wrong_wish
 from compute.privacy.consent import PASSES_MAX, STEPS_MIN
 from p2p_aios.errors import Invalid
@@ -40,6 +43,10 @@ from p2p_aios.units import FIXED_ONE
 
 ROUNDS: Final = 10
 PATIENCE: Final = 3
+SHARED_ROUNDS: Final = 30
+SHARED_MOMENTUM: Final = 0.8
+"""For a task that shares its noise: each round is a single step."""
+CURVATURE_ROWS: Final = 2048
 FEW_CLASSES: Final = 4
 LAYER_WEIGHTS: Final = 2048
 LAYER_WEIGHTS_MAX: Final = 160_000
@@ -83,7 +90,8 @@ def choose_model(
         return ModelSpec(kind, (inputs, 1))
     hidden = wishes.hidden or (_hidden_width(inputs, outputs),)
     is_starved = _regime_of(protection) is _NOISY and (
-        max(rows) < ROWS_PER_WEIGHT_MIN * inputs * hidden[0]
+        # Nor would it learn much in the few steps of a task that shares its noise.
+        wishes.shares_noise or max(rows) < ROWS_PER_WEIGHT_MIN * inputs * hidden[0]
     )
     if kind is ModelKind.LINEAR or (is_starved and not (wishes.model or wishes.hidden)):
         return ModelSpec(ModelKind.LINEAR, (inputs, outputs), objective=objective)
@@ -113,6 +121,40 @@ def choose_plan(
         round((wishes.weight_decay or 0) * FIXED_ONE),
         RateSchedule[(wishes.schedule or "linear").upper()],
     )
+
+
+def step_wishes(
+    model: ModelSpec, curvature: float, rows: Sequence[int], wishes: TaskWishes
+) -> TaskWishes:
+    """The wishes, with the single step of a task that shares its noise where they are open.
+
+    curvature: the largest mean square of the inputs in any direction. Longer steps than a multiple
+    of its inverse diverge. With few rows for the noise, shorter ones keep less of it.
+    """
+    rounds, protection = wishes.rounds or SHARED_ROUNDS, parse_protection(wishes.stated_protection)
+    noise = protection.clip * protection.over(rounds).noise / FIXED_ONE / sum(rows)
+    momentum = SHARED_MOMENTUM if wishes.momentum is None else wishes.momentum
+    rate = (5 if model.objective is Objective.REGRESSION else 20) / (1 + 10 * math.sqrt(noise))
+    rate *= (0.25 if model.kind is ModelKind.MLP else 1) / curvature
+    return replace(
+        wishes,
+        optimizer="sgd",
+        epochs=1,
+        momentum=momentum,
+        rate=wishes.rate or float(f"{rate:.2g}"),
+        rounds=rounds,
+        # With momentum and noise, the loss goes up and down for a while.
+        patience=wishes.patience or 0,
+    )
+
+
+def find_curvature(x: Float32s) -> float:
+    """For `step_wishes`, from public rows: the largest eigenvalue of their second moments."""
+    rows = x[:: max(1, len(x) // CURVATURE_ROWS)].astype(np.float64)
+    direction = np.abs(rows).mean(axis=0) + 1
+    for _ in range(16):
+        direction = rows.T @ (rows @ (direction / (np.linalg.norm(direction) or 1))) / len(rows)
+    return 1 + float(np.linalg.norm(direction))  # the bias has the input 1
 
 
 def check_rows(rows: Sequence[int], inputs: int) -> None:

@@ -191,6 +191,12 @@ def tuning_wishes(
     )
 
 
+def head_curvature(recipe: bytes) -> float:
+    """As `defaults.find_curvature`. The inputs of the head have the squared length `width`, and
+    much of it lies in one direction."""
+    return _lora_in(recipe).width / 4
+
+
 def _priced(recipe: bytes, x: np.ndarray) -> ModelSpec:
     lora = _lora_in(recipe)
     work = count_work(lora, find_base(lora.base).architecture, x)

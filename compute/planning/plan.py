@@ -4,13 +4,13 @@ import re
 import unicodedata
 from collections import Counter
 from collections.abc import Iterator, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
 import pyarrow as pa
 
 from compute.exact.parameters import write_parameters
-from compute.exact.quantize import FRACTION_BITS
+from compute.exact.quantize import FRACTION_BITS, Float32s
 from compute.exact.shard import make_shard, write_shard
 from compute.export.model import AllowedFamily, TrainedModel
 from compute.fairness.words import describe_groups, describe_mitigation, describe_selection
@@ -36,10 +36,11 @@ from compute.features.transform import describe_cut, name_unlabelled, transform_
 from compute.models.initial import initial_parameters
 from compute.models.permission import allowing
 from compute.planning import defaults, recommendation
+from compute.planning.masking import choose_masking, describe_masking, round_rows, with_masking
 from compute.planning.mitigation import with_fairness
 from compute.planning.protection import ProtectionWish, describe_protection, parse_protection
 from compute.planning.split import locating, spread_over
-from compute.planning.wishes import TaskWishes
+from compute.planning.wishes import TaskWishes, wrong_wish
 from compute.privacy.consent import Consent
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
@@ -49,10 +50,12 @@ from p2p_aios.tables.names import listed, quoted
 from p2p_aios.tables.reader import LoadedTable
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION, AggregationRule
 from p2p_aios.types.fairness import columns_of
-from p2p_aios.types.learning import SubmitTask
+from p2p_aios.types.learning import NamedContributor, SubmitTask
+from p2p_aios.types.masking import UPDATE_LIMIT_MAX
 from p2p_aios.types.model import ModelSpec, Objective, check_model, count_parameters, pretrained_of
 from p2p_aios.types.model_records import check_name
-from p2p_aios.units import AIOS, FIXED_ONE, Amount, format_amount, parse_amount
+from p2p_aios.types.shared_noise import shares_noise
+from p2p_aios.units import AIOS, FIXED_ONE, Address, Amount, format_amount, parse_amount
 
 SEED: Final = b"aios"
 """Of the base model, as for `aios learn base`."""
@@ -81,6 +84,8 @@ class PublicRows:
     notes: Sequence[str]
     """Lines about rows that are not in it."""
     model: ModelSpec
+    x: Float32s = field(repr=False)
+    """The inputs of all test rows."""
 
 
 def plan_task(
@@ -90,19 +95,24 @@ def plan_task(
     rows: Sequence[int],
     wishes: TaskWishes,
     start: TrainedModel | None = None,
+    named: Sequence[Address] = (),
 ) -> PlannedTask:
     """A task that learns the column `label`. Errors about a LoadedTable name its file and line.
 
     sample: rows like those of the contributors. The features follow from it. test: the rows that
     become public. rows: the number of each contributor, or one estimate for all. start: an earlier
-    model, which gives the features, the shape and the first weights.
+    model, which gives the features, the shape and the first weights. named: the only
+    contributors, in the order of `rows`.
 
     Raises Invalid with the codes of `fit_features`, `transform_labelled`, `check_rows`,
-    `module_recipe`, `with_fairness` and `check_task`, and `wish_malformed`.
+    `module_recipe`, `with_fairness`, `choose_masking` and `check_task`, and `wish_malformed`.
     """
+    if wishes.shares_noise and not named:
+        raise wrong_wish("masked", "with --epsilon needs the address of each --contributor")
     fitted = FittedFeatures(start.features, {}) if start else fit_sample(sample, label, wishes)
     features = fitted.document
     defaults.check_rows(rows, features.width)
+    rows = list(map(round_rows, rows)) if wishes.is_private else rows
     protection = parse_protection(wishes.stated_protection)
     if protection.clip:
         check_features_protectable(features)
@@ -114,10 +124,7 @@ def plan_task(
     protection.check_possible(recipes)
     tested = make_test_shard(features, test, model, () if start else recipes)
     model, shard = tested.model, tested.blob
-    if pretrained_of(model) is not None:
-        from compute.planning.finetuning import tuning_wishes
-
-        wishes = tuning_wishes(model, recipes[0], rows, protection, wishes)
+    wishes = _with_training(tested, recipes, rows, protection, wishes)
     plan = defaults.choose_plan(model, rows, protection, wishes)
     rounds = wishes.rounds or defaults.ROUNDS
     rule = AggregationRule[(wishes.aggregation or DEFAULT_AGGREGATION.rule.name).upper()]
@@ -129,7 +136,7 @@ def plan_task(
         aggregation=replace(DEFAULT_AGGREGATION, rule=rule),
         test_shard=cid_of(shard),
         test_rows=tested.rows,
-        update_limit=UPDATE_LIMIT,
+        update_limit=UPDATE_LIMIT_MAX if wishes.masked else UPDATE_LIMIT,
         rounds=rounds,
         seats=len(rows) if len(rows) > 1 else OPEN_SEATS,
         updates_min=1,
@@ -140,10 +147,13 @@ def plan_task(
         bond=Amount(AIOS),
         name=wishes.name or _name_of(features.label.name),
         features=features.cid,
-        protection=protection.over(rounds * plan.epochs),
+        contributors=tuple(map(NamedContributor, named, rows)),
         patience=defaults.PATIENCE if wishes.patience is None else wishes.patience,
     )
-    task = with_fairness(task, features, shard, wishes.mitigation or "none")
+    task = with_fairness(protection.apply(task), features, shard, wishes.mitigation or "none")
+    if wishes.masked:
+        chosen = (wishes.mask_groups, wishes.colluders, wishes.dropouts)
+        task = with_masking(task, choose_masking(task.seats, *chosen))
     task = replace(task, attest_blocks=defaults.attest_blocks(task))
     check_task(MAINNET, task)
     choices = (
@@ -153,6 +163,26 @@ def plan_task(
         *_describe_task(task, min(rows)),
     )
     return PlannedTask(task, (base, shard, encode_features(features), *recipes), features, choices)
+
+
+def _with_training(
+    tested: PublicRows,
+    recipes: Sequence[bytes],
+    rows: Sequence[int],
+    protection: ProtectionWish,
+    wishes: TaskWishes,
+) -> TaskWishes:
+    """The wishes, with what a fine-tuning or shared noise needs where they are open."""
+    model = tested.model
+    if pretrained_of(model) is None:
+        if not wishes.shares_noise:
+            return wishes
+        return defaults.step_wishes(model, defaults.find_curvature(tested.x), rows, wishes)
+    from compute.planning.finetuning import head_curvature, tuning_wishes
+
+    if wishes.shares_noise:
+        return defaults.step_wishes(model, head_curvature(recipes[0]), rows, wishes)
+    return tuning_wishes(model, recipes[0], rows, protection, wishes)
 
 
 def fit_sample(sample: pa.Table | LoadedTable, label: str, wishes: TaskWishes) -> FittedFeatures:
@@ -204,12 +234,11 @@ def make_test_shard(
         shard = shard.select(spread_over(labelled.y, min(rows, most, recommendation.ROUND_ROWS)))
     elif rows > most:
         notes.append(f"only {most:,} of {rows:,} test rows are used: the chain allows no more")
-        return PublicRows(
-            write_shard(shard.select(spread_over(labelled.y, most))), most, notes, model
-        )
+        blob = write_shard(shard.select(spread_over(labelled.y, most)))
+        return PublicRows(blob, most, notes, model, labelled.x)
     if rows > (used := len(shard.labels)):
         notes.append(f"a round uses {used:,} of {rows:,} test rows; `aios model score` takes all")
-    return PublicRows(write_shard(shard), used, notes, model)
+    return PublicRows(write_shard(shard), used, notes, model, labelled.x)
 
 
 def make_base(model: ModelSpec, paths: Sequence[str] = (), recipes: Sequence[bytes] = ()) -> bytes:
@@ -307,7 +336,10 @@ def _describe_task(task: SubmitTask, rows_min: int) -> Iterator[str]:
         f"optimizer: {plan.optimizer.name.lower()}, rate {plan.learning_rate / FIXED_ONE:g}{more}, "
         f"{plan.schedule.name.lower()} schedule (--optimizer, --rate, --schedule)"
     )
-    yield f"in a round: epochs {plan.epochs}, batch {plan.batch} (--epochs, --batch)"
+    if shares_noise(task):
+        yield "in a round: one step, with the clipped gradients of all rows"
+    else:
+        yield f"in a round: epochs {plan.epochs}, batch {plan.batch} (--epochs, --batch)"
     is_early = 0 < task.patience < task.rounds - 1
     early = f", or until {task.patience} in a row bring nothing" if is_early else ""
     yield f"rounds: {task.rounds}{early} (--rounds, --patience)"
@@ -316,11 +348,12 @@ def _describe_task(task: SubmitTask, rows_min: int) -> Iterator[str]:
         yield f"groups: {describe_groups(task.fairness)} (--group)"
         yield f"selected: {selected} (--positive)"
         yield f"mitigation: {describe_mitigation(plan.mitigation)} (--mitigation)"
-    yield f"protection: {describe_protection(task)} (--protection)"
+    yield f"protection: {describe_protection(task)} (--protection, --epsilon)"
+    yield from describe_masking(task)
     yield f"aggregation: {task.aggregation.rule.name.lower()} (--aggregation)"
     yield f"budget: {format_amount(task.budget)} AIOS (--budget)"
     yield f"name: {task.name} (--name)"
-    if task.protection is None or task.protection.clip:
+    if not shares_noise(task) and (task.protection is None or task.protection.clip):
         try:
             Consent().check_steps(plan, rows_min, is_protected=True)
             Consent().check_passes(plan, is_protected=True)

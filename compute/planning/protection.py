@@ -1,20 +1,26 @@
 """The protection of a task, as people write and read it."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import Final
 
-from compute.privacy.budget import DELTA, epsilon_for, noise_for, qualify_epsilon
+from compute.privacy.budget import DELTA, epsilon_for, qualify_epsilon
 from p2p_aios.errors import Invalid
 from p2p_aios.types.learning import SubmitTask
+from p2p_aios.types.privacy import DELTA_ONE, Guarantee, least_noise
 from p2p_aios.types.protection import DEFAULT_PROTECTION, NO_PROTECTION, Protection
 from p2p_aios.units import FIXED_ONE
 
 VALUE_MIN: Final = 1e-3
 VALUE_MAX: Final = 1e6
+DELTA_MIN: Final = 1e-18
+DELTA_MAX: Final = 0.01
+SHARED_CLIP: Final = 2.0
+"""Where each round is a single step with strong noise."""
 _DEFAULT_CLIP: Final = DEFAULT_PROTECTION.clip / FIXED_ONE
 _DEFAULT_NOISE: Final = DEFAULT_PROTECTION.noise / FIXED_ONE
-_FORMS: Final = "a protection is none, default, clip=4,noise=0.5 or epsilon=8"
+_NAMES: Final = {"clip", "noise", "epsilon", "delta"}
+_FORMS: Final = "a protection is none, default, clip=4,noise=0.5 or epsilon=8,delta=1e-6"
 
 
 @dataclass(frozen=True, slots=True)
@@ -24,6 +30,13 @@ class ProtectionWish:
     noise: float = _DEFAULT_NOISE
     epsilon: float | None = None
     """Budget of each contributor for the whole task. It takes the place of `noise`."""
+    delta: float = DELTA
+
+    @property
+    def guarantee(self) -> Guarantee | None:
+        if self.epsilon is None:
+            return None
+        return Guarantee(round(self.epsilon * FIXED_ONE), round(self.delta * DELTA_ONE))
 
     @property
     def is_mild(self) -> bool:
@@ -39,10 +52,17 @@ class ProtectionWish:
 
     def over(self, passes: int) -> Protection:
         """For a task with this number of passes in all rounds. Raises as `parse_protection`."""
-        noise = self.noise if self.epsilon is None else noise_for(self.epsilon, passes)
-        if noise > VALUE_MAX:
+        guarantee, noise = self.guarantee, round(self.noise * FIXED_ONE)
+        if guarantee is not None:
+            noise = least_noise(guarantee, passes)
+        if noise > VALUE_MAX * FIXED_ONE:
             raise _malformed("epsilon is too small for so many rounds and epochs")
-        return Protection(round(self.clip * FIXED_ONE), round(noise * FIXED_ONE))
+        return Protection(round(self.clip * FIXED_ONE), noise)
+
+    def apply(self, task: SubmitTask) -> SubmitTask:
+        """The task with this protection, and with its guarantee. Raises as `over`."""
+        protection = self.over(task.rounds * task.plan.epochs)
+        return replace(task, protection=protection, guarantee=self.guarantee)
 
 
 def parse_protection(written: object) -> ProtectionWish:
@@ -56,10 +76,12 @@ def parse_protection(written: object) -> ProtectionWish:
             for part in text.split(",")
             for name, _, value in [part.partition("=")]
         }
-    if not isinstance(written, Mapping) or not {"clip", "noise", "epsilon"} >= written.keys():
+    if not isinstance(written, Mapping) or not written.keys() <= _NAMES:
         raise _malformed(_FORMS)
     if not written or {"noise", "epsilon"} <= written.keys():
         raise _malformed(f"give either noise or epsilon: {_FORMS}")
+    if "delta" in written and "epsilon" not in written:
+        raise _malformed("delta belongs to an epsilon")
     wish = ProtectionWish(**{name: _number(name, value) for name, value in written.items()})
     if not wish.clip and (wish.noise or wish.epsilon):
         raise _malformed("noise needs a clip: it is a multiple of the clip")
@@ -68,14 +90,21 @@ def parse_protection(written: object) -> ProtectionWish:
 
 def describe_protection(task: SubmitTask) -> str:
     """One line, with the ε that the whole task costs each contributor."""
-    protection = task.protection
+    protection, seen = task.protection, "an update" if task.masking is None else "a masked sum"
     if protection is None:
         return "each contributor applies the least that it accepts"
     if protection == NO_PROTECTION:
-        return "none: an update can reveal single rows"
+        return f"none: {seen} can reveal single rows"
     clip, noise = protection.clip / FIXED_ONE, protection.noise / FIXED_ONE
     if not noise:
-        return f"clip {clip:g} without noise: an update can reveal single rows"
+        return f"clip {clip:g} without noise: {seen} can reveal single rows"
+    if task.guarantee is not None:
+        epsilon, delta = task.guarantee.epsilon / FIXED_ONE, task.guarantee.delta / DELTA_ONE
+        where = "" if task.masking is None else " in each masked sum"
+        return (
+            f"ε = {epsilon:g} at δ = {delta:g} for all rounds together{qualify_epsilon(epsilon)}; "
+            f"clip {clip:g}, noise {noise:g}{where}"
+        )
     epsilon = epsilon_for(noise, task.rounds * task.plan.epochs)
     worth = qualify_epsilon(epsilon)
     return f"clip {clip:g}, noise {noise:g}: ε ≤ {epsilon:,.1f} at δ = {DELTA:g} in all{worth}"
@@ -86,7 +115,10 @@ def _number(name: str, value: object) -> float:
         number = float(str(value))
     except ValueError:
         raise _malformed(f"{name} must be a number: {_FORMS}") from None
-    if not (VALUE_MIN <= number <= VALUE_MAX or (number == 0 and name != "epsilon")):
+    if name == "delta":
+        if not DELTA_MIN <= number <= DELTA_MAX:
+            raise _malformed(f"delta must be from {DELTA_MIN} to {DELTA_MAX}")
+    elif not (VALUE_MIN <= number <= VALUE_MAX or (number == 0 and name != "epsilon")):
         raise _malformed(f"{name} must be from {VALUE_MIN} to {VALUE_MAX:,.0f}")
     return number
 

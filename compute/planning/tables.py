@@ -16,6 +16,7 @@ from p2p_aios.tables.options import TableOptions
 
 if TYPE_CHECKING:
     from compute.features.document import FeaturesDocument
+    from compute.planning.wishes import TaskWishes
     from p2p_aios.tables.reader import LoadedTable
 
 OnWarning = Callable[[str], None]
@@ -115,3 +116,13 @@ def refuse_replacing(file: Path, content: bytes) -> None:
                 f"{file} has other content, on which a task or its rows may depend; choose "
                 "another place with --out, or replace it with --force",
             )
+
+
+def require_public(wishes: "TaskWishes", test: object) -> None:
+    """Test rows and features become public. Raises Invalid(`wish_malformed`)."""
+    if wishes.is_private and test is None:
+        raise Invalid(
+            "wish_malformed",
+            "with --masked or --epsilon, name a table that may become public with --test: the test "
+            "rows and the features come only from it",
+        )

@@ -9,6 +9,7 @@ from decimal import Decimal
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final, TypeVar
 
+from compute.planning.masking import count_seats, read_masking, with_masking
 from compute.planning.mitigation import with_fairness
 from compute.planning.protection import parse_protection
 from compute.planning.tables import OnWarning, log, read_noted, warn_of_unknown
@@ -85,8 +86,8 @@ def read_task(
 
     Raises Invalid: `task_file_unreadable`, `task_malformed`, `amount_malformed`,
     `number_malformed`, `model_misshapen`, `features_misfit`, and as `read_blob_file`,
-    `read_features`, `parse_protection`, `load_table`, `make_test_shard`, `make_module` and
-    `with_fairness`.
+    `read_features`, `parse_protection`, `load_table`, `make_test_shard`, `make_module`,
+    `read_masking` and `with_fairness`.
     """
     try:
         text = decode_text(read_file(file, FILE_BYTES_MAX))
@@ -139,6 +140,7 @@ def build_task(
     if values["examiners"]:
         values.setdefault("test_shard", None)
     protection, mitigation = values.pop("protection", None), values.pop("mitigation", "none")
+    masking = values.pop("masking", None)
     values["model"] = schema.to_json(start.model)
     is_uncounted = "test_rows" not in values and values.get("test_shard") is not None
     if is_uncounted:
@@ -154,15 +156,21 @@ def build_task(
     sensitive = len(columns_of(task.fairness))
     if shard is not None and check_shard(shard, task.model, sensitive) != task.test_rows:
         raise Invalid("task_malformed", "test_rows is not the number of rows in the test shard")
-    if protection is not None:
-        wish = parse_protection(protection)
-        wish.check_possible(start.recipes)
-        if wish.clip and start.features is not None:
-            from compute.features.model_fit import check_features_protectable
+    if masking is not None:
+        task = with_masking(task, read_masking(masking, count_seats(task)))
+    return TaskDraft(_protect(task, protection, start), tuple(uploads))
 
-            check_features_protectable(start.features)
-        task = replace(task, protection=wish.over(task.rounds * task.plan.epochs))
-    return TaskDraft(task, tuple(uploads))
+
+def _protect(task: SubmitTask, written: object, start: _Start) -> SubmitTask:
+    if written is None:
+        return task
+    wish = parse_protection(written)
+    wish.check_possible(start.recipes)
+    if wish.clip and start.features is not None:
+        from compute.features.model_fit import check_features_protectable
+
+        check_features_protectable(start.features)
+    return wish.apply(task)
 
 
 def _take_policies(values: dict[str, Any]) -> None:

@@ -9,9 +9,11 @@ from enum import IntEnum
 from typing import Any, Final
 
 from compute.fairness.words import describe_mitigation
+from compute.planning.masking import count_dropouts
 from compute.planning.mitigation import MITIGATIONS
 from compute.planning.wishes import TaskWishes
 from p2p_aios.codec import schema
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.scales import PARAMETER_ONE, RATE_ONE
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION, AggregationRule, Preparation
@@ -96,6 +98,11 @@ learning_rate = 0.05
 # weight_decay = 0.01
 # schedule = "linear"         # of the rate over the rounds; or "cosine"; default: "constant"
 
+# [masking]                   # only sums of updates are seen; see `aios learn new --masked`
+# groups = 3                  # you can leave out all three
+# colluders = 1               # in a group
+# dropouts = 1                # in a group
+
 # [data]                      # datasets of others on which the contributors train: `aios data show`
 # datasets = ["3f9c..."]
 # purpose = "research"        # or "health_research", or "commercial"
@@ -103,6 +110,7 @@ learning_rate = 0.05
 """
 _TITLE: Final = "# A task for `aios learn submit`. `aios learn example` shows more settings.\n"
 _PROTECTIONS: Final = '"none", "default", "clip=4,noise=0.5" or "epsilon=8"'
+_NAMED: Final = 'only these take part: ["aios1..."]; empty: all who want'
 _Setting = tuple[str, object, str]
 """Key, value and comment. A value of None is not written."""
 
@@ -126,7 +134,7 @@ def format_task(
             ("test_file", test, "these rows become public"),
             ("protection", wishes.stated_protection, _PROTECTIONS),
             ("mitigation", task.fairness and describe_mitigation(plan.mitigation), MITIGATIONS),
-            ("contributors", (), 'only these take part: ["aios1..."]; empty: all who want'),
+            ("contributors", None if task.contributors else (), _NAMED),
             *_terms(task),
         ],
         "[model]": [
@@ -151,13 +159,18 @@ def format_task(
             ("weight_decay", Decimal(plan.weight_decay) / RATE_ONE, ""),
         ],
         "[aggregation]": [("rule", task.aggregation.rule, "how the updates become one")],
+        "[masking]": _masking(task),
         "[test_reading]": [
             (key, value, "") for key, value in asdict(reading).items() if value != defaults[key]
         ],
     }
+    named = [
+        ("[[contributors]]", [("address", format_address(own.address), ""), ("rows", own.rows, "")])
+        for own in task.contributors
+    ]
     parts = [
         "\n".join([title or _TITLE, *(_line(*line) for line in lines if line[1] is not None)])
-        for title, lines in tables.items()
+        for title, lines in (*tables.items(), *named)
         if lines
     ]
     return "\n\n".join(parts) + "\n"
@@ -165,6 +178,16 @@ def format_task(
 
 def _folder_of(base: str) -> str | None:
     return os.path.abspath(base) if os.path.isdir(base) else None
+
+
+def _masking(task: SubmitTask) -> list[_Setting]:
+    if (masking := task.masking) is None:
+        return []
+    return [
+        ("groups", masking.groups, "only the sum of each group is seen"),
+        ("colluders", masking.colluders, "so many of a group may pool all they know"),
+        ("dropouts", count_dropouts(task, masking), "so many of a group may leave during a round"),
+    ]
 
 
 def _terms(task: SubmitTask) -> list[_Setting]:

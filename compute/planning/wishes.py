@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from compute.planning.mitigation import parse_mitigation
-from compute.planning.protection import parse_protection
+from compute.planning.protection import SHARED_CLIP, parse_protection
 from p2p_aios.errors import Invalid
 from p2p_aios.types.aggregation import AggregationRule
 from p2p_aios.types.model import Optimizer, RateSchedule
@@ -41,6 +41,9 @@ _COUNTS: Final = {
     "max_tokens": (8, 1 << 13),
     "lora_layers": (0, 256),
     "lora_rank": (1, 256),
+    "mask_groups": (1, 85),
+    "colluders": (1, 62),
+    "dropouts": (0, 61),
 }
 _NOT_FOR_ITEMS: Final = ("goal", "kinds", "groups", "base", "module")
 HIDDEN_LAYERS_MAX: Final = 14
@@ -112,10 +115,43 @@ class TaskWishes:
     lora_rank: int | None = None
     per: str | None = None
     """The column of the users. With it, the model recommends the items in the label's column."""
+    epsilon: float | None = None
+    """The guarantee for each row, over all rounds. The task finds the noise for it."""
+    delta: float | None = None
+    """Default: 1e-6."""
+    masked: bool = False
+    """Only the sums of groups of updates are seen."""
+    mask_groups: int | None = None
+    colluders: int | None = None
+    """So many members of a group may pool all they know."""
+    dropouts: int | None = None
+    """So many members of a group may leave during a round."""
 
     @property
     def stated_protection(self) -> str:
-        return self.protection or ("none" if self.per else "default")
+        """All that the wishes say about it, as `parse_protection` reads it."""
+        numbers = {"epsilon": self.epsilon, "delta": self.delta}
+        parts = [f"{name}={value}" for name, value in numbers.items() if value is not None]
+        if not parts and self.protection is None:
+            return "none" if self.per else "default"
+        if self.protection is not None and not (parts and self.protection == "default"):
+            parts.insert(0, self.protection)
+        text = ",".join(parts)
+        is_shared = self.masked and "epsilon" in text.lower()
+        return f"{text},clip={SHARED_CLIP:g}" if is_shared and "clip" not in text.lower() else text
+
+    @property
+    def has_guarantee(self) -> bool:
+        return parse_protection(self.stated_protection).epsilon is not None
+
+    @property
+    def is_private(self) -> bool:
+        """Then nothing that becomes public may come from the rows of contributors."""
+        return self.masked or self.has_guarantee
+
+    @property
+    def shares_noise(self) -> bool:
+        return self.masked and self.has_guarantee
 
     def __post_init__(self) -> None:
         self._check_values()
@@ -126,6 +162,7 @@ class TaskWishes:
             parse_amount(str(self.budget))
         if self.protection is not None:
             parse_protection(self.protection)
+        self._check_private()
         parse_mitigation(self.mitigation or "none")
 
     def _check_values(self) -> None:
@@ -170,6 +207,27 @@ class TaskWishes:
             raise wrong_wish("positive", "is the class by which groups are compared: add --group")
         if self.momentum and self.optimizer == "adam":
             raise wrong_wish("momentum", "is only for --optimizer sgd")
+
+    def _check_private(self) -> None:
+        if not isinstance(self.masked, bool):
+            raise wrong_wish("masked", "must be true or false")
+        for name in () if self.masked else ("mask_groups", "colluders", "dropouts"):
+            if getattr(self, name) is not None:
+                raise wrong_wish(name, "is for masked rounds, so it needs --masked")
+        said = (self.protection or "").lower()
+        if self.epsilon is not None and any(word in said for word in ("none", "noise", "epsilon")):
+            raise wrong_wish("epsilon", "chooses the noise, so --protection can name only a clip")
+        if self.masked and self.module:
+            raise wrong_wish("masked", "needs a model with exact scores, so not a --module")
+        if not self.shares_noise:
+            return
+        is_one_step = self.epochs in (None, 1) and not (self.batch or self.weight_decay)
+        if not is_one_step or self.optimizer == "adam" or self.schedule == "cosine":
+            raise wrong_wish(
+                "masked",
+                "with --epsilon makes each round one step of sgd on all rows: leave out --epochs, "
+                "--batch, --weight-decay, --optimizer adam and --schedule cosine",
+            )
 
 
 def wrong_wish(name: str, why: str) -> Invalid:

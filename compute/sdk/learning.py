@@ -104,16 +104,17 @@ def draft_task(
     *,
     test: Any,
     rows: int | None = None,
+    contributors: Sequence[Address] = (),
     reading: TableOptions = DEFAULT_OPTIONS,
     on_warning: OnWarning = log.warning,
 ) -> TaskDraft:
     """Plan a task that learns the column `label`. Raises Invalid as `load_table` and `plan_task`.
 
     sample: rows like those of the contributors. test: the rows that become public. rows: about how
-    many a contributor has; by default as the sample.
+    many a contributor has; by default as the sample. contributors: the only ones that take part.
     """
     loaded, held = (tables.read_noted(table, reading, on_warning) for table in (sample, test))
-    planned = _plan(loaded, held, label, wishes, rows, reading, on_warning)
+    planned = _plan(loaded, held, label, wishes, rows, contributors, reading, on_warning)
     tables.warn_of_text(planned.features, loaded, on_warning)
     return TaskDraft(planned.task, planned.uploads, planned.choices)
 
@@ -126,6 +127,7 @@ def write_task(
     *,
     test: Any = None,
     rows: int | None = None,
+    contributors: Sequence[Address] = (),
     reading: TableOptions = DEFAULT_OPTIONS,
     may_replace: bool = False,
     on_warning: OnWarning = log.warning,
@@ -142,12 +144,13 @@ def write_task(
     if file.name in ("", FEATURES_FILE, HELD_FILE, REST_FILE):
         raise Invalid("output_is_input", "--out is the name of the task file, such as task.toml")
     on_warning("the test rows and the features become public when you submit this task")
+    tables.require_public(wishes, test)
     loaded = tables.read_noted(sample, reading, on_warning)
     if test is None:
         loaded, held = hold_back(loaded, label, per=wishes.per)
     else:
         held = tables.read_noted(test, reading, on_warning)
-    planned = _plan(loaded, held, label, wishes, rows, reading, on_warning)
+    planned = _plan(loaded, held, label, wishes, rows, contributors, reading, on_warning)
     choices, source = planned.choices, (HELD_FILE, DEFAULT_OPTIONS)
     files = {file.with_name(FEATURES_FILE): format_features(planned.features)}
     if isinstance(test, str | os.PathLike):
@@ -384,6 +387,7 @@ def _plan(
     label: str,
     wishes: TaskWishes,
     rows: int | None,
+    named: Sequence[Address],
     reading: TableOptions,
     on_warning: OnWarning,
 ) -> "PlannedTask":
@@ -392,7 +396,10 @@ def _plan(
     rows = rows or sample.table.num_rows
     if not wishes.missing:
         wishes = replace(wishes, missing=reading.missing)
-    planned = plan_task(sample, test, label, [rows], wishes)
+    counts = [rows] * max(1, len(named))
+    planned = plan_task(
+        test if wishes.is_private else sample, test, label, counts, wishes, None, named
+    )
     tables.warn_of_unknown(planned.features, test, on_warning)
     estimate = f"planned for {rows:,} rows at each contributor (--rows)"
     return replace(planned, choices=(*planned.choices, estimate))

@@ -39,7 +39,7 @@ TRAINING_BLOCKS: Final = 24 * 3600 * 1000 // BLOCK_MS
 """For training one update: at least a day."""
 ANSWER_BLOCKS: Final = 10 * 60 * 1000 // BLOCK_MS
 """For each other step of a round: at least ten minutes."""
-CONSENT: Final = ("--protection", "none")
+CONSENT: Final = ("--protection", "none", "--any-partner")
 """The least that the contributors accept. They apply the protection of the task."""
 RESTARTS_MAX: Final = 2
 WATCH_S: Final = 1.0
@@ -86,12 +86,14 @@ def addresses_of(layout: Layout, plan: Plan) -> tuple[Address, ...]:
 
 
 def local_task(prepared: PreparedTraining, addresses: tuple[Address, ...]) -> SubmitTask:
-    """A round needs all contributors: the user expects a model of all tables."""
+    """A round needs all contributors, because the user expects a model of all tables. A masked
+    one goes on without those that its terms let drop out."""
+    task = prepared.planned.task
     return replace(
-        prepared.planned.task,
+        task,
         contributors=tuple(map(NamedContributor, addresses, prepared.rows)),
         seats=len(addresses),
-        updates_min=len(addresses),
+        updates_min=len(addresses) if task.masking is None else task.updates_min,
         commit_blocks=TRAINING_BLOCKS,
         reveal_blocks=ANSWER_BLOCKS,
         attest_blocks=ANSWER_BLOCKS,

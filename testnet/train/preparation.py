@@ -20,14 +20,16 @@ from compute.export.folder import check_place
 from compute.export.model import TrainedModel, load_model
 from compute.features.document import FeaturesDocument, basket_of
 from compute.features.transform import describe_cut, name_unlabelled, transform_labelled
+from compute.planning.masking import choose_masking, round_rows
 from compute.planning.plan import PlannedTask, fit_sample, plan_task
 from compute.planning.split import TEST_SHARE, hold_back, keep_rows, locating, users_of
-from compute.planning.tables import load_rows
+from compute.planning.tables import load_rows, require_public
 from compute.planning.wishes import TaskWishes, wrong_wish
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.reader import LoadedTable
 from p2p_aios.types.model import is_exact
+from p2p_aios.units import Address
 from testnet.train.request import NewsListener, TrainingNews, TrainingRequest, note
 
 
@@ -38,7 +40,7 @@ class PreparedTraining:
     parts: tuple[LoadedTable, ...]
     """The table of each contributor."""
     rows: tuple[int, ...]
-    """For each of them, the rows that have a label."""
+    """For each of them, the rows that have a label. In a private task: all rows, to two digits."""
     test: pa.Table | None = None
     """All test rows, if the model is to be scored on them at the end."""
 
@@ -51,7 +53,7 @@ class DividedRows:
     """One for each contributor. No test row is among them."""
     tests: tuple[LoadedTable, ...]
     columns: tuple[str, ...]
-    """Those of the first table. The model can learn from no others."""
+    """Those of the first table, or of the public one. The model can learn from no others."""
 
 
 def prepare_training(request: TrainingRequest, tell: NewsListener) -> PreparedTraining:
@@ -61,6 +63,7 @@ def prepare_training(request: TrainingRequest, tell: NewsListener) -> PreparedTr
     `read_rows` and `plan_task`.
     """
     tell(note("test rows are public on their network: here, one that runs only on this machine"))
+    require_public(request.wishes, request.test)
     _check_folders(request)
     if request.code:
         _open_working_folder(request.device)
@@ -72,18 +75,23 @@ def prepare_training(request: TrainingRequest, tell: NewsListener) -> PreparedTr
         _check_packages(request.device)
     divided = read_rows(request, tell)
     wishes = _with_own_defaults(request.wishes, divided)
-    sample = join_tables(divided.parts, divided.columns)
-    with locating_joined(divided.parts):
+    sampled = divided.tests if wishes.is_private else divided.parts
+    sample = join_tables(sampled, divided.columns)
+    with locating_joined(sampled):
         features = start.features if start else fit_sample(sample, request.label, wishes).document
     rows = tuple(_count_labelled(features, part, tell) for part in divided.parts)
+    if wishes.is_private:
+        rows = tuple(round_rows(part.table.num_rows) for part in divided.parts)
     for part in divided.tests:
         with locating(part) as cells:
             transform_labelled(features, cells)
     test = join_tables(divided.tests, divided.columns)
-    planned = plan_task(sample, test, request.label, rows, wishes, start)
+    # The network has no keys yet. `local_task` puts in their addresses.
+    named = [Address(bytes([n]) * 20) for n in range(len(rows))] if wishes.masked else []
+    planned = plan_task(sample, test, request.label, rows, wishes, start, named)
     for line in (*_describe_rows(request, rows, planned), *planned.choices):
         tell(TrainingNews("choice", line))
-    if request.wishes.protection is None:
+    if request.wishes.protection is None and not wishes.is_private:
         tell(note("the rows are your own and stay on this machine, so nothing protects them"))
     whole_test = test if is_tuned or wishes.per else None
     return PreparedTraining(request, planned, divided.parts, rows, whole_test)
@@ -137,11 +145,13 @@ def _load_start(request: TrainingRequest) -> TrainedModel | None:
 
 
 def _with_own_defaults(wishes: TaskWishes, divided: DividedRows) -> TaskWishes:
-    """All contributors are the user. So none needs protection, and none is hostile."""
+    """All contributors are the user. So none needs protection, and none is hostile. But several
+    masked groups are there only for a robust rule."""
+    is_robust = wishes.masked and choose_masking(len(divided.parts), wishes.mask_groups).groups > 2
     return replace(
         wishes,
-        protection=wishes.protection or "none",
-        aggregation=wishes.aggregation or "weighted_mean",
+        protection=wishes.protection or (None if wishes.has_guarantee else "none"),
+        aggregation=wishes.aggregation or (None if is_robust else "weighted_mean"),
         identifiers=(*wishes.identifiers, *divided.parts[0].key),
     )
 
@@ -162,7 +172,7 @@ def _count_labelled(features: FeaturesDocument, part: LoadedTable, tell: NewsLis
 def _describe_rows(
     request: TrainingRequest, rows: tuple[int, ...], planned: PlannedTask
 ) -> tuple[str, str]:
-    counts = " + ".join(f"{count:,}" for count in rows)
+    counts = "about " * request.wishes.is_private + " + ".join(f"{count:,}" for count in rows)
     origin = (
         "held back from training (--test, --test-share)" if request.test is None else "(--test)"
     )
@@ -194,6 +204,8 @@ def read_rows(request: TrainingRequest, tell: NewsListener) -> DividedRows:
     else:
         parts, tests = tuple(tables[:-1]), (tables[-1],)
         if any(part.table.equals(tests[0].table) for part in parts):
+            if request.wishes.is_private:
+                raise wrong_wish("test", "becomes public, so it cannot be a contributor's table")
             tell(note("the test rows are also trained on, so the scores will be too good"))
     if len(parts) == 1:
         parts = _deal(parts[0], request.contributors or 1, per)
@@ -201,7 +213,8 @@ def read_rows(request: TrainingRequest, tell: NewsListener) -> DividedRows:
         missing = request.wishes.missing
         apart = [_rename_users(t, per, n, missing) for n, t in enumerate((*parts, *tests))]
         parts, tests = tuple(apart[: len(parts)]), tuple(apart[len(parts) :])
-    return DividedRows(parts, tests, tuple(tables[0].table.column_names))
+    public = tests[0] if request.wishes.is_private else tables[0]
+    return DividedRows(parts, tests, tuple(public.table.column_names))
 
 
 def join_tables(tables: Sequence[LoadedTable], columns: Sequence[str]) -> pa.Table:

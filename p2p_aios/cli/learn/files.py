@@ -20,7 +20,7 @@ from p2p_aios.cli.learn.options import (
     PositiveOption,
     TaskOptions,
 )
-from p2p_aios.cli.shell.arguments import OutOption, StdoutOption, checked
+from p2p_aios.cli.shell.arguments import OutOption, StdoutOption, checked, parse_owner
 from p2p_aios.cli.shell.bases import LABEL_HELP, choose_label, fetch_base_of
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, warn
 from p2p_aios.cli.shell.files import open_output, write_file
@@ -59,6 +59,10 @@ def new(
         int | None,
         typer.Option(min=1, metavar="N", help="Rows of a contributor. Default: as the sample."),
     ] = None,
+    named: Annotated[
+        list[str] | None,
+        typer.Option("--contributor", metavar="ADDRESS", help="Only these take part. Repeat it."),
+    ] = None,
     out: Annotated[
         Path, typer.Option("--out", "-o", help="Task file. The other files are written beside it.")
     ] = Path("task.toml"),
@@ -72,7 +76,7 @@ def new(
 
     \b
     aios learn new --like sample.csv --label income
-    aios learn new --like sample.csv --label price --test test.csv --protection epsilon=8
+    aios learn new --like sample.csv --label price --test public.csv --epsilon 8
     aios learn new --like visits.csv --recommend item --per user
     """
     from compute.sdk.learning import write_task
@@ -82,6 +86,7 @@ def new(
     label = choose_label(label, wishes.base)
     written = write_task(
         out, like, label, wishes, test=test, rows=rows, reading=reading.options(),
+        contributors=[checked(parse_owner)(address) for address in named or ()],
         may_replace=may_replace, on_warning=warn,
     )  # fmt: skip
     files = list(map(str, written.paths))

@@ -82,6 +82,22 @@ class TaskOptions:
         str | None,
         _option("--protection", "HOW", "Of rows: none, default, clip=4,noise=0.5 or epsilon=8."),
     ] = None
+    epsilon: Annotated[
+        float | None, _option("--epsilon", "X", "Guarantee for each row, such as 1. Needs --test.")
+    ] = None
+    delta: Annotated[float | None, _option("--delta", "X", "With --epsilon. Default: 1e-6.")] = None
+    masked: Annotated[
+        bool, _option("--masked", "", "Show only sums of updates, never one. Needs --test.")
+    ] = False
+    mask_groups: Annotated[
+        int | None, _option("--mask-groups", "N", "With --masked: number of groups, and of sums.")
+    ] = None
+    colluders: Annotated[
+        int | None, _option("--colluders", "N", "With --masked: so many of a group may collude.")
+    ] = None
+    dropouts: Annotated[
+        int | None, _option("--dropouts", "N", "With --masked: so many of a group may leave.")
+    ] = None
     aggregation: Annotated[
         str | None,
         _option("--aggregation", "RULE", "centered_clipping, weighted_mean, median and others."),

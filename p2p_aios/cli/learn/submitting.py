@@ -7,6 +7,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from compute.export.descriptions import short_address
+from compute.planning.masking import describe_masking
 from compute.planning.protection import describe_protection
 from p2p_aios.cli.learn.rounds import some_of, tell_rounds
 from p2p_aios.cli.model.owners import own_keys
@@ -187,6 +188,8 @@ def _tell_terms(task: SubmitTask, preview: "TaskPreview") -> None:
     if task.examiners:
         tell_trust(task)
     warn(f"protection: {describe_protection(task)}")
+    for line in describe_masking(task):
+        warn(line.partition(" (--")[0])
     if (base := pretrained_of(task.model)) is not None:
         warn(f"validators with {float(preview.accepting):.0%} of the weight accept {base.title}")
     warn(f"can take part: {some_of(list(map(short_address, preview.willing))) or 'nobody'}")

@@ -84,7 +84,8 @@ def train(
 
     \b
     aios testnet train site-a.csv site-b.csv site-c.csv --label income --test test.csv -o model
-    aios testnet train wine.csv --label quality --contributors 3 --protection epsilon=8
+    aios testnet train wine.csv --label quality --contributors 3
+    aios testnet train site-*.csv --label income --test public.csv --masked --epsilon 1
     aios testnet train images.npz --label y --module nets:Net --rounds 5
     aios testnet train chats.jsonl --base HuggingFaceTB/SmolLM2-135M-Instruct -o assistant
     aios testnet train visits.csv --recommend item --per user --contributors 4
