@@ -55,7 +55,7 @@ from p2p_aios.types.masking import UPDATE_LIMIT_MAX
 from p2p_aios.types.model import ModelSpec, Objective, check_model, count_parameters, pretrained_of
 from p2p_aios.types.model_records import check_name
 from p2p_aios.types.shared_noise import shares_noise
-from p2p_aios.units import AIOS, FIXED_ONE, Address, Amount, format_amount, parse_amount
+from p2p_aios.units import AIOS, FIXED_ONE, Address, Amount, Cid, format_amount, parse_amount
 
 SEED: Final = b"aios"
 """Of the base model, as for `aios learn base`."""
@@ -107,8 +107,8 @@ def plan_task(
     Raises Invalid with the codes of `fit_features`, `transform_labelled`, `check_rows`,
     `module_recipe`, `with_fairness`, `choose_masking` and `check_task`, and `wish_malformed`.
     """
-    if wishes.shares_noise and not named:
-        raise wrong_wish("masked", "with --epsilon needs the address of each --contributor")
+    if wishes.masked and not named:
+        raise wrong_wish("masked", "needs the address of each --contributor")
     fitted = FittedFeatures(start.features, {}) if start else fit_sample(sample, label, wishes)
     features = fitted.document
     defaults.check_rows(rows, features.width)
@@ -123,15 +123,36 @@ def plan_task(
     )
     protection.check_possible(recipes)
     tested = make_test_shard(features, test, model, () if start else recipes)
-    model, shard = tested.model, tested.blob
     wishes = _with_training(tested, recipes, rows, protection, wishes)
+    task = _make_task(features, tested, cid_of(base), rows, protection, wishes)
+    task = replace(task, contributors=tuple(map(NamedContributor, named, rows)))
+    check_task(MAINNET, task)
+    choices = (
+        *_describe_features(fitted),
+        *tested.notes,
+        _describe_model(task.model, wishes, recipes),
+        *_describe_task(task, min(rows)),
+    )
+    uploads = (base, tested.blob, encode_features(features), *recipes)
+    return PlannedTask(task, uploads, features, choices)
+
+
+def _make_task(
+    features: FeaturesDocument,
+    tested: PublicRows,
+    base: Cid,
+    rows: Sequence[int],
+    protection: ProtectionWish,
+    wishes: TaskWishes,
+) -> SubmitTask:
+    model, shard = tested.model, tested.blob
     plan = defaults.choose_plan(model, rows, protection, wishes)
     rounds = wishes.rounds or defaults.ROUNDS
     rule = AggregationRule[(wishes.aggregation or DEFAULT_AGGREGATION.rule.name).upper()]
     budget = ROUND_BUDGET * rounds if wishes.budget is None else parse_amount(str(wishes.budget))
     task = SubmitTask(
         model=model,
-        base=cid_of(base),
+        base=base,
         plan=plan,
         aggregation=replace(DEFAULT_AGGREGATION, rule=rule),
         test_shard=cid_of(shard),
@@ -147,22 +168,13 @@ def plan_task(
         bond=Amount(AIOS),
         name=wishes.name or _name_of(features.label.name),
         features=features.cid,
-        contributors=tuple(map(NamedContributor, named, rows)),
         patience=defaults.PATIENCE if wishes.patience is None else wishes.patience,
     )
     task = with_fairness(protection.apply(task), features, shard, wishes.mitigation or "none")
     if wishes.masked:
         chosen = (wishes.mask_groups, wishes.colluders, wishes.dropouts)
         task = with_masking(task, choose_masking(task.seats, *chosen))
-    task = replace(task, attest_blocks=defaults.attest_blocks(task))
-    check_task(MAINNET, task)
-    choices = (
-        *_describe_features(fitted),
-        *tested.notes,
-        _describe_model(model, wishes, recipes),
-        *_describe_task(task, min(rows)),
-    )
-    return PlannedTask(task, (base, shard, encode_features(features), *recipes), features, choices)
+    return replace(task, attest_blocks=defaults.attest_blocks(task))
 
 
 def _with_training(

@@ -29,6 +29,7 @@ DEFAULT_DELTA: Final = DELTA_ONE // 10**6
 EPSILON_MAX: Final = 10**9 * FIXED_ONE
 PrivacyCost = Annotated[int, Range(0, UNBOUNDED)]
 _CONTEXT: Final = Context(prec=40, rounding=ROUND_HALF_EVEN, Emin=-9999, Emax=9999, traps=[])
+_divide: Final = _CONTEXT.divide
 _ROOT_OF_TWO_PI: Final = Decimal("2.506628274631000502415765284811045253007")
 _SERIES_BELOW: Final = 5
 _TERMS: Final = 80
@@ -51,9 +52,9 @@ class Guarantee:
         if cost in (0, UNBOUNDED):
             return not cost
         with localcontext(_CONTEXT):
-            mu = (Decimal(2 * cost) / COST_ONE).sqrt()
-            low = Decimal(self.epsilon) / FIXED_ONE / mu - mu / 2
-            density = (-low * low / 2).exp() / _ROOT_OF_TWO_PI
+            mu = _divide(2 * cost, COST_ONE).sqrt()
+            low = _divide(self.epsilon, FIXED_ONE * mu) - _divide(mu, 2)
+            density = _density(low)
             tail = density * _mills_ratio(abs(low))
             # e^ε φ(low + μ) = φ(low), so no large power is needed.
             delta = (tail if low >= 0 else 1 - tail) - density * _mills_ratio(low + mu)
@@ -103,15 +104,20 @@ def least_noise(guarantee: Guarantee, passes: int) -> int:
     return high * step
 
 
+def _density(x: Decimal) -> Decimal:
+    """φ(x)."""
+    return _divide(_divide(-x * x, 2).exp(), _ROOT_OF_TWO_PI)
+
+
 def _mills_ratio(x: Decimal) -> Decimal:
     """(1 - Φ(x)) / φ(x), for x ≥ 0 (Abramowitz and Stegun, 26.2.11 and 26.2.14)."""
     if x < _SERIES_BELOW:
         total = term = x
         for n in range(1, _TERMS):
-            term *= x * x / (2 * n + 1)
+            term *= _divide(x * x, 2 * n + 1)
             total += term
-        return _ROOT_OF_TWO_PI / 2 * (x * x / 2).exp() - total
+        return _divide(1, 2 * _density(x)) - total
     rest = x
     for n in range(_TERMS, 0, -1):
-        rest = x + n / rest
-    return 1 / rest
+        rest = x + _divide(n, rest)
+    return _divide(1, rest)

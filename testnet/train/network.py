@@ -13,7 +13,7 @@ import pyarrow as pa
 import pyarrow.parquet as pq
 import trio
 
-from compute.features.document import FeaturesDocument, VectorFeature, tokens_of
+from compute.features.document import FeaturesDocument, tokens_of
 from compute.features.transform import transform_labelled
 from compute.models.local_data import LocalData, write_prepared
 from p2p_aios.crypto.keystore import load_keystore
@@ -28,7 +28,7 @@ from testnet.ensemble.state import is_supervised, read_state
 from testnet.folder.creation import Wish, create
 from testnet.folder.governance import VOTING_S
 from testnet.folder.layout import Layout, Plan
-from testnet.train.preparation import PreparedTraining
+from testnet.train.preparation import PreparedTraining, is_by_order
 
 BLOCK_MS: Final = 100
 """For each validator, up to the usual half second: an empty block costs each about 10 ms."""
@@ -49,8 +49,7 @@ def create_network(layout: Layout, prepared: PreparedTraining, voting_s: float =
     """Make the folder, with the table of each contributor. Raises as `create`; OSError."""
     request, tables = prepared.request, [part.table for part in prepared.parts]
     features = prepared.planned.features
-    # A contributor never takes the columns of a table by their order. So it gets finished rows.
-    is_by_order = any(isinstance(feature, VectorFeature) for feature in features.features)
+    is_prepared = is_by_order(features)
     options = [*CONSENT, "--device", request.device]
     if request.wishes.function:
         options += ["--allow-function", request.wishes.function]
@@ -60,7 +59,7 @@ def create_network(layout: Layout, prepared: PreparedTraining, voting_s: float =
         modules=request.code[:1],
         params=_params_for(request.validators),
         worker_options=tuple(
-            (*options, *(() if is_by_order else _reading_of(table))) for table in tables
+            (*options, *(() if is_prepared else _reading_of(table))) for table in tables
         ),
         search_path=_search_path() if request.code else (),
         voting_s=voting_s,
@@ -70,7 +69,7 @@ def create_network(layout: Layout, prepared: PreparedTraining, voting_s: float =
     plan = create(layout, wish)
     for worker, table in zip(plan.workers, tables, strict=True):
         folder = layout.worker(worker.name)
-        if is_by_order:
+        if is_prepared:
             rows = transform_labelled(features, table)
             with (folder / "data.npz").open("wb") as file:
                 write_prepared(file, LocalData(rows.x, rows.y, rows.groups), features.cid)

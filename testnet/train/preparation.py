@@ -8,6 +8,7 @@ import sys
 from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, replace
+from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
 from typing import Any
@@ -16,9 +17,10 @@ import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
+from compute.contributor.data.task_rows import apply_features, choose_columns
 from compute.export.folder import check_place
 from compute.export.model import TrainedModel, load_model
-from compute.features.document import FeaturesDocument, basket_of
+from compute.features.document import FeaturesDocument, VectorFeature, basket_of
 from compute.features.transform import describe_cut, name_unlabelled, transform_labelled
 from compute.planning.masking import choose_masking, round_rows
 from compute.planning.plan import PlannedTask, fit_sample, plan_task
@@ -79,9 +81,9 @@ def prepare_training(request: TrainingRequest, tell: NewsListener) -> PreparedTr
     sample = join_tables(sampled, divided.columns)
     with locating_joined(sampled):
         features = start.features if start else fit_sample(sample, request.label, wishes).document
-    rows = tuple(_count_labelled(features, part, tell) for part in divided.parts)
-    if wishes.is_private:
-        rows = tuple(round_rows(part.table.num_rows) for part in divided.parts)
+    count_private = partial(_count_private, is_strict=wishes.has_guarantee)
+    count = count_private if wishes.is_private else _count_labelled
+    rows = tuple(count(features, part, tell) for part in divided.parts)
     for part in divided.tests:
         with locating(part) as cells:
             transform_labelled(features, cells)
@@ -93,6 +95,8 @@ def prepare_training(request: TrainingRequest, tell: NewsListener) -> PreparedTr
         tell(TrainingNews("choice", line))
     if request.wishes.protection is None and not wishes.is_private:
         tell(note("the rows are your own and stay on this machine, so nothing protects them"))
+    if start is not None and wishes.is_private:
+        tell(note("the model of --start-from becomes public: nothing protects what it has learned"))
     whole_test = test if is_tuned or wishes.per else None
     return PreparedTraining(request, planned, divided.parts, rows, whole_test)
 
@@ -167,6 +171,30 @@ def _count_labelled(features: FeaturesDocument, part: LoadedTable, tell: NewsLis
     for text in describe_cut(features, labelled.x):
         tell(note(f"{part.path}: {text} (--max-tokens)"))
     return len(labelled.y)
+
+
+def _count_private(
+    features: FeaturesDocument, part: LoadedTable, tell: NewsListener, *, is_strict: bool
+) -> int:
+    """What the public rows do not foresee is only noted. It changes no number of the task."""
+    if is_by_order(features):
+        _count_labelled(features, part, tell)
+    else:
+        try:
+            table = part.table.select(choose_columns(part.table.column_names, "", features))
+        except Invalid as fault:
+            raise Invalid(fault.code, f"{part.path}: {fault.message}") from None
+        applied = apply_features(
+            features, table, part.where, is_protected=is_strict, is_strict=is_strict
+        )
+        for text in applied.notes:
+            tell(note(text))
+    return round_rows(part.table.num_rows)
+
+
+def is_by_order(features: FeaturesDocument) -> bool:
+    """A contributor never takes the columns of a table by their order. So it gets finished rows."""
+    return any(isinstance(feature, VectorFeature) for feature in features.features)
 
 
 def _describe_rows(

@@ -21,9 +21,12 @@ from p2p_aios.types.learning import DeclineSeat, NamedContributor, SeatRefusal
 from p2p_aios.types.model import ModelKind
 from p2p_aios.types.protection import NO_PROTECTION, Protection
 from tests.compute.export.training import TEST, TRAIN, data_of, play_round, register_worker
+from tests.ledger.world import key
 from tests.rpc import world
 from tests.rpc.world import BOB, WORKER, make_blocks
 
+HOSPITALS = [key(f"hospital {number}").address for number in range(6)]
+NAMED = [f"--contributor={format_address(address)}" for address in HOSPITALS]
 NET = """
 from torch import nn
 
@@ -60,7 +63,7 @@ def submit(run):
     ("label", "options"),
     [
         ("plan", {}),
-        ("plan", {"protection": "epsilon=3", "rounds": 4, "name": "mine"}),
+        ("plan", {"protection": "clip=2,noise=3", "rounds": 4, "name": "mine"}),
         ("age", {"protection": "none", "momentum": 0.9, "weight_decay": 1e-7, "hidden": "5,4"}),
     ],
 )
@@ -74,6 +77,29 @@ def test_the_file_is_the_planned_task(run, label, options):
     draft = read_task(Path("task.toml"))
     assert (draft.task, set(draft.uploads)) == (planned.task, set(planned.uploads))
     assert read_table(Path("training-rows.parquet"))["age"].equals(train["age"])
+
+
+@pytest.mark.parametrize(
+    "options",
+    [
+        {"epsilon": 3, "delta": 1e-5},
+        {"masked": True, "protection": "none", "mask_groups": 2},
+        {"masked": True, "epsilon": 1, "colluders": 2, "dropouts": 1},
+    ],
+)
+def test_a_private_file_is_the_planned_task_and_has_nothing_of_the_sample(run, options):
+    flags = [f"--{k.replace('_', '-')}" + f"={v}" * (v is not True) for k, v in options.items()]
+    flags += NAMED
+    assert "may become public with --test" in new(run, *flags).err
+    Path("mine.csv").write_text(Path("mine.csv").read_text().replace("senior", "secret"))
+    assert new(run, *flags, "--test=test.csv", "--rows=1234").code == 0
+    test, wishes = read_table(Path("test.csv")), TaskOptions(**options).wishes()
+    planned = plan_task(test, test, "plan", [1200] * 6, wishes, None, HOSPITALS)
+    assert read_task(Path("task.toml")).task == planned.task
+    assert (planned.task.guarantee is None, planned.task.masking is None) == (
+        "epsilon" not in options,
+        "masked" not in options,
+    )
 
 
 def test_the_file_keeps_how_its_test_rows_are_read(run):
@@ -97,6 +123,17 @@ def test_the_file_keeps_how_its_test_rows_are_read(run):
         ("--optimizer adam --momentum 0.9", "only for --optimizer sgd"),
         ("--protection strong", "protection_malformed"),
         ("--protection epsilon=0", "protection_malformed"),
+        ("--delta 1e-5", "delta belongs to an epsilon"),
+        ("--epsilon 1 --delta 0.5", "delta must be from"),
+        ("--epsilon nan", "epsilon must be from"),
+        ("--epsilon 1 --protection none", "can name only a clip"),
+        ("--dropouts 1", "needs --masked"),
+        ("--masked --epsilon 1 --epochs 2", "one step of sgd"),
+        ("--masked --epsilon 1 --test test.csv", "needs the address of each --contributor"),
+        (f"--masked --test test.csv {NAMED[0]}", "at least 3 contributors, not 1"),
+        (f"--masked --test test.csv --mask-groups 3 {' '.join(NAMED)}", "3 of them need 9, not 6"),
+        (f"--masked --test test.csv --colluders 5 {' '.join(NAMED)}", "at most 4 together"),
+        (f"--masked --test test.csv {' '.join(NAMED * 2)}", "name each contributor once"),
         ("--name Mine", "name_malformed"),
         ("--rows 999999999", "a contributor can have at most"),
         ("--hidden 9999,9999", "model_too_large"),

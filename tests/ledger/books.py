@@ -28,6 +28,7 @@ from p2p_aios.types.genesis import Genesis
 from p2p_aios.types.governance import TreasuryFunded
 from p2p_aios.types.learning import CommitUpdate, SubmitTask
 from p2p_aios.types.learning_events import (
+    RevealOpened,
     RoundOpened,
     RoundSettled,
     RoundVoided,
@@ -37,6 +38,7 @@ from p2p_aios.types.learning_events import (
     UpdateMissed,
     UpdateRefused,
 )
+from p2p_aios.types.masking import MaskStep, MaskStepOpened, ShareSeeds
 from p2p_aios.types.money import Transferred
 from p2p_aios.types.oracle import SupplyFollowed
 from p2p_aios.types.proposals import DAO_ADDRESS, TreasurySpent
@@ -86,6 +88,7 @@ class Books:
         self.bonds: dict[Bond, int] = {}
         self.stakes: dict[Hash, int] = {}
         """Bond of one seat, by task."""
+        self.unmasking: dict[tuple[Hash, int], list[Address]] = {}
         self.offers: dict[Hash, int] = {}
         """What each offer of test rows has locked."""
         self.places: dict[Address, int] = {}
@@ -167,7 +170,7 @@ class Books:
                 self._lock(transaction.id, transaction.sender, amount + surcharge)
             case SubmitTask(bond=bond):
                 self.stakes[transaction.id] = bond
-            case CommitUpdate(task=task, round=number):
+            case CommitUpdate(task=task, round=number) | ShareSeeds(task=task, round=number):
                 self.balances[transaction.sender] -= self.stakes[task]
                 bond = (task, number, transaction.sender)
                 assert bond not in self.bonds
@@ -227,7 +230,16 @@ class Books:
             case UpdateMissed(task, number, worker):
                 self.balances[worker] += self.bonds.pop((task, number, worker))
             case SealOpened(task=task, round=number, contributors=contributors):
-                assert self._return_bonds(task, number) == sorted(contributors)
+                returned = self.unmasking.pop((task, number), None)
+                assert (returned or self._return_bonds(task, number)) == sorted(contributors)
+            case MaskStepOpened(task, number, MaskStep.UNMASK):
+                self.unmasking[task, number] = self._return_bonds(task, number)
+            case RevealOpened(task, number, seats):
+                # Those of a masked group that is lost.
+                for bond in [
+                    b for b in self.bonds if b[:2] == (task, number) and b[2] not in seats
+                ]:
+                    self.balances[bond[2]] += self.bonds.pop(bond)
             case RoundSettled():
                 self._enter_settled(event)
             case RoundVoided(task=task, round=number, paid=paid, contributors=contributors):

@@ -19,7 +19,8 @@ from p2p_aios.ledger.compute.records import (
 from p2p_aios.ledger.datasets import checks
 from p2p_aios.ledger.fairness import records as fairness
 from p2p_aios.ledger.jury import Juror, Jury
-from p2p_aios.ledger.learning.records import ROUNDS, TASKS, round_key
+from p2p_aios.ledger.learning import mask_groups
+from p2p_aios.ledger.learning.records import ROUNDS, TASKS, RoundPhase, round_key
 from p2p_aios.ledger.registry import records as registered
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.ledger.schedule import Due
@@ -34,6 +35,7 @@ from p2p_aios.types import (
     compute,
     grants,
     learning,
+    masking,
     registry,
     rows,
     standards,
@@ -60,6 +62,13 @@ REFUSAL = learning.SeatRefusal("x" * 64, "x" * 240, is_final=True)
 BANDS = tuple(map(str, range(6)))
 MANY_GROUPS = FairnessTerms(tuple(SensitiveColumn(name, BANDS, True) for name in "abcd"), "yes")
 USERS = tuple(sorted(map(crowd, range(64))))
+KEYS, SHARES, _, UNMASK, _ = masking.MaskStep
+ROUND_KEYS = masking.RoundKeys(bytes(32), bytes(32))
+UNMASKING = b"\xfe" * masking.SEED_BYTES * 64
+
+
+def _masked(number: int, step: masking.MaskStep) -> Hash:
+    return sha256(b"masked %d %d" % (number, step))
 
 
 def grant(number: int) -> grants.Grant:
@@ -90,6 +99,8 @@ class HeavyChain:
         for number in range(count):
             self._fill_work(state, number)
             self._fill_file(state, number)
+            for step in (KEYS, SHARES, UNMASK):
+                self._fill_masked(state, number, step)
         world.state |= {name: value for name, value in state.writes().items() if value}
         # Only the work of transactions counts, not what each block does by itself.
         kernel, *rest = (replace(each, begin_block=lambda _: None) for each in RULEBOOK.chapters)
@@ -129,6 +140,9 @@ class HeavyChain:
             inspect(task),
             learning.SealResult(task, 0, ZERO_HASH),
             attest(task),
+            masking.AdvertiseKeys(_masked(number, KEYS), 0, ROUND_KEYS),
+            masking.ShareSeeds(_masked(number, SHARES), 0, bytes(masking.SEALED_BYTES * 63)),
+            masking.UnmaskSum(_masked(number, UNMASK), 0, UNMASKING),
             replace(STANDARD, terms=MANY_GROUPS),
             standards.OrderAudit(1 + number, 1 + number),
             standards.SealAudit(sha256(b"audit %d" % number), ZERO_HASH),
@@ -228,6 +242,29 @@ class HeavyChain:
         declined = (replace(seat, refusal=REFUSAL) for seat in found.seats[2:])
         seats = (*declined, found.seats[1], replace(found.seats[0], worker=sender))
         state.put(ROUNDS, place, replace(found, seats=seats))
+
+    def _fill_masked(self, state: State, number: int, step: masking.MaskStep) -> None:
+        """Four full groups. The sender is the last one for which its group waits."""
+        id, full = _masked(number, step), sha256(b"task %d" % number)
+        task, found = state.require(TASKS, full), state.require(ROUNDS, round_key(full, 0))
+        spec = replace(task.spec, masking=masking.Masking(4, 64, 1))
+        state.put(TASKS, id, replace(task, id=id, spec=spec))
+        seats = [
+            replace(
+                seat,
+                refusal=None,
+                commitment=ZERO_HASH if step is UNMASK else None,
+                verdict=learning.Verdict.ACCEPTED if step is UNMASK else None,
+                mask=masking.MaskSeat(place % 4, None if step is KEYS else ROUND_KEYS),
+            )
+            for place, seat in enumerate(found.seats)
+        ]
+        phase = RoundPhase.SEAL if step is UNMASK else RoundPhase.COMMIT
+        masked = replace(found, task=id, seats=tuple(seats), step=step, phase=phase)
+        state.put(ROUNDS, round_key(id, 0), masked)
+        posted = (UNMASKING if step is UNMASK else bytes(masking.SEALED_BYTES * 63),) * 63
+        key = mask_groups.shares_key(masked, 3, step)
+        state.put(mask_groups.SHARES, key, mask_groups.PostedShares((*posted, b"")))
 
     def _fill_file(self, state: State, number: int) -> None:
         sender, deal = self.senders[number], state.require(stored.DEALS, self._deals[number])

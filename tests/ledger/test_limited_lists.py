@@ -47,6 +47,7 @@ OWN: Final = {
     "MemberIndex.accounts",
     "OpenVotes.votes",
     "Oracle.reporters",
+    "PostedShares.by_member",
     "ProposalRecord.effects",
     "ReadCheck.reports",
     "Supply.held",

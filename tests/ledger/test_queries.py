@@ -23,6 +23,7 @@ from p2p_aios.ledger.datasets.checks import get_check
 from p2p_aios.ledger.datasets.queries import GetDataset, GetLineage, get_dataset, get_lineage
 from p2p_aios.ledger.fairness import queries as fairness
 from p2p_aios.ledger.governance import queries as governance
+from p2p_aios.ledger.learning.budgets import GetBudget, get_budget
 from p2p_aios.ledger.learning.models import FindModel, GetModel, find_model, get_model
 from p2p_aios.ledger.learning.queries import (
     GetRound,
@@ -235,6 +236,7 @@ def test_what_does_not_exist_is_refused_with_a_reason() -> None:
         get_job: (GetJob(none), "unknown_job"),
         get_task: (GetTask(none), "unknown_task"),
         get_round: (GetRound(none, 0), "unknown_round"),
+        get_budget: (GetBudget(ALICE.address), "unknown_budget"),
         get_row_offer: (GetRowOffer(none), "unknown_offer"),
         list_rounds: (ListRounds(none), "unknown_task"),
         get_model: (GetModel(1), "unknown_model"),

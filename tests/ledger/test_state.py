@@ -20,6 +20,7 @@ from p2p_aios.types.agents import FundDeposit
 from p2p_aios.types.compute import JobKind, SubmitJob
 from p2p_aios.types.governance import DelegateVotes, Support
 from p2p_aios.types.grants import WRAPPED_BYTES, Grant, GrantFile
+from p2p_aios.types.masking import MaskStep
 from p2p_aios.types.model_records import ImportModel
 from p2p_aios.types.pretrained import AcceptBases, AcceptedBases
 from p2p_aios.types.proposals import CallAsDao, RetireModel
@@ -32,6 +33,7 @@ from tests.ledger.datasets.test_checks import order as order_check
 from tests.ledger.datasets.test_datasets import register
 from tests.ledger.fairness import test_standards
 from tests.ledger.governance import test_changes
+from tests.ledger.learning.masked_round import MaskedRound
 from tests.ledger.learning.test_examiners import offer
 from tests.ledger.membership import test_membership
 from tests.ledger.oracle.test_oracle import open_oracle
@@ -169,7 +171,8 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     governed.do((BOB, FundDeposit(1, 1)), (ALICE, disputing(governed.chain_id, ALICE, model=2)))
     closed = test_membership.new_world()
     test_membership.vote(closed, [BOB], True, (0,))
-    found |= check_records(governed) | check_records(closed)
+    masked = MaskedRound(3, has_guarantee=True).play(until=MaskStep.INPUT).world
+    found |= check_records(governed) | check_records(closed) | check_records(masked)
     assert found | {INFLUENCE_UNITS.prefix} == RULEBOOK.tables.keys()
 
 

@@ -43,6 +43,14 @@ def test_a_reader_trains_a_model_from_tables_and_predicts(tmp_path: Path) -> Non
     assert {"model.safetensors", "model.onnx", "README.md", "proofs.cbor"} <= files
 
 
+@pytest.mark.timeout(400)
+def test_a_reader_trains_with_masks_and_an_epsilon_and_repeats_the_sums(tmp_path: Path) -> None:
+    write_tables(tmp_path)
+    printed = follow(tmp_path, *steps_of("concepts/privacy.md"))
+    assert re.findall(r"^round (\d+): accuracy", printed, re.M) == ["0", "1", "2"]
+    assert "ε = 1" in (tmp_path / "model" / "README.md").read_text()
+
+
 def test_the_readme_has_the_same_commands() -> None:
     section = (ROOT / "README.md").read_text().split("\n## Train on your own tables\n")[1]
     commands = re.findall(r"^aios .*\n", section.split("\n## ")[0], re.M)

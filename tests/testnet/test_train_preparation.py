@@ -95,3 +95,32 @@ def test_contributors_get_finished_rows_if_the_model_takes_columns_by_their_orde
     (worker,) = create_network(layout, prepared).workers
     rows, made_with = read_prepared(layout.worker_table(worker.name))
     assert (rows.x.shape, made_with) == ((prepared.rows[0], 4), features.cid)
+
+
+@pytest.mark.parametrize(
+    "wishes", [{"masked": True}, {"epsilon": 1}, {"masked": True, "epsilon": 1}]
+)
+def test_a_private_task_has_nothing_of_the_contributors_rows(saved, wishes):
+    def plan(table, test):
+        tables = (saved("a.csv", table), saved("b.csv", sites), saved("c.csv", sites))
+        request = TrainingRequest(tables, "plan", TaskWishes(**wishes), test=test)
+        return prepare_training(request, lambda _: None).planned
+
+    sites, public = pa.concat_tables([ROWS] * 4), saved("public.csv")
+    odd = pa.table({"age": [999, 1], "town": ["Secret"] * 2, "plan": ["secret", None]})
+    usual, other = plan(sites, public), plan(pa.concat_tables([odd, sites]), public)
+    assert (usual.task, usual.uploads) == (other.task, other.uploads)
+    with pytest.raises(Invalid, match="may become public with --test"):
+        plan(sites, None)
+    with pytest.raises(Invalid, match="cannot be a contributor's table"):
+        plan(ROWS, public)
+
+
+def test_twenty_masked_contributors_get_five_groups_and_a_robust_rule(saved):
+    news, wishes = [], TaskWishes(masked=True, epsilon=1)
+    table = saved("all.csv", pa.concat_tables([ROWS] * 20))
+    request = TrainingRequest((table,), "plan", wishes, test=saved("public.csv"), contributors=20)
+    prepare_training(request, news.append)
+    told = "\n".join(each.text for each in news)
+    assert "only the sums of 5 groups of 4" in told
+    assert "1 colluder and 1 drop-out in a group, and 2 hostile contributors" in told

@@ -42,7 +42,7 @@ class GetBudget:
 
 
 def no_budget(_: GetBudget) -> Invalid:
-    return Invalid("unknown_budget", "this account has stated no privacy budget")
+    return Invalid("unknown_budget", "no privacy budget of this account in the final state")
 
 
 @query("learn.budget", GetBudget, BudgetStatement, absent=no_budget)

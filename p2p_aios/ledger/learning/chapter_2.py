@@ -42,6 +42,7 @@ from p2p_aios.units import Address
 
 ADDED_WEIGHT: Final = weights.RECORD
 """Each step of a round reads more than in version 1: named contributors, and refusals."""
+KEYS_WEIGHT: Final = 384
 MASK_BYTES: Final = 160
 """What keys and seed add to a seat, and a privacy budget to the state."""
 BUDGET_BYTES: Final = 64
@@ -49,7 +50,8 @@ BUDGET_BYTES: Final = 64
 
 def weigh_shares(action: ShareSeeds | UnmaskSum) -> int:
     """The shares of the whole group are written again, and those of UNMASK may be joined."""
-    return weights.LARGE_RECORD + ADDED_WEIGHT + 4 * len(action.shares)
+    per_byte = 4 if isinstance(action, ShareSeeds) else 14
+    return weights.LARGE_RECORD + ADDED_WEIGHT + per_byte * len(action.shares)
 
 
 def _weigh_more(rule: Rule[Any]) -> Rule[Any]:
@@ -73,7 +75,7 @@ def _mask_rule(
     def check_step(here: Situation, sender: Address, asked: Any) -> None:
         require_reached(here.state, sender, asked, RoundPhase.COMMIT)
         found = here.state.require(ROUNDS, round_key(asked.task, asked.round))
-        if found.step is not None and found.step < step and found.code is None:
+        if found.step is not None and found.step < step and found.phase < RoundPhase.SETTLED:
             raise Unavailable(
                 "round_not_yet", f"round {asked.round} has not reached {step.name} yet", Trait.EARLY
             )
@@ -120,7 +122,7 @@ LEARNING_2: Final = replace(
             advertise_keys,
             check_keys,
             stores=lambda _, __: MASK_BYTES,
-            weight=weights.always(weights.LARGE_RECORD + ADDED_WEIGHT),
+            weight=weights.always(weights.LARGE_RECORD + ADDED_WEIGHT + KEYS_WEIGHT),
         ),
         _mask_rule(
             ShareSeeds,

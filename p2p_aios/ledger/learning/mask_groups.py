@@ -58,23 +58,23 @@ def members_of(round_: LearningRound, group: int) -> tuple[RoundSeat, ...]:
     return tuple(s for s in round_.seats if s.mask and s.mask.group == group and s.mask.keys)
 
 
+def is_awaited(round_: LearningRound, seat: RoundSeat) -> bool:
+    """Whether the seat has yet to do the current step of a masked round that is open."""
+    if (mask := seat.mask) is None or mask.is_lost:
+        return False
+    match round_.step:
+        case MaskStep.KEYS:
+            return mask.keys is None and seat.refusal is None
+        case MaskStep.SHARES:
+            return mask.keys is not None and seat.commitment is None
+        case MaskStep.INPUT:
+            return seat.commitment is not None and seat.update is None
+        case _:
+            return seat.verdict is Verdict.ACCEPTED and not mask.has_unmasked and mask.seed is None
+
+
 def awaited_seats(round_: LearningRound) -> tuple[Address, ...]:
-    """Who has yet to do the current step of a masked round that is open."""
-
-    def is_awaited(seat: RoundSeat, mask: MaskSeat) -> bool:
-        match round_.step:
-            case MaskStep.KEYS:
-                return mask.keys is None and seat.refusal is None
-            case MaskStep.SHARES:
-                return mask.keys is not None and seat.commitment is None
-            case MaskStep.INPUT:
-                return seat.commitment is not None and seat.update is None
-            case _:
-                is_due = seat.verdict is Verdict.ACCEPTED and not mask.has_unmasked
-                return is_due and mask.seed is None
-
-    seats = ((seat, seat.mask) for seat in round_.seats if seat.mask is not None)
-    return tuple(seat.worker for seat, mask in seats if not mask.is_lost and is_awaited(seat, mask))
+    return tuple(seat.worker for seat in round_.seats if is_awaited(round_, seat))
 
 
 def lose_groups(

@@ -22,6 +22,7 @@ from p2p_aios.ledger.learning.mask_groups import (
     PostedShares,
     awaited_seats,
     change_mask,
+    is_awaited,
     lose_groups,
     members_of,
     shares_key,
@@ -93,7 +94,7 @@ def post_shares(
 
 def advance_masked(env: Environment, task: LearningTask, round_: LearningRound) -> None:
     """End the step if every seat has answered."""
-    if awaited_seats(round_):
+    if any(is_awaited(round_, seat) for seat in round_.seats):
         put_round(env.state, round_)
     else:
         close_masked(env, task, round_)
@@ -123,6 +124,6 @@ def close_masked(env: Environment, task: LearningTask, round_: LearningRound) ->
 def _check_awaited(round_: LearningRound, sender: Address, step: MaskStep) -> int:
     place = place_of(round_, sender)
     is_now = round_.phase is RoundPhase.COMMIT and round_.step is step
-    if not is_now or sender not in awaited_seats(round_):
+    if not is_now or not is_awaited(round_, round_.seats[place]):
         raise Invalid("step_not_awaited", f"the round does not wait for {step.name} of the sender")
     return place

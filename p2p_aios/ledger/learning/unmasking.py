@@ -16,6 +16,7 @@ from p2p_aios.ledger.learning.mask_groups import (
     awaited_seats,
     change_mask,
     count_kept,
+    is_awaited,
     lose_groups,
     members_of,
 )
@@ -64,7 +65,7 @@ def unmask_sum(env: Environment, sender: Address, action: UnmaskSum) -> None:
     """The last share that is needed lets the panel begin. Raises as `check_unmask`."""
     place = check_unmask(env.state, sender, action)
     task, round_ = find_round(env.state, action.task, action.round)
-    is_needed = round_.phase is RoundPhase.SEAL and sender in awaited_seats(round_)
+    is_needed = round_.phase is RoundPhase.SEAL and is_awaited(round_, round_.seats[place])
     seat = change_mask(round_.seats[place], has_unmasked=True)
     round_ = replace(round_, seats=with_seat(round_, place, seat))
     if is_needed:

@@ -1,0 +1,196 @@
+"""Masked rounds on a real chain: agents that are new for each request, as after a crash."""
+
+import shutil
+import time
+from contextlib import AsyncExitStack, asynccontextmanager
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+from compute.contributor.agent import Agent, Policy
+from compute.contributor.orders import ChainSource, ProvenOrders
+from compute.contributor.requests import default_handlers
+from compute.exact.parameters import read_model
+from compute.models.local_data import LocalData
+from compute.privacy.consent import Consent
+from compute.verify.panel import inspect_round, judge_round
+from compute.verify.rounds import verify_settled_round
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.ledger.learning.records import RoundPhase
+from p2p_aios.ledger.lookup import read_task
+from p2p_aios.ledger.signing import choose_terms
+from p2p_aios.node.work.panel import judge_request
+from p2p_aios.node.work.worker_duties import (
+    MaskDuty,
+    TrainDuty,
+    find_mask_steps,
+    find_training,
+    order_mask_step,
+    order_training,
+)
+from p2p_aios.sdk import Client
+from p2p_aios.solo.chain import open_solo
+from p2p_aios.solo.rounds import attest_result, find_round, inspect_updates, open_round
+from p2p_aios.types.compute import JobKind, RegisterWorker
+from p2p_aios.types.genesis import chain_id
+from p2p_aios.types.learning import Reason
+from p2p_aios.types.learning_work import InspectRound, RevealRound, judged_blobs
+from p2p_aios.types.masking import MaskStep
+from p2p_aios.types.money import Transfer
+from p2p_aios.types.protection import NO_PROTECTION
+from p2p_aios.units import AIOS, Amount, Millis
+from tests.compute.lesson import blob_of
+from tests.ledger.learning.masked_round import BASE, MODEL, SHARD, X, masked_task
+from tests.ledger.world import key
+from tests.rpc.serving import serving
+from tests.rpc.world import ALICE, GENESIS, TASK, VALIDATOR
+
+MEMBERS = {each.address: each for each in (key(f"hospital {number}") for number in range(4))}
+FIRST, *_, LAST = MEMBERS
+CONSENT = Consent(submitters=frozenset({ALICE.address}), dp_sgd=None, partners=frozenset(MEMBERS))
+
+
+class Hospitals:
+    def __init__(self, solo, url, folder, orders):
+        self.solo, self.url, self.folder, self.orders = solo, url, folder, orders
+        self.consents = dict.fromkeys(MEMBERS, CONSENT)
+
+    async def submit(self, **changes):
+        windows = {name: getattr(TASK, name) for name in ("reveal_blocks", "attest_blocks")}
+        self.spec = masked_task(list(MEMBERS.values()), **windows, **changes)
+        (self.task,) = await self.solo.act((ALICE, self.spec))
+        await open_round(self.solo, self.task, 0)
+        self.number = 0
+
+    @property
+    def record(self):
+        return find_round(self.solo, self.task, self.number)
+
+    def terms(self, worker):
+        chain = self.solo.chain
+        nonce = self.solo.transactions.next_nonce(worker)
+        return choose_terms(chain.chain_id, chain.params, chain.tip.height, nonce)
+
+    def request(self, duty):
+        if isinstance(duty, MaskDuty):
+            return order_mask_step(duty, None, self.terms(duty.worker))
+        return order_training(duty, self.spec, self.record.base, None, self.terms(duty.worker))
+
+    async def ask(self, request, is_proven=True):
+        worker = request.worker
+        x = np.random.default_rng(worker[0]).normal(size=(100, 8)).astype(np.float32)
+        policy = Policy(request.terms.chain_id, AIOS // 10, (JobKind.TRAIN,), self.consents[worker])
+        data, folder = LocalData(x, 1 * (x[:, 0] > 0)), self.folder / worker.hex()
+        agent = Agent(MEMBERS[worker], policy, data, folder, self.orders if is_proven else None)
+        inputs = [blob_of(self.solo, self.record.base)]
+        return await default_handlers(agent)[type(request)](request, inputs)
+
+    async def step(self, silent=()):
+        """Each is asked twice, and must give the same answer."""
+        before = self.record
+        for duty in (*find_training(before), *find_mask_steps(before)):
+            if duty.worker not in silent:
+                answered = await self.ask(request := self.request(duty))
+                assert await self.ask(request) == answered
+                for blob in answered.blobs:
+                    self.solo.blobs.put(blob)
+                await self.solo.transactions.submit(answered.answer.raw)
+        while (self.record.phase, self.record.step) == (before.phase, before.step):
+            await self.solo.finalize()
+
+    async def finish(self):
+        """From INSPECT on."""
+        solo, updates = self.solo, tuple(seat.update for seat in self.record.revealed)
+        asked = InspectRound(MODEL, self.spec.update_limit, updates, is_masked=True)
+        inspected = inspect_round(asked, [blob_of(solo, cid) for cid in updates])
+        await inspect_updates(solo, self.record, inspected.answer.verdicts)
+        await self.step()
+        with solo.chain.state() as state:
+            request = judge_request(state, read_task(state, self.task), self.record)
+        judged = judge_round(request, [blob_of(solo, cid) for cid in judged_blobs(request)])
+        solo.blobs.put(*judged.blobs)
+        await attest_result(solo, self.record, judged.answer.result)
+        return judged.answer.result
+
+
+@asynccontextmanager
+async def hospitals(folder):
+    genesis = replace(GENESIS, timestamp_ms=Millis(int(time.time() * 1000)))
+    async with AsyncExitStack() as stack:
+        solo = await stack.enter_async_context(open_solo(genesis, VALIDATOR))
+        served = await stack.enter_async_context(serving(backend=solo))
+        orders = ProvenOrders(ChainSource(served.url, None, chain_id(genesis), folder))
+        stack.push_async_callback(orders.aclose)
+        bond = genesis.params.worker_bond_min
+        offer = RegisterWorker(VALIDATOR.address, 8, (JobKind.TRAIN,), bond, None, 0, NO_PROTECTION)
+        await solo.act(*((ALICE, Transfer(each, Amount(bond + 10 * AIOS))) for each in MEMBERS))
+        await solo.act(*((each, offer) for each in MEMBERS.values()))
+        for blob in (BASE, SHARD):
+            solo.blobs.put(blob)
+        yield Hospitals(solo, served.url, folder, orders)
+
+
+@pytest.mark.parametrize("has_guarantee", [False, True])
+async def test_rounds_with_a_drop_out_learn_and_anybody_can_repeat_them(tmp_path, has_guarantee):
+    async with hospitals(tmp_path) as world:
+        await world.submit(has_guarantee=has_guarantee)
+        for world.number in range(2):
+            await open_round(world.solo, world.task, world.number)
+            await world.step()
+            await world.step()
+            await world.step(silent=[LAST] * world.number)
+            for seat in world.record.revealed:
+                masked = read_model(blob_of(world.solo, seat.update), MODEL)
+                assert np.abs(masked / 2**31).mean() > 0.1
+            result = await world.finish()
+            assert Reason.SUM_GARBAGE not in result.reasons
+            assert len(result.impacts) == 4 - world.number
+            async with Client(world.url) as client:
+                verified = await verify_settled_round(client, world.task, world.number)
+            assert (verified.differences, verified.sums) == ((), 1)
+        assert result.aggregate != cid_of(BASE)
+        assert has_guarantee or result.score.correct > 0.8 * len(X)
+
+
+async def test_no_request_gets_the_update_or_a_step_before_its_time(tmp_path):
+    async with hospitals(tmp_path) as world:
+        await world.submit(has_guarantee=True)
+        training = world.request(TrainDuty(world.task, 0, FIRST))
+        with pytest.raises(Invalid, match="order_unproven"):
+            await world.ask(training, is_proven=False)
+        unmasked = replace(world.spec, masking=None)
+        with pytest.raises(Invalid, match="order_differs"):
+            await world.ask(replace(training, specification=unmasked))
+        await world.step()
+        with pytest.raises(Invalid, match="not_committed"):
+            await world.ask(RevealRound(FIRST, training.terms, world.task, 0, world.record.base))
+        for step in (MaskStep.KEYS, MaskStep.INPUT, MaskStep.UNMASK, MaskStep.SUMS):
+            with pytest.raises(Unavailable, match="unknown_order"):
+                await world.ask(world.request(MaskDuty(world.task, 0, FIRST, step)))
+
+
+async def test_a_contributor_that_has_lost_its_secrets_drops_out(tmp_path):
+    async with hospitals(tmp_path) as world:
+        await world.submit()
+        duty = TrainDuty(world.task, 0, FIRST)
+        first = await world.ask(world.request(duty))
+        shutil.rmtree(tmp_path / FIRST.hex())
+        # It trains again, with new keys. But the first ones reach the chain.
+        assert await world.ask(world.request(duty)) != first
+        await world.solo.transactions.submit(first.answer.raw)
+        await world.step(silent=[FIRST])
+        with pytest.raises(Invalid, match="not_committed"):
+            await world.ask(world.request(MaskDuty(world.task, 0, FIRST, MaskStep.SHARES)))
+
+
+async def test_nobody_shares_its_noise_with_strangers_or_against_too_few_colluders(tmp_path):
+    async with hospitals(tmp_path) as world:
+        world.consents[FIRST] = replace(CONSENT, partners=CONSENT.partners - {LAST})
+        world.consents[LAST] = replace(CONSENT, colluders=2)
+        await world.submit(has_guarantee=True)
+        await world.step()
+        refusals = {seat.worker: seat.refusal.code for seat in world.record.seats if seat.refusal}
+        assert refusals == {FIRST: "unknown_partner", LAST: "colluders_too_few"}
+        assert world.record.phase is RoundPhase.VOIDED
