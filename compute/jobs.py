@@ -74,7 +74,8 @@ def _train(job: Job, inputs: Sequence[bytes], trainer: Trainer | None) -> JobOut
     check_model(arguments.model)
     (base,) = _take(inputs, 1)
     update = trainer.train(arguments.model, arguments.plan, read_model(base, arguments.model))
-    return JobOutput(write_parameters(update), trainer.rows * arguments.plan.epochs)
+    rows = len(trainer.rows_for(arguments.model, None).y)
+    return JobOutput(write_parameters(update), rows * arguments.plan.epochs)
 
 
 def _evaluate(job: Job, inputs: Sequence[bytes], watch: TrailWatch | None) -> JobOutput:

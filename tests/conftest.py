@@ -96,17 +96,25 @@ def cheap_passphrases() -> Iterator[None]:
         yield
 
 
+@pytest.fixture(autouse=True, scope="session")
+def spare_home(tmp_path_factory: pytest.TempPathFactory) -> Iterator[None]:
+    """Contributors count their privacy budget in the home folder. It must not be the user's."""
+    with pytest.MonkeyPatch.context() as patch:
+        patch.setenv("AIOS_HOME", str(tmp_path_factory.mktemp("home")))
+        yield
+
+
 @pytest.fixture(autouse=True)
 def repeatable_training() -> Iterator[None]:
     """A contributor takes its noise and the order of its rows from the system. Here they come from
     a seed, so that no test of a trained result can fail by chance."""
     # Imported here: numpy must be loaded after its threads are set.
-    from compute.privacy import dp_sgd
+    from compute.privacy import discrete
     from compute.training import exposure, trainer
 
     seeded = Random(0)
     with pytest.MonkeyPatch.context() as patch:
-        patch.setattr(dp_sgd, "os", SimpleNamespace(urandom=seeded.randbytes))
+        patch.setattr(discrete, "os", SimpleNamespace(urandom=seeded.randbytes))
         patch.setattr(trainer, "secrets", SimpleNamespace(token_bytes=seeded.randbytes))
         patch.setattr(exposure, "secrets", SimpleNamespace(randbits=seeded.getrandbits))
         yield

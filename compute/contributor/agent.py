@@ -16,6 +16,7 @@ Work waits for its turn, but signing finished work does not. So the node may ask
 terms, and a reveal is in time while another round is trained.
 """
 
+import hashlib
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
@@ -27,6 +28,7 @@ import trio
 from compute.contributor.orders import Orders
 from compute.models.local_data import LocalData
 from compute.models.overtime import stopping_when
+from compute.privacy.accounts import ACCOUNTS, DataNames, find_accounts
 from compute.privacy.budget import PrivacyBudget
 from compute.privacy.consent import Consent
 from compute.training.trainer import RowSource, Trainer
@@ -38,6 +40,7 @@ from p2p_aios.types.compute import JobKind, JobKinds, RegisterWorker, Submitters
 from p2p_aios.types.gateway import Answered, Signed, Terms, WorkRequest
 from p2p_aios.types.job_work import RunJob
 from p2p_aios.types.learning_work import TrainRound
+from p2p_aios.types.privacy import UNBOUNDED
 from p2p_aios.types.protection import Protection
 from p2p_aios.types.transaction import TransactionBody, sign_transaction
 from p2p_aios.units import Address, Amount, Cid, Hash, Height
@@ -45,7 +48,7 @@ from p2p_aios.units import Address, Amount, Cid, Hash, Height
 REFUSED_MAX: Final = 1024
 """Refusals kept; those of rounds and jobs long over go first."""
 BUDGET: Final = "privacy.json"
-"""File in a worker's folder: what its updates have told so far."""
+"""File in a worker's folder, in which earlier releases have counted its updates."""
 
 T = TypeVar("T")
 
@@ -75,20 +78,25 @@ class Agent:
         folder: Path,
         orders: Orders | None,
     ) -> None:
-        """`data`: None if it comes later (`Trainer.receive`). `orders`: finds who ordered the work;
+        """`data`: None if it comes later (`receive`). `orders`: finds who ordered the work;
         None believes whoever asks, and is only for a cluster that belongs to the owner.
 
-        Raises Corrupt(`privacy_budget_corrupt`)."""
+        Raises as `PrivacyBudget` and `receive`."""
         self._key = key
         self._policy = policy
         self.orders = orders
         self.folder = folder
-        budget = PrivacyBudget(folder / BUDGET, policy.consent.epsilon_max)
-        self.trainer = Trainer(data, policy.consent, budget)
+        consent = policy.consent
+        path = find_accounts(folder) if JobKind.TRAIN in policy.kinds else folder / ACCOUNTS.name
+        self.budget = PrivacyBudget(path, consent.epsilon_max, consent.delta)
+        self.trainer = Trainer(None, consent, self.budget)
+        self._is_budget_settled = False
         # One computation at a time: the machine's cores belong to its owner. It also makes a single
         # writer of each store, so that a round has one commitment.
         self._turn = trio.CapacityLimiter(1)
         self._refused: OrderedDict[Any, Invalid] = OrderedDict()
+        if data is not None:
+            self.receive(data)
 
     @property
     def chain_id(self) -> Hash:
@@ -113,6 +121,26 @@ class Agent:
     def protection(self) -> Protection:
         """The least with which its owner lets it train."""
         return self._policy.consent.protection
+
+    def receive(self, data: LocalData | RowSource) -> None:
+        """Raises as `PrivacyBudget.belong_to`."""
+        if JobKind.TRAIN in self.kinds:
+            self.budget.belong_to(_names_of(data), self.folder / BUDGET)
+        self.trainer.receive(data)
+
+    async def settle_budget(self) -> None:
+        """Before a training: what the chain means for the budget. It looks once for each start.
+
+        Its record survives the loss of files. Raises as `Orders`.
+        """
+        orders, budget = self.orders, self.budget
+        if orders is None or self._is_budget_settled:
+            return
+        recorded = 0 if budget.limit is None else await orders.spent_privacy(self.address)
+        if recorded == UNBOUNDED or not self.protection.noise:
+            budget.is_trial = await orders.is_own_testnet()
+        budget.floor = 0 if budget.is_trial and recorded == UNBOUNDED else recorded
+        self._is_budget_settled = True
 
     def admit(self, worker: Address, terms: Terms, kind: JobKind | None) -> None:
         """Whether its owner lets it do this, before any work. kind: None for revealing test rows,
@@ -199,6 +227,12 @@ class Agent:
             raise Invalid(
                 "fee_over_limit", f"a fee of {terms.fee} units; the limit is {self._policy.fee_max}"
             )
+
+
+def _names_of(data: LocalData | RowSource) -> DataNames:
+    if not isinstance(data, LocalData):
+        return data.names
+    return frozenset({f"arrays:{hashlib.sha256(data.x.tobytes()).hexdigest()}"})
 
 
 def without_terms(asked: T) -> T:

@@ -37,6 +37,7 @@ class AssignedJobs:
             if asked.kind is JobKind.TRAIN and self._agent.orders is not None:
                 submitter = await self._agent.orders.submitter_of_job(asked)
                 self._agent.check_submitter(submitter, is_task=False)
+                await self._agent.settle_budget()
             run = partial(self._run, asked, blobs)
             if asked.kind is JobKind.STANDING:
                 # It takes milliseconds, and must not be late because of a long training.

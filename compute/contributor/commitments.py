@@ -14,9 +14,11 @@ from typing import Annotated, Final
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.codec.limits import Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Corrupt, Invalid
 from p2p_aios.types.gateway import BLOB_BYTES_MAX
 from p2p_aios.types.learning import Round, TaskId
+from p2p_aios.types.privacy import BudgetStatement
 from p2p_aios.units import Cid, Hash
 
 COMMITMENTS: Final = "commitments"
@@ -38,6 +40,8 @@ class CommittedUpdate:
     salt: Hash = field(repr=False)
     """Secret until the update is revealed. With it, somebody could test guesses of the update."""
     blob: Annotated[bytes, Size(1, BLOB_BYTES_MAX)]
+    budget: Annotated[BudgetStatement | None, Since(2)] = None
+    """What the chain is told with it. The chain adds later updates by itself."""
 
     @property
     def update(self) -> Cid:

@@ -39,15 +39,16 @@ async def load_granted(origin: DataOrigin, policy: Policy, key: KeyPair) -> OwnR
 async def await_data(origin: DataOrigin, policy: Policy, agent: Agent, key: KeyPair) -> None:
     """The owner's delegate gives the key when the contributor is drawn."""
     log.warning("nobody has granted the data to this contributor yet: it waits")
-    data, told = None, ""
-    while data is None:
+    told = ""
+    while True:
         await trio.sleep(GRANT_POLL_S)
         try:
-            data = await load_granted(origin, policy, key)
+            if (data := await load_granted(origin, policy, key)) is not None:
+                await trio.to_thread.run_sync(agent.receive, data)
+                break
         except AiosError as fault:
             # Its owner may have granted it wrongly. This must not end the contributor's other work.
             if str(fault) != told:
                 log.warning("the data cannot be used yet: %s", fault)
             told = str(fault)
-    agent.trainer.receive(data)
     log.info("the data is here: %d rows", data.count)

@@ -12,9 +12,11 @@ from collections import OrderedDict
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any, Final, Generic, Protocol
+from urllib.parse import urlsplit
 
 import trio
 
+from p2p_aios.codec.url import is_loopback
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.compute.records import JOBS, JobStatus
 from p2p_aios.ledger.learning.budgets import BUDGETS
@@ -29,6 +31,7 @@ from p2p_aios.ledger.learning.records import (
 )
 from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.ledger.table import Record, Table
+from p2p_aios.node.archivist import TESTNET_PREFIX
 from p2p_aios.node.work.worker_duties import MaskDuty, find_mask_steps
 from p2p_aios.sdk.checkpoint import encode_checkpoint, read_checkpoint
 from p2p_aios.sdk.client import Client
@@ -109,6 +112,9 @@ class Orders(Protocol):
 
     async def spent_privacy(self, worker: Address) -> int:
         """The cost that the chain has recorded for the worker's updates."""
+
+    async def is_own_testnet(self) -> bool:
+        """Whether the chain is a testnet, and all nodes that get updates are on this machine."""
 
     async def submitter_of_job(self, asked: RunJob) -> Address: ...
 
@@ -226,6 +232,17 @@ class ProvenOrders:
     async def spent_privacy(self, worker: Address) -> int:
         recorded = await self._record(BUDGETS, worker)
         return 0 if recorded is None else recorded.spent
+
+    async def is_own_testnet(self) -> bool:
+        source = self._source
+        if not all(
+            is_loopback(urlsplit(url).hostname or "") for url in (source.url, *source.others)
+        ):
+            return False
+        async with self._turn:
+            self._client = self._client or await _open(source)
+            found, genesis = await self._client.chain()
+        return found == source.chain_id and genesis.network.startswith(TESTNET_PREFIX)
 
     async def submitter_of_job(self, asked: RunJob) -> Address:
         job = await self._record(JOBS, asked.job)

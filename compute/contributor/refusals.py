@@ -19,7 +19,7 @@ PUBLIC: Final = {
     "submitter_not_allowed": "it does not train for this account",
     "protection_too_weak": "it needs more protection; see `aios worker list`",
     "privacy_budget_spent": "its privacy budget does not allow another update with this noise",
-    "partners_unknown": "it shares its noise only with contributors that its owner has named",
+    "unknown_partner": "it shares its noise only with contributors that its owner has named",
     "colluders_too_few": "it needs noise that withstands more colluders",
     "too_many_passes": "it allows fewer epochs",
     "module_not_allowed": "its owner has not allowed the module or the training function",

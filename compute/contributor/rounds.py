@@ -68,12 +68,16 @@ class RoundWork:
         # Anybody in the cluster can send wrong blobs. That must not cost the seat.
         await trio.to_thread.run_sync(check_blobs, trained_blobs(asked), blobs)
         demands = _demands_of(asked, blobs) if may_decline or asked.specification else None
+        is_version_2 = asked.specification is not None if order is None else may_decline
+        is_stated = is_version_2 and agent.trainer.is_strict(demands)
+        await agent.settle_budget()
         # The same work with another proof gets no second try after a refusal.
         asked = replace(asked, proof=None)
         try:
             if order is not None:
                 agent.check_submitter(order.submitter, is_task=True)
-            committed = await agent.in_turn(asked, partial(self._commit, asked, blobs[0], demands))
+            commit = partial(self._commit, asked, blobs[0], demands, is_stated=is_stated)
+            committed = await agent.in_turn(asked, commit)
         except (Unavailable, Corrupt, OSError):
             raise
         except Exception as fault:  # boundary: the code of a model may raise anything
@@ -99,9 +103,12 @@ class RoundWork:
         return self._secret if isinstance(asked, TrainRound) and _is_masked(asked) else self._store
 
     def _commit(
-        self, asked: TrainRound, base_blob: bytes, demands: TaskDemands | None
+        self, asked: TrainRound, base_blob: bytes, demands: TaskDemands | None, *, is_stated: bool
     ) -> CommittedUpdate:
-        """The update of a round: trained once, durable, the same ever after."""
+        """The update of a round: trained once, durable, the same ever after.
+
+        is_stated: whether the chain is told of the budget.
+        """
         found = self._store_for(asked).find(asked.task, asked.round, asked.base)
         if found is not None:
             return found
@@ -111,6 +118,8 @@ class RoundWork:
         work = replace(asked, specification=None)
         blob = self._agent.once(work, lambda: self._train(asked, base, demands))
         committed = make_committed(asked.task, asked.round, asked.base, blob)
+        if is_stated:
+            committed = replace(committed, budget=self._agent.budget.statement)
         self._store_for(asked).save(committed)
         return committed
 
@@ -141,12 +150,13 @@ class RoundWork:
     ) -> CommitUpdate | AdvertiseKeys:
         task, round, chain_id = committed.task, committed.round, self._agent.chain_id
         if _is_masked(asked):
-            return AdvertiseKeys(task, round, member_of(self._agent, committed).keys)
+            keys = member_of(self._agent, committed).keys
+            return AdvertiseKeys(task, round, keys, committed.budget)
         worker = self._agent.address
         commitment = update_commitment(
             chain_id, task, round, worker, committed.base, committed.update, committed.salt
         )
-        return CommitUpdate(task, round, commitment)
+        return CommitUpdate(task, round, commitment, committed.budget)
 
 
 def _is_masked(asked: TrainRound) -> bool:
@@ -160,7 +170,9 @@ def _demands_of(asked: TrainRound, blobs: Sequence[bytes]) -> TaskDemands:
     named = dict(zip(trained_blobs(asked), blobs, strict=True))
     features = None if task.features is None else named[task.features]
     groups = None if task.plan.mitigation is None else task.fairness
-    return TaskDemands(task.protection, features, tuple(blobs[1:]), groups)
+    return TaskDemands(
+        task.protection, features, tuple(blobs[1:]), groups, task.guarantee is not None
+    )
 
 
 def _decline(asked: TrainRound, fault: Exception) -> DeclineSeat:

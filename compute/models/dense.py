@@ -102,6 +102,9 @@ class DenseFamily:
             inputs, signals = backpropagate(self.spec, layers, batch.x, batch.y, d_loss)
             if dp_sgd is not None:
                 bound_rows(dp_sgd, inputs, signals)
+            if dp_sgd is not None and dp_sgd.proven_for:
+                # The error of a long sum in float32 could exceed the room that the noise leaves.
+                signals = [signal.astype(np.float64) for signal in signals]
             for taken, signal, part in zip(inputs, signals, parts, strict=True):
                 linear.gradient(taken, signal, out=part)
             return gradient

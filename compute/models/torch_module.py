@@ -11,7 +11,7 @@ Floating-point results differ a little between machines. So nobody can replay a 
 
 import math
 from collections.abc import Iterable, Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from dataclasses import dataclass
 from functools import cache
 from hashlib import sha256
@@ -74,10 +74,11 @@ class ModuleFamily:
     ) -> Float32s:
         models = np.tile(dequantize(base), (len(data), 1))
         clip = math.inf if dp_sgd is None else dp_sgd.clip
+        mean = _despite_failures if dp_sgd is not None and dp_sgd.proven_for else mean_gradient
 
         def gradients(batch: LocalData) -> Float32s:
             steps = zip(models, batch.x, batch.y, strict=True)
-            return np.stack([mean_gradient(self.spec, *step, clip=clip) for step in steps])
+            return np.stack([mean(self.spec, *step, clip=clip) for step in steps])
 
         descend(plan, models, data, seeds, dp_sgd, gradients)
         return models
@@ -194,6 +195,20 @@ def mean_gradient(
         total += scale @ each.nan_to_num(0, 0, 0)
     mean: Float32s = (total / len(y)).numpy().astype(np.float32)
     return mean
+
+
+def _despite_failures(
+    spec: ModelSpec, parameters: Float32s, x: Float32s, y: Labels, clip: float = math.inf
+) -> Float32s:
+    """`mean_gradient`. A row on which the module fails has none, because an error would show it."""
+    try:
+        return mean_gradient(spec, parameters, x, y, clip)
+    except Invalid:
+        total = np.zeros(len(parameters))
+    for row, label in zip(x, y, strict=True):
+        with suppress(Invalid):
+            total += mean_gradient(spec, parameters, row[None], np.array([label]), clip)
+    return (total / len(y)).astype(np.float32)
 
 
 def _parameters_of(spec: ModelSpec, flat: npt.NDArray[np.float64]) -> dict[str, Any]:

@@ -1,96 +1,138 @@
-"""The privacy budget of a contributor, for all its updates together. It is stored on disk.
+"""The privacy budget of a contributor's data, for all updates together.
 
-It measures differential privacy for the replacement of one row, with zero-concentrated accounting
-(Bun and Steinke, arXiv:1605.02658). A pass uses each row once. Replacing a row changes the sum of
-gradients by at most 2 clips, and the noise has a deviation of `noise` clips. So a pass costs
-ρ = 2 / noise². The costs of all passes are added, and ε = ρ + 2 √(ρ ln 1/δ).
-
-The additional protection by random batches is not counted, so the true ε of the updates is lower.
-What refusals reveal is not counted either, nor are passes without noise. So this is no guarantee
-for all that a contributor lets out.
+`p2p_aios.types.privacy` says what an update costs, and which ε that means. A pass uses each row
+once. The costs are added up in the account of the data (`compute.privacy.accounts`).
 """
 
-import json
 import math
 from pathlib import Path
 from typing import Final
 
-from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
-from p2p_aios.errors import Corrupt, Invalid
-from p2p_aios.system.files import replace_file
+from compute.privacy.accounts import UNNAMED, DataNames, open_account, read_cost, take_over
+from p2p_aios.errors import Invalid
+from p2p_aios.types.privacy import (
+    DEFAULT_DELTA,
+    DELTA_ONE,
+    EPSILON_MAX,
+    UNBOUNDED,
+    BudgetStatement,
+    Guarantee,
+    add_costs,
+    cost_of,
+    guarantee_of,
+)
+from p2p_aios.types.protection import Protection
+from p2p_aios.units import FIXED_ONE
 
-FILE_BYTES_MAX: Final = 1024
-DELTA: Final = 1e-6
+DELTA: Final = DEFAULT_DELTA / DELTA_ONE
 """Probability that the limit ε does not hold."""
+MEANINGFUL_MAX: Final = 20
+"""A larger ε promises nothing."""
 
 
-def epsilon_of(rho: float) -> float:
-    return rho + 2 * math.sqrt(rho * math.log(1 / DELTA))
+def epsilon_of(cost: int, delta: float = DELTA) -> float:
+    """The least ε of updates with this cost. Infinite without noise. Raises as `check_delta`."""
+    guarantee = guarantee_of(cost, check_delta(delta))
+    if guarantee is None:
+        return math.inf
+    return guarantee.epsilon / FIXED_ONE if cost else 0.0
 
 
-def epsilon_for(noise: float, passes: int) -> float:
-    """ε of so many passes over the rows, in all rounds together. Infinite without noise."""
-    return epsilon_of(_rho_of(noise, passes))
+def epsilon_for(noise: float, passes: int, delta: float = DELTA) -> float:
+    """ε of so many passes over the rows, in all rounds together."""
+    return epsilon_of(_cost_of(noise, passes), delta)
 
 
-def noise_for(epsilon: float, passes: int) -> float:
-    """The least noise, in thousandths, with which so many passes stay below `epsilon`, above 0."""
-    tail = math.log(1 / DELTA)
-    root_of_rho = epsilon / (math.sqrt(tail + epsilon) + math.sqrt(tail))
-    return math.floor(1000 * math.sqrt(2 * passes) / root_of_rho + 1) / 1000
-
-
-def _rho_of(noise: float, passes: int) -> float:
-    return 2 * passes / noise**2 if noise else math.inf
+def is_meaningful(noise: float, passes: int) -> bool:
+    return Guarantee(MEANINGFUL_MAX * FIXED_ONE).allows(_cost_of(noise, passes))
 
 
 def qualify_epsilon(epsilon: float) -> str:
     """Words that follow an ε, so that nobody takes a large one for a protection."""
-    return ", which is too large to mean anything" if epsilon > 20 else ""
+    return ", which is too large to mean anything" if epsilon > MEANINGFUL_MAX else ""
+
+
+def check_delta(delta: float) -> int:
+    """δ as the chain counts it. Raises Invalid(`budget_malformed`)."""
+    if not 1e-18 <= delta <= 0.01:
+        raise Invalid("budget_malformed", "--delta must be from 1e-18 to 0.01")
+    return round(delta * DELTA_ONE)
+
+
+def limit_of(epsilon: float | None, delta: float) -> Guarantee | None:
+    """Raises Invalid(`budget_malformed`)."""
+    if epsilon is None:
+        return None
+    if not epsilon >= 0:
+        raise Invalid("budget_malformed", "--epsilon must be a number from 0")
+    return Guarantee(max(1, round(min(epsilon * FIXED_ONE, EPSILON_MAX))), check_delta(delta))
 
 
 class PrivacyBudget:
-    """The used part of the budget `epsilon_max`. Only one thread at a time may use it."""
+    """The budget `epsilon_max` of some data. Several processes may spend it at the same time.
 
-    def __init__(self, path: Path, epsilon_max: float | None) -> None:
-        """Raises Corrupt(`privacy_budget_corrupt`)."""
-        self._path = path
-        self._epsilon_max = epsilon_max
-        self._rho = _read(path)
+    All methods raise Corrupt(`privacy_budget_corrupt`).
+    """
+
+    def __init__(self, path: Path, epsilon_max: float | None, delta: float = DELTA) -> None:
+        """path: the file of the accounts. Raises as `limit_of`."""
+        self.limit = limit_of(epsilon_max, delta)
+        self.floor = 0
+        """A cost that is known from elsewhere. The account counts as at least this."""
+        self.is_trial = False
+        """Whether no update leaves the owner's machine. Then those without noise do not count."""
+        self._path, self._delta, self._names = path, delta, UNNAMED
+        read_cost(path, self._names)
+
+    @property
+    def statement(self) -> BudgetStatement:
+        return BudgetStatement(max(self.floor, read_cost(self._path, self._names)), self.limit)
 
     @property
     def epsilon(self) -> float:
         """ε of all updates so far."""
-        return epsilon_of(self._rho)
+        return epsilon_of(self.statement.spent, self._delta)
+
+    def belong_to(self, names: DataNames, earlier: Path) -> None:
+        """Count for this data from now on. earlier: as for `take_over`.
+
+        Raises Invalid(`privacy_budget_spent`) if no limit can hold for it any more.
+        """
+        take_over(earlier, self._path, names)
+        with open_account(self._path, names) as account:
+            self._names = names
+        if self.limit is not None and account.cost == UNBOUNDED:
+            raise Invalid(
+                "privacy_budget_spent",
+                "updates without noise were made from this data, so no --epsilon can hold for it; "
+                "start without --epsilon, or with other data in another file",
+            )
 
     def check(self, passes: int, noise: float) -> None:
         """Raises Invalid(`privacy_budget_spent`) unless such an update is within the budget."""
-        epsilon = epsilon_of(self._rho + _rho_of(noise, passes))
-        if self._epsilon_max is not None and epsilon > self._epsilon_max:
-            raise Invalid(
-                "privacy_budget_spent", "the privacy budget of this contributor is used up"
-            )
+        if self.limit is not None:
+            self._check(add_costs(self.statement.spent, _cost_of(noise, passes)))
 
     def spend(self, passes: int, noise: float) -> None:
         """Count an update before it is calculated. The new value is on disk when this returns.
 
-        Raises as `check`.
+        Raises as `check`, and OSError.
         """
-        self.check(passes, noise)
-        rho = self._rho + _rho_of(noise, passes)
-        if math.isfinite(rho):
-            replace_file(self._path, json.dumps({"rho": rho}).encode())
-            self._rho = rho
+        cost = _cost_of(noise, passes)
+        if cost == UNBOUNDED and self.is_trial and self.limit is None:
+            return
+        with open_account(self._path, self._names) as account:
+            account.cost = add_costs(max(account.cost, self.floor), cost)
+            self._check(account.cost)
+
+    def _check(self, cost: int) -> None:
+        if self.limit is not None and not self.limit.allows(cost):
+            raise Invalid(
+                "privacy_budget_spent",
+                "the privacy budget of this contributor does not allow this update; see `aios "
+                "worker budget`",
+            )
 
 
-def _read(path: Path) -> float:
-    try:
-        rho = float(read_json(path, FILE_BYTES_MAX)["rho"])
-        if rho >= 0:
-            return rho
-    except FileMissing:
-        return 0.0
-    except (FileUnreadable, FileMalformed, ValueError, KeyError, TypeError):
-        pass
-    # Starting again from zero would allow the whole budget a second time.
-    raise Corrupt("privacy_budget_corrupt", f"{path} is damaged; the used budget is unknown")
+def _cost_of(noise: float, passes: int) -> int:
+    return cost_of(Protection(1, round(noise * FIXED_ONE)), passes)

@@ -3,6 +3,7 @@
 from dataclasses import dataclass, field
 from typing import Final
 
+from compute.privacy.budget import DELTA
 from compute.privacy.dp_sgd import DpSgd
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
@@ -46,6 +47,8 @@ class Consent:
     """With whom it shares its noise in masked rounds. None: with all whom a task names."""
     colluders: int = 1
     """Shared noise must withstand at least so many of them."""
+    delta: float = DELTA
+    """Of the budget `epsilon_max`."""
 
     @property
     def protection(self) -> Protection:
@@ -79,12 +82,12 @@ class Consent:
     def check_sharing(self, owner: Address, task: SubmitTask) -> None:
         """A share of the noise hides nothing from a submitter who has all other seats of a group.
 
-        Raises Invalid: `partners_unknown`, `colluders_too_few`.
+        Raises Invalid: `unknown_partner`, `colluders_too_few`.
         """
         others = {named.address for named in task.contributors} - {owner}
         if self.partners is not None and (strangers := others - self.partners):
             raise Invalid(
-                "partners_unknown",
+                "unknown_partner",
                 f"the task names {format_address(min(strangers))}, who is no --partner",
             )
         if task.masking is None or task.masking.colluders < self.colluders:

@@ -5,6 +5,7 @@ the same update, because the data and the noise are secret. This is not necessar
 """
 
 import math
+import secrets
 from collections.abc import Sequence
 from dataclasses import replace
 from typing import Final, assert_never
@@ -159,6 +160,18 @@ def check_data(spec: ModelSpec, data: LocalData) -> None:
             "data_misshapen",
             f"the model knows only {count_classes(spec)} classes",
         )
+
+
+def blank_unknown(spec: ModelSpec, data: LocalData) -> LocalData:
+    """Rows of a class that the model lacks become zeros, with a random class."""
+    if spec.objective is Objective.REGRESSION or data.y.dtype.kind == "f":
+        return data
+    classes = count_classes(spec)
+    if not (is_blank := (data.y < 0) | (data.y >= classes)).any():
+        return data
+    drawn = np.random.default_rng(secrets.randbits(128)).integers(classes, size=len(data.y))
+    x = np.where(is_blank[:, np.newaxis], np.float32(0), data.x)
+    return replace(data, x=x, y=np.where(is_blank, drawn, data.y))
 
 
 def check_step(spec: ModelSpec, rows: int) -> None:

@@ -1,8 +1,12 @@
-"""Makes updates for others from a contributor's data. No other module does this."""
+"""Makes updates for others from a contributor's data. No other module does this.
+
+With a budget, and for a task with a guarantee, the work is *strict*. The number of rows is public
+then, but only noisy gradients may depend on what a row contains: no refusal, no error and no count.
+"""
 
 import secrets
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Final, Protocol, TypeVar
 
@@ -11,15 +15,23 @@ from compute.models.family import GradientFamily, family_of
 from compute.models.local_data import LocalData
 from compute.models.overtime import check_overtime
 from compute.models.permission import allowing
-from compute.privacy.budget import PrivacyBudget
+from compute.privacy.accounts import DataNames
+from compute.privacy.budget import PrivacyBudget, is_meaningful
 from compute.privacy.consent import Consent
+from compute.privacy.dp_sgd import DpSgd, with_proof
 from compute.privacy.sums import noisy_sum
 from compute.training.exposure import check_base
-from compute.training.local import check_data, check_step, sum_gradients, train_update
+from compute.training.local import (
+    blank_unknown,
+    check_data,
+    check_step,
+    sum_gradients,
+    train_update,
+)
 from p2p_aios.errors import Invalid, Unavailable, require
-from p2p_aios.types.fairness import FairnessTerms
+from p2p_aios.types.fairness import GROUPS_MAX, FairnessTerms
 from p2p_aios.types.learning import SubmitTask
-from p2p_aios.types.model import ModelSpec, TrainingPlan, check_model
+from p2p_aios.types.model import ModelSpec, TrainingPlan, check_model, count_parameters
 from p2p_aios.types.protection import Protection
 from p2p_aios.types.shared_noise import noise_share
 from p2p_aios.units import Address
@@ -39,10 +51,16 @@ def run_here(work: Callable[[], T], /) -> T:
 
 
 class RowSource(Protocol):
-    """Data from which tasks take their rows. Both methods raise Invalid if it has none for them."""
+    """Data from which tasks take their rows. Its methods raise Invalid if it has none for them."""
+
+    names: DataNames
+    """By which its privacy budget is found."""
 
     def plain(self) -> LocalData:
         """The rows for work without features."""
+
+    def strictly_plain(self, model: ModelSpec) -> LocalData:
+        """The same for strict work."""
 
     def for_model(
         self,
@@ -51,6 +69,7 @@ class RowSource(Protocol):
         *,
         is_protected: bool,
         groups: FairnessTerms | None = None,
+        is_strict: bool = False,
     ) -> LocalData:
         """The rows that this features document gives. Only `groups` need sensitive columns."""
 
@@ -66,6 +85,7 @@ class TaskDemands:
     """All blobs that the task names, such as its recipe."""
     groups: FairnessTerms | None = None
     """Those of the task, if the training needs the groups of the rows."""
+    has_guarantee: bool = False
 
 
 _NO_DEMANDS: Final = TaskDemands()
@@ -87,30 +107,19 @@ class Trainer:
     def receive(self, data: LocalData | RowSource) -> None:
         self._data = data
 
-    @property
-    def rows(self) -> int:
-        """Number of the rows for work without features. Raises as `rows_for`."""
-        source = self._source()
-        return len((source if isinstance(source, LocalData) else source.plain()).y)
-
     def rows_for(self, spec: ModelSpec, demands: TaskDemands | None) -> LocalData:
         """Raises Invalid: `features_differ`, `inputs_differ`, and as `Consent.dp_sgd_for` and the
         `RowSource`. Raises Unavailable(`data_awaited`)."""
-        source = self._source()
-        if demands is not None and demands.features is not None:
-            if isinstance(source, LocalData):
-                raise Invalid("features_differ", "the rows were not made with these features")
-            is_protected = self._consent.dp_sgd_for(demands.protection) is not None
-            return source.for_model(
-                demands.features, spec, is_protected=is_protected, groups=demands.groups
-            )
-        data = source if isinstance(source, LocalData) else source.plain()
+        data = self._take_rows(spec, demands or _NO_DEMANDS)
         if demands is not None and (columns := data.x.shape[1]) != spec.layers[0]:
             raise Invalid(
                 "inputs_differ",
                 f"the rows have {columns} columns; the model needs {spec.layers[0]}",
             )
-        return data
+        return blank_unknown(spec, data) if self.is_strict(demands) else data
+
+    def is_strict(self, demands: TaskDemands | None) -> bool:
+        return self._budget.limit is not None or (demands or _NO_DEMANDS).has_guarantee
 
     def train(
         self, spec: ModelSpec, plan: TrainingPlan, base: Int32s, demands: TaskDemands | None = None
@@ -132,6 +141,9 @@ class Trainer:
             dp_sgd = consent.dp_sgd_for(asked.protection)
             if dp_sgd is not None:
                 family.check_protectable()
+                if self.is_strict(demands):
+                    # Mitigation also gives noise to a count and a sum for each group.
+                    dp_sgd = with_proof(dp_sgd, count_parameters(spec) + 2 * GROUPS_MAX)
             noise = 0.0 if dp_sgd is None else dp_sgd.noise
             consent.check_passes(plan, is_protected=dp_sgd is not None)
             self._budget.check(plan.epochs, noise)
@@ -140,7 +152,7 @@ class Trainer:
             consent.check_rows(len(data.y))
             consent.check_steps(plan, len(data.y), is_protected=dp_sgd is not None)
             check_step(spec, min(plan.batch, len(data.y)))
-            if dp_sgd is not None:
+            if dp_sgd is not None and self._may_check_base(plan, dp_sgd):
                 check_base(spec, base, data)
             # The work may have waited for its turn. Then it must not use up the budget in vain.
             check_overtime()
@@ -168,7 +180,7 @@ class Trainer:
                 raise Invalid("protection_impossible", "this model has no gradients of single rows")
             consent.check_sharing(owner, task)
             self._budget.check(1, dp_sgd.noise)
-            data = self.rows_for(spec, demands)
+            data = self.rows_for(spec, replace(demands, has_guarantee=True))
             check_data(spec, data)
             check_overtime()
             self._budget.spend(1, dp_sgd.noise)
@@ -176,6 +188,29 @@ class Trainer:
             work = partial(sum_gradients, spec, task.plan, base, data, dp_sgd.clip, stated)
         gradients = self.runner(partial(_run_allowed, consent, demands.documents, work))
         return noisy_sum(gradients, noise_share(task))
+
+    def _may_check_base(self, plan: TrainingPlan, dp_sgd: DpSgd) -> bool:
+        """The check looks at rows, so strict work has none. But a submitter must not get rid of it
+        by a guarantee that promises nothing, even for a single update."""
+        if not dp_sgd.proven_for:
+            return True
+        return self._budget.limit is None and not is_meaningful(dp_sgd.noise, plan.epochs)
+
+    def _take_rows(self, spec: ModelSpec, demands: TaskDemands) -> LocalData:
+        source, is_strict = self._source(), self.is_strict(demands)
+        if isinstance(source, LocalData):
+            if demands.features is not None:
+                raise Invalid("features_differ", "the rows were not made with these features")
+            return source
+        if demands.features is None:
+            return source.strictly_plain(spec) if is_strict else source.plain()
+        return source.for_model(
+            demands.features,
+            spec,
+            is_protected=self._consent.dp_sgd_for(demands.protection) is not None,
+            groups=demands.groups,
+            is_strict=is_strict,
+        )
 
     def _source(self) -> LocalData | RowSource:
         if self._data is None:

@@ -117,3 +117,14 @@ def thaw(module: Any, *_: Any) -> None:
 def forgetful_norm() -> Any:
     """Its rows affect each other, but it has no buffer that shows it."""
     return nn.Sequential(nn.BatchNorm1d(64, track_running_stats=False), nn.Linear(64, 10))
+
+
+class Picky(nn.Linear):
+    """It fails on a row whose first value is above 99."""
+
+    def __init__(self) -> None:
+        super().__init__(64, 10)
+
+    def forward(self, x: Any) -> Any:
+        factors = torch.ones(2, 1, dtype=x.dtype)
+        return super().forward(x) * nn.functional.embedding((x[:, 0] > 99).long() * 2, factors)

@@ -1,16 +1,20 @@
 """Every kind of file that a release has stored opens with today's code, and has all its content."""
 
+import json
+import shutil
 from contextlib import closing
 from pathlib import Path
 
+import numpy as np
 import pytest
 
-from compute.contributor.agent import BUDGET
+from compute.contributor.agent import BUDGET, Agent, Policy
 from compute.contributor.data.slices import OFFERED, SliceStore
 from compute.contributor.enrolment import default_folder, settle_chain
 from compute.exact.shard import read_shard
+from compute.models.local_data import LocalData
 from compute.planning.taskfile import read_task
-from compute.privacy.budget import PrivacyBudget, epsilon_of
+from compute.privacy.budget import PrivacyBudget
 from p2p_aios.cli.main import main
 from p2p_aios.cli.shell.settings import read_settings
 from p2p_aios.codec import schema
@@ -27,7 +31,10 @@ from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.storage.columns import ColumnStore
 from p2p_aios.store.journal import open_journal
 from p2p_aios.types.block import BLOCK_BYTES_MAX, Block
+from p2p_aios.types.compute import JobKind
 from p2p_aios.types.genesis import chain_id
+from p2p_aios.types.privacy import COST_ONE
+from p2p_aios.units import Amount
 from testnet.folder.layout import layout_at, read_plan
 from tests.releases.freezing.frozen import PASSPHRASE, RELEASES, VISITS, Frozen, thaw
 from tests.releases.freezing.rounds import COLUMNS
@@ -104,10 +111,28 @@ def test_the_dataset_gives_its_rows(
     assert copy.read_text().replace('"', "") == VISITS
 
 
+def test_the_count_of_a_contributor_goes_to_its_data_once(
+    frozen: Frozen, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    monkeypatch.setenv("AIOS_HOME", str(tmp_path / "home"))
+    policy = Policy(chain_id(frozen.genesis), Amount(0), (JobKind.TRAIN,))
+    rows = LocalData(np.ones((2, 2), np.float32), np.zeros(2, np.int64))
+
+    def start(folder: Path) -> PrivacyBudget:
+        return Agent(KEYS["alice"], policy, rows, folder, None).budget
+
+    folder = shutil.copytree(frozen.contributor_folder, tmp_path / "worker")
+    start(folder).spend(passes=2, noise=4)
+    assert start(folder).statement.spent == COST_ONE
+    assert start(folder.rename(tmp_path / "moved")).statement.spent == COST_ONE
+    assert start(tmp_path / "new").statement.spent == COST_ONE
+    assert json.loads((tmp_path / "moved" / BUDGET).read_text())["rho"] == 0.75
+
+
 async def test_the_folders_of_contributor_and_examiner(frozen: Frozen) -> None:
     folder = frozen.contributor_folder
     assert await settle_chain(folder, None, None, None) == chain_id(frozen.genesis)
-    assert PrivacyBudget(folder / BUDGET, None).epsilon == epsilon_of(0.75)
+    assert PrivacyBudget(folder / BUDGET, None).statement.spent == 0.75 * COST_ONE
     offered = default_folder(frozen.home, KEYS["alice"].address) / OFFERED
     (root,) = offered.iterdir()
     blob, _ = SliceStore(offered).find(bytes.fromhex(root.name), 3)

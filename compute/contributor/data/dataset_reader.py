@@ -23,6 +23,7 @@ from compute.contributor.data.tables import (
     AppliedCounts,
     choose_features,
     choose_table,
+    first_chunks,
     list_usable,
     spell_as,
 )
@@ -68,7 +69,8 @@ async def _parse(order: ReadingOrder, dataset: Dataset, read: ReadChunk, file: i
     table = choose_table(dataset, order.use.table)
     use = spell_as(table, order.use)
     if not order.is_parsed:
-        return RowsForm(table.rows, tuple(list_usable(table, use)), use.label)
+        usable = tuple(list_usable(table, use))
+        return RowsForm(table.rows, usable, use.label, first_chunks=first_chunks(table))
     applied = order.features
     features = choose_features(table, use) if applied is None else ()
     width = len(features) if applied is None else applied.width

@@ -13,7 +13,13 @@ import numpy as np
 import trio
 
 from compute.contributor.data.row_memory import default_limit, map_rows
-from compute.contributor.data.tables import AppliedCounts, FeaturesUse, TableUse, find_unscaled
+from compute.contributor.data.tables import (
+    NAMING_CHUNKS_MAX,
+    AppliedCounts,
+    FeaturesUse,
+    TableUse,
+    find_unscaled,
+)
 from compute.models.local_data import LocalData, checked_data
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
@@ -112,6 +118,7 @@ class RowsForm:
     label: DataText
     """The owner's, as the table spells it."""
     counts: AppliedCounts | None = None
+    first_chunks: Annotated[tuple[Cid, ...], Size(0, NAMING_CHUNKS_MAX)] = ()
 
 
 async def order_reading(origin: DataOrigin, reader: KeyPair) -> ReadingOrder:
@@ -153,12 +160,15 @@ async def read_with_features(
     document: "FeaturesDocument",
     columns: Sequence[str],
     is_protected: bool,
+    is_strict: bool,
 ) -> tuple[LocalData, AppliedCounts]:
     """Raises as `dataset_reader.read_dataset`."""
     from compute.features.document import NumberLabel, encode_features, tokens_of
 
     width = document.width + len(columns_of(document.fairness))
-    use = FeaturesUse(encode_features(document), width, tuple(columns), is_protected)
+    use = FeaturesUse(
+        encode_features(document), width, tuple(columns), is_protected, is_strict=is_strict
+    )
     if (tokens := tokens_of(document)) is not None:
         from compute.pretrained.bases import find_base
 

@@ -2,6 +2,7 @@
 
 import logging
 from collections import OrderedDict
+from collections.abc import Sequence
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -22,16 +23,18 @@ from compute.contributor.data.origin import (
 from compute.contributor.data.row_memory import bytes_of
 from compute.contributor.data.tables import TableUse
 from compute.models.local_data import LocalData, checked_data, read_prepared
+from compute.privacy.accounts import DataNames, name_cids, name_place
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.documents import FileMalformed
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.tables.names import default_name, find_columns
 from p2p_aios.types.fairness import FairnessTerms, columns_of
-from p2p_aios.types.model import ModelSpec
+from p2p_aios.types.model import ModelSpec, count_classes
 from p2p_aios.units import Cid
 
 if TYPE_CHECKING:
+    from compute.contributor.data.file_rows import WrittenTable
     from compute.contributor.data.task_rows import AppliedRows
     from compute.features.document import FeaturesDocument
     from p2p_aios.tables.reader import LoadedTable
@@ -45,7 +48,20 @@ log = logging.getLogger(__name__)
 
 
 class _Holding(Protocol):
-    def apply(self, document: "FeaturesDocument", is_protected: bool) -> "AppliedRows": ...
+    def apply(
+        self, document: "FeaturesDocument", is_protected: bool, is_strict: bool
+    ) -> "AppliedRows": ...
+
+
+@dataclass(frozen=True, slots=True)
+class _Outline:
+    """What is known of a table without a look at a row."""
+
+    rows: int
+    features: Sequence[str]
+    label: str
+    classes: Sequence[str]
+    """Those that the owner has named."""
 
 
 class OwnRows:
@@ -57,10 +73,14 @@ class OwnRows:
         count: int,
         plain: LocalData | Invalid,
         bytes_max: int,
+        names: DataNames,
+        outline: _Outline | None = None,
         made_with: Cid | None = None,
     ) -> None:
-        """plain: the rows for work without features, or why there are none. made_with: the
-        document that has made the rows, if they are finished."""
+        """plain: the rows for work without features, or why there are none. outline: None for
+        arrays. made_with: the document that has made the rows, if they are finished."""
+        self.names = names
+        self._outline = outline
         self.count = count
         """Number of its rows, with or without a label."""
         self.without_features = plain
@@ -68,14 +88,27 @@ class OwnRows:
         self._made_with = made_with
         # A training copies the rows.
         self._bytes_max = min(TASK_BYTES_MAX, bytes_max // 2)
-        self._kept: OrderedDict[tuple[Cid, bool], LocalData] = OrderedDict()
+        self._kept: OrderedDict[tuple[Cid, bool, bool], LocalData] = OrderedDict()
 
     def plain(self) -> LocalData:
         """Raises Invalid(`features_needed`)."""
         if isinstance(self.without_features, Invalid):
-            why = self.without_features.message
-            raise Invalid("features_needed", f"this data serves only tasks with features: {why}")
+            raise _features_needed(self.without_features)
         return self.without_features
+
+    def strictly_plain(self, model: ModelSpec) -> LocalData:
+        """As with features that take each column as it is. So no cell makes a table unfit, and no
+        label changes the number of another. Raises as `plain` and `for_document`."""
+        from compute.features.document import VERSION, ClassLabel, FeaturesDocument, NumberFeature
+
+        if (outline := self._outline) is None:
+            return self.plain()
+        if not outline.label:
+            raise _features_needed(_unlabelled())
+        classes = tuple(outline.classes) or tuple(map(str, range(max(2, count_classes(model)))))
+        numbers = tuple(NumberFeature(name, "0", "1", False) for name in outline.features)
+        document = FeaturesDocument(VERSION, ClassLabel(outline.label, classes), numbers, (), 127)
+        return self.for_document(document, is_protected=True, is_strict=True)
 
     def for_model(
         self,
@@ -84,6 +117,7 @@ class OwnRows:
         *,
         is_protected: bool,
         groups: FairnessTerms | None = None,
+        is_strict: bool = False,
     ) -> LocalData:
         """Raises Invalid: `features_misfit`, and as `decode_features` and `for_document`."""
         from compute.features.document import decode_features
@@ -96,9 +130,11 @@ class OwnRows:
             raise Invalid("features_misfit", "the task's features have other groups than the task")
         if groups is None and self._made_with is None:
             document = replace(document, fairness=None)
-        return self.for_document(document, is_protected=is_protected)
+        return self.for_document(document, is_protected=is_protected, is_strict=is_strict)
 
-    def for_document(self, document: "FeaturesDocument", *, is_protected: bool) -> LocalData:
+    def for_document(
+        self, document: "FeaturesDocument", *, is_protected: bool, is_strict: bool = False
+    ) -> LocalData:
         """Raises Invalid: `data_too_large`, `protection_impossible`, and as the functions of
         `task_rows`. Raises Unavailable(`data_unreadable`) if a dataset cannot be read again."""
         from compute.contributor.data.task_rows import check_labels
@@ -106,15 +142,17 @@ class OwnRows:
 
         if is_protected:
             check_features_protectable(document)
-        key = (document.cid, is_protected)
+        key = (document.cid, is_protected, is_strict)
         if key not in self._kept:
-            self._make_room(
-                bytes_of(self.count, document.width + 2 * len(columns_of(document.fairness)))
-            )
-            applied = self._holding.apply(document, is_protected)
+            rows = self.count if self._outline is None else self._outline.rows
+            self._make_room(rows, document.width + 2 * len(columns_of(document.fairness)))
+            applied = self._holding.apply(document, is_protected, is_strict)
             for note in applied.notes:
                 log.warning("%s", note)
-            check_labels(document, applied.labelled, applied.unknown)
+            if not is_strict:
+                check_labels(document, applied.labelled, applied.unknown)
+            elif blank := rows - applied.labelled + applied.unknown:
+                log.warning("%d of %d rows have no known label, and count as blank", blank, rows)
             self._kept[key] = applied.data
             columns = shorten_names([feature.name for feature in document.features])
             log.info(
@@ -126,11 +164,11 @@ class OwnRows:
         self._kept.move_to_end(key)
         return self._kept[key]
 
-    def _make_room(self, size: int) -> None:
-        if size > self._bytes_max:
+    def _make_room(self, count: int, width: int) -> None:
+        if (size := bytes_of(count, width)) > self._bytes_max:
             raise Invalid(
                 "data_too_large",
-                f"with these features, {self.count:,} rows need {size / (1 << 30):.2f} GiB; the "
+                f"with these features, {count:,} rows need {size / (1 << 30):.2f} GiB; the "
                 f"limit is {TASK_BYTES_MAX >> 30} GiB, and half of --memory",
             )
         while len(self._kept) >= KEPT_MAX or self._bytes_max < size + sum(
@@ -159,7 +197,9 @@ async def open_rows(origin: DataOrigin, reader: KeyPair) -> OwnRows:
         except Invalid as fault:
             plain = _unless_fatal(fault)
     holding = _HeldDataset(order, reader, form.features, form.label)
-    return OwnRows(holding, form.rows, plain, origin.bytes_max)
+    names = name_place(place) | name_cids(form.first_chunks)
+    outline = _Outline(form.rows, form.features, form.label, origin.use.classes)
+    return OwnRows(holding, form.rows, plain, origin.bytes_max, names, outline)
 
 
 async def load_data(origin: DataOrigin, reader: KeyPair) -> LocalData:
@@ -176,21 +216,31 @@ async def load_data(origin: DataOrigin, reader: KeyPair) -> LocalData:
 @dataclass(frozen=True, slots=True)
 class _HeldTable:
     loaded: "LoadedTable" = field(repr=False)
-    usable: list[str]
+    features: list[str]
     label: str
+    written: "WrittenTable"
 
-    def apply(self, document: "FeaturesDocument", is_protected: bool) -> "AppliedRows":
+    def apply(
+        self, document: "FeaturesDocument", is_protected: bool, is_strict: bool
+    ) -> "AppliedRows":
         from compute.contributor.data.task_rows import apply_features, choose_columns
 
-        table = self.loaded.table.select(choose_columns(self.usable, self.label, document))
-        return apply_features(document, table, self.loaded.where, is_protected=is_protected)
+        features = self.written.features if is_strict else self.features
+        names = choose_columns(
+            [*features, self.label] if self.label else features, self.label, document
+        )
+        table = (self.written if is_strict else self.loaded.table).select(names)
+        where = (self.written.loaded if is_strict else self.loaded).where
+        return apply_features(
+            document, table, where, is_protected=is_protected, is_strict=is_strict
+        )
 
 
 def _open_table(path: Path, origin: DataOrigin) -> OwnRows:
     from compute.contributor.data.file_rows import load_file, plain_rows
 
     use = origin.use
-    loaded, features = load_file(path, use, origin.reading)
+    loaded, features, written = load_file(path, use, origin.reading)
     for note in loaded.notes:
         log.warning("%s", note)
     label = loaded.find(use.label)[0] if use.label else ""
@@ -199,8 +249,11 @@ def _open_table(path: Path, origin: DataOrigin) -> OwnRows:
         plain = plain_rows(loaded, features, use, origin.bytes_max)
     except Invalid as fault:
         plain = _unless_fatal(fault)
-    holding = _HeldTable(loaded, [*features, label] if label else features, label)
-    return OwnRows(holding, loaded.table.num_rows, plain, origin.bytes_max)
+    holding = _HeldTable(loaded, features, label, written)
+    outline = _Outline(written.loaded.table.num_rows, written.features, label, use.classes)
+    return OwnRows(
+        holding, loaded.table.num_rows, plain, origin.bytes_max, name_place(path), outline
+    )
 
 
 @dataclass(frozen=True, slots=True)
@@ -210,7 +263,9 @@ class _HeldArrays:
     made_with: Cid | None
     use: TableUse
 
-    def apply(self, document: "FeaturesDocument", is_protected: bool) -> "AppliedRows":
+    def apply(
+        self, document: "FeaturesDocument", is_protected: bool, is_strict: bool
+    ) -> "AppliedRows":
         """Rows that were made with features serve only these. Others are a table without names."""
         import pyarrow as pa
 
@@ -224,7 +279,9 @@ class _HeldArrays:
             return AppliedRows(self.rows, len(y), 0, ())
         if self.made_with is not None or document.label.name != "y":
             raise self._differs()
-        apply = partial(apply_features, locate=self._locate, is_protected=is_protected)
+        apply = partial(
+            apply_features, locate=self._locate, is_protected=is_protected, is_strict=is_strict
+        )
         match document.features:
             case (VectorFeature(size=size),):
                 if size != x.shape[1] or self.use.left_out or document.fairness:
@@ -254,7 +311,7 @@ def _open_arrays(path: Path, origin: DataOrigin) -> OwnRows:
     except FileMalformed as fault:
         plain = Invalid("data_malformed", f"{path}: {fault}")
     holding = _HeldArrays(path, rows, made_with, origin.use)
-    return OwnRows(holding, len(rows.y), plain, origin.bytes_max, made_with)
+    return OwnRows(holding, len(rows.y), plain, origin.bytes_max, name_place(path), None, made_with)
 
 
 @dataclass(frozen=True, slots=True)
@@ -266,14 +323,22 @@ class _HeldDataset:
     features: tuple[str, ...]
     label: str
 
-    def apply(self, document: "FeaturesDocument", is_protected: bool) -> "AppliedRows":
+    def apply(
+        self, document: "FeaturesDocument", is_protected: bool, is_strict: bool
+    ) -> "AppliedRows":
         from compute.contributor.data.task_rows import AppliedRows, choose_columns
 
         usable = [*self.features, self.label] if self.label else self.features
         columns = choose_columns(usable, self.label, document)
         try:
             data, counts = trio.run(
-                read_with_features, self.order, self.reader, document, columns, is_protected
+                read_with_features,
+                self.order,
+                self.reader,
+                document,
+                columns,
+                is_protected,
+                is_strict,
             )
         except Invalid:
             raise
@@ -281,6 +346,10 @@ class _HeldDataset:
             # The node gets this message. And a damaged dataset must not end the contributor.
             raise Unavailable("data_unreadable", "the contributor cannot read its data") from fault
         return AppliedRows(data, counts.labelled, counts.unknown, counts.notes)
+
+
+def _features_needed(why: Invalid) -> Invalid:
+    return Invalid("features_needed", f"this data serves only tasks with features: {why.message}")
 
 
 def _unlabelled() -> Invalid:

@@ -76,7 +76,11 @@ def _apply(table: DataTable, use: FeaturesUse, fetch: FetchChunk, data: LocalDat
     for together in [list(batches)] if basket_of(document) else ([batch] for batch in batches):
         part = pa.Table.from_batches(together)
         applied = apply_features(
-            document, part, lambda _, name: f"column {name!r}", is_protected=use.is_protected
+            document,
+            part,
+            lambda _, name: f"column {name!r}",
+            is_protected=use.is_protected,
+            is_strict=use.is_strict,
         )
         rows = slice(kept, kept + len(applied.data.y))
         data.x[rows, : document.width], y[rows] = applied.data.x, applied.data.y

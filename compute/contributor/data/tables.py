@@ -23,12 +23,14 @@ from p2p_aios.tables.dataset import DataChunk, Dataset, DataTable, DataText, Dat
 from p2p_aios.tables.formats import NUMBER_TEXT
 from p2p_aios.tables.names import column_key
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX
+from p2p_aios.units import Cid
 
 if TYPE_CHECKING:
     import pyarrow as pa
 
 BATCH_ROWS: Final = 8192
 NOTES_MAX: Final = 16
+NAMING_CHUNKS_MAX: Final = 16
 FEATURE_SCALED_MAX: Final = 10.0
 """Features should be between -1 and 1. With much larger ones, the training diverges."""
 _NUMBERS: Final = re.compile(r"u?int\d+|halffloat|float|double|decimal\d+\(.*|bool")
@@ -63,6 +65,7 @@ class FeaturesUse:
     is_protected: bool
     base: DataText = ""
     """The folder of the pretrained model, if the document names one."""
+    is_strict: bool = False
 
 
 @dataclass(frozen=True, slots=True)
@@ -129,6 +132,11 @@ def choose_table(dataset: Dataset, name: str) -> DataTable:
     if found[0].rows < 1:
         raise _unfit(f"the table {found[0].title!r} has no rows")
     return found[0]
+
+
+def first_chunks(table: DataTable) -> tuple[Cid, ...]:
+    """They are the same in a copy of the dataset, and after it has grown."""
+    return tuple(chunk.cid for chunk in table.chunks if chunk.rows)[:NAMING_CHUNKS_MAX]
 
 
 def spell_as(table: DataTable, use: TableUse) -> TableUse:

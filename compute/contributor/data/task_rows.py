@@ -9,7 +9,8 @@ the noise shows the number of rows. So each row gives one row, whatever its cell
   protection it is left out, because such an update hides nothing anyway.
 - So does a chat that is malformed, or has no answer.
 - A value of a sensitive column that is in no group counts for the rest of this column.
-- Only a row with an empty label is always left out. No document has a say in that.
+- A row with an empty label is left out. No document has a say in that. For strict work
+  (`compute.training.trainer`) it becomes blank, too, and lists, records and bytes count as missing.
 
 A recommendation is never protected. Its rows are those of `compute.features.baskets`.
 """
@@ -106,19 +107,24 @@ def apply_features(
     locate: LocateCell,
     *,
     is_protected: bool,
+    is_strict: bool = False,
     inputs: Float32s | None = None,
 ) -> AppliedRows:
     """table: the columns of `choose_columns`. inputs: for each of its rows, if they are at hand.
+
+    is_strict: only if it is protected.
 
     Raises Invalid(`cell_unfit`) for a column of lists, records or bytes.
     """
     table = table.rename_columns(document.column_names)
     tokens = tokens_of(document)
     if tokens is not None and tokens.is_chat:
-        return _apply_chats(document, tokens, table.column(0), locate, is_protected)
+        return _apply_chats(document, tokens, table.column(0), locate, is_protected, is_strict)
     if basket_of(document) is not None:
         return _apply_baskets(document, table)
     notes: list[str] = []
+    if is_strict:
+        table = _without_odd_columns(table, notes)
     with naming_cell(document.label.name):
         is_labelled = ~_find_empty(table.column(0), () if is_protected else document.missing)
     table = _without_odd_cells(document, table, locate, notes)
@@ -127,7 +133,7 @@ def apply_features(
         outcome = "count as blank" if is_protected else "are left out"
         place = locate(int(unknown[0]), document.label.name)
         notes.append(f"{place}: the task does not know this label; such rows {outcome}")
-    is_kept = is_labelled if is_protected else is_known
+    is_kept = (is_labelled if is_protected else is_known) | is_strict
     kept, is_blank = table.filter(is_kept), ~is_known[is_kept]
     x = transform(document, kept) if inputs is None else inputs[is_kept]
     x[is_blank] = 0
@@ -167,13 +173,14 @@ def _apply_chats(
     column: pa.ChunkedArray,
     locate: LocateCell,
     is_protected: bool,
+    is_strict: bool,
 ) -> AppliedRows:
     x = np.zeros((len(column), feature.length), np.float32)
     outcome = "count as blank" if is_protected else "are left out"
     faults = list(fill_tokens(x, feature, column))[:1]
     notes = [f"{locate(f.row, feature.name)}: {f.why}; such rows {outcome}" for f in faults]
     is_labelled, is_known = column.is_valid().to_numpy(), have_flag(x, ANSWER)
-    x = x[is_labelled if is_protected else is_known]
+    x = x[(is_labelled if is_protected else is_known) | is_strict]
     counts = int(is_labelled.sum()), int((is_labelled & ~is_known).sum())
     data = LocalData(x, np.zeros(len(x), np.int64))
     return AppliedRows(data, *counts, (*notes, *describe_cut(document, x)))
@@ -211,6 +218,17 @@ def _find_known(document: FeaturesDocument, labels: pa.ChunkedArray) -> RowMask:
         classes = {*map(cells.class_key, document.label.classes)}
         return _find(labels, lambda text: cells.class_key(text) in classes)
     return ~np.isnan(cells.read_numbers(labels, {*map(cells.value_key, document.missing)}))
+
+
+def _without_odd_columns(table: pa.Table, notes: list[str]) -> pa.Table:
+    """By their type alone: whether they can be read as text may depend on one cell."""
+    for place, column in enumerate(table.schema):
+        if pa.types.is_nested(column.type) or "binary" in str(column.type):
+            notes.append(
+                f"{quoted(column.name)} has lists, records or bytes; they count as missing"
+            )
+            table = table.set_column(place, column.name, pa.nulls(len(table), pa.string()))
+    return table
 
 
 def _without_odd_cells(

@@ -41,7 +41,7 @@ async def run_standalone(
 ) -> None:
     """Contribute until cancelled. registered: is called with the bond.
 
-    Raises as `load_granted`, `open_runner` and `follow_chain`.
+    Raises as `load_granted`, `Agent.receive`, `open_runner` and `follow_chain`.
     """
     orders, contact = ProvenOrders(config.source), NodeContact(config.source, key)
     agent = Agent(key, config.policy, None, config.source.folder, orders)
@@ -57,7 +57,7 @@ async def run_standalone(
         if data is None:
             nursery.start_soon(await_data, config.data, config.policy, agent, key)
         else:
-            agent.trainer.receive(data)
+            await trio.to_thread.run_sync(agent.receive, data)
         if config.offer is not None:
             place.begin(replace(config.offer, speed=await trio.to_thread.run_sync(measure_speed)))
         await trio.sleep_forever()

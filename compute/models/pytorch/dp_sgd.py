@@ -40,7 +40,7 @@ def protected_step(
     module: Any, loss_of: MeanLoss, optimizer: Any, dp_sgd: DpSgd
 ) -> Callable[[Iterable[tuple[Any, Any]], int], None]:
     """A function that takes one step. It gets the parts of a batch, x and y, and their rows."""
-    gradients = _RowGradients(module, loss_of)
+    gradients = _RowGradients(module, loss_of, is_strict=bool(dp_sgd.proven_for))
     clipper = DPOptimizer(
         optimizer,
         noise_multiplier=0,
@@ -74,7 +74,7 @@ def sum_clipped(
     clip: float,
 ) -> Float64s:
     """`GradientFamily.sum_gradients`. order: the trained parameters, as the result has them."""
-    gradients = _RowGradients(module, loss_of)
+    gradients = _RowGradients(module, loss_of, is_strict=True)
     names = {id(parameter): name for name, parameter in gradients.trained.items()}
     total = torch.zeros(sum(parameter.numel() for parameter in order), dtype=torch.float64)
     for by_name in chain.from_iterable(starmap(gradients.of, parts)):
@@ -89,7 +89,9 @@ def sum_clipped(
 class _RowGradients:
     """The gradient of each row, from a call that sees no other row."""
 
-    def __init__(self, module: Any, loss_of: MeanLoss) -> None:
+    def __init__(self, module: Any, loss_of: MeanLoss, *, is_strict: bool) -> None:
+        """is_strict: a row on which the module fails has no gradient. An error would show it."""
+        self._is_strict = is_strict
         self.trained = {name: p for name, p in module.named_parameters() if p.requires_grad}
         self._module = module
         self._loss_of = loss_of
@@ -104,10 +106,16 @@ class _RowGradients:
                 try:
                     yield self._together(rows, labels)
                     continue
-                except (RuntimeError, AttributeError):
+                except Exception:  # noqa: BLE001  # boundary: a module may raise anything
                     # For example, the module branches on a value. A real fault comes again below.
                     self._twin = None
-            yield from map(self._alone, rows, labels)
+            yield from map(self._alone_or_none if self._is_strict else self._alone, rows, labels)
+
+    def _alone_or_none(self, row: Any, label: Any) -> dict[str, Any]:
+        try:
+            return self._alone(row, label)
+        except Exception:  # noqa: BLE001  # boundary: as above
+            return {name: torch.zeros_like(p)[None] for name, p in self.trained.items()}
 
     def _together(self, x: Any, y: Any) -> dict[str, Any]:
         everything = dict(self._module.named_parameters(remove_duplicate=False))

@@ -14,6 +14,7 @@ from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import PluginGroup, new_group
 from p2p_aios.cli.shell.session import ask, current, reopen_session
 from p2p_aios.cli.shell.signing import Signing, submit
+from p2p_aios.cli.worker.budget import budget
 from p2p_aios.cli.worker.joining import RayFolder, check_host, join, protection_text, say_event
 from p2p_aios.cli.worker.rows import examine, offer_rows, withdraw_rows
 from p2p_aios.crypto.keys import format_address
@@ -93,6 +94,7 @@ def _drain(signing: Signing) -> None:
 
 
 app.command()(join)
+app.command()(budget)
 app.command()(offer_rows)
 app.command()(examine)
 app.command()(withdraw_rows)

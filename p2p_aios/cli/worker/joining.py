@@ -277,13 +277,15 @@ def _work_in_cluster(config: "WorkerConfig", keys: "KeyPair") -> None:
 
 def _introduce(keys: "KeyPair", policy: "Policy", folder: Path, *, is_checking: bool) -> None:
     name, chain = format_address(keys.address), policy.chain_id.hex()
+    consent, epsilon = policy.consent, policy.consent.epsilon_max
     text = join_lines(
         f"contributor {name}",
         f"chain {chain}",
         f"folder {folder}",
         f"fees up to {format_amount(policy.fee_max)} AIOS",
         f"trains for {_served(policy, is_checking)}",
-        f"least protection {protection_text(policy.consent.protection)}",
+        f"least protection {protection_text(consent.protection)}",
+        *([] if epsilon is None else [f"privacy budget ε = {epsilon:g}, δ = {consent.delta:g}"]),
     )
     say_event(text, event="agent", address=name, chain_id=chain, folder=str(folder))
 

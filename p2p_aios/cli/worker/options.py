@@ -191,9 +191,12 @@ class ConsentOptions:
         _consent_option(
             "--epsilon",
             min=0,
-            help="Privacy budget for all updates together, at δ = 1e-6. It does not count what "
-            "refusals reveal. Use it with a --noise of 2 or more.",
+            help="Privacy budget of the data, for all its updates together. Only tasks with "
+            "enough noise get some. `aios worker budget` shows what is used.",
         ),
+    ] = None
+    delta: Annotated[
+        float | None, _consent_option(help="The δ that belongs to --epsilon. Default: 1e-6.")
     ] = None
     partners: Annotated[
         list[str] | None,
@@ -226,10 +229,14 @@ class ConsentOptions:
 
     def consent(self) -> "Consent":
         """Raises Invalid: `clip_malformed`, `submitters_malformed`, `device_malformed`,
-        `bases_malformed`."""
+        `bases_malformed`, `budget_malformed`."""
+        from compute.privacy.budget import DELTA, limit_of
         from compute.privacy.consent import Consent
 
         dp_sgd = self._dp_sgd()
+        delta = DELTA if self.delta is None else self.delta
+        if limit_of(self.epsilon_max, delta) is None and self.delta is not None:
+            raise Invalid("budget_malformed", "--delta needs --epsilon")
         if not _DEVICE.fullmatch(self.device):
             raise Invalid("device_malformed", "--device must be a name such as cpu, cuda or cuda:0")
         submitters = frozenset(checked(parse_owner)(each) for each in self.submitters or ())
@@ -251,6 +258,7 @@ class ConsentOptions:
             bases=allowed_bases(self.bases or (), self.base_parameters_max),
             partners=None if self.is_any_partner else partners,
             colluders=self.colluders,
+            delta=delta,
         )
 
     def _dp_sgd(self) -> "DpSgd | None":

@@ -30,7 +30,7 @@ async def test_a_useless_grant_does_not_end_the_contributor(
         return rows
 
     received: list[LocalData] = []
-    agent: Any = SimpleNamespace(trainer=SimpleNamespace(receive=received.append))
+    agent: Any = SimpleNamespace(receive=received.append)
     monkeypatch.setattr(loading, "GRANT_POLL_S", 0.0)
     monkeypatch.setattr(loading, "load_granted", load)
     await loading.await_data(SimpleNamespace(), SimpleNamespace(), agent, KEY)  # type: ignore[arg-type]
@@ -46,5 +46,5 @@ async def test_it_trains_as_soon_as_it_can_read_the_data(
         for _ in range(2):
             with pytest.raises(Unavailable, match="data_awaited"):
                 await ask(path, TRAIN, BASE)
-        agent.trainer.receive(tiny_data)
+        agent.receive(tiny_data)
         assert (await ask(path, TRAIN, BASE)).raw

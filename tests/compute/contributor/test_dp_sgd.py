@@ -1,19 +1,22 @@
 """The noise is normal, secret and never used twice. The clip bounds every row."""
 
 import math
+from dataclasses import replace
 from types import SimpleNamespace
 
 import numpy as np
 import pytest
 
-from compute.privacy import dp_sgd as module
+from compute.privacy import discrete
 from compute.privacy.dp_sgd import (
     GRID_STEPS,
     NOISE_CELLS_MAX,
+    PROVEN_STEPS,
     DpSgd,
     add_noise,
     bound_rows,
     secret_normals,
+    with_proof,
     with_stock,
 )
 from p2p_aios.types.protection import DEFAULT_PROTECTION, NO_PROTECTION, Protection
@@ -37,7 +40,7 @@ def test_the_noise_is_standard_normal() -> None:
 
 def test_each_draw_has_a_key_of_256_bits_from_the_system(monkeypatch: pytest.MonkeyPatch) -> None:
     keys = [bytes(32), bytes(31) + b"\1", bytes(32)]
-    monkeypatch.setattr(module, "os", SimpleNamespace(urandom=lambda size: keys.pop()[:size]))
+    monkeypatch.setattr(discrete, "os", SimpleNamespace(urandom=lambda size: keys.pop()[:size]))
     first, other, again = (secret_normals(100) for _ in range(3))
     assert np.array_equal(first, again)
     assert not (first == other).any()
@@ -71,3 +74,19 @@ def test_the_protection_of_a_task_gives_its_dp_sgd() -> None:
     assert DpSgd.of(DEFAULT_PROTECTION) == DpSgd()
     assert DpSgd.of(Protection(500_000_000, 0)) == DpSgd(0.5, 0)
     assert DpSgd.of(NO_PROTECTION) is None
+
+
+@pytest.mark.parametrize("components", [COUNT, 10**12])
+def test_proven_noise_is_whole_steps_and_also_covers_the_rounding(components: int) -> None:
+    proven, rows = with_proof(DpSgd(clip=2, noise=4), components), 16
+    steps = with_stock(proven).normals(1000) * PROVEN_STEPS
+    assert np.array_equal(steps, np.rint(steps))
+    gradient = np.full(COUNT // 10, 3, np.float32)
+    add_noise(proven, gradient, rows)
+    assert gradient.mean() == pytest.approx(3, abs=0.03)
+    one = np.zeros(1, np.float32)
+    add_noise(replace(proven, normals=np.ones), one, rows)
+    assert gradient.std() == pytest.approx(one[0], rel=0.05)
+    deviation = float(one[0]) * rows
+    needed = 4 * (2 + deviation / PROVEN_STEPS * components**0.5 / 2)
+    assert needed < deviation < 1.002 * needed

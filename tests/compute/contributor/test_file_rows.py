@@ -19,7 +19,7 @@ USE = TableUse(label="state", left_out=("day",))
 
 
 def read_here(path, use):
-    loaded, features = load_file(path, use, TableOptions())
+    loaded, features, _ = load_file(path, use, TableOptions())
     return plain_rows(loaded, features, use, 1 << 20)
 
 

@@ -58,6 +58,7 @@ class Stage:
 
     solo: object
     work: RoundWork
+    url: str = ""
     tamper: object = staticmethod(lambda request, blobs: (request, blobs))
 
     def __post_init__(self):
@@ -65,7 +66,9 @@ class Stage:
 
     async def ask(self, request, _expected, inputs, **_):
         blobs = [await inputs.load(cid) for cid in inputs.cids]
-        return await self.work.train(*self.tamper(request, blobs))
+        self.asked = self.tamper(request, blobs)
+        self.answer = await self.work.train(*self.asked)
+        return self.answer
 
     async def hold(self, cid, _bytes_max):
         assert await self.fetch(cid)
@@ -94,9 +97,9 @@ class Stage:
 
 
 @asynccontextmanager
-async def staged(folder, consent=STRICT, use=USE):
+async def staged(folder, consent=STRICT, use=USE, genesis=GENESIS):
     """The chain believes that the worker accepts everything, so its own checks decide."""
-    genesis = replace(GENESIS, timestamp_ms=Millis(int(time.time() * 1000)))
+    genesis = replace(genesis, timestamp_ms=Millis(int(time.time() * 1000)))
     rows = await open_rows(DataOrigin(write_clinic(folder), use, ""), WORKER)
     async with open_solo(genesis, VALIDATOR) as solo, serving(backend=solo) as served:
         orders = ProvenOrders(ChainSource(served.url, None, chain_id(genesis), folder))
@@ -104,7 +107,7 @@ async def staged(folder, consent=STRICT, use=USE):
         bond = genesis.params.worker_bond_min
         offer = RegisterWorker(VALIDATOR.address, 8, policy.kinds, bond, None, 0, NO_PROTECTION)
         await solo.act((WORKER, offer))
-        yield Stage(solo, RoundWork(Agent(WORKER, policy, rows, folder, orders)))
+        yield Stage(solo, RoundWork(Agent(WORKER, policy, rows, folder, orders)), served.url)
         await orders.aclose()
 
 

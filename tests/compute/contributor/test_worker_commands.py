@@ -7,7 +7,11 @@ import numpy as np
 import pytest
 
 from compute.models.local_data import LocalData, save_local_data
+from compute.privacy.accounts import find_accounts, name_place
+from compute.privacy.budget import PrivacyBudget
+from compute.privacy.consent import Consent
 from p2p_aios.cli.main import main
+from p2p_aios.cli.worker.options import ConsentOptions
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import save_keystore
 
@@ -49,6 +53,9 @@ def join(options: dict[str, str], *more: str) -> int:
         ("--allow-submitter", "aios1nobody", "address_malformed", 2),
         ("--clip", "0", "clip_malformed", 2),
         ("--clip", "nan", "clip_malformed", 2),
+        ("--partner", "aios1nobody", "address_malformed", 2),
+        ("--epsilon", "nan", "budget_malformed", 2),
+        ("--delta", "1e-5", "budget_malformed", 2),
         ("--checkpoint", "absent.json", "checkpoint_malformed", 1),
         ("--key", "absent.pem", "keystore_missing", 1),
         ("--token-file", "absent", "ray_token_missing", 3),
@@ -66,6 +73,28 @@ def test_join_names_the_option_at_fault(
     told = [json.loads(line) for line in capsys.readouterr().out.splitlines()]
     assert told[-1]["error"]["code"] == code
     assert all(each["event"] == "agent" for each in told[:-1])
+
+
+def test_a_budget_and_partners_need_no_further_option() -> None:
+    named = ConsentOptions(epsilon_max=1, delta=1e-8, partners=[format_address(KEY.address)])
+    assert named.consent() == Consent(epsilon_max=1, delta=1e-8, partners=frozenset({KEY.address}))
+    assert ConsentOptions(is_any_partner=True, colluders=3).consent() == Consent(
+        partners=None, colluders=3
+    )
+
+
+def test_budget_shows_the_account_of_a_file(options, capsys, tmp_path) -> None:
+    def shown() -> dict[str, object]:
+        assert main(["worker", "budget", "--data", options["--data"], "--json"]) == 0
+        return json.loads(capsys.readouterr().out)
+
+    assert shown() == {"data_epsilon": 0, "delta": 1e-6}
+    budget = PrivacyBudget(find_accounts(tmp_path), None)
+    budget.belong_to(name_place(Path(options["--data"])), tmp_path / "absent")
+    budget.spend(passes=43, noise=8)
+    assert shown()["data_epsilon"] == pytest.approx(8.67, abs=0.01)
+    budget.spend(passes=1, noise=0)
+    assert shown()["data_epsilon"] == "unbounded"
 
 
 def test_join_settles_folder_and_chain_and_tells_them(

@@ -27,7 +27,7 @@ from compute.training.trainer import TaskDemands, Trainer
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.fairness import GroupWeights, Mitigation
-from p2p_aios.types.model import Objective, Optimizer, TrainingPlan
+from p2p_aios.types.model import ModelKind, ModelSpec, Objective, Optimizer, TrainingPlan
 from testnet.data.digits import load_digits_split
 
 torch = pytest.importorskip("torch", reason="PyTorch is not installed")
@@ -283,3 +283,19 @@ def test_with_reweighing_a_row_counts_as_often_as_its_weight(dp_sgd):
         update = train_update(spec, plan, base, replace(FEW, groups=groups), b"", dp_sgd)
         expected = train_update(spec, ONE_STEP, base, repeated, b"")
     assert np.abs(update - expected).max() <= 16 < np.abs(expected).max() // 1000
+
+
+def test_with_a_budget_no_row_can_break_a_module(tmp_path):
+    x = FEW.x.copy()
+    x[0, 0] = 100
+    with opened("Picky") as (spec, recipe, base):
+        demands = TaskDemands(documents=(encode_recipe(recipe),))
+    first = ModelSpec(ModelKind.TORCH, (64, 10), module=recipe.module, size=len(base))
+    consent, plan = Consent(modules=frozenset({recipe.module}), rows_min=1), replace(PLAN, batch=6)
+    usual, strict = (
+        Trainer(LocalData(x, FEW.y), consent, PrivacyBudget(tmp_path / "accounts.json", limit))
+        for limit in (None, 1e6)
+    )
+    for model in (spec, first):
+        assert code_of(usual.train, model, plan, base, demands) == "module_broken"
+        assert strict.train(model, plan, base, demands).any()
