@@ -44,9 +44,19 @@ from p2p_aios.types.datasets import (
 )
 from p2p_aios.types.event import Event
 from p2p_aios.types.fairness import FairnessTerms, GroupTally, SensitiveColumn
-from p2p_aios.types.learning import METRIC_ONE, Metric, Reason, RoundResult, Score, SubmitTask
+from p2p_aios.types.learning import (
+    METRIC_ONE,
+    Metric,
+    NamedContributor,
+    Reason,
+    RoundResult,
+    Score,
+    SubmitTask,
+)
+from p2p_aios.types.masking import Masking
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, Objective, TrainingPlan
-from p2p_aios.types.protection import NO_PROTECTION
+from p2p_aios.types.privacy import Guarantee, least_noise
+from p2p_aios.types.protection import NO_PROTECTION, Protection
 from p2p_aios.types.standards import (
     FairnessFinding,
     GateLimits,
@@ -57,7 +67,7 @@ from p2p_aios.types.standards import (
     StandardPublished,
 )
 from p2p_aios.types.views import TransactionStatus
-from p2p_aios.units import AIOS, ZERO_HASH, Address, Amount, Hash, Height
+from p2p_aios.units import AIOS, FIXED_ONE, ZERO_HASH, Address, Amount, Hash, Height
 
 P = TypeVar("P")
 V = TypeVar("V")
@@ -190,9 +200,14 @@ class ContractChain:
         datasets: Sequence[Hash] = (),
         policies: Sequence[LocalContract] = (),
         parent: int | None = None,
+        guarantee: Guarantee | None = None,
+        is_masked: bool = False,
         key: KeyPair | None = None,
     ) -> Hash:
-        """A task of one round. It waits for `finish_task`, for up to 1,000 blocks."""
+        """A task of one round. It waits for `finish_task`, for up to 1,000 blocks.
+
+        A masked task finds no contributors here, so it cannot be finished.
+        """
         if self._worker is None:
             self._worker, bond = _key("worker"), self.solo.chain.params.worker_bond_min
             offer = RegisterWorker(self.solo.key.address, 8, (JobKind.TRAIN,), bond)
@@ -200,7 +215,15 @@ class ContractChain:
         addresses = [policy.address for policy in policies]
         named = self.run(name_policies, self._client, addresses) if policies else None
         data = DataUse(tuple(sorted(datasets)), Purpose.HEALTH_RESEARCH) if datasets else None
-        return self.send(replace(_TASK, data=data, parent=parent, policies=named), key).id
+        task = replace(_TASK, data=data, parent=parent, policies=named)
+        if guarantee is not None:
+            protection = Protection(FIXED_ONE, least_noise(guarantee, passes=1))
+            task = replace(task, protection=protection, guarantee=guarantee)
+        if is_masked:
+            members = sorted(each.address for each in (self.alice, self.bob, self.carol))
+            group = tuple(NamedContributor(address, rows=1000) for address in members)
+            task = replace(task, seats=3, contributors=group, masking=Masking(1, 3, 1))
+        return self.send(task, key).id
 
     def finish_task(self, task: Hash, **metrics: int) -> int:
         """Settle its round with such metrics as `accuracy=900_000`. Returns the model's number."""

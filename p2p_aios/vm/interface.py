@@ -36,6 +36,7 @@ HOST_FUNCTIONS: Final = {
     "sha256": _type("iii"),
     "verify": _type("iiii", "i"),
     "read_task": _type("ii", "i"),
+    "read_privacy": _type("ii", "i"),
     "read_model": _type("Li", "i"),
     "read_metric": _type("Liii", "i"),
     "read_fairness": _type("LLi", "i"),

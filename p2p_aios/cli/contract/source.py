@@ -29,8 +29,8 @@ def new(
         typer.Option(
             "--from",
             metavar="TEMPLATE",
-            help="token, escrow, fairness-gate, licence-gate, reviewers, or counter-ts in "
-            "AssemblyScript.",
+            help="token, escrow, fairness-gate, licence-gate, privacy-gate, reviewers, or "
+            "counter-ts in AssemblyScript.",
         ),
     ] = "token",
 ) -> None:

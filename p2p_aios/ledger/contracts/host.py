@@ -146,6 +146,10 @@ class ContractHost:
         self._charge()
         return self._give(readings.task(self._context, self._memory.read(id_at, 32)), record_at)
 
+    def read_privacy(self, id_at: int, record_at: int) -> int:
+        self._charge()
+        return self._give(readings.privacy(self._context, self._memory.read(id_at, 32)), record_at)
+
     def read_model(self, number: int, record_at: int) -> int:
         self._charge()
         return self._give(readings.model(self._context, number), record_at)

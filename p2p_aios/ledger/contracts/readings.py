@@ -1,4 +1,4 @@
-"""What contracts can read of tasks, models, fairness, datasets and scores.
+"""What contracts can read of tasks, privacy, models, fairness, datasets and scores.
 
 The records of the ledger gain fields, and their encoding is too much for a contract. So a contract
 gets a few fields in a fixed layout, which is part of the host interface. None: there is no record.
@@ -16,7 +16,7 @@ from p2p_aios.ledger.fairness.queries import judge_audit
 from p2p_aios.ledger.fairness.records import STANDARDS, latest_audit
 from p2p_aios.ledger.fairness.report import FairnessReport, make_report
 from p2p_aios.ledger.learning.models import MODELS
-from p2p_aios.ledger.learning.records import TASKS, TaskStatus
+from p2p_aios.ledger.learning.records import TASKS, LearningTask, TaskStatus
 from p2p_aios.ledger.registry.backing import contribution_of
 from p2p_aios.ledger.shares.influence import decayed
 from p2p_aios.ledger.table import number_key
@@ -31,9 +31,10 @@ GROUP_GAS: Final = 100_000
 PAIR_GAS: Final = 12_000
 """A report calculates the figures of each group, and compares each with each."""
 UNKNOWN: Final = UINT64_MAX
-"""A figure that the rows do not give. It is above every limit."""
+"""A figure that the rows do not give, or ε and δ without a guarantee. It is above every limit."""
 
 TASK_LAYOUT: Final = Struct("<7Q20s4x512s")
+PRIVACY_LAYOUT: Final = Struct("<5Q")
 MODEL_LAYOUT: Final = Struct("<3Q20s4x32s")
 METRIC_LAYOUT: Final = Struct("<q")
 FAIRNESS_LAYOUT: Final = Struct("<10Q")
@@ -42,17 +43,26 @@ SCORE_LAYOUT: Final = Struct("<2Q")
 
 
 def task(context: CallContext, id: bytes) -> bytes | None:
-    context.meter.charge(RECORD_GAS)
-    record = context.state.get(TASKS, id)
+    record = _task(context, id)
     if record is None:
         return None
     spec = record.spec
-    context.meter.charge(ENTRY_GAS * (len(spec.contributors) + len(record.best_tallies)))
     datasets, purpose = (spec.data.datasets, spec.data.purpose) if spec.data else ((), 0)
     is_finished = record.status is TaskStatus.FINISHED
     models = (record.record or 0, spec.parent or 0)
     counts = (is_finished, *models, spec.budget, spec.rounds, purpose, len(datasets))
     return TASK_LAYOUT.pack(*counts, record.submitter, b"".join(datasets))
+
+
+def privacy(context: CallContext, id: bytes) -> bytes | None:
+    """Of a task, and so of its model."""
+    record = _task(context, id)
+    if record is None:
+        return None
+    guarantee, masking = record.spec.guarantee, record.spec.masking
+    promise = (guarantee.epsilon, guarantee.delta) if guarantee else (UNKNOWN, UNKNOWN)
+    masks = (masking.groups, masking.threshold, masking.colluders) if masking else (0, 0, 0)
+    return PRIVACY_LAYOUT.pack(*promise, *masks)
 
 
 def model(context: CallContext, number: int) -> bytes | None:
@@ -105,6 +115,14 @@ def score(context: CallContext, address: Address) -> bytes:
     )
     influence = decayed(context.state, epoch, address, record.influence)
     return SCORE_LAYOUT.pack(min(influence, UINT64_MAX), min(record.pash, UINT64_MAX))
+
+
+def _task(context: CallContext, id: bytes) -> LearningTask | None:
+    context.meter.charge(RECORD_GAS)
+    record = context.state.get(TASKS, id)
+    if record is not None:
+        context.meter.charge(ENTRY_GAS * (len(record.spec.contributors) + len(record.best_tallies)))
+    return record
 
 
 def _model(context: CallContext, number: int) -> ModelRecord | None:

@@ -49,7 +49,7 @@ def test_interface_host_header_and_manual_have_the_same_functions():
 
 def test_the_header_and_the_manual_have_the_sizes_of_the_records(tmp_path):
     sizes = {name: int(size) for name, size in re.findall(r"^\| (\w+) \| (\d+) \| \w", PAGE, re.M)}
-    assert len(sizes) == 5
+    assert len(sizes) == 6
     assert sizes == {name: getattr(readings, f"{name.upper()}_LAYOUT").size for name in sizes}
     create_contract(tmp_path)
     checks = (f"static_assert(sizeof({name.title()}) == {size});" for name, size in sizes.items())
@@ -121,6 +121,8 @@ def test_tasks_and_datasets():
     read = reader(world, host("read_task", 0, 5000), 592)
     assert read(task) == pack("<7Q24s512s", 0, 0, 0, spec.budget, 3, 2, 1, BOB.address, dataset)
     assert read(dataset) is None
+    read = reader(world, host("read_privacy", 0, 5000), 40)
+    assert (read(task), read(dataset)) == (pack("<2q24x", -1, -1), None)
     read = reader(world, host("read_dataset", 0, 5000), 88)
     assert read(dataset)[:56] == pack("<4Q24s", 1 << 42 | 1 << 46, height, 1, 0, ALICE.address)
     assert read(task) is None

@@ -22,6 +22,12 @@ typedef struct {
 } Task;
 
 typedef struct {
+    u64 epsilon, delta;  // in units of 10^-9 and 10^-18; both are NO_GUARANTEE if the task has none
+    u64 groups, threshold, colluders;  // all zero if its updates are not masked
+} Privacy;
+#define NO_GUARANTEE (~0ULL)
+
+typedef struct {
     u64 height, parent, test_rows;
     Address owner;
     u32 padding;
@@ -65,6 +71,7 @@ u32 HOST(call)(const Address *contract, const char *method, u32 method_size, con
 void HOST(sha256)(const void *data, u32 size, Hash *hash);
 i32 HOST(verify)(const u8 key[33], const Hash *digest, const u8 signature[64], Address *signer);
 i32 HOST(read_task)(const Hash *id, Task *task);
+i32 HOST(read_privacy)(const Hash *task, Privacy *privacy);
 i32 HOST(read_model)(u64 number, Model *model);
 i32 HOST(read_metric)(u64 model, const void *name, u32 name_size, i64 *millionths);
 i32 HOST(read_fairness)(u64 model, u64 standard, Fairness *fairness);
