@@ -6,6 +6,7 @@ from typing import Final
 from compute.export.descriptions import (
     UNCHECKED,
     describe_protection,
+    describe_updates,
     figures_of,
     full_name,
     short_name,
@@ -49,7 +50,11 @@ _TRAINING: Final = """\
 ## Protection of the training rows
 
 {protection}. The chain cannot see whether a contributor has applied it.
-An ε counts only the updates of this task, not what refusals reveal."""
+
+The updates were {masking}.{colluders}
+
+An ε counts only the updates of this task. It does not cover what a parent model or other first
+weights had learned before, nor what features, test rows and refusals reveal."""
 _FAIRNESS: Final = """\
 The validators have counted the decisions of the best weights on the test rows. The ideal decision
 is the label. The submitter has chosen these rows and groups. Mitigation: {mitigation}.
@@ -180,7 +185,17 @@ def _training(
         curve=CURVE_FILE,
         fairness=_fairness(model, task, proven.fairness),
         protection=_sentence(describe_protection(manifest)),
+        masking=describe_updates(manifest.masking),
+        colluders=_colluders(manifest),
     )
+
+
+def _colluders(manifest: ModelManifest) -> str:
+    if manifest.masking is None:
+        return ""
+    what = "The masks" if manifest.guarantee is None else "The masks and ε"
+    members = _counted(manifest.masking.colluders, "member")
+    return f"\n{what} hold if no more than {members} of a group told others what they knew."
 
 
 def _results(manifest: ModelManifest) -> str:

@@ -12,7 +12,9 @@ from p2p_aios.ledger.learning.records import Ending
 from p2p_aios.scales import PARAMETER_ONE
 from p2p_aios.system.terminal import escape
 from p2p_aios.types.learning import METRIC_ONE, ModelMetrics, Score, SeatRefusal
+from p2p_aios.types.masking import Masking
 from p2p_aios.types.model_records import ModelRecord, ModelRecorded
+from p2p_aios.types.privacy import DELTA_ONE, Guarantee
 from p2p_aios.units import FIXED_ONE, Address
 
 if TYPE_CHECKING:
@@ -46,6 +48,9 @@ REASONS: Final = {
     "anything.",
     "repays_earlier_harm": "The update was good, but the contributor has harmed the model before. "
     "Its payment is used for this first.",
+    "sum_hidden": "Too few members of its masked group have stayed, so their sum was never seen.",
+    "sum_garbage": "The sum of its masked group was garbage, and was left out. Nobody knows who "
+    "has caused that, so it costs no bond and makes no debt.",
     "not_seated": "The account was not drawn for this round.",
     "seat_declined": "The contributor has said that it does not train in this round.",
     "update_uncommitted": "The contributor did not commit to an update in time.",
@@ -59,7 +64,7 @@ REASONS: Final = {
     "update_oversized": "The file is larger than any update of this model.",
     "update_duplicate": "The update is equal to that of an earlier seat.",
     "too_few_updates": "There were too few updates for a new model. Accepted ones are paid "
-    "equally.",
+    "equally, but in a masked round nobody is paid.",
     "no_test_rows": "None of the secret test rows could be used. Accepted updates are paid "
     "equally.",
     "no_quorum": "The validators did not agree in time, so the round has no result.",
@@ -146,9 +151,26 @@ def describe_protection(manifest: "ModelManifest") -> str:
     clip, noise = protection.clip / FIXED_ONE, protection.noise / FIXED_ONE
     if not noise:
         return f"clip {clip:g} without noise, so no ε" if clip else "none"
+    if (guarantee := manifest.guarantee) is not None:
+        where = "" if manifest.masking is None else " in each sum"
+        worth = qualify_epsilon(guarantee.epsilon / FIXED_ONE)
+        promise = f"{describe_guarantee(guarantee)} in this task{worth}"
+        return f"clip {clip:g}, noise {noise:g}{where}: {promise}"
     epsilon = epsilon_for(noise, manifest.passes)
     worth = qualify_epsilon(epsilon)
     return f"clip {clip:g}, noise {noise:g}: ε = {epsilon:,.1f} (δ = {DELTA:g}) in this task{worth}"
+
+
+def describe_guarantee(guarantee: Guarantee) -> str:
+    return f"ε = {guarantee.epsilon / FIXED_ONE:g} (δ = {guarantee.delta / DELTA_ONE:g})"
+
+
+def describe_updates(masking: Masking | None) -> str:
+    """Who has seen the updates."""
+    if masking is None:
+        return "not masked, so each one was public"
+    groups = "1 group" if masking.groups == 1 else f"{masking.groups} groups"
+    return f"masked in {groups}, so only sums of at least {masking.threshold} were public"
 
 
 def _figure(name: str, value: float, is_short: bool = False) -> str:

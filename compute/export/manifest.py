@@ -10,11 +10,14 @@ from compute.exact.layout import NamedShape as NamedShape
 from compute.features.document import FeaturesDocument, NumberLabel, numbered_features
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file, read_json
 from p2p_aios.errors import Invalid
 from p2p_aios.types.learning import ModelMetrics, ModelName, ModelNumber, Round, Score, TaskId
+from p2p_aios.types.masking import Masking
 from p2p_aios.types.model import ModelSpec, count_classes
 from p2p_aios.types.model_records import ModelVersion, check_name
+from p2p_aios.types.privacy import Guarantee
 from p2p_aios.types.protection import Protection
 from p2p_aios.units import Address, Cid, Hash
 
@@ -86,7 +89,8 @@ class ModelManifest:
     protection: Protection | None
     """What the task asked of its contributors."""
     passes: Annotated[int, Range(0, 2**48)]
-    """Most passes of a contributor over its rows, in all rounds. They decide its ε."""
+    """Most passes of a contributor over its rows, in all rounds. They decide its ε, if the task
+    has no guarantee."""
     model: ModelSpec
     features: Cid
     has_proven_features: bool
@@ -96,6 +100,10 @@ class ModelManifest:
     best: RoundWeights
     """With the lowest loss on the test rows."""
     last: RoundWeights
+    masking: Annotated[Masking | None, Since(2)] = None
+    """None if the updates of the task were public."""
+    guarantee: Annotated[Guarantee | None, Since(2)] = None
+    """Of the task. What its first weights had learned before is not in it."""
 
     @property
     def source(self) -> ModelSource:

@@ -204,6 +204,8 @@ def manifest_of(
         tensors=tensors,
         best=best,
         last=last,
+        masking=task.spec.masking if task else None,
+        guarantee=task.spec.guarantee if task else None,
     )
 
 

@@ -151,6 +151,7 @@ def compare_record(
         ("metrics", record.metrics, best.metrics),
         ("sensitive columns", record.fairness, spec.fairness),
         ("tallies", record.tallies, best.tallies),
+        ("guarantee", record.guarantee, spec.guarantee),
     )
     return tuple(f"model record: {difference}" for difference in differences)
 

@@ -35,6 +35,7 @@ from p2p_aios.types.storage import OfferStorage, OrderStorage
 from p2p_aios.types.views import BlockSummary, EventNotice, NodeStatus, PeerView, ReceiptNotice
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Hash, Height, Millis
 from tests.compute.export import training
+from tests.compute.export.masking import train_masked
 from tests.ledger.agents.entries import disputing, entry
 from tests.ledger.contracts.deploying import COUNTER, deployment
 from tests.ledger.datasets.test_datasets import record
@@ -77,7 +78,16 @@ WITHOUT_PARAMETERS = (
     "supply.history",
     "worker.list",
 )
-OWN_TESTS = ("agent.", "gov.", "storage.", "object.", "data.", "fairness.", "contract.")
+OWN_TESTS = (
+    "learn.budget",
+    "agent.",
+    "gov.",
+    "storage.",
+    "object.",
+    "data.",
+    "fairness.",
+    "contract.",
+)
 
 
 def validator(described: dict[str, Any]) -> Draft7Validator:
@@ -271,6 +281,19 @@ async def test_answers_satisfy_their_schemas(tmp_path: Path) -> None:
         "oracle.get",  # This chain has no oracle.
     } | {name for name in METHODS if name.startswith(OWN_TESTS)}
     assert {*questions, *submissions} == set(METHODS) - elsewhere
+
+
+async def test_answers_about_masks_satisfy_their_schemas() -> None:
+    async with serving() as served:
+        task = (await train_masked(served.backend)).hex()
+        rounds = (await served.call("learn.rounds", {"task": task}))["result"]
+        for name, asked in {
+            "learn.get": {"id": task},
+            "learn.rounds": {"task": task},
+            "learn.budget": {"worker": rounds[0]["seats"][0]["worker"]},
+            "model.get": {"number": 1},
+        }.items():
+            check(name, asked, (await served.call(name, asked))["result"])
 
 
 async def test_answers_about_fairness_satisfy_their_schemas() -> None:

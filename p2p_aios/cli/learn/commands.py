@@ -8,6 +8,7 @@ from p2p_aios.cli.shell.display import emit, emit_fields, print_table, warn
 from p2p_aios.cli.shell.plugins import PluginGroup, new_group
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.ledger.learning.queries import GetRowOffer, Tasks, TaskView, get_row_offer
+from p2p_aios.system.terminal import say
 from p2p_aios.types.model import Objective
 from p2p_aios.units import Hash, format_amount
 
@@ -27,6 +28,9 @@ def show(id: IdArgument) -> None:
     \b
     aios learn show 3f9c...
     """
+    from compute.planning.masking import describe_masking
+    from compute.planning.protection import describe_protection
+
     task = ask(lambda client: client.task(Hash(id)))
     is_regression = task.specification.model.objective is Objective.REGRESSION
     apart = ("best_metrics", "ending", "specification.fairness", "specification.plan.mitigation")
@@ -34,10 +38,13 @@ def show(id: IdArgument) -> None:
     if current().is_json:
         return
     more = {"best_metrics": metrics_text(task.best_metrics), "ending": ending_text(task)}
+    more["protection"] = describe_protection(task.specification)
     if (terms := task.specification.fairness) is not None:
         more["groups"] = f"{describe_groups(terms)}; `aios model fairness ID` compares them"
         more["mitigation"] = describe_mitigation(task.specification.plan.mitigation)
     emit_fields({name: text for name, text in more.items() if text})
+    for line in describe_masking(task.specification):
+        say(line)
     submitting.tell_trust(task.specification)
     if task.score is None:
         warn("no round is settled yet: this is still the base model")

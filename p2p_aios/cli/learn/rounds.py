@@ -41,6 +41,10 @@ NAMED_MAX: Final = 5
 """Contributors that are named on a line."""
 IMPACT_ONE: Final = 1 << 32
 """An impact of 1.0: one unit of mean loss."""
+_SUMS_VALUED: Final = (
+    "The updates are masked: a reason is that of the sum of a group. Its members share the impact "
+    "by their weights. Harm makes no debt."
+)
 
 
 def rounds(
@@ -57,8 +61,12 @@ def rounds(
         emit(views, Rounds)
         return
     task = ask(lambda client: client.task(Hash(id)))
-    columns = ("round", "phase", "score", "loss of a row", "paid", "aggregate")
-    print_table(columns, [_round_row(view, task.specification) for view in views])
+    columns: tuple[str, ...] = ("round", "phase", "score", "loss of a row", "paid", "aggregate")
+    table = [_round_row(view, task.specification) for view in views]
+    if task.specification.masking is not None:
+        columns += ("sums",)
+        table = [(*row, _sums_text(view)) for row, view in zip(table, views, strict=True)]
+    print_table(columns, table)
     for view in views:
         for line in _refusal_lines(view):
             say(f"round {view.round}: {line}")
@@ -174,6 +182,21 @@ def _result_text(round: RoundView, spec: SubmitTask) -> str:
     return score_text(round.score) + (f", {others}" if others else "") + gaps
 
 
+def _phase_text(round: RoundView) -> str:
+    """A masked round that is not settled also has its step."""
+    phase = round.phase.name.lower()
+    if round.step is None or round.phase is RoundPhase.SETTLED:
+        return phase
+    return f"{phase} at the step {round.step.name.lower()}"
+
+
+def _sums_text(round: RoundView) -> str:
+    """Of how many groups the sum was seen, such as `2 of 3`."""
+    masks = [seat.mask for seat in round.seats if seat.mask is not None]
+    seen = {mask.group for mask in masks if mask.seed is not None}
+    return f"{len(seen)} of {len({mask.group for mask in masks})}"
+
+
 def _refusal_lines(round: RoundView) -> Iterator[str]:
     for seat in round.seats:
         if seat.refusal is not None:
@@ -189,7 +212,7 @@ def _round_row(round: RoundView, spec: SubmitTask) -> tuple[str, ...]:
     score, paid = round.score, Amount(sum(seat.paid for seat in round.seats))
     return (
         str(round.round),
-        round.phase.name.lower(),
+        _phase_text(round),
         _result_text(round, spec),
         "-" if score is None else format_scaled(score.loss // max(1, score.rows), PARAMETER_ONE),
         f"{format_amount(paid)} AIOS",
@@ -205,6 +228,8 @@ def _tell_round(round: RoundView, spec: SubmitTask) -> None:
         result = f"no new model: {round.code}"
     else:
         result = _result_text(round, spec)
+    if round.step is not None:
+        result += f", {_sums_text(round)} masked sums seen"
     paid = [seat.paid for seat in round.seats if seat.paid]
     if paid:
         total = format_amount(Amount(sum(paid)))
@@ -243,11 +268,19 @@ def _named_rows(told: "RoundExplanation") -> dict[Address, int] | None:
     return {seat.worker: seat.weight // AIOS for seat in told.round.seats}
 
 
+def _groups(round: RoundView) -> dict[Address, int]:
+    """Empty unless the round is masked."""
+    return {seat.worker: seat.mask.group for seat in round.seats if seat.mask is not None}
+
+
 def _explanation_json(told: "RoundExplanation") -> dict[str, Any]:
     rows, refusals = _named_rows(told) or {}, {s.worker: s.refusal for s in told.round.seats}
     document: dict[str, Any] = schema.to_json(told.income)
     document["metrics"] = [schema.to_json(metric) for metric in told.round.metrics]
+    document["step"] = told.round.step and told.round.step.name.lower()
+    groups = _groups(told.round)
     for entry, seat in zip(document["seats"], told.income.seats, strict=True):
+        entry["group"] = groups.get(seat.worker)
         refusal = refusals.get(seat.worker)
         entry |= {"rows": rows.get(seat.worker), "refusal": refusal and schema.to_json(refusal)}
     return document
@@ -258,6 +291,8 @@ def _tell_incomes(told: "RoundExplanation") -> None:
     refusals = {seat.worker: seat.refusal for seat in told.round.seats if seat.refusal is not None}
     say(_heading(told.task, told.round))
     say(_formula(income))
+    if groups := _groups(told.round):
+        say(_SUMS_VALUED)
     say()
     seats = sorted(income.seats, key=lambda seat: (seat.payment, seat.impact or 0), reverse=True)
     columns = ["contributor", "impact", "debt", "part", "payment", "bond", "reason"]
@@ -266,6 +301,10 @@ def _tell_incomes(told: "RoundExplanation") -> None:
         columns.insert(1, "weight")
         for cells, seat in zip(table, seats, strict=True):
             cells.insert(1, f"{rows[seat.worker]:,} rows" if seat.worker in rows else "-")
+    if groups:
+        columns.insert(1, "group")
+        for cells, seat in zip(table, seats, strict=True):
+            cells.insert(1, str(groups.get(seat.worker, "-")))
     print_table(columns, table)
     say()
     codes = dict.fromkeys(seat.reason for seat in seats if seat.reason is not None)
@@ -277,7 +316,7 @@ def _tell_incomes(told: "RoundExplanation") -> None:
 
 
 def _heading(task: TaskView, round_: RoundView) -> str:
-    texts = [f"round {round_.round}: {round_.phase.name.lower()}"]
+    texts = [f"round {round_.round}: {_phase_text(round_)}"]
     if round_.score is not None:
         texts.append(_result_text(round_, task.specification))
     if task.best_round == round_.round:

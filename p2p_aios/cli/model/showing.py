@@ -5,7 +5,9 @@ from collections.abc import Sequence
 from compute.export.descriptions import (
     UNCHECKED,
     describe_figures,
+    describe_guarantee,
     describe_protection,
+    describe_updates,
     full_name,
     short_name,
 )
@@ -35,6 +37,7 @@ def tell_model(
         emit_json({**place, **schema.to_json(manifest), "columns": schema.to_json(features)})
         return
     record, parent, task = manifest.record, manifest.parent, manifest.task
+    uncovered = "; ε does not cover what it had learned" if manifest.guarantee else ""
     fields = {
         "name": record and f"{short_name(record)}, number {record.number}",
         "owner": record and format_address(record.owner),
@@ -44,9 +47,10 @@ def tell_model(
         "best": _describe_weights(manifest.best),
         "last": task and _describe_weights(manifest.last),
         "protection": task and describe_protection(manifest),
+        "updates": task and describe_updates(manifest.masking),
         "groups": features.fairness
         and f"{describe_groups(features.fairness)}; see `aios model fairness`",
-        "started_from": parent and full_name(parent),
+        "started_from": parent and full_name(parent) + uncovered,
         "task": task and task.hex(),
         "best_weights": format_cid(manifest.best.cid),
         "last_weights": task and format_cid(manifest.last.cid),
@@ -81,10 +85,11 @@ def tell_records(records: Sequence[ModelRecord]) -> None:
             keys.get(record.owner) or format_address(record.owner),
             describe_figures(RoundWeights(record.best, record.round, record.score, record.metrics))
             or UNCHECKED,
+            "-" if record.guarantee is None else describe_guarantee(record.guarantee),
         )
         for record in records
     ]
-    print_table(("number", "name", "owner", "results"), rows)
+    print_table(("number", "name", "owner", "results", "guarantee of its task"), rows)
 
 
 def tell_import(event: ModelRecorded) -> None:

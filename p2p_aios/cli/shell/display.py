@@ -23,7 +23,14 @@ from p2p_aios.scales import PARAMETER_ONE, RATE_ONE, format_scaled
 from p2p_aios.system.terminal import escape, json_line, say
 from p2p_aios.system.terminal import warn as warn
 from p2p_aios.types.learning import Score
-from p2p_aios.units import format_amount
+from p2p_aios.types.privacy import (
+    DEFAULT_DELTA,
+    DELTA_ONE,
+    BudgetStatement,
+    Guarantee,
+    guarantee_of,
+)
+from p2p_aios.units import FIXED_ONE, format_amount
 
 COLUMN_GAP: Final = "   "
 INDENT: Final = "  "
@@ -155,6 +162,17 @@ def score_text(score: Score) -> str:
     return f"{score.correct} of {score.rows} correct ({share:.1f} %)"
 
 
+def _guarantee_text(guarantee: Guarantee) -> str:
+    return f"ε = {guarantee.epsilon / FIXED_ONE:g} at δ = {guarantee.delta / DELTA_ONE:g}"
+
+
+def _budget_text(budget: BudgetStatement) -> str:
+    limit = budget.limit
+    spent = guarantee_of(budget.spent, DEFAULT_DELTA if limit is None else limit.delta)
+    used = "all, by an update without noise" if spent is None else _guarantee_text(spent)
+    return f"spent: {used}; limit: {'none' if limit is None else _guarantee_text(limit)}"
+
+
 def _unwrap(annotation: Any) -> tuple[str, Any]:
     """Name of the outermost NewType, and the type without NewType, Annotated and Optional."""
     alias = ""
@@ -185,6 +203,10 @@ def _flatten(value: Any, prefix: str = "") -> Iterator[tuple[str, str]]:
             yield name, score_text(item)
             mean = item.loss // max(1, item.rows)
             yield f"{name}.loss", f"{format_scaled(mean, PARAMETER_ONE)} a row"
+        elif isinstance(item, Guarantee):
+            yield name, _guarantee_text(item)
+        elif isinstance(item, BudgetStatement):
+            yield name, _budget_text(item)
         elif is_dataclass(item):
             if _is_choice(_unwrap(hints[field.name])[1]):
                 yield name, type(item).__name__

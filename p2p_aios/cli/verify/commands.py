@@ -34,7 +34,8 @@ def verify_round(
 ) -> None:
     """Calculate a settled round again. Status 1 means that the result differs.
 
-    The node must prove what it says about the round, and all data must match its hash.
+    The node must prove what it says about the round, and all data must match its hash. In a masked
+    round, the sum of each group is calculated again.
 
     \b
     aios verify round --task 5f0c… --round 7
@@ -49,6 +50,7 @@ def verify_round(
         "verified": not found.differences,
         "differences": list(found.differences),
         "replayable": found.result is not None,
+        "sums": found.sums,
         "result": None if found.result is None else schema.to_json(found.result),
         "contributors": [format_address(address) for address in found.contributors],
     }
