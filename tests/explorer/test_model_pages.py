@@ -69,31 +69,40 @@ def lie_about_models(solo):
     solo.read = lie
 
 
+async def read_pages(browser, url, pages):
+    """Wait for the texts of each page, and then until the browser checks its reads."""
+    await browser.send("Page.navigate", url=url)
+    await browser.until("document.querySelector('.live.on')")
+    for path, texts in pages.items():
+        await visit(browser, path)
+        for text in texts:
+            await browser.until(f"{TEXT}.includes({text!r})")
+    await browser.run(f"{CHECKING}.then((checking) => {{ globalThis.checking = checking; }})")
+    await browser.until("checking.phase === 'ready'")
+
+
+async def mark_of(browser, read):
+    return await browser.run(f"checking.read(...{json.dumps(read)}).then((r) => r.mark)")
+
+
 async def test_models_are_shown_found_and_downloaded(tmp_path):
     async with serving(routes=explorer_routes()) as served, browsing(tmp_path) as browser:
         trained, refused = await make_models(served.backend)
         async with Client(served.url) as client:
             await export_model(client, 1, tmp_path / "model")
-        await browser.send("Page.navigate", url=served.url)
-        await browser.until("document.querySelector('.live.on')")
-        for path, texts in {
+        pages = {
             "models": ("RMSE 1", "Unchecked"),
             "model/2": ("No task has scored",),
-            f"task/{trained.hex()}": ("R²", "ε at most 974.0", "with 300 rows", "plans@1"),
+            f"task/{trained.hex()}": ("R²", "ε at most 953.4", "with 300 rows", "plans@1"),
             f"task/{refused.hex()}": (WORDS, "Cancelled by its submitter"),
             f"round/{refused.hex()}/0": (WORDS,),
             "search/plans": (format_address(ALICE.address), format_address(WORKER.address)),
             f"search/{format_address(ALICE.address)}%2Fplans": ("Learning curve",),
-        }.items():
-            await visit(browser, path)
-            for text in texts:
-                await browser.until(f"{TEXT}.includes({text!r})")
-
-        await browser.run(f"{CHECKING}.then((checking) => {{ globalThis.checking = checking; }})")
-        await browser.until("checking.phase === 'ready'")
+        }
+        await read_pages(browser, served.url, pages)
         of_task = [("learn.get", {"id": trained.hex()}), ("learn.rounds", {"task": trained.hex()})]
         for read in (*MODEL_READS, *of_task):
-            mark = await browser.run(f"checking.read(...{json.dumps(read)}).then((r) => r.mark)")
+            mark = await mark_of(browser, read)
             assert (mark["state"], {*mark["except"]} - {"reason", "bond"}) == ("proven", set())
 
         await browser.send("Page.setDownloadBehavior", behavior="allow", downloadPath=str(tmp_path))
@@ -112,7 +121,7 @@ async def test_models_are_shown_found_and_downloaded(tmp_path):
             assert bytes(await browser.run(f"{make}.then(Array.from)")) == format_features(document)
         lie_about_models(served.backend)
         for read in MODEL_READS:
-            mark = await browser.run(f"checking.read(...{json.dumps(read)}).then((r) => r.mark)")
+            mark = await mark_of(browser, read)
             assert mark["state"] == "wrong", read
         await browser.run(
             "import('/explorer/frame/connection.js')"

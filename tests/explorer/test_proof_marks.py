@@ -270,10 +270,12 @@ async def test_a_reader_sees_each_lie(chain: Chain, tmp_path: Path) -> None:
     await FOUNDERS.extend(chain, pay)
     node = Liar(chain)
     lies = lies_about(full, chain.tip.height) | lies_about_files(full, provider)
-    # The pages show no offers. Models, fairness, contracts, DAO and agents have their own tests.
+    # The pages show no offers. Budgets, and the reads of `elsewhere`, have their own tests.
     elsewhere = dict((*MODEL_READS, *FAIRNESS_READS, *DAO_READS, *contract_reads(ALICE.address)))
     elsewhere |= dict(agent_reads(full.task))
-    assert PROVEN - {"learn.offer", *elsewhere} <= {what for _, what, _ in lies.values()}
+    assert PROVEN - {"learn.offer", "learn.budget", *elsewhere} <= {
+        what for _, what, _ in lies.values()
+    }
     async with exploring(node, tmp_path / "browser") as (browser, url):
         await open_page(browser, f"{url}/#/supply")
         await browser.until(f"{OVERALL} === 'proven'")

@@ -25,6 +25,7 @@ from tests.explorer.test_agent_pages import agent_reads
 from tests.explorer.test_contract_pages import contract_reads
 from tests.explorer.test_dao_pages import DAO_READS
 from tests.explorer.test_fairness_pages import FAIRNESS_READS
+from tests.explorer.test_masked_pages import BUDGET_READ
 from tests.explorer.test_model_pages import MODEL_READS
 from tests.node.chain_backend import ChainBackend
 from tests.node.founders import ALICE, BOB, POOR, Founders
@@ -113,7 +114,7 @@ async def test_every_read_of_the_ledger_is_proven(chain: Chain, tmp_path: Path) 
     absent = ("learn.offer", {"id": "00" * 32})
     # This chain has no contracts, DAO or agents, and its version 1 of `learning` has no models.
     elsewhere = (*MODEL_READS, *FAIRNESS_READS, *DAO_READS, *contract_reads(ALICE.address))
-    elsewhere += (*agent_reads(full.task),)
+    elsewhere += (*agent_reads(full.task), BUDGET_READ)
     assert {method for method, _ in (*reads, absent, *elsewhere)} >= PROVEN
     trusted = schema.to_json(trust_genesis(FOUNDERS.genesis))
     async with proving(tmp_path / "browser", ChainBackend(chain)) as browser:

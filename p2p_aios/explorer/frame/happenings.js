@@ -76,8 +76,11 @@ const HAPPENINGS = {
   TaskOpened: ["A learning task begins", ({ escrow }) => `With ${coins(escrow)}`],
   RoundOpened: ["A round begins, and workers train", round],
   SeatDeclined: ["A worker does not train in this round", round],
+  MaskStepOpened: ["Workers publish shares of their masks", (event) => (
+    `${round(event)}, ${event.step === "shares" ? "encrypted for each other" : "to unmask the sums"}`
+  )],
   UpdateCommitted: ["A worker has finished its update", round],
-  RevealOpened: ["Workers show their updates", round],
+  RevealOpened: ["Workers send their updates", round],
   InspectOpened: ["Validators look at the updates", round],
   SealOpened: ["Validators calculate the new model", round],
   AttestOpened: ["Validators publish the new model", round],

@@ -5,6 +5,7 @@ import { parameterText, powerText } from "./dao.js";
 import { allMillionths, bytes, count, duration, textOfHex, words } from "./format.js";
 import { CAUSES, detail, happening } from "./happenings.js";
 import { Amount, Height, Id, Moment, Plain, Quote } from "./parts.js";
+import { guaranteeText, spentText } from "./privacy.js";
 import { to } from "./router.js";
 import { html } from "./view.js";
 
@@ -24,7 +25,7 @@ const MILLIONTHS = new Set(["parity_difference", "equalized_odds_difference", "e
 const HEIGHTS = new Set(["height", "deadline", "expires", "opened", "closed", "executed", "ready_from", "ready_until"]);
 const POWERS = new Set(["power", "own", "received", "yes", "no", "abstain", "quorum"]);
 /** Words of the chain for a state or a kind. */
-const WORDS = new Set(["state", "status", "phase", "kind", "verdict", "objective", "fault", "support", "skill"]);
+const WORDS = new Set(["state", "status", "phase", "kind", "verdict", "objective", "fault", "support", "skill", "step"]);
 /** Texts that people chose: never read as an amount. */
 const TEXTS = new Set(["network", "version", "code", "type", "kind", "chapter"]);
 /** Free texts, such as the names of columns, groups and classes: shown as they are, whatever they look like. */
@@ -71,6 +72,10 @@ function readField(record, key) {
   if (key === "input" && record.claim) return html`<${Quote} text=${textOfHex(value)} />`;
   if (key === "output" && value && (record.skill || record.jury || Object.keys(record).length === 1)) return html`<${Plain} id=${value} />`;
   if (key === "threshold" && record.skill) return allMillionths(value);
+  if (value?.epsilon && value.delta) return guaranteeText(value);
+  if (key === "spent" && "limit" in record) return spentText(record);
+  if (key === "shares" && record.task) return `${bytes(value.length / 2)} for the masks of its group`;
+  if (key === "noise" || key === "clip") return String(value / 1e9);
   // What a contract has stored is a record with only a `value`.
   const isCallData = CALL_DATA.has(key) || Object.keys(record).join() === "value";
   if (isCallData && typeof value === "string" && HEX.test(value)) return html`<${CallData} record=${{ ...record, ...record.call }} part=${key} />`;

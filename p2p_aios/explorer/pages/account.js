@@ -3,6 +3,7 @@
 import { DAO_ADDRESS } from "../frame/dao.js";
 import { amount, count, leaves } from "../frame/format.js";
 import { Answer, Card, Command, Fields, Figure, Figures, Id, Page, Table } from "../frame/parts.js";
+import { guaranteeText, spentText } from "../frame/privacy.js";
 import { REPORTED } from "../frame/provenance.js";
 import { onBlock, useRead } from "../frame/reading.js";
 import { to } from "../frame/router.js";
@@ -58,6 +59,7 @@ function Roles({ address }) {
   const { value: learning = [], mark: learningMark } = useRead("learn.list");
   const { value: provider, mark: providerMark } = useRead("storage.provider", { address });
   const { value: contract, mark: contractMark } = useRead("contract.get", { address });
+  const { value: budget, mark: budgetMark } = useRead("learn.budget", { worker: address });
   const tasks = learning.filter((each) => each.submitter === address);
   const validator = validators.find((each) => each.address === address);
   const owned = validators.filter((each) => each.owner === address);
@@ -76,6 +78,12 @@ function Roles({ address }) {
       `}
       ${validator && html`<${Card} title="Validator" mark=${mark}><${Value} value=${withoutShare(validator)} /><//>`}
       ${worker && html`<${Card} title="Worker" mark=${workersMark}><${Value} value=${worker} /><//>`}
+      ${budget && html`
+        <${Card} title="Privacy budget" mark=${budgetMark}>
+          <${Fields} rows=${[["Spent", spentText(budget)], ["Limit", budget.limit ? guaranteeText(budget.limit) : "None"]]} />
+          <p class="note">For all its updates together. The worker states and enforces its own limit.</p>
+        <//>
+      `}
       ${provider && html`
         <${Card} title="Storage provider" mark=${providerMark}>
           <${Fields} rows=${[

@@ -16,6 +16,7 @@ from p2p_aios.types.learning_events import (
     RoundVoided,
     UpdateRefused,
 )
+from p2p_aios.types.masking import MaskStepOpened
 from p2p_aios.types.receipt import BlockOutcome
 from p2p_aios.types.transaction import TRANSACTION_BYTES_MAX, Transaction, transaction_id
 from p2p_aios.types.views import BlockSummary, BlockView
@@ -23,6 +24,7 @@ from p2p_aios.units import Address
 
 ROUND_EVENTS: Final = (
     RoundOpened,
+    MaskStepOpened,
     RevealOpened,
     AttestOpened,
     UpdateRefused,

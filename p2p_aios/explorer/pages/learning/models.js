@@ -2,6 +2,7 @@
 
 import { usePages } from "../../frame/paging.js";
 import { Answer, Card, Command, Fields, Figures, Height, Id, Page, Plain, State, Table } from "../../frame/parts.js";
+import { guaranteeText, maskingText, protectionText } from "../../frame/privacy.js";
 import { useRead } from "../../frame/reading.js";
 import { to } from "../../frame/router.js";
 import { html, useState } from "../../frame/view.js";
@@ -24,6 +25,7 @@ const COLUMNS = [
   ["Owner", ({ owner }) => html`<${Id} page="account" id=${owner} />`],
   ["Model", ({ model }) => shapeOf(model)],
   ["Result", (record) => (record.task === null ? html`<${State} name="unchecked" />` : resultOf(record.model, record)), "number"],
+  ["Guarantee", ({ guarantee }) => (guarantee ? guaranteeText(guarantee) : "–"), "minor"],
   ["Block", ({ height }) => html`<${Height} height=${height} />`, "number minor"],
 ];
 
@@ -55,6 +57,7 @@ const Model = ({ record, isWrong }) => html`
         <${Figures}><${Metrics} scored=${record} note=${`Round ${record.round}`} /><//>
         <${Card} title="Learning curve" note=${`the best weights are from round ${record.round}`}><${Curve} record=${record} /><//>
       `}
+    ${record.task && html`<${Privacy} task=${record.task} />`}
     ${record.fairness && html`<${ModelFairness} record=${record} />`}
     ${record.features && html`<${ModelVerdicts} record=${record} />`}
     ${!isWrong && html`<${Card} title="Download" mark=${null}><${Download} record=${record} /><//>`}
@@ -77,6 +80,18 @@ const Model = ({ record, isWrong }) => html`
 function Curve({ record: { task, round, model } }) {
   const found = useRead("learn.rounds", { task, first: Math.max(0, round - ROUNDS_SHOWN / 2) });
   return html`<${Answer} of=${found}>${(rounds) => html`<${Progress} model=${model} rounds=${rounds} />`}<//>`;
+}
+
+function Privacy({ task }) {
+  const found = useRead("learn.get", { id: task });
+  return html`
+    <${Card} title="Protection of the training rows">
+      <${Answer} of=${found}>${({ specification: asked }) => html`
+        <${Fields} rows=${[["Protection", protectionText(asked)], ["Updates", maskingText(asked)]]} />
+        <p class="note">An ε covers only this task, not what a parent model had learned or what refusals reveal. The chain cannot see whether a worker has added its noise.</p>
+      `}<//>
+    <//>
+  `;
 }
 
 /** A model by its name, and then the models from which it started. */

@@ -14,6 +14,8 @@ const REASONS = {
   repeats_earlier_work: ["Copied earlier work", "bad"],
   model_not_better: ["New model is not better", ""],
   repays_earlier_harm: ["Made up for earlier harm", ""],
+  sum_hidden: ["Too few of its group stayed", ""],
+  sum_garbage: ["Sum of its group was garbage", ""],
   update_uncommitted: ["Sent nothing", ""],
   seat_declined: ["Declined", ""],
   update_unrevealed: ["Never revealed", "bad"],
@@ -37,9 +39,10 @@ const REASONS = {
 const reasonOf = ({ reason }) => REASONS[reason] ?? [words(reason), ""];
 
 /** While nothing is decided: how far the worker is. */
-const progressOf = ({ update, has_committed: hasCommitted }) => (
-  update !== null ? "Revealed" : hasCommitted ? "Committed" : "Training"
-);
+const progressOf = ({ update, has_committed: hasCommitted, mask }) => {
+  if (update !== null) return mask ? "Sent with masks" : "Revealed";
+  return hasCommitted ? "Committed" : mask?.keys ? "Trained" : "Training";
+};
 
 /** The cause that a worker gave. Nobody has checked its words. */
 export const Refusal = ({ refusal: { code, detail } }) => html`<span class="breaks"><code>${code}</code> <bdi>${detail}</bdi></span>`;

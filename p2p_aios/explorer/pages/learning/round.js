@@ -21,12 +21,16 @@ const Round = ({ round }) => html`
       <${Figure} name="State" value=${html`<${State} name=${round.phase} />`}
         note=${round.code ? html`<code>${round.code}</code>` : html`<${Phases} phase=${round.phase} />`} />
       ${round.score && html`<${Metrics} scored=${round} note=${`Loss ${loss(round.score).toFixed(3)}`} />`}
+      ${round.step && html`<${Figure} name="Masked sums seen" value=${sumsOf(round)} note=${stepOf(round)} />`}
       <${Figure} name="Paid" value=${html`<${Amount} units=${total(round)} decimals=${4} />`} note="For the value of the updates" />
       <${Figure} name="Blocks" value=${html`<${Height} height=${round.opened} />`}
         note=${round.closed === null ? html`This phase ends at ${count(round.deadline)}` : html`Closed at <${Height} height=${round.closed} />`} />
     <//>
     <${Card} title="Workers" note=${count(round.seats.length)}>
       <${Table} label="Workers" rows=${byImpact(round.seats)} columns=${columnsFor(round.seats)} keyOf=${(each) => each.worker} />
+      ${round.step && html`
+        <p class="note">Only the sum of each group is valued. Its members share the impact by their weights, and harm makes no debt.</p>
+      `}
     <//>
     <${Card} title="Validators that repeated the calculation" note=${count(round.members.length)}>
       <${Table} label="Validators" rows=${round.members} columns=${MEMBERS} keyOf=${(each) => each.validator} />
@@ -42,6 +46,24 @@ const Round = ({ round }) => html`
 
 /** What all workers of a round have earned, as a decimal text of units. */
 export const total = ({ seats }) => String(seats.reduce((sum, { paid }) => sum + BigInt(paid), 0n));
+
+/** Of how many groups of a masked round the sum was seen. */
+export function sumsOf({ seats }) {
+  const groups = (some) => new Set(some.map(({ mask }) => mask.group)).size;
+  return `${groups(seats.filter(({ mask }) => mask.seed !== null))} of ${groups(seats)}`;
+}
+
+const STEPS = {
+  keys: "workers train and publish keys",
+  shares: "workers share their seeds",
+  input: "workers send masked updates",
+  unmask: "workers unmask their sums",
+  sums: "validators value the sums",
+};
+
+const stepOf = ({ phase, step }) => (
+  phase === "settled" ? "One for each group" : `${phase === "voided" ? "Ended at the step in which" : "Now"} ${STEPS[step]}`
+);
 
 /** Best first. Nothing is sorted until the round is settled. */
 const byImpact = (seats) => [...seats].sort((one, other) => (
@@ -63,6 +85,7 @@ const columnsFor = (seats) => {
   const [least, most] = [Math.min(0, ...impacts), Math.max(0, ...impacts)];
   return [
     ["Worker", ({ worker }) => html`<${Id} page="account" id=${worker} />`],
+    ...(seats.some(({ mask }) => mask) ? [["Group", ({ mask }) => mask.group]] : []),
     ["Update", (seat) => html`<${Reason} seat=${seat} />`],
     ["Impact", ({ impact }) => (impact === null ? "–" : html`
       <span class="impact">

@@ -3,6 +3,7 @@
 import { Outcomes } from "../../frame/charts.js";
 import { amount, count, loss, plural, words } from "../../frame/format.js";
 import { Amount, Answer, Card, Command, Fields, Figure, Figures, Height, Id, Page, Plain, State, Table } from "../../frame/parts.js";
+import { maskingText, protectionText } from "../../frame/privacy.js";
 import { onRound, useRead } from "../../frame/reading.js";
 import { to } from "../../frame/router.js";
 import { html } from "../../frame/view.js";
@@ -13,7 +14,7 @@ import { nameOf, Phases, roundsDone, scoredOf, shapeOf } from "./learning.js";
 import { figureOf, headlineOf, Metrics, Progress, titleOf } from "./metrics.js";
 import { ModelLineage } from "./models.js";
 import { outcomeOf, Refusal } from "./reasons.js";
-import { total } from "./round.js";
+import { sumsOf, total } from "./round.js";
 
 /** Rounds that are read: the last ones of a long task. */
 const ROUNDS_SHOWN = 100;
@@ -46,10 +47,10 @@ function Task({ task }) {
         <${Refusals} rounds=${rounds} />
         <${Card} title="Workers" note=${first > 0 ? `in the last ${ROUNDS_SHOWN} rounds` : "in all rounds"}>
           <${Table} label="Workers" rows=${ends(incomesOf(rounds))} columns=${WORKERS} keyOf=${(each) => each.worker} />
-          <p class="note">A bar above the line shows a payment. One below it shows an update that was refused, harmful or copied.</p>
+          <p class="note">A bar above the line shows a payment. One below it shows an update that was refused, harmful or copied.${asked.masking && " With masks, harm and copies are those of its whole group."}</p>
         <//>
         <${Card} title="Rounds" note=${first > 0 && `the last ${ROUNDS_SHOWN}`}>
-          <${Table} isNarrow label="Rounds" rows=${[...rounds].reverse()} columns=${columnsFor(headlineOf(asked.model))} keyOf=${(each) => each.round} />
+          <${Table} isNarrow label="Rounds" rows=${[...rounds].reverse()} columns=${columnsFor(headlineOf(asked.model), asked.masking)} keyOf=${(each) => each.round} />
         <//>
       `}<//>
       ${score && html`
@@ -59,7 +60,10 @@ function Task({ task }) {
           <${Command} text=${`aios model export ${task.id} -o model`} />
         <//>
       `}
-      <${Card} title="Terms"><${Terms} task=${task} /><//>
+      <${Card} title="Terms">
+        <${Terms} task=${task} />
+        ${asked.protection?.noise > 0 && html`<p class="note">An ε covers only this task, not what its first model had learned or what refusals reveal.</p>`}
+      <//>
     <//>
   `;
 }
@@ -87,15 +91,6 @@ function Refusals({ rounds }) {
   `;
 }
 
-/** With the ε of a worker that trains in all rounds, as in `compute/privacy/budget.py`. */
-function protectionOf({ protection, plan, rounds }) {
-  if (!protection) return "As each worker chooses";
-  const [clip, noise] = [protection.clip / 1e9, protection.noise / 1e9];
-  if (noise === 0) return clip === 0 ? "None" : `Clip ${clip}, without noise`;
-  const rho = (2 * plan.epochs * rounds) / noise ** 2;
-  return `Clip ${clip}, noise ${noise}: ε at most ${(rho + 2 * Math.sqrt(rho * Math.log(1e6))).toFixed(1)} (δ = 0.000001), without what refusals reveal`;
-}
-
 const Terms = ({ task: { specification: asked, submitter, model } }) => html`
   <${Fields} rows=${[
     ["Submitted by", html`<${Id} page="account" id=${submitter} />`],
@@ -105,7 +100,8 @@ const Terms = ({ task: { specification: asked, submitter, model } }) => html`
     ["Groups", asked.fairness && html`<${Groups} terms=${asked.fairness} />`],
     ["Counts as selected", asked.fairness && selectionOf(asked.model, asked.fairness.positive)],
     ["Mitigation", asked.fairness && mitigationOf(asked.plan)],
-    ["Protection", protectionOf(asked)],
+    ["Protection", protectionText(asked)],
+    ["Updates", maskingText(asked)],
     ["Named workers", asked.contributors?.length > 0 ? html`
       <ul class="flat">${asked.contributors.map(({ address, rows }) => html`
         <li key=${address}><${Id} page="account" id=${address} />${rows > 0 && ` with ${plural(rows, "row")}`}</li>
@@ -127,17 +123,17 @@ const Terms = ({ task: { specification: asked, submitter, model } }) => html`
     ["Policies", asked.policies && html`
       <ul class="flat">${asked.policies.contracts.map((id) => html`<li><${Id} page="contract" id=${id} /></li>`)}</ul>
     `],
-    ["Aggregation", described(asked.aggregation)],
-    ["Training in a round", `${asked.plan.epochs === 1 ? "1 pass" : `${asked.plan.epochs} passes`}, batches of ${asked.plan.batch}${asked.momentum ? `, momentum ${asked.momentum / 1e9}` : ""}`],
+    ["Aggregation", described(asked.aggregation, asked.masking ? "group" : "worker")],
+    ["Training in a round", asked.masking && asked.guarantee ? "One step on all rows" : `${asked.plan.epochs === 1 ? "1 pass" : `${asked.plan.epochs} passes`}, batches of ${asked.plan.batch}${asked.momentum ? `, momentum ${asked.momentum / 1e9}` : ""}`],
     ["Bond of each worker", html`<${Amount} units=${asked.bond} />`],
   ]} />
 `;
 
 /** A rule, with what happens to the updates before, and what it withstands. */
-const described = ({ rule, preparations, hostile }) => [
+const described = ({ rule, preparations, hostile }, sender) => [
   words(rule),
   preparations.length ? ` after ${preparations.map(words).join(" and ").toLowerCase()}` : "",
-  hostile > 0 ? `, against ${plural(hostile, "hostile worker")}` : "",
+  hostile > 0 ? `, against ${plural(hostile, `hostile ${sender}`)}` : "",
 ].join("");
 
 /** For each worker: what it earned in all, and its seat in each round. The best come first. */
@@ -182,11 +178,12 @@ const WORKERS = [
 
 const accepted = ({ seats }) => seats.filter((each) => each.verdict === "accepted").length;
 
-const columnsFor = (metric) => [
+const columnsFor = (metric, masking) => [
   ["Round", ({ task, round }) => html`<a class="number" href=${to("round", task, round)}>${round}</a>`],
   ["State", ({ phase, code }) => html`<${State} name=${phase} /> ${code && html`<code>${code}</code>`}`],
   [titleOf(metric), (round) => figureOf(round, metric), "number"],
   ["Accepted", (round) => `${accepted(round)} of ${round.seats.length}`, "number"],
+  ...(masking ? [["Sums seen", sumsOf, "number minor"]] : []),
   ["Paid", (round) => html`<${Amount} units=${total(round)} decimals=${4} />`, "number minor"],
   ["Closed", ({ closed }) => html`<${Height} height=${closed} />`, "number minor"],
 ];
