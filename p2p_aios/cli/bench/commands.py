@@ -17,6 +17,7 @@ from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import current
 from testnet.lab.bench import TrainWork
+from testnet.lab.bench.private import PrivatePart
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,6 +87,11 @@ BENCHES: Final = {
     ),
     "fairness": Bench(
         "learning.fairness", "gap between women and men, with and without mitigation", "protection"
+    ),
+    "private": Bench(
+        "private.parts",
+        "cost of masks beside Flower, accuracy by ε, hostile members, and an audit of ε",
+        "environments",
     ),
     "transformer": Bench(
         "learning.transformer", "the exact pass of pretrained models, beside PyTorch", "encoder"
@@ -210,6 +216,38 @@ def _fairness(
     run_bench("fairness", as_json or current().is_json, data=data, protection=protection)
 
 
+def _private(
+    data: Annotated[
+        Path | None, typer.Option(help="Has the folder adult. Default: an invented census.")
+    ] = None,
+    part: Annotated[
+        list[PrivatePart] | None, typer.Option(help="Run only this part. Repeat it for several.")
+    ] = None,
+    seeds: Annotated[
+        int | None, typer.Option(help="Trainings for each accuracy. Default: 3.", min=1)
+    ] = None,
+    small: Annotated[bool, typer.Option("--small", help="Tiny sizes, to try it out.")] = False,
+    plot: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", dir_okay=False, help="Draw the accuracy by ε, as PNG."),
+    ] = None,
+    environments: Environments = None,
+    as_json: JsonOption = False,
+) -> None:
+    if plot is not None and not plot.parent.is_dir():
+        raise typer.BadParameter(f"there is no folder {plot.parent}", param_hint="--plot")
+    run_bench(
+        "private",
+        as_json or current().is_json,
+        parts=[chosen.value for chosen in part or ()],
+        adult=data and data / "adult",
+        environments=environments,
+        plot=plot,
+        seeds=seeds,
+        is_small=small,
+    )
+
+
 def _transformer(
     data: Annotated[Path, typer.Option(help="Has the folder banking77.")],
     encoder: Annotated[
@@ -325,6 +363,7 @@ _OWN: Final[dict[str, Callable[..., None]]] = {
     "hub": _hub,
     "join": _join,
     "contributors": _contributors,
+    "private": _private,
 }
 app.command()(bucketing)
 for _name, _bench in BENCHES.items():

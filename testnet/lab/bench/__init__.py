@@ -5,9 +5,9 @@ the medians of AIOS and those of the other program. A figure's name ends with it
 `p2p_aios.cli.bench.commands.BENCHES` lists the options that it accepts. A benchmark with the
 option `--largest` measures growth; `ledger.growth` explains the names of its figures.
 
-The folders: `network` (running nodes), `ledger` (one process), `learning`, `data`, `hub`, and
-`peers` (the other programs). They share `scratch` (a testnet), `usage` (processor time and memory),
-`machine` and `environments` (where the peers are installed).
+The folders: `network` (running nodes), `ledger` (one process), `learning`, `private`, `data`,
+`hub`, and `peers` (the other programs). They share `scratch` (a testnet), `usage` (processor time
+and memory), `machine` and `environments` (where the peers are installed).
 """
 
 from enum import StrEnum
