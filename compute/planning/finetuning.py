@@ -193,8 +193,9 @@ def tuning_wishes(
 
 def head_curvature(recipe: bytes) -> float:
     """As `defaults.find_curvature`. The inputs of the head have the squared length `width`, and
-    much of it lies in one direction."""
-    return _lora_in(recipe).width / 4
+    much of it lies in one direction. The clip shortens the gradients of classes most."""
+    lora = _lora_in(recipe)
+    return lora.width / (32 if lora.objective is Objective.CLASSIFICATION else 4)
 
 
 def _priced(recipe: bytes, x: np.ndarray) -> ModelSpec:

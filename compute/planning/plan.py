@@ -159,7 +159,7 @@ def _make_task(
         test_rows=tested.rows,
         update_limit=UPDATE_LIMIT_MAX if wishes.masked else UPDATE_LIMIT,
         rounds=rounds,
-        seats=len(rows) if len(rows) > 1 else OPEN_SEATS,
+        seats=len(rows) if len(rows) > 1 or wishes.masked else OPEN_SEATS,
         updates_min=1,
         commit_blocks=defaults.commit_blocks(model, plan, max(rows)),
         reveal_blocks=40,
@@ -276,7 +276,8 @@ def _make_model(
     if wishes.base:
         from compute.planning.finetuning import make_lora
 
-        model, recipe = make_lora(features, wishes.lora_layers, wishes.lora_rank)
+        layers = wishes.layers_for(is_chat=isinstance(features.label, AnswerLabel))
+        model, recipe = make_lora(features, layers, wishes.lora_rank)
         return model, make_base(model, (), [recipe]), (recipe,)
     if not wishes.module:
         model = defaults.choose_model(features, rows, protection, wishes)

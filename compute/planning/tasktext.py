@@ -18,6 +18,7 @@ from p2p_aios.scales import PARAMETER_ONE, RATE_ONE
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION, AggregationRule, Preparation
 from p2p_aios.types.learning import SubmitTask
+from p2p_aios.types.model import Objective
 from p2p_aios.units import format_amount
 
 LINE_CHARACTERS: Final = 96
@@ -139,7 +140,11 @@ def format_task(
         ],
         "[model]": [
             ("base_folder", _folder_of(wishes.base), "the pretrained model that the features name"),
-            ("lora_layers", wishes.lora_layers, "so many of the last layers are adapted"),
+            (
+                "lora_layers",
+                wishes.layers_for(model.objective is Objective.CHAT),
+                "so many of the last layers are adapted",
+            ),
             ("lora_rank", wishes.lora_rank, "of their factors"),
         ]
         if wishes.base

@@ -140,6 +140,11 @@ class TaskWishes:
         is_shared = self.masked and "epsilon" in text.lower()
         return f"{text},clip={SHARED_CLIP:g}" if is_shared and "clip" not in text.lower() else text
 
+    def layers_for(self, is_chat: bool) -> int | None:
+        """With shared noise, an encoder gets only a head: more would learn mostly noise."""
+        is_head = self.lora_layers is None and self.shares_noise and not is_chat
+        return 0 if is_head else self.lora_layers
+
     @property
     def has_guarantee(self) -> bool:
         return parse_protection(self.stated_protection).epsilon is not None

@@ -30,6 +30,7 @@ from p2p_aios.units import Address
 
 CHUNK_WORDS: Final = 1 << 15
 """So much of each mask is made at a time, so that it stays in the cache."""
+_DOMAIN: Final = b"aios/masks/v1"
 _NONCE: Final = bytes(12)
 """Each key encrypts one message."""
 
@@ -143,7 +144,7 @@ def unmask_sum(context: bytes, group: Sequence[MaskedMember], masked: Iterable[I
 
 
 def _derive(secret: bytes, context: bytes, purpose: bytes) -> bytes:
-    return HKDF(SHA256(), 32, context, b"aios/masks/v1 " + purpose).derive(secret)
+    return HKDF(SHA256(), 32, context, _DOMAIN + purpose).derive(secret)
 
 
 def _mask_key(context: bytes, seed: bytes) -> X25519PrivateKey:

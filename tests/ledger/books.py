@@ -229,17 +229,8 @@ class Books:
                 self.reserve += self.bonds.pop((task, number, worker))
             case UpdateMissed(task, number, worker):
                 self.balances[worker] += self.bonds.pop((task, number, worker))
-            case SealOpened(task=task, round=number, contributors=contributors):
-                returned = self.unmasking.pop((task, number), None)
-                assert (returned or self._return_bonds(task, number)) == sorted(contributors)
-            case MaskStepOpened(task, number, MaskStep.UNMASK):
-                self.unmasking[task, number] = self._return_bonds(task, number)
-            case RevealOpened(task, number, seats):
-                # Those of a masked group that is lost.
-                for bond in [
-                    b for b in self.bonds if b[:2] == (task, number) and b[2] not in seats
-                ]:
-                    self.balances[bond[2]] += self.bonds.pop(bond)
+            case SealOpened() | MaskStepOpened() | RevealOpened():
+                self._enter_phase(event)
             case RoundSettled():
                 self._enter_settled(event)
             case RoundVoided(task=task, round=number, paid=paid, contributors=contributors):
@@ -353,6 +344,20 @@ class Books:
             self.escrow[event.task] -= paid
         assert self.escrow[event.task] >= 0
         assert sum(event.pash) <= self.prices[event.task]
+
+    def _enter_phase(self, event: Event) -> None:
+        match event:
+            case SealOpened(task=task, round=number, contributors=contributors):
+                returned = self.unmasking.pop((task, number), None)
+                assert (returned or self._return_bonds(task, number)) == sorted(contributors)
+            case MaskStepOpened(task, number, MaskStep.UNMASK):
+                self.unmasking[task, number] = self._return_bonds(task, number)
+            case RevealOpened(task, number, seats):
+                # Those of a masked group that is lost.
+                for bond in [
+                    b for b in self.bonds if b[:2] == (task, number) and b[2] not in seats
+                ]:
+                    self.balances[bond[2]] += self.bonds.pop(bond)
 
     def _return_bonds(self, task: Hash, number: int) -> list[Address]:
         held = sorted(bond for bond in self.bonds if bond[:2] == (task, number))

@@ -26,6 +26,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.types.contribution import Kind
 from p2p_aios.types.learning import Round, TaskId
 from p2p_aios.types.learning_events import BondsReturned, RoundVoided, UpdateRefused
+from p2p_aios.types.masking import MaskStep
 from p2p_aios.units import Address, Amount
 
 
@@ -58,7 +59,10 @@ def void_round(
     """
     holders = [seat.worker for seat in learning_round.seats if _holds_bond(learning_round, seat)]
     return_bonds(env, task, holders)
-    if cause is Cause.DISPLACED and learning_round.phase >= RoundPhase.INSPECT:
+    is_seen = (
+        learning_round.phase >= RoundPhase.INSPECT and learning_round.step is not MaskStep.INPUT
+    )
+    if cause is Cause.DISPLACED and is_seen:
         shown = learning_round.accepted or learning_round.revealed
         workers = tuple(seat.worker for seat in shown)
         end_round(env, close_paid(env, task, learning_round, workers, cause), task.model)

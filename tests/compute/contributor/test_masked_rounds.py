@@ -18,9 +18,11 @@ from compute.verify.panel import inspect_round, judge_round
 from compute.verify.rounds import verify_settled_round
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.ledger.learning.budgets import BUDGETS
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.ledger.lookup import read_task
 from p2p_aios.ledger.signing import choose_terms
+from p2p_aios.ledger.state import State
 from p2p_aios.node.work.panel import judge_request
 from p2p_aios.node.work.worker_duties import (
     MaskDuty,
@@ -39,6 +41,7 @@ from p2p_aios.types.learning import Reason
 from p2p_aios.types.learning_work import InspectRound, RevealRound, judged_blobs
 from p2p_aios.types.masking import MaskStep
 from p2p_aios.types.money import Transfer
+from p2p_aios.types.privacy import cost_of
 from p2p_aios.types.protection import NO_PROTECTION
 from p2p_aios.units import AIOS, Amount, Millis
 from tests.compute.lesson import blob_of
@@ -150,6 +153,10 @@ async def test_rounds_with_a_drop_out_learn_and_anybody_can_repeat_them(tmp_path
             async with Client(world.url) as client:
                 verified = await verify_settled_round(client, world.task, world.number)
             assert (verified.differences, verified.sums) == ((), 1)
+        with world.solo.chain.state() as state:
+            recorded = State(state).get(BUDGETS, FIRST)
+        cost = 2 * cost_of(world.spec.protection, 1) if has_guarantee else None
+        assert (recorded and recorded.spent) == cost
         assert result.aggregate != cid_of(BASE)
         assert has_guarantee or result.score.correct > 0.8 * len(X)
 
