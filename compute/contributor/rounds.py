@@ -170,9 +170,7 @@ def _demands_of(asked: TrainRound, blobs: Sequence[bytes]) -> TaskDemands:
     named = dict(zip(trained_blobs(asked), blobs, strict=True))
     features = None if task.features is None else named[task.features]
     groups = None if task.plan.mitigation is None else task.fairness
-    return TaskDemands(
-        task.protection, features, tuple(blobs[1:]), groups, task.guarantee is not None
-    )
+    return TaskDemands(task.protection, features, tuple(blobs[1:]), groups, task.guarantee)
 
 
 def _decline(asked: TrainRound, fault: Exception) -> DeclineSeat:

@@ -43,8 +43,8 @@ def epsilon_for(noise: float, passes: int, delta: float = DELTA) -> float:
     return epsilon_of(_cost_of(noise, passes), delta)
 
 
-def is_meaningful(noise: float, passes: int) -> bool:
-    return Guarantee(MEANINGFUL_MAX * FIXED_ONE).allows(_cost_of(noise, passes))
+def is_meaningful(guarantee: Guarantee | None) -> bool:
+    return guarantee is not None and guarantee.epsilon <= MEANINGFUL_MAX * FIXED_ONE
 
 
 def qualify_epsilon(epsilon: float) -> str:

@@ -7,7 +7,7 @@ alone (Canonne, Kamath and Steinke, arXiv:2004.00010, algorithms 1 to 3, with t 
 10^-70 in each parameter:
 
 - A sum of discrete Gaussians is that near to one with the sum of their variances (Kairouz, Liu and
-  Steinke, arXiv:2102.06387, theorem 11).
+  Steinke, arXiv:2102.06387).
 - This is that near to normal noise with a variance that is less by 9, which is then rounded at
   random (Peikert, CRYPTO 2010, theorem 3.1). Rounding afterwards cannot weaken a guarantee.
 """

@@ -18,7 +18,7 @@ from compute.models.permission import allowing
 from compute.privacy.accounts import DataNames
 from compute.privacy.budget import PrivacyBudget, is_meaningful
 from compute.privacy.consent import Consent
-from compute.privacy.dp_sgd import DpSgd, with_proof
+from compute.privacy.dp_sgd import with_proof
 from compute.privacy.sums import noisy_sum
 from compute.training.exposure import check_base
 from compute.training.local import (
@@ -32,6 +32,7 @@ from p2p_aios.errors import Invalid, Unavailable, require
 from p2p_aios.types.fairness import GROUPS_MAX, FairnessTerms
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import ModelSpec, TrainingPlan, check_model, count_parameters
+from p2p_aios.types.privacy import Guarantee
 from p2p_aios.types.protection import Protection
 from p2p_aios.types.shared_noise import noise_share
 from p2p_aios.units import Address
@@ -85,7 +86,7 @@ class TaskDemands:
     """All blobs that the task names, such as its recipe."""
     groups: FairnessTerms | None = None
     """Those of the task, if the training needs the groups of the rows."""
-    has_guarantee: bool = False
+    guarantee: Guarantee | None = None
 
 
 _NO_DEMANDS: Final = TaskDemands()
@@ -119,7 +120,7 @@ class Trainer:
         return blank_unknown(spec, data) if self.is_strict(demands) else data
 
     def is_strict(self, demands: TaskDemands | None) -> bool:
-        return self._budget.limit is not None or (demands or _NO_DEMANDS).has_guarantee
+        return self._budget.limit is not None or bool(demands and demands.guarantee)
 
     def train(
         self, spec: ModelSpec, plan: TrainingPlan, base: Int32s, demands: TaskDemands | None = None
@@ -152,7 +153,7 @@ class Trainer:
             consent.check_rows(len(data.y))
             consent.check_steps(plan, len(data.y), is_protected=dp_sgd is not None)
             check_step(spec, min(plan.batch, len(data.y)))
-            if dp_sgd is not None and self._may_check_base(plan, dp_sgd):
+            if dp_sgd is not None and self._may_check_base(asked.guarantee):
                 check_base(spec, base, data)
             # The work may have waited for its turn. Then it must not use up the budget in vain.
             check_overtime()
@@ -166,8 +167,8 @@ class Trainer:
     ) -> Int32s:
         """For a task that `shares_noise`. The result may leave only under masks.
 
-        Raises Invalid: `privacy_budget_spent`, `protection_impossible`, `data_misshapen`, and as
-        `Consent.check_sharing` and `rows_for`.
+        Raises Invalid: `privacy_budget_spent`, `protection_impossible`, `data_misshapen`,
+        `base_singles_out_rows`, and as `Consent.check_sharing` and `rows_for`.
         """
         consent, spec = self._consent, task.model
         with allowing(consent.modules, demands.documents, consent.device, consent.bases):
@@ -180,8 +181,10 @@ class Trainer:
                 raise Invalid("protection_impossible", "this model has no gradients of single rows")
             consent.check_sharing(owner, task)
             self._budget.check(1, dp_sgd.noise)
-            data = self.rows_for(spec, replace(demands, has_guarantee=True))
+            data = self.rows_for(spec, replace(demands, guarantee=task.guarantee))
             check_data(spec, data)
+            if self._may_check_base(task.guarantee):
+                check_base(spec, base, data)
             check_overtime()
             self._budget.spend(1, dp_sgd.noise)
             stated = next(named.rows for named in task.contributors if named.address == owner)
@@ -189,12 +192,10 @@ class Trainer:
         gradients = self.runner(partial(_run_allowed, consent, demands.documents, work))
         return noisy_sum(gradients, noise_share(task))
 
-    def _may_check_base(self, plan: TrainingPlan, dp_sgd: DpSgd) -> bool:
+    def _may_check_base(self, guarantee: Guarantee | None) -> bool:
         """The check looks at rows, so strict work has none. But a submitter must not get rid of it
-        by a guarantee that promises nothing, even for a single update."""
-        if not dp_sgd.proven_for:
-            return True
-        return self._budget.limit is None and not is_meaningful(dp_sgd.noise, plan.epochs)
+        by a guarantee that promises nothing."""
+        return self._budget.limit is None and not is_meaningful(guarantee)
 
     def _take_rows(self, spec: ModelSpec, demands: TaskDemands) -> LocalData:
         source, is_strict = self._source(), self.is_strict(demands)

@@ -31,10 +31,9 @@ from compute.privacy.sums import with_momentum
 from compute.valuation.measure import measure, reason_of
 from compute.valuation.noise import noise_margin
 from compute.valuation.screening import RoundUpdates, combine_updates
-from compute.verify.sums import GroupUpdates, spread_over_members, sum_groups
+from compute.verify.sums import GroupUpdates, fit_rule, spread_over_members, sum_groups
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.errors import Invalid, Trait, marking
-from p2p_aios.types.aggregation import updates_needed
 from p2p_aios.types.fairness import columns_of
 from p2p_aios.types.learning import (
     ModelMetrics,
@@ -160,10 +159,11 @@ def _value(
 def _value_sums(
     asked: JudgeRound, blobs: BlobsByCid, base: Int32s, sums: GroupUpdates, shards: list[Shard]
 ) -> ValuedUpdates:
-    """Each usable sum counts as one update. If the rule has too few, the model stays."""
-    count = len(sums.updates)
-    value = ValuedUpdates(base, (0,) * count, 1, (Reason.NO_CHANGE,) * count)
-    if count >= updates_needed(asked.task.aggregation):
+    """Each usable sum counts as one update. Without any, the model stays."""
+    value = ValuedUpdates(base, (), 1, ())
+    if sums.updates:
+        rule = fit_rule(asked.task.aggregation, len(sums.updates))
+        asked = replace(asked, task=replace(asked.task, aggregation=rule))
         value = _value(asked, blobs, base, np.stack(sums.updates), sums.weights, shards)
     impacts, reasons = spread_over_members(sums, value.impacts, value.reasons)
     return replace(value, impacts=impacts, reasons=reasons)

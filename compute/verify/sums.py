@@ -1,7 +1,7 @@
 """The panel's view of a masked round: one update for each group, and its value for each member."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 
 from compute.exact.parameters import read_masked
 from compute.exact.quantize import Int32s
@@ -9,6 +9,7 @@ from compute.privacy.masks import round_context, unmask_sum
 from compute.privacy.sums import update_of_sum
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.errors import Invalid
+from p2p_aios.types.aggregation import DEFAULT_AGGREGATION, Aggregation, updates_needed
 from p2p_aios.types.learning import Reason, Verdict, refusal_code
 from p2p_aios.types.learning_work import JudgeRound
 from p2p_aios.types.masking import RoundMasks
@@ -51,6 +52,16 @@ def sum_groups(asked: JudgeRound, masks: RoundMasks, blobs: Mapping[Cid, bytes])
             found.updates.append(update)
             found.members.append(members)
     return found
+
+
+def fit_rule(aggregation: Aggregation, sums: int) -> Aggregation:
+    """The rule for the sums that are left. Each that is missing may have been a hostile one, so it
+    expects fewer. Otherwise one garbage sum in each round could stop the task."""
+    while updates_needed(aggregation) > sums:
+        if aggregation.hostile == 1:
+            return DEFAULT_AGGREGATION
+        aggregation = replace(aggregation, hostile=aggregation.hostile - 1)
+    return aggregation
 
 
 def spread_over_members(

@@ -3,7 +3,8 @@
 Two tables are neighbours if one row was replaced by any other. That moves a sum of clipped
 gradients by at most 2 clips. With normal noise of `noise` clips, a pass over the rows is a Gaussian
 mechanism with μ = 2 / noise. Such mechanisms compose exactly, also adaptively: their μ² add up
-(Dong, Roth and Su, arXiv:1905.02383, corollary 3.3). A *cost* is ρ = μ² / 2. It gives
+(Dong, Roth and Su, arXiv:1905.02383), even if each μ is chosen on the way until a budget is used up
+(Smith and Thakurta, arXiv:2210.17520). A *cost* is ρ = μ² / 2. It gives
 
     δ(ε) = Φ(μ/2 - ε/μ) - e^ε Φ(-μ/2 - ε/μ)
 

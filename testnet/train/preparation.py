@@ -11,7 +11,7 @@ from dataclasses import dataclass, replace
 from functools import partial
 from importlib.util import find_spec
 from pathlib import Path
-from typing import Any
+from typing import Any, Final
 
 import numpy as np
 import pyarrow as pa
@@ -29,10 +29,14 @@ from compute.planning.tables import load_rows, require_public
 from compute.planning.wishes import TaskWishes, wrong_wish
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, listed, quoted
+from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import LoadedTable
 from p2p_aios.types.model import is_exact
 from p2p_aios.units import Address
 from testnet.train.request import NewsListener, TrainingNews, TrainingRequest, note
+from testnet.train.written import find_notation, load_written
+
+_TEST: Final = "the test table"
 
 
 @dataclass(frozen=True, slots=True)
@@ -214,8 +218,15 @@ def read_rows(request: TrainingRequest, tell: NewsListener) -> DividedRows:
     """Raises Invalid: `rows_unfit`, `too_few_rows`, and as `load_table` and `hold_back`."""
     sources = {f"table {number}": table for number, table in enumerate(request.tables, start=1)}
     if request.test is not None:
-        sources["the test table"] = request.test
-    tables = [load_rows(source, request.reading, name) for name, source in sources.items()]
+        sources[_TEST] = request.test
+    load: Callable[[Any, TableOptions, str], LoadedTable] = load_rows
+    reading, is_strict = request.reading, request.wishes.has_guarantee
+    if is_strict:
+        load = partial(load_written, find_notation(request.test, reading))
+    tables = [
+        (load_rows if name == _TEST else load)(source, reading, name)
+        for name, source in sources.items()
+    ]
     first, per = tables[0], request.wishes.per
     known = {column_key(name) for name in first.table.column_names}
     for loaded in tables:
@@ -231,7 +242,8 @@ def read_rows(request: TrainingRequest, tell: NewsListener) -> DividedRows:
         parts, tests = zip(*(hold_back(t, request.label, share, per) for t in tables), strict=True)
     else:
         parts, tests = tuple(tables[:-1]), (tables[-1],)
-        if any(part.table.equals(tests[0].table) for part in parts):
+        same = _in_order(load(request.test, reading, _TEST), rank) if is_strict else tests[0]
+        if any(part.table.equals(same.table) for part in parts):
             if request.wishes.is_private:
                 raise wrong_wish("test", "becomes public, so it cannot be a contributor's table")
             tell(note("the test rows are also trained on, so the scores will be too good"))

@@ -8,6 +8,7 @@ import pyarrow.csv
 import pytest
 
 from compute.features.document import numbered_features
+from compute.features.transform import transform
 from compute.models.local_data import read_prepared
 from compute.planning.wishes import TaskWishes
 from p2p_aios.errors import Invalid
@@ -124,3 +125,29 @@ def test_twenty_masked_contributors_get_five_groups_and_a_robust_rule(saved):
     told = "\n".join(each.text for each in news)
     assert "only the sums of 5 groups of 4" in told
     assert "1 colluder and 1 drop-out in a group, and 2 hostile contributors" in told
+
+
+def test_with_an_epsilon_only_the_public_table_says_how_cells_are_read(tmp_path):
+    def write(name, *days):
+        rows = [f"{n},5;{day};{'ab'[n % 2]}" for n, day in enumerate(days)]
+        (tmp_path / name).write_text("\n".join(["size;day;plan", *rows]))
+        return tmp_path / name
+
+    def inputs(site):
+        request = TrainingRequest((site,), "plan", TaskWishes(epsilon=1), test=public)
+        prepared = prepare_training(request, news.append)
+        return transform(prepared.planned.features, prepared.parts[0].table[:8])
+
+    news = []
+    public = write("public.csv", *(f"{day}/0{1 + day % 2}/2024" for day in range(10, 28)))
+    site = write("site.csv", *["02/01/2024"] * 9)
+    (tmp_path / "clean.csv").write_text("size;day;plan\n0,5;2024-01-02;a\n")
+    assert (inputs(site)[0] == inputs(tmp_path / "clean.csv")[0]).all()
+    assert len(np.unique(inputs(site), axis=0)) == 8
+    other = write("other.csv", *["02/01/2024"] * 8, "01/13/2024")
+    assert (inputs(other) == inputs(site)).all()
+    assert any("other.csv, line 10, column 'day': this is no date" in each.text for each in news)
+    assert not any("misread" in each.text and "site.csv" in each.text for each in news)
+    (tmp_path / "dots.csv").write_text("size,day,plan\n1.125,2024-01-02,a\n0.5,2024-01-02,b\n")
+    inputs(tmp_path / "dots.csv")
+    assert any("dots.csv: numbers or dates in 'size' are written" in each.text for each in news)

@@ -84,10 +84,10 @@ def load_file(
         raise _unfit(path, "it has no columns besides the label")
     if not loaded.table.num_rows:
         raise _unfit(path, "it has no rows")
-    return loaded, features, _as_written(loaded, cells, named, options)
+    return loaded, features, as_written(loaded, cells, named, options)
 
 
-def _as_written(
+def as_written(
     loaded: LoadedTable, cells: TableCells, named: Sequence[str], options: TableOptions
 ) -> WrittenTable:
     """named: the label, and what is left out."""

@@ -64,7 +64,7 @@ export const VIEWS = {
   "data.checkers": async (state, { id }) => (await state.get("CardCheck", hexToBytes(id)))?.checkers ?? [],
   "data.list": viewDatasets,
   "data.lineage": viewLineage,
-  "learn.budget": (state, { worker }) => state.get("BudgetStatement", parseAddress(worker)),
+  "learn.budget": (state, { worker }) => state.get("BudgetRecord", parseAddress(worker)),
   "learn.offer": (state, { id }) => state.get("RowOffer", hexToBytes(id)),
   "learn.get": async (state, { id }) => viewTask(state, await state.get("LearningTask", hexToBytes(id))),
   "learn.list": async (state, asked) => {

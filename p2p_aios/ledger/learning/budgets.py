@@ -1,10 +1,11 @@
 """The privacy budgets of contributors, as the chain records them.
 
-A contributor enforces its own budget, and states it with each update. The chain adds the cost of
-the round to what it knew. So the record never falls, also if the contributor's files are lost.
+A contributor enforces its own budget, and states it with each update. The chain also adds up the
+rounds that it sees, and the larger figure counts. So the record never falls, also if the
+contributor's files are lost.
 """
 
-from dataclasses import dataclass, replace
+from dataclasses import dataclass
 from typing import Final
 
 from p2p_aios.errors import Invalid
@@ -13,10 +14,17 @@ from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import table
 from p2p_aios.params import Params
 from p2p_aios.types.learning import SubmitTask
-from p2p_aios.types.privacy import BudgetStatement, add_costs, cost_of
+from p2p_aios.types.privacy import BudgetStatement, PrivacyCost, add_costs, cost_of
 from p2p_aios.units import Address
 
-BUDGETS: Final = table(b"\x1b", BudgetStatement)
+
+@dataclass(frozen=True, slots=True)
+class BudgetRecord(BudgetStatement):
+    counted: PrivacyCost = 0
+    """The sum of the rounds that the chain has seen. `spent` is at least as much."""
+
+
+BUDGETS: Final = table(b"\x1b", BudgetRecord)
 """By the address of the contributor."""
 
 
@@ -28,12 +36,14 @@ def record_budget(
     known = state.get(BUDGETS, worker)
     if known is None and stated is None and task.guarantee is None:
         return
-    known = known or BudgetStatement(0, None)
+    known = known or BudgetRecord(0, None)
     # Where the task leaves the protection to each contributor, only its statement tells the cost.
     cost = 0 if task.protection is None else cost_of(task.protection, task.plan.epochs)
     stated = stated or BudgetStatement(0, None)
-    spent = max(stated.spent, add_costs(known.spent, cost))
-    state.put(BUDGETS, worker, replace(stated, spent=spent))
+    # A statement may contain a round whose commitment comes later. So nothing is added to it.
+    counted = add_costs(known.counted, cost)
+    spent = max(stated.spent, known.spent, counted)
+    state.put(BUDGETS, worker, BudgetRecord(spent, stated.limit, counted))
 
 
 @dataclass(frozen=True, slots=True)
@@ -45,7 +55,7 @@ def no_budget(_: GetBudget) -> Invalid:
     return Invalid("unknown_budget", "no privacy budget of this account in the final state")
 
 
-@query("learn.budget", GetBudget, BudgetStatement, absent=no_budget)
-def get_budget(state: State, _: Params, asked: GetBudget) -> BudgetStatement | None:
+@query("learn.budget", GetBudget, BudgetRecord, absent=no_budget)
+def get_budget(state: State, _: Params, asked: GetBudget) -> BudgetRecord | None:
     """The privacy that a contributor's updates have cost, and its limit."""
     return state.get(BUDGETS, asked.worker)

@@ -1,5 +1,8 @@
 """The terms of a task that is masked, or has a guarantee. So policies can rely on both."""
 
+from collections.abc import Sequence
+from typing import Final
+
 from p2p_aios.errors import Invalid
 from p2p_aios.types.aggregation import check_aggregation
 from p2p_aios.types.learning import SubmitTask
@@ -7,6 +10,9 @@ from p2p_aios.types.masking import GROUP_MAX, UPDATE_LIMIT_MAX, Masking
 from p2p_aios.types.model import Optimizer, RateSchedule, is_exact
 from p2p_aios.types.privacy import cost_of
 from p2p_aios.types.shared_noise import noise_share
+from p2p_aios.units import Amount
+
+WEIGHT_RATIO_MAX: Final = 4
 
 
 def check_private(task: SubmitTask) -> None:
@@ -27,6 +33,14 @@ def seats_needed(task: SubmitTask) -> int:
     """With fewer workers, no round opens."""
     masking = task.masking
     return max(task.updates_min, 0 if masking is None else masking.groups * masking.threshold)
+
+
+def limit_weights(task: SubmitTask, weights: Sequence[Amount]) -> list[Amount]:
+    """Those of the seats of a round. A sum hides no update that has nearly all of its weight. With
+    shared noise, the sum has the guarantee whatever the weights are."""
+    if task.masking is None or task.guarantee is not None:
+        return list(weights)
+    return [Amount(min(weight, WEIGHT_RATIO_MAX * min(weights))) for weight in weights]
 
 
 def _check_groups(task: SubmitTask, masking: Masking) -> None:

@@ -19,7 +19,7 @@ from p2p_aios.ledger.learning.debts import DEBTS
 from p2p_aios.ledger.learning.groups import check_fairness
 from p2p_aios.ledger.learning.models import record_task
 from p2p_aios.ledger.learning.pricing import task_bond_min
-from p2p_aios.ledger.learning.private import check_private, seats_needed
+from p2p_aios.ledger.learning.private import check_private, limit_weights, seats_needed
 from p2p_aios.ledger.learning.records import (
     ROUNDS,
     TASK_INDEX,
@@ -175,6 +175,7 @@ def _open_round(env: Environment, task: LearningTask, offers: Sequence[Worker]) 
     seed = draw_seed("seats", state.require(CHAIN).mix, round_key(task.id, task.round))
     drawn = draw_weighted(seed, candidates, [worker.chance for worker in candidates], spec.seats)
     workers = tuple(worker.address for worker in drawn)
+    weights = limit_weights(spec, [seating.weight(worker) for worker in drawn])
     deadline = Height(height + spec.commit_blocks)
     opened = LearningRound(
         task.id,
@@ -188,7 +189,7 @@ def _open_round(env: Environment, task: LearningTask, offers: Sequence[Worker]) 
         seats=tuple(
             RoundSeat(
                 worker.address,
-                seating.weight(worker),
+                weights[place],
                 None,
                 None,
                 None,

@@ -20,11 +20,11 @@ from compute.privacy.consent import Consent
 from p2p_aios.cli.main import main
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Corrupt, Invalid
-from p2p_aios.ledger.learning.budgets import BUDGETS
+from p2p_aios.ledger.learning.budgets import BUDGETS, BudgetRecord
 from p2p_aios.node.genesis import ValidatorKeys, make_genesis
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.compute import JobKind
-from p2p_aios.types.privacy import COST_ONE, UNBOUNDED, BudgetStatement, Guarantee, least_noise
+from p2p_aios.types.privacy import COST_ONE, UNBOUNDED, Guarantee, least_noise
 from p2p_aios.types.protection import NO_PROTECTION, Protection
 from p2p_aios.units import AIOS, FIXED_ONE, ZERO_HASH, Amount
 from tests.compute.contributor.test_own_rows import hold, write_clinic
@@ -44,7 +44,7 @@ async def start(data: Path, folder: Path, epsilon: float | None = None) -> Priva
     return Agent(key, policy, await hold(data), folder, None).budget
 
 
-async def recorded(stage) -> BudgetStatement | None:
+async def recorded(stage) -> BudgetRecord | None:
     async with Client(stage.url) as client:
         _, genesis = await client.chain()
     async with Client(stage.url, checked=genesis) as client:
@@ -146,14 +146,14 @@ async def test_only_a_guarantee_makes_a_contributor_without_a_limit_state_its_co
         assert await recorded(stage) is None
         guarantee = Guarantee(19 * FIXED_ONE)
         assert (await stage.seat(protection=NOISY, guarantee=guarantee)).commitment
-        assert await recorded(stage) == BudgetStatement(2 * QUARTER, None)
+        assert await recorded(stage) == BudgetRecord(2 * QUARTER, None, QUARTER)
 
 
 async def test_the_chain_remembers_what_lost_files_do_not(tmp_path, capsys):
     consent = replace(STRICT, epsilon_max=6)
     async with staged(tmp_path, consent) as stage:
         assert (await stage.seat(protection=NOISY)).commitment
-        assert await recorded(stage) == BudgetStatement(QUARTER, Guarantee(6 * FIXED_ONE))
+        assert await recorded(stage) == BudgetRecord(QUARTER, Guarantee(6 * FIXED_ONE), QUARTER)
         (tmp_path / "home" / ACCOUNTS).unlink()
         before, rows = stage.work._agent, await hold(tmp_path / "clinic.csv")
         policy = Policy(before.chain_id, Amount(AIOS), (JobKind.TRAIN,), consent)

@@ -25,6 +25,7 @@ from compute.training.trainer import TaskDemands, Trainer
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec, TrainingPlan, count_parameters
+from p2p_aios.types.privacy import Guarantee
 from p2p_aios.types.protection import DEFAULT_PROTECTION, Protection
 from p2p_aios.units import FIXED_ONE
 from tests.compute.contributor.test_data_origin import OWNER
@@ -62,7 +63,7 @@ def ask(request, tmp_path):
         budget = PrivacyBudget(tmp_path / "accounts.json", 1e6 if has_limit else None)
         trainer = Trainer(rows, Consent(), budget)
         features = document and encode_features(document)
-        demands = TaskDemands(NOISY, features, has_guarantee=not has_limit)
+        demands = TaskDemands(NOISY, features, guarantee=None if has_limit else Guarantee(10**9))
         try:
             trainer.train(
                 spec, plan, initial_parameters(spec, b"") if base is None else base, demands
@@ -145,7 +146,7 @@ def test_no_base_is_checked_against_the_rows(ask):
 def test_a_guarantee_that_promises_nothing_does_not_end_this_check(tmp_path):
     trap = tails(PUBLIC, BATCHES, units=300)
     trainer = Trainer(SOME.select(slice(64)), Consent(), PrivacyBudget(tmp_path / "a.json", None))
-    demands = TaskDemands(DEFAULT_PROTECTION, has_guarantee=True)
+    demands = TaskDemands(DEFAULT_PROTECTION, guarantee=Guarantee(21 * 10**9))
     with pytest.raises(Invalid, match="base_singles_out_rows"):
         trainer.train(trap.spec, trap.plan, trap.bases[0], demands)
 

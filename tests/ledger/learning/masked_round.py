@@ -64,7 +64,7 @@ class MaskedRound:
 
     def __init__(self, count, *arguments, **changes):
         keys = [key(f"member {number}") for number in range(count)]
-        accounts = tuple(GenesisAccount(each.address, FUNDS // 2) for each in keys)
+        accounts = tuple(GenesisAccount(each.address, FUNDS // 4) for each in keys)
         self.world = world = World(
             chapters=FIRST_EDITIONS, accounts=(GenesisAccount(ALICE.address, FUNDS), *accounts)
         )

@@ -7,7 +7,7 @@ import numpy as np
 import pytest
 
 from p2p_aios.errors import Invalid
-from p2p_aios.ledger.learning.budgets import GetBudget, get_budget
+from p2p_aios.ledger.learning.budgets import BUDGETS, GetBudget, get_budget, record_budget
 from p2p_aios.ledger.learning.debts import read_debts
 from p2p_aios.ledger.learning.mask_groups import SHARES
 from p2p_aios.ledger.learning.models import GetModel, get_model
@@ -17,13 +17,20 @@ from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.ledger.learning.tasks import check_task
 from p2p_aios.ledger.state import State
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION, Aggregation, AggregationRule
-from p2p_aios.types.learning import CancelTask, CommitUpdate, DeclineSeat, SealResult, SeatRefusal
+from p2p_aios.types.learning import (
+    CancelTask,
+    CommitUpdate,
+    DeclineSeat,
+    NamedContributor,
+    SealResult,
+    SeatRefusal,
+)
 from p2p_aios.types.masking import Masking, MaskStep, ShareSeeds, UnmaskSum
 from p2p_aios.types.model import ModelKind, ModelSpec, Optimizer, TrainingPlan
 from p2p_aios.types.privacy import BudgetStatement, Guarantee, cost_of
-from p2p_aios.units import ZERO_HASH
+from p2p_aios.units import AIOS, ZERO_HASH
 from tests.ledger.learning.masked_round import GUARANTEE, MaskedRound, masked_task
-from tests.ledger.world import ALICE, PARAMS, WORKERS, attest, result
+from tests.ledger.world import ALICE, PARAMS, WORKERS, attest, key, result
 
 KEYS, SHARING, INPUT, UNMASK, _ = MaskStep
 
@@ -47,7 +54,7 @@ def test_a_round_survives_a_drop_out_in_every_step():
     assert reasons(played) == [*(f"update_{why}" for why in missed), *["earned"] * 4]
     assert bonds(played) == [BondState.NONE] * 2 + [BondState.LOST] * 2 + [BondState.RETURNED] * 4
     assert len({seat.paid for seat in played.record.accepted} - {0}) == 1
-    assert not [key for key in played.world.state if key.startswith(SHARES.prefix)]
+    assert not any(name.startswith(SHARES.prefix) for name in played.world.state)
 
 
 @pytest.mark.parametrize("step", [KEYS, SHARING, INPUT, None, UNMASK])
@@ -91,6 +98,28 @@ def test_a_garbage_sum_is_left_out_and_costs_no_bond_and_no_debt(kind):
     assert reasons(played) == ["sum_garbage", "earned"] * 3
     assert set(bonds(played)) == {BondState.RETURNED}
     assert not read_debts(State(played.world.state), played.task)
+
+
+@pytest.mark.parametrize(("groups", "hostile"), [(3, 1), (5, 2)])
+def test_a_garbage_sum_does_not_stop_a_rule_that_counts_on_all_groups(groups, hostile):
+    rule = Aggregation(AggregationRule.TRIMMED_MEAN, hostile=hostile)
+    played = MaskedRound(3 * groups, groups, aggregation=rule, updates_min=2 * hostile + 1)
+    played.updates[0][:] = 2**31 - 1
+    assert played.play().settle()[8] == pytest.approx(played.updates[1][8], rel=0.03)
+
+
+def test_no_stated_rows_make_one_update_the_whole_sum():
+    members = [key(f"member {number}").address for number in range(3)]
+    played = MaskedRound(3, contributors=tuple(map(NamedContributor, members, (1, 2, 10**9))))
+    assert sorted(seat.weight // AIOS for seat in played.record.seats) == [1, 2, 4]
+
+
+def test_statements_in_another_order_are_not_counted_twice():
+    task, state = masked_task(WORKERS, has_guarantee=True), State({})
+    cost = cost_of(task.protection, 1)
+    for stated, spent in ((2, 2), (1, 2), (0, 3)):
+        record_budget(state, ALICE.address, task, BudgetStatement(stated * cost, None))
+        assert state.require(BUDGETS, ALICE.address).spent == spent * cost
 
 
 def test_if_all_is_garbage_the_model_stays():
@@ -156,7 +185,8 @@ def test_the_chain_records_the_budget_and_the_model_has_the_guarantee():
     found = [
         get_budget.answer(world.state, PARAMS, GetBudget(each.address)) for each in played.keys
     ]
-    assert found == [*map(BudgetStatement, (cost, 5 * cost, cost), (GUARANTEE, GUARANTEE, None))]
+    assert [each.spent for each in found] == [cost, 5 * cost, cost]
+    assert [each.limit for each in found] == [GUARANTEE, GUARANTEE, None]
     assert get_model.answer(world.state, PARAMS, GetModel(1)).guarantee == GUARANTEE
 
 

@@ -132,7 +132,7 @@ class SimulatedTask:
         return noisy_sum(gradients, noise_share(self.task), self.random.bytes)
 
     def _train_openly(self, number: int, base: Int32s) -> list[Int32s]:
-        task, demands = self.task, TaskDemands(self.task.protection, has_guarantee=True)
+        task, demands = self.task, TaskDemands(self.task.protection, guarantee=self.task.guarantee)
         plan = plan_of_round(task.plan, number, task.rounds)
         with TemporaryDirectory(prefix="aios-bench-") as scratch:
             budget = PrivacyBudget(Path(scratch) / "budget.json", None)
