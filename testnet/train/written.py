@@ -76,9 +76,10 @@ def _differing(typed: LoadedTable, written: WrittenTable) -> list[str]:
         if is_date or pa.types.is_integer(kind) or pa.types.is_floating(kind):
             read = cells.read_seconds if is_date else cells.read_numbers
             try:
-                both = [read(t[name], {""}) for t in (typed.table, written.select([name]))]
+                usual, alone = (read(t[name], {""}) for t in (typed.table, written.select([name])))
             except cells.CellUnfit:
                 found.append(name)
             else:
-                found += [name] * (not np.array_equal(*(own[~np.isnan(own)] for own in both)))
+                if not np.array_equal(usual[~np.isnan(usual)], alone[~np.isnan(alone)]):
+                    found.append(name)
     return found
