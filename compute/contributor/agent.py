@@ -126,6 +126,7 @@ class Agent:
         """Raises as `PrivacyBudget.belong_to`."""
         if JobKind.TRAIN in self.kinds:
             self.budget.belong_to(_names_of(data), self.folder / BUDGET)
+            self._is_budget_settled = False  # The data may have brought a limit.
         self.trainer.receive(data)
 
     async def settle_budget(self) -> None:

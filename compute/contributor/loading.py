@@ -28,6 +28,8 @@ async def load_granted(origin: DataOrigin, policy: Policy, key: KeyPair) -> OwnR
     if JobKind.TRAIN in policy.kinds:
         # Otherwise it would get seats in rounds for which it cannot train.
         policy.consent.check_rows(data.count)
+        if policy.consent.epsilon_max is not None or policy.consent.partners:
+            await trio.to_thread.run_sync(data.warn_of_notation)
         if isinstance(fault_of_plain := data.without_features, Invalid):
             log.info(
                 "its rows are ready. Only a task without a features document would need more: %s",

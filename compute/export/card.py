@@ -52,9 +52,10 @@ _TRAINING: Final = """\
 {protection}. The chain cannot see whether a contributor has applied it.
 
 The updates were {masking}.{colluders}
-
+{scope}"""
+_SCOPE: Final = """
 An ε counts only the updates of this task. It does not cover what a parent model or other first
-weights had learned before, nor what features, test rows and refusals reveal."""
+weights had learned before, nor what features and test rows reveal."""
 _FAIRNESS: Final = """\
 The validators have counted the decisions of the best weights on the test rows. The ideal decision
 is the label. The submitter has chosen these rows and groups. Mitigation: {mitigation}.
@@ -187,6 +188,7 @@ def _training(
         protection=_sentence(describe_protection(manifest)),
         masking=describe_updates(manifest.masking),
         colluders=_colluders(manifest),
+        scope=_SCOPE if manifest.protection and manifest.protection.noise else "",
     )
 
 

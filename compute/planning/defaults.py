@@ -134,7 +134,9 @@ def step_wishes(
     rounds, protection = wishes.rounds or SHARED_ROUNDS, parse_protection(wishes.stated_protection)
     noise = protection.clip * protection.over(rounds).noise / FIXED_ONE / sum(rows)
     momentum = SHARED_MOMENTUM if wishes.momentum is None else wishes.momentum
-    rate = (5 if model.objective is Objective.REGRESSION else 20) / (1 + 10 * math.sqrt(noise))
+    rate = 20 / (1 + 10 * math.sqrt(noise))
+    if model.objective is Objective.REGRESSION:
+        rate = min(1, rate / 4)  # The squared error curves as much everywhere.
     rate *= (0.25 if model.kind is ModelKind.MLP else 1) / curvature
     return replace(
         wishes,

@@ -1,8 +1,8 @@
 """What the updates from some data have cost so far. One file has the accounts of all of it.
 
 An account belongs to the data, not to a key or a folder. It is found by any of its *names*: the
-path of a file, the hash of its content, the CID of a dataset or of one of its chunks. Accounts that
-turn out to share a name become one. So a copy, a rename or an edit in place does not begin at zero.
+path of a file, the hash of its content, a sketch of its rows, the CID of a dataset or of one of its
+chunks. Accounts that turn out to share a name become one. So no copy or edit begins at zero.
 
 A hash lets others test guesses of the data, so no name leaves this machine.
 """
@@ -20,12 +20,13 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Any, Final
 
+from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.documents import FileMalformed, FileUnreadable, read_json
-from p2p_aios.errors import Corrupt
+from p2p_aios.errors import Corrupt, Invalid
 from p2p_aios.system.files import replace_file
 from p2p_aios.system.paths import find_home
-from p2p_aios.types.privacy import COST_ONE, UNBOUNDED
+from p2p_aios.types.privacy import COST_ONE, UNBOUNDED, Guarantee
 from p2p_aios.units import Cid
 
 ACCOUNTS: Final = Path("privacy", "accounts.json")
@@ -43,6 +44,8 @@ class DataAccount:
     names: DataNames
     cost: int
     """See `p2p_aios.types.privacy`."""
+    limit: Guarantee | None = None
+    """What its owner has set last. So it also holds for a start that names none."""
 
 
 def find_accounts(folder: Path) -> Path:
@@ -71,10 +74,10 @@ def name_cids(cids: Iterable[Cid]) -> DataNames:
     return frozenset(f"cid:{format_cid(cid)}" for cid in cids)
 
 
-def read_cost(path: Path, names: DataNames) -> int:
+def read_account(path: Path, names: DataNames) -> DataAccount:
     """Raises Corrupt(`privacy_budget_corrupt`)."""
     # It needs no lock: the file is replaced as a whole.
-    return _join(_read(path), names).cost
+    return _join(_read(path), names)
 
 
 @contextmanager
@@ -111,6 +114,8 @@ def _join(accounts: list[DataAccount], names: DataNames) -> DataAccount:
     found = [account for account in accounts if account.names & names]
     cost = min(UNBOUNDED, sum(account.cost for account in found))
     joined = DataAccount(names.union(*(account.names for account in found)), cost)
+    limits = (account.limit for account in found if account.limit is not None)
+    joined.limit = min(limits, key=lambda limit: limit.epsilon, default=None)
     accounts[:] = [*(account for account in accounts if not account.names & names), joined]
     return joined
 
@@ -121,7 +126,10 @@ def _editing(path: Path) -> Iterator[list[DataAccount]]:
         fcntl.flock(lock, fcntl.LOCK_EX)
         accounts = _read(path)
         yield accounts
-        listed = [{"cost": account.cost, "names": sorted(account.names)} for account in accounts]
+        listed = [
+            {"cost": a.cost, "names": sorted(a.names), "limit": a.limit and schema.to_json(a.limit)}
+            for a in accounts
+        ]
         replace_file(path, json.dumps({"accounts": listed}, indent=1).encode())
 
 
@@ -133,7 +141,11 @@ def _read(path: Path) -> list[DataAccount]:
         if "rho" in stored:
             return [DataAccount(UNNAMED, _cost_of_rho(stored))]
         return [
-            DataAccount(frozenset(map(str, entry["names"])), _checked(entry["cost"]))
+            DataAccount(
+                frozenset(map(str, entry["names"])),
+                _checked(entry["cost"]),
+                schema.from_json(Guarantee, entry["limit"]) if entry.get("limit") else None,
+            )
             for entry in stored["accounts"]
         ]
 
@@ -153,7 +165,7 @@ def _understanding(path: Path) -> Iterator[None]:
     """Starting again from zero would allow the whole budget a second time."""
     try:
         yield
-    except (FileUnreadable, FileMalformed, ValueError, OverflowError, KeyError, TypeError):
+    except (FileUnreadable, FileMalformed, ValueError, OverflowError, KeyError, TypeError, Invalid):
         raise Corrupt(
             "privacy_budget_corrupt", f"{path} is damaged; the used budget is unknown"
         ) from None

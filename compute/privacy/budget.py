@@ -4,11 +4,12 @@
 once. The costs are added up in the account of the data (`compute.privacy.accounts`).
 """
 
+import logging
 import math
 from pathlib import Path
 from typing import Final
 
-from compute.privacy.accounts import UNNAMED, DataNames, open_account, read_cost, take_over
+from compute.privacy.accounts import UNNAMED, DataNames, open_account, read_account, take_over
 from p2p_aios.errors import Invalid
 from p2p_aios.types.privacy import (
     DEFAULT_DELTA,
@@ -28,6 +29,8 @@ DELTA: Final = DEFAULT_DELTA / DELTA_ONE
 """Probability that the limit ε does not hold."""
 MEANINGFUL_MAX: Final = 20
 """A larger ε promises nothing."""
+
+log = logging.getLogger(__name__)
 
 
 def epsilon_of(cost: int, delta: float = DELTA) -> float:
@@ -61,7 +64,7 @@ def check_delta(delta: float) -> int:
 
 def limit_of(epsilon: float | None, delta: float) -> Guarantee | None:
     """Raises Invalid(`budget_malformed`)."""
-    if epsilon is None:
+    if epsilon is None or epsilon == math.inf:
         return None
     if not epsilon >= 0:
         raise Invalid("budget_malformed", "--epsilon must be a number from 0")
@@ -75,18 +78,22 @@ class PrivacyBudget:
     """
 
     def __init__(self, path: Path, epsilon_max: float | None, delta: float = DELTA) -> None:
-        """path: the file of the accounts. Raises as `limit_of`."""
+        """path: the file of the accounts. epsilon_max: None keeps the limit that the data has, and
+        infinity ends it. Raises as `limit_of`."""
         self.limit = limit_of(epsilon_max, delta)
+        self._is_stated = epsilon_max is not None
         self.floor = 0
         """A cost that is known from elsewhere. The account counts as at least this."""
         self.is_trial = False
         """Whether no update leaves the owner's machine. Then those without noise do not count."""
         self._path, self._delta, self._names = path, delta, UNNAMED
-        read_cost(path, self._names)
+        read_account(path, self._names)
 
     @property
     def statement(self) -> BudgetStatement:
-        return BudgetStatement(max(self.floor, read_cost(self._path, self._names)), self.limit)
+        return BudgetStatement(
+            max(self.floor, read_account(self._path, self._names).cost), self.limit
+        )
 
     @property
     def epsilon(self) -> float:
@@ -101,12 +108,15 @@ class PrivacyBudget:
         take_over(earlier, self._path, names)
         with open_account(self._path, names) as account:
             self._names = names
-        if self.limit is not None and account.cost == UNBOUNDED:
-            raise Invalid(
-                "privacy_budget_spent",
-                "updates without noise were made from this data, so no --epsilon can hold for it; "
-                "start without --epsilon, or with other data in another file",
-            )
+            self.limit = account.limit = self.limit if self._is_stated else account.limit
+            if self.limit is not None and account.cost == UNBOUNDED:
+                raise Invalid(
+                    "privacy_budget_spent",
+                    "updates without noise were made from this data, so no budget can hold for it; "
+                    "`--epsilon inf` starts without one",
+                )
+        if self.limit is not None and not self._is_stated:
+            log.warning("the data keeps its budget of ε = %g", self.limit.epsilon / FIXED_ONE)
 
     def check(self, passes: int, noise: float) -> None:
         """Raises Invalid(`privacy_budget_spent`) unless such an update is within the budget."""

@@ -21,9 +21,10 @@ from compute.planning.tasktext import format_task
 from compute.planning.wishes import TaskWishes
 from p2p_aios.codec.versions import FIRST_SCHEMA, version_of
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.compute.queries import WorkerView
 from p2p_aios.ledger.learning.bases import list_bases
+from p2p_aios.ledger.learning.budgets import BudgetRecord, GetBudget, get_budget
 from p2p_aios.ledger.learning.income import RoundIncome, income_of_round, unseated
 from p2p_aios.ledger.learning.pricing import round_price, task_escrow
 from p2p_aios.ledger.learning.queries import GetRowOffer, RoundView, TaskView, get_row_offer
@@ -41,6 +42,7 @@ from p2p_aios.types.learning import CancelTask, SubmitTask, TaskId
 from p2p_aios.types.learning_events import RoundSettled, RoundVoided, TaskFinished
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, Objective, pretrained_of
 from p2p_aios.types.model_records import ModelRecord
+from p2p_aios.types.privacy import add_costs, cost_of
 from p2p_aios.types.views import PAGE_MAX, TransactionStatus
 from p2p_aios.units import Address, Amount
 
@@ -56,6 +58,7 @@ __all__ = [
 
 LOOK_S: Final = 5.0
 """Longest wait for an event. After that, the task is requested again."""
+BUDGETS_MAX: Final = 64
 CLOSED: Final = (RoundPhase.SETTLED, RoundPhase.VOIDED)
 FEATURES_FILE: Final = "features.json"
 HELD_FILE: Final = "test-rows.parquet"
@@ -83,7 +86,8 @@ class TaskPreview:
     """For one round."""
     willing: tuple[Address, ...]
     obstacles: Mapping[Address, str]
-    """Why the others cannot: a code of `obstacle_of`, `examiner` or `unknown_worker`."""
+    """Why the others cannot: a code of `obstacle_of`, `examiner`, `unknown_worker` or
+    `privacy_budget_spent`."""
     workers: Mapping[Address, WorkerView]
     accepting: Fraction = Fraction(1)
     """The share of the validators' weight that accepts its pretrained model, if it has one."""
@@ -207,6 +211,13 @@ async def preview_task(client: Client, submitter: Address, draft: TaskDraft) -> 
         address: "examiner" if address in examiners else obstacle_of(worker, submitter, task)
         for address, worker in workers.items()
     }
+    # Each is a request, so a large network is not asked in full.
+    for address in [address for address, code in codes.items() if code is None][:BUDGETS_MAX]:
+        if task.protection is not None and task.protection.noise:
+            budget, passes = await find_budget(client, address), task.rounds * task.plan.epochs
+            spent = add_costs(budget.spent, cost_of(task.protection, passes))
+            if budget.limit is not None and not budget.limit.allows(spent):
+                codes[address] = "privacy_budget_spent"
     for named in task.contributors:
         codes.setdefault(named.address, "unknown_worker")
     return TaskPreview(
@@ -218,6 +229,16 @@ async def preview_task(client: Client, submitter: Address, draft: TaskDraft) -> 
         workers=workers,
         accepting=await share_accepting(client, task),
     )
+
+
+async def find_budget(client: Client, worker: Address) -> BudgetRecord:
+    """What the chain has recorded. Nothing is spent if it has no record."""
+    try:
+        return await client.read(get_budget, GetBudget(worker))
+    except Invalid as fault:
+        if not fault.has(Trait.ABSENT):
+            raise
+        return BudgetRecord(0, None)
 
 
 async def submit_task(
@@ -393,6 +414,8 @@ def _plan(
 ) -> "PlannedTask":
     from compute.planning.plan import plan_task
 
+    if rows is None and wishes.shares_noise:
+        on_warning("name the rows of a contributor with --rows: those beyond it do not add weight")
     rows = rows or sample.table.num_rows
     if not wishes.missing:
         wishes = replace(wishes, missing=reading.missing)

@@ -10,6 +10,7 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from importlib.util import find_spec
+from itertools import combinations
 from pathlib import Path
 from typing import Any, Final
 
@@ -192,7 +193,10 @@ def _count_private(
             features, table, part.where, is_protected=is_strict, is_strict=is_strict
         )
         for text in applied.notes:
-            tell(note(text))
+            tell(note(text if str(part.path) in text else f"{part.path}: {text}"))
+        if unused := part.table.num_rows - applied.labelled + applied.unknown:
+            counts = f"{unused:,} of {part.table.num_rows:,}"
+            tell(note(f"{part.path}: {counts} rows have no label that the test table has"))
     return round_rows(part.table.num_rows)
 
 
@@ -228,13 +232,14 @@ def read_rows(request: TrainingRequest, tell: NewsListener) -> DividedRows:
         for name, source in sources.items()
     ]
     first, per = tables[0], request.wishes.per
-    known = {column_key(name) for name in first.table.column_names}
+    chosen = tables[-1] if request.wishes.is_private else first
+    known = {column_key(name) for name in chosen.table.column_names}
     for loaded in tables:
         for text in loaded.notes:
             tell(note(text))
         loaded.find(request.label, *filter(None, [per]))
         if others := [name for name in loaded.table.column_names if column_key(name) not in known]:
-            tell(note(f"{loaded.path}: left out, because not in {first.path}: {listed(others)}"))
+            tell(note(f"{loaded.path}: left out, because not in {chosen.path}: {listed(others)}"))
     rank = _rank_as_in(first) if request.wishes.module else _rank_by_name
     tables = [_in_order(loaded, rank) for loaded in tables]
     if request.test is None:
@@ -247,14 +252,16 @@ def read_rows(request: TrainingRequest, tell: NewsListener) -> DividedRows:
             if request.wishes.is_private:
                 raise wrong_wish("test", "becomes public, so it cannot be a contributor's table")
             tell(note("the test rows are also trained on, so the scores will be too good"))
+    for one, other in combinations(parts if is_strict else (), 2):
+        if one.table.equals(other.table):
+            raise Invalid("rows_unfit", f"{other.path} repeats {one.path}, so ε would not hold")
     if len(parts) == 1:
         parts = _deal(parts[0], request.contributors or 1, per)
     if per is not None:
         missing = request.wishes.missing
         apart = [_rename_users(t, per, n, missing) for n, t in enumerate((*parts, *tests))]
         parts, tests = tuple(apart[: len(parts)]), tuple(apart[len(parts) :])
-    public = tests[0] if request.wishes.is_private else tables[0]
-    return DividedRows(parts, tests, tuple(public.table.column_names))
+    return DividedRows(parts, tests, tuple(_in_order(chosen, rank).table.column_names))
 
 
 def join_tables(tables: Sequence[LoadedTable], columns: Sequence[str]) -> pa.Table:

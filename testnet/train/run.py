@@ -172,6 +172,8 @@ class TrainingRun:
             "task": self.task.hex(),
             "rounds": len(found.proven.rounds),
             "best_round": best.round,
+            "guarantee": (kept := found.manifest.guarantee) and schema.to_json(kept),
+            "masking": (masks := found.manifest.masking) and schema.to_json(masks),
             **measured,
         }
         self.follower.tell(TrainingNews("model", text, figures))

@@ -10,13 +10,9 @@ from itertools import product
 from pathlib import Path
 from typing import Any
 
-import numpy as np
-import pyarrow as pa
-
 from compute.contributor.data.file_rows import WrittenTable, as_written, load_file
 from compute.contributor.data.tables import TableUse
 from compute.export.model import as_table
-from compute.features import cells
 from compute.planning.tables import load_rows
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.loading import TableCells
@@ -32,7 +28,7 @@ def find_notation(public: Any, options: TableOptions) -> TableOptions:
     orders = [None, True, False] if options.day_first is None else [options.day_first]
     for mark, order in product(marks, orders):
         tried = replace(options, decimal=mark, day_first=order)
-        if not _differing(typed, _in_notation(written, tried)):
+        if not _in_notation(written, tried).find_misread(typed):
             return tried
     return options
 
@@ -46,7 +42,7 @@ def load_written(
     except Invalid:  # The table alone may leave open what the public one decides.
         typed, written = _load_both(rows, notation, name)
     written, notes = _in_notation(written, notation), typed.notes
-    if names := _differing(typed, written):
+    if names := written.find_misread(typed):
         notes += (
             f"{typed.path}: numbers or dates in {listed(names)} are written otherwise than in the "
             "test table, so they are misread: with --epsilon, save all tables in the same way",
@@ -66,20 +62,3 @@ def _load_both(rows: Any, options: TableOptions, name: str) -> tuple[LoadedTable
 def _in_notation(written: WrittenTable, notation: TableOptions) -> WrittenTable:
     options = replace(written.options, decimal=notation.decimal, day_first=notation.day_first)
     return replace(written, options=options)
-
-
-def _differing(typed: LoadedTable, written: WrittenTable) -> list[str]:
-    """The columns of numbers and dates that get other values if each cell is read by itself."""
-    found = []
-    for name, kind in zip(typed.table.column_names, typed.table.schema.types, strict=True):
-        is_date = pa.types.is_date(kind) or pa.types.is_timestamp(kind)
-        if is_date or pa.types.is_integer(kind) or pa.types.is_floating(kind):
-            read = cells.read_seconds if is_date else cells.read_numbers
-            try:
-                usual, alone = (read(t[name], {""}) for t in (typed.table, written.select([name])))
-            except cells.CellUnfit:
-                found.append(name)
-            else:
-                if not np.array_equal(usual[~np.isnan(usual)], alone[~np.isnan(alone)]):
-                    found.append(name)
-    return found

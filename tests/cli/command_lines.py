@@ -42,6 +42,7 @@ SAMPLES: Final[dict[str, str]] = {
     "key import NAME": "carol",
     "key import FILE": "bob.pem",
     "ADDRESS|KEY": "bob",
+    "[ADDRESS|KEY]": "bob",
     "AMOUNT": "1",
     "ID": ID,
     "RAW": "00",

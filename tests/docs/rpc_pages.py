@@ -22,6 +22,8 @@ UNLISTED = {EventNotice: "subscribe", ReceiptNotice: "subscribe", BlobView: "blo
 """What the node sends, though no method returns it, and the page of each."""
 UNIONS = {"Action": "actions", "Event": "events"}
 ELSEWHERE = dict.fromkeys(("GroupTally", "GroupWeights", "Mitigation"), "fairness")
+ELSEWHERE |= dict.fromkeys(("Aggregation", "Guarantee", "Masking", "Metric", "Score"), "model")
+ELSEWHERE |= dict.fromkeys(("Policies", "RoundKeys"), "actions")
 """Records that would make the page of their nearest methods too long."""
 HEIGHT = "Answer from the state after this block. Default: the latest."
 

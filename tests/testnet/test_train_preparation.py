@@ -103,18 +103,31 @@ def test_contributors_get_finished_rows_if_the_model_takes_columns_by_their_orde
 )
 def test_a_private_task_has_nothing_of_the_contributors_rows(saved, wishes):
     def plan(table, test):
-        tables = (saved("a.csv", table), saved("b.csv", sites), saved("c.csv", sites))
+        tables = (saved("a.csv", table), saved("b.csv", sites), saved("c.csv", sites[1:]))
         request = TrainingRequest(tables, "plan", TaskWishes(**wishes), test=test)
         return prepare_training(request, lambda _: None).planned
 
     sites, public = pa.concat_tables([ROWS] * 4), saved("public.csv")
     odd = pa.table({"age": [999, 1], "town": ["Secret"] * 2, "plan": ["secret", None]})
-    usual, other = plan(sites, public), plan(pa.concat_tables([odd, sites]), public)
+    usual, other = plan(sites[2:], public), plan(pa.concat_tables([odd, sites[2:]]), public)
     assert (usual.task, usual.uploads) == (other.task, other.uploads)
     with pytest.raises(Invalid, match="may become public with --test"):
         plan(sites, None)
     with pytest.raises(Invalid, match="cannot be a contributor's table"):
         plan(ROWS, public)
+    if "epsilon" in wishes:
+        with pytest.raises(Invalid, match=r"b.csv repeats .*a.csv"):
+            plan(sites, public)
+
+
+def test_a_private_task_names_the_columns_and_labels_that_the_public_table_lacks(saved):
+    news, site = [], ROWS.set_column(2, "plan", pa.array(["0", "1"] * 30))
+    public = saved("public.csv", ROWS.drop(["town"]))
+    request = TrainingRequest((saved("a.csv", site),), "plan", TaskWishes(epsilon=1), test=public)
+    prepare_training(request, news.append)
+    told = "\n".join(each.text for each in news)
+    assert f"a.csv: left out, because not in {public}: 'town'" in told
+    assert "a.csv: 60 of 60 rows have no label that the test table has" in told
 
 
 def test_twenty_masked_contributors_get_five_groups_and_a_robust_rule(saved):

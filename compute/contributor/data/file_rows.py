@@ -12,6 +12,7 @@ import pyarrow.compute as pc
 from compute.contributor.data.origin import tell_features
 from compute.contributor.data.row_memory import check_size
 from compute.contributor.data.tables import TableUse, number_classes
+from compute.features import cells as values
 from compute.models.local_data import FEATURE_MAX, LocalData
 from p2p_aios.errors import Invalid
 from p2p_aios.system.steady import watch_file
@@ -40,6 +41,22 @@ class WrittenTable:
 
     def select(self, names: Sequence[str]) -> pa.Table:
         return pa.table([self._column(name) for name in names], list(names))
+
+    def find_misread(self, typed: LoadedTable) -> list[str]:
+        """The columns of numbers and dates that get other values than in the usual reading."""
+        found = []
+        for name, kind in zip(typed.table.column_names, typed.table.schema.types, strict=True):
+            is_date = pa.types.is_date(kind) or pa.types.is_timestamp(kind)
+            if is_date or pa.types.is_integer(kind) or pa.types.is_floating(kind):
+                read = values.read_seconds if is_date else values.read_numbers
+                try:
+                    usual, alone = (read(t[name], {""}) for t in (typed.table, self.select([name])))
+                except values.CellUnfit:
+                    found.append(name)
+                else:
+                    if not np.array_equal(usual[~np.isnan(usual)], alone[~np.isnan(alone)]):
+                        found.append(name)
+        return found
 
     def _column(self, name: str) -> pa.ChunkedArray:
         """Numbers and dates that are written as the options say get their usual spelling."""

@@ -28,7 +28,7 @@ from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.documents import FileMalformed
 from p2p_aios.errors import AiosError, Invalid, Unavailable
-from p2p_aios.tables.names import default_name, find_columns
+from p2p_aios.tables.names import default_name, find_columns, listed
 from p2p_aios.types.fairness import FairnessTerms, columns_of
 from p2p_aios.types.model import ModelSpec, count_classes
 from p2p_aios.units import Cid
@@ -95,6 +95,17 @@ class OwnRows:
         if isinstance(self.without_features, Invalid):
             raise _features_needed(self.without_features)
         return self.without_features
+
+    def warn_of_notation(self) -> None:
+        """For an owner who expects strict work: before it has cost anything."""
+        held = self._holding
+        if isinstance(held, _HeldTable) and (names := held.written.find_misread(held.loaded)):
+            log.warning(
+                "%s: under a budget or a guarantee, all numbers or dates in %s would be misread; "
+                "say how they are written, with --decimal, --day-first or --month-first",
+                held.loaded.path,
+                listed(names),
+            )
 
     def strictly_plain(self, model: ModelSpec) -> LocalData:
         """As with features that take each column as it is. So no cell makes a table unfit, and no
@@ -238,6 +249,7 @@ class _HeldTable:
 
 def _open_table(path: Path, origin: DataOrigin) -> OwnRows:
     from compute.contributor.data.file_rows import load_file, plain_rows
+    from compute.contributor.data.row_names import name_rows
 
     use = origin.use
     loaded, features, written = load_file(path, use, origin.reading)
@@ -251,9 +263,8 @@ def _open_table(path: Path, origin: DataOrigin) -> OwnRows:
         plain = _unless_fatal(fault)
     holding = _HeldTable(loaded, features, label, written)
     outline = _Outline(written.loaded.table.num_rows, written.features, label, use.classes)
-    return OwnRows(
-        holding, loaded.table.num_rows, plain, origin.bytes_max, name_place(path), outline
-    )
+    names = name_place(path) | name_rows(loaded.table)
+    return OwnRows(holding, loaded.table.num_rows, plain, origin.bytes_max, names, outline)
 
 
 @dataclass(frozen=True, slots=True)

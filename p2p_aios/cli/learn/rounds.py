@@ -230,6 +230,8 @@ def _tell_round(round: RoundView, spec: SubmitTask) -> None:
         result = _result_text(round, spec)
     if round.step is not None:
         result += f", {_sums_text(round)} masked sums seen"
+    if spec.masking is not None and round.phase is RoundPhase.VOIDED:
+        result += f" ({spec.masking.threshold} of a group must stay); what is not paid comes back"
     paid = [seat.paid for seat in round.seats if seat.paid]
     if paid:
         total = format_amount(Amount(sum(paid)))

@@ -40,6 +40,7 @@ _OBSTACLES: Final = {
     "worker_outdated": "they must update AIOS and join again",
     "protection_too_weak": "they demand at least clip={:g},noise={:g}",
     "base_not_allowed": "they have not allowed the pretrained model",
+    "privacy_budget_spent": "their privacy budget does not last for all rounds",
     "examiner": "they are examiners of the task",
     "unknown_worker": "they are named, but have not joined",
 }

@@ -1,8 +1,9 @@
 """`aios worker budget`: how much privacy the updates of a contributor have cost."""
 
 import math
+from contextlib import suppress
 from pathlib import Path
-from typing import Annotated, Any
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -10,17 +11,19 @@ from p2p_aios.cli.shell.arguments import JsonOption, checked, parse_owner
 from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.session import ask, current, reopen_session
 from p2p_aios.cli.worker.options import parse_data
-from p2p_aios.errors import Unavailable
-from p2p_aios.ledger.learning.budgets import GetBudget, get_budget
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.privacy import DELTA_ONE
 from p2p_aios.units import FIXED_ONE, Cid
+
+if TYPE_CHECKING:
+    from compute.privacy.accounts import DataAccount
 
 
 def budget(
     worker: Annotated[
         str | None,
         typer.Argument(
-            metavar="[ADDRESS]", help="Show what the chain has recorded for this worker."
+            metavar="[ADDRESS|KEY]", help="Show what the chain has recorded for this worker."
         ),
     ] = None,
     data: Annotated[
@@ -43,6 +46,7 @@ def budget(
     aios worker budget aios1...
     """
     from compute.privacy.budget import DELTA, check_delta, epsilon_of
+    from compute.sdk.learning import find_budget
 
     if as_json:
         reopen_session(None, as_json)
@@ -50,31 +54,40 @@ def budget(
         raise typer.BadParameter("name a worker, or data with --data")
     if delta is not None:
         checked(check_delta)(delta)
-    costs = {} if data is None else {"data_epsilon": _count(checked(parse_data)(data))}
-    fields: dict[str, Any] = {}
+    costs, limit = {}, None
+    if data is not None:
+        account = _find_account(checked(parse_data)(data))
+        costs["data_epsilon"], limit = account.cost, account.limit
     if worker is not None:
-        asked = GetBudget(checked(parse_owner)(worker))
-        record = ask(lambda client: client.read(get_budget, asked))
-        costs["chain_epsilon"], limit = record.spent, record.limit
-        fields["limit_epsilon"] = limit and limit.epsilon / FIXED_ONE
-        fields["limit_delta"] = limit and limit.delta / DELTA_ONE
-    delta = delta or fields.get("limit_delta") or DELTA
+        address = checked(parse_owner)(worker)
+        record = ask(lambda client: find_budget(client, address))
+        costs["chain_epsilon"], limit = record.spent, limit or record.limit
+    limits = {
+        "limit_epsilon": limit and limit.epsilon / FIXED_ONE,
+        "limit_delta": limit and limit.delta / DELTA_ONE,
+    }
+    delta = delta or (DELTA if limit is None else limit.delta / DELTA_ONE)
     spent = {name: _shown(epsilon_of(cost, delta)) for name, cost in costs.items()}
-    emit_fields(spent | {"delta": delta} | fields)
+    emit_fields(spent | {"delta": delta} | limits)
 
 
-def _count(place: Path | Cid) -> int:
-    """Raises Unavailable(`data_missing`), and as `read_cost` and `read_manifest`."""
+def _find_account(place: Path | Cid) -> "DataAccount":
+    """Raises Unavailable(`data_missing`), and as `read_account` and `read_manifest`."""
+    from compute.contributor.data.row_names import name_rows
     from compute.contributor.data.tables import first_chunks
-    from compute.privacy.accounts import ACCOUNTS, name_cids, name_place, read_cost
+    from compute.privacy.accounts import ACCOUNTS, name_cids, name_place, read_account
     from p2p_aios.tables.dataset import read_manifest
+    from p2p_aios.tables.reader import load_table
 
     if isinstance(place, Path) and not place.exists():
         raise Unavailable("data_missing", f"{place} does not exist")
     names = name_place(place)
     if isinstance(place, Path) and place.is_dir():
         names = names.union(*map(name_cids, map(first_chunks, read_manifest(place).tables)))
-    return read_cost(current().home / ACCOUNTS, names)
+    elif isinstance(place, Path):
+        with suppress(Invalid):  # It may need options, or be no table.
+            names |= name_rows(load_table(place).table)
+    return read_account(current().home / ACCOUNTS, names)
 
 
 def _shown(epsilon: float) -> float | str:

@@ -192,7 +192,7 @@ class ConsentOptions:
             "--epsilon",
             min=0,
             help="Privacy budget of the data, for all its updates together. Only tasks with "
-            "enough noise get some. `aios worker budget` shows what is used.",
+            "enough noise get some. It stays with the data until you name another, or inf.",
         ),
     ] = None
     delta: Annotated[

@@ -8,6 +8,10 @@ from contextlib import suppress
 from dataclasses import replace
 from pathlib import Path
 
+import numpy as np
+import pyarrow as pa
+import pyarrow.csv
+import pyarrow.parquet
 import pytest
 import trio
 
@@ -103,6 +107,33 @@ async def test_the_account_follows_the_data(tmp_path: Path) -> None:
     (await start(other, tmp_path / "first")).spend(2, 4)
     shutil.copy(copy, other)
     assert (await start(other, tmp_path / "first")).statement.spent == COST_ONE
+
+
+async def test_the_limit_stays_with_the_data_until_its_owner_names_another(tmp_path):
+    path = write_clinic(tmp_path)
+    for stated, holds in ((2, 2), (None, 2), (3, 3), (None, 3), (math.inf, None), (None, None)):
+        limit = (await start(path, tmp_path / f"start {stated}", stated)).limit
+        assert limit == (holds and Guarantee(holds * FIXED_ONE))
+
+
+async def test_the_account_follows_rows_that_are_saved_otherwise(tmp_path):
+    chance = np.random.default_rng(0)
+    towns = chance.choice(["Oslo", "Bonn"], 400)
+    both = pa.table({"n": range(400), "size": chance.normal(size=400).round(3), "town": towns})
+    pyarrow.csv.write_csv(both[:200], tmp_path / "a.csv")
+    (await start(tmp_path / "a.csv", tmp_path / "first")).spend(2, 4)
+    for name, table, spent in (
+        ("again", both[1:201].sort_by("size"), QUARTER),
+        ("b", both[201:], 0),
+    ):
+        pyarrow.parquet.write_table(table.select([2, 0, 1]), path := tmp_path / f"{name}.parquet")
+        assert (await start(path, tmp_path / name)).statement.spent == spent
+
+
+async def test_an_owner_hears_at_the_start_of_columns_that_would_be_misread(tmp_path, caplog):
+    (path := tmp_path / "a.csv").write_text("size;kind\n1,5;a\n2,25;b\n")
+    (await hold(path)).warn_of_notation()
+    assert "in 'size' would be misread; say how they are written, with --decimal" in caplog.text
 
 
 @pytest.mark.slow

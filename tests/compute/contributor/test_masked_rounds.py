@@ -14,6 +14,7 @@ from compute.contributor.requests import default_handlers
 from compute.exact.parameters import read_model
 from compute.models.local_data import LocalData
 from compute.privacy.consent import Consent
+from compute.sdk.learning import TaskDraft, preview_task
 from compute.verify.panel import inspect_round, judge_round
 from compute.verify.rounds import verify_settled_round
 from p2p_aios.codec.cid import cid_of
@@ -201,3 +202,14 @@ async def test_nobody_shares_its_noise_with_strangers_or_against_too_few_collude
         refusals = {seat.worker: seat.refusal.code for seat in world.record.seats if seat.refusal}
         assert refusals == {FIRST: "unknown_partner", LAST: "colluders_too_few"}
         assert world.record.phase is RoundPhase.VOIDED
+
+
+async def test_a_submitter_sees_whose_budget_does_not_last_for_another_task(tmp_path):
+    async with hospitals(tmp_path) as world, Client(world.url) as client:
+        world.consents[FIRST] = replace(CONSENT, epsilon_max=1)
+        await world.submit(has_guarantee=True)
+        draft = TaskDraft(world.spec, ())
+        assert not (await preview_task(client, ALICE.address, draft)).obstacles
+        await world.step()
+        preview = await preview_task(client, ALICE.address, draft)
+        assert preview.obstacles == {FIRST: "privacy_budget_spent"}

@@ -88,7 +88,7 @@ def test_budget_shows_the_account_of_a_file(options, capsys, tmp_path) -> None:
         assert main(["worker", "budget", "--data", options["--data"], "--json"]) == 0
         return json.loads(capsys.readouterr().out)
 
-    assert shown() == {"data_epsilon": 0, "delta": 1e-6}
+    assert shown() == {"data_epsilon": 0, "delta": 1e-6, "limit_epsilon": None, "limit_delta": None}
     budget = PrivacyBudget(find_accounts(tmp_path), None)
     budget.belong_to(name_place(Path(options["--data"])), tmp_path / "absent")
     budget.spend(passes=43, noise=8)

@@ -1,0 +1,60 @@
+"""Names by which the privacy budget finds a table again, after it was sorted or saved otherwise.
+
+Each name is a band of MinHash (Broder, 1997) over the rows. Two tables that have the share J of all
+their rows in common have a band in common with the chance J^4. So one of 16 is nearly sure from
+80 % on, and hardly possible below 5 %.
+"""
+
+import zlib
+from contextlib import suppress
+from typing import Final
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+
+from compute.features import cells
+from compute.privacy.accounts import DataNames
+from p2p_aios.tables.names import column_key
+
+BANDS: Final = 16
+BAND_HASHES: Final = 4
+DISTINCT_MIN: Final = 32
+
+_Words = npt.NDArray[np.uint64]
+
+
+def name_rows(table: pa.Table) -> DataNames:
+    """The order of the columns does not count. A table whose rows mostly repeat gets no name,
+    because tables of other people would have the same rows."""
+    rows = np.zeros(table.num_rows, np.uint64)
+    for name, column in zip(table.column_names, table.columns, strict=True):
+        with suppress(cells.CellUnfit):
+            rows += _mix(_words_of(column) ^ np.uint64(zlib.crc32(column_key(name).encode()) << 32))
+    distinct = np.unique(rows)
+    if len(distinct) < max(DISTINCT_MIN, 0.9 * len(rows)):
+        return frozenset()
+    seeds = _mix(np.arange(BANDS * BAND_HASHES, dtype=np.uint64))
+    least = np.array([_mix(distinct ^ seed).min() for seed in seeds]).reshape(BANDS, BAND_HASHES)
+    return frozenset(f"rows:{int(np.bitwise_xor.reduce(band)):016x}" for band in least)
+
+
+def _words_of(column: pa.ChunkedArray) -> _Words:
+    """Equal for a value in all formats of files."""
+    kind = column.type
+    is_date = pa.types.is_date(kind) or pa.types.is_timestamp(kind)
+    if is_date or pa.types.is_integer(kind) or pa.types.is_floating(kind):
+        numbers = (cells.read_seconds if is_date else cells.read_numbers)(column, ())
+        with np.errstate(over="ignore"):
+            return np.nan_to_num(numbers).astype(np.float32).view(np.uint32).astype(np.uint64)
+    distinct = cells.read_texts(column)
+    words = [zlib.crc32(text.strip().casefold().encode()) for text in distinct.texts]
+    return np.array(words, np.uint64)[distinct.indices]
+
+
+def _mix(words: _Words) -> _Words:
+    """The output function of SplitMix64."""
+    words = words + np.uint64(0x9E3779B97F4A7C15)
+    words = (words ^ (words >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)
+    words = (words ^ (words >> np.uint64(27))) * np.uint64(0x94D049BB133111EB)
+    return words ^ (words >> np.uint64(31))
