@@ -90,8 +90,8 @@ def choose_model(
         return ModelSpec(kind, (inputs, 1))
     hidden = wishes.hidden or (_hidden_width(inputs, outputs),)
     is_starved = _regime_of(protection) is _NOISY and (
-        # Nor would it learn much in the few steps of a task that shares its noise.
-        wishes.shares_noise or max(rows) < ROWS_PER_WEIGHT_MIN * inputs * hidden[0]
+        # Nor would it learn much in the few steps of a task with a guarantee.
+        wishes.has_guarantee or max(rows) < ROWS_PER_WEIGHT_MIN * inputs * hidden[0]
     )
     if kind is ModelKind.LINEAR or (is_starved and not (wishes.model or wishes.hidden)):
         return ModelSpec(ModelKind.LINEAR, (inputs, outputs), objective=objective)
@@ -126,14 +126,17 @@ def choose_plan(
 def step_wishes(
     model: ModelSpec, curvature: float, rows: Sequence[int], wishes: TaskWishes
 ) -> TaskWishes:
-    """The wishes, with the single step of a task that shares its noise where they are open.
+    """The wishes, with the few long steps of a task with a guarantee where they are open.
 
     curvature: the largest mean square of the inputs in any direction. Longer steps than a multiple
     of its inverse diverge. With few rows for the noise, shorter ones keep less of it.
     """
-    rounds, protection = wishes.rounds or SHARED_ROUNDS, parse_protection(wishes.stated_protection)
-    noise = protection.clip * protection.over(rounds).noise / FIXED_ONE / sum(rows)
-    momentum = SHARED_MOMENTUM if wishes.momentum is None else wishes.momentum
+    rounds, momentum, noises = SHARED_ROUNDS, SHARED_MOMENTUM, 1
+    if not wishes.masked:
+        rounds, momentum, noises = ROUNDS, 0, len(rows)
+    rounds, protection = wishes.rounds or rounds, parse_protection(wishes.stated_protection)
+    noise = protection.clip * protection.over(rounds).noise / FIXED_ONE
+    noise *= math.sqrt(noises) / sum(rows)
     rate = 20 / (1 + 10 * math.sqrt(noise))
     if model.objective is Objective.REGRESSION:
         rate = min(1, rate / 4)  # The squared error curves as much everywhere.
@@ -141,8 +144,8 @@ def step_wishes(
     return replace(
         wishes,
         optimizer="sgd",
-        epochs=1,
-        momentum=momentum,
+        epochs=wishes.epochs or (1 if wishes.masked else None),
+        momentum=momentum if wishes.momentum is None else wishes.momentum,
         rate=wishes.rate or float(f"{rate:.2g}"),
         rounds=rounds,
         # With momentum and noise, the loss goes up and down for a while.

@@ -52,7 +52,14 @@ from p2p_aios.types.aggregation import DEFAULT_AGGREGATION, AggregationRule
 from p2p_aios.types.fairness import columns_of
 from p2p_aios.types.learning import NamedContributor, SubmitTask
 from p2p_aios.types.masking import UPDATE_LIMIT_MAX
-from p2p_aios.types.model import ModelSpec, Objective, check_model, count_parameters, pretrained_of
+from p2p_aios.types.model import (
+    ModelKind,
+    ModelSpec,
+    Objective,
+    check_model,
+    count_parameters,
+    pretrained_of,
+)
 from p2p_aios.types.model_records import check_name
 from p2p_aios.types.shared_noise import shares_noise
 from p2p_aios.units import AIOS, FIXED_ONE, Address, Amount, Cid, format_amount, parse_amount
@@ -184,10 +191,13 @@ def _with_training(
     protection: ProtectionWish,
     wishes: TaskWishes,
 ) -> TaskWishes:
-    """The wishes, with what a fine-tuning or shared noise needs where they are open."""
+    """The wishes, with what a fine-tuning or a guarantee needs where they are open."""
     model = tested.model
     if pretrained_of(model) is None:
-        if not wishes.shares_noise:
+        # Adam would take steps of the same length for noise and for signal.
+        is_linear = model.kind in (ModelKind.LINEAR, ModelKind.LOGISTIC)
+        is_noisy = wishes.has_guarantee and is_linear and wishes.optimizer != "adam"
+        if not (wishes.shares_noise or is_noisy):
             return wishes
         return defaults.step_wishes(model, defaults.find_curvature(tested.x), rows, wishes)
     from compute.planning.finetuning import head_curvature, tuning_wishes

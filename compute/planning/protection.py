@@ -15,8 +15,8 @@ VALUE_MIN: Final = 1e-3
 VALUE_MAX: Final = 1e6
 DELTA_MIN: Final = 1e-18
 DELTA_MAX: Final = 0.01
-SHARED_CLIP: Final = 2.0
-"""Where each round is a single step with strong noise."""
+GUARANTEE_CLIP: Final = 2.0
+"""The noise is strong then, and it grows with the clip."""
 _DEFAULT_CLIP: Final = DEFAULT_PROTECTION.clip / FIXED_ONE
 _DEFAULT_NOISE: Final = DEFAULT_PROTECTION.noise / FIXED_ONE
 _NAMES: Final = {"clip", "noise", "epsilon", "delta"}
@@ -82,7 +82,8 @@ def parse_protection(written: object) -> ProtectionWish:
         raise _malformed(f"give either noise or epsilon: {_FORMS}")
     if "delta" in written and "epsilon" not in written:
         raise _malformed("delta belongs to an epsilon")
-    wish = ProtectionWish(**{name: _number(name, value) for name, value in written.items()})
+    numbers = {name: _number(name, value) for name, value in written.items()}
+    wish = ProtectionWish(**({"clip": GUARANTEE_CLIP} if "epsilon" in numbers else {}) | numbers)
     if not wish.clip and (wish.noise or wish.epsilon):
         raise _malformed("noise needs a clip: it is a multiple of the clip")
     return wish

@@ -5,7 +5,7 @@ from dataclasses import dataclass, field
 from typing import Final
 
 from compute.planning.mitigation import parse_mitigation
-from compute.planning.protection import SHARED_CLIP, parse_protection
+from compute.planning.protection import parse_protection
 from p2p_aios.errors import Invalid
 from p2p_aios.types.aggregation import AggregationRule
 from p2p_aios.types.model import Optimizer, RateSchedule
@@ -136,9 +136,7 @@ class TaskWishes:
             return "none" if self.per else "default"
         if self.protection is not None and not (parts and self.protection == "default"):
             parts.insert(0, self.protection)
-        text = ",".join(parts)
-        is_shared = self.masked and "epsilon" in text.lower()
-        return f"{text},clip={SHARED_CLIP:g}" if is_shared and "clip" not in text.lower() else text
+        return ",".join(parts)
 
     def layers_for(self, is_chat: bool) -> int | None:
         """With shared noise, an encoder gets only a head: more would learn mostly noise."""

@@ -19,10 +19,7 @@ from testnet.lab.bench.private.simulation import PrivateTables, SimulatedTask
 MODES: Final = {
     "masked": TaskWishes(masked=True, mask_groups=1, epsilon=1),
     "open": TaskWishes(epsilon=1),
-    "tuned": TaskWishes(epsilon=1, protection="clip=2", optimizer="sgd", rate=1),
 }
-"""`tuned` is open, with options that were chosen for Adult at this ε. It runs at no other."""
-LEGEND: Final = {"masked": "masked", "open": "open", "tuned": "open and tuned"}
 
 AccuracyCurves = Mapping[tuple[str, int], Mapping[float, Sequence[float]]]
 """By mode and number of contributors, and then by ε: the percent of each seed."""
@@ -44,8 +41,6 @@ def measure_curves(
     _check_shortcut(tables, min(counts), wishes_of("masked", epsilons[0], rounds))
     curves: dict[tuple[str, int], dict[float, list[float]]] = {}
     for mode, count, epsilon in product(MODES, counts, epsilons):
-        if mode == "tuned" and epsilon != MODES[mode].epsilon:
-            continue
         wishes = wishes_of(mode, epsilon, rounds)
         found = [SimulatedTask(tables, count, wishes, n).accuracy_percent() for n in range(seeds)]
         curves.setdefault((mode, count), {})[epsilon] = found
@@ -69,8 +64,8 @@ def draw_curves(curves: AccuracyCurves) -> bytes:
         axes, most = figure.subplots(), max(count for _, count in curves)
         for (mode, count), curve in curves.items():
             epsilons, found = list(curve), np.array([*curve.values()])
-            colour, label = f"C{[*MODES].index(mode)}", f"{LEGEND[mode]}, {count} contributors"
-            line = ("o-" if count == most else "s--")[: None if len(curve) > 1 else 1]
+            colour, label = f"C{[*MODES].index(mode)}", f"{mode}, {count} contributors"
+            line = "o-" if count == most else "s--"
             axes.plot(epsilons, found.mean(axis=1), line, color=colour, label=label, markersize=4)
             band = found.min(axis=1), found.max(axis=1)
             axes.fill_between(epsilons, *band, color=colour, alpha=0.12, linewidth=0)
@@ -79,7 +74,7 @@ def draw_curves(curves: AccuracyCurves) -> bytes:
         axes.set_xticks(ticks, [f"{epsilon:g}" for epsilon in ticks])
         axes.set(xlabel="ε of the whole task", ylabel="accuracy on unseen rows, %")
         axes.grid(axis="y", alpha=0.3)
-        figure.legend(frameon=False, loc="outside lower center", ncols=3, handlelength=3)
+        figure.legend(frameon=False, loc="outside lower center", ncols=2, handlelength=3)
         return encode_figure(figure, "png", 110)
 
 
