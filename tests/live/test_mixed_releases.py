@@ -33,6 +33,7 @@ from testnet.health.inspection import compare_nodes, wait_height
 from testnet.rolling import check_undisturbed, wait_voting
 from tests.live.standing_testnet import Standing
 from tests.releases.old_program import TODAY, Program, find_release, refusals
+from tests.releases.packing import missing
 from tests.sources import PACKAGES
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
@@ -182,21 +183,6 @@ def check_clients(mixed, **named):
     printed = mixed.ask(mixed.old, NEW_NODES[0], "commands", **named)
     today = mixed.ask(TODAY, OLD_NODES[0], "commands", **named)
     assert missing(printed, today, are_values_compared=False) == []
-
-
-def missing(old, new, place="", *, are_values_compared=True):
-    """The places of the JSON value `old` that `new` lacks, or where it has another value."""
-    if isinstance(old, dict) and isinstance(new, dict):
-        lacking = [f"{place}/{name}" for name in old if name not in new]
-        pairs = {name: (old[name], new[name]) for name in old if name in new}
-    elif isinstance(old, list) and isinstance(new, list):
-        lacking = [place] if are_values_compared and len(old) != len(new) else []
-        pairs = dict(enumerate(zip(old, new, strict=False)))
-    else:
-        return [place] if are_values_compared and old != new else []
-    for name, pair in pairs.items():
-        lacking += missing(*pair, f"{place}/{name}", are_values_compared=are_values_compared)
-    return lacking
 
 
 @asynccontextmanager

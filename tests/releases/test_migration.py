@@ -45,7 +45,8 @@ from testnet.folder.layout import WALLETS, layout_at, read_any_plan, read_plan
 from testnet.folder.ports import choose_ports
 from testnet.migration import genesis as new_genesis
 from testnet.migration import migrate as steps
-from tests.releases.freezing.frozen import DATA, extract, thaw
+from tests.releases.freezing.frozen import DATA, thaw
+from tests.releases.packing import extract
 
 ANSWERS = json.loads((DATA / "a59466b" / "answers.json").read_text())
 TESTNET, OBSERVER = ANSWERS["testnet"], ANSWERS["observer"]

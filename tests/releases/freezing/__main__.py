@@ -8,9 +8,7 @@ Run it at the commit of the release. The story must use every action that the re
 """
 
 import json
-import os
 import sys
-import tarfile
 import tempfile
 from contextlib import chdir, suppress
 from pathlib import Path
@@ -40,6 +38,7 @@ from tests.releases.freezing.stage import KEYS, LiveStage, key, open_live, open_
 from tests.releases.freezing.storage import STORING, provide
 from tests.releases.freezing.story import make_story_genesis, tell_story
 from tests.releases.freezing.validators import KEEPER, WINDOW_BLOCKS
+from tests.releases.packing import pack
 
 HOME, CONFIG = Path("home"), Path("node/node.toml")
 TASK = f"""\
@@ -183,19 +182,6 @@ async def make_all() -> dict:
         "actions": sorted({rule.action.__name__ for part in chapters for rule in part.rules}),
         "events": sorted({event.__name__ for part in chapters for event in part.events}),
     }
-
-
-def pack(folder: Path, archive: Path) -> None:
-    """Without anything that tells on which machine, and by whom, the files were made."""
-
-    def anonymous(member: tarfile.TarInfo) -> tarfile.TarInfo:
-        return member.replace(uid=0, gid=0, uname="", gname="", deep=False)
-
-    for path in folder.rglob("*"):
-        assert not path.is_file() or os.fsencode(folder) not in path.read_bytes(), path
-    with tarfile.open(archive, "w:xz") as packed:
-        for path in sorted(folder.iterdir()):
-            packed.add(path, path.name, filter=anonymous)
 
 
 def freeze(target: Path) -> None:

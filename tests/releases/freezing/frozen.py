@@ -19,7 +19,6 @@ contributors has committed. A job is assigned, and a storage deal runs. `stage.K
 """
 
 import json
-import tarfile
 from dataclasses import dataclass
 from hashlib import shake_256
 from pathlib import Path
@@ -34,6 +33,7 @@ from p2p_aios.store.chain import ChainStore
 from p2p_aios.types.genesis import Genesis, chain_id
 from tests.releases.freezing.rounds import Round, play_to_the_end
 from tests.releases.freezing.stage import BY_ADDRESS, Stage, open_scripted
+from tests.releases.packing import extract
 
 DATA = Path(__file__).parent.parent / "data"
 ARCHIVE, FACTS = "stored.tar.xz", "stored.json"
@@ -94,13 +94,6 @@ class Frozen:
         update = store.find(self.task, current.number, current.record.base)
         await current.play({BY_ADDRESS[parse_address(self.facts["contributor"])]: update})
         await play_to_the_end(stage, self.task)
-
-
-def extract(archive: Path, folder: Path) -> None:
-    with tarfile.open(archive) as packed:
-        # Python has filters from 3.11.4 on, and Debian 12 has 3.11.2.
-        packed.extraction_filter = getattr(tarfile, "tar_filter", None)
-        packed.extractall(folder)
 
 
 def thaw(folder: Path, release: str = "023ca4c") -> Frozen:

@@ -1,0 +1,40 @@
+"""Packs what a release has stored and said, and compares it with what today's program says."""
+
+import os
+import tarfile
+from pathlib import Path
+
+
+def pack(folder: Path, archive: Path) -> None:
+    """Without anything that tells on which machine, and by whom, the files were made."""
+
+    def anonymous(member: tarfile.TarInfo) -> tarfile.TarInfo:
+        return member.replace(uid=0, gid=0, uname="", gname="", deep=False)
+
+    for path in folder.rglob("*"):
+        assert not path.is_file() or os.fsencode(folder) not in path.read_bytes(), path
+    with tarfile.open(archive, "w:xz") as packed:
+        for path in sorted(folder.iterdir()):
+            packed.add(path, path.name, filter=anonymous)
+
+
+def extract(archive: Path, folder: Path) -> None:
+    with tarfile.open(archive) as packed:
+        # Python has filters from 3.11.4 on, and Debian 12 has 3.11.2.
+        packed.extraction_filter = getattr(tarfile, "tar_filter", None)
+        packed.extractall(folder)
+
+
+def missing(old, new, place="", *, are_values_compared=True):
+    """The places of the JSON value `old` that `new` lacks, or where it has another value."""
+    if isinstance(old, dict) and isinstance(new, dict):
+        lacking = [f"{place}/{name}" for name in old if name not in new]
+        pairs = {name: (old[name], new[name]) for name in old if name in new}
+    elif isinstance(old, list) and isinstance(new, list):
+        lacking = [place] if are_values_compared and len(old) != len(new) else []
+        pairs = dict(enumerate(zip(old, new, strict=False)))
+    else:
+        return [place] if are_values_compared and old != new else []
+    for name, pair in pairs.items():
+        lacking += missing(*pair, f"{place}/{name}", are_values_compared=are_values_compared)
+    return lacking
