@@ -9,11 +9,13 @@ def pack(folder: Path, archive: Path) -> None:
     """Without anything that tells on which machine, and by whom, the files were made."""
 
     def anonymous(member: tarfile.TarInfo) -> tarfile.TarInfo:
-        return member.replace(uid=0, gid=0, uname="", gname="", deep=False)
+        member.uid, member.gid, member.uname, member.gname = 0, 0, "", ""
+        return member
 
     for path in folder.rglob("*"):
         assert not path.is_file() or os.fsencode(folder) not in path.read_bytes(), path
-    with tarfile.open(archive, "w:xz") as packed:
+    # The largest window of xz finds the files of a node again in its backup.
+    with tarfile.open(archive, "w:xz", preset=9) as packed:
         for path in sorted(folder.iterdir()):
             packed.add(path, path.name, filter=anonymous)
 
