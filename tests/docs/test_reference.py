@@ -8,7 +8,7 @@ from p2p_aios.rpc import topics, websocket
 from p2p_aios.rpc.jsonrpc import dispatch, faults
 from tests.docs.markup import inline, table
 from tests.docs.reference import COMMAND, REFERENCE, make_pages, marked_pages
-from tests.releases.surface.interfaces import list_routes
+from tests.releases.surface.interfaces import HUB, NODE, list_routes
 from tests.sources import shown
 
 pytestmark = pytest.mark.xdist_group("sources")
@@ -26,10 +26,14 @@ def first_cells(heading: str, page: str = "rpc.md") -> str:
     return " ".join(re.findall(r"^\| (.*?) \|", section, re.M)[1:])
 
 
-def test_the_routes_are_those_of_a_node_and_a_hub() -> None:
-    cells = first_cells("HTTP routes") + first_cells("Routes", "hub.md")
-    told = re.findall(r"`(.*?)`", re.sub("{.*?}", "{}", cells))
-    assert set(told) == {*list_routes(), "GET /ws"}
+@pytest.mark.parametrize(
+    ("server", "heading", "page"), [(NODE, "HTTP routes", "rpc.md"), (HUB, "Routes", "hub.md")]
+)
+def test_the_routes_are_those_of_a_node_and_a_hub(
+    server: tuple[str, ...], heading: str, page: str
+) -> None:
+    told = re.findall(r"`(.*?)`", re.sub("{.*?}", "{}", first_cells(heading, page)))
+    assert set(told) == set(list_routes(server))
 
 
 def test_topics_error_numbers_and_limits_are_those_of_a_node() -> None:

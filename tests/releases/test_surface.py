@@ -20,7 +20,7 @@ RETIRED: dict[str, str] = {}
 
 @pytest.fixture(scope="module")
 def today():
-    return describe_surface({heading for lock in LOCKS.values() for heading in lock.sections})
+    return describe_surface(LOCKS.values())
 
 
 @pytest.mark.parametrize("commit", LOCKS)

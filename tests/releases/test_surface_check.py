@@ -6,10 +6,11 @@ from types import ModuleType
 import pytest
 import typer
 
-from tests.releases.surface.encodings import Shapes, describe_chapters
+from tests.releases.surface.encodings import Shapes
 from tests.releases.surface.interfaces import describe_command, describe_method, describe_settings
 from tests.releases.surface.lock import Surface, explain, find_breaches, format_lock, parse_lock
 from tests.releases.surface.names import describe_names
+from tests.releases.surface.rules import describe_chapters
 
 RELEASED = """
 from dataclasses import dataclass
@@ -20,7 +21,7 @@ import typer
 
 from p2p_aios.codec.limits import Range, Size, Variants
 from p2p_aios.codec.versions import Since, members_since
-from p2p_aios.ledger.chapter import Chapter, Rule
+from p2p_aios.ledger.chapter import Chapter, Guard, Rule
 from p2p_aios.ledger.table import table
 from p2p_aios.rpc.jsonrpc.registry import method
 from p2p_aios.types.action import Action
@@ -73,9 +74,15 @@ class House:
     door: Door
     # house
 
+@dataclass
+class Hours:
+    closing: int = 22
+    # hours
+
 chapters = [
     Chapter("hall", 1, rules=(Rule(Greet, None),), tables=(table(b"x", Guest),)),
     Chapter("yard", 1),
+    Chapter("gate", 1, parameters=Hours, has_defaults=True),
 ]
 methods = [method("guest.count", Ask, Reply)(None)]
 
@@ -142,6 +149,8 @@ def complaints(changes, released=RELEASED, schema=1):
         {GESTURES: "Wave | Nod | Bow, Variants({1: Wave, 2: Nod, 3: Bow}, since={3: 2})"},
         {TWO: LEAVING, "tag=901": "tag=901, since=2"},
         {TWO: f'Chapter("porch", 1), {TWO}'},
+        {"# hours": "opening: Annotated[int, Since(2)] = 6"},
+        {TWO: f'{TWO} Chapter("yard", 2, schema=2, guards=(Guard(Greet, None),)),'},
         {"# ask": "after: int | None = None"},
         {"Range(1, 100)": "Range(0, 200)", "Size(1, 8)]": "Size(1, 8)] | None = None"},
         {"(None)]": "(None), method('guest.list', Ask, Bow)(None)]"},
@@ -208,6 +217,41 @@ def test_a_break_is_named_with_its_remedy(old, new, complaint, remedy):
     told = complaints({old: new})
     assert complaint in told
     assert remedy in told
+
+
+@pytest.mark.parametrize(
+    ("old", "new", "complaint"),
+    [
+        ("None),), tables", "None), Rule(Leave, None)), tables", "`action 901: Leave, since 2` is"),
+        ('"yard", 1', '"yard", 1, schema=2', "`schema: 1` is now `schema: 2`"),
+        ('"yard", 1', '"yard", 1, guards=(Guard(Greet, None),)', "`guards of Greet: 1` is new"),
+        ('"yard", 1', '"yard", 1, tables=(table(b"y", Guest),)', "`table 0x79: Guest` is new"),
+        ('"yard", 1', '"yard", 1, end_block=print', "`with end_block` is new"),
+        (", has_defaults=True", "", "`with has_defaults` is gone"),
+        ("closing: int = 22", "closing: int = 23", "`default of closing: 22` is now"),
+    ],
+)
+def test_a_released_version_of_a_chapter_cannot_grow(old, new, complaint):
+    told = complaints({old: new, "tag=901": "tag=901, since=2"})
+    assert complaint in told
+    assert "keep this version and add a new one" in told
+
+
+@pytest.mark.parametrize(
+    ("heading", "old", "new", "is_kept"),
+    [
+        ("record FeaturesDocument", "0: version int(1..1)", "0: version int(1..2)", True),
+        ("record FeaturesDocument", "0: version int(1..1)", "0: version int(2..2)", False),
+        ("record FeaturesDocument", "4: clip int(1..127)", "4: clip int(1..255)", False),
+        ("record AnswerClaim", "0: version int(1..1)", "0: version int(1..2)", False),
+        ("machine functions of aios_v1", "fail", "fail\n    random", False),
+        ("rules with numbers", "SEAT = 48", "SEAT = 48\n    SEAT_2 = 64", True),
+        ("rules with numbers", "SEAT = 48", "SEAT = 64", False),
+    ],
+)
+def test_what_may_grow_depends_on_who_reads_it(heading, old, new, is_kept):
+    lock, today = (parse_lock(f"schema 2\n{heading}\n    {entries}") for entries in (old, new))
+    assert (list(find_breaches(lock, today)) == []) == is_kept
 
 
 def test_after_the_next_release_its_marks_and_defaults_are_fixed_and_its_version_is_used_up():

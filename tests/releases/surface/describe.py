@@ -1,22 +1,30 @@
 """Prints the lock of the program that this interpreter imports: see `just lock-release`."""
 
 import gc
-from collections.abc import Collection
+from collections import defaultdict
+from collections.abc import Iterable
 
 from tests.releases.surface import versions
 from tests.releases.surface.encodings import Shapes, describe_encodings
 from tests.releases.surface.interfaces import describe_interfaces
 from tests.releases.surface.lock import Surface, format_lock
-from tests.releases.surface.names import describe_names, public_names
+from tests.releases.surface.names import describe_python
+from tests.releases.surface.rules import describe_rules
+from tests.releases.surface.task_files import describe_task_files
 
 HEAD = "# The public surface of a release. `just lock-release` wrote it: never edit it by hand.\n"
 
 
-def describe_surface(locked: Collection[str] = ()) -> Surface:
-    """locked: headings of earlier locks. What they name is also looked for outside of its place."""
+def describe_surface(locks: Iterable[Surface] = ()) -> Surface:
+    """What `locks` name is also looked for outside of its place, and if the manual omits it."""
+    locked = defaultdict(set)
+    for lock in locks:
+        for heading, section in lock.sections.items():
+            locked[heading].update(section)
     shapes = Shapes()
-    sections = describe_encodings(shapes, locked) | describe_interfaces(shapes)
-    sections |= describe_names(public_names(locked))
+    sections = describe_encodings(shapes, locked) | describe_rules(shapes)
+    sections |= describe_interfaces(shapes, locked) | describe_task_files()
+    sections |= describe_python(locked)
     return Surface(versions.SCHEMA, sections | shapes.sections)
 
 

@@ -1,4 +1,4 @@
-"""Describes what is stored, signed or sent: records, chapters, and the names on the network."""
+"""Describes what is stored, signed or sent: records, and the names on the network."""
 
 import ast
 import re
@@ -12,13 +12,11 @@ from typing import Annotated, NewType, Union, get_args, get_origin, get_type_hin
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size, Variants
-from p2p_aios.codec.tagged import family_of, is_family
-from p2p_aios.ledger.chapters import RULEBOOK
+from p2p_aios.codec.tagged import is_family
 from p2p_aios.network.config import NetworkConfig
 from p2p_aios.network.gossip import Topic
-from p2p_aios.types import workload
 from tests.releases.surface import source, versions
-from tests.releases.surface.lock import Entry, Section
+from tests.releases.surface.lock import Entry, Section, listing
 
 CODERS = ("schema.decode", "schema.decode_as", "schema.encode_as", "schema.from_json")
 PIPED = {
@@ -26,6 +24,8 @@ PIPED = {
     *("ParsingOrder", "ReadingOrder", "RowsForm", "ModelTrace", "AppliedCounts"),
 }
 """What only a program and its own child process exchange. Both are always of one release."""
+WRITTEN = {"ApiKey"}
+"""What only users write. It is locked as settings, which may come to accept more."""
 INDIRECT = {"Opaque", "Roots", "Sealed", "StoredTip"}
 """Encoded types that no call of the codec names. `Sealed` is the `Opaque` of release 023ca4c."""
 NAMED_TYPES = ("record", "enum", "union", "scalar")
@@ -99,44 +99,17 @@ class Shapes:
 def describe_encodings(shapes: Shapes, locked: Iterable[str]) -> dict[str, Section]:
     """`shapes` gets the types that the source hands to the codec, those of `p2p_aios.types`, and
     those that `locked` headings name."""
-    arguments = (call.args[0] for call in source.calls(*CODERS))
+    arguments = [call.args[0] for call in source.calls(*CODERS)]
+    encoded = (call.args[0] for call in source.calls("schema.encode"))
+    arguments += [value.func for value in encoded if isinstance(value, ast.Call)]
     names = {argument.id for argument in arguments if isinstance(argument, ast.Name)}
-    names = {name for name in names - PIPED if re.match("[A-Z].*[a-z]", name)} | INDIRECT
+    names = {name for name in names - PIPED - WRITTEN if re.match("[A-Z].*[a-z]", name)} | INDIRECT
     names |= {heading.split()[1] for heading in locked if heading.startswith(NAMED_TYPES)}
     for kind in filter(None, map(source.find_type, sorted(names))):
         shapes.name(kind)
     for kind in _encodable("p2p_aios.types."):
         shapes.name(kind)
-    prices = {name: getattr(workload, name) for name in source.defined_in(workload.__name__)}
-    return {
-        **describe_chapters(RULEBOOK.chapters, shapes),
-        "stored prefixes of hashes": {
-            text.decode(): Entry() for text in source.constants(bytes) if text.startswith(b"aios/")
-        },
-        "stored prices of work": {
-            name: Entry(str(price)) for name, price in prices.items() if type(price) is int
-        },
-        "network protocols and topics": dict.fromkeys(_protocols(), Entry()),
-    }
-
-
-def describe_chapters(chapters, shapes: Shapes) -> dict[str, Section]:
-    sections: dict[str, Section] = {}
-    order = list(dict.fromkeys(chapter.name for chapter in chapters))
-    for chapter in chapters:
-        earlier = order[: order.index(chapter.name)]
-        section = {f"runs after {name}": Entry() for name in earlier}
-        section["parameters"] = Entry(shapes.name(chapter.parameters or types.NoneType))
-        for table in sorted(chapter.tables, key=lambda table: table.prefix):
-            section[f"table 0x{table.prefix.hex()}"] = Entry(shapes.name(table.kind))
-        members = (*(rule.action for rule in chapter.rules), *chapter.events)
-        for member in sorted(members, key=lambda kind: (family_of(kind).__name__, kind.TAG)):
-            family = family_of(member).__name__
-            entry = Entry(shapes.name(member), since=versions.of_tagged(member))
-            section[f"{family.lower()} {member.TAG}"] = entry
-            sections.setdefault(f"family {family}", {})[str(member.TAG)] = entry
-        sections[f"chapter {chapter.name} {chapter.version}"] = section
-    return sections
+    return {"network protocols and topics": listing(_protocols())}
 
 
 def _encodable(package: str) -> Iterator[type]:

@@ -2,94 +2,52 @@
 
 import ast
 import re
-import tempfile
-import tomllib
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from dataclasses import MISSING, fields, is_dataclass
-from pathlib import Path
 from typing import get_args, get_type_hints
 
-import cbor2
 import typer
 
 from p2p_aios.cli import main
 from p2p_aios.cli.shell.settings import Profile
-from p2p_aios.codec.cid import cid_of, format_cid
-from p2p_aios.errors import Invalid, Trait
+from p2p_aios.errors import Trait
 from p2p_aios.node.config import NodeConfig
 from p2p_aios.rpc.methods import METHODS
 from p2p_aios.rpc.topics import TOPICS
-from tests.releases.surface import source
+from tests.releases.surface import manual, source
 from tests.releases.surface.encodings import Shapes
-from tests.releases.surface.lock import Entry, Section
+from tests.releases.surface.lock import Entry, Section, listing
 
 try:
-    from compute.planning.taskfile import read_task
-    from compute.planning.tasktext import example_task
     from p2p_aios.rpc.jsonrpc.registry import JSON
 except ModuleNotFoundError:  # this also describes release 023ca4c, with its own code
-    from compute.cli.learn.taskfile import example_task, read_task
     from p2p_aios.rpc.registry import JSON
 
 EXIT_STATUSES = ("REFUSED", "USAGE", "UNAVAILABLE", "CORRUPT", "INTERRUPTED", "READER_GONE")
-TASK_BLOBS = {
-    "base.bin": cbor2.dumps([1, 1, 6, bytes(24)]),
-    "test.bin": cbor2.dumps([1, 1, 2, bytes(8), bytes(4)]),
-}
-_TASK = """\
-rounds = 2
-budget = "10"
-bond = "1"
-seats = 4
-updates_min = 1
-update_limit = 8
-momentum = 0
-commit_blocks = 60
-reveal_blocks = 20
-attest_blocks = 40
-examiners = []
-model.kind = "linear"
-model.layers = [2, 2]
-model.activation = "relu"
-model.module = ""
-model.size = 0
-plan.epochs = 1
-plan.batch = 1
-plan.learning_rate = 0.5
-aggregation.rule = "mean"
-aggregation.preparations = []
-aggregation.hostile = 0
-aggregation.bucket_size = 1
-aggregation.clip_norm = 0
-data.datasets = ["3f3f3f3f3f3f3f3f3f3f3f3f3f3f3f3f3f3f3f3f3f3f3f3f3f3f3f3f3f3f3f3f"]
-data.purpose = "research"
-data.promises = []
-"""
-_CID = format_cid(cid_of(b""))
-TASK_FILES = {
-    "files": _TASK + 'base_file = "base.bin"\ntest_shard_file = "test.bin"\n',
-    "CIDs": _TASK + f'base = "{_CID}"\ntest_shard = "{_CID}"\ntest_rows = 1\n',
-}
-"""No dataclass lists the keys of a task file. So the reader gets these, and each without a key."""
+NODE = ("p2p_aios.rpc", "p2p_aios.explorer")
+HUB = ("compute.hub", "compute.answers", "compute.sdk.vouchers")
+"""The modules that serve each of them."""
+HUB_WORDS = "http words of a hub"
+_C_NAME = re.compile(r"^(?:#define|static inline [^(]*|\}|typedef .*) \*?(\w+)[ (;]", re.M)
 
 
-def describe_interfaces(shapes: Shapes) -> dict[str, Section]:
+def describe_interfaces(shapes: Shapes, locked: Mapping[str, set[str]]) -> dict[str, Section]:
     variables = (text for text in source.constants(str) if re.fullmatch("AIOS_[A-Z_]+", text))
     metrics = source.first_texts("Family", "Counter", "Histogram", "_gauge", within="metrics")
     return {
         **{f"rpc {name}": describe_method(method, shapes) for name, method in METHODS.items()},
-        "rpc topics of subscriptions": _names(TOPICS),
-        "http routes": _names(sorted(list_routes())),
+        "rpc topics of subscriptions": listing(TOPICS),
+        "http routes": listing(sorted(list_routes(NODE))),
+        **(_describe_hub(shapes, locked) if "compute.hub" in source.modules() else {}),
         **dict(describe_command(typer.main.get_command(main.app), "aios")),
         **dict(describe_settings(NodeConfig, "settings of a node", shapes)),
         **dict(describe_settings(Profile, "settings of a profile", shapes)),
-        **{f"settings of a task with {way}": _try_task(task) for way, task in TASK_FILES.items()},
-        "settings of the example task": _names(_keys(tomllib.loads(example_task()))),
-        "settings in the environment": _names(variables),
-        "errors by code": _names(_error_codes()),
-        "errors by trait": _names(trait.name.lower() for trait in Trait),
+        "settings in the C header of contracts": listing(_c_names()),
+        "settings in the environment": listing(variables),
+        "errors by code": listing(_error_codes()),
+        "errors by trait": listing(trait.name.lower() for trait in Trait),
         "errors by exit status": {name: Entry(str(getattr(main, name))) for name in EXIT_STATUSES},
-        "metrics": _names(sorted("aios_" + name.removeprefix("aios_") for name in metrics)),
+        "metrics": listing(sorted("aios_" + name.removeprefix("aios_") for name in metrics)),
     }
 
 
@@ -140,8 +98,25 @@ def describe_settings(kind: type, heading: str, shapes: Shapes) -> Iterator[tupl
     yield heading, section
 
 
-def _names(names) -> Section:
-    return dict.fromkeys(names, Entry())
+def _describe_hub(shapes: Shapes, locked: Mapping[str, set[str]]) -> dict[str, Section]:
+    """Its words are the methods, headers, parameters and fields that manual and source share."""
+    told = manual.code_words("reference/hub.md", "how-to/agents.md")
+    told |= {word.lower() for word in told if "-" in word} | locked.get(HUB_WORDS, set())
+    texts = {text for place in HUB for text in source.constants(str, place)}
+    metrics = source.first_texts("Counter", "Histogram", "Gauge", within="compute.hub")
+    return {
+        "http routes of a hub": listing(sorted(list_routes(HUB))),
+        HUB_WORDS: listing(sorted(told & texts - set(metrics))),
+        "metrics of a hub": listing(metrics),
+        **dict(describe_settings(source.find_type("ApiKey"), "settings of an API key", shapes)),
+    }
+
+
+def _c_names() -> list[str]:
+    """The types, macros and functions of `aios.h`."""
+    headers = source.ROOT.glob("p2p_aios/**/aios.h")
+    code = re.sub("//.*", "", "".join(header.read_text() for header in headers))
+    return sorted(set(_C_NAME.findall(code)))
 
 
 def _is_required(field) -> bool:
@@ -155,8 +130,8 @@ def _takes(parameter) -> str:
     return " ".join((count, *map(str, getattr(parameter.type, "choices", ()))))
 
 
-def list_routes() -> Iterator[str]:
-    for call in source.calls("Route"):
+def list_routes(server: tuple[str, ...]) -> Iterator[str]:
+    for call in (call for place in server for call in source.calls("Route", within=place)):
         methods = [ast.literal_eval(word.value) for word in call.keywords if word.arg == "methods"]
         for method in methods[0] if methods else ["GET"]:
             yield f"{method} {re.sub('{.*?}', '{}', ast.literal_eval(call.args[0]))}"
@@ -171,29 +146,3 @@ def _error_codes() -> list[str]:
     )
     rows = re.findall(r"^\|(.*?)\|.*\|.*\|$", text, re.M)
     return sorted(code for cell in rows for code in re.findall(r"`([^`]+)`", cell))
-
-
-def _keys(table: dict, prefix: str = "") -> Iterator[str]:
-    for key, value in sorted(table.items()):
-        yield from _keys(value, f"{prefix}{key}.") if isinstance(value, dict) else [prefix + key]
-
-
-def _try_task(task: str) -> Section:
-    lines = set(task.splitlines())
-    if refusal := _refuse_task(lines):
-        return {"is read": Entry(f"no, {refusal}")}
-    keys = {line.split()[0]: Entry("", bool(_refuse_task(lines - {line}))) for line in lines}
-    return {"is read": Entry("yes"), **dict(sorted(keys.items()))}
-
-
-def _refuse_task(lines: set[str]) -> str | None:
-    with tempfile.TemporaryDirectory() as folder:
-        for name, blob in TASK_BLOBS.items():
-            Path(folder, name).write_bytes(blob)
-        file = Path(folder, "task.toml")
-        file.write_text("\n".join(sorted(lines)))
-        try:
-            read_task(file)
-        except Invalid as refusal:
-            return refusal.message
-    return None

@@ -10,11 +10,13 @@ A surface has sections, and a section has entries. In the file, entries are inde
 """
 
 import re
-from collections.abc import Iterator
+from collections.abc import Iterable, Iterator
 from dataclasses import dataclass
 from typing import NamedTuple
 
 INDENT = "    "
+ORDER = "runs after "
+"""Begins the entries that give a chapter its place. A new chapter may come before old ones."""
 _ENTRY = re.compile(r"(.+?)(?:: (.*?))??(, required)?(?:, since (\d+))?")
 _BOUNDS = re.compile(r"(-?\d+)\.\.(-?\d+)")
 _POSITION = re.compile(r"position \d+")
@@ -45,9 +47,11 @@ _ENCODED = (
 REMEDIES = {
     **dict.fromkeys(("record", "enum", "union", "scalar", "family", "stored"), _ENCODED),
     "chapter": "Old blocks are executed with it, so keep this version and add a new one.",
+    "rules": "Old blocks and keys depend on it, so add a new one. List a new name in RENAMED.",
+    "machine": "Old blocks run contracts with it. A change needs a new version of `contracts`.",
     "network": "Older nodes use it, so keep it. Add a new one beside it.",
     "rpc": "Keep it. Add a parameter with a default at the end, or add a new method.",
-    "http": "Keep the route. Add a new one beside it.",
+    "http": "Clients use it, so keep it. Add a new one beside it.",
     "command": "Keep the old spelling as an alias, which may be hidden. Give new ones a default.",
     "settings": "Files and scripts of users have it, so go on reading it. Give new keys a default.",
     "errors": "Programs look for this code, so keep it. If its cause is gone, list it in RETIRED.",
@@ -56,12 +60,20 @@ REMEDIES = {
 }
 INPUTS = ("rpc", "command", "settings", "python")
 """Kinds of sections whose entries are given by callers. They may come to accept more."""
+CLOSED = ("chapter", "machine")
+"""Kinds of sections that cannot grow: nodes with and without the addition would disagree."""
+DOCUMENTS = ("record FeaturesDocument", "record ModelManifest")
+"""No rule of the ledger reads these, so their field `version` may come to accept more."""
 
 
 class Breach(NamedTuple):
     heading: str
     what: str
     remedy: str
+
+
+def listing(names: Iterable[str]) -> Section:
+    return dict.fromkeys(names, Entry())
 
 
 def format_lock(surface: Surface) -> str:
@@ -93,13 +105,14 @@ def find_breaches(lock: Surface, today: Surface) -> Iterator[Breach]:
             continue
         for name, old in locked.items():
             was = _format_entry(name, old)
+            is_version = heading in DOCUMENTS and old.form.startswith("version ")
             if name not in section:
                 yield Breach(heading, f"`{was}` is gone", REMEDIES[kind])
-            elif not _is_kept(old, section[name], kind in INPUTS):
+            elif not _is_kept(old, section[name], kind in INPUTS or is_version):
                 now = _format_entry(name, section[name])
                 yield Breach(heading, f"`{was}` is now `{now}`", REMEDIES[kind])
         for name, new in section.items():
-            if name not in locked and (remedy := _refuse_addition(new, lock.schema)):
+            if name not in locked and (remedy := _refuse_addition(kind, name, new, lock.schema)):
                 yield Breach(heading, f"`{_format_entry(name, new)}` is new", remedy)
 
 
@@ -121,7 +134,9 @@ def _format_entry(name: str, entry: Entry) -> str:
     )
 
 
-def _refuse_addition(entry: Entry, schema: int) -> str | None:
+def _refuse_addition(kind: str, name: str, entry: Entry, schema: int) -> str | None:
+    if kind in CLOSED and not name.startswith(ORDER):
+        return REMEDIES[kind]
     if entry.since is not None and entry.since <= schema:
         return (
             f"Programs of schema version {schema} refuse what they do not know. Mark it with a "

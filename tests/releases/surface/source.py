@@ -1,6 +1,7 @@
 """The source of the program that this interpreter imports. It may be that of a release."""
 
 import ast
+from collections import defaultdict
 from collections.abc import Iterator
 from functools import cache
 from importlib import import_module
@@ -26,7 +27,7 @@ def modules() -> dict[str, ast.Module]:
 def nodes(kind: type, within: str = "") -> list:
     """All nodes of one kind, in the modules whose names contain `within`."""
     names = (name for name in modules() if within in name)
-    return [node for name in names for node in _walk(name) if isinstance(node, kind)]
+    return [node for name in names for node in _walk(name)[kind]]
 
 
 def calls(*endings: str, within: str = "") -> Iterator[ast.Call]:
@@ -42,12 +43,18 @@ def first_texts(*endings: str, within: str = "") -> list[str]:
     return sorted({first.value for first in firsts if isinstance(first, ast.Constant)})
 
 
-def constants(kind: type) -> list:
-    return sorted({node.value for node in nodes(ast.Constant) if type(node.value) is kind})
+def constants(kind: type, within: str = "") -> list:
+    return sorted({node.value for node in nodes(ast.Constant, within) if type(node.value) is kind})
 
 
-def defined_in(module: str) -> Iterator[str]:
+def defined_in(module: str) -> list[str]:
     """The public names that a module defines itself."""
+    return [name for name in definitions(module) if not name.startswith("_")]
+
+
+@cache
+def definitions(module: str) -> dict[str, ast.stmt]:
+    named = {}
     for node in modules()[module].body:
         match node:
             case (
@@ -56,8 +63,15 @@ def defined_in(module: str) -> Iterator[str]:
                 | ast.AsyncFunctionDef(name=name)
                 | ast.Assign(targets=[ast.Name(id=name)])
                 | ast.AnnAssign(target=ast.Name(id=name))
-            ) if not name.startswith("_"):
-                yield name
+            ):
+                named[name] = node
+    return named
+
+
+def find_class(name: str) -> ast.ClassDef | None:
+    """As `find_type`, but it imports nothing."""
+    node = definitions(_homes()[name])[name] if name in _homes() else None
+    return node if isinstance(node, ast.ClassDef) else None
 
 
 def find_type(name: str):
@@ -70,8 +84,11 @@ def find_type(name: str):
 
 
 @cache
-def _walk(module: str) -> list[ast.AST]:
-    return list(ast.walk(modules()[module]))
+def _walk(module: str) -> dict[type, list[ast.AST]]:
+    by_kind = defaultdict(list)
+    for node in ast.walk(modules()[module]):
+        by_kind[type(node)].append(node)
+    return by_kind
 
 
 @cache

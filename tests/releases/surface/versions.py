@@ -26,5 +26,9 @@ def of_variant(variants, tag: int) -> int:
     return variants.since.get(tag, 1) if marks else 1
 
 
+def of_chapter(chapter) -> int:
+    return chapter.schema if marks else 1
+
+
 def of_tagged(member: type) -> int:
     return member.SINCE if marks else 1
