@@ -2,7 +2,8 @@
 
     python -m tests.releases.old_client ERRAND TESTNET URL [NAME=VALUE ...]
 
-It prints what it has found as JSON. It must not use anything that the release did not have.
+It prints what it has found as JSON. It must not use anything that the release did not have, except
+in `use_second_schema` and with `version=2`: these are written against release a583132.
 """
 
 import io
@@ -10,6 +11,7 @@ import json
 import sys
 from contextlib import redirect_stdout
 from dataclasses import MISSING, fields, replace
+from hashlib import sha256
 from pathlib import Path
 
 import trio
@@ -33,12 +35,12 @@ except ImportError:  # in a release
 WAIT_S_MAX = 90
 NOTHING = "00" * 32
 """An id that no record has."""
-RELEASED = {
-    query.name
-    for chapter in RULEBOOK.chapters
-    if chapter.version == getattr(chapter, "schema", 1) == 1  # the release has no such field
+SCHEMAS = {
+    query.name: getattr(chapter, "schema", 1)  # 023ca4c has no such field
+    for chapter in reversed(RULEBOOK.chapters)
     for query in chapter.queries
 }
+"""The schema version that brought each query."""
 READING = (
     *("node status", "node peers", "chapter list", "validator list", "worker list"),
     *("account show {bob}", "account history {bob}", "account supply", "supply"),
@@ -49,6 +51,16 @@ READING_OF_WORK = (
     *("learn show {task}", "learn rounds {task}", "learn why {task}", "job show {job}"),
     *("verify round --task {task} --round 0", "pash epoch 0", "verify epoch 0"),
 )
+READING_OF_SECOND = (
+    *("contract list", "contract show 1", "gov status", "gov list", "gov show 1"),
+    *("fairness list", "model list", "agent list"),
+)
+CONTRACT = """(module
+  (import "aios_v1" "storage_write" (func $write (param i32 i32 i32 i32)))
+  (memory (export "memory") 1)
+  (data (i32.const 0) "kv")
+  (func (export "keep") (call $write (i32.const 0) (i32.const 1) (i32.const 1) (i32.const 1))))
+"""
 
 
 class User:
@@ -111,9 +123,30 @@ class User:
             await client.send_and_wait(self.alice, task, timeout_s=WAIT_S_MAX)
             return (await _first(rounds, lambda round: round.closed is not None)).task
 
-    def read(self, height, payment, task=NOTHING, job=NOTHING):
+    def use_second_schema(self):
+        """Deploy and call a contract, and propose a price. Returns what queries can ask for."""
+        return trio.run(self._use_second_schema)
+
+    async def _use_second_schema(self):
+        from wasmtime import wat2wasm
+
+        from p2p_aios.sdk import contracts, governance
+        from p2p_aios.types.proposals import SetParameter
+
+        validator = load_keystore(self.testnet / "nodes" / "node-0" / "validator.pem", None)
+        file = self.testnet.parent / "keeper.wasm"
+        file.write_bytes(wat2wasm(CONTRACT))
+        file.with_suffix(".abi").write_text("keep()\n")
+        wasm, price = contracts.read_contract(file), [SetParameter("work_price", 5000)]
+        async with Client(self.url, checked=self.genesis) as client:
+            keeper = await contracts.deploy_contract(client, self.alice, wasm, timeout_s=WAIT_S_MAX)
+            await keeper.call(self.alice, "keep", timeout_s=WAIT_S_MAX)
+            await governance.submit_proposal(client, validator, "Pay", price, timeout_s=WAIT_S_MAX)
+        return {"contract": format_address(keeper.address), "wasm": wasm.hex()}
+
+    def read(self, height, payment, task=NOTHING, job=NOTHING, version=1, **made):
         """Answers about the chain at one height. Those with proofs must be the same."""
-        ids = {"learn": task, "job": job, "payment": payment}
+        ids = {"learn": task, "job": job, "payment": payment, "version": int(version), "made": made}
         plain, proven = (
             trio.run(self._read, checked, int(height), ids) for checked in (None, self.genesis)
         )
@@ -139,7 +172,7 @@ class User:
             await self._read_passing(client, block.header)
             answers = {name: schema.to_json(answer) for name, answer in answers.items()}
             for query in RULEBOOK.queries:
-                if query.name in RELEASED and (asked := self._question(query, ids)) is not None:
+                if (asked := self._question(query, ids)) is not None:
                     try:
                         view = await client.read(query, asked, height)
                         answers[query.name] = schema.to_json(view, query.view)
@@ -165,7 +198,9 @@ class User:
         assert (await client.has_blob(cid), await client.get_blob(cid)) == (True, b"hello")
 
     def _question(self, query, ids):
-        """Parameters for a query. None if it needs one that no query of the release had."""
+        """Parameters for a query. None if it is newer than the release, or needs a newer one."""
+        if SCHEMAS[query.name] > ids["version"]:
+            return None
         account = format_address(self.bob.address)
         known = {
             **dict.fromkeys(("address", "owner", "provider"), account),
@@ -176,14 +211,17 @@ class User:
             "round": 0,
             "epoch": 0,
         }
+        if SCHEMAS[query.name] > 1:
+            known |= _second_parameters(query.name, account, **ids["made"])
         needed = [field.name for field in fields(query.parameters) if field.default is MISSING]
         if not set(needed) <= set(known):
             return None
         return read_parameters(query.parameters, {name: known[name] for name in needed})
 
-    def commands(self, **names):
+    def commands(self, version=1, **names):
         """The JSON of commands that read. Then they run again, and demand proofs."""
         lines = READING + (READING_OF_WORK if "task" in names else ())
+        lines += READING_OF_SECOND if int(version) > 1 else ()
         names["bob"] = format_address(self.bob.address)
         printed = {line: self._command(line.format(**names)) for line in lines}
         checkpoint = self.testnet / "checkpoint.json"
@@ -200,6 +238,20 @@ class User:
         printed = output.buffer.getvalue().decode()
         assert status == 0, f"aios {line}: {printed}"
         return [json.loads(value) for value in printed.splitlines()]
+
+
+def _second_parameters(query, account, contract, wasm):
+    return {
+        **dict.fromkeys(("number", "model", "standard", "agent"), 1),
+        **dict.fromkeys(("worker", "payer"), account),
+        "address": contract if query.startswith("contract.") else account,
+        "contract": contract,
+        "code": sha256(bytes.fromhex(wasm)).hexdigest() if query == "contract.code" else wasm,
+        "key": b"k".hex(),
+        "method_name": "keep",
+        "name": "loans",
+        "changes": [{"type": "SetParameter", "name": "work_price", "value": 5000}],
+    }
 
 
 async def _first(notifications, is_wanted):

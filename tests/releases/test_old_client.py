@@ -1,23 +1,41 @@
-"""A client of release 023ca4c uses a network that today's program has made, with today's rules.
+"""The clients of the releases use a network that today's program has made, with today's rules.
 
-`tests/live/test_mixed_releases.py` has the same client on a network that the release has made.
+`tests/live/test_mixed_releases.py` has that of 023ca4c on a network that its release has made.
 """
 
 import pytest
 
 from testnet.folder.creation import Wish
 from tests.live.standing_testnet import standing_testnet
-from tests.releases.old_program import refusals
+from tests.releases.old_program import find_release, refusals
 
-pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
+pytestmark = [pytest.mark.slow, pytest.mark.timeout(300), pytest.mark.xdist_group("old_clients")]
 
 
-def test_it_pays_follows_and_reads_with_and_without_proofs(released, tmp_path):
-    with standing_testnet(tmp_path / "net", Wish(nodes=1, workers=0, has_ray=False)) as standing:
-        where = (standing.layout.root, standing.plan.nodes[0].url)
-        paid = released.ask("pay", *where)
-        answers = released.ask("read", *where, **paid)
-        printed = released.ask("commands", *where, **paid)
+@pytest.fixture(scope="module")
+def where(tmp_path_factory):
+    folder = tmp_path_factory.mktemp("old-clients") / "net"
+    with standing_testnet(folder, Wish(nodes=1, workers=0, has_ray=False)) as standing:
+        yield standing.layout.root, standing.plan.nodes[0].url
+
+
+def pay_and_read(program, where, **named):
+    paid = program.ask("pay", *where)
+    answers = program.ask("read", *where, **paid, **named)
+    printed = program.ask("commands", *where, **paid, **named)
     assert answers["transaction"]["transaction"]["body"]["action"]["amount"] == "7"
-    assert len(answers) - len(refusals(answers)) >= 20
     assert printed["tx show {payment}"][0]["height"] == answers["transaction"]["height"]
+    return answers
+
+
+def test_the_client_of_a583132_uses_the_chapters_of_schema_2(where, tmp_path):
+    program = find_release("a583132", tmp_path)
+    answers = pay_and_read(program, where, version=2, **program.ask("use_second_schema", *where))
+    assert not [name for name in refusals(answers) if name.startswith("contract.")]
+    assert answers["gov.proposal"]["proposal"]["title"] == "Pay"
+    assert {"agent.list", "fairness.standards", "learn.budget", "model.list"} <= answers.keys()
+
+
+def test_the_client_of_023ca4c_pays_follows_and_reads_with_and_without_proofs(where, released):
+    answers = pay_and_read(released, where)
+    assert len(answers) - len(refusals(answers)) >= 20
