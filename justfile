@@ -44,16 +44,25 @@ bench name *arguments: setup
     {{ bin }}/uv run aios bench {{ name }} {{ arguments }}
 
 # Write tests/releases/surface-COMMIT.txt: what a release offers, and all later ones must keep
-lock-release commit="HEAD": setup
+lock-release commit="HEAD":
     #!/usr/bin/env bash
     set -euo pipefail
     name=$(git rev-parse --short=7 --verify {{ quote(commit + "^{commit}") }})
-    source=$(mktemp -d)
-    trap 'rm -rf "$source"' EXIT
-    git archive "$name" p2p_aios compute testnet docs README.md | tar -x -C "$source"
-    PYTHONPATH="$source:$PWD" {{ bin }}/python -P -m tests.releases.surface.describe > "$source/lock"
-    mv "$source/lock" "tests/releases/surface-$name.txt"
+    lock=$({{ bin }}/python -m tests.releases.old_program "$name" tests.releases.surface.describe)
+    echo "$lock" > "tests/releases/surface-$name.txt"
     echo "wrote tests/releases/surface-$name.txt"
+
+# Write tests/releases/data/COMMIT: what a release stores, and all later ones must open. Needs PyTorch
+freeze-release commit="HEAD":
+    #!/usr/bin/env bash
+    set -euo pipefail
+    name=$(git rev-parse --short=7 --verify {{ quote(commit + "^{commit}") }})
+    data=tests/releases/data/$name
+    [ -z "$(git ls-files "$data")" ] || { echo "$data is frozen already" >&2; exit 1; }
+    for maker in freezing trained; do
+        {{ bin }}/python -m tests.releases.old_program "$name" "tests.releases.$maker" "$data"
+    done
+    echo "wrote $data"
 
 # What CI runs: the README's tests and then the rest, in a clean copy of the last commit
 ci:

@@ -1,9 +1,13 @@
-"""A released program, run from its source with today's interpreter and libraries."""
+"""A released program, run from its source with today's interpreter and libraries.
+
+`python -m tests.releases.old_program COMMIT MODULE [ARGUMENT ...]` runs a module with it.
+"""
 
 import json
 import os
 import subprocess
 import sys
+import tempfile
 import tomllib
 from dataclasses import dataclass
 from pathlib import Path
@@ -93,3 +97,9 @@ def _archive(commit: str) -> bytes:
         return subprocess.check_output(["git", "-C", ROOT, "archive", commit, *PARTS])
     except (OSError, subprocess.CalledProcessError):
         pytest.skip(f"git has no commit {commit}: set AIOS_RELEASES to a folder that holds it")
+
+
+if __name__ == "__main__":
+    with tempfile.TemporaryDirectory() as scratch:
+        variables = os.environ | find_release(sys.argv[1], Path(scratch)).variables
+        sys.exit(subprocess.call([sys.executable, "-P", "-m", *sys.argv[2:]], env=variables))

@@ -81,9 +81,8 @@ async def test_the_open_task_and_the_voted_parameters_stay(release: str, tmp_pat
 
 
 @pytest.mark.slow
-@pytest.mark.parametrize("release", RELEASES)
-async def test_it_adopts_contracts_fairness_and_the_dao(release: str, tmp_path: Path) -> None:
-    frozen = thaw(tmp_path / "frozen", release)
+async def test_it_adopts_contracts_fairness_and_the_dao(tmp_path: Path) -> None:
+    frozen = thaw(tmp_path / "frozen", "023ca4c")
     async with frozen.scripted() as stage:
         alice = KEYS["alice"]
         for action in (STANDARD, deployment(COUNTER)):

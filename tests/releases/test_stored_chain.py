@@ -7,7 +7,6 @@ from pathlib import Path
 import pytest
 import trio
 
-from p2p_aios.codec import schema
 from p2p_aios.ledger.audit import audit_supply
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.learning.records import RoundPhase, TaskStatus
@@ -15,14 +14,11 @@ from p2p_aios.ledger.lookup import list_open_jobs, read_round, read_task
 from p2p_aios.node.chain.replay import replay_chain
 from p2p_aios.store.check import check_chain
 from p2p_aios.store.reading import open_reading
-from p2p_aios.types.block import BLOCK_BYTES_MAX, Block
 from p2p_aios.types.compute import JobSettled
-from p2p_aios.types.genesis import chain_id
 from p2p_aios.types.learning_events import RoundSettled, TaskFinished
-from p2p_aios.types.receipt import BlockOutcome
 from p2p_aios.types.storage import StorageProven
-from p2p_aios.types.transaction import check_transaction
-from testnet.demo.programs import run_aios
+from tests.releases.freezing.answers import read_blocks
+from tests.releases.freezing.commands import aios
 from tests.releases.freezing.frozen import RELEASES, REPORT, Frozen, thaw
 from tests.releases.freezing.jobs import deliver
 from tests.releases.freezing.stage import Stage, open_live
@@ -36,26 +32,22 @@ def frozen(request: pytest.FixtureRequest, tmp_path: Path) -> Frozen:
     return thaw(tmp_path / "frozen", request.param)
 
 
-def test_the_first_release_is_there() -> None:
-    assert "023ca4c" in RELEASES
+def test_each_release_with_a_lock_has_a_chain() -> None:
+    locks = sorted(Path(__file__).parent.glob("surface-*.txt"))
+    assert [lock.stem.removeprefix("surface-") for lock in locks] == RELEASES
+    assert {"023ca4c", "a583132"} <= set(RELEASES)
 
 
-def test_the_chain_has_every_action_of_its_release(frozen: Frozen) -> None:
+async def test_the_chain_has_every_action_of_its_release(frozen: Frozen) -> None:
     done, failed, events = set(), set(), Counter()
-    with frozen.open_store() as store:
-        id = chain_id(frozen.genesis)
-        for height in range(1, frozen.facts["height"] + 1):
-            block = schema.decode(Block, store.read_block(height), BLOCK_BYTES_MAX)
-            encoded = store.read_outcome(height)
-            outcome = schema.decode(BlockOutcome, encoded, len(encoded), RULEBOOK.vocabulary)
-            events.update(type(event).__name__ for event in outcome.events)
-            for raw, receipt in zip(block.transactions, outcome.receipts, strict=True):
-                action = check_transaction(raw, id, RULEBOOK.vocabulary).body.action
+    async with frozen.scripted() as stage:
+        for transactions, told in read_blocks(stage):
+            events.update(type(event).__name__ for event in told)
+            for transaction, receipt in transactions:
                 if receipt.code == "ok":
-                    done.add(type(action).__name__)
+                    done.add(type(transaction.body.action).__name__)
                 else:
                     failed.add(receipt.code)
-                events.update(type(event).__name__ for event in receipt.events)
     assert done == set(frozen.facts["actions"])
     assert set(frozen.facts["events"]) - set(events) == EVENTS_ABSENT
     assert len(failed) >= 5
@@ -101,29 +93,29 @@ async def test_the_open_task_ends_and_pays(frozen: Frozen) -> None:
 @pytest.mark.slow
 @pytest.mark.timeout(300)
 async def test_a_node_goes_on_with_the_folder(frozen: Frozen, tmp_path: Path) -> None:
-    """It votes with the old journal, proves its old column, and serves what it has stored."""
+    """It votes with the old journal, proves its old column, and serves what it has stored: also
+    its archive on the storage network, if the release has made one."""
     facts, copy = frozen.facts, tmp_path / "report.bin"
+    archive = f"--archive {facts['archive']}" if "archive" in facts else ""
     async with open_live(frozen.config) as stage:
+        stage.blobs.pin_all(list(stage.blobs), 10**9)  # on a slow machine, uploads would expire
         await finish_and_count(frozen, stage)
         await deliver(stage, bytes.fromhex(facts["job"]))
         assert stage.seen(JobSettled)
         await stage.until(lambda: stage.seen(StorageProven))
-        checkpoint = ("--checkpoint", frozen.folder / "checkpoint.json")
-        commands = [
-            ("verify", "round", "--task", facts["task"], "--round", facts["settled_round"]),
-            ("verify", "supply", *checkpoint),
-            ("storage", "get", facts["object"], "--out", copy),
-            ("storage", "get", facts["dataset_object"], "--out", tmp_path / "visits"),
-            ("data", "verify", facts["dataset"], tmp_path / "visits"),
-            ("account", "history", "--count", 500),
-            ("db", "replay", "--config", frozen.config),
-        ]
-        told = await run_aios(frozen.home, stage.url, commands)
-    repeated, supply, _, _, dataset, history, replay = told
-    assert (repeated["verified"], repeated["result"]) == (
-        True,
-        {**facts["settled_result"], "metrics": [], "tallies": []},
-    )
+        repeated, supply, _, _, dataset, history, replay = await aios(
+            f"verify round --task {facts['task']} --round {facts['settled_round']}",
+            "verify supply --checkpoint checkpoint.json",
+            f"storage get {facts['object']} --out ../report.bin",
+            f"storage get {facts['dataset_object']} --out ../visits",
+            f"data verify {facts['dataset']} ../visits",
+            "account history --count 500",
+            f"db replay --config node/node.toml {archive}",
+            url=stage.url,
+            folder=frozen.folder,
+        )
+    assert repeated["verified"]
+    assert repeated["result"] == {"metrics": [], "tallies": [], **facts["settled_result"]}
     assert supply["supply_ok"]
     assert await trio.Path(copy).read_bytes() == REPORT
     assert dataset["verified"]

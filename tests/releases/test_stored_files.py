@@ -76,15 +76,17 @@ def test_blobs_and_pins(frozen: Frozen) -> None:
         assert parse_cid(frozen.facts["dataset_object"]) in blobs.objects(None, 10)
 
 
-def test_the_column_of_the_open_deal(frozen: Frozen) -> None:
+def test_the_columns_of_the_open_deals(frozen: Frozen) -> None:
+    state, files = frozen.state(), []
     with closing(ColumnStore(frozen.data / "columns")) as columns:
-        (name,) = columns.names(frozen.facts["height"])
-        assert all(columns.read(root) for root in columns.roots(name))
+        for name in columns.names(frozen.facts["height"]):
+            assert all(columns.read(root) for root in columns.roots(name))
+            id, _, number = name.partition("-")
+            deal = DEALS.decode(state[DEALS.prefix + bytes.fromhex(id)])
+            assert deal.columns[int(number)].holder == KEYS["keeper"].address
+            files.append(deal.map)
         assert columns.lost_maps() == ()
-    id, _, number = name.partition("-")
-    deal = DEALS.decode(frozen.state()[DEALS.prefix + bytes.fromhex(id)])
-    assert deal.map == parse_cid(frozen.facts["object"])
-    assert deal.columns[int(number)].holder == KEYS["keeper"].address
+    assert files.count(parse_cid(frozen.facts["object"])) == 1
 
 
 def test_the_index_of_accounts(frozen: Frozen) -> None:
@@ -112,8 +114,10 @@ def test_the_dataset_gives_its_rows(
 
 
 def test_the_count_of_a_contributor_goes_to_its_data_once(
-    frozen: Frozen, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
+    tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
+    """Only 023ca4c has kept it in the contributor's folder."""
+    frozen = thaw(tmp_path / "frozen", "023ca4c")
     monkeypatch.setenv("AIOS_HOME", str(tmp_path / "home"))
     policy = Policy(chain_id(frozen.genesis), Amount(0), (JobKind.TRAIN,))
     rows = LocalData(np.ones((2, 2), np.float32), np.zeros(2, np.int64))
@@ -122,6 +126,7 @@ def test_the_count_of_a_contributor_goes_to_its_data_once(
         return Agent(KEYS["alice"], policy, rows, folder, None).budget
 
     folder = shutil.copytree(frozen.contributor_folder, tmp_path / "worker")
+    assert PrivacyBudget(folder / BUDGET, None).statement.spent == 0.75 * COST_ONE
     start(folder).spend(passes=2, noise=4)
     assert start(folder).statement.spent == COST_ONE
     assert start(folder.rename(tmp_path / "moved")).statement.spent == COST_ONE
@@ -132,7 +137,6 @@ def test_the_count_of_a_contributor_goes_to_its_data_once(
 async def test_the_folders_of_contributor_and_examiner(frozen: Frozen) -> None:
     folder = frozen.contributor_folder
     assert await settle_chain(folder, None, None, None) == chain_id(frozen.genesis)
-    assert PrivacyBudget(folder / BUDGET, None).statement.spent == 0.75 * COST_ONE
     offered = default_folder(frozen.home, KEYS["alice"].address) / OFFERED
     (root,) = offered.iterdir()
     blob, _ = SliceStore(offered).find(bytes.fromhex(root.name), 3)

@@ -1,10 +1,10 @@
-"""Freezes what this version of AIOS stores: `python -m tests.releases.freezing FOLDER`.
+"""Freezes what a node and its users store: `python -m tests.releases.freezing FOLDER`.
 
 It writes `stored.tar.xz` and `stored.json` into FOLDER. `frozen` says what is in them. First a
-script makes a chain with every action (`story`). Then a real node goes on with it, while a user
-runs the commands that leave files behind.
+script makes a chain with every action (`story`). Then a real node goes on with it, while users,
+contributors and operators run the commands that leave files behind.
 
-Run it at the commit of the release. The story must use every action that the release has.
+`just freeze-release` runs it with the source of a release.
 """
 
 import json
@@ -17,11 +17,9 @@ from unittest.mock import patch
 import numpy as np
 import trio
 
-from compute.contributor.agent import BUDGET
 from compute.contributor.commitments import CommitmentStore
 from compute.contributor.enrolment import default_folder, settle_chain
 from compute.contributor.rounds import COMMITMENTS
-from compute.privacy.budget import PrivacyBudget
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import save_keystore
@@ -29,10 +27,11 @@ from p2p_aios.errors import Unavailable
 from p2p_aios.ledger.storage.records import PROVIDERS
 from p2p_aios.rpc.accounts.histories import AccountHistories
 from p2p_aios.types.storage import StorageProven
-from testnet.demo.programs import run_aios
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import layout_at
-from tests.releases.freezing import frozen, jobs
+from tests.releases.freezing import answers, clinics, frozen, jobs, operators
+from tests.releases.freezing.commands import HOME, ON_LOOPBACK, aios
+from tests.releases.freezing.mistakes import MistakenStage
 from tests.releases.freezing.rounds import COLUMNS, Round, make_rows
 from tests.releases.freezing.stage import KEYS, LiveStage, key, open_live, open_scripted
 from tests.releases.freezing.storage import STORING, provide
@@ -40,7 +39,7 @@ from tests.releases.freezing.story import make_story_genesis, tell_story
 from tests.releases.freezing.validators import KEEPER, WINDOW_BLOCKS
 from tests.releases.packing import pack
 
-HOME, CONFIG = Path("home"), Path("node/node.toml")
+CONFIG = Path("node/node.toml")
 TASK = f"""\
 rounds = 4
 budget = "120"
@@ -62,21 +61,17 @@ learning_rate = 0.05
 """
 
 
-async def aios(*commands: str, url: str = "http://127.0.0.1:8645") -> list:
-    """What these command lines print. Only with a `url` do they use a node."""
-    return await run_aios(HOME.absolute(), url, [command.split() for command in commands])
-
-
 async def make_node() -> None:
     """The folder of `aios node init`, but with the keys that the genesis knows."""
     Path("genesis.json").write_text(json.dumps(schema.to_json(make_story_genesis())))
-    listen = "--listen /ip4/127.0.0.1/tcp/0 --rpc-listen 127.0.0.1:0"
-    await aios(f"node init node --genesis genesis.json --validator {listen}")
+    await aios(f"node init node --genesis genesis.json --validator {ON_LOOPBACK}")
     Path("genesis.json").unlink()
     for name, pair in (("validator.pem", KEEPER), ("peer.pem", key("peer of keeper"))):
         (CONFIG.parent / name).unlink()
         save_keystore(CONFIG.parent / name, pair, None)
     with CONFIG.open("a") as config:
+        # Or else the node of a test would delete them, a month after they were frozen.
+        config.write('\n[store]\nkeep_rounds_days = "forever"\nkeep_models_days = "forever"\n')
         config.write(f'\n[provider]\nroom_gib = 1\nowner = "{format_address(KEEPER.address)}"\n')
 
 
@@ -91,7 +86,7 @@ def write_inputs() -> None:
     for name, seed in (("test", 0), ("secret", 2000)):
         rows = make_rows(seed)
         np.savez(f"inputs/{name}.npz", x=rows.x, y=rows.y)
-    for name in ("alice", "bob"):
+    for name in ("alice", "bob", "carol"):
         save_keystore(Path(f"inputs/{name}.pem"), KEYS[name], None)
 
 
@@ -130,7 +125,6 @@ async def leave_work_open(stage: LiveStage, task: bytes) -> dict:
     folder = default_folder(HOME, contributor.address)
     update = current.train(contributor)
     CommitmentStore(folder / COMMITMENTS).save(update)
-    PrivacyBudget(folder / BUDGET, None).spend(passes=6, noise=4.0)
     await settle_chain(folder, None, stage.url, None)
     await current.commit({contributor: update})
     await jobs.register_evaluator(stage)
@@ -159,18 +153,27 @@ async def write_histories(chain) -> None:
 async def make_all() -> dict:
     await make_node()
     write_inputs()
-    async with open_scripted(CONFIG) as scripted:
+    async with open_scripted(CONFIG, kind=MistakenStage) as scripted:
         await tell_story(scripted)
     async with open_live(CONFIG) as stage, trio.open_nursery() as nursery:
         nursery.start_soon(provide, stage, STORING[:2], lambda: False)
         facts = await use_commands(stage)
+        facts |= await operators.make_archives(stage)
+        facts |= await clinics.leave_masked_task(stage)
         facts |= await leave_work_open(stage, bytes.fromhex(facts["task"]))
         await stage.until(
             lambda: any(proof.provider == KEEPER.address for proof in stage.seen(StorageProven))
         )
+        printed = await answers.run_commands(stage, facts)
         nursery.cancel_scope.cancel()
+    await aios(f"node backup --config {CONFIG} --out backup.zip")
+    await operators.found_network()
+    facts["tips"] = {
+        name: operators.read_tip(Path(name)) for name in (*operators.OBSERVERS, "founder")
+    }
     async with open_scripted(CONFIG) as stopped:
         tip = stopped.chain.tip
+        Path(frozen.ANSWERS).write_text(json.dumps(answers.collect(stopped) | {"printed": printed}))
         with patch("p2p_aios.rpc.accounts.histories.UNWRITTEN_BLOCKS_MAX", 1):
             await write_histories(stopped.chain)
     create(layout_at(Path("testnet")), Wish(nodes=1, workers=0, has_ray=False))

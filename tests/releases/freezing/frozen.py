@@ -9,8 +9,21 @@
     checkpoint.json
     testnet/          a testnet that has never run
 
+The releases after 023ca4c also have:
+
+    clinics/          $AIOS_HOME of three contributors, with their tables and privacy budgets
+    masked/           the file of their task
+    pruned/           a node that has dropped old blocks
+    latecomer/        a node that began with a snapshot
+    backup.zip        of node/
+    archive/          its finished epochs; they are also on the storage network
+    founder/          the node of another, closed network, which was killed
+    founder-keys.zip  its backup without the chain
+    answers.json      what the release said about the chain: see `answers`
+
 At the tip, a learning task is in the COMMIT phase of its third round of four, and one of its three
 contributors has committed. A job is assigned, and a storage deal runs. `stage.KEYS` has all keys.
+`clinics` says where the masked task stands.
 
     frozen = thaw(tmp_path)
     async with frozen.scripted(rulebook) as stage:
@@ -37,7 +50,9 @@ from tests.releases.packing import extract
 
 DATA = Path(__file__).parent.parent / "data"
 ARCHIVE, FACTS = "stored.tar.xz", "stored.json"
+ANSWERS = "answers.json"
 RELEASES = sorted(archive.parent.name for archive in DATA.glob(f"*/{ARCHIVE}"))
+LATER_RELEASES = [release for release in RELEASES if release != "023ca4c"]
 PASSPHRASE = "a passphrase of a test"
 REPORT = shake_256(b"report").digest(20_000)
 """Content of the stored object."""
@@ -74,6 +89,10 @@ class Frozen:
     @property
     def contributor_folder(self) -> Path:
         return default_folder(self.home, parse_address(self.facts["contributor"]))
+
+    @property
+    def answers(self) -> dict:
+        return json.loads((self.folder / ANSWERS).read_text())
 
     def open_store(self) -> ChainStore:
         return ChainStore.open(self.data / "chain", chain_id(self.genesis))

@@ -29,6 +29,7 @@ TRAINERS = [KEYS[f"trainer {number}"] for number in range(5)]
 EXAMINERS = [KEYS[f"examiner {number}"] for number in range(3)]
 SLICE_ROWS = 15
 MLP = ModelSpec(ModelKind.MLP, (COLUMNS, 8, 3))
+MODULE = ModelSpec(ModelKind.TORCH, (COLUMNS, 3), module="nets.small:Net", size=83)
 MODELS = (
     ModelSpec(ModelKind.LINEAR, (COLUMNS, 3)),
     ModelSpec(ModelKind.LOGISTIC, (COLUMNS, 1)),
@@ -69,8 +70,7 @@ def make_task(stage: Stage, model: ModelSpec = MLP, **changes) -> SubmitTask:
     return replace(task, **changes)
 
 
-async def train_models(stage: Stage, dataset: bytes, scratch: Path) -> None:
-    """Ends with three contributors, and without an open task."""
+async def register_trainers(stage: Stage) -> None:
     home, kinds = KEYS["keeper"].address, (JobKind.TRAIN,)
     await stage.do(
         *(
@@ -78,6 +78,10 @@ async def train_models(stage: Stage, dataset: bytes, scratch: Path) -> None:
             for number, trainer in enumerate(TRAINERS)
         )
     )
+
+
+async def train_models(stage: Stage, dataset: bytes, scratch: Path) -> None:
+    """Ends with three contributors, and without an open task."""
     await stage.do((BOB, make_task(stage, budget=10**9 * AIOS)), code="funds_insufficient")
     await _train_with_examiners(stage, SliceStore(scratch))
     for number, aggregation in enumerate(AGGREGATIONS):
@@ -125,6 +129,5 @@ async def _train_with_examiners(stage: Stage, slices: SliceStore) -> None:
 
 async def _leave_a_module_untrained(stage: Stage) -> None:
     """A task for a PyTorch module, to which nobody commits."""
-    module = ModelSpec(ModelKind.TORCH, (COLUMNS, 3), module="nets.small:Net", size=83)
-    task = await stage.submit(BOB, replace(make_task(stage), model=module))
+    task = await stage.submit(BOB, replace(make_task(stage), model=MODULE))
     await stage.until(lambda: task in [event.task for event in stage.seen(TaskFinished)])

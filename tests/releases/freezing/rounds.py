@@ -2,6 +2,7 @@
 
 from collections.abc import Mapping
 from dataclasses import replace
+from functools import partial
 
 import numpy as np
 
@@ -15,21 +16,21 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.ledger.learning.queries import view_round
 from p2p_aios.ledger.learning.records import RoundPhase, TaskStatus
 from p2p_aios.ledger.lookup import read_round, read_task
+from p2p_aios.node.work.panel import judge_request
 from p2p_aios.types.learning import (
     AttestRound,
     CommitUpdate,
     InspectUpdates,
     RevealUpdate,
+    RoundResult,
     SealResult,
-    Verdict,
     result_seal,
     update_commitment,
 )
-from p2p_aios.types.learning_work import EarlierWork, inspected_blobs, judged_blobs
+from p2p_aios.types.learning_work import inspected_blobs, judged_blobs
 from p2p_aios.types.model import count_classes
-from p2p_aios.types.workload import compared_rounds
 from p2p_aios.units import ZERO_HASH
-from tests.releases.freezing.stage import BY_ADDRESS, Stage
+from tests.releases.freezing.stage import BY_ADDRESS, LiveStage, Stage
 
 COLUMNS = 6
 
@@ -44,10 +45,12 @@ def make_rows(seed: int, classes: int = 3, count: int = 60) -> LocalData:
 class Round:
     """The current round of a task. Its steps are `commit`, `reveal` and `judge`."""
 
-    def __init__(self, stage: Stage, task: bytes) -> None:
+    def __init__(self, stage: Stage, task: bytes, rows=None) -> None:
+        """rows: gives those of a contributor for a seed. By default `make_rows`."""
         self.stage, self.task = stage, task
         record = read_task(stage.reader, task)
         self.spec, self.number = record.spec, record.round
+        self.rows = rows or partial(make_rows, classes=count_classes(self.spec.model))
 
     @property
     def record(self):
@@ -60,7 +63,7 @@ class Round:
 
     def train(self, contributor: KeyPair, factor: int = 1) -> CommittedUpdate:
         spec, base = self.spec, self.record.base
-        rows = make_rows(contributor.address[0], count_classes(spec.model))
+        rows = self.rows(contributor.address[0])
         start = read_model(self.stage.blobs.get(base), spec.model)
         update = train_update(spec.model, spec.plan, start, rows, bytes([self.number]))
         return make_committed(self.task, self.number, base, write_parameters(factor * update))
@@ -69,7 +72,7 @@ class Round:
         def commit(contributor: KeyPair, made: CommittedUpdate) -> CommitUpdate:
             where = (self.stage.chain.chain_id, self.task, self.number, contributor.address)
             commitment = update_commitment(*where, made.base, made.update, made.salt)
-            return CommitUpdate(self.task, self.number, commitment)
+            return CommitUpdate(self.task, self.number, commitment, made.budget)
 
         await self.stage.do(*((sender, commit(sender, made)) for sender, made in updates.items()))
 
@@ -85,21 +88,37 @@ class Round:
     async def inspect(self) -> None:
         stage = self.stage
         await stage.until(lambda: self.record.phase is RoundPhase.INSPECT)
-        request, _ = self._requests()
+        view = replace(view_round(self.record), seed=ZERO_HASH)
+        request, _ = panel_requests(self.spec, view, None)
         verdicts = inspect(request, self._blobs(inspected_blobs(request)))
         action = InspectUpdates(self.task, self.number, verdicts)
-        await stage.do(*((member, action) for member in self._panel()), fee=0)
+        await stage.do(*((member, action) for member in self.panel), fee=0)
         await stage.until(lambda: self.record.phase is not RoundPhase.INSPECT)
 
     async def judge(self, liar: KeyPair | None = None) -> None:
-        """The work of the panel. liar: a member that attests another result."""
-        await self.inspect()
-        _, request = self._requests()
+        """The work of the panel, which a running node does by itself."""
+        if isinstance(self.stage, LiveStage):
+            await self.stage.until(lambda: self.record.phase is RoundPhase.SETTLED)
+        else:
+            await self.inspect()
+            await self.settle(liar)
+
+    async def settle(self, liar: KeyPair | None = None) -> None:
+        """liar: a member of the panel that attests another result."""
+        results = dict.fromkeys(self.panel, self.calculate())
+        if liar is not None:
+            results[liar] = replace(results[liar], aggregate=self.record.base)
+        await self.attest(results)
+        assert self.record.phase is RoundPhase.SETTLED
+
+    def calculate(self) -> RoundResult:
+        task = replace(read_task(self.stage.reader, self.task), spec=self.spec)
+        request = judge_request(self.stage.reader, task, self.record)
         judged = judge(request, self._blobs(judged_blobs(request)))
         self.stage.blobs.put(judged.model)
-        results = dict.fromkeys(self._panel(), judged.result)
-        if liar is not None:
-            results[liar] = replace(judged.result, aggregate=self.record.base)
+        return judged.result
+
+    async def attest(self, results: Mapping[KeyPair, RoundResult]) -> None:
         seals, attestations = [], []
         for member, result in results.items():
             where = (self.stage.chain.chain_id, self.task, self.number, member.address)
@@ -108,7 +127,6 @@ class Round:
             attestations.append((member, AttestRound(self.task, self.number, result, ZERO_HASH)))
         await self.stage.do(*seals, fee=0)
         await self.stage.do(*attestations, fee=0)
-        assert self.record.phase is RoundPhase.SETTLED
 
     async def play(self, committed: Mapping[KeyPair, CommittedUpdate] | None = None) -> None:
         """The whole round, with honest people. committed: updates that the chain already knows."""
@@ -118,25 +136,15 @@ class Round:
         await self.reveal({**known, **fresh})
         await self.judge()
 
-    def _panel(self) -> list[KeyPair]:
+    @property
+    def panel(self) -> list[KeyPair]:
         return self.stage.committee(self.record.panel)
 
     def _blobs(self, cids) -> dict:
         return {cid: self.stage.blobs.get(cid) for cid in cids}
 
-    def _requests(self):
-        record, earlier = self.record, None
-        if record.previous is not None:
-            reader, numbers = self.stage.reader, compared_rounds(self.number)[1:]
-            bases = [read_round(reader, self.task, number).base for number in numbers]
-            seats = read_round(reader, self.task, record.previous).seats
-            used = [seat.update for seat in seats if seat.verdict is Verdict.ACCEPTED]
-            earlier = EarlierWork(tuple(dict.fromkeys(bases)), tuple(used))
-        view = replace(view_round(record), seed=record.seed or ZERO_HASH)
-        return panel_requests(self.spec, view, earlier)
 
-
-async def play_to_the_end(stage: Stage, task: bytes) -> None:
+async def play_to_the_end(stage: Stage, task: bytes, rows=None) -> None:
     """All remaining rounds of a task. Nobody has committed to the current one yet."""
     while read_task(stage.reader, task).status is not TaskStatus.FINISHED:
-        await Round(stage, task).play()
+        await Round(stage, task, rows).play()

@@ -1,5 +1,6 @@
 """A chain on which a script acts. Either the script makes the blocks, or a running node does."""
 
+from collections import Counter
 from collections.abc import AsyncIterator, Callable, Sequence
 from contextlib import asynccontextmanager, closing
 from functools import cache
@@ -36,6 +37,9 @@ NAMES = (
     *(f"trainer {number}" for number in range(5)),
     *(f"provider {number}" for number in range(4)),
     *(f"examiner {number}" for number in range(3)),
+    *(f"member {number}" for number in range(8)),
+    *(f"clinic {number}" for number in range(3)),
+    "stranger",
 )
 """The first five are validators. Only `keeper` stays to the end: the frozen node is its node."""
 AMPLE_FEE = AIOS // 4
@@ -104,6 +108,13 @@ class Stage:
             await self.block()
         raise AssertionError(f"not reached in {BLOCKS_MAX} blocks")
 
+    async def wait(self, blocks: int) -> None:
+        height = self.chain.tip.height + blocks
+        await self.until(lambda: self.chain.tip.height >= height)
+
+    def ask(self, query, *parameters):
+        return query.answer(self.reader, self.chain.params, query.parameters(*parameters))
+
     def note(self, candidates) -> None:
         for candidate in candidates:
             execution = candidate.execution
@@ -121,9 +132,11 @@ class ScriptedStage(Stage):
         await self.include((), None)
 
     async def include(self, signed: Sequence[tuple], fee: int | None) -> Sequence[Receipt]:
-        """One block. Each sender has at most one action in it."""
+        """One block."""
+        return await self._finalize(self._sign([(*pair, fee) for pair in signed]))
+
+    async def _finalize(self, transactions: Sequence) -> Sequence[Receipt]:
         chain = self.chain
-        transactions = [self._sign(sender, action, fee) for sender, action in signed]
         ancestry = chain.ancestry(chain.tip.hash)
         candidate, rejected = await chain.build(ancestry, self._next_slot(), transactions)
         assert not rejected, [(sent.body.action, error) for sent, error in rejected]
@@ -131,11 +144,16 @@ class ScriptedStage(Stage):
         self.note([candidate])
         return candidate.execution.receipts
 
-    def _sign(self, sender: KeyPair, action, fee: int | None):
-        chain, nonce = self.chain, read_account(self.reader, sender.address).nonce
+    def _sign(self, orders: Sequence[tuple]) -> list:
+        """orders: a key, an action and a fee for each transaction of one block."""
+        chain, sent, transactions = self.chain, Counter(), []
         last = expiry(chain.params, chain.tip.height)
-        where = (sender, chain.chain_id, chain.params, action)
-        return sign_action(*where, nonce=nonce, expires=last, fee=fee)
+        for sender, action, fee in orders:
+            nonce = read_account(self.reader, sender.address).nonce + sent[sender]
+            sent[sender] += 1
+            where = (sender, chain.chain_id, chain.params, action)
+            transactions.append(sign_action(*where, nonce=nonce, expires=last, fee=fee))
+        return transactions
 
     def _next_slot(self) -> Slot:
         chain, params = self.chain, self.chain.params
@@ -167,7 +185,7 @@ class LiveStage(Stage):
 
     def __init__(self, serving) -> None:
         super().__init__(serving.parts.chain, serving.parts.blobs.store)
-        self.url = serving.url
+        self.url, self.address = serving.url, serving.parts.network.addresses[0]
         self._pool = serving.parts.transactions
         self._receipts: dict[bytes, Receipt] = {}
         self._moved = trio.Event()
@@ -191,7 +209,9 @@ class LiveStage(Stage):
 
 
 @asynccontextmanager
-async def open_scripted(config: Path, rulebook=RULEBOOK) -> AsyncIterator[ScriptedStage]:
+async def open_scripted(
+    config: Path, rulebook=RULEBOOK, kind=ScriptedStage
+) -> AsyncIterator[ScriptedStage]:
     """Go on with the chain and the blobs of a node that does not run."""
     node = load_config(config).node
     genesis = load_genesis(node.genesis)
@@ -199,7 +219,7 @@ async def open_scripted(config: Path, rulebook=RULEBOOK) -> AsyncIterator[Script
         ChainStore.open(node.data / "chain", chain_id(genesis), sync=False) as store,
         closing(BlobStore(node.data / "blobs")) as blobs,
     ):
-        yield ScriptedStage(await open_chain(genesis, store, SerialWriter(), rulebook), blobs)
+        yield kind(await open_chain(genesis, store, SerialWriter(), rulebook), blobs)
 
 
 @asynccontextmanager

@@ -2,6 +2,7 @@
 
 import random
 from collections.abc import Iterator, Sequence
+from dataclasses import replace
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import DAG_CBOR, fragment_cid
@@ -77,9 +78,13 @@ async def provide(stage: Stage, providers: Sequence[KeyPair], is_reached) -> Non
 
 
 async def register_dataset(stage: Stage) -> bytes:
-    terms = UseTerms((Use.RESEARCH,))
-    await stage.submit(ALICE, RegisterDataset(sha256(b"rows"), None, (), b'{"name": "a"}', terms))
-    return stage.seen(DatasetRegistered)[-1].dataset
+    """Returns a second version. Another account derives a dataset from it."""
+    action = RegisterDataset(sha256(b"rows"), None, (), b'{"name": "a"}', UseTerms((Use.RESEARCH,)))
+    await stage.do((ALICE, action))
+    await stage.do((ALICE, replace(action, previous=stage.seen(DatasetRegistered)[-1].dataset)))
+    dataset = stage.seen(DatasetRegistered)[-1].dataset
+    await stage.do((BOB, replace(action, sources=(dataset,))))
+    return dataset
 
 
 async def _offer(stage: Stage, providers: Sequence[KeyPair]) -> None:

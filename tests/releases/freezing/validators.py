@@ -1,12 +1,22 @@
 """The part of the story in which validators vote, report, come and go."""
 
+from dataclasses import replace
+from functools import partial
+
 from p2p_aios.codec import schema
 from p2p_aios.crypto.hashing import sha256
+from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.compute.records import ComputeParameters
+from p2p_aios.ledger.jury import answer_seal
 from p2p_aios.ledger.learning.records import LearningParameters
 from p2p_aios.ledger.oracle.records import ORACLE, OracleParameters, OraclePhase
+from p2p_aios.ledger.registry.backing import influence_of
 from p2p_aios.network.identity import peer_id_of
 from p2p_aios.types.activation import AdoptChapter, ChapterActivated, ChapterAdopted, Edition
+from p2p_aios.types.agents import AgentParameters
+from p2p_aios.types.compute import JobKind, RegisterWorker
+from p2p_aios.types.governance import GovernanceParameters
+from p2p_aios.types.membership import DecideMembership
 from p2p_aios.types.oracle import (
     DormantReport,
     OracleClosed,
@@ -26,11 +36,12 @@ from p2p_aios.types.registry import (
 )
 from p2p_aios.types.vote import Ballot, VoteKind
 from p2p_aios.units import AIOS, ZERO_HASH
-from tests.releases.freezing.stage import KEYS, ScriptedStage, Stage, beacon_of, key
+from tests.releases.freezing.stage import BY_ADDRESS, KEYS, ScriptedStage, Stage, beacon_of, key
 
 KEEPER, SLEEPER, CHEAT = KEYS["keeper"], KEYS["sleeper"], KEYS["cheat"]
 WINDOW_BLOCKS = 1200
 """The longest window after the vote. The genesis allows far less."""
+DISPUTE_BLOCKS = 20
 
 
 async def adopt(stage: Stage, edition: Edition) -> None:
@@ -48,14 +59,44 @@ async def vote(stage: Stage, edition: Edition) -> None:
 
 
 async def change_rules(stage: Stage) -> None:
-    """A new chapter, new parameters of two others, and parameters that make no sense."""
+    """The newest version of each chapter but `membership`, and parameters that make no sense."""
     first_date_s = stage.chain.genesis.timestamp_ms // 1000
-    oracle = OracleParameters(first_date_s, 2**39, 0, 100, seal_blocks=4, report_blocks=4)
-    compute = ComputeParameters(8 * AIOS, WINDOW_BLOCKS)
-    learning = LearningParameters(AIOS // 4000, 500, 64, 3, 4)
-    for name, parameters in (("oracle", oracle), ("compute", compute), ("learning", learning)):
-        await vote(stage, Edition(name, 1, schema.encode(parameters)))
+    terms = {
+        "oracle": OracleParameters(first_date_s, 2**39, 0, 100, seal_blocks=4, report_blocks=4),
+        "compute": ComputeParameters(8 * AIOS, WINDOW_BLOCKS),
+        "learning": LearningParameters(AIOS // 4000, 500, 64, 3, 4),
+        "governance": GovernanceParameters(2, 6, 4, 2, grace_blocks=100_000),
+        "agents": AgentParameters(dispute_blocks=DISPUTE_BLOCKS),
+    }
+    for edition in RULEBOOK.newest:
+        name = edition.chapter
+        if name not in ("activation", "membership") and edition not in stage.chain.genesis.chapters:
+            parameters = schema.encode(terms[name]) if name in terms else b""
+            await vote(stage, replace(edition, parameters=parameters))
     await vote(stage, Edition("scores", 1, b"nonsense"))
+
+
+async def close_network(stage: Stage) -> None:
+    """All but the stranger become members. It was a worker and a backer, and is removed."""
+    stranger = KEYS["stranger"]
+    offer = RegisterWorker(KEEPER.address, 1, (JobKind.AGGREGATE,), 10 * AIOS)
+    await stage.do((stranger, offer), (stranger, BackValidator(KEEPER.address)))
+    await adopt(stage, Edition("membership", 1))
+    for action in (
+        DecideMembership(tuple(BY_ADDRESS), is_admitted=True),
+        DecideMembership((stranger.address, KEYS["leaver"].address), is_admitted=False),
+    ):
+        voters = (member for member in stage.committee() if member != KEYS["leaver"])
+        await stage.do((KEYS["leaver"], action), *((member, action) for member in voters))
+    await stage.do((stranger, offer), code="not_admitted")
+
+
+async def give_verdict(stage: Stage, id: bytes, epoch: int, finding, seal, report) -> None:
+    """The jury of an audit or a dispute. seal, report: the classes of its two actions."""
+    jury, chain = stage.committee(epoch), stage.chain.chain_id
+    seals = (seal(id, answer_seal(chain, id, juror.address, finding, id)) for juror in jury)
+    await stage.do(*zip(jury, seals, strict=True), fee=0)
+    await stage.do(*((juror, report(id, finding, id)) for juror in jury), fee=0)
 
 
 async def report_bitcoin(stage: Stage) -> None:
@@ -79,9 +120,9 @@ def _is_just_opened(stage: Stage) -> bool:
     return oracle.phase is OraclePhase.SEALING and oracle.deadline > stage.chain.tip.height
 
 
-async def visit(stage: Stage) -> None:
+async def visit(stage: Stage, name: str) -> None:
     """A validator registers and retires. With the windows of the genesis, its bond returns soon."""
-    chain, newcomer, peer = stage.chain, KEYS["newcomer"], key("peer of newcomer")
+    chain, newcomer, peer = stage.chain, KEYS[name], key(f"peer of {name}")
     beacon = (chain.genesis.network, chain.params.beacon_chain_length)
     registration = RegisterValidator(
         newcomer.public_key,
@@ -91,8 +132,20 @@ async def visit(stage: Stage) -> None:
         beacon_of(newcomer, *beacon).anchor,
         chain.params.validator_bond_min,
     )
-    await stage.do((newcomer, registration))
-    await stage.do((newcomer, RetireValidator()))
+    await stage.do((newcomer, registration), (newcomer, RetireValidator()))
+
+
+async def come_and_go(stage: Stage) -> None:
+    """A backer with influence validates for a moment, and then ends its backing."""
+    name = max((name for name in KEYS if name.startswith("member")), key=partial(_influence, stage))
+    assert _influence(stage, name)
+    await stage.do((KEYS[name], BackValidator(KEEPER.address)))
+    await visit(stage, name)
+    await stage.do((KEYS[name], BackValidator(None)))
+
+
+def _influence(stage: Stage, name: str) -> int:
+    return influence_of(stage.state, KEYS[name].address)
 
 
 async def leave_one(stage: ScriptedStage) -> None:
@@ -107,5 +160,5 @@ async def leave_one(stage: ScriptedStage) -> None:
     evidence = ReportEvidence(*(stage.vote(CHEAT, ballot) for ballot in ballots))
     await stage.do((KEYS["bob"], evidence))
     await stage.do((KEYS["bob"], evidence), code="evidence_repeated")
-    await stage.do((SLEEPER, RetireValidator()), (KEYS["leaver"], RetireValidator()))
+    await stage.do((SLEEPER, RetireValidator()))
     await stage.until(lambda: stage.committee() == [KEEPER])

@@ -1,0 +1,72 @@
+"""What was open when a release stopped can be finished: a masked task, a proposal, a deposit."""
+
+from contextlib import AsyncExitStack
+
+import pytest
+import trio
+
+from p2p_aios.ledger.agents.queries import get_deposit
+from p2p_aios.ledger.audit import audit_supply
+from p2p_aios.ledger.governance.queries import get_dao
+from p2p_aios.ledger.learning.budgets import BUDGETS
+from p2p_aios.ledger.learning.mask_groups import awaited_seats
+from p2p_aios.ledger.lookup import read_round, read_task
+from p2p_aios.types.governance import ExecuteProposal
+from p2p_aios.types.learning import Reason
+from p2p_aios.types.learning_events import RoundSettled, TaskFinished
+from p2p_aios.types.masking import MaskStep
+from p2p_aios.types.privacy import cost_of
+from p2p_aios.types.proposals import TreasurySpent
+from p2p_aios.units import AIOS
+from tests.ledger.agents.entries import PRICE, collection
+from tests.releases.freezing.agents import HONEST
+from tests.releases.freezing.clinics import CLINICS, ROUNDS, contributing
+from tests.releases.freezing.commands import aios
+from tests.releases.freezing.frozen import LATER_RELEASES, thaw
+from tests.releases.freezing.learning import ALICE, BOB
+from tests.releases.freezing.stage import open_live
+from tests.releases.old_program import TODAY, find_release
+
+pytestmark = pytest.mark.parametrize("release", LATER_RELEASES)
+TASK_S_MAX = 150
+
+
+@pytest.mark.slow
+@pytest.mark.timeout(300)
+async def test_contributors_of_both_programs_finish_the_masked_task(release, tmp_path):
+    """At today's node. Two were upgraded: one before it has shared its seeds, and one after."""
+    frozen = thaw(tmp_path / "frozen", release)
+    programs, id = (find_release(release, tmp_path), TODAY, TODAY), frozen.facts["masked_task"]
+    task = bytes.fromhex(id)
+    async with open_live(frozen.config) as stage:
+        current = read_round(stage.reader, task, 1)
+        assert (current.step, len(awaited_seats(current))) == (MaskStep.SHARES, 2)
+        async with AsyncExitStack() as stack:
+            for number, program in enumerate(programs):
+                clinic = contributing(stage, number, folder=frozen.folder, program=program)
+                await stack.enter_async_context(clinic)
+            with trio.fail_after(TASK_S_MAX):
+                await stage.until(lambda: stage.seen(TaskFinished))
+        assert [settled.round for settled in stage.seen(RoundSettled)] == [1, 2]
+        for number in range(ROUNDS):
+            reasons = read_round(stage.reader, task, number).settled.reasons
+            assert len(reasons) == len(CLINICS)
+            assert not {Reason.SUM_GARBAGE, Reason.SUM_HIDDEN} & set(reasons), "the masks cancel"
+        cost = cost_of(read_task(stage.reader, task).spec.protection, ROUNDS)
+        for clinic in CLINICS:
+            budget = stage.state.require(BUDGETS, clinic.address)
+            assert (budget.spent, budget.limit.epsilon) == (cost, 8 * 10**9), "each round paid once"
+        lines = [f"verify round --task {id} --round {number}" for number in range(ROUNDS)]
+        checked = await aios(*lines, url=stage.url, folder=frozen.folder, program=programs[0])
+    assert [told["verified"] for told in checked] == [True] * ROUNDS, "the release agrees"
+
+
+async def test_the_proposal_is_executed_and_the_deposit_pays(release, tmp_path):
+    async with thaw(tmp_path, release).scripted() as stage:
+        await stage.do((BOB, ExecuteProposal(stage.ask(get_dao).proposals, 10**6, ())))
+        assert stage.seen(TreasurySpent) == [TreasurySpent(BOB.address, AIOS)]
+        used, new = (collection(stage.chain.chain_id, BOB, n * PRICE, HONEST) for n in (3, 4))
+        await stage.do((ALICE, used), code="voucher_spent")
+        await stage.do((ALICE, new))
+        assert stage.ask(get_deposit, HONEST, BOB.address).balance == 6 * PRICE
+        assert audit_supply(stage.chain.store.state_items()).is_sound
