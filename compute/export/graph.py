@@ -4,6 +4,7 @@ It follows `compute.features.transform`, but its model calculates in float32. So
 between two classes can get the other one.
 """
 
+import json
 from collections.abc import Iterator
 from itertools import count
 from typing import Any, Final
@@ -11,6 +12,7 @@ from typing import Any, Final
 import numpy as np
 from onnx import TensorProto, helper, numpy_helper
 
+from compute.exact.parameters import write_parameters
 from compute.export.model import TrainedModel
 from compute.features.cells import is_number, value_key
 from compute.features.document import (
@@ -29,6 +31,7 @@ from compute.features.document import (
     tokens_of,
     width_of,
 )
+from p2p_aios.codec.cid import cid_of, format_cid
 
 OPSET: Final = 17
 ML_OPSET: Final = 2
@@ -59,8 +62,11 @@ class GraphBuilder:
         return name
 
 
-def encode_onnx(model: TrainedModel) -> bytes | None:
-    """The content of `model.onnx`. None if the model's family has no graph."""
+def encode_onnx(model: TrainedModel, *, has_metadata: bool = False) -> bytes | None:
+    """The content of `model.onnx`. None if the model's family has no graph.
+
+    has_metadata: whether it describes itself. That of an older folder does not.
+    """
     features = model.features
     if tokens_of(features) or basket_of(features):
         return None
@@ -85,7 +91,23 @@ def encode_onnx(model: TrainedModel) -> bytes | None:
         ir_version=IR_VERSION,
         producer_name="aios",
     )
+    if has_metadata:
+        helper.set_model_props(whole, _metadata(model))
     return bytes(whole.SerializeToString(deterministic=True))
+
+
+def _metadata(model: TrainedModel) -> dict[str, str]:
+    features, rule = model.features, model.features.decision
+    classes = model.classes.tolist()
+    entries = {
+        "label": features.label.name,
+        "classes": json.dumps(classes) if classes else None,
+        "positive": rule.positive if rule else None,
+        "threshold": rule.threshold if rule else None,
+        "features_cid": format_cid(features.cid),
+        "weights_cid": format_cid(cid_of(write_parameters(model.parameters))),
+    }
+    return {name: text for name, text in entries.items() if text is not None}
 
 
 def input_names(features: FeaturesDocument) -> list[str]:
@@ -103,14 +125,11 @@ def describe_input(feature: Feature) -> str:
         case NumberFeature():
             return "float64, NaN if missing"
         case CategoryFeature():
-            return "string, empty if missing"
+            return "**prepare:** string, spelled as in `features.json`, empty if missing"
         case DateFeature():
             return "**prepare:** seconds since 1970 (UTC) as float64, NaN if missing"
         case TextFeature():
-            return (
-                f"**prepare:** float32, rows × {feature.buckets}, with 1 at "
-                f"`crc32(word) % {feature.buckets}` for each word in lower case, else 0"
-            )
+            return f"**prepare:** float32, rows × {feature.buckets}, with 1 for each hashed word"
         case VectorFeature():
             return f"float32, rows × {feature.size}"
         case TokenFeature() | BasketFeature():

@@ -3,6 +3,9 @@
 They have the definitions of `sklearn.metrics`. With two classes, F1 and AUC are those of class 1.
 With more, they are means over the classes that occur ("macro", each class against the rest). A
 figure that is not defined on the rows, or too large for a `Metric`, is left out.
+
+Accuracy and F1 take the likeliest class as the decision. If a positive class is named, `precision`,
+`recall` and `positive_f1` are those of that class at its threshold, and so is `decided_accuracy`.
 """
 
 from collections.abc import Callable, Mapping, Sequence
@@ -18,6 +21,7 @@ from compute.exact.products import inner_products
 from compute.exact.quantize import ONE, Int32s, Int64s, saturate
 from compute.exact.shard import Shard
 from compute.exact.top_items import TOP, count_hits
+from compute.models.decision import PositiveClass, choose_classes
 from compute.models.evaluate import evaluate
 from compute.models.family import family_of
 from p2p_aios.types.learning import METRIC_ONE, Metric, Score
@@ -40,19 +44,25 @@ def score_model(
     shards: Sequence[Shard],
     scale: Fraction = _UNSCALED,
     on_progress: Callable[[float], None] = lambda _: None,
+    *,
+    positive: PositiveClass | None = None,
+    on_decided: Callable[[Int64s], None] = lambda _: None,
 ) -> tuple[Score, tuple[Metric, ...]]:
     """Score and metrics on the rows of all shards. An exact model needs one forward pass.
 
-    scale: for a regression, the units of the label that 1 in a shard stands for. Raises as
-    `evaluate`.
+    scale: for a regression, the units of the label that 1 in a shard stands for.
+    on_decided: gets the class that a classifier chooses for each row. Raises as `evaluate`.
     """
     classes = count_classes(spec)
     predictions: list[Int32s] = []
     ranks: list[Int32s] = []
+    choices: list[Int64s] = []
 
     def watch(outputs: Int32s) -> None:
         (z,) = outputs
         predictions.append(z.argmax(axis=1).astype(np.int32) if classes else z[:, 0])
+        if classes:
+            choices.append(choose_classes(z, positive))
         if 0 < classes <= AUC_CLASSES_MAX:
             ranks.append(_log_odds(z))
 
@@ -79,6 +89,9 @@ def score_model(
         "f1": _f1(predicted, labels, classes),
         "auc": _auc(np.concatenate(ranks), labels) if ranks else None,
     }
+    on_decided(decided := np.concatenate(choices))
+    if positive is not None:
+        figures |= _decision_figures(decided, labels, positive)
     return score, _rounded(figures)
 
 
@@ -129,6 +142,18 @@ def _regression_figures(
         "rmse": isqrt(error * (scale * _FINE_ONE / ONE) ** 2 // rows),
         "r2": _FINE_ONE - _FINE_ONE * rows * error // spread if spread else None,
     }
+
+
+def _decision_figures(
+    decided: Int64s, labels: Int64s, positive: PositiveClass
+) -> dict[str, int | None]:
+    is_said, is_real = decided == positive.place, labels == positive.place
+    hits, said, real = (int(rows.sum()) for rows in (is_said & is_real, is_said, is_real))
+    shares = {"precision": (hits, said), "recall": (hits, real)}
+    shares["positive_f1"] = 2 * hits, said + real
+    if positive.threshold is not None:
+        shares = {"decided_accuracy": (int((decided == labels).sum()), len(labels))} | shares
+    return {name: _FINE_ONE * part // whole for name, (part, whole) in shares.items() if whole}
 
 
 def _f1(predicted: Int32s, labels: Int64s, classes: int) -> int | None:
