@@ -5,6 +5,7 @@ or the predicted number, falls if all inputs of this feature are 0. For a number
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 from itertools import accumulate, pairwise
 from typing import Any, Final
 
@@ -29,12 +30,14 @@ from compute.answers.skills import (
 from compute.exact.quantize import Float64s, Int32s, quantize
 from compute.exact.token_rows import CUT
 from compute.export.model import TrainedModel, softmax
+from compute.export.odd_values import describe_typical, find_odd_values
 from compute.fairness.tally import decide
 from compute.features.document import (
     CategoryFeature,
     ClassLabel,
     DateFeature,
     Feature,
+    FeaturesDocument,
     NumberFeature,
     TextFeature,
     TokenFeature,
@@ -53,6 +56,9 @@ ENUM_MAX: Final = 64
 OTHER_NAMES_CHARS_MAX: Final = 4096
 REASON_CELLS_MAX: Final = 1 << 20
 """Most inputs of all rows for the reasons of one decision. A wider model gives none."""
+ODD_VALUES_SCHEMA: Final = array(
+    record({"feature": TEXT, "problem": {"enum": ["out_of_range", "missing"]}})
+) | {"description": "Values unlike those that the model has learned. Check them, and their units."}
 
 
 class DecideSkill:
@@ -111,9 +117,8 @@ class DecideSkill:
                 columns |= {f"{feature.name}[{place}]": list(own) for place, own in places}
             else:
                 columns[feature.name] = cells
-        texts = [pa.array(map(_text_of, cells), pa.large_string()) for cells in columns.values()]
         try:
-            return quantize(transform(self._model.features, pa.table(texts, list(columns))))
+            return quantize(transform(self._model.features, _table_of(columns)))
         except Invalid as fault:
             if (column := fault.details.get("column")) is None:
                 raise
@@ -181,10 +186,29 @@ class DecideSkill:
         return record(properties | {"unknown_values": array(TEXT) | {"description": unknown}})
 
 
+def list_odd_values(features: FeaturesDocument, rows: Sequence[Json]) -> list[list[Json]]:
+    """`odd_values` of each row: its numbers and dates. The output itself names odd categories.
+
+    Raises CellUnfit for a row that the model refuses.
+    """
+    scaled = tuple(own for own in features.features if isinstance(own, NumberFeature | DateFeature))
+    table = _table_of({own.name: [row.get(own.name) for row in rows] for own in scaled})
+    lists: list[list[Json]] = [[] for _ in rows]
+    for odd in find_odd_values(replace(features, features=scaled), table):
+        for row in np.flatnonzero(odd.rows):
+            lists[row].append({"feature": odd.feature.name, "problem": odd.problem.value})
+    return lists
+
+
+def _table_of(columns: dict[str, list[Any]]) -> pa.Table:
+    texts = [pa.array(map(_text_of, cells), pa.large_string()) for cells in columns.values()]
+    return pa.table(texts, list(columns))
+
+
 def _schema_of(feature: Feature) -> Json:
     match feature:
         case NumberFeature():
-            return {"type": ["number", "null"]}
+            return {"type": ["number", "null"], "description": describe_typical(feature)}
         case CategoryFeature():
             return {"type": ["string", "null"]} | _enum((*feature.categories, None))
         case DateFeature():

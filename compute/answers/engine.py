@@ -2,12 +2,12 @@
 
 from collections import defaultdict
 from collections.abc import Collection, Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from typing import TYPE_CHECKING, Final, cast
 
 import numpy as np
 
-from compute.answers.decisions import DecideSkill
+from compute.answers.decisions import DecideSkill, list_odd_values
 from compute.answers.recommendations import RecommendSkill
 from compute.answers.skills import (
     BatchSkill,
@@ -42,6 +42,8 @@ class AnswerStep:
     """Of the output."""
     fault: tuple[str, str, Json] | None = None
     """Code, message and details of an Invalid. As a tuple, it can come from another process."""
+    odd_values: tuple[Json, ...] = ()
+    """Of the input. They are no part of the output."""
 
     def require(self) -> "AnswerStep":
         """Raises its fault."""
@@ -95,7 +97,7 @@ class Engine:
 
         Raises as `ModelFamily.outputs` and `find_base`.
         """
-        self._skills = skills_of(model)
+        self._skills, self._features = skills_of(model), model.features
         self._chats: dict[int, RunningChat] = {}
         if Skill.CHAT in self._skills:
             _ = self._chatting.opening
@@ -128,6 +130,11 @@ class Engine:
                 steps[number] = _refusal(fault)
         for kind, batch in batches.items():
             steps |= _answer(cast(BatchSkill, self._skills[kind]), batch)
+        decided = batches[Skill.DECIDE].items()
+        if rows := {number: asked.arguments for number, asked in decided if steps[number].output}:
+            lists = list_odd_values(self._features, list(rows.values()))
+            for number, odd in zip(rows, lists, strict=True):
+                steps[number] = replace(steps[number], odd_values=tuple(odd))
         return steps | self._advance() if self._chats else steps
 
     def answer(self, question: ModelQuestion) -> AnswerStep:

@@ -2,7 +2,7 @@
 
 import json
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final
 
@@ -24,6 +24,13 @@ from p2p_aios.units import Hash, PublicKey, Signature
 
 RECEIPT_BYTES_MAX: Final = 64 << 20
 """A file may have the proofs of the model, too."""
+RECEIPT_KEY: Final = "aios/receipt"
+METADATA: Final = ("_meta", "meta", "metadata")
+"""The fields in which MCP, its library for Python, and A2A have RECEIPT_KEY."""
+WRAPPERS: Final = ("result", "message", "response")
+"""The fields in which JSON-RPC, A2A and an event of OpenAI have their answer, from the outside."""
+EMBEDDED_MAX: Final = 256
+"""Texts in one request for embeddings."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,6 +48,14 @@ class AnswerReceipt:
     output: Json
     proofs: str | None = None
     """`proofs.cbor` of the model in base64, for an agent without a chain. It is not signed."""
+    envelope: Json | None = field(default=None, repr=False, compare=False)
+    """The answer in which it came, if any. It is not signed: see `compute.answers.envelopes`."""
+    others: tuple["AnswerReceipt", ...] = field(default=(), repr=False, compare=False)
+    """The further receipts of that answer: each embedding has its own."""
+
+    @property
+    def batch(self) -> tuple["AnswerReceipt", ...]:
+        return (self, *self.others)
 
     @property
     def claim(self) -> AnswerClaim:
@@ -80,12 +95,32 @@ def sign_claim(key: KeyPair, chain: Hash, claim: AnswerClaim) -> SignedClaim:
 
 
 def parse_receipt(value: Any) -> AnswerReceipt:
-    """From its JSON, or from an answer that has it as `receipt`. It is not checked yet.
+    """From its JSON, or from a whole answer in any protocol of the hub. It is not checked yet.
 
     Raises Invalid: `receipt_malformed`, `receipt_too_new`.
     """
-    if isinstance(value, dict) and "claim" not in value:
-        value = value.get("receipt")
+    if not isinstance(value, dict) or "claim" in value:
+        return _parse_bare(value)
+    first, *others = map(_parse_bare, _receipts_in(value))
+    return replace(first, envelope=value, others=tuple(others))
+
+
+def _receipts_in(answer: Json) -> list[Any]:
+    """What stands where receipts belong. It is never empty."""
+    for name in WRAPPERS:
+        if "receipt" not in answer and isinstance(answer.get(name), dict):
+            answer = answer[name]
+    if "receipt" in answer:
+        return [answer["receipt"]]
+    for metadata in map(answer.get, METADATA):
+        if isinstance(metadata, dict) and RECEIPT_KEY in metadata:
+            return [metadata[RECEIPT_KEY]]
+    if isinstance(items := answer.get("data"), list) and 0 < len(items) <= EMBEDDED_MAX:
+        return [isinstance(item, dict) and item.get("receipt") for item in items]
+    return [None]
+
+
+def _parse_bare(value: Any) -> AnswerReceipt:
     parts = ("claim", "input", "output")
     if not isinstance(value, dict) or not all(isinstance(value.get(p), dict) for p in parts):
         raise _malformed("it needs the objects `claim`, `input` and `output`")

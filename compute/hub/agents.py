@@ -5,11 +5,12 @@ from collections.abc import Sequence
 from contextlib import nullcontext
 from dataclasses import dataclass, field
 from functools import cached_property
-from typing import Any, Final
+from typing import Final
 
 from compute.answers.engine import AnswerStep, kind_of, require_skill, schemas_of, skills_of
+from compute.answers.envelopes import fairness_remark
 from compute.answers.receipts import AnswerReceipt, sign_claim
-from compute.answers.skills import SEED, Json, ModelSkill, encode_input, read_number
+from compute.answers.skills import SEED, Json, ModelSkill, canonical, encode_input, read_number
 from compute.export.descriptions import full_name, metrics_of
 from compute.export.manifest import ModelManifest
 from compute.export.model import TrainedModel
@@ -22,7 +23,6 @@ from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import Trait, Unavailable, require
 from p2p_aios.ledger.agents.records import AgentRecord
 from p2p_aios.ledger.agents.registry import check_serving
-from p2p_aios.ledger.fairness.intervals import Estimate
 from p2p_aios.ledger.fairness.report import FairnessReport
 from p2p_aios.types.answers import ANSWER_VERSION, AnswerClaim, ModelQuestion, Skill
 from p2p_aios.types.learning import METRIC_ONE
@@ -31,9 +31,6 @@ from p2p_aios.units import Amount, Height
 
 THRESHOLD: Final = 0.6
 """With a lower probability of the likeliest class, an agent abstains."""
-RECEIPT_KEY: Final = "aios/receipt"
-"""In the metadata of MCP and A2A."""
-_GAPS: Final = ("parity_difference", "equalized_odds_difference", "error_difference")
 
 
 @dataclass(eq=False)
@@ -72,14 +69,7 @@ class ServedModel:
 
     @cached_property
     def fairness(self) -> Json | None:
-        """The figures of the model on the test rows of its task."""
-        if (report := self.report) is None:
-            return None
-        gaps = [
-            {"column": column.name, **{gap: _value(getattr(column, gap)) for gap in _GAPS}}
-            for column in report.columns
-        ]
-        return {"test_rows": report.rows, "f_per_row": _value(report.f_normalised), "gaps": gaps}
+        return fairness_remark(self.report)
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,11 +77,23 @@ class HubAnswer:
     output: Json
     receipt: Json
     fairness: Json | None
+    odd_values: tuple[Json, ...] = ()
+
+    @property
+    def remarks(self) -> Json:
+        remarks = {"fairness": self.fairness, "odd_values": list(self.odd_values)}
+        return {name: remark for name, remark in remarks.items() if remark}
 
     @property
     def extras(self) -> Json:
         """What goes beside the output."""
-        return {"receipt": self.receipt} | ({"fairness": self.fairness} if self.fairness else {})
+        return {"receipt": self.receipt} | self.remarks
+
+    @property
+    def json_text(self) -> str:
+        """The output with its odd values, because many clients pass on nothing but the text."""
+        odd = {"odd_values": list(self.odd_values)} if self.odd_values else {}
+        return canonical(self.output | odd).decode()
 
 
 @dataclass(slots=True)
@@ -216,8 +218,4 @@ class HubAgent:
             is_ai_generated=True,
         )
         receipt = AnswerReceipt(sign_claim(self.key, manifest.chain, claim), input, output)
-        return HubAnswer(output, receipt.to_json(), served.fairness)
-
-
-def _value(estimate: Estimate | None) -> Any:
-    return None if estimate is None else estimate.value / METRIC_ONE
+        return HubAnswer(output, receipt.to_json(), served.fairness, step.odd_values)

@@ -91,8 +91,10 @@ async def draft_agent(
 async def quote_dispute(client: Client, receipt: AnswerReceipt) -> tuple[Amount, Amount]:
     """The most that `receipt.dispute` costs, and the bond at stake. No node sees the input.
 
-    Raises Invalid: `receipt_forged`, `agent_unbonded`, `unknown_agent`.
+    Raises Invalid: `receipt_forged`, `receipt_malformed`, `agent_unbonded`, `unknown_agent`.
     """
+    if receipt.others:
+        raise Invalid("receipt_malformed", "this answer has several receipts; give the false one")
     claim, (chain, _) = receipt.claim, await client.chain()
     for why in receipt.find_forgeries() or ["it is of another chain"] * (
         chain != receipt.signed.chain

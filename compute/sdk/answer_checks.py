@@ -1,4 +1,7 @@
-"""Checks a receipt: its signature, its agent, the way back to the data, and the answer itself."""
+"""Checks a receipt: its signature, its agent, the way back to the data, and the answer itself.
+
+If it came in a whole answer, that must say the same.
+"""
 
 import os
 from base64 import b64decode
@@ -7,11 +10,13 @@ from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
+from compute.answers.decisions import list_odd_values
 from compute.answers.engine import Engine
+from compute.answers.envelopes import compare_envelope, fairness_remark
 from compute.answers.receipts import AnswerReceipt
-from compute.answers.skills import canonical
+from compute.answers.skills import Json, canonical
 from compute.exact.parameters import write_parameters
-from compute.export.manifest import ModelSource, RecordName, plain_features
+from compute.export.manifest import FEATURES_FILE, ModelSource, RecordName, plain_features
 from compute.export.model import TrainedModel
 from compute.export.proofs import (
     PROOFS_BYTES_MAX,
@@ -22,6 +27,8 @@ from compute.export.proofs import (
     name_of,
     read_proofs,
 )
+from compute.features.cells import CellUnfit
+from compute.features.document import FeaturesDocument, decode_features, read_features
 from compute.verify.folder import find_anchor
 from compute.verify.lineage import ModelTrace, TracedDataset, read_datasets
 from p2p_aios.codec import schema
@@ -33,7 +40,8 @@ from p2p_aios.ledger.governance.queries import GetChannel, get_channel
 from p2p_aios.ledger.learning.models import GetModel, get_model
 from p2p_aios.ledger.learning.records import TASKS
 from p2p_aios.sdk import Client, Trusted
-from p2p_aios.types.model import is_exact
+from p2p_aios.types.answers import Skill
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX, is_exact
 
 SHOWN_CHARS_MAX: Final = 300
 
@@ -52,6 +60,20 @@ class AnswerVerification:
     """None if the model was imported. Its rounds are counted, not calculated again."""
     fairness: FairnessReport | None = None
     is_recomputed: bool = False
+    unchecked: tuple[str, ...] = ()
+    """Fields of the answer around the receipt that nothing proves, such as `id`."""
+    odd_values: tuple[Json, ...] | None = None
+    """Of the signed input, whatever the answer says. None if the features were not to be had."""
+
+
+def find_changes(receipt: AnswerReceipt) -> tuple[str, ...]:
+    """The differences that show without a chain or a model."""
+    changes = [why for own in receipt.batch for why in own.find_forgeries()]
+    for other in receipt.others:
+        claim = replace(other.claim, input=receipt.claim.input, output=receipt.claim.output)
+        if replace(other.signed, claim=claim, signature=receipt.signed.signature) != receipt.signed:
+            changes.append("the receipts of the answer differ in their agent, model or height")
+    return tuple(dict.fromkeys(changes)) or compare_envelope(receipt, {})[0]
 
 
 def source_of(receipt: AnswerReceipt) -> ModelSource:
@@ -69,8 +91,8 @@ async def verify_answer(client: Client, receipt: AnswerReceipt) -> AnswerVerific
     """
     if (await client.chain())[0] != receipt.signed.chain:
         return AnswerVerification(("the receipt is of another chain than this node",))
-    if forgeries := receipt.find_forgeries():
-        return AnswerVerification(tuple(forgeries))
+    if changes := find_changes(receipt):
+        return AnswerVerification(changes)
     source = source_of(receipt)
     if isinstance(source, int):
         record, header = await client.prove(get_model, GetModel(source))
@@ -82,7 +104,11 @@ async def verify_answer(client: Client, receipt: AnswerReceipt) -> AnswerVerific
         proven = check_proofs(await fetch_proofs(client, source, from_genesis=False), source)
     data = None if proven.task is None else proven.task.spec.data
     datasets = await read_datasets(client, data.datasets) if data else ()
-    verification = _compare(receipt, proven, datasets, "client")
+    features = None
+    if receipt.claim.skill is Skill.DECIDE and proven.features:
+        with suppress(Invalid, Unavailable):
+            features = decode_features(await client.get_blob(proven.features, DOCUMENT_BYTES_MAX))
+    verification = _check_remarks(_compare(receipt, proven, datasets, "client"), receipt, features)
     if receipt.claim.agent is None:
         return verification
     agent = await client.read(get_agent, GetAgent(receipt.claim.agent))
@@ -104,8 +130,8 @@ def verify_answer_offline(
 
     Raises Invalid: `model_folder_damaged`, `receipt_malformed`.
     """
-    if forgeries := receipt.find_forgeries():
-        return AnswerVerification(tuple(forgeries))
+    if changes := find_changes(receipt):
+        return AnswerVerification(changes)
     source = source_of(receipt)
     proofs = _own_proofs(receipt) if folder is None else read_proofs(Path(folder))
     try:
@@ -118,7 +144,11 @@ def verify_answer_offline(
         return AnswerVerification((f"{why}; ask a node, or give a checkpoint or the model",))
     if proven.header.chain_id != receipt.signed.chain:
         return AnswerVerification(("the receipt is of another chain than the proofs",))
-    verification = _compare(receipt, proven, (), trusts)
+    features = None
+    if folder is not None:
+        with suppress(Invalid):
+            features = read_features(Path(folder, FEATURES_FILE))
+    verification = _check_remarks(_compare(receipt, proven, (), trusts), receipt, features)
     if receipt.claim.agent is None:
         return verification
     unchecked = "without its chain, nothing shows that the signer is the registered agent"
@@ -137,13 +167,39 @@ def recompute_answer(
     if cids != (claim.weights, claim.features):
         why = "this model has other weights or features than the receipt names"
         raise Invalid("answer_unrepeatable", why)
-    step, differences = Engine(model).answer(receipt.question), verification.differences
-    if step.fault is not None:
-        differences += (f"the model refuses this input: {step.fault[1]}",)
-    elif step.digest != claim.output:
-        given = canonical(step.output).decode()[:SHOWN_CHARS_MAX]
-        differences += (f"the model gives another answer: {given}",)
-    return replace(verification, differences=differences, is_recomputed=True)
+    engine, differences = Engine(model), verification.differences
+    for own in receipt.batch:
+        step = engine.answer(own.question)
+        if step.fault is not None:
+            differences += (f"the model refuses this input: {step.fault[1]}",)
+        elif step.digest != own.claim.output:
+            given = canonical(step.output).decode()[:SHOWN_CHARS_MAX]
+            differences += (f"the model gives another answer: {given}",)
+    verification = replace(verification, differences=differences, is_recomputed=True)
+    return _check_remarks(verification, receipt, model.features)
+
+
+def _check_remarks(
+    verification: AnswerVerification, receipt: AnswerReceipt, features: FeaturesDocument | None
+) -> AnswerVerification:
+    """Derives fairness and odd values again, and compares those of the answer with them."""
+    remarks: Json = {}
+    if verification.trusts:
+        remarks["fairness"] = fairness_remark(verification.fairness)
+    if receipt.claim.skill is not Skill.DECIDE:
+        remarks["odd_values"] = ()
+    elif features is not None and features.cid == receipt.claim.features:
+        with suppress(CellUnfit):
+            remarks["odd_values"] = tuple(list_odd_values(features, [receipt.input])[0])
+    differences, unchecked = compare_envelope(receipt, remarks)
+    if receipt.others:
+        unchecked += ("the order of the embeddings",)
+    return replace(
+        verification,
+        differences=tuple(dict.fromkeys((*verification.differences, *differences))),
+        unchecked=unchecked,
+        odd_values=remarks.get("odd_values"),
+    )
 
 
 def _own_proofs(receipt: AnswerReceipt) -> ModelProofs:

@@ -10,6 +10,7 @@ from urllib.parse import quote
 
 import httpx
 
+from compute.answers.envelopes import compare_envelope
 from compute.answers.receipts import RECEIPT_BYTES_MAX, AnswerReceipt, parse_receipt
 from compute.answers.skills import Json, canonical, parse_object
 from compute.sdk.vouchers import (
@@ -36,6 +37,8 @@ class HubReply:
     fairness: Json | None
     """As the hub tells it. `verify_answer` proves the figures."""
     receipt: AnswerReceipt
+    odd_values: tuple[Json, ...] = ()
+    """As the hub tells them: each has a `feature` and its `problem`."""
 
 
 class HubClient:
@@ -127,9 +130,16 @@ class HubClient:
     async def _call(
         self, name: str, body: bytes, on_text: Callable[[str], None] | None, headers: dict[str, str]
     ) -> HubReply:
+        pieces: list[str] = []
+
+        def tell(piece: str) -> None:
+            pieces.append(piece)
+            if on_text is not None:
+                on_text(piece)
+
         headers = headers | {"content-type": "application/json"}
         async with self._open("POST", quote(name, ""), content=body, headers=headers) as response:
-            last = await _read(response, on_text)
+            last = await _read(response, None if on_text is None else tell)
         result = _parse(last)
         if "error" in result:
             raise _fault_in(result, 503, {})
@@ -137,12 +147,15 @@ class HubClient:
             receipt = parse_receipt(result)
         except Invalid as fault:
             raise _faulty(fault.message) from None
-        if forgeries := receipt.find_forgeries():
+        if forgeries := receipt.find_forgeries() or compare_envelope(receipt, {})[0]:
             raise _faulty(forgeries[0])
-        if not _is_about(receipt, parse_object(body, "the question")):
+        if on_text is not None and "".join(pieces) != receipt.output.get("text", ""):
+            raise _faulty("the text that it has streamed is not the one that it has signed")
+        if receipt.claim.name != name or not _is_about(receipt, parse_object(body, "the question")):
             raise _faulty("it has answered another question")
-        fairness = result.get("fairness")
-        return HubReply(receipt.output, fairness if type(fairness) is dict else None, receipt)
+        fairness, odd = result.get("fairness"), result.get("odd_values")
+        fairness = fairness if type(fairness) is dict else None
+        return HubReply(receipt.output, fairness, receipt, tuple(odd) if type(odd) is list else ())
 
     @asynccontextmanager
     async def _open(self, method: str, path: str, **more: Any) -> AsyncIterator[httpx.Response]:

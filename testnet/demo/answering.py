@@ -8,9 +8,8 @@ import httpx2
 import mcp
 from mcp.client.streamable_http import streamable_http_client
 
-from compute.answers.receipts import AnswerReceipt
+from compute.answers.receipts import RECEIPT_KEY, AnswerReceipt
 from compute.answers.skills import Json
-from compute.hub.agents import RECEIPT_KEY
 from compute.sdk import agents
 from compute.sdk.answer_checks import AnswerVerification, source_of
 from compute.sdk.models import fetch_model

@@ -64,6 +64,19 @@ def test_an_answer_as_json_is_a_receipt_too(served, receipt, run):
     receipt.write_bytes(answer.replace("\n", "\r\n").encode("utf-8-sig"))
     assert run("verify", "answer", "answer.json").code == 3
     assert run("verify", "answer", "answer.json", "--model", str(served[0])).code == 0
+    receipt.write_text(answer.replace('"senior"', '"basic"', 1))
+    changed = run("verify", "answer", "answer.json")
+    assert (changed.code, "'output' of the answer differs" in changed.out) == (1, True)
+
+
+def test_odd_values_and_unchecked_fields_are_named(served, receipt, run):
+    assert "whether the question has odd values" in run("verify", "answer", "answer.json").err
+    line = "agent", "ask", "plans", json.dumps(ROW | {"age": 25_000})
+    assert "age is far from" in run(*line).out
+    receipt.write_text(json.dumps(run(*line, "--json").json | {"advice": "buy"}))
+    checked = run("verify", "answer", "answer.json", "--model", str(served[0]))
+    assert (checked.code, "age is far from" in checked.out) == (0, True)
+    assert "not checked in the answer: 'advice'" in checked.err
 
 
 @pytest.mark.parametrize(

@@ -93,6 +93,8 @@ async def test_a_person_with_a_key_asks_and_checks_the_receipt(tmp_path):
 
         await submit(browser, "[data-skill=decide]", age="old", town="Lima")
         await browser.until("document.querySelector('.fault')?.innerText.includes('age')")
+        await submit(browser, "[data-skill=decide]", age="11000")
+        await see(browser, "age is far from what the model has learned", "joined is missing")
         await submit(browser, "[data-skill=decide]", age="30", joined="2023-01-01")
         await submit(browser, "[data-skill=classify]", text=MARKUP)
         await submit(browser, "[data-skill=recommend]", items="cards", top="2")

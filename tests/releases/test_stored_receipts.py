@@ -8,6 +8,7 @@ from pathlib import Path
 
 import pytest
 
+from compute.sdk.agents import parse_receipt, verify_answer_offline
 from tests.releases.packing import missing
 from tests.releases.trained.hub import call, serving
 from tests.releases.trained.stored import RELEASES, unpacked
@@ -50,6 +51,19 @@ def test_receipts_are_calculated_again_alone_and_in_their_answers(hub, route):
         assert missing({"verified": True, "recomputed": True, "claim": claim}, verdict) == []
         skills.add(claim["skill"])
     assert skills == ROUTES[route]
+
+
+def test_whole_answers_agree_with_their_receipts(hub):
+    bodies = [old["response"]["body"] for old in hub["calls"]]
+    answers = [body for body in bodies if isinstance(body, dict) and any(with_receipts(body))]
+    assert any("fairness" in answer for answer in answers)
+    for answer in answers:
+        receipt = parse_receipt(answer)
+        folder = f"models/{receipt.claim.name}"
+        assert verify_answer_offline(receipt, folder).differences == ()
+        if "fairness" in answer:
+            fairer = parse_receipt(answer | {"fairness": answer["fairness"] | {"gaps": []}})
+            assert verify_answer_offline(fairer, folder).differences
 
 
 def test_a_saved_receipt_brings_its_own_proofs(hub):

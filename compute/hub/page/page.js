@@ -66,21 +66,27 @@ function headline(output) {
   return typeof output.decision === "number" ? digits(output.decision) : output.text ?? output.decision;
 }
 
-function shown({ output, fairness, receipt }) {
+const PROBLEMS = { out_of_range: "far from what the model has learned. Is the unit right?", missing: "missing, and counts as the average." };
+
+/** It saves the whole answer, so that `aios verify answer` covers all that is shown. */
+function shown(answer) {
+  const { output, fairness, odd_values: odd = [], receipt } = answer;
+  if (JSON.stringify(output) !== JSON.stringify(receipt.output)) throw new Error("The answer differs from its receipt.");
   const text = JSON.stringify(receipt, null, 1);
-  const href = `data:application/json,${encodeURIComponent(text)}`;
+  const href = `data:application/json,${encodeURIComponent(JSON.stringify(answer, null, 1))}`;
   return [
     !output.items && make("p", { class: "result" }, headline(output)),
     output.items?.length === 0 && make("p", {}, "No other item is left."),
     output.unknown_values?.length > 0 && make("p", { class: "fault" }, `The model has not learned the value of ${output.unknown_values.join(", ")}.`),
+    ...odd.map(({ feature, problem }) => make("p", { class: "fault" }, `The value of ${feature} is ${PROBLEMS[problem]}`)),
     output.truncated && make("p", { class: "fault" }, "The model has read only the beginning of the text."),
     output.finish_reason === "length" && make("p", { class: "fault" }, "The answer was cut off at its limit of tokens."),
     table("Probabilities", output.classes?.map((own) => chance(own.class, own.probability))),
     table("Recommended", output.items?.map((own) => chance(own.item, own.probability))),
-    table(`What each feature adds to the ${output.classes ? "highest probability" : "number"}`, output.reasons?.map((own) => [own.feature, effect(own.effect, "classes" in output)])),
+    table(`What each feature adds to the ${!output.classes ? "number" : output.abstained ? "highest probability" : "probability of the decision"}`, output.reasons?.map((own) => [own.feature, effect(own.effect, "classes" in output)])),
     table("The model's gaps between groups", fairness?.gaps.map((own) => [own.column, `parity ${gap(own.parity_difference)}, errors ${gap(own.error_difference)}`])),
     make("details", {}, make("summary", {}, "Receipt"), make("pre", {}, text)),
-    make("p", { class: "note" }, make("a", { href, download: "answer.json" }, "Save the receipt"), " and check it: ", make("code", {}, "aios verify answer answer.json"), ", or in the explorer of its chain."),
+    make("p", { class: "note" }, "This page checks no signature. ", make("a", { href, download: "answer.json" }, "Save the answer with its receipt"), " and check it: ", make("code", {}, "aios verify answer answer.json"), ", or in the explorer of its chain."),
   ].filter(Boolean);
 }
 

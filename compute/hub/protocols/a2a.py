@@ -10,8 +10,9 @@ from typing import Any, Final
 import coincurve
 from starlette.routing import Route
 
+from compute.answers.receipts import RECEIPT_KEY
 from compute.answers.skills import Json, ModelSkill, canonical, malformed
-from compute.hub.agents import RECEIPT_KEY, HubAgent
+from compute.hub.agents import HubAgent
 from compute.hub.hub import Hub
 from compute.hub.protocols.http import (
     BODY_BYTES_MAX,
@@ -164,8 +165,8 @@ async def _send_message(hub: Hub, call: HubCall, agent: HubAgent, params: Json) 
         raise malformed(f"`skill` must be one of {', '.join(skills)}")
     skill = agent.skill() if named is None else skills[named]
     (answer,) = await hub.ask(agent, skill.skill, [_arguments(skill, parts)], call.payment)
-    output = answer.output | ({"fairness": answer.fairness} if answer.fairness else {})
-    text = output["text"] if skill.skill is Skill.CHAT else canonical(answer.output).decode()
+    output = answer.output | answer.remarks
+    text = output["text"] if skill.skill is Skill.CHAT else answer.json_text
     contents: dict[str, Json] = {MODES[0]: {"text": text}, MODES[1]: {"data": output}}
     return {
         "messageId": str(uuid.uuid4()),

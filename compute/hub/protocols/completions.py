@@ -9,6 +9,7 @@ from typing import Final
 import numpy as np
 from starlette.routing import Route
 
+from compute.answers.receipts import EMBEDDED_MAX
 from compute.answers.skills import Json, malformed
 from compute.hub.agents import HubAgent
 from compute.hub.hub import Hub
@@ -26,8 +27,6 @@ from compute.hub.protocols.openai import (
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.types.answers import Skill
 
-EMBEDDED_MAX: Final = 256
-"""Texts in one request."""
 _SAMPLING: Final = ("temperature", "top_p", "seed", "max_tokens")
 _OWN: Final = ("model", "messages", "stream", "max_completion_tokens", *_SAMPLING)
 _NEUTRAL: Final[NeutralValues] = {

@@ -14,8 +14,10 @@ from mcp.shared.exceptions import MCPError
 from starlette.routing import Route
 from starlette.types import Message
 
+from compute.answers.decisions import ODD_VALUES_SCHEMA
+from compute.answers.receipts import RECEIPT_KEY
 from compute.answers.skills import Json, ModelSkill
-from compute.hub.agents import RECEIPT_KEY, CallPayment, HubAgent
+from compute.hub.agents import CallPayment, HubAgent
 from compute.hub.hub import Hub
 from compute.hub.protocols.http import (
     BODY_BYTES_MAX,
@@ -29,6 +31,7 @@ from compute.sdk.vouchers import SIGNATURE_HEADER, decode_header
 from p2p_aios import __version__
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.http.bodies import read_body
+from p2p_aios.types.answers import Skill
 
 PAYMENT_KEY: Final = "x402/payment"
 INSTRUCTIONS: Final = (
@@ -91,7 +94,7 @@ def _server_of(hub: Hub) -> Server[Any]:
             return _result(required, json.dumps(required) if required else str(fault), None)
         meta = {RECEIPT_KEY: answer.receipt}
         meta |= {f"{PAYMENT_KEY}-response": payment.response} if payment.response else {}
-        output = answer.output | ({"fairness": answer.fairness} if answer.fairness else {})
+        output = answer.output | answer.remarks
         return _result(output, json.dumps(output, ensure_ascii=False), meta)
 
     def input_schema(name: str) -> Json | None:
@@ -111,6 +114,8 @@ def _describe(name: str, agent: HubAgent, skill: ModelSkill) -> types.Tool:
     output = skill.output_schema
     if agent.served.fairness:
         output = output | {"properties": output["properties"] | {"fairness": _FAIRNESS}}
+    if skill.skill is Skill.DECIDE:
+        output = output | {"properties": output["properties"] | {"odd_values": ODD_VALUES_SCHEMA}}
     return types.Tool(
         name=name,
         description=skill.description,

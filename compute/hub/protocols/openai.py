@@ -7,7 +7,7 @@ from collections.abc import Collection, Mapping
 from dataclasses import dataclass
 from typing import Any, Final
 
-from compute.answers.skills import Json, canonical, malformed
+from compute.answers.skills import Json, malformed
 from compute.hub.agents import HubAgent, HubAnswer
 from compute.hub.batching import OnPiece
 from compute.hub.hub import Hub
@@ -101,7 +101,7 @@ async def reply(
         raise malformed("the last message must be from the user", "messages")
     arguments = skill.from_text(messages[-1]["content"])
     (answer,) = await hub.ask(agent, skill.skill, [arguments], call.payment)
-    text = canonical(answer.output).decode()
+    text = answer.json_text
     if on_text is not None:
         await on_text(text)
     return ChatReply(text, False, answer.output.get("input_tokens", 0), 0, answer)

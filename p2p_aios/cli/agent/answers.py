@@ -1,17 +1,30 @@
 """Inputs and outputs of agents, for people. They come from others, so any shape is shown."""
 
 import json
+from collections.abc import Sequence
 from contextlib import suppress
 from typing import Any, Final
 
 SHOWN_CHARS_MAX: Final = 600
 SHOWN_NUMBERS: Final = 4
+_PROBLEMS: Final = {
+    "out_of_range": "far from what the model has learned",
+    "missing": "missing, and counts as the average",
+}
 
 
 def answer_fields(output: dict[str, Any], fairness: dict[str, Any] | None = None) -> dict[str, str]:
     with suppress(LookupError, TypeError, ValueError, AttributeError):
         return _known_fields(output) | (_fairness_fields(fairness) if fairness else {})
     return {"answer": brief(output)}
+
+
+def odd_fields(odd_values: Sequence[Any]) -> dict[str, str]:
+    try:
+        told = "; ".join(f"{odd['feature']} is {_PROBLEMS[odd['problem']]}" for odd in odd_values)
+    except (LookupError, TypeError):
+        told = brief(odd_values)
+    return {"odd_values": told} if told else {}
 
 
 def brief(value: Any) -> str:

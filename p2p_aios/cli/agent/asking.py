@@ -161,7 +161,7 @@ def _read_pairs(pairs: list[str]) -> dict[str, Any]:
 
 
 def _show(answer: "HubReply", entry: "AgentRecord | None", arguments: dict[str, Any]) -> None:
-    from p2p_aios.cli.agent.answers import answer_fields
+    from p2p_aios.cli.agent.answers import answer_fields, odd_fields
     from p2p_aios.tables.names import column_key, listed
 
     signed = answer.receipt.signed
@@ -172,10 +172,11 @@ def _show(answer: "HubReply", entry: "AgentRecord | None", arguments: dict[str, 
         warn(f"the model does not use {listed(unused)}")
     if current().is_json:
         receipt = replace(answer.receipt, proofs=None).to_json()
-        emit_json({"output": answer.output, "fairness": answer.fairness, "receipt": receipt})
+        odd = {"odd_values": list(answer.odd_values)} if answer.odd_values else {}
+        emit_json({"output": answer.output, "fairness": answer.fairness, "receipt": receipt} | odd)
     elif "text" in answer.output:
         say()
         if answer.output.get("finish_reason") == "length":
             warn("the answer was cut: see --set max_tokens=N")
     else:
-        emit_fields(answer_fields(answer.output, answer.fairness))
+        emit_fields(answer_fields(answer.output, answer.fairness) | odd_fields(answer.odd_values))

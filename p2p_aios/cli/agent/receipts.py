@@ -6,7 +6,7 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from p2p_aios.cli.agent.answers import answer_fields, brief
+from p2p_aios.cli.agent.answers import answer_fields, brief, odd_fields
 from p2p_aios.cli.agent.options import probe_chain
 from p2p_aios.cli.shell.bases import fetch_base_of
 from p2p_aios.cli.shell.display import emit_fields, warn
@@ -17,6 +17,7 @@ from p2p_aios.cli.shell.verdicts import EXIT_DIFFERENT, tell_trust, tell_verdict
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import address_of, format_address
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.tables.names import quoted
 from p2p_aios.types.answers import DisputeStatus
 from p2p_aios.units import Hash, format_amount
 
@@ -43,6 +44,8 @@ def verify_answer(
 ) -> None:
     """Check the receipt of an answer, and follow it back to the data.
 
+    A whole answer, in any protocol of the hub, must also say what its receipt says.
+
     The node must prove the agent and the model. Without a node of that chain, the proofs come from
     a folder with the agent's name, or from the receipt. Status 1 means that it is false, or does
     not fit the folder that you gave, or is no receipt. Status 3: its model is not to be had.
@@ -53,7 +56,7 @@ def verify_answer(
     """
     from compute.export.model import load_model
     from compute.sdk import agents
-    from compute.sdk.answer_checks import source_of
+    from compute.sdk.answer_checks import find_changes, source_of
     from compute.sdk.models import fetch_model
 
     receipt = agents.read_receipt(file)
@@ -61,7 +64,7 @@ def verify_answer(
     folder = model or _folder_of(receipt, file)
     if is_online:
         checks = ask(lambda client: agents.verify_answer(client, receipt), checked=trust_node())
-    elif folder or receipt.find_forgeries() or (receipt.proofs and not recompute):
+    elif folder or find_changes(receipt) or (receipt.proofs and not recompute):
         checks = agents.verify_answer_offline(receipt, folder, current().read_trusted())
     else:
         raise Unavailable(
@@ -103,6 +106,10 @@ def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", file: Path) ->
             TextConsole().print(draw_trace(checks.trace, {}), soft_wrap=True)
         for note in checks.notes:
             warn(note)
+        if checks.unchecked:
+            warn(f"not checked in the answer: {', '.join(map(quoted, checks.unchecked))}")
+        if checks.odd_values is None:
+            warn("not checked: whether the question has odd values; give the folder with --model")
         tell_trust(checks.trusts, receipt.signed.chain)
         if (
             checks.differences
@@ -116,6 +123,8 @@ def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", file: Path) ->
         "verified": not checks.differences,
         "differences": list(checks.differences),
         "notes": list(checks.notes),
+        "unchecked": list(checks.unchecked),
+        "odd_values": checks.odd_values,
         "recomputed": checks.is_recomputed,
         "trusts": checks.trusts or None,
         "chain": receipt.signed.chain.hex(),
@@ -125,9 +134,9 @@ def _tell(receipt: "AnswerReceipt", checks: "AnswerVerification", file: Path) ->
     }
     again = "it gives this answer again, to the bit"
     last = again if checks.is_recomputed else "--recompute also calculates the answer again"
-    tell_verdict(
-        result, f"the receipt is signed, and its model is proven; {last}", checks.differences
-    )
+    agrees = "" if receipt.envelope is None else ", the answer agrees with it"
+    verdict = f"the receipt is signed{agrees}, and its model is proven; {last}"
+    tell_verdict(result, verdict, checks.differences)
 
 
 def _describe(receipt: "AnswerReceipt", checks: "AnswerVerification") -> dict[str, str]:
@@ -146,6 +155,8 @@ def _describe(receipt: "AnswerReceipt", checks: "AnswerVerification") -> dict[st
     return {
         "question": brief(receipt.input),
         **answer_fields(receipt.output),
+        **odd_fields(checks.odd_values or ()),
+        **({"further_receipts": str(len(receipt.others))} if receipt.others else {}),
         "made_by": f"an AI: {claim.name} ({standing})",
         "signer": format_address(address_of(receipt.signed.signer)),
         "height": str(claim.height),

@@ -24,7 +24,7 @@ export async function checkAnswer(light, text) {
   if (receipt.chain !== light.first.chain_id) {
     return { verdict: "foreign", reasons: [`Its signature and its hashes fit, but its model can only be checked on chain ${receipt.chain}.`] };
   }
-  const found = { reasons: [], notes: isWrapped ? ["What stands around the receipt. Nobody has signed it."] : [] };
+  const found = { reasons: [], notes: isWrapped ? ["What stands around the receipt. Nobody has signed it, and it may say something else than the answer below. The command compares the two."] : [] };
   const mark = await markOf(async () => {
     const state = new ProvenState(light, await light.latest());
     Object.assign(found, await compareModel(state, receipt.claim, found), { agent: await compareAgent(state, receipt, found) });

@@ -1,0 +1,226 @@
+"""Compares the envelope of a receipt, the answer in which it came, with what was signed.
+
+A program reads `choices[0].message.content`, not the receipt. So this module says what each field
+of `compute.hub.protocols` must be. The fields of all protocols are looked for in every envelope:
+nothing in it is trusted to say which protocol it is.
+
+An unknown field is a difference inside of a result, and is named as unchecked beside it. Empty
+ones are passed over, because the libraries of clients add them when they save an answer.
+"""
+
+from array import array
+from base64 import b64decode
+from collections.abc import Mapping
+from contextlib import suppress
+from functools import partial
+from typing import Any, Final
+
+import numpy as np
+
+from compute.answers.receipts import METADATA, RECEIPT_KEY, WRAPPERS, AnswerReceipt, parse_receipt
+from compute.answers.skills import Json, canonical, parse_object
+from p2p_aios.errors import Invalid
+from p2p_aios.ledger.fairness.intervals import Estimate
+from p2p_aios.ledger.fairness.report import FairnessReport
+from p2p_aios.tables.names import quoted
+from p2p_aios.types.answers import Skill
+from p2p_aios.types.learning import METRIC_ONE
+
+REMARKS: Final = ("fairness", "odd_values")
+"""They stand beside an output. They are not signed, because they follow from what is proven."""
+DIFFERENCES_MAX: Final = 10
+_GAPS: Final = ("parity_difference", "equalized_odds_difference", "error_difference")
+_NEEDED: Final = frozenset({"message", "content", "text", "data", "embedding", "finish_reason"})
+"""Inside of a result, they cannot be left out."""
+
+
+def fairness_remark(report: FairnessReport | None) -> Json | None:
+    """The figures of a model on the test rows of its task."""
+    if report is None:
+        return None
+    gaps = [
+        {"column": column.name, **{gap: _value(getattr(column, gap)) for gap in _GAPS}}
+        for column in report.columns
+    ]
+    return {"test_rows": report.rows, "f_per_row": _value(report.f_normalised), "gaps": gaps}
+
+
+def compare_envelope(
+    receipt: AnswerReceipt, remarks: Mapping[str, Any]
+) -> tuple[tuple[str, ...], tuple[str, ...]]:
+    """The differences, and the places of the fields that were not checked.
+
+    remarks: the true value of those `REMARKS` that the caller has derived.
+    """
+    if receipt.envelope is None:
+        return (), ()
+    walk = _EnvelopeWalk(receipt, remarks)
+    walk.envelope(WRAPPERS, "", receipt.envelope)
+    if any(walk.warned.values()):
+        walk.differing += [place for place, is_warned in walk.warned.items() if not is_warned]
+    why = "of the answer differs from what its receipt proves"
+    places = list(dict.fromkeys(walk.differing))[:DIFFERENCES_MAX]
+    return tuple(f"{quoted(place)} {why}" for place in places), tuple(walk.unchecked)
+
+
+class _EnvelopeWalk:
+    """A form says what a value must be. It is JSON in which a method can stand for a part."""
+
+    def __init__(self, receipt: AnswerReceipt, remarks: Mapping[str, Any]) -> None:
+        self._receipt, self._remarks = receipt, remarks
+        self.differing: list[str] = []
+        self.unchecked: list[str] = []
+        self.warned: dict[str, bool] = {}
+        """For each place that would name odd values: whether it does."""
+
+    def envelope(self, wrappers: tuple[str, ...], place: str, given: Any) -> None:
+        """wrappers: the fields in which the answer may lie further inside."""
+        if not isinstance(given, dict):
+            return self.differing.append(place)
+        content = [{"type": "text", "text": self._json_text}]
+        metadata = partial(self._beside, {RECEIPT_KEY: self._same_receipt})
+        forms = {
+            **{name: partial(self.envelope, wrappers[n:]) for n, name in enumerate(wrappers, 1)},
+            **{name: partial(self._remark, name) for name in REMARKS},
+            **dict.fromkeys(METADATA, metadata),
+            **dict.fromkeys(("structuredContent", "structured_content"), self._remarked),
+            **dict.fromkeys(("isError", "is_error"), False),
+            "receipt": self._same_receipt,
+            "error": None,
+            "content": content,
+            "parts": self._parts,
+            "role": "ROLE_AGENT",
+            "jsonrpc": "2.0",
+            **self._openai_forms(given),
+        }
+        if not isinstance(given.get("output"), list):
+            forms["output"] = partial(self._equal, self._receipt.output)
+        return self._beside(forms, place, given)
+
+    def _openai_forms(self, given: Json) -> Json:
+        receipts = self._receipt.batch
+        is_cut = self._receipt.output.get("finish_reason") == "length"
+        status = "incomplete" if is_cut else "completed"
+        choice: Json = {"index": 0, "finish_reason": "length" if is_cut else "stop"}
+        if given.get("object") == "chat.completion.chunk":
+            choice["delta"] = {"role": "assistant"}
+            self.unchecked.append("the text of earlier chunks")
+        else:
+            choice["message"] = {"role": "assistant", "content": self._text}
+        item = {"id": self._free, "type": "message", "role": "assistant", "status": status}
+        counts = ([own.output.get(f"{s}_tokens") for own in receipts] for s in ("input", "output"))
+        read, written = (sum(n for n in numbers if type(n) is int) for numbers in counts)
+        usage = {"prompt_tokens": read, "input_tokens": read, "total_tokens": read + written}
+        usage |= {"completion_tokens": written, "output_tokens": written}
+        return {
+            "model": self._receipt.claim.name,
+            "choices": [choice],
+            "output": [item | {"content": [{"type": "output_text", "text": self._text}]}],
+            "output_text": self._text,
+            "status": status,
+            "incomplete_details": {"reason": "max_output_tokens"} if is_cut else None,
+            "usage": partial(self._beside, usage),
+            "embedding": partial(self._vector, self._receipt),
+            "data": [
+                {"object": "embedding", "index": index, "embedding": partial(self._vector, own)}
+                | {"receipt": partial(self._same_receipt, own=own)}
+                for index, own in enumerate(receipts)
+            ],
+        }
+
+    def _match(self, form: Any, place: str, given: Any) -> None:
+        if callable(form):
+            form(place, given)
+        elif isinstance(form, dict) and isinstance(given, dict):
+            for name in form | given:
+                is_due = name in form and (given.get(name) is not None or name in _NEEDED)
+                if is_due or given.get(name):
+                    self._match(form.get(name), f"{place}.{name}", given.get(name))
+        elif isinstance(form, list) and isinstance(given, list) and len(form) == len(given):
+            for index, (own, part) in enumerate(zip(form, given, strict=True)):
+                self._match(own, f"{place}[{index}]", part)
+        elif isinstance(form, dict | list):
+            self.differing.append(place)
+        else:
+            self._equal(form, place, given)
+
+    def _beside(self, forms: Mapping[str, Any], place: str, given: Any) -> None:
+        """An object that may have further fields."""
+        if not isinstance(given, dict):
+            self.differing.append(place)
+            return
+        for name, value in given.items():
+            if value not in ((None,) if name in forms else (None, [], {})):
+                self._match(forms.get(name, self._free), f"{place}.{name}".lstrip("."), value)
+
+    def _free(self, place: str, _: Any) -> None:
+        self.unchecked.append(place)
+
+    def _equal(self, true: Any, place: str, given: Any) -> None:
+        """As JSON: 1.0 is 1, and true is not."""
+        with suppress(Invalid):
+            if canonical(given) == canonical(true):
+                return
+        self.differing.append(place)
+
+    def _same_receipt(self, place: str, given: Any, own: AnswerReceipt | None = None) -> None:
+        with suppress(Invalid):
+            found = parse_receipt({"receipt": given}).to_json()
+            return self._equal((own or self._receipt).to_json(), place, found)
+        return self.differing.append(place)
+
+    def _remark(self, name: str, place: str, given: Any) -> None:
+        if name == "odd_values":
+            self.warned[place] = bool(given)
+        if name in self._remarks:
+            self._equal(self._remarks[name], place, given)
+        elif given:
+            self.unchecked.append(place)
+
+    def _remarked(self, place: str, given: Any) -> None:
+        """The output, with remarks among its fields."""
+        if isinstance(given, dict):
+            self.warned[f"{place}.odd_values"] = False
+            for name in filter(given.__contains__, REMARKS):
+                self._remark(name, f"{place}.{name}", given[name])
+            given = {name: value for name, value in given.items() if name not in REMARKS}
+        self._equal(self._receipt.output, place, given)
+
+    def _text(self, place: str, given: Any) -> None:
+        if self._receipt.claim.skill is Skill.CHAT:
+            self._equal(self._receipt.output.get("text"), place, given)
+        else:
+            self._json_text(place, given)
+
+    def _json_text(self, place: str, given: Any) -> None:
+        try:
+            self._remarked(place, parse_object(given if isinstance(given, str) else "", place))
+        except Invalid:
+            self.differing.append(place)
+
+    def _parts(self, place: str, given: Any) -> None:
+        """A caller of A2A chooses the text, the data, or both."""
+        text = {"text": self._text, "mediaType": "text/plain"}
+        data = {"data": self._remarked, "mediaType": "application/json"}
+        form = [text, data]
+        if isinstance(given, list) and len(given) == 1 and isinstance(given[0], dict):
+            form = [data if given[0].get("data") else text]
+        self._match(form, place, given)
+
+    def _vector(self, own: AnswerReceipt, place: str, given: Any) -> None:
+        """Clients ask for float32 in base64, and save the numbers that they make of it."""
+        true = _float32s(own.output.get("embedding"))
+        if true is None or true != _float32s(given):
+            self.differing.append(place)
+
+
+def _float32s(vector: Any) -> list[float] | None:
+    with suppress(TypeError, ValueError, OverflowError):
+        if isinstance(vector, str):
+            return [*map(float, np.frombuffer(b64decode(vector, validate=True), "<f4"))]
+        return array("f", vector).tolist()
+    return None
+
+
+def _value(estimate: Estimate | None) -> float | None:
+    return None if estimate is None else estimate.value / METRIC_ONE

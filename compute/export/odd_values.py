@@ -1,0 +1,129 @@
+"""Finds the values of new rows that are unlike those from which a model has learned.
+
+A model answers for -9 as "not measured", or for kilograms in place of grams, as surely as for any
+other number. The features have only a center and a scale of each column, because its extremes would
+reveal single rows. So this finds gross mistakes, and not all of them.
+
+`aios verify answer` derives what an agent has reported again. With other rules for numbers, stored
+answers would fail that check.
+"""
+
+from collections.abc import Iterator
+from dataclasses import dataclass
+from enum import StrEnum
+from typing import Final
+
+import numpy as np
+import numpy.typing as npt
+import pyarrow as pa
+
+from compute.exact.quantize import Float64s
+from compute.features.cells import read_numbers, read_seconds, read_texts, value_key
+from compute.features.columns import TableColumns
+from compute.features.document import CategoryFeature, DateFeature, FeaturesDocument, NumberFeature
+from compute.features.fit import LISTED_MAX
+from p2p_aios.tables.names import quoted
+
+FAR_SCALES: Final = 8
+"""From the center. Amounts often have a long tail of true values, so this is wide."""
+SHRUNK_SCALES: Final = 4
+"""For a number below half of the center. A larger unit moves it near 0, and no further."""
+SENTINEL_SCALES: Final = 2
+SENTINELS: Final = (-9, -99, -999, -9999)
+Rows = npt.NDArray[np.bool_]
+
+
+class OddValueWarning(UserWarning):
+    """Some values are unlike those from which the model has learned."""
+
+
+class OddProblem(StrEnum):
+    OUT_OF_RANGE = "out_of_range"
+    MISSING = "missing"
+    """Only in a column that had no gaps."""
+    UNKNOWN = "unknown"
+
+
+@dataclass(frozen=True, slots=True)
+class OddColumn:
+    feature: NumberFeature | DateFeature | CategoryFeature
+    problem: OddProblem
+    rows: Rows
+    """Which rows have the problem. At least one has."""
+
+
+def find_odd_values(document: FeaturesDocument, table: pa.Table) -> Iterator[OddColumn]:
+    """Call it for a table that `transform` has taken."""
+    columns, missing = TableColumns(table, document), {*map(value_key, document.missing)}
+    for feature in document.features:
+        if not isinstance(feature, NumberFeature | DateFeature | CategoryFeature):
+            continue
+        (column,) = columns.require([feature.name])
+        if isinstance(feature, CategoryFeature):
+            problems = _among_categories(feature, column, missing)
+        else:
+            read = read_seconds if isinstance(feature, DateFeature) else read_numbers
+            problems = _among_numbers(feature, read(column, missing))
+        if feature.marks_missing:
+            del problems[OddProblem.MISSING]
+        yield from (OddColumn(feature, why, rows) for why, rows in problems.items() if rows.any())
+
+
+def describe_odd_values(document: FeaturesDocument, table: pa.Table) -> list[str]:
+    """A sentence for each column and problem. It repeats no value, which may be private."""
+    return [
+        f"{odd.rows.sum():,} of {len(odd.rows):,} values of {quoted(odd.feature.name)} "
+        f"(first in row {odd.rows.argmax() + 1}) are {_explain(odd)}"
+        for odd in find_odd_values(document, table)
+    ]
+
+
+def describe_typical(feature: NumberFeature) -> str:
+    return f"typically {feature.center} ± {feature.scale}"
+
+
+def explain_unknown(feature: CategoryFeature) -> str:
+    """The likely cause of unknown values."""
+    if len(feature.categories) == LISTED_MAX:
+        return f"a column keeps only its {LISTED_MAX} most frequent categories"
+    return "are they rare, or spelled in another way?"
+
+
+def _among_numbers(
+    feature: NumberFeature | DateFeature, numbers: Float64s
+) -> dict[OddProblem, Rows]:
+    center, scale = float(feature.center), float(feature.scale)
+    distance = np.abs(numbers - center)
+    is_far = distance > FAR_SCALES * scale
+    if isinstance(feature, NumberFeature):
+        is_far |= (distance > SHRUNK_SCALES * scale) & (np.abs(numbers) < abs(center) / 2)
+        is_far |= (center - numbers > SENTINEL_SCALES * scale) & np.isin(numbers, SENTINELS)
+        if 0 <= center <= 1:
+            # The rare value of a column of 0 and 1 is many scales away, and no mistake.
+            is_far &= (numbers != 0) & (numbers != 1)
+    return {OddProblem.OUT_OF_RANGE: is_far, OddProblem.MISSING: np.isnan(numbers)}
+
+
+def _among_categories(
+    feature: CategoryFeature, column: pa.ChunkedArray, missing: set[str]
+) -> dict[OddProblem, Rows]:
+    known, distinct = {*map(value_key, feature.categories)}, read_texts(column)
+    keys = [*map(value_key, distinct.texts)]
+    is_new = np.array([key not in known for key in keys], np.bool_)[distinct.indices]
+    is_gap = np.array([not key or key in missing for key in keys], np.bool_)[distinct.indices]
+    return {OddProblem.UNKNOWN: is_new & ~is_gap, OddProblem.MISSING: is_new & is_gap}
+
+
+def _explain(odd: OddColumn) -> str:
+    feature = odd.feature
+    if odd.problem is OddProblem.MISSING:
+        taken = "an unknown category" if isinstance(feature, CategoryFeature) else "the average"
+        return f"missing, and count as {taken}; the features expect no gaps there"
+    if isinstance(feature, CategoryFeature):
+        return f"none of the categories in the features; {explain_unknown(feature)}"
+    if isinstance(feature, DateFeature):
+        return "far from the dates that the model has learned"
+    return (
+        f"far from what the model has learned, {describe_typical(feature)}; is it another unit, "
+        "or a code for a missing value?"
+    )
