@@ -16,8 +16,10 @@ from compute.exact.shard import ROWS_MAX, SHARD_BYTES_MAX
 from compute.features.document import FeaturesDocument, outputs_of
 from compute.features.transform import CELLS_MAX
 from compute.planning.protection import ProtectionWish, parse_protection
+from compute.planning.public_start import is_fittable
 from compute.planning.wishes import TaskWishes, wrong_wish
 from compute.privacy.consent import PASSES_MAX, STEPS_MIN
+from compute.training.local import STEP_CELLS_MAX, STEP_WORK_MAX
 from p2p_aios.errors import Invalid
 from p2p_aios.params import MAINNET
 from p2p_aios.types.learning import SubmitTask
@@ -28,6 +30,7 @@ from p2p_aios.types.model import (
     Optimizer,
     RateSchedule,
     TrainingPlan,
+    count_parameters,
     is_opaque,
     pretrained_of,
 )
@@ -44,8 +47,9 @@ from p2p_aios.units import FIXED_ONE
 ROUNDS: Final = 10
 PATIENCE: Final = 3
 SHARED_ROUNDS: Final = 30
-SHARED_MOMENTUM: Final = 0.8
 """For a task that shares its noise: each round is a single step."""
+NOISY_MOMENTUM: Final = 0.8
+BATCH_MAX: Final = 1 << 16
 CURVATURE_ROWS: Final = 2048
 FEW_CLASSES: Final = 4
 LAYER_WEIGHTS: Final = 2048
@@ -93,7 +97,10 @@ def choose_model(
         # Nor would it learn much in the few steps of a task with a guarantee.
         wishes.has_guarantee or max(rows) < ROWS_PER_WEIGHT_MIN * inputs * hidden[0]
     )
-    if kind is ModelKind.LINEAR or (is_starved and not (wishes.model or wishes.hidden)):
+    is_plain = is_starved and not (wishes.model or wishes.hidden)
+    if is_plain and wishes.has_guarantee and outputs == 2 and not wishes.per:
+        return ModelSpec(ModelKind.LOGISTIC, (inputs, 1))  # its gradients fit a smaller clip
+    if kind is ModelKind.LINEAR or is_plain:
         return ModelSpec(ModelKind.LINEAR, (inputs, outputs), objective=objective)
     return ModelSpec(kind, (inputs, *hidden, outputs), objective=objective)
 
@@ -104,8 +111,10 @@ def choose_plan(
     """rows: of each contributor. Without wishes, it keeps to their default limits."""
     regime = _regime_of(protection)
     size = min(max(regime.batch_min, max(rows) // 128), regime.batch_max)
-    # The smallest contributor takes enough steps in a single pass.
-    batch = wishes.batch or max(1, min(1 << size.bit_length() - 1, min(rows) // STEPS_MIN))
+    if regime is _NOISY:
+        batch = wishes.batch or _whole_batch(model, max(rows), size)
+    else:  # The smallest contributor takes enough steps in a single pass.
+        batch = wishes.batch or max(1, min(1 << size.bit_length() - 1, min(rows) // STEPS_MIN))
     passes = max(round(regime.steps * batch / max(rows)), STEPS_MIN / math.ceil(min(rows) / batch))
     optimizer = Optimizer[(wishes.optimizer or ("sgd" if wishes.momentum else "adam")).upper()]
     momentum = wishes.momentum or 0
@@ -129,11 +138,11 @@ def step_wishes(
     """The wishes, with the few long steps of a task with a guarantee where they are open.
 
     curvature: the largest mean square of the inputs in any direction. Longer steps than a multiple
-    of its inverse diverge. With few rows for the noise, shorter ones keep less of it.
+    of its inverse diverge. With few rows for the noise, shorter ones keep less of it. For a linear
+    model, `trials` then finds a better rate.
     """
-    rounds, momentum, noises = SHARED_ROUNDS, SHARED_MOMENTUM, 1
-    if not wishes.masked:
-        rounds, momentum, noises = ROUNDS, 0, len(rows)
+    rounds, noises = (SHARED_ROUNDS, 1) if wishes.masked else (ROUNDS, len(rows))
+    momentum = NOISY_MOMENTUM if wishes.masked or is_fittable(model) else 0
     rounds, protection = wishes.rounds or rounds, parse_protection(wishes.stated_protection)
     noise = protection.clip * protection.over(rounds).noise / FIXED_ONE
     noise *= math.sqrt(noises) / sum(rows)
@@ -206,6 +215,16 @@ def _regime_of(protection: ProtectionWish) -> _Regime:
     if not protection.is_mild:
         return _NOISY
     return _CLIPPED if protection.noise else _PLAIN
+
+
+def _whole_batch(model: ModelSpec, rows: int, for_module: int) -> int:
+    """All rows of the largest contributor, if one step can take them. Each step gets the whole
+    noise, so smaller batches would add more of it for the same ε. A PyTorch module needs memory
+    for the gradient of each row."""
+    work = max(count_parameters(model), evaluation_work(model, 1))
+    most = min(BATCH_MAX, STEP_CELLS_MAX // max(model.layers), STEP_WORK_MAX // work)
+    # A private task states rounded numbers of rows, and a table may have grown.
+    return max(1, min(rows + rows // 8, most, for_module if is_opaque(model) else most))
 
 
 def _hidden_width(inputs: int, outputs: int) -> int:

@@ -1,10 +1,12 @@
 """Makes a complete learning task from a sample, test rows and wishes."""
 
+import math
 import re
 import unicodedata
 from collections import Counter
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass, field, replace
+from decimal import Decimal
 from typing import Final
 
 import pyarrow as pa
@@ -17,6 +19,7 @@ from compute.fairness.words import describe_groups, describe_mitigation, describ
 from compute.features.document import (
     AnswerLabel,
     FeaturesDocument,
+    NumberLabel,
     basket_of,
     encode_features,
     outputs_of,
@@ -34,12 +37,26 @@ from compute.features.model_fit import check_features_protectable
 from compute.features.summary import describe_column, describe_label, describe_revealed
 from compute.features.transform import describe_cut, name_unlabelled, transform_labelled
 from compute.models.initial import initial_parameters
+from compute.models.local_data import Labels
 from compute.models.permission import allowing
 from compute.planning import defaults, recommendation
 from compute.planning.masking import choose_masking, describe_masking, round_rows, with_masking
 from compute.planning.mitigation import with_fairness
-from compute.planning.protection import ProtectionWish, describe_protection, parse_protection
+from compute.planning.protection import (
+    USUAL_CLIP,
+    ProtectionWish,
+    describe_protection,
+    parse_protection,
+)
+from compute.planning.public_start import (
+    START_ROWS_MIN,
+    LinearRows,
+    fit_start,
+    is_fittable,
+    linear_rows,
+)
 from compute.planning.split import locating, spread_over
+from compute.planning.trials import TriedSteps, try_steps
 from compute.planning.wishes import TaskWishes, wrong_wish
 from compute.privacy.consent import Consent
 from p2p_aios.codec.cid import cid_of
@@ -56,6 +73,7 @@ from p2p_aios.types.model import (
     ModelKind,
     ModelSpec,
     Objective,
+    Optimizer,
     check_model,
     count_parameters,
     pretrained_of,
@@ -82,6 +100,8 @@ class PlannedTask:
     features: FeaturesDocument
     choices: tuple[str, ...]
     """Lines for people: what was chosen, and which option changes it."""
+    start_share: float | None = None
+    """Of the public rows, to which the base is fitted. The others are the test rows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +112,8 @@ class PublicRows:
     """Lines about rows that are not in it."""
     model: ModelSpec
     x: Float32s = field(repr=False)
-    """The inputs of all test rows."""
+    y: Labels = field(repr=False)
+    """Of all test rows."""
 
 
 def plan_task(
@@ -130,18 +151,61 @@ def plan_task(
     )
     protection.check_possible(recipes)
     tested = make_test_shard(features, test, model, () if start else recipes)
-    wishes = _with_training(tested, recipes, rows, protection, wishes)
-    task = _make_task(features, tested, cid_of(base), rows, protection, wishes)
+    chosen = _with_training(tested, recipes, rows, protection, wishes)
+    task = _make_task(features, tested, cid_of(base), rows, protection, chosen)
+    share, told = None, []
+    if task.guarantee and is_fittable(model) and task.plan.optimizer is Optimizer.SGD:
+        public = linear_rows(model, tested.x, tested.y)
+        features, tried, share = _try_publicly(task, features, public, rows, wishes, not start)
+        if share is not None:
+            fit = fit_start(features, model, test, share)
+            base, tested = fit.base, make_test_shard(features, fit.unseen, model)
+            told.append(f"start: a fit on {fit.rows:,} public rows; the others choose the round")
+        protection, chosen = replace(protection, clip=tried.clip), replace(chosen, rate=tried.rate)
+        task = _make_task(features, tested, cid_of(base), rows, protection, chosen)
     task = replace(task, contributors=tuple(map(NamedContributor, named, rows)))
     check_task(MAINNET, task)
     choices = (
-        *_describe_features(fitted),
+        *_describe_features(replace(fitted, document=features)),
         *tested.notes,
         _describe_model(task.model, wishes, recipes),
+        *told,
         *_describe_task(task, min(rows)),
     )
     uploads = (base, tested.blob, encode_features(features), *recipes)
-    return PlannedTask(task, uploads, features, choices)
+    return PlannedTask(task, uploads, features, choices, share)
+
+
+def _try_publicly(
+    task: SubmitTask,
+    features: FeaturesDocument,
+    public: LinearRows,
+    rows: Sequence[int],
+    wishes: TaskWishes,
+    is_new: bool,
+) -> tuple[FeaturesDocument, TriedSteps, float | None]:
+    """Features, rate and clip for a guarantee, and the share of the public rows for its start.
+
+    Contributors accept no clip above the usual one. A regression that needs a larger one learns its
+    label in larger units, which has the same effect.
+    """
+    # A plain fit would undo a mitigation, and the rows of a recommendation share their users.
+    fits = is_new and len(public.y) >= START_ROWS_MIN and not (task.plan.mitigation or wishes.per)
+    protection, label = parse_protection(wishes.stated_protection), features.label
+    tried = try_steps(
+        task,
+        rows,
+        public,
+        is_started=fits or not is_new,
+        rate=wishes.rate,
+        clip=None if protection.is_clip_open else protection.clip,
+        clip_max=math.inf if fits and public.is_regression else USUAL_CLIP,
+    )
+    if protection.is_clip_open and tried.clip > USUAL_CLIP and isinstance(label, NumberLabel):
+        scale = Decimal(label.scale) * round(tried.clip / USUAL_CLIP)
+        features = replace(features, label=replace(label, scale=f"{scale.normalize():f}"))
+        tried = replace(tried, clip=USUAL_CLIP)
+    return features, tried, tried.start_share if fits else None
 
 
 def _make_task(
@@ -257,10 +321,10 @@ def make_test_shard(
     elif rows > most:
         notes.append(f"only {most:,} of {rows:,} test rows are used: the chain allows no more")
         blob = write_shard(shard.select(spread_over(labelled.y, most)))
-        return PublicRows(blob, most, notes, model, labelled.x)
+        return PublicRows(blob, most, notes, model, labelled.x, labelled.y)
     if rows > (used := len(shard.labels)):
         notes.append(f"a round uses {used:,} of {rows:,} test rows; `aios model score` takes all")
-    return PublicRows(write_shard(shard), used, notes, model, labelled.x)
+    return PublicRows(write_shard(shard), used, notes, model, labelled.x, labelled.y)
 
 
 def make_base(model: ModelSpec, paths: Sequence[str] = (), recipes: Sequence[bytes] = ()) -> bytes:

@@ -1,10 +1,10 @@
 """The protection of a task, as people write and read it."""
 
 from collections.abc import Mapping, Sequence
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from typing import Final
 
-from compute.privacy.budget import DELTA, epsilon_for, qualify_epsilon
+from compute.privacy.budget import DELTA, qualify_epsilon
 from p2p_aios.errors import Invalid
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.privacy import DELTA_ONE, Guarantee, least_noise
@@ -16,8 +16,8 @@ VALUE_MAX: Final = 1e6
 DELTA_MIN: Final = 1e-18
 DELTA_MAX: Final = 0.01
 GUARANTEE_CLIP: Final = 2.0
-"""The noise is strong then, and it grows with the clip."""
-_DEFAULT_CLIP: Final = DEFAULT_PROTECTION.clip / FIXED_ONE
+"""Where no trials choose it. The noise is strong, and it grows with the clip."""
+USUAL_CLIP: Final = DEFAULT_PROTECTION.clip / FIXED_ONE
 _DEFAULT_NOISE: Final = DEFAULT_PROTECTION.noise / FIXED_ONE
 _NAMES: Final = {"clip", "noise", "epsilon", "delta"}
 _FORMS: Final = "a protection is none, default, clip=4,noise=0.5 or epsilon=8,delta=1e-6"
@@ -25,12 +25,14 @@ _FORMS: Final = "a protection is none, default, clip=4,noise=0.5 or epsilon=8,de
 
 @dataclass(frozen=True, slots=True)
 class ProtectionWish:
-    clip: float = _DEFAULT_CLIP
+    clip: float = USUAL_CLIP
     """0: none."""
     noise: float = _DEFAULT_NOISE
     epsilon: float | None = None
     """Budget of each contributor for the whole task. It takes the place of `noise`."""
     delta: float = DELTA
+    is_clip_open: bool = field(default=False, compare=False)
+    """Whether the planner may choose the clip."""
 
     @property
     def guarantee(self) -> Guarantee | None:
@@ -83,14 +85,17 @@ def parse_protection(written: object) -> ProtectionWish:
     if "delta" in written and "epsilon" not in written:
         raise _malformed("delta belongs to an epsilon")
     numbers = {name: _number(name, value) for name, value in written.items()}
-    wish = ProtectionWish(**({"clip": GUARANTEE_CLIP} if "epsilon" in numbers else {}) | numbers)
+    is_open = "epsilon" in numbers and "clip" not in numbers
+    if is_open:
+        numbers["clip"] = GUARANTEE_CLIP
+    wish = ProtectionWish(**numbers, is_clip_open=is_open)
     if not wish.clip and (wish.noise or wish.epsilon):
         raise _malformed("noise needs a clip: it is a multiple of the clip")
     return wish
 
 
 def describe_protection(task: SubmitTask) -> str:
-    """One line, with the ε that the whole task costs each contributor."""
+    """One line. It has an ε only if the task guarantees one."""
     protection, seen = task.protection, "an update" if task.masking is None else "a masked sum"
     if protection is None:
         return "each contributor applies the least that it accepts"
@@ -106,9 +111,7 @@ def describe_protection(task: SubmitTask) -> str:
             f"ε = {epsilon:g} at δ = {delta:g} for all rounds together{qualify_epsilon(epsilon)}; "
             f"clip {clip:g}, noise {noise:g}{where}"
         )
-    epsilon = epsilon_for(noise, task.rounds * task.plan.epochs)
-    worth = qualify_epsilon(epsilon)
-    return f"clip {clip:g}, noise {noise:g}: ε ≤ {epsilon:,.1f} at δ = {DELTA:g} in all{worth}"
+    return f"clip {clip:g}, noise {noise:g}: no guarantee"
 
 
 def _number(name: str, value: object) -> float:

@@ -41,10 +41,12 @@ from p2p_aios.units import parse_amount
 
 if TYPE_CHECKING:
     from compute.features.document import FeaturesDocument
+    from compute.planning.public_start import PublicStart
+    from p2p_aios.tables.reader import LoadedTable
 
 FILE_BYTES_MAX: Final = 1 << 20
 _SOURCES: Final = (
-    ("base", "base_file", "start_from"),
+    ("base", "base_file", "start_from", "start_share"),
     ("test_shard", "test_shard_file", "test_file"),
 )
 """Keys that say the same thing."""
@@ -269,12 +271,31 @@ def _take_shard(
         reading = {**schema.to_json(DEFAULT_OPTIONS), **reading}
     file = folder / str(values.pop("test_file"))
     loaded = read_noted(file, _convert(TableOptions, reading), on_warning)
-    tested = make_test_shard(start.features, loaded, start.model, start.recipes)
+    features, test = start.features, loaded
+    if "start_share" in values:
+        fit = _take_fit(values, features, start.model, loaded)
+        start, test = replace(start, base=fit.base), fit.unseen
+    tested = make_test_shard(features, test, start.model, start.recipes)
     for note in tested.notes:
         on_warning(note)
-    warn_of_unknown(start.features, loaded, on_warning)
+    warn_of_unknown(features, loaded, on_warning)
     values.setdefault("test_rows", tested.rows)
     return replace(start, model=tested.model), tested.blob
+
+
+def _take_fit(
+    values: dict[str, Any], features: "FeaturesDocument", model: ModelSpec, public: "LoadedTable"
+) -> "PublicStart":
+    """Read the keys `start_share` and `person`."""
+    from compute.planning.public_start import PARAMETERS_MAX, fit_start, is_fittable
+
+    share, person = values.pop("start_share"), values.pop("person", None)
+    if not isinstance(share, Decimal | float) or not 0.5 <= float(share) < 1:
+        raise Invalid("task_malformed", "start_share must be at least 0.5, and below 1")
+    if not is_fittable(model):
+        why = f"needs a linear or logistic model with at most {PARAMETERS_MAX:,} parameters"
+        raise Invalid("task_malformed", f"start_share {why}; for another, remove it")
+    return fit_start(features, model, public, float(share), person and str(person))
 
 
 def _check_keys(values: dict[str, Any]) -> None:

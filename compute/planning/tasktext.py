@@ -11,6 +11,7 @@ from typing import Any, Final
 from compute.fairness.words import describe_mitigation
 from compute.planning.masking import count_dropouts
 from compute.planning.mitigation import MITIGATIONS
+from compute.planning.protection import parse_protection
 from compute.planning.wishes import TaskWishes
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
@@ -46,6 +47,7 @@ test_shard_file = "test.bin"  # test shard, from `aios learn shard`; or: test_sh
 # For tables with named columns, write these two lines instead of base_file and test_shard_file:
 # features = "features.json"  # from `aios learn features`; it is published with the task
 # test_file = "test.csv"      # test rows as a table; they become public
+# start_share = 0.5           # a linear model starts from a fit on this share of them
 # `aios learn new` writes such a task for you.
 
 # More that a task can say. A chain needs version 2 of learning for it, and for features.
@@ -124,7 +126,12 @@ def example_task() -> str:
 
 
 def format_task(
-    task: SubmitTask, wishes: TaskWishes, features: str, test: str, reading: TableOptions
+    task: SubmitTask,
+    wishes: TaskWishes,
+    features: str,
+    test: str,
+    reading: TableOptions,
+    start_share: float | None = None,
 ) -> str:
     """A file that `read_task` turns into this task of `plan_task`. features, test: paths."""
     model, plan, defaults = task.model, task.plan, asdict(DEFAULT_OPTIONS)
@@ -133,7 +140,8 @@ def format_task(
             ("name", task.name, "of the task and its model"),
             ("features", features, "how columns become inputs; it becomes public"),
             ("test_file", test, "these rows become public"),
-            ("protection", wishes.stated_protection, _PROTECTIONS),
+            ("start_share", start_share, "of them, for a first fit; the others test the rounds"),
+            ("protection", _protection(task, wishes), _PROTECTIONS),
             ("mitigation", task.fairness and describe_mitigation(plan.mitigation), MITIGATIONS),
             ("contributors", None if task.contributors else (), _NAMED),
             *_terms(task),
@@ -183,6 +191,14 @@ def format_task(
 
 def _folder_of(base: str) -> str | None:
     return os.path.abspath(base) if os.path.isdir(base) else None
+
+
+def _protection(task: SubmitTask, wishes: TaskWishes) -> str:
+    """With the clip that the planner has chosen."""
+    stated = wishes.stated_protection
+    if task.protection is None or not parse_protection(stated).is_clip_open:
+        return stated
+    return f"{stated},clip={task.protection.clip / RATE_ONE:g}"
 
 
 def _masking(task: SubmitTask) -> list[_Setting]:

@@ -169,7 +169,8 @@ def write_task(
         )
     else:
         tables.warn_of_text(planned.features, loaded, on_warning)
-    files[file] = format_task(planned.task, wishes, FEATURES_FILE, *source).encode()
+    text = format_task(planned.task, wishes, FEATURES_FILE, *source, planned.start_share)
+    files[file] = text.encode()
     inputs = [Path(table) for table in (sample, test) if isinstance(table, str | os.PathLike)]
     for path, content in files.items():
         tables.refuse_overwriting(path, *inputs)

@@ -224,7 +224,7 @@ def test_who_cannot_take_part(run, node):
     named = [format_address(key.address) for key in (WORKER, BOB)]
     edit("contributors = []", f"contributors = {named}")
     _, said = submit(run)
-    assert "protection: clip 4, noise 0.25: ε ≤ " in said
+    assert "protection: clip 4, noise 0.25: no guarantee" in said
     assert "can take part: nobody" in said
     assert f"must update AIOS and join again: {short_address(WORKER.address)}" in said
     assert f"have not joined: {short_address(BOB.address)}" in said
