@@ -38,6 +38,6 @@ def make_standalone(
         argv=(*WORKER, "join", *files, *nodes, "--allow-any-task", "--json"),
         log=layout.log(name),
         folder=layout.root,
-        environment=kept | {"AIOS_HOME": str(layout.root / "home")},
+        environment=kept | {"AIOS_HOME": str(layout.home)},
     )
     return Guest(key, ServiceProcess(spec, plan.id, lambda: None))

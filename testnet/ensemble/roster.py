@@ -133,7 +133,7 @@ def _ray_options(layout: Layout, plan: Plan, name: str) -> tuple[str, ...]:
 def _service(layout: Layout, plan: Plan, name: str, argv: tuple[str, ...]) -> ServiceSpec:
     kept = {key: v for key, v in child_environment().items() if key not in FORGOTTEN}
     # The profile of the user may name the checkpoint of another chain.
-    kept["AIOS_HOME"] = str(layout.root / "home")
+    kept["AIOS_HOME"] = str(layout.home)
     if plan.search_path:
         kept["PYTHONPATH"] = os.pathsep.join(plan.search_path)
     return ServiceSpec(

@@ -1,6 +1,7 @@
 """Create the folder of a testnet: keys, genesis, node configurations, contributors' data.
 
-The plan is written last. So a folder that has a plan is complete.
+A testnet is made in a draft, so nothing is deleted before all that may be refused has succeeded.
+Its genesis comes into the folder first, and its plan last. So a folder that has a plan is complete.
 """
 
 import secrets
@@ -8,6 +9,7 @@ import shutil
 from collections.abc import Sequence
 from dataclasses import dataclass, fields, replace
 from pathlib import Path
+from tempfile import TemporaryDirectory
 from typing import Any, Final
 
 import tomlkit
@@ -15,6 +17,7 @@ import tomlkit
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import generate_key, save_keystore
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.chapters import FIRST_EDITIONS
 from p2p_aios.network.identity import address_of, peer_id_of
@@ -34,6 +37,7 @@ from testnet.folder.digits import write_digits
 from testnet.folder.governance import QUICK_PRESET, VOTING_S, quicken
 from testnet.folder.layout import (
     EXAMINERS,
+    HOME,
     MIGRATED,
     WALLETS,
     Layout,
@@ -57,10 +61,12 @@ HEAD_HOST: Final = 2
 ROOM_GIB: Final = 4
 """What each node offers as a storage provider."""
 OWN_ENTRIES: Final = (
-    "testnet.json", "genesis.json", "state.json", "supervisor.lock",
-    "keys", "nodes", "workers", "examiners", "digits", "bitcoin", "ray", "logs",
+    "testnet.json", "state.json", "supervisor.lock",
+    "keys", "nodes", "workers", "examiners", "digits", "bitcoin", "ray", "logs", "genesis.json",
 )  # fmt: skip
-"""What a testnet stores in its folder. AIOS never removes anything else from there."""
+"""What a testnet stores in its folder, in the order of removal. AIOS removes nothing else there."""
+NETWORK_PREFIX: Final = "testnet-"
+GENESIS_BYTES_MAX: Final = 16 << 20
 
 
 @dataclass(frozen=True, slots=True)
@@ -94,15 +100,32 @@ class Wish:
     """As in `Plan`."""
 
 
-def create(layout: Layout, wish: Wish) -> Plan:
+def create(layout: Layout, wish: Wish, *, may_replace: bool = False) -> Plan:
     """Create a testnet in an empty folder. Returns its plan.
+
+    may_replace: it takes the place of a testnet that is there, which must not run.
 
     Raises Invalid: `testnet_size`, `unknown_preset`, `testnet_exists`, `testnet_folder_foreign`,
     and as `write_years`; Unavailable(`ports_exhausted`).
     """
     params = wish.params or params_of(wish.preset)
     _check_size(wish)
-    _clear_half_made(layout)
+    if not layout.plan_file.exists():
+        _check_unused(layout)
+    elif not may_replace:
+        raise Invalid("testnet_exists", f"{layout.root} already holds a testnet")
+    layout.root.mkdir(parents=True, exist_ok=True)
+    with TemporaryDirectory(prefix=".draft-", dir=layout.root) as folder:
+        draft = Layout(Path(folder))
+        plan = _write_testnet(draft, wish, params)
+        names = sorted((entry.name for entry in draft.root.iterdir()), key=OWN_ENTRIES.index)
+        remove(layout)
+        for name in reversed(names):
+            (draft.root / name).rename(layout.root / name)
+    return plan
+
+
+def _write_testnet(layout: Layout, wish: Wish, params: Params) -> Plan:
     dormant_sat, chapters = wish.dormant_sat, FIRST_EDITIONS
     if wish.bitcoin:
         years = write_years(Path(wish.bitcoin), layout.bitcoin)
@@ -120,7 +143,7 @@ def create(layout: Layout, wish: Wish) -> Plan:
     }
     balances |= dict(wish.funds)
     founders = tuple(validators.values())
-    network = f"testnet-{plan.id[:8]}"
+    network = NETWORK_PREFIX + plan.id[:8]
     genesis = make_genesis(network, params, founders, balances, dormant_sat, chapters)
     write_json(layout.genesis_file, schema.to_json(genesis))
     for name, key in wallets.items():
@@ -141,7 +164,7 @@ def remove(layout: Layout) -> None:
     """Delete a testnet that is not running, with its chain and its keys."""
     for name in OWN_ENTRIES:
         path = layout.root / name
-        if path.is_dir():
+        if path.is_dir() and not path.is_symlink():
             shutil.rmtree(path)
         else:
             path.unlink(missing_ok=True)
@@ -193,23 +216,27 @@ def _check_size(wish: Wish) -> None:
         )
 
 
-def _clear_half_made(layout: Layout) -> None:
-    """Remove what an interrupted creation left. Never touch other files."""
-    if layout.plan_file.exists():
-        raise Invalid("testnet_exists", f"{layout.root} already holds a testnet")
+def _check_unused(layout: Layout) -> None:
+    """Refuse a folder with other files than an interrupted creation or removal leaves."""
     if not layout.root.exists():
         return
-    foreign = sorted(entry.name for entry in layout.root.iterdir() if not _is_own(entry))
+    # Without the genesis of a testnet, a folder such as `keys` is the user's.
+    known = (HOME, MIGRATED, layout.lock_file.name, *(OWN_ENTRIES if _has_genesis(layout) else ()))
+    names = (entry.name for entry in layout.root.iterdir())
+    foreign = sorted(name for name in names if name not in known and not name.startswith("."))
     if foreign:
         raise Invalid(
             "testnet_folder_foreign",
             f"{layout.root} contains other files ({foreign[0]}); choose an empty folder with --dir",
         )
-    remove(layout)
 
 
-def _is_own(entry: Path) -> bool:
-    return entry.name in (*OWN_ENTRIES, MIGRATED) or entry.name.startswith(".")
+def _has_genesis(layout: Layout) -> bool:
+    try:
+        genesis = read_json(layout.genesis_file, GENESIS_BYTES_MAX)
+    except (FileMissing, FileUnreadable, FileMalformed):
+        return False
+    return isinstance(genesis, dict) and str(genesis.get("network")).startswith(NETWORK_PREFIX)
 
 
 def _write_node(
@@ -274,16 +301,16 @@ class Asked:
     bases: tuple[str, ...] | None = None
 
 
-def prepare(layout: Layout, asked: Asked) -> Plan:
-    """The plan of the folder's testnet. Creates the testnet if there is none.
+def prepare(layout: Layout, asked: Asked, *, is_fresh: bool = False) -> Plan:
+    """The plan of the folder's testnet. Creates the testnet if there is none, or if `is_fresh`.
 
     Raises the errors of `create`, and Invalid(`testnet_differs`) if the folder has a testnet of
     another size: the size is part of the chain's genesis.
     """
     named = {field.name: getattr(asked, field.name) for field in fields(asked)}
     named = {name: value for name, value in named.items() if value is not None}
-    if not layout.plan_file.exists():
-        return create(layout, Wish(**named))
+    if is_fresh or not layout.plan_file.exists():
+        return create(layout, Wish(**named), may_replace=is_fresh)
     plan = read_plan(layout)
     found = {
         "nodes": len(plan.nodes),

@@ -13,6 +13,7 @@
       digits/               test.shard and base.model of the demo's task
       ray/token             cluster token
       logs/NAME.log
+      home/                 AIOS_HOME of its processes
       migrated/             after `aios db migrate`: archive/, models/ and report.json
 
 Sockets and Ray's files are in another folder with a short path, under the system's temporary
@@ -39,6 +40,8 @@ EXAMINERS: Final = ("examiner-0", "examiner-1", "examiner-2")
 """Accounts that own test rows, and never train."""
 EXAMINING: Final = "examiners"
 """Name of the service that runs all of them."""
+HOME: Final = "home"
+"""Folder with the privacy budgets of the workers. They belong to the data, and outlast a chain."""
 MIGRATED: Final = "migrated"
 """Folder with what `aios db migrate` has kept of an earlier chain. AIOS never removes it."""
 RAY_HEAD: Final = "ray-head"
@@ -143,6 +146,10 @@ class Layout:
     def owner_file(self) -> Path:
         """Only in a temporary folder: the process that has made it, and that will remove it."""
         return self.root / ".owner"
+
+    @property
+    def home(self) -> Path:
+        return self.root / HOME
 
     @property
     def digits(self) -> Path:

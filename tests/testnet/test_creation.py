@@ -157,6 +157,29 @@ def test_a_testnet_is_not_made_over_another_nor_over_foreign_files(tmp_path: Pat
     assert (layout.root / "thesis.txt").exists()
 
 
+def test_keys_without_a_testnet_are_the_users(tmp_path: Path) -> None:
+    (tmp_path / "keys").mkdir()
+    (tmp_path / "genesis.json").write_text('{"network": "clinics"}')
+    with pytest.raises(Invalid, match="testnet_folder_foreign"):
+        prepare(layout_at(tmp_path), Asked(1, has_ray=False), is_fresh=True)
+    assert (tmp_path / "keys").exists()
+
+
+def test_a_testnet_is_deleted_only_when_the_fresh_one_is_complete(tmp_path: Path) -> None:
+    layout, asked = layout_at(tmp_path), Asked(1, has_ray=False)
+    before = prepare(layout, asked)
+    kept, chain = (layout.home, tmp_path / "notes"), layout.node("node-0") / "data"
+    for folder in (*kept, chain):
+        folder.mkdir()
+    files = set(tmp_path.rglob("*"))
+    for wrong in (Asked(0), Asked(preset="moonnet"), Asked(bitcoin=str(tmp_path / "none"))):
+        with pytest.raises(Invalid):
+            prepare(layout, wrong, is_fresh=True)
+        assert (read_plan(layout), set(tmp_path.rglob("*"))) == (before, files)
+    assert prepare(layout, asked, is_fresh=True) == read_plan(layout) != before
+    assert set(tmp_path.rglob("*")) == files - {chain}
+
+
 @pytest.mark.parametrize(
     ("wish", "code"),
     [

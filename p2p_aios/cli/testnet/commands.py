@@ -77,7 +77,7 @@ def up(
     modules: ModulesOption = None,
     bases: BasesOption = None,
     fresh: Annotated[
-        bool, typer.Option("--fresh", help="Delete the old chain and its keys first.")
+        bool, typer.Option("--fresh", help="Replace the old chain and its keys with new ones.")
     ] = False,
     as_json: JsonOption = False,
 ) -> None:
@@ -96,7 +96,7 @@ def up(
 
     from testnet.ensemble.control import take_down
     from testnet.ensemble.state import is_supervised, running_refusal
-    from testnet.folder.creation import Asked, prepare, remove
+    from testnet.folder.creation import Asked, prepare
 
     layout = layout_at(root)
     if is_supervised(layout):
@@ -105,12 +105,11 @@ def up(
     fetch_allowed(accepted)
     if fresh and layout.plan_file.exists():
         trio.run(take_down, layout)
-        remove(layout)
     chain = None if bitcoin is None else str(bitcoin.absolute())
     allowed = tuple(modules) if modules else None
     has_ray = False if no_ray else None
     asked = Asked(nodes, workers, preset, has_ray, None, chain, allowed, accepted.names or None)
-    prepare(layout, asked)
+    prepare(layout, asked, is_fresh=fresh)
     is_json = as_json or current().is_json
     if detach:
         _up_detached(layout, is_json)
