@@ -90,7 +90,14 @@ class Sender:
         the error of the node. The next call then starts with the nonce from the node.
         """
         async with self._turn() as sent:
-            return await self._send(sent, action, fee, on_signed)
+            return await self._send(sent, action, fee, lambda signed: on_signed(signed.id))
+
+    async def send_recorded(
+        self, action: Action, record: Callable[[CheckedTransaction], None]
+    ) -> Hash:
+        """As `send`. `record` gets each whole transaction before it is submitted."""
+        async with self._turn() as sent:
+            return await self._send(sent, action, None, record)
 
     async def send_all(self, actions: Sequence[Action]) -> list[Hash]:
         """Submit actions in one batch. Returns the ids of the transactions.
@@ -172,11 +179,11 @@ class Sender:
         sent: Sent,
         action: Action,
         fee: Amount | None,
-        on_signed: Callable[[Hash], None] = lambda _id: None,
+        on_signed: Callable[[CheckedTransaction], None] = lambda _signed: None,
     ) -> Hash:
         for _ in range(SIGNINGS_MAX):
             signed = await self._sign(sent, action, fee)
-            on_signed(signed.id)
+            on_signed(signed)
             try:
                 is_taken = await self._submit(sent, signed)
             except AiosError:

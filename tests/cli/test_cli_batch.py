@@ -11,10 +11,11 @@ import pyarrow as pa
 import pytest
 import trio
 
-from p2p_aios.cli.tx.commands import IN_FLIGHT_MAX
+from p2p_aios.cli.tx.journal import BatchJournal, open_journal
+from p2p_aios.cli.tx.paying import IN_FLIGHT_MAX
 from p2p_aios.cli.tx.transferfile import read_transfers
 from p2p_aios.crypto.keys import KeyPair, format_address
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.sdk import Client, sign_action
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.types.money import Transfer
@@ -76,6 +77,98 @@ def test_a_failed_line_ends_the_batch(run: Run, node: Node, tmp_path: Path) -> N
     assert len(codes) < IN_FLIGHT_MAX, "no further lines are sent"
     balance = run("account", "show", "bob", "--json").json["balance"]
     assert balance == str((500 + len(codes)) * AIOS)
+    assert run("tx", "send", "alice", "400", "--key", "bob").code == 0
+    assert run("tx", "batch", str(file), "--key", "alice").code == 0
+    assert coins_of_bob(run) == 99 + 660, "only the failed line and the rest are paid"
+
+
+def coins_of_bob(run: Run) -> int:
+    return int(run("account", "show", "bob", "--json").json["balance"]) // AIOS
+
+
+@pytest.fixture
+def interrupted(run, node, keys, tmp_path, monkeypatch):  # noqa: ARG001
+    """Runs a batch of 111 coins until an entry of its journal, and returns the command."""
+    file = write(tmp_path, "to,amount\nbob,1\nbob,10\nbob,100\n")
+    command, note = ("tx", "batch", str(file), "--key", "alice", "--json"), BatchJournal.note
+
+    def interrupt(entries):
+        left = iter(range(entries - 1, -1, -1))
+
+        def note_and_stop(journal, *entry):
+            note(journal, *entry)
+            if not next(left):
+                with journal.path.open("ab") as torn:
+                    torn.write(b'[2, "8')
+                raise KeyboardInterrupt
+
+        with monkeypatch.context() as patch:
+            patch.setattr(BatchJournal, "note", note_and_stop)
+            assert run(*command).code != 0
+        return command
+
+    return interrupt
+
+
+@pytest.mark.parametrize("entries", range(1, 7))
+def test_an_interrupted_batch_pays_each_line_once(run, interrupted, entries):
+    ran = run(*interrupted(entries))
+    told = [json.loads(line) for line in ran.out.splitlines()]
+    assert (ran.code, [each["line"] for each in told]) == (0, [2, 3, 4])
+    assert coins_of_bob(run) == 111
+    assert run("tx", "show", told[0]["id"], "--json").json["height"] == told[0]["height"]
+
+
+def test_a_line_whose_nonce_is_used_needs_a_node_with_its_blocks(
+    run, node, interrupted, monkeypatch
+):
+    async def first_height():
+        return 10**6
+
+    command = interrupted(2)
+    assert run("tx", "send", "bob", "200", "--key", "alice").code == 0
+    with monkeypatch.context() as patch:
+        patch.setattr(node.backend, "first_height", first_height)
+        assert run(*command).json["error"]["code"] == "unknown_transaction"
+    assert (run(*command).code, coins_of_bob(run)) == (0, 311)
+
+
+def test_a_line_is_signed_again_only_after_it_has_expired(run, node, interrupted, monkeypatch):
+    async def refuse(*_):
+        raise Invalid("fee_too_low", "offer more")
+
+    node.call(node.stop)
+    monkeypatch.setattr("p2p_aios.ledger.signing.LIFETIME_BLOCKS", 2)
+    command = interrupted(1)
+    with monkeypatch.context() as patch:
+        patch.setattr(node.backend, "submit", refuse)
+        assert run(*command, "--timeout", "0").json["error"]["code"] == "transaction_pending"
+    monkeypatch.setattr("p2p_aios.ledger.signing.LIFETIME_BLOCKS", 240)
+    for _ in range(2):
+        node.call(node.backend.finalize)
+    node.call(node.begin)
+    assert (run(*command).code, coins_of_bob(run)) == (0, 111)
+
+
+@pytest.mark.usefixtures("node", "keys")
+def test_a_finished_batch_is_paid_again_unless_it_has_the_same_name(run, tmp_path):
+    command = ("tx", "batch", str(write(tmp_path, "to,amount\nbob,1\n")), "--key", "alice")
+    for name, coins in ((None, 1), (None, 2), ("may", 3), ("may", 3), ("../june", 4)):
+        assert run(*command, *(("--once", name) if name else ())).code == 0
+        assert coins_of_bob(run) == coins
+    write(tmp_path, "to,amount\nbob,2\n")
+    assert "[batch_differs]" in run(*command, "--once", "may").err
+
+
+def test_a_journal_that_is_in_use_or_damaged_is_refused(tmp_path):
+    batch = (tmp_path, [Transfer(BOB.address, Amount(1))], "may")
+    with open_journal(*batch) as journal:
+        journal.note(0, b"signed")
+        with pytest.raises(Unavailable, match="account_busy"), open_journal(*batch):
+            pass
+    journal.path.write_bytes(journal.path.read_bytes().replace(b"[0", b"[1"))
+    with pytest.raises(Corrupt, match="batch_journal_damaged"), open_journal(*batch):
+        pass
 
 
 @pytest.mark.usefixtures("keys")

@@ -1,9 +1,7 @@
 """`aios tx`: sends coins and looks at transactions."""
 
-from collections import deque
-from collections.abc import Sequence
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import Annotated
 
 import typer
 
@@ -25,27 +23,20 @@ from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.tx.transferfile import read_transfers
-from p2p_aios.codec import cbor, schema
-from p2p_aios.crypto.keys import KeyPair, format_address
-from p2p_aios.errors import AiosError, Invalid
+from p2p_aios.codec import schema
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.chapters import RULEBOOK
-from p2p_aios.ledger.signing import expiry, sign_action
 from p2p_aios.system.terminal import say
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.transaction import (
-    SALT_MAX,
     TRANSACTION_BYTES_MAX,
     Transaction,
     check_transaction,
 )
-from p2p_aios.units import Address, Amount, Hash, format_amount
-
-if TYPE_CHECKING:
-    from p2p_aios.sdk.client import Client
+from p2p_aios.units import Address, Amount, Hash
 
 app = new_group("Send coins, and look at transactions.")
-IN_FLIGHT_MAX: Final = 32
-"""Transactions of a batch that wait at once. A node accepts 64 of one account."""
 
 
 @app.command()
@@ -121,93 +112,32 @@ def batch(
     key: KeyOption = "default",
     timeout_s: TimeoutOption = 30,
     passphrase_file: PassphraseOption = None,
+    name: Annotated[
+        str | None,
+        typer.Option(
+            "--once", metavar="NAME", help="Name of this payment. It is never paid a second time."
+        ),
+    ] = None,
 ) -> None:
     """Send all transfers of a file in their order, and print the result of each.
 
     The whole file is checked before the first transfer is sent, and so is the balance, with all
     fees. The command stops with status 1 when a transfer is refused or fails. Some later transfers
-    may have been sent by then: their results are printed, too. Before you run it again, remove the
-    rows that are paid.
+    may have been sent by then: their results are printed, too.
+
+    After an error or an interruption, run the same command again: it pays only what is not paid
+    yet. After a run that has paid all, it pays the file a second time, unless --once names it.
 
     \b
     aios tx batch payroll.csv --key alice
+    aios tx batch payroll.csv --key alice --once december
     """
+    # Imported here: help and completion of this group need no client.
+    from p2p_aios.cli.tx.paying import pay_lines
+
     transfers = read_transfers(file, reading.options(), warn)
     signer = unlock(key, passphrase_file)
-
-    ask(lambda client: _send_lines(client, signer, transfers, timeout_s))
-
-
-async def _send_lines(
-    client: "Client", key: KeyPair, lines: Sequence[tuple[int, Transfer]], timeout_s: float
-) -> None:
-    """Keep IN_FLIGHT_MAX transfers waiting: send the next one when the oldest is final."""
-    await _check_balance(client, key, lines)
-    under_way: deque[tuple[int, Hash]] = deque()
-    fault: AiosError | None = None
-    for line, transfer in lines:
-        if len(under_way) == IN_FLIGHT_MAX:
-            fault = await _tell_final(client, *under_way.popleft(), timeout_s)
-        if fault is not None:
-            break
-        try:
-            under_way.append((line, await client.send(key, transfer)))
-        except AiosError as refusal:
-            # First print the results of those that were sent.
-            fault = refusal
-            fault.message = f"line {line}: {fault.message}"
-            break
-    for line, id in under_way:
-        failure = await _tell_final(client, line, id, timeout_s)
-        fault = fault or failure
-    if fault is not None:
-        raise fault
-
-
-async def _check_balance(
-    client: "Client", key: KeyPair, lines: Sequence[tuple[int, Transfer]]
-) -> None:
-    """Raises Invalid(`funds_insufficient`) if the balance would end before the last transfer."""
-    chain_id, genesis = await client.chain()
-    account = await client.account(key.address)
-    expires = expiry(genesis.params, account.height)
-    fees: dict[int, Amount] = {}
-    spent = needed = 0
-    for nonce, (_, transfer) in enumerate(lines, account.next_nonce):
-        # The fee grows with the bytes, and only these two numbers differ in their length.
-        size = len(cbor.encode([nonce, transfer.amount]))
-        if size not in fees:
-            draft = sign_action(
-                key, chain_id, genesis.params, transfer, nonce=nonce, expires=expires, salt=SALT_MAX
-            )
-            fees[size] = draft.body.fee
-        needed = max(needed, spent + fees[size] + transfer.amount)
-        spent += fees[size] + (0 if transfer.recipient == key.address else transfer.amount)
-    if needed > account.balance:
-        raise Invalid(
-            "funds_insufficient",
-            f"the transfers need {format_amount(Amount(needed))} AIOS with their fees, but the "
-            f"balance is {format_amount(account.balance)}; nothing was sent",
-        )
-
-
-async def _tell_final(client: "Client", line: int, id: Hash, timeout_s: float) -> Invalid | None:
-    """Print the result of a transfer. Returns the error if it failed."""
-    # Imported here: help and completion of this group need no client.
-    from p2p_aios.sdk.client import require_success
-
-    status = await client.wait(id, timeout_s)
-    code = status.receipt.code if status.receipt else None
-    told = {"line": line, "id": id.hex(), "height": status.height, "code": code}
-    if current().is_json:
-        emit_json(told)
-    else:
-        say(f"line {line}  {id.hex()}  height {status.height}  {code}")
-    try:
-        require_success(status)
-    except Invalid as failure:
-        return failure
-    return None
+    ask(lambda client: pay_lines(client, signer, transfers, name, timeout_s))
 
 
 @app.command()
