@@ -1,7 +1,9 @@
 // A policy: it allows a task, or the model of a task, only with a guarantee of at most your epsilon
 // and delta. It can also demand masks. A delta of 10^-6 is "one in" 1000000.
 //
-// A guarantee covers one task. It says nothing of what the first weights had learned before.
+// A guarantee covers one task, and a model's parents may have learned from the same rows. So each of
+// their tasks needs a guarantee too, and the limits hold for the sums. Noise alone is no guarantee.
+// No contract can see what first weights have learned if their task names no parent.
 #include "aios.h"
 
 static const u64 DELTA_ONE = 1000000000000000000;
@@ -17,21 +19,29 @@ METHOD(init) {
     STORE(LIMITS, limits);
 }
 
-static void check(Hash task) {
-    Limits limits;
-    (void)LOAD(LIMITS, limits);
-    Privacy privacy;
-    REQUIRE(aios_read_privacy(&task, &privacy), "the chain has no task that tells its privacy");
-    REQUIRE(privacy.epsilon != NO_GUARANTEE, "the task has no guarantee; see --epsilon");
-    REQUIRE(privacy.epsilon <= limits.epsilon, "the epsilon of the task is too large");
-    REQUIRE(privacy.delta <= limits.delta, "the delta of the task is too large");
-    REQUIRE(privacy.groups || !limits.needs_masks, "the task has no masks; see --masked");
+static Hash task_of(u64 number) {
+    Model model;
+    REQUIRE(aios_read_model(number, &model), "there is no such model");
+    return model.task;
+}
+
+static void check(Hash id) {
+    Limits left;
+    (void)LOAD(LIMITS, left);
+    for (Task task;; id = task_of(task.parent)) {
+        Privacy privacy;
+        REQUIRE(aios_read_task(&id, &task) && aios_read_privacy(&id, &privacy),
+                "the chain has no task that tells its privacy, or that of a parent");
+        REQUIRE(privacy.epsilon != NO_GUARANTEE, "the task or a parent has no guarantee; see --epsilon");
+        REQUIRE(privacy.epsilon <= left.epsilon, "the epsilon of the task and its parents is too large");
+        REQUIRE(privacy.delta <= left.delta, "the delta of the task and its parents is too large");
+        REQUIRE(privacy.groups || !left.needs_masks, "the task or a parent has no masks; see --masked");
+        if (!task.parent) return;
+        left.epsilon -= privacy.epsilon;
+        left.delta -= privacy.delta;
+    }
 }
 
 METHOD(allow_task) { check(arg_hash()); }
 
-METHOD(allow_model) {
-    Model model;
-    REQUIRE(aios_read_model(arg_u64(), &model), "there is no such model");
-    check(model.task);
-}
+METHOD(allow_model) { check(task_of(arg_u64())); }

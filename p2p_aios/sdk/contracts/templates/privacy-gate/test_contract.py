@@ -23,6 +23,21 @@ def test_a_task_needs_a_guarantee_within_the_limits(chain, code):
         gate.view("allow_model", chain.finish_task(chain.submit_task(parent=private)))
 
 
+def test_parents_count(chain, code):
+    gate = chain.deploy(code, 1_000_000, 1_000_000, False)
+    half = Guarantee(LIMIT.epsilon // 2, LIMIT.delta // 2)
+
+    def train(parent, guarantee):
+        return chain.finish_task(chain.submit_task(parent=parent, guarantee=guarantee))
+
+    with pytest.raises(Invalid, match="no guarantee"):
+        gate.view("allow_model", train(train(None, None), half))
+    second = train(train(None, half), half)
+    assert gate.view("allow_model", second) is None
+    with pytest.raises(Invalid, match="epsilon of the task and its parents"):
+        chain.submit_task(parent=second, guarantee=half, policies=[gate])
+
+
 def test_it_can_demand_masks(chain, code):
     gate = chain.deploy(code, 1_000_000, 1_000_000, True)
     with pytest.raises(Invalid, match="no masks"):
