@@ -149,6 +149,10 @@ class ChainStore:
         self._commits += 1
         self._commit_s += time.perf_counter() - begun_s
 
+    def height_beyond_tail(self) -> int:
+        """See `TailFile.height_beyond`."""
+        return self._tail_file.height_beyond(self._tail)
+
     def _commit_to_tail(self, batch: FinalizedBatch) -> bool:
         """Returns False, and writes nothing, if the batch belongs into the database."""
         tail = self._tail

@@ -23,6 +23,7 @@ from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Corrupt, Invalid
 from p2p_aios.store.chain import ChainStore
 from p2p_aios.store.snapshot import BLOCKS, NODES, OUTCOME_BYTES_MAX, STATE, Snapshot, StoredTip
+from p2p_aios.store.tail import TAIL_FILE
 from p2p_aios.trie.codec import PASH_CODEC, STATE_CODEC, NodeCodec, state_path
 from p2p_aios.trie.lookup import lookup, walk
 from p2p_aios.trie.nodes import Branch, Leaf, bytes_of
@@ -88,6 +89,11 @@ def check_chain(store: ChainStore, progress: CheckProgress = lambda *_: None) ->
             problems = (f"no tip, but {left} entries",) if left else ()
             return CheckReport(-1, 0, 0, 0, 0, problems)
         try:
+            if (written := store.height_beyond_tail()) > tip.height:
+                check.blame(
+                    f"{TAIL_FILE} is damaged: the empty blocks {tip.height + 1} to {written} are "
+                    "lost; if this is the only problem, start the node, and it fetches them again"
+                )
             _check_blocks(check, tip, counts[BLOCKS])
         except Corrupt as error:
             check.blame(error.message)

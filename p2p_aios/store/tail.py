@@ -24,7 +24,7 @@ from p2p_aios.codec import cbor
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Unavailable
 from p2p_aios.store.overlay import OverlaidReader, TableChanges, merge_changes
-from p2p_aios.store.snapshot import META, TIP
+from p2p_aios.store.snapshot import META, TIP, StoredTip, decode_stored
 from p2p_aios.store.transaction import Reader
 from p2p_aios.system.files import flush_path
 from p2p_aios.system.refusal import reason
@@ -80,23 +80,36 @@ class TailFile:
         try:
             if self._handle < 0:
                 self._handle = os.open(self._path, self._flags)
-            while frame := self._frame_after(tail):
-                payload = cbor.decode(frame[_HEAD.size :])
-                tail = tail.extended({table: dict(pairs) for table, pairs in payload}, len(frame))
+            while frame := self._frame_at(tail.end, sha256(tail.tip)):
+                tail = tail.extended(_changes_of(frame), len(frame))
         except FileNotFoundError:
             pass
         except OSError as error:
             raise self._failed(error) from None
         return tail
 
-    def _frame_after(self, tail: Tail) -> bytes | None:
-        head = os.pread(self._handle, _HEAD.size, tail.end)
+    def height_beyond(self, tail: Tail) -> int:
+        """The highest block in the whole frames after the end of `tail`, or 0.
+
+        Frames that the database has taken over are below the tip. One above it shows damage: a
+        crash can tear only the last frame.
+        """
+        try:
+            size = 0 if self._handle < 0 else os.fstat(self._handle).st_size
+            frames = [self._frame_at(at) for at in range(tail.end, size, PAGE_BYTES)]
+        except OSError as error:
+            raise self._failed(error) from None
+        tips = (Tail(None, _changes_of(frame)).tip for frame in frames if frame)
+        return max((decode_stored(StoredTip, tip).height for tip in tips), default=0)
+
+    def _frame_at(self, at: int, follows: bytes | None = None) -> bytes | None:
+        head = os.pread(self._handle, _HEAD.size, at)
         if len(head) < _HEAD.size:
             return None
         checksum, size, before = _HEAD.unpack(head)
-        if before != sha256(tail.tip) or size > FRAME_BYTES_MAX:
+        if follows not in (None, before) or size > FRAME_BYTES_MAX:
             return None
-        frame = os.pread(self._handle, _HEAD.size + size, tail.end)
+        frame = os.pread(self._handle, _HEAD.size + size, at)
         return frame if zlib.crc32(frame[_CHECKSUM.size :]) == checksum else None
 
     def append(self, tail: Tail, changes: TableChanges) -> Tail | None:
@@ -142,3 +155,7 @@ class TailFile:
 
     def _failed(self, error: OSError) -> Unavailable:
         return Unavailable("store_failed", f"{self._path} cannot be used: {reason(error)}")
+
+
+def _changes_of(frame: bytes) -> TableChanges:
+    return {table: dict(pairs) for table, pairs in cbor.decode(frame[_HEAD.size :])}

@@ -9,6 +9,7 @@ from dataclasses import replace
 import pytest
 
 from p2p_aios.store.chain import ChainStore
+from p2p_aios.store.check import check_chain
 from p2p_aios.store.lmdb import DATA_FILE
 from p2p_aios.store.snapshot import TABLES
 from p2p_aios.store.tail import PAGE_BYTES, TAIL_FILE
@@ -87,6 +88,23 @@ def test_a_torn_frame_loses_only_its_own_block(tmp_path, growth, seed):
         assert content(store) == before
         store.commit(last)
         assert content(store) == after
+
+
+@pytest.mark.parametrize("byte", [0, 5, 20, 100])
+def test_a_check_tells_damage_from_a_torn_frame_and_from_old_ones(tmp_path, growth, byte):
+    world, starts = growth.Growth(1), {}
+    with ChainStore.open(tmp_path / "node", growth.CHAIN_ID, sync=False) as store:
+        for height in range(14):
+            starts[height] = store._tail.end
+            commit(store, world, is_empty=height != 10)
+        for height in (11, 12, 13):
+            file = crash_copy(store.folder, tmp_path / "copy") / TAIL_FILE
+            data = bytearray(file.read_bytes())
+            data[starts[height] + byte] ^= 1
+            file.write_bytes(data)
+            with ChainStore.open(file.parent, growth.CHAIN_ID) as copy:
+                told = [each for each in check_chain(copy).problems if TAIL_FILE in each]
+            assert [f"blocks {height} to 13" in each for each in told] == [True] * (height < 13)
 
 
 def test_the_database_is_left_alone_until_it_takes_the_tail_over(tmp_path, growth):
