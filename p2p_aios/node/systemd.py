@@ -16,6 +16,12 @@ from p2p_aios.system.children import bare_environment, python_command
 TEMPORARY: Final = (Path("/tmp"), Path("/var/tmp"))
 FREE_PORT_MIN: Final = 1024
 """Lower ports need a capability."""
+ENVIRONMENT_FILE: Final = "/etc/aios/environment"
+PUBLIC_VARIABLES: Final = ("HF_HUB_OFFLINE", "AIOS_BASES")
+PRIVATE_VARIABLES: Final = ("HF_TOKEN", "HF_ENDPOINT", "HTTP_PROXY", "HTTPS_PROXY", "ALL_PROXY")
+"""They may hold a secret, also within a URL, and every user can read a unit."""
+CACHE_VARIABLES: Final = ("HF_HUB_CACHE", "HF_HOME", "XDG_CACHE_HOME")
+"""The first that is set says where pretrained models are kept."""
 
 _UNIT: Final = """\
 # Written by `aios node service`. After you have changed the node's paths or ports, run it again.
@@ -86,7 +92,9 @@ def render_unit(config_file: Path, user: str | None, passphrase_file: Path | Non
     settings = (
         *_credential(config, passphrase_file),
         *(f"Environment={_quoted(f'{name}={value}')}" for name, value in _variables()),
-        *_places(config, config_file, Path(account.pw_dir)),
+        f"EnvironmentFile=-{ENVIRONMENT_FILE}",
+        *_pretrained(config, Path(account.pw_dir)),
+        *_places(config, config_file),
         *_capabilities(config),
     )
     return _UNIT.format(
@@ -127,7 +135,31 @@ def _credential(config: NodeConfig, passphrase_file: Path | None) -> Iterator[st
         )
 
 
-def _places(config: NodeConfig, config_file: Path, home: Path) -> Iterator[str]:
+def _pretrained(config: NodeConfig, home: Path) -> Iterator[str]:
+    """Lets the node find and download its models as it does in this shell."""
+    if config.compute is None or not config.compute.bases:
+        return
+    given = {name: value for name, value in os.environ.items() if value}
+    folders = {name: _absolute(given[name]) for name in CACHE_VARIABLES if name in given}
+    carried = folders | {name: given[name] for name in PUBLIC_VARIABLES if name in given}
+    for name, value in carried.items():
+        yield f"Environment={_quoted(f'{name}={value}')}"
+    if private := sorted(name for name in given if name.upper() in PRIVATE_VARIABLES):
+        yield f"# These may hold secrets. Set them in {ENVIRONMENT_FILE}: {', '.join(private)}"
+    cache = next(iter(folders.values()), f"{home}/.cache")
+    if os.path.isdir(cache):
+        yield f"ReadWritePaths={_quoted(f'-{cache}')}"
+    else:
+        yield f"# There is no folder {_quoted(cache)}, and the node could not create it."
+        yield "CacheDirectory=aios"
+        yield "Environment=HF_HUB_CACHE=%C/aios"
+
+
+def _absolute(path: str) -> str:
+    return os.path.abspath(os.path.expanduser(path))
+
+
+def _places(config: NodeConfig, config_file: Path) -> Iterator[str]:
     """Where the node may write. A path after a minus need not exist."""
     node, folder = config.node, config_file.parent
     data = node.data.resolve()
@@ -135,8 +167,6 @@ def _places(config: NodeConfig, config_file: Path, home: Path) -> Iterator[str]:
     yield f"ReadWritePaths={_quoted(next(p for p in (data, *data.parents) if os.path.exists(p)))}"
     kept = filter(None, (config_file, node.genesis, node.peer_key, node.validator_key))
     yield "ReadOnlyPaths=" + " ".join(_quoted(f"-{path.resolve()}") for path in kept)
-    if config.compute is not None and config.compute.bases:
-        yield f"ReadWritePaths={_quoted(f'-{home}/.cache')}"
     if config.bitcoin is not None:
         yield f"ReadWritePaths={_quoted(f'-{config.bitcoin.snapshots.resolve()}')}"
     has_ray = config.compute is not None and bool(config.compute.ray)

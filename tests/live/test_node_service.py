@@ -76,6 +76,25 @@ def test_systemd_finds_no_fault_in_the_unit(folder, tmp_path):
     assert (done.returncode, "aios.service" in done.stderr) == (0, False), done.stderr
 
 
+def test_the_unit_names_the_cache_of_models_and_no_secret(folder, tmp_path, monkeypatch):
+    config, cache = folder / "node.toml", tmp_path / "models"
+    config.write_text(config.read_text() + '\n[compute]\nbases = ["some/model"]\n')
+    monkeypatch.delenv("HF_HUB_CACHE", raising=False)
+    secrets = {"HF_TOKEN": "sesame", "https_proxy": "http://me:sesame@proxy.test"}
+    for name, value in (secrets | {"HF_HOME": str(cache), "HF_HUB_OFFLINE": "1"}).items():
+        monkeypatch.setenv(name, value)
+    assert "\nCacheDirectory=aios\n" in render_unit(config, None, tmp_path / "pass 5%")
+    cache.mkdir()
+    unit = render_unit(config, None, tmp_path / "pass 5%")
+    assert set(unit.splitlines()) >= {
+        f'Environment="HF_HOME={cache}"',
+        'Environment="HF_HUB_OFFLINE=1"',
+        f'ReadWritePaths="-{cache}"',
+        "EnvironmentFile=-/etc/aios/environment",
+    }
+    assert ("sesame" in unit, "CacheDirectory" in unit, "HF_TOKEN" in unit) == (False, False, True)
+
+
 def until(condition):
     deadline = time.monotonic() + WAIT_S_MAX
     while not (value := condition()):
