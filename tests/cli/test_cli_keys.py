@@ -225,6 +225,17 @@ def test_the_default_key_is_no_recipient_where_another_one_signs(
     assert (ran.code, ran.json["error"]["code"]) == (2, "key_ambiguous")
 
 
+@pytest.mark.parametrize("line", ["gov power", "account show", "pash show"])
+@pytest.mark.usefixtures("keys")
+def test_the_account_to_show_is_that_of_the_profile_or_of_the_option(run, home, node, line):
+    write_profile(home, "mine", Profile(node.url, "alice"), is_default=True)
+    words = (*line.split(), "--json")
+    for more, name in (((), "alice"), (("--key", "bob"), "bob")):
+        ran = run(*words, *more)
+        assert (ran.code, ran.json) == (0, run(*words, name).json)
+    assert run(*words, "alice", "--key", "bob").code == 2
+
+
 @pytest.mark.parametrize("group", [(), ("key",), ("job", "submit")])
 def test_no_command_at_all_shows_the_help(run: Run, group: tuple[str, ...]) -> None:
     ran = run(*group)

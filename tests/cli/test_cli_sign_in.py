@@ -1,5 +1,6 @@
 """Commands at a node of another organisation: its certificate, and no token."""
 
+import json
 import os
 import threading
 from dataclasses import replace
@@ -10,10 +11,11 @@ import trio
 from p2p_aios.cli.shell import arguments
 from p2p_aios.cli.shell.keyring import add_key
 from p2p_aios.cli.shell.session import open_session
+from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
 from tests.rpc.serving import serving
 from tests.rpc.test_rpc_sign_in import public
-from tests.rpc.world import ALICE, BOB
+from tests.rpc.world import ALICE, BOB, GENESIS
 
 
 @pytest.fixture
@@ -47,6 +49,19 @@ def test_a_command_signs_in_with_its_key_and_asks_once(run, url, tmp_path, monke
     assert not asked
     sent = run("tx", "send", format_address(BOB.address), "1")
     assert (sent.code, asked) == (0, [1]), sent.err
+
+
+@pytest.mark.usefixtures("keys")
+def test_a_new_validator_signs_in_with_the_key_of_its_node(run, url, tmp_path, monkeypatch):
+    genesis, folder = tmp_path / "genesis.json", tmp_path / "node"
+    genesis.write_text(json.dumps(schema.to_json(GENESIS)))
+    made = run("node", "init", str(folder), "--genesis", str(genesis), "--validator")
+    assert made.code == 0, made.err
+    assert run("tx", "send", str(folder / "validator.pem"), "600", "--key", "alice").code == 0
+    monkeypatch.setenv("AIOS_RPC", url)
+    monkeypatch.setenv("AIOS_CA_FILE", str(tmp_path / "rpc.crt"))
+    ran = run("validator", "register", "--config", str(folder / "node.toml"), "--owner", "alice")
+    assert ran.code == 0, ran.err
 
 
 def test_a_certificate_is_private_and_not_replaced_by_mistake(run, tmp_path):

@@ -7,9 +7,9 @@ import typer
 from p2p_aios.cli.shell.arguments import (
     KEY_DEFAULT,
     OwnerArgument,
+    OwnerOption,
     checked,
-    parse_owner,
-    signing_name,
+    choose_owner,
 )
 from p2p_aios.cli.shell.display import emit, emit_json, print_table, text_of
 from p2p_aios.cli.shell.plugins import new_group
@@ -28,20 +28,21 @@ app = new_group("Show balances, histories and the supply.")
 
 
 @app.command()
-def show(owner: OwnerArgument = KEY_DEFAULT) -> None:
+def show(owner: OwnerArgument = KEY_DEFAULT, key: OwnerOption = None) -> None:
     """Show the balance and the nonces of an account. Default: the account of your signing key.
 
     \b
     aios account show
     aios account show aios1... --json
     """
-    address: Address = checked(parse_owner)(signing_name(owner))
+    address: Address = checked(choose_owner)(owner, key)
     emit(ask(lambda client: client.account(address)))
 
 
 @app.command()
 def history(
     owner: OwnerArgument = KEY_DEFAULT,
+    key: OwnerOption = None,
     count: Annotated[
         int, typer.Option("--count", "-n", min=1, help="Largest number of entries.")
     ] = 20,
@@ -52,7 +53,7 @@ def history(
     aios account history
     aios account history aios1... --count 500 --json
     """
-    address: Address = checked(parse_owner)(signing_name(owner))
+    address: Address = checked(choose_owner)(owner, key)
 
     async def read(client: "Client") -> list[HistoryEntry]:
         from p2p_aios.sdk.histories import walk_history

@@ -8,7 +8,13 @@ import typer
 
 from p2p_aios.cli.gov.options import ChangeOptions, GateOptions
 from p2p_aios.cli.model.options import BeforeOption
-from p2p_aios.cli.shell.arguments import OwnerArgument, parse_owner
+from p2p_aios.cli.shell.arguments import (
+    KEY_DEFAULT,
+    OwnerArgument,
+    OwnerOption,
+    choose_owner,
+    parse_owner,
+)
 from p2p_aios.cli.shell.display import emit_fields, emit_json, warn
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import new_group
@@ -221,7 +227,7 @@ def delegate(
 
 
 @app.command()
-def power(owner: OwnerArgument = "default") -> None:
+def power(owner: OwnerArgument = KEY_DEFAULT, key: OwnerOption = None) -> None:
     """Show the voting power of an account, as a share of all influence, and its delegate.
 
     \b
@@ -230,7 +236,7 @@ def power(owner: OwnerArgument = "default") -> None:
     """
     from p2p_aios.cli.gov.showing import tell_power
 
-    asked = queries.GetPower(parse_owner(owner))
+    asked = queries.GetPower(choose_owner(owner, key))
     ask(_require_dao)
     tell_power(ask(lambda client: client.read(queries.get_power, asked)))
 

@@ -8,9 +8,9 @@ from p2p_aios.cli.pash.history import history
 from p2p_aios.cli.shell.arguments import (
     KEY_DEFAULT,
     OwnerArgument,
+    OwnerOption,
     checked,
-    parse_owner,
-    signing_name,
+    choose_owner,
 )
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table
 from p2p_aios.cli.shell.plugins import new_group
@@ -47,14 +47,14 @@ app.command()(history)
 
 
 @app.command()
-def show(owner: OwnerArgument = KEY_DEFAULT) -> None:
+def show(owner: OwnerArgument = KEY_DEFAULT, key: OwnerOption = None) -> None:
     """Show what an account has contributed since its last rewards, its reputation and influence.
 
     \b
     aios pash show
     aios pash show aios1... --json
     """
-    found = _read(owner)
+    found = _read(owner, key)
     if current().is_json:
         emit(found)
         return
@@ -76,14 +76,14 @@ def show(owner: OwnerArgument = KEY_DEFAULT) -> None:
 
 
 @app.command()
-def why(owner: OwnerArgument = KEY_DEFAULT) -> None:
+def why(owner: OwnerArgument = KEY_DEFAULT, key: OwnerOption = None) -> None:
     """Explain the last rewards of an account, also if it got none.
 
     \b
     aios pash why
     aios pash why aios1... --checkpoint committee.json
     """
-    found = _read(owner)
+    found = _read(owner, key)
     if current().is_json:
         emit(found)
         return
@@ -95,7 +95,7 @@ def why(owner: OwnerArgument = KEY_DEFAULT) -> None:
 
 
 @app.command()
-def proof(owner: OwnerArgument = KEY_DEFAULT) -> None:
+def proof(owner: OwnerArgument = KEY_DEFAULT, key: OwnerOption = None) -> None:
     """Prove the part of an account in all Pash and influence.
 
     \b
@@ -103,7 +103,7 @@ def proof(owner: OwnerArgument = KEY_DEFAULT) -> None:
     """
     from p2p_aios.sdk.shares import read_share
 
-    address: Address = checked(parse_owner)(signing_name(owner))
+    address: Address = checked(choose_owner)(owner, key)
     share, header = ask(lambda client: read_share(client, address))
     proven = {
         "height": header.height,
@@ -172,10 +172,10 @@ def epoch(number: Annotated[int, typer.Argument(metavar="EPOCH", min=0)]) -> Non
     say("", f"not paid yet: {format_amount(found.left)} AIOS")
 
 
-def _read(owner: str) -> "ContributionView":
+def _read(owner: str, key: str | None) -> "ContributionView":
     from p2p_aios.ledger.scores.queries import GetContribution, get_contribution
 
-    address: Address = checked(parse_owner)(signing_name(owner))
+    address: Address = checked(choose_owner)(owner, key)
     asked = GetContribution(address)
     return ask(lambda client: client.read(get_contribution, asked))
 

@@ -8,9 +8,9 @@ import typer
 from p2p_aios.cli.shell.arguments import (
     KEY_DEFAULT,
     OwnerArgument,
+    OwnerOption,
     checked,
-    parse_owner,
-    signing_name,
+    choose_owner,
 )
 from p2p_aios.cli.shell.display import emit_json, print_table, text_of
 from p2p_aios.cli.shell.session import ask, current
@@ -33,6 +33,7 @@ class _Reward(NamedTuple):
 
 def history(
     owner: OwnerArgument = KEY_DEFAULT,
+    key: OwnerOption = None,
     count: Annotated[
         int, typer.Option("--count", "-n", min=1, help="Largest number of rewards.")
     ] = 20,
@@ -45,7 +46,7 @@ def history(
     aios pash history
     aios pash history aios1... --count 100 --json
     """
-    address = checked(parse_owner)(signing_name(owner))
+    address = checked(choose_owner)(owner, key)
     found = ask(lambda client: _read(client, address, count))
     if current().is_json:
         emit_json(

@@ -61,6 +61,13 @@ def parse_owner(text: str) -> Address:
     return parse_address(text) if text.lower().startswith("aios1") else key_address(text)
 
 
+def choose_owner(owner: str, key: str | None) -> Address:
+    """The account that a command shows: that of `OwnerOption`, or else of `OwnerArgument`."""
+    if key is not None and owner not in (key, KEY_DEFAULT, os.environ.get("AIOS_KEY")):
+        raise typer.BadParameter("name the account either as an argument or with --key")
+    return parse_owner(signing_name(owner if key is None else key))
+
+
 def parse_place(text: str) -> int | Hash:
     """A height or a block hash. Raises Invalid(`id_malformed`)."""
     if text.isdecimal() and len(text) < 20:
@@ -82,6 +89,9 @@ OwnerArgument = Annotated[
     typer.Argument(
         metavar="ADDRESS|KEY", envvar="AIOS_KEY", help="An address, or one of your keys."
     ),
+]
+OwnerOption = Annotated[
+    str | None, typer.Option("--key", "-k", help="One of your keys, in place of the argument.")
 ]
 ConfigOption = Annotated[
     Path, typer.Option("--config", "-c", help="Configuration file of the node.")

@@ -17,7 +17,7 @@ from p2p_aios.cli.shell.arguments import (
 from p2p_aios.cli.shell.display import emit_table
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import new_group
-from p2p_aios.cli.shell.session import ask
+from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import NoWaitOption, Signing, submit
 from p2p_aios.crypto.beacon import beacon_chain, beacon_seed
 from p2p_aios.crypto.keys import format_address
@@ -88,6 +88,7 @@ def register(
             "validator_key_missing",
             f"{config} names no validator_key; `aios node init --validator` makes one",
         )
+    current().signers.append(lambda: key)
     chain_id, genesis = ask(lambda client: client.chain())
     locked = Amount(genesis.params.validator_bond_min if bond is None else bond)
     account = ask(lambda client: client.account(key.address))
