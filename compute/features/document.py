@@ -3,6 +3,8 @@
 Its canonical bytes are CBOR, and give its CID. `features.json` is the same document for people. It
 contains no floats: scales are decimal texts. The names of the classes and fields here are the
 format, and so are the rules of `cells` and `transform`. A change of any of them is a new VERSION.
+A document has the lowest version that expresses it (`stamp_features`), so that older programs can
+take part in its task. An added field is None by default, and `features.json` then lacks it.
 
 A document may come from anybody. `decode_features` and `parse_features` check all that the other
 modules rely on.
@@ -11,7 +13,7 @@ modules rely on.
 import json
 import re
 from collections.abc import Iterable
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from decimal import Decimal
 from enum import IntEnum
 from pathlib import Path
@@ -21,7 +23,7 @@ from compute.features.cells import class_key, value_key
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.codec.limits import Range, Size, Variants
-from p2p_aios.codec.versions import Since
+from p2p_aios.codec.versions import Since, version_of
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
@@ -30,7 +32,9 @@ from p2p_aios.types.model import DOCUMENT_BYTES_MAX, Objective
 from p2p_aios.types.pretrained import PretrainedBase, check_pretrained
 from p2p_aios.units import Cid
 
-VERSION: Final = 1
+FIRST_VERSION: Final = 1
+VERSION: Final = 2
+"""The newest. It has the fields that are marked `Since(3)`, and needs the chapter `learning` 3."""
 COLUMNS_MAX: Final = 4096
 WIDTH_MAX: Final = 1 << 20
 """Largest number of inputs, as for the models of the chain."""
@@ -185,8 +189,18 @@ FeatureLabel = Annotated[
 
 
 @dataclass(frozen=True, slots=True)
+class DecisionRule:
+    """The class that a classification looks for."""
+
+    positive: FeatureText
+    threshold: DecimalText | None = None
+    """The class is predicted from this probability on, which is above 0 and below 1. None: the
+    most probable class is predicted."""
+
+
+@dataclass(frozen=True, slots=True)
 class FeaturesDocument:
-    version: Annotated[int, Range(VERSION, VERSION)]
+    version: Annotated[int, Range(FIRST_VERSION, VERSION)]
     label: FeatureLabel
     features: Annotated[tuple[Feature, ...], Size(1, COLUMNS_MAX)]
     """In the order of the model's inputs."""
@@ -196,6 +210,7 @@ class FeaturesDocument:
     """Scaled numbers and dates are limited to ± this."""
     fairness: Annotated[FairnessTerms | None, Since(2)] = None
     """The sensitive columns. The model gets them only if they are among `features`, too."""
+    decision: Annotated[DecisionRule | None, Since(3)] = None
 
     @property
     def column_names(self) -> list[str]:
@@ -255,7 +270,12 @@ def numbered_features(columns: int, classes: int) -> FeaturesDocument:
     """
     label = ClassLabel("y", tuple(map(str, range(classes))))
     document = FeaturesDocument(VERSION, label, (VectorFeature("x", columns),), (), 127)
-    return decode_features(encode_features(document))
+    return stamp_features(document)
+
+
+def stamp_features(document: FeaturesDocument) -> FeaturesDocument:
+    """The document with the lowest version that expresses it. Raises as `decode_features`."""
+    return decode_features(encode_features(replace(document, version=_lowest_version(document))))
 
 
 def encode_features(document: FeaturesDocument) -> bytes:
@@ -281,7 +301,7 @@ def decode_features(data: bytes) -> FeaturesDocument:
 
 def format_features(document: FeaturesDocument) -> bytes:
     """The content of `features.json`."""
-    fields = {key: value for key, value in schema.to_json(document).items() if value is not None}
+    fields = _without_nulls(schema.to_json(document))
     return json.dumps(fields, indent=2, ensure_ascii=False).encode() + b"\n"
 
 
@@ -310,6 +330,16 @@ def read_features(path: Path) -> FeaturesDocument:
         raise Invalid(fault.code, f"{path}: {fault.message}") from None
 
 
+def _lowest_version(document: FeaturesDocument) -> int:
+    return FIRST_VERSION if version_of(document) < 3 else VERSION
+
+
+def _without_nulls(value: Any) -> Any:
+    if isinstance(value, dict):
+        return {key: _without_nulls(part) for key, part in value.items() if part is not None}
+    return [*map(_without_nulls, value)] if isinstance(value, list) else value
+
+
 def _check_size(size: int) -> None:
     if size > DOCUMENT_BYTES_MAX:
         raise Invalid(
@@ -332,6 +362,8 @@ def _check(document: FeaturesDocument) -> None:
             "features_too_large",
             f"the features give {document.width:,} inputs; at most {WIDTH_MAX:,} are allowed",
         )
+    if document.version < (needed := _lowest_version(document)):
+        raise _malformed(f"it has fields of version {needed}, but says {document.version}")
     columns = (document.label, *document.features)
     named = columns[1:] if isinstance(document.label, AnswerLabel) else columns
     _check_texts([column.name for column in named], column_key, "the columns")
@@ -348,6 +380,19 @@ def _check(document: FeaturesDocument) -> None:
                 _check_texts(column.classes, class_key, "the classes")
     if document.fairness is not None:
         _check_fairness(document.fairness, document.label)
+    if document.decision is not None:
+        _check_decision(document.decision, document)
+
+
+def _check_decision(rule: DecisionRule, document: FeaturesDocument) -> None:
+    if not isinstance(document.label, ClassLabel) or basket_of(document):
+        raise _malformed("only a classification has a decision")
+    if rule.positive not in document.label.classes:
+        raise _malformed(f"{rule.positive!r} is none of the classes")
+    if document.fairness is not None and document.fairness.positive != rule.positive:
+        raise _malformed("the decision and the groups must have the same positive class")
+    if rule.threshold and not (_DECIMAL.fullmatch(rule.threshold) and rule.threshold[:2] == "0."):
+        raise _malformed('the threshold must be above 0 and below 1, and be written as "0.25"')
 
 
 def _check_tokens(document: FeaturesDocument) -> None:

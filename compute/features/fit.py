@@ -20,6 +20,7 @@ from compute.features import cells
 from compute.features.arrays import fit_array
 from compute.features.cells import CellUnfit, class_key, tidy, value_key, words_of
 from compute.features.columns import TableColumns
+from compute.features.decision import choose_decision
 from compute.features.document import (
     COLUMNS_MAX,
     CYCLE_STEPS,
@@ -29,21 +30,21 @@ from compute.features.document import (
     ClassLabel,
     DateCycle,
     DateFeature,
+    DecisionRule,
     Feature,
     FeatureLabel,
     FeaturesDocument,
     NumberFeature,
     NumberLabel,
     TextFeature,
-    decode_features,
-    encode_features,
+    stamp_features,
 )
 from compute.features.groups import fit_terms
 from compute.features.sample import SampleColumn, ordered, scaling_of
 from compute.features.transform import naming_cell
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key
-from p2p_aios.types.fairness import columns_of
+from p2p_aios.types.fairness import FairnessTerms, columns_of
 
 MISSING: Final = ("NA", "N/A", "#N/A", "NaN", "NULL", "?")
 CLIP: Final = 8
@@ -95,6 +96,11 @@ class FitChoices:
     groups: Sequence[str] = ()
     """Sensitive columns, as `fit_terms` takes them. They are inputs only if they are in `kinds`."""
     positive: str | None = None
+    threshold: float | str | None = None
+    """The probability from which the positive class is predicted."""
+    person: str | None = None
+    """The column that says whose row it is. It is never an input, and `category_rows_min` then
+    counts persons."""
 
     @property
     def all_missing(self) -> dict[str, str]:
@@ -127,10 +133,7 @@ def fit_features(sample: pa.Table, label: str, choices: FitChoices | None = None
     kinds = {column_key(name): kind for name, kind in choices.kinds.items()}
     missing = choices.all_missing
     target = fit_label(sample, label, choices.goal, missing)
-    terms = None
-    if choices.groups or choices.positive:
-        rows_min = choices.category_rows_min
-        terms = fit_terms(columns, choices.groups, target, choices.positive, missing, rows_min)
+    terms, decision = fit_decision(sample, target, choices)
     hidden = {column_key(column.name) for column in columns_of(terms)} - kinds.keys()
     inputs = [n for n in sample.column_names if column_key(n) not in {column_key(label), *hidden}]
     is_open = not (kinds or choices.missing or choices.identifiers) and len({*inputs}) == len(
@@ -161,8 +164,31 @@ def fit_features(sample: pa.Table, label: str, choices: FitChoices | None = None
     if not features:
         whys = "".join(f"; {name!r}: {why}" for name, why in list(left_out.items())[:5])
         raise Invalid("features_empty", f"no column is left from which a model can learn{whys}")
-    document = FeaturesDocument(VERSION, target, tuple(features), (*missing.values(),), CLIP, terms)
-    return FittedFeatures(decode_features(encode_features(document)), left_out)
+    document = FeaturesDocument(
+        VERSION, target, tuple(features), (*missing.values(),), CLIP, terms, decision
+    )
+    return FittedFeatures(stamp_features(document), left_out)
+
+
+def fit_decision(
+    sample: pa.Table, label: FeatureLabel, choices: FitChoices
+) -> tuple[FairnessTerms | None, DecisionRule | None]:
+    """`fairness` and `decision` of a document, with the same positive class.
+
+    Raises Invalid as `fit_terms` and `choose_decision`.
+    """
+    columns, missing, positive = TableColumns(sample), choices.all_missing, choices.positive
+    terms = rows = None
+    if choices.groups:
+        rows_min = choices.category_rows_min
+        terms = fit_terms(columns, choices.groups, label, positive, missing, rows_min)
+        if choices.threshold is None and not (positive and isinstance(label, ClassLabel)):
+            return terms, None
+        positive = terms.positive
+    elif choices.threshold is not None and isinstance(label, ClassLabel):
+        (column,) = columns.require([label.name])
+        rows = SampleColumn(label.name, column, missing).counts(class_key)
+    return terms, choose_decision(label, positive, choices.threshold, rows)
 
 
 def fit_label(

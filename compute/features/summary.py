@@ -46,7 +46,7 @@ def describe_column(column: Feature | FeatureLabel) -> tuple[str, str]:
         case ClassLabel():
             return "classification", _some(column.classes)
         case NumberLabel():
-            return "regression", f"about {column.center} ± {column.scale}"
+            return "regression", f"about {column.center}, in units of {column.scale}"
 
 
 def describe_label(document: FeaturesDocument) -> tuple[str, str]:

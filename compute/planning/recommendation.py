@@ -16,8 +16,7 @@ from compute.features.document import (
     BasketFeature,
     ClassLabel,
     FeaturesDocument,
-    decode_features,
-    encode_features,
+    stamp_features,
 )
 from compute.features.fit import CLIP, FitChoices, FittedFeatures
 from compute.features.sample import SampleColumn, ordered
@@ -62,4 +61,4 @@ def fit_baskets(sample: pa.Table, label: str, per: str, choices: FitChoices) -> 
     used = {column_key(label), column_key(per)}
     left_out = [tidy(name) for name in sample.column_names if column_key(name) not in used]
     why = "a recommendation reads only users and items"
-    return FittedFeatures(decode_features(encode_features(document)), dict.fromkeys(left_out, why))
+    return FittedFeatures(stamp_features(document), dict.fromkeys(left_out, why))

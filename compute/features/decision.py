@@ -1,0 +1,48 @@
+"""Chooses the positive class of a classification, and the threshold from which it is predicted."""
+
+from collections import Counter
+from collections.abc import Mapping
+from decimal import Decimal
+from typing import Final
+
+from compute.features.cells import class_key, is_number, value_key
+from compute.features.document import ClassLabel, DecisionRule, FeatureLabel
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import listed, quoted
+
+THRESHOLD_CHARS_MAX: Final = 64
+
+
+def choose_decision(
+    label: FeatureLabel,
+    positive: str | None,
+    threshold: float | str | None,
+    rows: Mapping[str, int] | None = None,
+) -> DecisionRule | None:
+    """None if the user has named neither. rows: of each class.
+
+    Of two classes, the rarer is positive by default. If that is not known, the second is.
+
+    Raises Invalid(`decision_malformed`).
+    """
+    if positive is None and threshold is None:
+        return None
+    if not isinstance(label, ClassLabel):
+        option = "--positive without --group" if threshold is None else "--threshold"
+        raise _wrong(f"{option} is for classifications, but {quoted(label.name)} has no classes")
+    if positive is None and len(label.classes) == 2:
+        positive = min(reversed(label.classes), key=Counter(rows).__getitem__)
+    chosen = {class_key(name): name for name in label.classes}.get(class_key(positive or ""))
+    if chosen is None:
+        why = "--threshold needs a class" if positive is None else f"{quoted(positive)} is no class"
+        raise _wrong(f"{why}; --positive takes one of {listed(label.classes)}")
+    if threshold is None:
+        return DecisionRule(chosen)
+    text = value_key(str(threshold))
+    if not (is_number(text) and 0 < Decimal(text) < 1 and len(text) <= THRESHOLD_CHARS_MAX):
+        raise _wrong("--threshold takes a probability above 0 and below 1, such as 0.2")
+    return DecisionRule(chosen, text)
+
+
+def _wrong(why: str) -> Invalid:
+    return Invalid("decision_malformed", why)
