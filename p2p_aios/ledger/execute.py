@@ -63,8 +63,8 @@ class BuiltBlock:
     transactions: tuple[CheckedTransaction, ...]
     execution: Execution
     rejected: tuple[tuple[CheckedTransaction, Invalid], ...]
-    """Candidates that may not be in this block, with the reasons. Those with `nonce_too_high` may
-    become valid later."""
+    """Candidates that may not be in this block, with the reasons. Those with `Trait.EARLY` may
+    be in a later one."""
 
 
 def execute_block(
@@ -81,8 +81,9 @@ def execute_block(
     Raises Invalid if the block is invalid: `height_wrong`, `epoch_wrong`, `unknown_proposer`,
     `beacon_reveal_wrong`, `block_too_many_transactions`, `block_too_large`; for a transaction also
     `too_large`, `expired`, `expires_too_far`, `nonce_too_low`, `nonce_too_high`, `unknown_action`,
-    `fee_too_low`, `funds_insufficient`, `engine_failed`, and for a free one the codes of its
-    action. Raises Outdated if the chain uses a chapter that `rulebook` does not contain.
+    `fee_too_low`, `funds_insufficient`, and for a free one the codes of its action. Raises Outdated
+    if the chain uses a chapter that `rulebook` does not contain, and EngineFailed, which says
+    nothing about the block.
     """
     params = context.params
     if len(transactions) > params.block_transactions_max:
@@ -138,6 +139,8 @@ def build_block(
             preloads |= added
         except Invalid as error:
             rejected.append((transaction, error))
+        except EngineFailed as error:
+            rejected.append((transaction, Invalid(error.code, error.message, Trait.EARLY)))
     execution = _end_block(env, rules, total, receipts, begun)
     return BuiltBlock(tuple(selected), execution, tuple(rejected))
 
@@ -195,7 +198,8 @@ def _note_crowd(env: Environment, count: int, weight: int) -> None:
 def _include(
     env: Environment, rules: Rules, transaction: CheckedTransaction, weight: int
 ) -> Receipt:
-    """Apply one transaction. If it may not be in the block, raises Invalid and changes nothing."""
+    """Apply one transaction. Raises Invalid if it may not be in the block, and EngineFailed.
+    Then nothing has changed."""
     body, sender = transaction.body, transaction.sender
     context, state = env.context, env.state
     rule = rules.find(body.action)
@@ -220,11 +224,11 @@ def _include(
     mark, code = state.savepoint(), SUCCESS
     try:
         rule.apply(env, sender, body.action)
-    except EngineFailed as error:
+    except EngineFailed:
         state.rollback(unpaid)
         env.fees -= body.fee
         env.events.clear()
-        raise Invalid(error.code, error.message) from None
+        raise
     except (Invalid, Unavailable) as error:
         state.rollback(mark)
         env.events[:] = error.events if isinstance(error, Reported) else ()

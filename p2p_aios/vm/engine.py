@@ -21,14 +21,13 @@ from p2p_aios.errors import invariant
 from p2p_aios.vm import program as layout
 from p2p_aios.vm.binary import malformed
 from p2p_aios.vm.interface import HOST_FUNCTIONS, HOST_MODULE
-from p2p_aios.vm.metering import FunctionType
+from p2p_aios.vm.metering import GROWTH_FAILED, FunctionType
 from p2p_aios.vm.opcodes import I32
 from p2p_aios.vm.program import MeteredProgram
 from p2p_aios.vm.traps import EngineFailed, Meter, Trapped
 
 NATIVE_STACK_BYTES: Final = 2 << 20
 """Several times what `metering.STACK_ROOM` can take, so that this limit is never the one."""
-_SINGLE_PASS: Final = 1
 _TRAPS: Final = {
     wasmtime.TrapCode.MEMORY_OUT_OF_BOUNDS.value: "memory_out_of_bounds",
     wasmtime.TrapCode.TABLE_OUT_OF_BOUNDS.value: "indirect_call_wrong",
@@ -190,6 +189,8 @@ class RunningCall:
             return Trapped("out_of_gas")
         if self._get(self._room) < 0:
             return Trapped("stack_exhausted")
+        if self._get(self._room) == GROWTH_FAILED:
+            return _failed("get the memory that a contract may have")
         if not is_coded or code.value not in _TRAPS:
             return _failed("run a contract to its end")
         return Trapped(_TRAPS[code.value])
@@ -226,12 +227,13 @@ def _make_engine() -> wasmtime.Engine:
     config.signals_based_traps = False
     config.max_wasm_stack = NATIVE_STACK_BYTES
     # A block may have to compile all its contracts, so compiling counts for more than running.
+    # The single-pass register allocator is faster, but not meant for the code of strangers.
     config.cranelift_opt_level = "none"
-    bindings.wasmtime_config_cranelift_regalloc_algorithm_set(config.ptr(), _SINGLE_PASS)
     config.parallel_compilation = config.native_unwind_info = config.memory_init_cow = False
     config.memory_may_move = False
     config.memory_reservation = layout.PAGES_MAX * layout.PAGE_BYTES
-    config.memory_guard_size = config.memory_reservation_for_growth = 0
+    # Without signals, the code checks each address. The default guard pages are a second defence.
+    config.memory_reservation_for_growth = 0
     return _Engine(config)
 
 

@@ -11,6 +11,8 @@ runs unpaid. The result has this form:
         room += frame; return
     end
     unreachable
+
+Two more additions cost no gas and change no result: see `GROWTH_FAILED` and `SPILL_HEIGHT`.
 """
 
 from dataclasses import dataclass
@@ -45,6 +47,14 @@ MERGE_LOAD: Final = 1_800
 NESTING_MAX: Final = 256
 LOOP_NESTING_MAX: Final = 8
 """A compiler goes through a function once more for each loop in another one."""
+GROWTH_FAILED: Final = 1 << 62
+"""`memory.grow` gives -1 also if this machine lacks the memory, and a contract must not see that.
+So the rewritten code puts this number into the counter of room, and traps."""
+SPILL_HEIGHT: Final = 64
+"""The register allocator needs quadratic time for many values that are live at once, but the
+prices count them only at edges. Its search for a register ends early at a call. So while locals and
+operands are more than this, an empty function is called after each SPILL_INSTRUCTIONS."""
+SPILL_INSTRUCTIONS: Final = 32
 _BY_SIZE: Final = {op.MEMORY_GROW: PAGE_GAS, op.MEMORY_COPY: BYTE_GAS, op.MEMORY_FILL: BYTE_GAS}
 _WIDTHS: Final = (op.I32, op.I64)
 
@@ -61,9 +71,10 @@ class ModuleIndex:
 
     types: list[FunctionType]
     functions: list[FunctionType]
-    """By index: the imported ones first."""
+    """By index: the imported ones first. Rewriting adds an empty one after the last."""
     gas: int
     """Index of the global that counts gas. The next one counts room on the stack."""
+    pages_max: int
 
 
 @dataclass(slots=True)
@@ -131,13 +142,15 @@ class _Rewriter:
         self._module, self._cursor, self._scratch = module, cursor, leb(count)
         self._labels = [_Label(0, results)]
         self._copied = cursor.at
-        self._height = self._loops = 0
+        self._height = self._loops = self._high_instructions = 0
         self.out: list[bytes] = []
         self.gas = self.load = self.edges = self.branches = self.size = self.height_max = 0
 
     def run(self) -> None:
         cursor, labels = self._cursor, self._labels
         while labels:
+            if self._height + self._locals > SPILL_HEIGHT:
+                self._spill()
             start, opcode = cursor.at, cursor.byte()
             if opcode == op.PREFIX:
                 opcode = opcode << 8 | min(cursor.number(), 0xFF)
@@ -164,6 +177,12 @@ class _Rewriter:
         if not cursor.is_done:
             raise malformed("a function goes on after its end")
         self._copy(cursor.at)
+
+    def _spill(self) -> None:
+        self._high_instructions += 1
+        if self._high_instructions % SPILL_INSTRUCTIONS == 0:
+            self._copy(self._cursor.at)
+            self.out.append(bytes([op.CALL]) + leb(len(self._module.functions)))
 
     def _control(self, opcode: int, start: int) -> None:
         cursor, labels = self._cursor, self._labels
@@ -244,6 +263,20 @@ class _Rewriter:
             price = size + _constant(_BY_SIZE[opcode]) + bytes([op.I64_MUL])
             self._copy(start)
             self.out += bytes([op.LOCAL_TEE, *self._scratch]), self._pay(price, len(self._labels))
+        if opcode == op.MEMORY_GROW:
+            self._check_growth()
+
+    def _check_growth(self) -> None:
+        """Trap if the memory has fewer pages than were wanted, although it may have so many."""
+        pages, wanted = bytes([op.MEMORY_SIZE, 0]), bytes([op.LOCAL_GET, *self._scratch])
+        self.out += pages, wanted, bytes([op.I32_ADD, op.LOCAL_SET, *self._scratch])
+        self._copy(self._cursor.at)
+        self.out += (
+            pages + wanted + bytes([op.I32_LT_U]),
+            wanted + bytes([op.I32_CONST, *leb(self._module.pages_max + 1), op.I32_LT_U]),
+            bytes([op.I32_AND, op.IF, op.NO_RESULT]) + _constant(GROWTH_FAILED),
+            bytes([op.GLOBAL_SET, *leb(self._module.gas + 1), op.UNREACHABLE, op.END]),
+        )
 
     def _pay(self, price: bytes, depth: int) -> bytes:
         """depth: the number of open blocks, with the former body."""

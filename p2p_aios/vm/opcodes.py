@@ -1,7 +1,7 @@
 """The instructions that a contract may use, and their prices in gas.
 
 They are the integer instructions of WebAssembly 1.0, sign extension, `memory.copy` and
-`memory.fill`. A unit of gas stands for at most a nanosecond of the machine of the benchmarks.
+`memory.fill`. A unit of gas stands for about a nanosecond of the machine of the benchmarks.
 """
 
 from enum import IntEnum
@@ -35,8 +35,9 @@ class Instruction(NamedTuple):
 
 UNREACHABLE, BLOCK, LOOP, IF, ELSE, END = 0x00, 0x02, 0x03, 0x04, 0x05, 0x0B
 BR, BR_IF, BR_TABLE, RETURN, CALL, CALL_INDIRECT = range(0x0C, 0x12)
-LOCAL_GET, LOCAL_TEE, GLOBAL_GET, GLOBAL_SET = 0x20, 0x22, 0x23, 0x24
+LOCAL_GET, LOCAL_SET, LOCAL_TEE, GLOBAL_GET, GLOBAL_SET = range(0x20, 0x25)
 MEMORY_SIZE, MEMORY_GROW, I32_CONST, I64_CONST = range(0x3F, 0x43)
+I32_LT_U, I32_ADD, I32_AND = 0x49, 0x6A, 0x71
 I64_LT_S, I64_ADD, I64_SUB, I64_MUL, I64_OR, I64_EXTEND_U = 0x53, 0x7C, 0x7D, 0x7E, 0x84, 0xAD
 PREFIX: Final = 0xFC
 MEMORY_COPY, MEMORY_FILL = 0xFC0A, 0xFC0B
@@ -69,7 +70,7 @@ INSTRUCTIONS: Final = {
         ((0x1A,), Operand.NONE, -1, 0, 1_000, 0),  # drop
         ((0x1B,), Operand.NONE, -2, 2, 4_000, 0),  # select
         ((LOCAL_GET,), Operand.INDEX, 1, 1, 1_200, 0),
-        ((0x21,), Operand.INDEX, -1, 1, 1_200, 0),  # local.set
+        ((LOCAL_SET,), Operand.INDEX, -1, 1, 1_200, 0),
         ((LOCAL_TEE,), Operand.INDEX, 0, 1, 1_200, 0),
         ((GLOBAL_GET,), Operand.INDEX, 1, 2, 3_000, 0),
         ((GLOBAL_SET,), Operand.INDEX, -1, 2, 3_000, 0),

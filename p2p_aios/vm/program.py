@@ -48,6 +48,7 @@ TYPE, IMPORT, FUNCTION, TABLE, MEMORY, GLOBAL, EXPORT, START, ELEMENT, CODE, DAT
 DATA_COUNT: Final = 12
 _ORDER: Final = (TYPE, IMPORT, FUNCTION, TABLE, MEMORY, GLOBAL, EXPORT, ELEMENT, CODE, DATA)
 _COUNTER: Final = bytes([op.I64, 1, op.I64_CONST, 0, op.END])
+_EMPTY_BODY: Final = sized(bytes([0, op.END]))
 _FUNCREF: Final = 0x70
 _OF_FUNCTION, _OF_MEMORY, _OF_GLOBAL = 0, 2, 3
 
@@ -148,7 +149,7 @@ class _Parts:
             raise malformed("the numbers of functions and of their bodies differ")
         if not self.methods:
             raise forbidden("the module exports no method, so nobody could call it")
-        self.module = ModuleIndex(self._types, self._functions, len(self._globals))
+        self.module = ModuleIndex(self._types, self._functions, len(self._globals), self._pages_max)
         self.value_types = b"".join(
             (*(b"".join(kind) for kind in self._types), *(entry[:1] for entry in self._globals))
         )
@@ -161,11 +162,14 @@ class _Parts:
             sized(b"%d" % place) + bytes([kind]) + leb(index)
             for place, (kind, index) in enumerate(exported)
         ]
+        # The empty function has the type of a method, so the module has that type.
+        own = (*self._functions[len(self.imports) :], FunctionType(b"", b""))
         sections = self.sections | {
+            FUNCTION: vector([leb(self._types.index(kind)) for kind in own]),
             MEMORY: vector([b"\x01" + leb(self.pages) + leb(self._pages_max)]),
             GLOBAL: vector([*self._globals, _COUNTER, _COUNTER]),
             EXPORT: vector(exports),
-            CODE: vector(bodies),
+            CODE: vector([*bodies, _EMPTY_BODY]),
         }
         return binary.write_module((kind, sections[kind]) for kind in _ORDER if kind in sections)
 

@@ -19,7 +19,8 @@ class Trapped(Exception):
 
 class EngineFailed(Unavailable):
     """Wasmtime could not do what the rules allow. Another version or machine perhaps could, so this
-    must never become a result: a node neither proposes nor accepts a block in which it happens."""
+    must never become a result: a node leaves the transaction out of its own block, and executes the
+    block of another node again later."""
 
 
 @dataclass(slots=True)

@@ -101,6 +101,56 @@ def test_memory_ends_at_sixteen_pages():
     assert Output(module(body)).result.hex() == "ffffffff01000000ffffffff"
 
 
+SHORT_OF_MEMORY = """
+import re, resource, pytest
+from p2p_aios.vm.traps import EngineFailed
+from tests.vm.test_metering import GAS, Meter, engine, loading, module
+
+code = engine.compile_program(loading.check(module("(drop (memory.grow (i32.const 15)))")))
+code.instance(Meter(GAS)).run("run", None)
+limits = resource.getrlimit(resource.RLIMIT_DATA)
+with pytest.raises(EngineFailed, match="get the memory"):
+    used = int(re.search(r"VmData:(.*)kB", open("/proc/self/status").read())[1]) * 1024
+    resource.setrlimit(resource.RLIMIT_DATA, (used + 500_000, limits[1]))
+    try:
+        code.instance(Meter(GAS)).run("run", None)
+    finally:
+        resource.setrlimit(resource.RLIMIT_DATA, limits)
+code.instance(Meter(GAS)).run("run", None)
+"""
+
+
+def test_a_contract_never_sees_that_the_machine_is_short_of_memory():
+    subprocess.run([sys.executable, "-c", SHORT_OF_MEMORY], cwd=ROOT, check=True, timeout=100)
+
+
+def test_growth_beyond_the_modules_own_maximum_is_a_result():
+    grow = "(if (i32.ne (memory.grow (i32.const {})) (i32.const {})) (then unreachable))".format
+    assert Output(module(grow(3, -1) + grow(2, 1) + grow(0, 3), pages="1 3")).result is None
+
+
+@pytest.mark.parametrize("pages", [1, 16])
+def test_no_access_reaches_the_guard_pages(pages):
+    """Without signal handlers, that would end the process."""
+    end = pages << 16
+    for address, offset in ((end - 7, 0), (end - 8, 1), (0, end), (1, 1 << 24), (-1, 0)):
+        for place in (G, f"i32.const {address}"):
+            body = f"{place} i64.load offset={offset} i32.wrap_i64 global.set $g"
+            assert Output(module(body, pages=pages, salt=address)).result == "memory_out_of_bounds"
+
+
+def test_the_calls_within_a_deep_stack_change_neither_result_nor_gas(monkeypatch):
+    values = "".join(f"{G} i32.const {n} i32.add " for n in range(500))
+    body = f"i32.const 0 {values} {'i32.sub ' * 499} i32.store"
+    wasm = module(f"{body} (call $output (i32.const 0) (i32.const 4))", salt=7)
+    program, ran = loading.check(wasm), Output(wasm)
+    assert ran.result == (-250).to_bytes(4, "little", signed=True)
+    monkeypatch.setattr("p2p_aios.vm.metering.SPILL_HEIGHT", 1000)
+    loading.forget()
+    assert len(loading.check(wasm).metered) < len(program.metered)
+    assert (loading.check(wasm).load_gas, Output(wasm).meter) == (program.load_gas, ran.meter)
+
+
 def recursion(depth, before="", after="", count=0):
     descend = f"""(func $descend (param i32) (local {"i64 " * count}) {before}
         (if (local.get 0) (then (call $descend (i32.sub (local.get 0) (i32.const 1))))) {after})"""

@@ -172,7 +172,7 @@ class Chain:
         digest: the hash of the block, if it is known.
 
         Raises Unavailable(`unknown_parent`), also if the block has become final in the meantime.
-        Raises Invalid if the block is invalid.
+        Raises Invalid if the block is invalid, and EngineFailed.
         """
         async with self._executing:
             digest = block_hash(block.header) if digest is None else digest

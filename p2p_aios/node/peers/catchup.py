@@ -6,7 +6,8 @@ no peer is ahead, it asks less and less often. Nodes without a seat also get eac
 gossip.
 
 Fetched blocks are executed like all others, and become final with their certificate. One task does
-this for all of them. An error there is a fault of this node, and stops it.
+this for all of them. An error there is a fault of this node, and stops it. Only if it is short of
+memory, it waits and tries again.
 """
 
 import logging
@@ -56,6 +57,7 @@ from p2p_aios.types.request import (
 from p2p_aios.types.views import NodeProblem
 from p2p_aios.types.vote import Certificate
 from p2p_aios.units import Hash, Height, Millis
+from p2p_aios.vm.traps import EngineFailed
 
 POLL_S: Final = 1.0
 """Time between two checks whether to ask peers for their heights."""
@@ -69,6 +71,8 @@ STRANDED_MS: Final = 10_000
 STATUS_S_MAX: Final = 3.0
 LOOKS_PER_S_MAX: Final = 10
 """Largest number of requests per second for clients that look at the heights."""
+RETRY_S: Final = 1.0
+"""Time until a block is executed again, for which the memory did not suffice."""
 EVENTS_MAX: Final = 256
 
 log = logging.getLogger(__name__)
@@ -279,10 +283,28 @@ class SyncDriver:
                 continue
             hashes.append(block_hash(final.block.header))
             if self._chain.candidate(hashes[-1]) is None:
-                await self._execute(final, hashes[-1])
+                await self._execute_patiently(final, hashes[-1])
         certificate = blocks[-1].certificate
         if certificate is not None:
             await self._finality.finalize(hashes, certificate)
+
+    async def _execute_patiently(self, final: FinalizedBlock, digest: Hash) -> None:
+        height = final.block.header.height
+        while height > self._chain.tip.height:
+            try:
+                await self._execute(final, digest)
+                break
+            except (EngineFailed, MemoryError) as error:
+                why = error.message if isinstance(error, EngineFailed) else "the memory is used up"
+            problem = NodeProblem(
+                "execution_postponed",
+                f"block {height} is final, but cannot be executed here: {why}",
+                is_fatal=True,
+                remedy="give the node more memory; it tries again by itself",
+            )
+            self.problems.report("execution", problem)
+            await trio.sleep(RETRY_S)
+        self.problems.report("execution")
 
     async def _execute(self, final: FinalizedBlock, digest: Hash) -> None:
         height = final.block.header.height

@@ -191,8 +191,8 @@ class Voting:
     async def _build(self, order: Build) -> None:
         try:
             candidate = await self._build_block(order)
-        except (Invalid, Unavailable) as error:
-            log.warning("height=%d cannot build: %s", order.height, error)
+        except (Invalid, Unavailable, MemoryError) as error:
+            log.warning("height=%d cannot build: %r", order.height, error)
             return
         await self._inbox_in.send(Built(candidate.block, candidate.hash))
 
@@ -241,8 +241,8 @@ class Voting:
             except Invalid as error:
                 log.warning("height=%d refused: %s", order.block.header.height, error)
                 code = error.code
-            except Unavailable as error:
-                log.warning("height=%d not executed: %s", order.block.header.height, error)
+            except (Unavailable, MemoryError) as error:
+                log.warning("height=%d not executed: %r", order.block.header.height, error)
                 await self._inbox_in.send(Postponed(order.hash))
                 return
             except Corrupt:

@@ -7,7 +7,7 @@ import pytest
 
 from p2p_aios.codec import schema
 from p2p_aios.crypto.hashing import sha256
-from p2p_aios.errors import Corrupt, Invalid, Unavailable
+from p2p_aios.errors import Corrupt, Trait, Unavailable
 from p2p_aios.ledger.admission import check_admission
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.contracts import queries
@@ -227,7 +227,8 @@ def test_a_failure_of_wasmtime_is_never_recorded(monkeypatch):
     )
     built = world.build([failing, other])
     assert [(each, error.code) for each, error in built.rejected] == [(failing, "engine_failed")]
-    with pytest.raises(Invalid, match="engine_failed"):
+    assert built.rejected[0][1].has(Trait.EARLY), "it stays in the mempool"
+    with pytest.raises(Unavailable, match="engine_failed"):
         world.execute([failing])
     assert world.block(other) == built.execution
 

@@ -136,6 +136,16 @@ def slow_to_compile() -> Iterator[tuple[str, Callable[..., bytes]]]:
     yield "copies", partial(module, f"{G} {G} i32.const 120 memory.copy " * 100)
     yield "functions", partial(module, "", more="(func)" * 250)
     yield "merges", partial(module, merges, count=LOCALS)
+    # The register allocator is slow if many values are live while others come and go.
+    yield "deep stack", partial(module, _sum(6500))
+    yield "crowded stack", partial(module, _sum(3200, _sum(12) * 270))
+    yield "stack and branches", partial(module, _sum(300, f"{G} br_if 0 " * 1900), count=0)
+    yield "growths", partial(module, "(drop (memory.grow (local.get 0)))" * 1200)
+
+
+def _sum(count: int, between: str = "") -> str:
+    """Puts values on the stack, and adds them up after `between`."""
+    return G * count + between + "i32.add " * (count - 1) + "global.set $g "
 
 
 def _types(codes: bytes) -> str:
