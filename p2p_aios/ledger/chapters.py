@@ -11,6 +11,7 @@ from p2p_aios.ledger.fairness.chapter import FAIRNESS
 from p2p_aios.ledger.governance.chapter import GOVERNANCE
 from p2p_aios.ledger.learning.chapter import LEARNING
 from p2p_aios.ledger.learning.chapter_2 import LEARNING_2
+from p2p_aios.ledger.learning.chapter_3 import LEARNING_3
 from p2p_aios.ledger.membership.chapter import MEMBERSHIP
 from p2p_aios.ledger.money.chapter import MONEY
 from p2p_aios.ledger.oracle.chapter import ORACLE_CHAPTER
@@ -28,6 +29,7 @@ CHAPTERS: Final = (
     PROVENANCE,
     LEARNING,
     LEARNING_2,
+    LEARNING_3,
     FAIRNESS,
     CONTRACT_CHAPTER,
     STORAGE,

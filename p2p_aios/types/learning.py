@@ -165,6 +165,8 @@ class RevealUpdate(Action, tag=34):
     update: Cid
     salt: Hash
     """In a masked round: any value. Nobody can copy a masked update, so nothing has fixed it."""
+    budget: Annotated[BudgetStatement | None, Since(3)] = None
+    """With this update. Only a masked round of version 3 reads it."""
 
 
 class Verdict(IntEnum):

@@ -90,7 +90,7 @@ class AdvertiseKeys(Action, tag=45, since=2):
     round: _Round
     keys: RoundKeys
     budget: BudgetStatement | None = None
-    """With this update."""
+    """What its sender has charged. Under version 2, with this update."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,6 +3,8 @@
 A contributor enforces its own budget, and states it with each update. The chain also adds up the
 rounds that it sees, and the larger figure counts. So the record never falls, also if the
 contributor's files are lost.
+
+From version 3 on, a masked round counts at its masked update: keys and shares tell nothing.
 """
 
 from dataclasses import dataclass
@@ -29,10 +31,15 @@ BUDGETS: Final = table(b"\x1b", BudgetRecord)
 
 
 def record_budget(
-    state: State, worker: Address, task: SubmitTask, stated: BudgetStatement | None
+    state: State,
+    worker: Address,
+    task: SubmitTask,
+    stated: BudgetStatement | None,
+    *,
+    is_counted: bool = True,
 ) -> None:
     """Count one update. A contributor without a record gets one with its first statement, or with
-    its first update for a task that has a guarantee."""
+    its first update for a task that has a guarantee. is_counted: False records only `stated`."""
     known = state.get(BUDGETS, worker)
     if known is None and stated is None and task.guarantee is None:
         return
@@ -41,9 +48,16 @@ def record_budget(
     cost = 0 if task.protection is None else cost_of(task.protection, task.plan.epochs)
     stated = stated or BudgetStatement(0, None)
     # A statement may contain a round whose commitment comes later. So nothing is added to it.
-    counted = add_costs(known.counted, cost)
+    counted = add_costs(known.counted, cost if is_counted else 0)
     spent = max(stated.spent, known.spent, counted)
     state.put(BUDGETS, worker, BudgetRecord(spent, stated.limit, counted))
+
+
+def record_masked_update(
+    state: State, worker: Address, task: SubmitTask, stated: BudgetStatement | None
+) -> None:
+    """Without a statement, the one that came with the keys stays."""
+    record_budget(state, worker, task, stated or state.get(BUDGETS, worker))
 
 
 @dataclass(frozen=True, slots=True)

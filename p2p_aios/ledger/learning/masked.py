@@ -52,7 +52,7 @@ def advertise_keys(env: Environment, sender: Address, action: AdvertiseKeys) -> 
     """Raises as `check_keys`."""
     place = check_keys(env.state, sender, action)
     task, round_ = find_round(env.state, action.task, action.round)
-    record_budget(env.state, sender, task.spec, action.budget)
+    record_budget(env.state, sender, task.spec, action.budget, is_counted=task.version < 3)
     seat = change_mask(round_.seats[place], keys=action.keys)
     advance_masked(env, task, replace(round_, seats=with_seat(round_, place, seat)))
 

@@ -9,7 +9,7 @@ from dataclasses import replace
 from p2p_aios.codec.cid import is_cid
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.environment import Environment
-from p2p_aios.ledger.learning.budgets import record_budget
+from p2p_aios.ledger.learning.budgets import record_budget, record_masked_update
 from p2p_aios.ledger.learning.ending import (
     enter_phase,
     find_round,
@@ -141,6 +141,8 @@ def reveal_update(env: Environment, sender: Address, action: RevealUpdate) -> No
     place = check_reveal(state, env.context.chain_id, sender, action)
     task, learning_round = find_round(state, action.task, action.round)
     seat = replace(learning_round.seats[place], update=action.update)
+    if seat.mask is not None and task.version >= 3:
+        record_masked_update(state, sender, task.spec, action.budget)
     revealed = replace(learning_round, seats=with_seat(learning_round, place, seat))
     _advance_reveal(env, task, revealed)
 
