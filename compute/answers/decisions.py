@@ -27,11 +27,11 @@ from compute.answers.skills import (
     read_text,
     record,
 )
-from compute.exact.quantize import Float64s, Int32s, quantize
+from compute.exact.quantize import Int32s, quantize
 from compute.exact.token_rows import CUT
-from compute.export.model import TrainedModel, softmax
+from compute.export.model import TrainedModel
 from compute.export.odd_values import describe_typical, find_odd_values
-from compute.fairness.tally import decide
+from compute.fairness.tally import decide, positive_of
 from compute.features.document import (
     CategoryFeature,
     ClassLabel,
@@ -45,6 +45,7 @@ from compute.features.document import (
     width_of,
 )
 from compute.features.transform import transform
+from compute.models.decision import choose_classes, softmax
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.types.answers import REASONED_FEATURES_MAX, Skill
@@ -77,6 +78,10 @@ class DecideSkill:
         self.skill = Skill.CLASSIFY if self._is_text else Skill.DECIDE
         what = "of a text" if self._is_text else "from the features of one case"
         self.description = f"Predicts {quoted(label.name)} {what}."
+        if (rule := model.features.decision) is not None and rule.threshold is not None:
+            self.description += (
+                f" It decides {quoted(rule.positive)} from a probability of {rule.threshold} on."
+            )
         cells = {feature.name: _schema_of(feature) for feature in self._features}
         self.input_schema = arguments_schema({"text": TEXT}) if self._is_text else record(cells)
         self.output_schema = self._describe_output()
@@ -124,24 +129,29 @@ class DecideSkill:
                 raise
             raise malformed(f"{quoted(column)}: {fault.details['why']}", column) from None
 
-    def _calculate(self, x: Int32s) -> Float64s:
-        """(rows, 1 + reasons, classes or 1): for each row, and for it without each feature."""
+    def _calculate(self, x: Int32s) -> Int32s:
+        """(rows, 1 + reasons, outputs): for each row, and for it without each feature."""
         variants = np.repeat(x[:, np.newaxis], 1 + self._reasoned, axis=1)
         for number, (start, end) in enumerate(self._spans[: self._reasoned], 1):
             variants[:, number, start:end] = 0
         model = self._model
         z = model.family.outputs(model.parameters, variants.reshape(-1, x.shape[1]))
-        values = softmax(z) if self._classes else decide(model.features.label, z)
-        return values.reshape(len(x), 1 + self._reasoned, -1)
+        return z.reshape(len(x), 1 + self._reasoned, -1)
 
-    def _output(self, threshold: int, x: Int32s, values: Float64s) -> Json:
+    def _output(self, threshold: int, x: Int32s, z: Int32s) -> Json:
+        """threshold: that of abstention."""
+        features = self._model.features
+        values = softmax(z) if self._classes else decide(features.label, z, None)[:, np.newaxis]
         ranked = np.argsort(-values[0], kind="stable")[:LISTED_MAX].tolist()
-        whole, *others = values[:, ranked[0]].tolist()
+        chosen = ranked[0]
+        if self._model.threshold is not None:
+            chosen = int(choose_classes(z[:1], positive_of(features))[0])
+        whole, *others = values[:, chosen].tolist()
         output: Json = {"decision": whole}
         if self._classes:
             is_unsure = whole * METRIC_ONE < threshold
             output = {
-                "decision": None if is_unsure else self._classes[ranked[0]],
+                "decision": None if is_unsure else self._classes[chosen],
                 "probability": round(whole, DECIMALS),
                 "abstained": is_unsure,
                 "classes": [
@@ -194,7 +204,7 @@ def list_odd_values(features: FeaturesDocument, rows: Sequence[Json]) -> list[li
     scaled = tuple(own for own in features.features if isinstance(own, NumberFeature | DateFeature))
     table = _table_of({own.name: [row.get(own.name) for row in rows] for own in scaled})
     lists: list[list[Json]] = [[] for _ in rows]
-    for odd in find_odd_values(replace(features, features=scaled), table):
+    for odd in find_odd_values(replace(features, features=scaled), table, by_row=True):
         for row in np.flatnonzero(odd.rows):
             lists[row].append({"feature": odd.feature.name, "problem": odd.problem.value})
     return lists

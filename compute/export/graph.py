@@ -14,6 +14,7 @@ from onnx import TensorProto, helper, numpy_helper
 
 from compute.exact.parameters import write_parameters
 from compute.export.model import TrainedModel
+from compute.fairness.tally import positive_of
 from compute.features.cells import is_number, value_key
 from compute.features.document import (
     CYCLE_STEPS,
@@ -212,6 +213,18 @@ def _add_one_hot(graph: GraphBuilder, numbers: str, width: int) -> str:
     return graph.add("Cast", is_hot, to=TensorProto.FLOAT)
 
 
+def _add_decision(graph: GraphBuilder, model: TrainedModel, logits: str) -> str:
+    """The place of each row's class, as `compute.models.decision.choose_classes`."""
+    positive = positive_of(model.features)
+    if positive is None or positive.threshold is None:
+        return graph.add("ArgMax", logits, axis=1, keepdims=0)
+    place = np.int64(positive.place)
+    others = graph.add("Where", np.arange(len(model.classes)) == place, np.float32(-np.inf), logits)
+    probability = graph.add("Gather", graph.add("Softmax", logits, axis=1), place, axis=1)
+    is_positive = graph.add("GreaterOrEqual", probability, np.float32(positive.threshold))
+    return graph.add("Where", is_positive, place, graph.add("ArgMax", others, axis=1, keepdims=0))
+
+
 def _add_answers(graph: GraphBuilder, model: TrainedModel, outputs: str) -> list[Any]:
     """Adds the outputs of the graph, and returns their descriptions."""
     label, (prediction, probabilities) = model.features.label, OUTPUTS
@@ -222,9 +235,7 @@ def _add_answers(graph: GraphBuilder, model: TrainedModel, outputs: str) -> list
         graph.add("Add", spread, np.float64(label.center), output=prediction)
         return [helper.make_tensor_value_info(prediction, TensorProto.DOUBLE, ["rows"])]
     classes = model.classes
-    graph.add(
-        "Gather", classes, graph.add("ArgMax", outputs, axis=1, keepdims=0), output=prediction
-    )
+    graph.add("Gather", classes, _add_decision(graph, model, outputs), output=prediction)
     graph.add("Softmax", outputs, axis=1, output=probabilities)
     kind = TensorProto.STRING if classes.dtype == object else TensorProto.INT64
     return [

@@ -4,15 +4,17 @@
     model.predict(frame)          # a class or a number for each row
     model.predict_proba(frame)    # a probability for each row and class
 
-For the built-in families and for fine-tunings,
- all results are the same on every machine, to the bit.
+For the built-in families and for fine-tunings, all results are the same on every machine, to the
+bit.
 """
 
 import os
 import re
+import warnings
 from collections.abc import Callable, Iterable, Iterator, Sequence
 from contextlib import AbstractContextManager, contextmanager
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
+from operator import attrgetter
 from pathlib import Path
 from typing import Any, BinaryIO, Final
 
@@ -20,7 +22,6 @@ import numpy as np
 import numpy.typing as npt
 import pyarrow as pa
 
-from compute.exact.arithmetic import exp_negative
 from compute.exact.layout import GraphNodes, NamedShape
 from compute.exact.quantize import Float64s, Int32s, quantize
 from compute.exact.token_rows import CUT, have_flag
@@ -34,26 +35,31 @@ from compute.export.manifest import (
     read_manifest,
     read_part,
 )
+from compute.export.odd_values import OddValueWarning, describe_odd_values
 from compute.export.weights import WeightsLayout
-from compute.fairness.tally import Decisions, decide
+from compute.fairness.tally import Decisions, decide, positive_of
 from compute.features.cells import read_texts
 from compute.features.columns import TableColumns
+from compute.features.decision import choose_decision
 from compute.features.document import (
     AnswerLabel,
     ClassLabel,
     FeaturesDocument,
     read_features,
+    stamp_features,
     tokens_of,
 )
 from compute.features.model_fit import check_features_fit
 from compute.features.transform import check_by_row, cut_notes, naming_cell, transform
+from compute.models.decision import softmax
 from compute.models.family import ModelFamily, family_of
 from compute.models.lora.recipe import LoraRecipe
 from compute.models.permission import allowing
 from compute.models.pytorch.state import ModuleRecipe
 from compute.models.recipe import decode_recipe
 from p2p_aios.codec.cid import matches
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, require
+from p2p_aios.tables.names import quoted
 from p2p_aios.tables.writer import CsvWriter
 from p2p_aios.types.model import (
     DOCUMENT_BYTES_MAX,
@@ -135,7 +141,8 @@ class TrainedModel:
     columns, a list of dicts, or a matrix for numbered columns. Needless columns are ignored.
 
     The methods raise Invalid: `rows_unfit`, `column_missing`, `column_ambiguous`, `cell_unfit`,
-    and for a path as `p2p_aios.tables.reader.load_table`.
+    and for a path as `p2p_aios.tables.reader.load_table`. Predictions give an `OddValueWarning`
+    for each column with values unlike those that the model has learned.
     """
 
     features: FeaturesDocument = field(repr=False)
@@ -151,27 +158,69 @@ class TrainedModel:
             return np.array([int(name) for name in names], np.int64)
         return np.array(names, object)
 
+    @property
+    def threshold(self) -> float | None:
+        """From this probability on, it predicts its positive class. None: the likeliest class."""
+        positive = positive_of(self.features)
+        return None if positive is None else positive.threshold
+
+    def with_decision(
+        self, positive: str | int | None = None, threshold: float | None = None
+    ) -> "TrainedModel":
+        """The same weights with another positive class or threshold. None keeps the model's own.
+
+        Raises Invalid(`decision_malformed`), and as `check_predicts`.
+        """
+        if positive is None and threshold is None:
+            return self
+        self.check_predicts()
+        features, own = self.features, self.features.decision
+        named = (own.positive if own else "") if positive is None else str(positive)
+        if not named and len(self.classes):
+            raise Invalid("decision_malformed", "name the class of --threshold with --positive")
+        rule = require(choose_decision(features.label, named, threshold), "a class is named")
+        if threshold is None and own is not None and own.threshold is not None:
+            if rule.positive != own.positive:
+                why = f"the model's threshold is for {quoted(own.positive)}; give --threshold, too"
+                raise Invalid("decision_malformed", why)
+            return self
+        terms = features.fairness and replace(features.fairness, positive=rule.positive)
+        features = stamp_features(replace(features, decision=rule, fairness=terms))
+        return replace(self, features=features)
+
     def predict(self, rows: Any) -> npt.NDArray[Any]:
-        """The most probable class of each row, or its number: (rows,)."""
-        return np.concatenate([batch.values for batch in self.predict_batches(rows)])
+        """The class of each row, or its number: (rows,)."""
+        return np.concatenate([*map(attrgetter("values"), self.predict_batches(rows))])
 
     def predict_proba(self, rows: Any) -> Float64s:
         """The probability of each of `classes`: (rows, classes)."""
-        return np.concatenate([batch.probabilities for batch in self.predict_batches(rows)])
+        return np.concatenate([*map(attrgetter("probabilities"), self.predict_batches(rows))])
 
-    def predict_batches(self, rows: Any) -> Iterator[PredictedRows]:
-        """Both, for a bounded number of rows at a time. There is at least one batch."""
-        label, classes = self.features.label, self.classes
-        for outputs, cut in self._outputs(rows):
-            decided = decide(label, outputs)
+    def predict_batches(
+        self, rows: Any, *, on_warning: Callable[[str], None] | None = None
+    ) -> Iterator[PredictedRows]:
+        """Both, for a bounded number of rows at a time. There is at least one batch.
+
+        on_warning: gets the sentences about odd values after the last batch, in place of warnings.
+        """
+        self.check_predicts()
+        table, label, classes = as_table(rows), self.features.label, self.classes
+        for outputs, cut in self._outputs(table):
+            decided = decide(label, outputs, positive_of(self.features))
             if isinstance(label, ClassLabel):
                 yield PredictedRows(classes[decided], softmax(outputs), cut)
             else:
                 yield PredictedRows(decided, np.zeros((len(outputs), 0)), cut)
+        for note in describe_odd_values(self.features, table):
+            if on_warning is None:
+                warnings.warn(note, OddValueWarning, stacklevel=3)
+            else:
+                on_warning(note)
 
     def decide(self, rows: Any) -> Decisions:
-        """As `predict`, but a class is its place in `classes`."""
-        return np.concatenate([decide(self.features.label, z) for z, _ in self._outputs(rows)])
+        """As `predict`, but a class is its place in `classes`, and nothing is warned of."""
+        label, positive = self.features.label, positive_of(self.features)
+        return np.concatenate([decide(label, z, positive) for z, _ in self._outputs(rows)])
 
     def check_predicts(self) -> None:
         """Raises Invalid(`pretrained_misfit`), and as `check_by_row`."""
@@ -241,7 +290,8 @@ def write_predictions(
     names = [*kept, "prediction", *(f"probability_{value}" for value in classes)]
     writer = CsvWriter(out, names, escapes_formulas=escapes_formulas)
     start = cut = 0
-    for batch in model.predict_batches(table):
+    odd: list[str] = []
+    for batch in model.predict_batches(table, on_warning=odd.append):
         values = batch.values.tolist()
         cells = [
             _kept_cells(name, column.slice(start, len(values)))
@@ -252,7 +302,7 @@ def write_predictions(
         writer.write(pa.table([pa.array(texts, pa.string()) for texts in cells], names))
         start, cut = start + len(values), cut + batch.cut
         on_progress(start / max(1, table.num_rows))
-    return [*writer.notes, *cut_notes(model.features, cut)]
+    return [*writer.notes, *cut_notes(model.features, cut), *odd]
 
 
 def _kept_cells(name: str, column: pa.ChunkedArray) -> list[str | None]:
@@ -285,17 +335,6 @@ def read_folder_features(folder: Path, manifest: ModelManifest) -> FeaturesDocum
     if features.cid != manifest.features:
         raise damaged(folder / FEATURES_FILE, "it was changed after the export")
     return features
-
-
-def softmax(logits: Int32s) -> Float64s:
-    """Probabilities from logits with 24 fractional bits; both (rows, classes).
-
-    The powers are integers, so only the last division rounds, and IEEE 754 says how.
-    """
-    wide = logits.astype(np.int64)
-    powers = exp_negative(wide.max(axis=1, keepdims=True) - wide)
-    probabilities: Float64s = powers / powers.sum(axis=1, keepdims=True)
-    return probabilities
 
 
 def as_table(rows: Any) -> pa.Table:

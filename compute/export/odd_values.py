@@ -30,6 +30,8 @@ SHRUNK_SCALES: Final = 4
 """For a number below half of the center. A larger unit moves it near 0, and no further."""
 SENTINEL_SCALES: Final = 2
 SENTINELS: Final = (-9, -99, -999, -9999)
+COLUMN_ROWS_MIN: Final = 20
+"""If so many numbers besides 0 are there, and all are tiny, their column has another unit."""
 Rows = npt.NDArray[np.bool_]
 
 
@@ -52,8 +54,10 @@ class OddColumn:
     """Which rows have the problem. At least one has."""
 
 
-def find_odd_values(document: FeaturesDocument, table: pa.Table) -> Iterator[OddColumn]:
-    """Call it for a table that `transform` has taken."""
+def find_odd_values(
+    document: FeaturesDocument, table: pa.Table, *, by_row: bool = False
+) -> Iterator[OddColumn]:
+    """For a table that `transform` has taken. by_row: judge each row as if it were alone."""
     columns, missing = TableColumns(table, document), {*map(value_key, document.missing)}
     for feature in document.features:
         if not isinstance(feature, NumberFeature | DateFeature | CategoryFeature):
@@ -63,7 +67,7 @@ def find_odd_values(document: FeaturesDocument, table: pa.Table) -> Iterator[Odd
             problems = _among_categories(feature, column, missing)
         else:
             read = read_seconds if isinstance(feature, DateFeature) else read_numbers
-            problems = _among_numbers(feature, read(column, missing))
+            problems = _among_numbers(feature, read(column, missing), by_row)
         if feature.marks_missing:
             del problems[OddProblem.MISSING]
         yield from (OddColumn(feature, why, rows) for why, rows in problems.items() if rows.any())
@@ -73,7 +77,7 @@ def describe_odd_values(document: FeaturesDocument, table: pa.Table) -> list[str
     """A sentence for each column and problem. It repeats no value, which may be private."""
     return [
         f"{odd.rows.sum():,} of {len(odd.rows):,} values of {quoted(odd.feature.name)} "
-        f"(first in row {odd.rows.argmax() + 1}) are {_explain(odd)}"
+        f"are {_explain(odd)} (first in row {odd.rows.argmax() + 1})"
         for odd in find_odd_values(document, table)
     ]
 
@@ -90,7 +94,7 @@ def explain_unknown(feature: CategoryFeature) -> str:
 
 
 def _among_numbers(
-    feature: NumberFeature | DateFeature, numbers: Float64s
+    feature: NumberFeature | DateFeature, numbers: Float64s, by_row: bool
 ) -> dict[OddProblem, Rows]:
     center, scale = float(feature.center), float(feature.scale)
     distance = np.abs(numbers - center)
@@ -98,6 +102,9 @@ def _among_numbers(
     if isinstance(feature, NumberFeature):
         is_far |= (distance > SHRUNK_SCALES * scale) & (np.abs(numbers) < abs(center) / 2)
         is_far |= (center - numbers > SENTINEL_SCALES * scale) & np.isin(numbers, SENTINELS)
+        sizes = np.abs(numbers[np.abs(numbers) > 0])
+        if not by_row and len(sizes) >= COLUMN_ROWS_MIN and sizes.max() < abs(center) / 10:
+            is_far |= np.abs(numbers) > 0
         if 0 <= center <= 1:
             # The rare value of a column of 0 and 1 is many scales away, and no mistake.
             is_far &= (numbers != 0) & (numbers != 1)

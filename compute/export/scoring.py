@@ -1,19 +1,26 @@
 """The score of a trained model on a whole table, calculated as a panel does it."""
 
 from collections.abc import Callable
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from fractions import Fraction
 from pathlib import Path
 from typing import Any, Final
 
+import numpy as np
+
+from compute.exact.quantize import Int64s
 from compute.exact.shard import make_shard
 from compute.export.descriptions import mean_loss, metric_values, metrics_text
 from compute.export.manifest import CARD_FILE
+from compute.export.metric_titles import metric_titles
 from compute.export.model import TrainedModel, as_table
-from compute.features.document import NumberLabel, basket_of
+from compute.export.odd_values import describe_odd_values
+from compute.fairness.tally import positive_of
+from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel, basket_of
 from compute.features.transform import describe_cut, name_unlabelled, transform_labelled
 from compute.models.metrics import score_model, score_recommender
 from p2p_aios.codec import schema
+from p2p_aios.tables.names import listed
 from p2p_aios.types.learning import ModelMetrics, Score
 from p2p_aios.types.workload import TRANSFORMER_OUTPUTS_MAX, evaluation_work, frozen_work
 
@@ -33,25 +40,32 @@ class TableScore:
     """The same integers on every machine, unless the model is a PyTorch module."""
     metrics: ModelMetrics
     notes: tuple[str, ...]
-    """About rows that were left out or cut."""
+    """About rows that were left out, cut or odd, and classes that are never predicted."""
     rows: int
     """Of the metrics. For a recommendation, also those whose item the model does not list."""
+    features: FeaturesDocument | None = field(default=None, repr=False)
+    """Of the model. They name the classes that the metrics are about."""
 
     @property
     def text(self) -> str:
         others = tuple(metric for metric in self.metrics if metric.name != "loss")
-        return f"{metrics_text(others)}, loss {mean_loss(self.score):.4g}"
+        return f"{metrics_text(others, self.features)}, loss {mean_loss(self.score):.4g}"
 
     @property
     def exactly(self) -> str:
         score = self.score
-        return f"{score.correct:,} of {score.rows:,} rows right, sum of losses {score.loss} / 2^24"
+        rule = self.features and self.features.decision
+        right = "right without the threshold" if rule and rule.threshold else "right"
+        return (
+            f"{score.correct:,} of {score.rows:,} rows {right}, sum of losses {score.loss} / 2^24"
+        )
 
     @property
     def figures(self) -> dict[str, Any]:
         """For JSON."""
         metrics = metric_values(self.metrics) | {"loss": mean_loss(self.score)}
-        return {"metrics": metrics, "score": schema.to_json(self.score)}
+        titles = metric_titles(metrics, self.features)
+        return {"metrics": metrics, "titles": titles, "score": schema.to_json(self.score)}
 
 
 def add_score(folder: Path, scored: TableScore) -> None:
@@ -65,21 +79,34 @@ def score_table(
 ) -> TableScore:
     """rows: as `TrainedModel` takes them, with the label. Raises as `transform_labelled`."""
     features, spec = model.features, model.family.spec
-    labelled = transform_labelled(features, as_table(rows))
+    labelled = transform_labelled(features, table := as_table(rows))
     shard, label = make_shard(labelled.x, labelled.y), features.label
     step = max(1, PART_WORK // (evaluation_work(spec, 1) + frozen_work(spec, 1)))
     step = min(step, TRANSFORMER_OUTPUTS_MAX // spec.layers[-1])
     parts = [shard.select(slice(at, at + step)) for at in range(0, len(shard.labels), step)]
     scale = Fraction(label.scale if isinstance(label, NumberLabel) else 1)
+    notes = describe_cut(features, labelled.x) + describe_odd_values(features, table)
+
+    def note_unfound(decided: Int64s) -> None:
+        if isinstance(label, ClassLabel) and len(unfound := np.setdiff1d(labelled.y, decided)):
+            notes.append(
+                f"the model never predicts {listed([label.classes[n] for n in unfound])}, so "
+                f"recall and F1 are 0 for these {np.isin(labelled.y, unfound).sum():,} rows; "
+                "see --positive and --threshold"
+            )
+
     with model.family.allowed():
-        score, metrics = (
-            score_model(spec, model.parameters, parts, scale, on_progress)
-            if basket_of(features) is None
-            else score_recommender(spec, model.parameters, parts, labelled.unlisted, on_progress)
-        )
-    notes = describe_cut(features, labelled.x)
+        if basket_of(features) is None:
+            score, metrics = score_model(
+                spec, model.parameters, parts, scale, on_progress,
+                positive=positive_of(features), on_decided=note_unfound,
+            )  # fmt: skip
+        else:
+            score, metrics = score_recommender(
+                spec, model.parameters, parts, labelled.unlisted, on_progress
+            )
     if labelled.unlabelled:
         notes.append(f"{name_unlabelled(features)} are left out: {labelled.unlabelled:,}")
     if labelled.unlisted:
         notes.append(f"{labelled.unlisted:,} of these count as misses: the model lacks their item")
-    return TableScore(score, metrics, tuple(notes), score.rows + labelled.unlisted)
+    return TableScore(score, metrics, tuple(notes), score.rows + labelled.unlisted, features)

@@ -13,8 +13,9 @@ import numpy.typing as npt
 
 from compute.exact.quantize import ONE, Float64s, Int32s, Int64s
 from compute.exact.shard import Shard, join_shards
-from compute.features.document import ClassLabel, FeatureLabel, NumberLabel
+from compute.features.document import ClassLabel, FeatureLabel, FeaturesDocument, NumberLabel
 from compute.features.groups import choose_positive
+from compute.models.decision import PositiveClass, choose_classes
 from compute.models.family import family_of
 from p2p_aios.errors import require
 from p2p_aios.types.fairness import DEVIATION_MAX, FairnessTerms, GroupTally, group_ranges
@@ -49,7 +50,11 @@ def tally(
 
 
 def tally_rows(
-    task: SubmitTask, label: FeatureLabel, parameters: Int32s, shards: Sequence[Shard]
+    task: SubmitTask,
+    label: FeatureLabel,
+    parameters: Int32s,
+    shards: Sequence[Shard],
+    positive: PositiveClass | None = None,
 ) -> tuple[GroupTally, ...]:
     """On the test rows of a round, whose labels are f_ideal. Empty if the task names no groups."""
     if task.fairness is None:
@@ -57,17 +62,28 @@ def tally_rows(
     rows, family = join_shards(shards), family_of(task.model)
     step = max(1, CELLS_MAX // task.model.layers[-1])
     parts = (rows.features[start : start + step] for start in range(0, len(rows.labels), step))
-    decided = np.concatenate([decide(label, family.outputs(parameters, x)) for x in parts])
+    decided = np.concatenate(
+        [decide(label, family.outputs(parameters, x), positive) for x in parts]
+    )
     ideal = _unscaled(label, rows.labels) if isinstance(label, NumberLabel) else rows.labels
     groups = require(rows.groups, "the shards were read with the task's sensitive columns")
     return tally(task.fairness, label, decided, ideal, groups)
 
 
-def decide(label: FeatureLabel, outputs: Int32s) -> Decisions:
+def decide(label: FeatureLabel, outputs: Int32s, positive: PositiveClass | None) -> Decisions:
     """outputs: those of a model, (rows, outputs)."""
     if isinstance(label, NumberLabel):
         return _unscaled(label, outputs[:, 0])
-    return np.asarray(outputs.argmax(axis=1))
+    return choose_classes(outputs, positive)
+
+
+def positive_of(features: FeaturesDocument) -> PositiveClass | None:
+    """None if the features have no decision rule."""
+    rule, label = features.decision, features.label
+    if rule is None or not isinstance(label, ClassLabel):
+        return None
+    threshold = None if rule.threshold is None else float(rule.threshold)
+    return PositiveClass(label.classes.index(rule.positive), threshold)
 
 
 def _unscaled(label: NumberLabel, values: Int32s | Int64s) -> Float64s:

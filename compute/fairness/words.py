@@ -105,6 +105,19 @@ def describe_left_out(report: FairnessReport) -> list[str]:
     return sentences
 
 
+def describe_no_choice(report: FairnessReport) -> list[str]:
+    """A sentence if the model decides the same for all rows. Its gaps then only look good."""
+    groups = (group for column in report.columns for group in column.groups if group.is_compared)
+    rates = {group.selection_rate.value for group in groups if group.selection_rate}
+    if rates not in ({0}, {METRIC_ONE}):
+        return []
+    selection = describe_selection(report.objective, report.positive)
+    return [
+        f"the model selects {'nobody' if 0 in rates else 'everybody'} in the compared groups as "
+        f"{selection!r}, so a gap of 0 does not show that it is fair"
+    ]
+
+
 def describe_groups(terms: FairnessTerms) -> str:
     return "; ".join(f"{column.name}: {', '.join(column.titles[:-1])}" for column in terms.columns)
 

@@ -30,7 +30,8 @@ from p2p_aios.types.model import Objective, pretrained_of
 from p2p_aios.units import Amount, Height
 
 THRESHOLD: Final = 0.6
-"""With a lower probability of the likeliest class, an agent abstains."""
+"""With a lower probability of the likeliest class, an agent abstains. A model with a decision
+threshold never does: it would abstain from the very cases that it is meant to find."""
 
 
 @dataclass(eq=False)
@@ -188,7 +189,7 @@ class HubAgent:
         seed = threshold = 0
         if skill is Skill.CHAT and (seed := read_number(given, "seed", SEED)) is None:
             seed = secrets.randbits(53) if read["temperature"] else 0
-        elif skill in (Skill.DECIDE, Skill.CLASSIFY):
+        elif skill in (Skill.DECIDE, Skill.CLASSIFY) and self.served.model.threshold is None:
             threshold = round(self.threshold * METRIC_ONE)
         return ModelQuestion(skill, encode_input(read), seed, threshold)
 

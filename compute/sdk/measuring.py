@@ -10,15 +10,17 @@ import pyarrow as pa
 
 from compute.export.manifest import is_model_folder
 from compute.export.model import TrainedModel, load_model
+from compute.export.odd_values import describe_odd_values
 from compute.fairness.ideal import look_up
 from compute.fairness.tally import Decisions, tally
+from compute.fairness.words import describe_no_choice
 from compute.features.cells import value_key
 from compute.features.columns import TableColumns
 from compute.features.document import FeatureLabel, FeaturesDocument
 from compute.features.groups import choose_positive, fit_terms
 from compute.features.transform import number_groups, read_labels
 from compute.planning.split import locating
-from compute.planning.tables import OnWarning, log, read_noted, warn_of_unknown
+from compute.planning.tables import OnWarning, log, read_noted, warn_of_text
 from p2p_aios.ledger.fairness.report import GROUP_ROWS_MIN, FairnessReport, make_report
 from p2p_aios.tables.names import quoted
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
@@ -52,7 +54,8 @@ def measure_fairness(
     wanted, is_given = read_ideal(target, decisions, missing, on_warning)
     with locating(loaded) as table:
         columns, terms = TableColumns(table, features), features.fairness
-        positive = positive or (terms.positive if terms else None)
+        stored = terms or features.decision
+        positive = positive or (stored.positive if stored else None)
         if groups or terms is None:
             terms = fit_terms(columns, groups, target, positive, missing, 1, REPORTED_GROUPS_MAX)
         terms = replace(terms, positive=choose_positive(target, positive))
@@ -60,9 +63,13 @@ def measure_fairness(
         # A model that takes columns by their order must know which ones are not for it.
         told = replace(features, label=target, fairness=terms)
         decided = replace(model, features=told).decide(table)
-    warn_of_unknown(features, loaded, on_warning)
+    warn_of_text(features, loaded, on_warning)
+    for note in describe_odd_values(features, loaded.table):
+        on_warning(note)
     tallies = tally(terms, target, decided[is_given], wanted[is_given], numbers[is_given])
     report = make_report(terms, model.family.spec.objective, tallies, group_rows_min)
+    for note in describe_no_choice(report):
+        on_warning(note)
     for column in (c for c in report.columns if not groups and c.parity_difference is None):
         on_warning(
             f"{loaded.path}: few values of {quoted(column.name)} are in the groups of the model's "
@@ -83,7 +90,8 @@ def find_ideal(
         if ideal is None:
             (column,) = TableColumns(table, features).require([label])
             return replace(loaded, table=pa.table({label: column}))
-        decided = pa.table({label: ideal.predict(table)})
+        places = ideal.decide(table)
+        decided = pa.table({label: ideal.classes[places] if len(ideal.classes) else places})
     return replace(loaded, path=Path(f"the reference model on {loaded.path}"), table=decided)
 
 

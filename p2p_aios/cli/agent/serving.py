@@ -134,6 +134,8 @@ def serve(
     agents = [opener.open(name) for name in names]
     for agent in agents:
         agent.threshold = abstain_below
+        if abstain_below and agent.served.model.threshold is not None:
+            warn(f"{agent.name} decides by the threshold of its model, and never abstains")
         fetch_base_of(agent.served.model.features)
     log_to_stderr()
     # The libraries of the protocols may log what a caller has sent.

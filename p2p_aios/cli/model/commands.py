@@ -9,9 +9,17 @@ from typing import TYPE_CHECKING, Annotated, Any, Final
 
 import typer
 
-from compute.planning.tables import open_table, refuse_overwriting, warn_of_unknown
+from compute.planning.tables import open_table, refuse_overwriting, warn_of_text
 from p2p_aios.cli.fairness.measuring import fairness
-from p2p_aios.cli.model.options import ON_CHAIN, BeforeOption, LastOption, ModelArgument, ModelFlags
+from p2p_aios.cli.model.options import (
+    ON_CHAIN,
+    BeforeOption,
+    LastOption,
+    ModelArgument,
+    ModelFlags,
+    PositiveOption,
+    ThresholdOption,
+)
 from p2p_aios.cli.model.pretrained import chat, pull
 from p2p_aios.cli.model.recommending import recommend
 from p2p_aios.cli.shell.display import emit_fields, emit_json, warn
@@ -196,10 +204,13 @@ def predict(
     ] = None,
     last: LastOption = False,
     escape_formulas: FormulasOption = True,
+    positive: PositiveOption = None,
+    threshold: ThresholdOption = None,
 ) -> None:
     """Predict the label of each row of a table, with the probability of each class, if any.
 
-    The result has one row for each row of the table, in the same order.
+    The result has one row for each row of the table, in the same order. Values that are unlike
+    those that the model has learned are counted in warnings.
 
     \b
     aios model predict model new.csv -o predictions.csv
@@ -214,7 +225,7 @@ def predict(
         refuse_overwriting(out, file, flags.features, *(Path(model, name) for name in OWN_NAMES))
         if out.suffix.lower() in NOT_CSV:
             raise typer.BadParameter(f"the predictions are CSV: name the file {out.stem}.csv")
-    trained = flags.load(model, last=last)
+    trained = flags.load(model, last=last).with_decision(positive, threshold)
     trained.check_predicts()
     # A bar would mix with predictions on the terminal.
     bar = open_progress("predicting") if out else nullcontext(lambda _: None)
@@ -233,7 +244,7 @@ def predict(
         )
     for note in notes:
         warn(note)
-    warn_of_unknown(trained.features, loaded, warn)
+    warn_of_text(trained.features, loaded, warn)
     if out is not None:
         emit_fields({"file": str(out), "rows": loaded.table.num_rows})
 
@@ -249,6 +260,8 @@ def score(
     flags: ModelFlags,
     reading: TableReading,
     last: LastOption = False,
+    positive: PositiveOption = None,
+    threshold: ThresholdOption = None,
 ) -> None:
     """Score a model on all rows of a table, as validators do.
 
@@ -257,15 +270,16 @@ def score(
 
     \b
     aios model score intents test.csv
+    aios model score model test.csv --positive died --threshold 0.05
     """
     from compute.export.scoring import score_table
 
-    trained = flags.load(model, last=last)
+    trained = flags.load(model, last=last).with_decision(positive, threshold)
     with open_table(file, reading.options(), warn) as loaded, open_progress("scoring") as report:
         scored = score_table(trained, loaded.table, report)
     for note in scored.notes:
         warn(note)
-    warn_of_unknown(trained.features, loaded, warn)
+    warn_of_text(trained.features, loaded, warn)
     if current().is_json:
         emit_json(scored.figures)
     else:

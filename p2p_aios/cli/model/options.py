@@ -30,6 +30,17 @@ BeforeOption = Annotated[
 LastOption = Annotated[
     bool, typer.Option("--last", help="Use the last weights instead of the best ones.")
 ]
+PositiveOption = Annotated[
+    str | None,
+    typer.Option(metavar="CLASS", help="The class to find. Default: that of the model's task."),
+]
+ThresholdOption = Annotated[
+    float | None,
+    typer.Option(
+        metavar="P",
+        help="Predict the positive class from this probability on. Default: as the model does.",
+    ),
+]
 
 
 @dataclass(frozen=True, slots=True)
