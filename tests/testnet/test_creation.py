@@ -173,7 +173,9 @@ def test_a_testnet_is_deleted_only_when_the_fresh_one_is_complete(tmp_path: Path
         folder.mkdir()
     files = set(tmp_path.rglob("*"))
     for wrong in (Asked(0), Asked(preset="moonnet"), Asked(bitcoin=str(tmp_path / "none"))):
-        with pytest.raises(Invalid):
+        with pytest.raises(
+            Invalid, match=r"^(testnet_size|unknown_preset|bitcoin_blocks_missing):"
+        ):
             prepare(layout, wrong, is_fresh=True)
         assert (read_plan(layout), set(tmp_path.rglob("*"))) == (before, files)
     assert prepare(layout, asked, is_fresh=True) == read_plan(layout) != before
