@@ -28,23 +28,28 @@ AnyTable = TypeVar("AnyTable", pa.Table, LoadedTable)
 
 
 def hold_back(
-    table: AnyTable, label: str, share: float = TEST_SHARE, per: str | None = None
+    table: AnyTable,
+    label: str,
+    share: float = TEST_SHARE,
+    per: str | None = None,
+    *,
+    person: str | None = None,
 ) -> tuple[AnyTable, AnyTable]:
     """The rows for training and the test rows, each in their order.
 
     The choice depends only on the order of the rows and the meaning of their labels. Rows without a
     label, and the only row of a class, are never test rows. per: the column of the users of a
-    recommendation. All rows of a user stay together.
+    recommendation. All rows of a user stay together, and so do those of a `person`.
 
     Raises Invalid: `wish_malformed`, `too_few_rows`, `column_missing`, `column_ambiguous`,
     `cell_unfit`.
     """
-    if not 0 < share <= 0.5:
-        raise wrong_wish("test_share", "must be above 0, and at most 0.5")
+    if person is not None:
+        return hold_back_persons([table], label, person, share)[0]
+    _check_share(share)
     if per is not None:
         return _hold_back_users(table, users_of(table, per), share)
-    with locating(table) as cells:
-        strata = _strata(TableColumns(cells).require([label])[0], label)
+    strata = _strata_of(table, label)
     candidates = np.flatnonzero(~np.isnan(strata))
     _, places, counts = np.unique(strata[candidates], return_inverse=True, return_counts=True)
     if 2 * len(counts) <= len(candidates):
@@ -56,6 +61,65 @@ def hold_back(
     is_held = np.zeros(len(strata), np.bool_)
     is_held[candidates[spread_over(strata[candidates], count)]] = True
     return keep_rows(table, ~is_held), keep_rows(table, is_held)
+
+
+def hold_back_persons(
+    tables: Sequence[AnyTable], label: str, person: str, share: float = TEST_SHARE
+) -> list[tuple[AnyTable, AnyTable]]:
+    """As `hold_back` for each table. A person is on the same side in all of them.
+
+    The share is one of persons, who are spread over the means of their labels. The only person of a
+    class stays for training.
+    """
+    _check_share(share)
+    numbered = persons_of(tables, person)
+    total = sum(map(len, numbered))
+    is_open, is_held = np.ones(total, np.bool_), np.zeros(total, np.bool_)
+    for table, persons in zip(tables, numbered, strict=True):
+        strata = _strata_of(table, label)
+        owners, strata = persons[~np.isnan(strata)], strata[~np.isnan(strata)]
+        kinds, places = np.unique(strata, return_inverse=True)
+        kind, owner = np.divmod(np.unique(places * total + owners), total)
+        if 2 * len(kinds) <= len(np.unique(owners)):
+            is_open[owner[np.bincount(kind)[kind] == 1]] = False
+        sizes = np.bincount(owners, minlength=total)
+        candidates = np.flatnonzero(is_open & (sizes > 0))
+        if len(candidates) >= 4:
+            means = np.bincount(owners, strata, total)[candidates] / sizes[candidates]
+            size = sizes[candidates].mean()
+            least = min(HELD_ROWS_MIN / size, len(candidates) // 4)
+            count = int(min(max(share * len(candidates), least), HELD_ROWS_MAX / size))
+            is_held[candidates[spread_over(means, max(count, 1))]] = True
+            is_open[candidates] = False
+    if not is_held.any():
+        raise Invalid("too_few_rows", "fewer than 4 persons have a label, so none can be held back")
+    return [
+        (keep_rows(table, ~is_held[persons]), keep_rows(table, is_held[persons]))
+        for table, persons in zip(tables, numbered, strict=True)
+    ]
+
+
+def persons_of(tables: Sequence[pa.Table | LoadedTable], person: str) -> list[Int64s]:
+    """For each row of each table the number of its person, from 0 on and without gaps.
+
+    `007` and `7` are one person, since some formats drop the zeros. A row that names nobody is a
+    person of its own. Raises Invalid as `hold_back`.
+    """
+    missing = {"", *map(value_key, MISSING)}
+    numbers: dict[str, int] = {}
+    pieces = []
+    for table in tables:
+        with locating(table) as cells, naming_cell(person):
+            distinct = read_texts(TableColumns(cells).require([person])[0])
+        known = [
+            -1 if key in missing else numbers.setdefault(key.lstrip("0"), len(numbers))
+            for key in map(value_key, distinct.texts)
+        ]
+        pieces.append(np.array(known, np.int64)[distinct.indices])
+    persons = np.concatenate(pieces)
+    persons = np.where(persons < 0, len(numbers) + np.arange(len(persons)), persons)
+    ends = np.cumsum([len(piece) for piece in pieces])
+    return np.split(np.unique(persons, return_inverse=True)[1], ends[:-1])
 
 
 def users_of(table: pa.Table | LoadedTable, per: str, missing: Sequence[str] = ()) -> Int64s:
@@ -97,6 +161,16 @@ def _hold_back_users(table: AnyTable, users: Int64s, share: float) -> tuple[AnyT
     count = min(max(int(share * len(candidates)), 1), HELD_ROWS_MAX)
     is_held = np.isin(users, candidates[spread_over(sizes[candidates], count)])
     return keep_rows(table, ~is_held), keep_rows(table, is_held)
+
+
+def _check_share(share: float) -> None:
+    if not 0 < share <= 0.5:
+        raise wrong_wish("test_share", "must be above 0, and at most 0.5")
+
+
+def _strata_of(table: pa.Table | LoadedTable, label: str) -> Float64s:
+    with locating(table) as cells:
+        return _strata(TableColumns(cells).require([label])[0], label)
 
 
 def _strata(column: pa.ChunkedArray, label: str) -> Float64s:

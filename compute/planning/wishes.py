@@ -45,7 +45,7 @@ _COUNTS: Final = {
     "colluders": (1, 62),
     "dropouts": (0, 61),
 }
-_NOT_FOR_ITEMS: Final = ("goal", "kinds", "groups", "base", "module")
+_NOT_FOR_ITEMS: Final = ("goal", "kinds", "groups", "base", "module", "person", "positive", "threshold")
 HIDDEN_LAYERS_MAX: Final = 14
 CHATS: Final = "messages"
 """The column of chats, unless the user names another as the label."""
@@ -101,7 +101,7 @@ class TaskWishes:
     """Sensitive columns: `sex`, `race=White,Black` or `age:30,50`. They are no inputs, unless they
     are in `kinds`."""
     positive: str | None = None
-    """The class whose rates are compared. For a regression: from this number on."""
+    """The class that is looked for. For a regression with `groups`: from this number on."""
     mitigation: str | None = None
     """`none`, `reweighing`, `penalty`, `penalty=20`, or two of them with a comma."""
     base: str | None = None
@@ -126,6 +126,10 @@ class TaskWishes:
     """So many members of a group may pool all they know."""
     dropouts: int | None = None
     """So many members of a group may leave during a round."""
+    person: str | None = None
+    """The column that says whose row it is. It is no input, and no split divides a person."""
+    threshold: float | None = None
+    """The probability from which the positive class is predicted."""
 
     @property
     def stated_protection(self) -> str:
@@ -177,6 +181,9 @@ class TaskWishes:
             if value is not None and not _is_within(value, least, most, is_count):
                 what = "a whole number" if is_count else "a number"
                 raise wrong_wish(name, f"must be {what} from {least:,} to {most:,}")
+        threshold = self.threshold
+        if threshold is not None and not (isinstance(threshold, float) and 0 < threshold < 1):
+            raise wrong_wish("threshold", "takes a probability above 0 and below 1, such as 0.2")
         if self.hidden is not None and not (
             isinstance(self.hidden, Sequence)
             and 0 < len(self.hidden) <= HIDDEN_LAYERS_MAX
@@ -187,7 +194,7 @@ class TaskWishes:
             raise wrong_wish("kind", f"takes COLUMN=KIND, with {', '.join(FEATURE_KINDS)}")
 
     def _check_together(self) -> None:
-        for name in ("base", "text", "per"):
+        for name in ("base", "text", "per", "person"):
             if not isinstance(value := getattr(self, name), str | None) or value == "":
                 raise wrong_wish(name, "must be one name, as text")
         for name in () if self.base else ("text", "max_tokens", "lora_layers", "lora_rank"):
@@ -206,8 +213,6 @@ class TaskWishes:
             raise wrong_wish("hidden", "is only for --model mlp")
         if isinstance(self.groups, str):
             raise wrong_wish("group", 'takes a list of columns, such as ["sex"]')
-        if self.positive and not self.groups:
-            raise wrong_wish("positive", "is the class by which groups are compared: add --group")
         if self.momentum and self.optimizer == "adam":
             raise wrong_wish("momentum", "is only for --optimizer sgd")
 

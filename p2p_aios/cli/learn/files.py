@@ -17,8 +17,10 @@ from p2p_aios.cli.learn.options import (
     GroupsOption,
     KindsOption,
     PerOption,
+    PersonOption,
     PositiveOption,
     TaskOptions,
+    ThresholdOption,
 )
 from p2p_aios.cli.shell.arguments import OutOption, StdoutOption, checked, parse_owner
 from p2p_aios.cli.shell.bases import LABEL_HELP, choose_label, fetch_base_of
@@ -112,6 +114,8 @@ def features(
     may_replace: Annotated[
         bool, typer.Option("--force", help="Replace a file with other features.")
     ] = False,
+    person: PersonOption = None,
+    threshold: ThresholdOption = None,
 ) -> None:
     """Choose from a sample how the columns of a table become the inputs of a model.
 
@@ -127,8 +131,9 @@ def features(
     from compute.planning.plan import fit_sample
 
     options = TaskOptions(
-        goal=goal, kinds=kinds, category_rows=rows_min, groups=groups, positive=positive, per=per
-    )
+        goal=goal, kinds=kinds, category_rows=rows_min, groups=groups, positive=positive, per=per,
+        person=person, threshold=threshold,
+    )  # fmt: skip
     wishes = options.wishes(reading.missing or ())
     tables.refuse_overwriting(out, sample)
     loaded = tables.read_noted(sample, reading.options(), warn)

@@ -38,7 +38,13 @@ GroupsOption = Annotated[
     _option("--group", "COLUMN", "Sensitive: sex, race=White,Black or age:30,50. Repeat it."),
 ]
 PositiveOption = Annotated[
-    str | None, _option("--positive", "CLASS", "The decision whose rates the groups compare.")
+    str | None, _option("--positive", "CLASS", "The class to find: for F1, --threshold, --group.")
+]
+ThresholdOption = Annotated[
+    float | None, _option("--threshold", "X", "Predict --positive from this probability on.")
+]
+PersonOption = Annotated[
+    str | None, _option("--person", "COLUMN", "Whose row it is. A person's rows stay together.")
 ]
 PerOption = Annotated[
     str | None, _option("--per", "COLUMN", "For a recommendation: the column of the users.")
@@ -123,6 +129,8 @@ class TaskOptions:
         _option("--recommend", "COLUMN", "In place of --label: rank these items. Needs --per."),
     ] = None
     per: PerOption = None
+    person: PersonOption = None
+    threshold: ThresholdOption = None
 
     def label_of(self, label: str | None) -> str | None:
         """label: the value of `--label`."""
