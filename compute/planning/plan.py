@@ -158,7 +158,7 @@ def plan_task(
         public = linear_rows(model, tested.x, tested.y)
         features, tried, share = _try_publicly(task, features, public, rows, wishes, not start)
         if share is not None:
-            fit = fit_start(features, model, test, share)
+            fit = fit_start(features, model, test, share, wishes.person)
             base, tested = fit.base, make_test_shard(features, fit.unseen, model)
             told.append(f"start: a fit on {fit.rows:,} public rows; the others choose the round")
         protection, chosen = replace(protection, clip=tried.clip), replace(chosen, rate=tried.rate)
@@ -282,6 +282,8 @@ def fit_sample(sample: pa.Table | LoadedTable, label: str, wishes: TaskWishes) -
         keeps_array=bool(wishes.module),
         groups=wishes.groups,
         positive=wishes.positive,
+        threshold=wishes.threshold,
+        person=wishes.person,
     )
     with locating(sample) as cells:
         if wishes.per:

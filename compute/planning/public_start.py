@@ -19,6 +19,7 @@ from compute.features.document import FeaturesDocument
 from compute.features.transform import transform_labelled
 from compute.models.local_data import Labels
 from compute.planning.split import hold_back, locating, spread_over
+from p2p_aios.tables.names import column_key
 from p2p_aios.tables.reader import LoadedTable
 from p2p_aios.types.model import ModelKind, ModelSpec, Objective, count_parameters
 
@@ -109,9 +110,12 @@ def fit_start(
     share: float,
     person: str | None = None,
 ) -> PublicStart:
-    """share: of the rows, for the fit; at least half. Raises Invalid as `hold_back` and
-    `transform_labelled`."""
-    given, unseen = hold_back(public, features.label.name, round(1 - share, 9))
+    """share: of the rows, for the fit; at least half. person: a column by which rows stay together.
+    Raises Invalid as `hold_back` and `transform_labelled`."""
+    with locating(public) as cells:
+        if person and column_key(person) not in map(column_key, cells.column_names):
+            person = None  # a public table need not name its persons
+    given, unseen = hold_back(public, features.label.name, round(1 - share, 9), person=person)
     with locating(given, "the test rows") as cells:
         labelled = transform_labelled(features, cells)
     rows = linear_rows(model, labelled.x, labelled.y)

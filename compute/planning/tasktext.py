@@ -141,6 +141,7 @@ def format_task(
             ("features", features, "how columns become inputs; it becomes public"),
             ("test_file", test, "these rows become public"),
             ("start_share", start_share, "of them, for a first fit; the others test the rounds"),
+            ("person", start_share and wishes.person, "the rows of each stay on one side"),
             ("protection", _protection(task, wishes), _PROTECTIONS),
             ("mitigation", task.fairness and describe_mitigation(plan.mitigation), MITIGATIONS),
             ("contributors", None if task.contributors else (), _NAMED),

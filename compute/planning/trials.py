@@ -77,7 +77,9 @@ def try_steps(
             if gain < (best := max(best, gain)) - TOLERANCE:
                 break
     best = max(tried.gain for tried in found)
-    good = (tried for tried in found if tried.gain >= best - TOLERANCE * abs(best))
+    # Near the teacher, longer steps would only make the rounds swing.
+    slack = TOLERANCE * min(abs(best), 2 * abs(1 - best))
+    good = (tried for tried in found if tried.gain >= best - slack)
     return max(good, key=lambda tried: (tried.clip, tried.rate))
 
 
@@ -123,7 +125,7 @@ class _Trials:
         return bool(rate * clip * self._most_noise * carried <= DRIFT_MAX)
 
     def distance(self, rate: float, clip: float) -> float:
-        """The loss after the last round, less that of the teacher. All trials get the same noise."""
+        """The loss after the last round, less the teacher's. All trials get the same noise."""
         rows, chance, total = self._rows, np.random.default_rng(0), 1e-12
         for taught in self._taught:
             predicted = rows.predict(self._train(taught, rate, clip, chance))
