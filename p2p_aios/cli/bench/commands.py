@@ -195,7 +195,7 @@ def run_bench(
 
 def _train(
     data: Annotated[
-        Path, typer.Option(help="Has the folders adult, wine-quality, penguins and mnist.")
+        Path, typer.Option(help="Has the folders adult, wine-quality, penguins, mnist and sites.")
     ],
     work: Annotated[
         list[TrainWork] | None, typer.Option(help="Run only this work. Repeat it for several.")
@@ -218,7 +218,8 @@ def _fairness(
 
 def _private(
     data: Annotated[
-        Path | None, typer.Option(help="Has the folder adult. Default: an invented census.")
+        Path | None,
+        typer.Option(help="Has the folders adult, sites and mnist. Default: an invented census."),
     ] = None,
     part: Annotated[
         list[PrivatePart] | None, typer.Option(help="Run only this part. Repeat it for several.")

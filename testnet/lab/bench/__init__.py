@@ -26,3 +26,7 @@ class TrainWork(StrEnum):
     MNIST_NOISE = "mnist-noise"
     UPDATE = "update"
     CNN = "cnn"
+    HEART = "heart"
+    BANK = "bank"
+    HOUSING = "housing"
+    CRASH = "crash"

@@ -17,6 +17,7 @@ from sklearn.linear_model import LogisticRegression
 from compute.export.model import TrainedModel
 from compute.features.document import FeaturesDocument
 from compute.features.transform import transform_labelled
+from compute.planning.split import hold_back
 from compute.planning.wishes import TaskWishes
 from compute.sdk.fairness import measure_fairness
 from p2p_aios.errors import require
@@ -40,8 +41,7 @@ def measure(data: Path, report: Callable[[str], None], protection: str = "none")
     table = load_work(TrainWork.ADULT, data)
     figures: dict[str, float] = {}
     for mitigation, prefix in PREFIXES.items():
-        wishes = TaskWishes(groups=("sex",), mitigation=mitigation, protection=protection)
-        request = TrainingRequest((table.given,), table.label, wishes, contributors=CONTRIBUTORS)
+        request = request_of(table, mitigation, protection)
         news: list[TrainingNews] = []
         began = time.monotonic()
         model = train_blocking(request, news.append)
@@ -53,6 +53,13 @@ def measure(data: Path, report: Callable[[str], None], protection: str = "none")
         report("fairlearn: left out, because it is not installed; it comes with the extra `test`")
         return figures, {}
     return figures, _measure_fairlearn(model.features, table)
+
+
+def request_of(table: BenchTable, mitigation: str, protection: str) -> TrainingRequest:
+    """A task with a guarantee holds back no rows by itself, because they become public."""
+    wishes = TaskWishes(groups=("sex",), mitigation=mitigation, protection=protection)
+    given, test = hold_back(table.given, table.label) if wishes.is_private else (table.given, None)
+    return TrainingRequest((given,), table.label, wishes, test, contributors=CONTRIBUTORS)
 
 
 def _score(model: TrainedModel, table: BenchTable) -> dict[str, float]:

@@ -14,7 +14,20 @@ from tempfile import TemporaryDirectory
 from typing import Final
 
 from compute.export.model import load_model
+from compute.planning.split import TEST_SHARE
+from compute.planning.wishes import TaskWishes
+from p2p_aios.types.aggregation import DEFAULT_AGGREGATION
+from p2p_aios.types.learning import Reason
 from testnet.lab.bench import Measured, TrainWork
+from testnet.lab.bench.learning.sites import (
+    LABELS,
+    RUNS,
+    SiteTables,
+    load_sites,
+    mean_of_runs,
+    score_rivals,
+    score_unseen,
+)
 from testnet.lab.bench.learning.train_tables import (
     BenchTable,
     load_work,
@@ -39,6 +52,11 @@ def measure(data: Path, report: Callable[[str], None], work: Sequence[str] = ())
     for name in dict.fromkeys(map(TrainWork, work or TrainWork)):
         if name is TrainWork.UPDATE:
             own, others = measure_update(data / "mnist")
+        elif name in LABELS:
+            if not work and not (data / "sites").is_dir():
+                report(f"{name}: left out, because it needs the folder sites")
+                continue
+            own, others = _measure_sites(load_sites(data / "sites" / name, TEST_SHARE))
         elif name is not TrainWork.CNN:
             own, others = _measure_table(load_work(name, data))
         elif find_spec("torch"):
@@ -79,6 +97,20 @@ def _measure_table(table: BenchTable) -> Measured:
         if find_spec("onnxruntime"):
             figures["onnx_agrees_percent"] = onnx_agreement(folder, table.unseen)
     return figures, score_baseline(model.features, table)
+
+
+def _measure_sites(tables: SiteTables) -> Measured:
+    """With the protection and the rule of `aios learn new`, as between organisations."""
+    wishes = TaskWishes(protection="default", aggregation=DEFAULT_AGGREGATION.rule.name.lower())
+    request, runs = TrainingRequest(tables.sites, tables.label, wishes, test=tables.public), []
+    for _ in range(RUNS):
+        news: list[TrainingNews] = []
+        model = train_blocking(request, news.append)
+        seats = (seat for step in news if step.event == "round" for seat in step.figures["seats"])
+        paid = {seat["contributor"] for seat in seats if seat["reason"] == Reason.EARNED.code}
+        scores = score_unseen(model.features, model.family.spec, model.parameters, tables)
+        runs.append(scores | {"sites_paid_percent": 100 * len(paid) / len(tables.sites)})
+    return mean_of_runs(runs), score_rivals(model.features, tables)
 
 
 def _measure_cnn(mnist: Path) -> Measured:

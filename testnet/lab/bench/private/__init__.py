@@ -1,7 +1,7 @@
 """`aios bench private`: what masks and a guarantee cost, and what they withstand.
 
 `parts` runs them all: `protocol` (the cryptography of a round), `live` (rounds on a testnet),
-`accuracy`, `hostile` and `audit`. Of these, `accuracy` and `hostile` train with `simulation`.
+`audit`, and `accuracy`, `hostile` and `uneven` (natural sites), which train with `simulation`.
 """
 
 from enum import StrEnum
@@ -16,3 +16,4 @@ class PrivatePart(StrEnum):
     ACCURACY = "accuracy"
     HOSTILE = "hostile"
     AUDIT = "audit"
+    SITES = "sites"

@@ -14,6 +14,7 @@ from testnet.lab.bench.private.hostile import measure_hostile
 from testnet.lab.bench.private.live import measure_rounds
 from testnet.lab.bench.private.protocol import measure_flower, measure_masks
 from testnet.lab.bench.private.simulation import PrivateTables, plan_private
+from testnet.lab.bench.private.uneven import measure_sites
 
 NAME: Final = "private"
 PUBLIC_ROWS: Final = 2000
@@ -84,4 +85,10 @@ def measure(
             found = audit_task(task, sizes.trainings if has_noise else 1, 0, has_noise=has_noise)
             report(f"{prefix.replace('_', ', ')}: ε ≥ {found['lower_epsilon']:.2f}")
             figures |= {f"{prefix}_{name}": value for name, value in found.items()}
+    if PrivatePart.SITES in chosen:
+        if adult and (parts or (adult.parent / "sites").is_dir()):
+            own, others = measure_sites(adult.parent, seeds, report)
+            figures, peers = figures | own, peers | others
+        else:
+            report("sites: left out, because it needs --data with the folders sites and mnist")
     return figures, peers

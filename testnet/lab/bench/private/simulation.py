@@ -19,6 +19,7 @@ from compute.exact.shard import Shard, make_shard
 from compute.features.transform import transform_labelled
 from compute.models.evaluate import evaluate
 from compute.models.local_data import LocalData
+from compute.planning.masking import round_rows
 from compute.planning.plan import PlannedTask, plan_task
 from compute.planning.wishes import TaskWishes
 from compute.privacy.budget import PrivacyBudget
@@ -59,18 +60,20 @@ class PrivateTables:
     """Gives the features, and chooses the best round."""
     unseen: pa.Table
     label: str
+    sizes: tuple[int, ...] = ()
+    """The rows of each site, in the order of `given`. Empty: they are dealt equally, at random."""
 
 
 def plan_private(tables: PrivateTables, contributors: int, wishes: TaskWishes) -> PlannedTask:
-    rows = [tables.given.num_rows // contributors] * contributors
+    rows = tables.sizes or [tables.given.num_rows // contributors] * contributors
     named = name_members(contributors)
     return plan_task(tables.public, tables.public, tables.label, rows, wishes, named=named)
 
 
 def clipped_sum(task: SubmitTask, base: Int32s, data: LocalData) -> Float64s:
-    """As `Trainer.sum_gradients`, before the noise. All contributors state the same rows."""
+    """As `Trainer.sum_gradients`, before the noise."""
     clip = require(task.protection, "a guarantee needs a protection").clip / FIXED_ONE
-    return sum_gradients(task.model, task.plan, base, data, clip, task.contributors[0].rows)
+    return sum_gradients(task.model, task.plan, base, data, clip, round_rows(len(data.y)))
 
 
 class SimulatedTask:
@@ -88,6 +91,10 @@ class SimulatedTask:
             transform_labelled(planned.features, rows) for rows in (tables.given, tables.unseen)
         )
         shares = np.array_split(self.random.permutation(len(given.y)), contributors)
+        if tables.sizes:
+            shares = np.split(np.arange(len(given.y)), np.cumsum(tables.sizes)[:-1])
+        self.features = planned.features
+        self._weights = {named.address: named.rows * AIOS for named in self.task.contributors}
         self.data = {
             named.address: LocalData(given.x[rows], given.y[rows])
             for named, rows in zip(self.task.contributors, shares, strict=True)
@@ -112,7 +119,10 @@ class SimulatedTask:
             else:
                 sent, masks = self._train_masked(number, base)
             updates = tuple(self._keep(write_parameters(values)) for values in sent)
-            weights = (task.contributors[0].rows * AIOS,) * len(updates)
+            weights = tuple(self._weights.values())
+            if masks is not None:
+                members = (member for group in masks.groups for member in group)
+                weights = tuple(member.weight for member in members if member.update is not None)
             seed = Hash(self.random.bytes(32))
             asked = JudgeRound(task, bases[-1], updates, weights, (shard,), seed, best, earlier)
             judged = judge(replace(asked, version=VERSION, masks=masks), self._blobs)
@@ -143,7 +153,7 @@ class SimulatedTask:
         masking = require(self.task.masking, "the task is masked")
         honest = {address: self.sum_of(base, data) for address, data in self.data.items()}
         seats = [list(honest)[place] for place in self.random.permutation(len(honest))]
-        context, weight = round_context(ZERO_HASH, number), self.task.contributors[0].rows * AIOS
+        context = round_context(ZERO_HASH, number)
         updates: list[Int32s] = []
         groups = []
         for first in range(masking.groups):
@@ -152,7 +162,10 @@ class SimulatedTask:
             if len(stayed) >= masking.threshold:
                 members, masked = self.mask(context, sent, masking.threshold)
                 places = {address: place for place, address in enumerate(stayed, len(updates))}
-                seen = (replace(m, weight=weight, update=places.get(m.worker)) for m in members)
+                seen = (
+                    replace(m, weight=self._weights[m.worker], update=places.get(m.worker))
+                    for m in members
+                )
                 groups.append(tuple(seen))
                 updates += masked
         return updates, RoundMasks(ZERO_HASH, number, tuple(groups))
