@@ -70,11 +70,13 @@ class RoundUpdates:
     """As in `aggregate`."""
     margin: NoiseMargin | None = None
     """None: all harm counts."""
+    version: int = 1
+    """As in `aggregate`."""
 
     def combine(self, seats: KeptSeats) -> Screened:
         """Combine the updates of these seats. Raises as `aggregate`."""
-        chosen = [self.weights[seat] for seat in seats]
-        found = aggregate(self.aggregation, self.updates[list(seats)], chosen, self.seed)
+        updates, weights = self.updates[list(seats)], [self.weights[seat] for seat in seats]
+        found = aggregate(self.aggregation, updates, weights, self.seed, self.version)
         blend = _with_nothing_of_others(found.blend, seats, len(self.updates))
         model = next_model(self.base, found.delta)
         return Screened(seats, Aggregate(self.updates, blend), model)

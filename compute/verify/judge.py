@@ -16,7 +16,7 @@ from compute.exact.aggregation.aggregate import aggregate, next_model
 from compute.exact.parameters import read_masked, read_model, read_update, write_parameters
 from compute.exact.quantize import Int32s
 from compute.exact.shard import Shard, read_shard
-from compute.fairness.tally import tally_rows
+from compute.fairness.tally import positive_of, tally_rows
 from compute.features.document import (
     ClassLabel,
     FeaturesDocument,
@@ -34,7 +34,7 @@ from compute.valuation.screening import RoundUpdates, combine_updates
 from compute.verify.sums import GroupUpdates, fit_rule, spread_over_members, sum_groups
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.errors import Invalid, Trait, marking
-from p2p_aios.types.fairness import columns_of
+from p2p_aios.types.fairness import Tallies, columns_of
 from p2p_aios.types.learning import (
     ModelMetrics,
     Reason,
@@ -45,7 +45,7 @@ from p2p_aios.types.learning import (
     refusal_code,
 )
 from p2p_aios.types.learning_work import InspectRound, JudgeRound, RowSlice
-from p2p_aios.types.model import ModelSpec, check_model, count_classes, pretrained_of
+from p2p_aios.types.model import ModelSpec, check_model, count_classes, is_exact, pretrained_of
 from p2p_aios.types.shared_noise import shares_noise
 from p2p_aios.units import Cid
 
@@ -104,7 +104,7 @@ def judge(asked: JudgeRound, blobs: BlobsByCid) -> Judgement:
     """
     task = asked.task
     check_model(task.model)
-    features = _read_features(task, blobs)
+    features = _read_features(task, blobs, asked.version)
     base = read_model(blobs[asked.base], task.model)
     shards = [_read_rows(task, blobs[cid]) for cid in asked.shards]
     if sum(len(shard.labels) for shard in shards) > task.test_rows:
@@ -115,13 +115,41 @@ def judge(asked: JudgeRound, blobs: BlobsByCid) -> Judgement:
         value = _value(asked, blobs, base, _updates(asked, blobs), asked.weights, shards)
     else:
         value = _value_sums(asked, blobs, base, sum_groups(asked, asked.masks, blobs), shards)
-    blob = write_parameters(value.model)
     score, metrics = _score(asked, value.model, shards, features)
-    tallies = () if features is None else tally_rows(task, features.label, value.model, shards)
+    if _must_beat_base(asked):
+        base_score, base_metrics = _score(asked, base, shards, features)
+        if base_score.loss <= score.loss:
+            value, score, metrics = _drop_updates(value, base), base_score, base_metrics
+    blob = write_parameters(value.model)
+    tallies: Tallies = ()
+    if features is not None:
+        tallies = tally_rows(task, features.label, value.model, shards, positive_of(features))
     result = RoundResult(
         cid_of(blob), score, value.impacts, value.reference, value.reasons, metrics, tallies
     )
     return Judgement(result, blob)
+
+
+def _must_beat_base(asked: JudgeRound) -> bool:
+    """Whether the round keeps its base unless it finds a better model.
+
+    Noise can make all rounds of a private task worse than its start. If the first one is not,
+    neither is the best one. Later rounds stay free to pass through worse models. Scores that differ
+    between machines must not choose a model, and those of examiners are of other rows each round.
+    """
+    task = asked.task
+    is_comparable = task.test_shard is not None and is_exact(task.model)
+    is_first = asked.earlier is None
+    return asked.version >= 3 and task.guarantee is not None and is_first and is_comparable
+
+
+def _drop_updates(value: ValuedUpdates, base: Int32s) -> ValuedUpdates:
+    """Nobody earns anything, but harm still counts."""
+    blamed = {Reason.HARMFUL: Reason.LEFT_OUT}
+    unused = (Reason.LEFT_OUT, Reason.SUM_HIDDEN, Reason.SUM_GARBAGE)
+    reasons = (why if why in unused else blamed.get(why, Reason.NO_CHANGE) for why in value.reasons)
+    impacts = (min(0, impact) for impact in value.impacts)
+    return ValuedUpdates(base, tuple(impacts), value.reference, tuple(reasons))
 
 
 def _value(
@@ -136,7 +164,9 @@ def _value(
     older = asked.earlier.models if asked.earlier else ()
     models = {cid: read_model(blobs[cid], task.model) for cid in (asked.base, *older, asked.best)}
     start = with_momentum(task, base, models[older[0]]) if older and shares_noise(task) else base
-    given = RoundUpdates(task.aggregation, task.model, start, updates, weights, asked.seed, margin)
+    given = RoundUpdates(
+        task.aggregation, task.model, start, updates, weights, asked.seed, margin, asked.version
+    )
     screened = combine_updates(given, shards)
     value = measure(
         task.model,
@@ -172,15 +202,17 @@ def _value_sums(
 def next_blob(asked: JudgeRound, blobs: BlobsByCid) -> bytes:
     """Only the next model of a task without screening. It is exact for every kind of model."""
     base, updates = read_model(blobs[asked.base], asked.task.model), _updates(asked, blobs)
-    combined = aggregate(asked.task.aggregation, updates, asked.weights, asked.seed)
+    combined = aggregate(asked.task.aggregation, updates, asked.weights, asked.seed, asked.version)
     return write_parameters(next_model(base, combined.delta))
 
 
-def _read_features(task: SubmitTask, blobs: BlobsByCid) -> FeaturesDocument | None:
+def _read_features(task: SubmitTask, blobs: BlobsByCid, version: int) -> FeaturesDocument | None:
     """Those of the task, if it has some. Raises if they do not fit."""
     if task.features is None:
         return None
     features = decode_features(blobs[task.features])
+    if version < 3 and features.version > 1:
+        raise Invalid("features_too_new", "these features need version 3 of `learning`")
     check_features_fit(features, task.model)
     label, terms, mitigation = features.label, features.fairness, task.plan.mitigation
     is_alike = terms == task.fairness
@@ -207,7 +239,9 @@ def _score(
         return score_recommender(spec, model, shards)
     label = features and features.label
     scale = Fraction(label.scale if isinstance(label, NumberLabel) else 1)
-    return score_model(spec, model, shards, scale)
+    return score_model(
+        spec, model, shards, scale, positive=None if features is None else positive_of(features)
+    )
 
 
 def _updates(asked: JudgeRound, blobs: BlobsByCid) -> Int32s:

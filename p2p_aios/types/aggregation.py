@@ -71,7 +71,7 @@ DEFAULT_AGGREGATION: Final = Aggregation(
 """For tasks and jobs that name no other. It withstands hostile updates, and nobody has to guess
 their number."""
 
-_MEANS: Final = (AggregationRule.MEAN, AggregationRule.WEIGHTED_MEAN)
+MEANS: Final = (AggregationRule.MEAN, AggregationRule.WEIGHTED_MEAN)
 _RULES_FOR_HOSTILE: Final = (
     AggregationRule.TRIMMED_MEAN,
     AggregationRule.MEAMED,
@@ -100,7 +100,7 @@ def check_aggregation(aggregation: Aggregation, updates_min: int) -> None:
             name = (needy[0] if needy else aggregation.rule).name.lower()
             raise Invalid("hostile_missing", f"{name} needs `hostile`, the number of hostile seats")
         return
-    if aggregation.rule in _MEANS and not aggregation.preparations:
+    if aggregation.rule in MEANS and not aggregation.preparations:
         raise Invalid(
             "rule_not_robust", "one hostile update can move the mean anywhere; use another rule"
         )

@@ -3,7 +3,8 @@
 All rules calculate in integers, with a fixed number of steps. Read in this order: `aggregate` (the
 entrance), `blend` (what the rules have in common), `weights`; the rules `centered`, `trimmed`,
 `meamed`, `krum` and `geometric`; the preparations `clipping`, `bucketing` and `mixing`, which give
-`prepared` rows. They build on `combination`, `ranking`, `distances` and `content`.
+`prepared` rows. They build on `combination`, `ranking`, `distances` and `content`. `majority`
+wraps a rule if one seat has most of the weight.
 
 These rules of the literature are left out:
 

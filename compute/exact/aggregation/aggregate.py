@@ -6,6 +6,7 @@ participants K, and the previous model is written out: M_new = M + (1/K) Σ ΔM_
 
 from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
+from functools import partial
 
 import numpy as np
 
@@ -16,6 +17,7 @@ from compute.exact.aggregation.clipping import clip, clip_adaptively
 from compute.exact.aggregation.combination import mean
 from compute.exact.aggregation.geometric import geometric_median
 from compute.exact.aggregation.krum import krum, multi_krum
+from compute.exact.aggregation.majority import cap_majority
 from compute.exact.aggregation.meamed import mean_around_median
 from compute.exact.aggregation.mixing import mix
 from compute.exact.aggregation.prepared import Prepared
@@ -25,6 +27,7 @@ from compute.exact.products import BLOCK_COLUMNS
 from compute.exact.quantize import Int32s, Int64s, saturate
 from p2p_aios.errors import invariant
 from p2p_aios.types.aggregation import (
+    MEANS,
     Aggregation,
     AggregationRule,
     Preparation,
@@ -75,13 +78,13 @@ class Aggregate:
 
 
 def aggregate(
-    aggregation: Aggregation, updates: Int32s, weights: Sequence[int], seed: Hash
+    aggregation: Aggregation, updates: Int32s, weights: Sequence[int], seed: Hash, version: int = 1
 ) -> Aggregate:
     """Combine the updates of a round.
 
     updates: (n, d), 1 <= n <= 256, d <= 2^24, 24 fractional bits. weights: a positive integer for
     each seat. seed: decides which updates share a bucket. It must become known after the updates
-    are fixed.
+    are fixed. version: that of `learning`; from 3 on, robust rules cap a `majority`.
 
     The order of the seats changes only the order of the parts. Raises Invalid as
     `check_aggregation`.
@@ -94,7 +97,10 @@ def aggregate(
         if prepared is not None:
             rows, fitted = prepared.rows, fit_weights(prepared.weights)
             steps.append(prepared)
-    found = _apply(aggregation, rows, fitted)
+    if version >= 3 and aggregation.rule not in MEANS:
+        found = cap_majority(partial(_apply, aggregation), rows, fitted)
+    else:
+        found = _apply(aggregation, rows, fitted)
     for prepared in reversed(steps):
         found = prepared.blend(found)
     return Aggregate(updates, found)

@@ -20,12 +20,12 @@ from compute.exact.quantize import Int32s
 
 def clip(updates: Int32s, weights: Sequence[int], norm: int) -> Prepared:
     """norm: the largest one, with 24 fractional bits."""
-    return _scale(updates, weights, _norms(updates), norm)
+    return _scale(updates, weights, norms_of(updates), norm)
 
 
 def clip_adaptively(updates: Int32s, weights: Sequence[int], hostile: int) -> Prepared:
     """The weight of the clipped updates is at most the fraction 2 f/n (1 - f/n) of all."""
-    count, norms = len(updates), _norms(updates)
+    count, norms = len(updates), norms_of(updates)
     limit = 2 * hostile * (count - hostile) * sum(weights)
     longest = sorted(zip(norms, weights, strict=True), reverse=True)
     passed = accumulate(count * count * weight for _, weight in longest)
@@ -33,7 +33,7 @@ def clip_adaptively(updates: Int32s, weights: Sequence[int], hostile: int) -> Pr
     return _scale(updates, weights, norms, norm)
 
 
-def _norms(updates: Int32s) -> list[int]:
+def norms_of(updates: Int32s) -> list[int]:
     """Euclidean norms, rounded down."""
     return [isqrt(length) for length in inner_products(updates, updates).diagonal()]
 
