@@ -1,5 +1,9 @@
 """Version 3 of `learning`. It has the actions of version 2, whose rules look at
-`LearningTask.version`. A masked round counts against a privacy budget at its masked update.
+`LearningTask.version`.
+
+- A masked round counts against a privacy budget at its masked update (`budgets`).
+- The panel (`compute.verify.judge`) reads features of version 2, caps a seat with most of the
+  weight, and keeps the base of a task with a guarantee unless the first round beats it.
 """
 
 from dataclasses import replace
