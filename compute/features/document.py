@@ -2,7 +2,9 @@
 
 Its canonical bytes are CBOR, and give its CID. `features.json` is the same document for people. It
 contains no floats: scales are decimal texts. The names of the classes and fields here are the
-format, and so are the rules of `cells` and `transform`. A change of any of them is a new VERSION.
+format, and so are the rules of `cells`, `notation` and `transform`. A change of any of them is a
+new VERSION.
+
 A document has the lowest version that expresses it (`stamp_features`), so that older programs can
 take part in its task. An added field is None by default, and `features.json` then lacks it.
 
@@ -53,6 +55,24 @@ DecimalText = Annotated[str, Size(1, 64)]
 
 
 @dataclass(frozen=True, slots=True)
+class AmountNotation:
+    """Cells may also be written as $1,234.00, 1.234,50 €, (12.00) for -12, or <0.6 for 0.6."""
+
+    decimal: Annotated[str, Size(1, 1)] | None = None
+    """`.` or `,`. None: a cell such as 1,234 is refused."""
+    currency: Annotated[str, Size(1, 8)] | None = None
+    """The only one that a cell may name, as `notation.currency_of` spells it."""
+
+
+@dataclass(frozen=True, slots=True)
+class DateNotation:
+    """Cells may also be written as 20210125, 25 Jan 2021 or 01/25/2021 03:04 PM."""
+
+    day_first: bool | None = None
+    """Whether 01/02/2021 is in February. None: such a cell is refused."""
+
+
+@dataclass(frozen=True, slots=True)
 class NumberFeature:
     """One input: (value - center) / scale, or 0 if the value is missing."""
 
@@ -61,6 +81,7 @@ class NumberFeature:
     scale: DecimalText
     marks_missing: bool
     """Whether one more input is 1 if the value is missing."""
+    notation: Annotated[AmountNotation | None, Since(3)] = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -99,6 +120,7 @@ class DateFeature:
     scale: DecimalText
     marks_missing: bool
     cycles: Annotated[tuple[DateCycle, ...], Size(0, len(DateCycle))]
+    notation: Annotated[DateNotation | None, Since(3)] = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -160,6 +182,7 @@ class NumberLabel:
     name: FeatureText
     center: DecimalText
     scale: DecimalText
+    notation: Annotated[AmountNotation | None, Since(3)] = None
 
 
 Feature = Annotated[
@@ -374,6 +397,8 @@ def _check(document: FeaturesDocument) -> None:
         match column:
             case NumberFeature() | DateFeature() | NumberLabel():
                 _check_scaling(column.name, column.center, column.scale)
+                if isinstance(column.notation, AmountNotation):
+                    _check_amounts(column.name, column.notation)
             case CategoryFeature():
                 _check_texts(column.categories, value_key, f"the categories of {column.name!r}")
             case ClassLabel():
@@ -450,6 +475,12 @@ def _check_scaling(name: str, center: str, scale: str) -> None:
             f'center and scale of {name!r} must be written as "40" or "0.25", without needless '
             "zeros, and the scale must be above 0"
         )
+
+
+def _check_amounts(name: str, notation: AmountNotation) -> None:
+    if notation.decimal not in (None, ".", ","):
+        raise _malformed(f'the decimal mark of {name!r} must be "." or ","')
+    _check_texts(filter(None, [notation.currency]), value_key, "the currencies")
 
 
 def _malformed(why: str) -> Invalid:

@@ -10,6 +10,7 @@ import re
 from collections.abc import Collection, Sequence
 from typing import Final
 
+from compute.exact.quantize import Int64s
 from compute.features.cells import class_key, is_number, tidy, value_key
 from compute.features.columns import TableColumns
 from compute.features.document import AnswerLabel, ClassLabel, FeatureLabel
@@ -38,16 +39,17 @@ def fit_terms(
     missing: Collection[str],
     rows_min: int = 1,
     groups_max: int = GROUPS_MAX,
+    persons: Int64s | None = None,
 ) -> FairnessTerms:
     """wishes: one for each sensitive column. missing: `value_key`s. rows_min: rarer values are
-    not listed, and belong to the rest.
+    not listed, and belong to the rest. persons: as in `SampleColumn`.
 
     Raises Invalid: `groups_malformed`, `column_missing`, `column_ambiguous`, `cell_unfit`.
     """
     if not wishes:
         raise _wrong("name a sensitive column with --group, such as --group sex")
     wishes = [wishes] if isinstance(wishes, str) else wishes
-    columns = tuple(_fit_column(table, wish, missing, rows_min) for wish in wishes)
+    columns = tuple(_fit_column(table, wish, missing, rows_min, persons) for wish in wishes)
     names = [column_key(column.name) for column in (label, *columns)]
     if len({*names}) < len(names):
         raise _wrong("name each sensitive column once, and not the label")
@@ -80,7 +82,7 @@ def choose_positive(label: FeatureLabel, wish: str | None) -> str:
 
 
 def _fit_column(
-    table: TableColumns, wish: str, missing: Collection[str], rows_min: int
+    table: TableColumns, wish: str, missing: Collection[str], rows_min: int, persons: Int64s | None
 ) -> SensitiveColumn:
     name, mark, listing = _divide(table, wish)
     if not table.spelling(name) and all(map(table.spelling, wish.split(","))):
@@ -88,13 +90,13 @@ def _fit_column(
     (column,), name = table.require([name]), tidy(table.spelling(name) or name)
     named = [tidy(text) for text in next(csv.reader([tidy(listing)]), []) if tidy(text)]
     with naming_cell(name):
-        sample = SampleColumn(name, column, missing)
+        sample = SampleColumn(name, column, missing, persons=persons)
         if mark == ":":
             if not named or not all(map(is_number, named)):
                 raise _wrong("bands begin at ascending numbers, as in age:30,50")
             sample.numbers()
             return SensitiveColumn(name, tuple(map(value_key, named)), has_bands=True)
-        counts = sample.counts()
+        counts = sample.holders()
     if mark:
         spellings = {value_key(text): text for text in counts}
         if absent := [text for text in named if value_key(text) not in spellings]:

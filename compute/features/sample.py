@@ -3,17 +3,26 @@
 import re
 from collections import Counter
 from collections.abc import Callable, Collection
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from decimal import Context, Decimal
 from typing import Final
 
 import numpy as np
 import pyarrow as pa
 
-from compute.exact.quantize import Float64s
+from compute.exact.quantize import Float64s, Int64s
 from compute.features import cells
 from compute.features.cells import tidy, value_key, words_of
+from p2p_aios.tables.habits import Habit
+from p2p_aios.tables.texts import is_text
 
+MISSING: Final = ("NA", "N/A", "#N/A", "NaN", "NULL", "?")
+CATEGORY_ROWS_MIN: Final = 5
+CODES_MAX: Final = 20
+"""With more distinct values, whole numbers are taken for amounts or identifiers, not for codes."""
+STRAY_SHARE: Final = 0.05
+"""If fewer values than this are no numbers, they are mistakes in a column of numbers."""
+_WORD_BORDER: Final = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])|(?<=\D)(?=\d)")
 TAIL: Final = 0.005
 """Share of the values at each end that has no influence on a scale."""
 
@@ -25,6 +34,14 @@ class SampleColumn:
     name: str
     column: pa.ChunkedArray
     missing: Collection[str]
+    habit: Habit = Habit.PLAIN
+    persons: Int64s | None = None
+    """Whose each row is, as `baskets.number_users` gives it."""
+    _counted: dict[object, Counter[str]] = field(default_factory=dict, init=False, repr=False)
+
+    @property
+    def is_text(self) -> bool:
+        return is_text(self.column.type)
 
     def numbers(self) -> Float64s:
         return cells.read_numbers(self.column, self.missing)
@@ -34,6 +51,8 @@ class SampleColumn:
 
     def counts(self, key_of: Callable[[str], str] = value_key) -> Counter[str]:
         """Rows of each value that is not missing, by its most frequent spelling."""
+        if key_of in self._counted:
+            return self._counted[key_of]
         distinct = cells.read_texts(self.column)
         rows = np.bincount(distinct.indices, minlength=len(distinct.texts)).tolist()
         spellings: dict[str, str] = {}
@@ -41,15 +60,29 @@ class SampleColumn:
         for count, text in sorted(zip(rows, distinct.texts, strict=True), key=_frequent_first):
             if (key := key_of(text)) and key not in self.missing:
                 counts[spellings.setdefault(key, tidy(text))] += count
-        return counts
+        return self._counted.setdefault(key_of, counts)
+
+    def holders(self) -> Counter[str]:
+        """As `counts`, but of persons if they are known. A row of nobody counts for nothing."""
+        if self.persons is None:
+            return self.counts()
+        distinct, is_owned = cells.read_texts(self.column), self.persons >= 0
+        keys = [*map(value_key, distinct.texts)]
+        pairs = np.unique(np.stack([distinct.indices, self.persons], axis=1)[is_owned], axis=0)
+        held = Counter(key for key, _ in {(keys[index], who) for index, who in pairs.tolist()})
+        return Counter({text: held[value_key(text)] for text in self.counts()})
 
     def is_named(self, pattern: re.Pattern[str]) -> bool:
-        apart = re.sub(r"(?<=[a-z])(?=[A-Z])", " ", self.name)
+        apart = _WORD_BORDER.sub(" ", self.name)
         return bool(pattern.search(" ".join(words_of(value_key(apart)))))
 
 
 def _frequent_first(counted: tuple[int, str]) -> tuple[int, str]:
     return -counted[0], counted[1]
+
+
+def are_whole(numbers: Float64s) -> bool:
+    return bool((np.isfinite(numbers) & (numbers == np.floor(numbers))).all())
 
 
 def ordered(texts: Collection[str]) -> tuple[str, ...]:

@@ -3,6 +3,7 @@
 from typing import Final
 
 from compute.features.document import (
+    AmountNotation,
     AnswerLabel,
     BasketFeature,
     CategoryFeature,
@@ -47,6 +48,18 @@ def describe_column(column: Feature | FeatureLabel) -> tuple[str, str]:
             return "classification", _some(column.classes)
         case NumberLabel():
             return "regression", f"about {column.center}, in units of {column.scale}"
+
+
+def describe_notation(column: Feature | FeatureLabel) -> str:
+    """How its cells may be written besides the plain way. Empty if it has no notation."""
+    if not isinstance(column, NumberFeature | DateFeature | NumberLabel) or not column.notation:
+        return ""
+    if isinstance(notation := column.notation, AmountNotation):
+        what = f"amounts in {notation.currency}" if notation.currency else "numbers"
+        example = {".": "1,234.5", ",": "1.234,5", None: "1234"}[notation.decimal]
+        return f"{what} such as {example}, where (5) is -5, and <5 counts as 5"
+    examples = {True: "31/01/2024", False: "01/31/2024", None: "20240131 or 31 Jan 2024"}
+    return f"dates such as {examples[notation.day_first]}"
 
 
 def describe_label(document: FeaturesDocument) -> tuple[str, str]:

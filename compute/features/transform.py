@@ -9,6 +9,7 @@ from collections.abc import Collection, Iterable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from decimal import Decimal
+from functools import partial
 from typing import Any, Final
 from zlib import crc32
 
@@ -24,7 +25,6 @@ from compute.features.cells import (
     class_key,
     is_number,
     read_numbers,
-    read_seconds,
     read_texts,
     value_key,
     words_of,
@@ -48,6 +48,7 @@ from compute.features.document import (
     tokens_of,
     width_of,
 )
+from compute.features.notation import read_values
 from compute.features.tokens import fill_tokens
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
@@ -163,7 +164,8 @@ def read_labels(
             values = _class_numbers(label, column, {*map(value_key, missing)})
             is_labelled = values >= 0
         else:
-            values = read_numbers(column, {*map(value_key, missing)})
+            read = partial(read_values, label) if isinstance(label, NumberLabel) else read_numbers
+            values = read(column, {*map(value_key, missing)})
             is_labelled = ~np.isnan(values)
     if not is_labelled.any():
         raise Invalid("label_unfit", f"no row has a value in the column {label.name!r}")
@@ -271,9 +273,9 @@ def _fill(
     """Write the inputs that one column gives. inputs: zeros, (rows, at least their number)."""
     match feature:
         case NumberFeature():
-            _fill_number(inputs, feature, read_numbers(column, missing), clip)
+            _fill_number(inputs, feature, read_values(feature, column, missing), clip)
         case DateFeature():
-            seconds = read_seconds(column, missing)
+            seconds = read_values(feature, column, missing)
             _fill_number(inputs, feature, seconds, clip)
             _fill_cycles(inputs[:, 1 + feature.marks_missing :], feature, seconds)
         case CategoryFeature():

@@ -6,8 +6,8 @@ file decide. If they cannot, it is refused. With `TableOptions.exact` it stays t
 
 import re
 import unicodedata
-from collections.abc import Callable, Iterable, Mapping, Sequence
-from dataclasses import dataclass
+from collections.abc import Callable, Collection, Iterable, Mapping, Sequence
+from dataclasses import dataclass, replace
 from typing import Final
 
 import pyarrow as pa
@@ -15,6 +15,8 @@ import pyarrow.compute as pc
 
 from p2p_aios.tables import notations
 from p2p_aios.tables.faults import ambiguous, as_argument, unfit_value
+from p2p_aios.tables.habits import Habit
+from p2p_aios.tables.names import column_key
 from p2p_aios.tables.notations import TEXT, Notation, grouped_number, matches
 from p2p_aios.tables.options import TableOptions
 
@@ -31,6 +33,12 @@ _LIKE_NUMBER: Final = r"^[-+(\p{Sc} ]*[\pN.,]*\pN( ?[-)%\p{Sc}]| \pL{1,3})?$"
 """Also with a currency or a unit, and as accountants write it."""
 _LIKE_DATE: Final = r"\d\d?\.\d\d?\.(\d\d){1,2}"
 _VERSION: Final = re.compile(r"(?<![a-z])(version|release)", re.IGNORECASE)
+_PLAIN_DATE: Final = r"^(\d{4}[-/]\d+[-/]\d+|\d\d?\.\d+\.\d{4})( [\d:]+)?$"
+_DATE_HABITS: Final = {
+    **dict.fromkeys((*notations.CLEAR_DATES, *notations.DOTTED_DATES), Habit.CLEAR_DATE),
+    **dict.fromkeys(notations.DAY_FIRST, Habit.DAY_FIRST),
+    **dict.fromkeys(notations.MONTH_FIRST, Habit.MONTH_FIRST),
+}
 _CHOICES: Final = {
     "decimal": "this mark may stand before decimals or between thousands: say --decimal . or "
     "--decimal ,",
@@ -48,6 +56,7 @@ class ColumnReading:
     values: pa.ChunkedArray
     choice: tuple[str, str] | None = None
     """What it assumes of the file, such as `("decimal", ",")`."""
+    habit: Habit = Habit.PLAIN
 
 
 def guess_types(
@@ -55,10 +64,12 @@ def guess_types(
     options: TableOptions,
     locate: Locate,
     notes: list[str],
+    settled: Collection[str] = (),
 ) -> dict[str, ColumnReading]:
     """How each column of text is to be read. Raises Invalid(`data_file_ambiguous`).
 
     options: with the separator that the file has, and with `text` as the file spells it.
+    settled: `column_key`s of columns that stay text if they are ambiguous.
     """
     kept = set(options.text)
     texts = {name: clean_texts(column, options) for name, column in columns.items()}
@@ -67,14 +78,25 @@ def guess_types(
         for name, column in texts.items()
     }
     proven = {ways[0].choice for ways in readings.values() if len(ways) == 1}
+    marks = [mark for mark in ".," if ("decimal", mark) in proven]
+    usual = Habit(options.decimal or (marks[0] if len(marks) == 1 else ""))
     chosen = {}
     for name, ways in readings.items():
-        if len(ways) > 1:
-            chosen[name] = _settle(name, ways, proven, options, locate)
-        else:
-            chosen[name] = ways[0] if ways else ColumnReading(TEXT, texts[name])
-        if not ways and name not in kept:
-            notes.extend(_why_text(name, texts[name], options, locate))
+        way = _settle(ways, proven, options) if len(ways) > 1 else next(iter(ways), None)
+        if way is not None:
+            chosen[name] = replace(way, habit=_find_habit(way, texts[name], options))
+            continue
+        chosen[name] = ColumnReading(TEXT, texts[name], habit=usual)
+        if name in kept or column_key(name) in settled:
+            continue
+        if ways:
+            assert ways[0].choice is not None, "two ways differ in a choice"
+            raise ambiguous(
+                locate(_first_difference(ways), name),
+                f"{_CHOICES[ways[0].choice[0]]}, or keep the column with "
+                f"--text {as_argument(name)}",
+            )
+        notes.extend(_why_text(name, texts[name], options, locate))
     return chosen
 
 
@@ -199,25 +221,27 @@ def _is_code(name: str, values: pa.ChunkedArray) -> bool:
 
 
 def _settle(
-    name: str,
-    ways: Sequence[ColumnReading],
-    proven: set[tuple[str, str] | None],
-    options: TableOptions,
-    locate: Locate,
-) -> ColumnReading:
-    """One of two ways. Raises Invalid(`data_file_ambiguous`)."""
+    ways: Sequence[ColumnReading], proven: set[tuple[str, str] | None], options: TableOptions
+) -> ColumnReading | None:
+    """One of two ways, if the file decides."""
     backed = [way for way in ways if way.choice in proven]
     if ways[0].notation == notations.FLOAT:
         # 1.234 has decimals, unless the file gives a reason for doubt.
         is_doubted = options.separator == ";" or (options.separator and backed == [ways[1]])
         backed = backed if is_doubted else [ways[0]]
-    if len(backed) == 1:
-        return backed[0]
-    assert ways[0].choice is not None, "two ways differ in a choice"
-    raise ambiguous(
-        locate(_first_difference(ways), name),
-        f"{_CHOICES[ways[0].choice[0]]}, or keep the column with --text {as_argument(name)}",
-    )
+    return backed[0] if len(backed) == 1 else None
+
+
+def _find_habit(way: ColumnReading, texts: pa.ChunkedArray, options: TableOptions) -> Habit:
+    notation = way.notation
+    if options.exact:
+        return Habit.PLAIN
+    if notation.kind == pa.float64() and notation != notations.FLOAT:
+        return Habit(way.choice[1]) if way.choice else Habit.PLAIN
+    if notation not in _DATE_HABITS:
+        return Habit.PLAIN
+    is_plain = pc.all(matches(bare_values(texts, options), _PLAIN_DATE)).as_py()
+    return Habit.PLAIN if is_plain else _DATE_HABITS[notation]
 
 
 def _why_text(

@@ -48,9 +48,16 @@ class TableLayout:
 
 
 def find_layout(
-    path: Path, head: Sequence[HeadRow], options: TableOptions, notes: list[str], unit: str = "line"
+    path: Path,
+    head: Sequence[HeadRow],
+    options: TableOptions,
+    notes: list[str],
+    unit: str = "line",
+    *,
+    is_strict: bool = False,
 ) -> TableLayout:
     """head: the first rows after `options.skip_rows`, also the empty ones.
+    is_strict: no row of the table is left out for what it contains.
 
     Raises Invalid: `data_file_malformed`, `data_file_ambiguous`, `table_option_wrong`.
     """
@@ -59,6 +66,8 @@ def find_layout(
         raise malformed(path, "it is empty")
     width = usual_width([len(row.cells) for row in rows])
     titles = _count_titles(rows, width) if options.skip_rows is None else 0
+    if is_strict and options.header is False:
+        titles = next((n for n in range(titles) if len(rows[n].cells) >= width), titles)
     top, *body = rows[titles:]
     where = place(path, top.line, unit=unit)
     if titles:
@@ -78,7 +87,8 @@ def find_layout(
         # Empty rows at the top are then rows like others.
         return TableLayout(names, head.index(top) if titles else 0)
     is_again = bool(body) and _are_same(body[0].cells, top.cells)
-    if not options.exact and not is_again and len(body) > 1 and _has_units(body[0], body[1:]):
+    is_kept = options.exact or is_strict or is_again
+    if not is_kept and len(body) > 1 and _has_units(body[0], body[1:]):
         top = body[0]
         notes.append(f"{place(path, top.line, unit=unit)}: this row of units is left out")
     return TableLayout(names, head.index(top) + 1)

@@ -117,7 +117,9 @@ def open_json(file: PlainFile, options: TableOptions) -> LineFile[JsonLines]:
     return LineFile(file, JsonLines(), *_bounds(file, options))
 
 
-def open_csv(file: PlainFile, options: TableOptions, notes: list[str]) -> LineFile[CsvFormat]:
+def open_csv(
+    file: PlainFile, options: TableOptions, notes: list[str], *, is_strict: bool = False
+) -> LineFile[CsvFormat]:
     """Finds separator, quoting and header. Raises as `find_layout`."""
     start, end = _bounds(file, options)
     preface = _PREFACE.match(file.read(start, min(end, start + HEAD_BYTES)))
@@ -137,7 +139,7 @@ def open_csv(file: PlainFile, options: TableOptions, notes: list[str]) -> LineFi
         data = replace(lines, form=form).first_part(length)
         head, starts = form.head(data, file.line_at(lines.start))
         form.checked(data[: starts[-1]])
-    layout = find_layout(file.path, head, options, notes)
+    layout = find_layout(file.path, head, options, notes, is_strict=is_strict)
     is_guess = form.separator == "\t" and form.quotes is None and len(layout.names) == 1
     if is_guess and len(form.survey(data)[1]) < len(_LINES.survey(data)[1]):
         notes.append(f"{file.path}: quotes join several lines; if not, say --no-quotes")

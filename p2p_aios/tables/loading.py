@@ -38,8 +38,10 @@ class TableCells:
     """Columns that only identify a row."""
 
 
-def load_cells(file: PlainFile, form: str, options: TableOptions, notes: list[str]) -> TableCells:
-    """form: the format. Raises Invalid, with the codes of `reader.load_table`."""
+def load_cells(
+    file: PlainFile, form: str, options: TableOptions, notes: list[str], *, is_strict: bool = False
+) -> TableCells:
+    """form: the format. is_strict: as in `find_layout`. Raises as `reader.load_table`."""
     if form == "parquet":
         return TableCells(ParquetParts(file).load())
     if form == "npz":
@@ -47,14 +49,14 @@ def load_cells(file: PlainFile, form: str, options: TableOptions, notes: list[st
     if form == "excel":
         from p2p_aios.tables.workbook import read_sheet
 
-        return TableCells(*read_sheet(file, options, notes), is_written=True)
+        return TableCells(*read_sheet(file, options, notes, is_strict=is_strict), is_written=True)
     check_loaded(file.path, 0, 0, file.size)
     if form == "jsonl":
         records = open_json(file, options)
         # Digits are lost in a float before its column could become text.
         text = frozenset(options.text if options.exact else ())
         return _load_json(replace(records, form=JsonLines(text)), options)
-    return _load_csv(open_csv(file, options, notes))
+    return _load_csv(open_csv(file, options, notes, is_strict=is_strict))
 
 
 def _load_csv(records: LineFile[CsvFormat]) -> TableCells:

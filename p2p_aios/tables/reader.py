@@ -26,6 +26,7 @@ from p2p_aios.system.steady import watch_file
 from p2p_aios.tables.columns import bare_values, guess_types
 from p2p_aios.tables.csv_format import Positions
 from p2p_aios.tables.faults import LOADED_BYTES_MAX, malformed, place
+from p2p_aios.tables.habits import with_habits
 from p2p_aios.tables.layout import name_columns
 from p2p_aios.tables.loading import TableCells, load_cells, load_dataset
 from p2p_aios.tables.names import default_name, find_columns
@@ -34,6 +35,7 @@ from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.tables.rows import check_total, only_values
 
+PANDAS_INDEX: Final = re.compile(r"__index_level_\d+__|Unnamed: 0")
 _PADDED_NUMBER: Final = Notation(pa.float64(), r"[-+]?\d+(\.\d*)?([eE][-+]?\d+)?")
 
 
@@ -86,12 +88,27 @@ class LoadedTable:
         return Invalid("value_unfit", f"{self.where(row, name)}: this is no number")
 
 
+@dataclass(frozen=True, slots=True)
+class TablePurpose:
+    """What the program knows about the use of a table."""
+
+    settled: frozenset[str] = frozenset()
+    """`column_key`s of columns whose notation it knows. If they are ambiguous, they stay text."""
+    keeps_gaps: bool = False
+    """Whether an empty line in a file with one column is a row. Those at the end never are."""
+
+
+ANY_PURPOSE: Final = TablePurpose()
+
+
 def read_table(path: Path, options: TableOptions = DEFAULT_OPTIONS) -> pa.Table:
     """The table in a file or dataset. An empty cell is null. Raises as `load_table`."""
     return load_table(path, options).table
 
 
-def load_table(path: Path, options: TableOptions = DEFAULT_OPTIONS) -> LoadedTable:
+def load_table(
+    path: Path, options: TableOptions = DEFAULT_OPTIONS, purpose: TablePurpose = ANY_PURPOSE
+) -> LoadedTable:
     """The table in a file or dataset, with the lines of its rows.
 
     Raises Invalid: `data_file_missing`, `data_file_malformed`, `data_file_ambiguous`,
@@ -100,15 +117,19 @@ def load_table(path: Path, options: TableOptions = DEFAULT_OPTIONS) -> LoadedTab
     """
     notes: list[str] = []
     if path.is_dir():
-        return type_cells(path, load_dataset(path, options.sheet), options, notes)
+        return type_cells(path, load_dataset(path, options.sheet), options, notes, purpose)
     with watch_file(path):
         file, form = open_file(path, options, notes, LOADED_BYTES_MAX, LOADED_BYTES_MAX)
         with closing(file):
-            return type_cells(path, load_cells(file, form, options, notes), options, notes)
+            return type_cells(path, load_cells(file, form, options, notes), options, notes, purpose)
 
 
 def type_cells(
-    path: Path, cells: TableCells, options: TableOptions, notes: list[str]
+    path: Path,
+    cells: TableCells,
+    options: TableOptions,
+    notes: list[str],
+    purpose: TablePurpose = ANY_PURPOSE,
 ) -> LoadedTable:
     """Gives the columns their names and types. Raises as `load_table`."""
     table = cells.table
@@ -125,17 +146,24 @@ def type_cells(
     loaded = replace(loaded, table=pa.table(columns))
     if cells.is_written and not options.exact:
         table, is_kept = only_values(loaded.table)
+        if purpose.keeps_gaps and loaded.table.num_columns == 1:
+            is_written = table.column(0).is_valid().to_numpy()
+            is_kept = np.logical_or.accumulate(is_written[::-1])[::-1]
         table = table if is_kept.all() else table.filter(is_kept)
         loaded = replace(loaded, table=table, lines=lines[is_kept])
         if options.skip_footer is None:
             check_total(table, loaded.where)
     columns = dict(zip(loaded.table.column_names, loaded.table.columns, strict=True))
+    habits = {}
     if cells.is_written or not options.exact:
         texts = {name: column for name, column in columns.items() if column.type == pa.string()}
-        readings = guess_types(texts, options, loaded.where, notes)
+        readings = guess_types(texts, options, loaded.where, notes, purpose.settled)
+        habits = {} if options.exact else {name: way.habit for name, way in readings.items()}
         columns |= {name: reading.values for name, reading in readings.items()}
     key = loaded.key or _row_index(columns, has_header=bool(cells.separator))
-    return replace(loaded, table=pa.table(columns), notes=tuple(notes), key=key)
+    return replace(
+        loaded, table=with_habits(pa.table(columns), habits), notes=tuple(notes), key=key
+    )
 
 
 def _is_number(kind: pa.DataType) -> bool:
@@ -160,7 +188,7 @@ def _row_index(columns: dict[str, pa.ChunkedArray], *, has_header: bool) -> tupl
     """The column in which pandas or R have numbered the rows, if there is one."""
     names = list(columns)
     is_unnamed = has_header and names[0] == default_name(0) and names[1:2] != [default_name(1)]
-    indexes = [name for name in names if re.fullmatch(r"__index_level_\d+__|Unnamed: 0", name)]
+    indexes = [name for name in names if PANDAS_INDEX.fullmatch(name)]
     first = columns[names[0]]
     if is_unnamed and len(names) > 1 and pc.count_distinct(first).as_py() == len(first):
         return (names[0], *indexes)

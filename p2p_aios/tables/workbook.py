@@ -37,7 +37,7 @@ _DIMENSION: Final = re.compile(rb'<(?:\w+:)?dimension ref="[A-Z]+\d+:([A-Z]{1,3}
 
 
 def read_sheet(
-    file: PlainFile, options: TableOptions, notes: list[str]
+    file: PlainFile, options: TableOptions, notes: list[str], *, is_strict: bool = False
 ) -> tuple[pa.Table, Positions]:
     """The cells below the header, and the number of each row in the sheet.
 
@@ -62,7 +62,7 @@ def read_sheet(
         HeadRow(number, [(cell or "").strip() for cell in row])
         for number, row in enumerate(batch, skipped + 1)
     ]
-    layout = find_layout(file.path, head, options, notes, "row")
+    layout = find_layout(file.path, head, options, notes, "row", is_strict=is_strict)
     parts = [_table(batch[layout.first :], layout.names)]
     while batch := list(islice(rows, BATCH_ROWS)):
         parts.append(_table(batch, layout.names))

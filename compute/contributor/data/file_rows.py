@@ -1,8 +1,9 @@
 """Turns a table in the contributor's own file into rows for training."""
 
 from collections.abc import Sequence
-from contextlib import closing
+from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
+from itertools import product
 from pathlib import Path
 
 import numpy as np
@@ -11,20 +12,36 @@ import pyarrow.compute as pc
 
 from compute.contributor.data.origin import tell_features
 from compute.contributor.data.row_memory import check_size
+from compute.contributor.data.row_names import name_rows
 from compute.contributor.data.tables import TableUse, number_classes
 from compute.features import cells as values
+from compute.features.document import FIRST_VERSION, DateNotation, FeaturesDocument
+from compute.features.notation import spell_plainly
 from compute.models.local_data import FEATURE_MAX, LocalData
+from compute.privacy.accounts import DataNames
 from p2p_aios.errors import Invalid
 from p2p_aios.system.steady import watch_file
-from p2p_aios.tables.columns import clean_texts
-from p2p_aios.tables.faults import LOADED_BYTES_MAX, as_argument
+from p2p_aios.tables.columns import MISSING_WORDS, clean_texts
+from p2p_aios.tables.faults import LOADED_BYTES_MAX, as_argument, malformed
 from p2p_aios.tables.layout import name_columns
 from p2p_aios.tables.loading import TableCells, load_cells
-from p2p_aios.tables.names import default_name, listed
-from p2p_aios.tables.notations import grouped_number, matches
+from p2p_aios.tables.names import column_key, default_name, listed
+from p2p_aios.tables.notations import LIKE_THOUSANDS, grouped_number, matches
 from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import TableOptions
-from p2p_aios.tables.reader import LoadedTable, type_cells
+from p2p_aios.tables.reader import PANDAS_INDEX, LoadedTable, load_table
+
+
+@dataclass(frozen=True, slots=True)
+class CellSpelling:
+    """Which cells get a plain spelling before the features read them. No row has a say in it."""
+
+    decimal: str
+    day_first: bool | None
+    dates: frozenset[str] = frozenset()
+    """`column_key`s of the columns that are known to hold dates."""
+    is_for_notations: bool = False
+    """Whether numbers are spelled as by `notation.spell_number`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -38,19 +55,30 @@ class WrittenTable:
     loaded: LoadedTable = field(repr=False)
     features: list[str]
     options: TableOptions
+    spelling: CellSpelling
+
+    def spelled(self, spelling: CellSpelling) -> "WrittenTable":
+        return replace(self, spelling=spelling)
+
+    def for_document(self, document: FeaturesDocument) -> "WrittenTable":
+        is_later = document.version > FIRST_VERSION
+        return self.spelled(replace(self.spelling, is_for_notations=is_later))
 
     def select(self, names: Sequence[str]) -> pa.Table:
         return pa.table([self._column(name) for name in names], list(names))
 
     def find_misread(self, typed: LoadedTable) -> list[str]:
         """The columns of numbers and dates that get other values than in the usual reading."""
-        found = []
+        # Rows of units and repeated headers are no misreading.
+        found, is_shared = [], np.isin(self.loaded.lines, typed.lines)
+        gaps = {*map(values.value_key, MISSING_WORDS)}
         for name, kind in zip(typed.table.column_names, typed.table.schema.types, strict=True):
-            is_date = pa.types.is_date(kind) or pa.types.is_timestamp(kind)
+            is_date = holds_dates(kind)
             if is_date or pa.types.is_integer(kind) or pa.types.is_floating(kind):
                 read = values.read_seconds if is_date else values.read_numbers
                 try:
-                    usual, alone = (read(t[name], {""}) for t in (typed.table, self.select([name])))
+                    usual = read(typed.table[name], gaps)
+                    alone = read(self._column(name).filter(is_shared), gaps)
                 except values.CellUnfit:
                     found.append(name)
                 else:
@@ -59,8 +87,8 @@ class WrittenTable:
         return found
 
     def _column(self, name: str) -> pa.ChunkedArray:
-        """Numbers and dates that are written as the options say get their usual spelling."""
-        column, options = self.loaded.table[name], self.options
+        """Numbers and dates that are written as `spelling` says get their plain one."""
+        column, options, spelling = self.loaded.table[name], self.options, self.spelling
         if pa.types.is_dictionary(column.type):
             column = column.cast(column.type.value_type)
         if column.type not in (pa.string(), pa.large_string(), pa.string_view(), pa.null()):
@@ -68,59 +96,102 @@ class WrittenTable:
         texts = clean_texts(column.cast(pa.string()), options)
         if name in options.text:
             return texts
-        if mark := options.decimal:
+        if mark := spelling.decimal:
             bare = pc.replace_substring_regex(texts, rf"[^-+\pL\d\x{{2212}}{mark}]", "")
             bare = pc.replace_substring(pc.replace_substring(bare, mark, "."), "\u2212", "-")
+            if spelling.is_for_notations:
+                is_unclear = matches(pc.ascii_ltrim(bare, "+"), LIKE_THOUSANDS)
+                bare = pc.if_else(is_unclear, pc.binary_join_element_wise(bare, "0", ""), bare)
             texts = pc.if_else(matches(texts, f"^({grouped_number(mark).pattern})$"), bare, texts)
-        if options.day_first is not None:
-            date = r"\3-\2-\1" if options.day_first else r"\3-\1-\2"
+        if spelling.day_first is not None:
+            date = r"\3-\2-\1" if spelling.day_first else r"\3-\1-\2"
             texts = pc.replace_substring_regex(texts, r"^(\d\d?)[-/.](\d\d?)[-/.](\d{4})\b", date)
+        if column_key(name) in spelling.dates:
+            texts = pc.coalesce(spell_plainly(DateNotation(), texts)[0], texts)
         return texts
+
+
+def holds_dates(kind: pa.DataType) -> bool:
+    return bool(pa.types.is_date(kind) or pa.types.is_timestamp(kind))
+
+
+def load_strictly(path: Path, use: TableUse, options: TableOptions) -> WrittenTable:
+    """Raises as `load_usually`, but never for what a cell contains."""
+    options = _options_for(use, options)
+    notes: list[str] = []
+    with watch_file(path):
+        file, form = open_file(path, options, notes, LOADED_BYTES_MAX, LOADED_BYTES_MAX)
+        with closing(file):
+            cells = load_cells(file, form, options, notes, is_strict=True)
+    return as_written(path, cells, use, options, notes)
+
+
+def load_usually(path: Path, use: TableUse, options: TableOptions) -> tuple[LoadedTable, list[str]]:
+    """The table with its types, and the columns that may be features.
+
+    Raises Invalid(`data_malformed`), and as `load_table`.
+    """
+    loaded = load_table(path, _options_for(use, options))
+    return loaded, _find_features(loaded, use)
 
 
 def load_file(
     path: Path, use: TableUse, options: TableOptions
 ) -> tuple[LoadedTable, list[str], WrittenTable]:
-    """The table, the columns that may be features, and the same for strict work.
+    return *load_usually(path, use, options), load_strictly(path, use, options)
 
-    Raises Invalid(`data_malformed`), and as `load_table`.
-    """
-    # What is left out cannot be ambiguous, and a class such as `true` is compared as it is written.
-    is_worded = use.label and not all(name.lstrip("-").isdigit() for name in use.classes)
-    text = (*options.text, *use.left_out, *([use.label] if is_worded else []))
-    options = replace(options, text=text, sheet=use.table or options.sheet)
-    notes: list[str] = []
-    with watch_file(path):
-        file, form = open_file(path, options, notes, LOADED_BYTES_MAX, LOADED_BYTES_MAX)
-        with closing(file):
-            cells = load_cells(file, form, options, notes)
-    loaded = type_cells(path, cells, options, notes)
-    named = loaded.find(*filter(None, (use.label, *use.left_out)))
-    features = [name for name in loaded.table.column_names if name not in (*named, *loaded.key)]
-    if not features:
-        raise _unfit(path, "it has no columns besides the label")
-    if not loaded.table.num_rows:
-        raise _unfit(path, "it has no rows")
-    return loaded, features, as_written(loaded, cells, named, options)
+
+def name_ambiguous(path: Path, use: TableUse, options: TableOptions) -> DataNames:
+    """As `name_rows`, for each reading of a table that `load_usually` refuses. So it finds the
+    account that it had before a row was changed, or with other options."""
+    names: DataNames = frozenset()
+    for mark, is_day_first in product(options.decimal or ".,", (True, False)):
+        tried = replace(options, decimal=mark, day_first=is_day_first)
+        for footer in (0, 1) if options.skip_footer is None else (options.skip_footer,):
+            with suppress(Invalid):
+                loaded, _ = load_usually(path, use, replace(tried, skip_footer=footer))
+                names |= name_rows(loaded.table)
+    return names
 
 
 def as_written(
-    loaded: LoadedTable, cells: TableCells, named: Sequence[str], options: TableOptions
+    path: Path, cells: TableCells, use: TableUse, options: TableOptions, notes: Sequence[str] = ()
 ) -> WrittenTable:
-    """named: the label, and what is left out."""
-    names = cells.table.column_names
+    if not (names := cells.table.column_names):
+        raise malformed(path, "it is empty")
     if not cells.is_written:
-        names = list(name_columns(loaded.path, names, options.names))
+        names = list(name_columns(path, names, options.names))
     # A first column that alone has no name numbers the rows, whether or not a number comes twice.
-    first = default_name(0)
-    is_numbered = cells.separator and names[0] == first and names[1:2] != [default_name(1)]
-    others = {*named, *(set(loaded.key) - {first}), *([first] if is_numbered else [])}
-    lines = np.arange(1, cells.table.num_rows + 1) if cells.lines is None else cells.lines
-    return WrittenTable(
-        LoadedTable(loaded.path, cells.table.rename_columns(names), lines, cells.unit),
-        [name for name in names if name not in others],
-        replace(options, text=tuple(loaded.find(*options.text))),
+    is_numbered = (
+        cells.separator and names[0] == default_name(0) and names[1:2] != [default_name(1)]
     )
+    key = (*names[: bool(is_numbered)], *filter(PANDAS_INDEX.fullmatch, names))
+    lines = np.arange(1, cells.table.num_rows + 1) if cells.lines is None else cells.lines
+    table = cells.table.rename_columns(names)
+    loaded = LoadedTable(path, table, lines, cells.unit, tuple(notes), key)
+    return WrittenTable(
+        loaded,
+        _find_features(loaded, use),
+        replace(options, text=tuple(loaded.find(*options.text))),
+        CellSpelling(options.decimal, options.day_first),
+    )
+
+
+def _options_for(use: TableUse, options: TableOptions) -> TableOptions:
+    # What is left out cannot be ambiguous, and a class such as `true` is compared as it is written.
+    is_worded = use.label and not all(name.lstrip("-").isdigit() for name in use.classes)
+    text = (*options.text, *use.left_out, *([use.label] if is_worded else []))
+    return replace(options, text=text, sheet=use.table or options.sheet)
+
+
+def _find_features(loaded: LoadedTable, use: TableUse) -> list[str]:
+    named = loaded.find(*filter(None, (use.label, *use.left_out)))
+    features = [name for name in loaded.table.column_names if name not in (*named, *loaded.key)]
+    if not features:
+        raise _unfit(loaded.path, "it has no columns besides the label")
+    if not loaded.table.num_rows:
+        raise _unfit(loaded.path, "it has no rows")
+    return features
 
 
 def plain_rows(

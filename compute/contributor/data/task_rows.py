@@ -36,13 +36,12 @@ from compute.features.document import (
     ClassLabel,
     DateFeature,
     FeaturesDocument,
-    NumberFeature,
-    NumberLabel,
     TokenFeature,
     VectorFeature,
     basket_of,
     tokens_of,
 )
+from compute.features.notation import ScaledColumn, spell_plainly
 from compute.features.tokens import fill_tokens
 from compute.features.transform import (
     count_unknown,
@@ -238,16 +237,22 @@ def _without_odd_cells(
     missing = {*map(cells.value_key, document.missing)}
     for place, use in enumerate((document.label, *document.features)):
         column, is_date = table.column(place), isinstance(use, DateFeature)
-        is_number = isinstance(use, NumberFeature | NumberLabel)
-        if not is_date and (not is_number or _holds_numbers(column)):
+        if not isinstance(use, ScaledColumn) or (not is_date and _holds_numbers(column)):
             continue
+        odd = None
+        if use.notation is not None:
+            with naming_cell(use.name):
+                column, odd = spell_plainly(use.notation, column, missing)
         try:
             (cells.read_seconds if is_date else cells.read_numbers)(column, missing)
         except cells.CellUnfit as fault:
-            notes.append(f"{locate(fault.row, use.name)}: {fault.why}; such cells count as missing")
+            odd = odd or fault
             with naming_cell(use.name):
                 is_fit = _find(column, _is_moment if is_date else _is_number)
-            table = table.set_column(place, use.name, pc.if_else(is_fit, column, None))
+            column = pc.if_else(is_fit, column, None)
+        if odd is not None:
+            notes.append(f"{locate(odd.row, use.name)}: {odd.why}; such cells count as missing")
+        table = table.set_column(place, use.name, column)
     return table
 
 

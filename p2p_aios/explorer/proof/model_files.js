@@ -13,6 +13,7 @@ const CID_START = Uint8Array.of(1, 0x55, 0x12, 32);
 const record = (fields, ...added) => ({ fields: [...Object.entries(fields), ...added] });
 const TEXTS = { list: "text" };
 const SCALED = { name: "text", center: "text", scale: "text" };
+const AMOUNTS = ["notation", { optional: "AmountNotation" }, null];
 /** The node's shapes lack this document, because the ledger does not know it. */
 const FEATURES = new Shapes({
   types: {
@@ -22,15 +23,18 @@ const FEATURES = new Shapes({
       features: { list: { variants: { 1: "NumberFeature", 2: "CategoryFeature", 3: "DateFeature", 4: "TextFeature", 5: "VectorFeature", 6: "TokenFeature", 7: "BasketFeature" } } },
       missing: TEXTS,
       clip: "int",
-    }, ["fairness", { optional: "FairnessTerms" }, null]),
+    }, ["fairness", { optional: "FairnessTerms" }, null], ["decision", { optional: "DecisionRule" }, null]),
+    DecisionRule: record({ positive: "text", threshold: { optional: "text" } }),
+    AmountNotation: record({ decimal: { optional: "text" }, currency: { optional: "text" } }),
+    DateNotation: record({ day_first: { optional: "bool" } }),
     FairnessTerms: record({ columns: { list: "SensitiveColumn" }, positive: "text" }),
     SensitiveColumn: record({ name: "text", values: TEXTS, has_bands: "bool" }),
     ClassLabel: record({ name: "text", classes: TEXTS }),
-    NumberLabel: record(SCALED),
+    NumberLabel: record(SCALED, AMOUNTS),
     AnswerLabel: record({ name: "text" }),
-    NumberFeature: record({ ...SCALED, marks_missing: "bool" }),
+    NumberFeature: record({ ...SCALED, marks_missing: "bool" }, AMOUNTS),
     CategoryFeature: record({ name: "text", categories: TEXTS, marks_missing: "bool" }),
-    DateFeature: record({ ...SCALED, marks_missing: "bool", cycles: { list: "DateCycle" } }),
+    DateFeature: record({ ...SCALED, marks_missing: "bool", cycles: { list: "DateCycle" } }, ["notation", { optional: "DateNotation" }, null]),
     TextFeature: record({ name: "text", buckets: "int" }),
     TokenFeature: record({ name: "text", base: "PretrainedBase", length: "int", is_chat: "bool" }),
     PretrainedBase: record({ name: "text", id: "hex", parameters: "int" }),
@@ -43,8 +47,8 @@ const FEATURES = new Shapes({
 /** `features.json`. */
 export async function makeFeatures(cid) {
   const features = FEATURES.decode("FeaturesDocument", await fetchBlob(cid));
-  if (features.version !== 1) throw new ProofFault("features_too_new", "this page does not know the version of these features");
-  return utf8ToBytes(`${JSON.stringify({ ...features, fairness: features.fairness ?? undefined }, null, 2)}\n`);
+  if (![1, 2].includes(features.version)) throw new ProofFault("features_too_new", "this page does not know the version of these features");
+  return utf8ToBytes(`${JSON.stringify(features, (_, value) => value ?? undefined, 2)}\n`);
 }
 
 /** The CID of the features of a model for which the chain names none: `compute.export.manifest.plain_features`. */

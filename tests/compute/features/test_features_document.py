@@ -87,9 +87,9 @@ def test_a_small_document_cannot_ask_for_much_memory():
 
 def test_a_newer_version_says_so():
     with pytest.raises(Invalid, match="features_too_new"):
-        decode_features(cbor.encode([2, "anything"]))
+        decode_features(cbor.encode([3, "anything"]))
     with pytest.raises(Invalid, match="features_too_new"):
-        parse_features({"version": 2})
+        parse_features({"version": 3})
 
 
 def test_damaged_bytes_are_refused_or_usable():
