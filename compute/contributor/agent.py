@@ -17,6 +17,7 @@ terms, and a reveal is in time while another round is trained.
 """
 
 import hashlib
+import logging
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
@@ -25,16 +26,19 @@ from typing import Any, Final, TypeVar
 
 import trio
 
+from compute.contributor.data.own_rows import OwnRows
 from compute.contributor.orders import Orders
+from compute.contributor.outbox import storing
+from compute.contributor.refusals import NEUTRAL, refusal_for
 from compute.models.local_data import LocalData
 from compute.models.overtime import stopping_when
 from compute.privacy.accounts import ACCOUNTS, DataNames, find_accounts
-from compute.privacy.budget import PrivacyBudget
+from compute.privacy.budget import PrivacyBudget, PrivacyCharge
 from compute.privacy.consent import Consent
 from compute.training.trainer import RowSource, Trainer
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.crypto.keys import KeyPair, format_address
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Corrupt, Invalid, Unavailable
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import JobKind, JobKinds, RegisterWorker, Submitters
 from p2p_aios.types.gateway import Answered, Signed, Terms, WorkRequest
@@ -51,6 +55,8 @@ BUDGET: Final = "privacy.json"
 """File in a worker's folder, in which earlier releases have counted its updates."""
 
 T = TypeVar("T")
+
+log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -90,7 +96,9 @@ class Agent:
         path = find_accounts(folder) if JobKind.TRAIN in policy.kinds else folder / ACCOUNTS.name
         self.budget = PrivacyBudget(path, consent.epsilon_max, consent.delta)
         self.trainer = Trainer(None, consent, self.budget)
-        self._is_budget_settled = False
+        self._settled_with_limit: bool | None = None
+        self._rows: OwnRows | None = None
+        self._last_work: Hash | None = None
         # One computation at a time: the machine's cores belong to its owner. It also makes a single
         # writer of each store, so that a round has one commitment.
         self._turn = trio.CapacityLimiter(1)
@@ -126,22 +134,68 @@ class Agent:
         """Raises as `PrivacyBudget.belong_to`."""
         if JobKind.TRAIN in self.kinds:
             self.budget.belong_to(_names_of(data), self.folder / BUDGET)
-            self._is_budget_settled = False  # The data may have brought a limit.
+        self._rows = data if isinstance(data, OwnRows) else None
         self.trainer.receive(data)
 
+    def use_rows(
+        self, id: Hash, work: Callable[[], T], stand_in: Callable[[], T] | None = None
+    ) -> tuple[T, PrivacyCharge | None]:
+        """Train on the data as it is now. The charge is due before the result leaves.
+
+        That a training has failed tells something about its result. So a failure is charged here,
+        unless `stand_in` gives a result in its place. id: of the task or job.
+
+        Raises as `work`, `OwnRows.read_again`, `Consent.check_rows` and `storing`.
+        """
+        self._read_again(id)
+        with self.budget.deferring() as costs:
+            try:
+                result = work()
+            except (Unavailable, Corrupt):
+                raise
+            except Exception as fault:  # boundary: the code of a model may raise anything
+                if not costs or refusal_for(fault) != NEUTRAL:
+                    raise
+                if stand_in is None:
+                    with storing():
+                        self.budget.pay(self.budget.charge_of(*costs))
+                    if isinstance(fault, Invalid):
+                        raise
+                    # Only an Invalid gets no second try, which would be charged again.
+                    why = f"the training failed: {type(fault).__name__}"
+                    raise Invalid("job_failed", why) from fault
+                log.warning("task %s gets an update of zeros, because of %s", id.hex()[:16], fault)
+                result = stand_in()
+        return result, self.budget.charge_of(*costs) if costs else None
+
+    def _read_again(self, id: Hash) -> None:
+        if self._rows is None:
+            return
+        rows = self._rows.read_again(is_thorough=id != self._last_work)
+        if rows is not self._rows:
+            self._policy.consent.check_rows(rows.count)
+            with storing():
+                self.budget.rename(rows.names)
+            log.info("the data has changed, and was read again: %d rows", rows.count)
+            self._rows = rows
+            self.trainer.receive(rows)
+        self._last_work = id
+
     async def settle_budget(self) -> None:
-        """Before a training: what the chain means for the budget. It looks once for each start.
+        """Before a training: what the chain means for the budget. It looks once for each start, and
+        again when the data gets a limit.
 
         Its record survives the loss of files. Raises as `Orders`.
         """
         orders, budget = self.orders, self.budget
-        if orders is None or self._is_budget_settled:
+        has_limit = budget.limit is not None
+        if orders is None or self._settled_with_limit == has_limit:
             return
-        recorded = 0 if budget.limit is None else await orders.spent_privacy(self.address)
+        recorded = await orders.spent_privacy(self.address) if has_limit else 0
         if recorded == UNBOUNDED or not self.protection.noise:
             budget.is_trial = await orders.is_own_testnet()
         budget.floor = 0 if budget.is_trial and recorded == UNBOUNDED else recorded
-        self._is_budget_settled = True
+        self._settled_with_limit = has_limit
 
     def admit(self, worker: Address, terms: Terms, kind: JobKind | None) -> None:
         """Whether its owner lets it do this, before any work. kind: None for revealing test rows,

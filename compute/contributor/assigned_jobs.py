@@ -2,14 +2,18 @@
 
 from collections import OrderedDict
 from collections.abc import Sequence
+from dataclasses import replace
 from functools import partial
 from typing import Final
 
 import trio
 
 from compute.contributor.agent import Agent, check_blobs, without_terms
+from compute.contributor.commitments import CommittedUpdate, make_committed
+from compute.contributor.outbox import ResultOutbox
 from compute.jobs import JobOutput, run_job
 from compute.receipts import make_receipt
+from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.types.compute import JobKind, SubmitReceipt
 from p2p_aios.types.gateway import Answered, Signed
@@ -19,13 +23,17 @@ FINISHED_MAX: Final = 8
 """Outputs kept to be signed again; a forgotten one is only computed again."""
 FINISHED_BYTES_MAX: Final = 64 << 20
 """Of all of them together, if there are several."""
+TRAINED: Final = "jobs"
+"""Folder in a worker's folder, for the outputs of TRAIN jobs. Each begins with its units."""
+_UNITS_BYTES: Final = 8
 
 
 class AssignedJobs:
-    """Runs each job once, as long as it remembers the output."""
+    """Runs each job once, as long as it remembers the output. That of a training is on disk."""
 
     def __init__(self, agent: Agent) -> None:
         self._agent = agent
+        self._outbox = ResultOutbox(agent.folder, TRAINED, agent.budget)
         self._finished: OrderedDict[RunJob, JobOutput] = OrderedDict()
 
     async def run(self, asked: RunJob, blobs: Sequence[bytes]) -> Answered[Signed]:
@@ -33,11 +41,9 @@ class AssignedJobs:
         codes of `run_job`."""
         self._agent.admit(asked.worker, asked.terms, asked.kind)
         output = self._finished.get(without_terms(asked))
-        if output is None:
-            if asked.kind is JobKind.TRAIN and self._agent.orders is not None:
-                submitter = await self._agent.orders.submitter_of_job(asked)
-                self._agent.check_submitter(submitter, is_task=False)
-                await self._agent.settle_budget()
+        if asked.kind is JobKind.TRAIN:
+            output = await self._train(asked, blobs)
+        elif output is None:
             run = partial(self._run, asked, blobs)
             if asked.kind is JobKind.STANDING:
                 # It takes milliseconds, and must not be late because of a long training.
@@ -46,6 +52,30 @@ class AssignedJobs:
                 output = await self._agent.in_turn(asked, run)
         receipt = make_receipt(asked, cid_of(output.blob), output.units)
         return self._agent.sign(asked.terms, SubmitReceipt(receipt), output.blob)
+
+    async def _train(self, asked: RunJob, blobs: Sequence[bytes]) -> JobOutput:
+        agent, outbox = self._agent, self._outbox
+        place = (asked.job, 0, cid_of(schema.encode(without_terms(asked))))
+
+        def make() -> CommittedUpdate:
+            output, charge = agent.use_rows(
+                asked.job, partial(run_job, asked, blobs, agent.trainer)
+            )
+            blob = output.units.to_bytes(_UNITS_BYTES) + output.blob
+            outbox.save(made := replace(make_committed(*place, blob), charge=charge))
+            return made
+
+        stored = await trio.to_thread.run_sync(outbox.released.find, *place)
+        if stored is None:
+            if agent.orders is not None:
+                agent.check_submitter(await agent.orders.submitter_of_job(asked), is_task=False)
+                await agent.settle_budget()
+            await trio.to_thread.run_sync(check_blobs, asked.inputs, blobs)
+            made = await agent.in_turn(
+                asked, lambda: outbox.find(*place) or agent.once(asked, make)
+            )
+            stored = await trio.to_thread.run_sync(outbox.release, made)
+        return JobOutput(stored.blob[_UNITS_BYTES:], int.from_bytes(stored.blob[:_UNITS_BYTES]))
 
     def _run(self, asked: RunJob, blobs: Sequence[bytes]) -> JobOutput:
         job = without_terms(asked)
@@ -56,7 +86,7 @@ class AssignedJobs:
 
     def _calculate(self, asked: RunJob, blobs: Sequence[bytes]) -> JobOutput:
         trainer = self._agent.trainer
-        if asked.kind in (JobKind.TRAIN, JobKind.STANDING):
+        if asked.kind is JobKind.STANDING:
             return run_job(asked, blobs, trainer)
         return trainer.runner(partial(run_job, asked, blobs, None))
 

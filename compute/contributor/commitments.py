@@ -11,11 +11,13 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Annotated, Final
 
+from compute.privacy.budget import PrivacyCharge
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.codec.limits import Size
 from p2p_aios.codec.versions import Since
 from p2p_aios.errors import Corrupt, Invalid
+from p2p_aios.system.files import replace_file, sync_folder
 from p2p_aios.types.gateway import BLOB_BYTES_MAX
 from p2p_aios.types.learning import Round, TaskId
 from p2p_aios.types.privacy import BudgetStatement
@@ -25,7 +27,7 @@ COMMITMENTS: Final = "commitments"
 """Folder in a worker's folder."""
 COMMITMENTS_KEPT_MAX: Final = 128
 """Number of updates to keep. Older ones are deleted, because their rounds have ended long ago."""
-_FILE_BYTES_MAX: Final = BLOB_BYTES_MAX + 1024
+_FILE_BYTES_MAX: Final = BLOB_BYTES_MAX + (1 << 16)
 _SUFFIX: Final = ".committed"
 _SAVING: Final = threading.Lock()
 
@@ -42,6 +44,12 @@ class CommittedUpdate:
     blob: Annotated[bytes, Size(1, BLOB_BYTES_MAX)]
     budget: Annotated[BudgetStatement | None, Since(2)] = None
     """What the chain is told with it. The chain adds later updates by itself."""
+    charge: Annotated[PrivacyCharge | None, Since(3)] = None
+    """Due when it leaves. None if it costs nothing, or an earlier release has charged it."""
+
+    @property
+    def place(self) -> tuple[TaskId, Round, Cid]:
+        return self.task, self.round, self.base
 
     @property
     def update(self) -> Cid:
@@ -62,27 +70,38 @@ class CommitmentStore:
 
     def save(self, committed: CommittedUpdate) -> None:
         """Save an update. It is on disk when this returns."""
+        draft = self._path(*committed.place).with_suffix(".draft")
         with _SAVING:
-            self._save(committed)
+            try:
+                with draft.open("wb") as file:
+                    file.write(schema.encode(committed))
+                    file.flush()
+                    os.fsync(file.fileno())
+                self._adopt(draft, committed)
+            finally:
+                draft.unlink(missing_ok=True)
 
-    def _save(self, committed: CommittedUpdate) -> None:
-        path = self._path(committed.task, committed.round, committed.base)
-        draft = path.with_suffix(".draft")
-        with draft.open("wb") as file:
-            file.write(schema.encode(committed))
-            file.flush()
-            os.fsync(file.fileno())
+    def take(self, other: "CommitmentStore", committed: CommittedUpdate) -> None:
+        """Move an update here from a store on the same disk. Its bytes need no further room."""
+        with _SAVING:
+            self._adopt(other._path(*committed.place), committed)
+
+    def save_note(self, committed: CommittedUpdate, name: str, note: bytes) -> None:
+        """It is kept for as long as the update."""
+        replace_file(self._path(*committed.place).with_suffix(f".{name}"), note)
+
+    def find_note(self, committed: CommittedUpdate, name: str) -> bytes | None:
+        path = self._path(*committed.place).with_suffix(f".{name}")
+        return path.read_bytes() if path.exists() else None
+
+    def _adopt(self, draft: Path, committed: CommittedUpdate) -> None:
         # The oldest files are deleted. So the new file must have the latest time, even if somebody
         # has set the clock back.
         newest_ns = max((_written_ns(other) for other in self._kept()), default=0)
         if _written_ns(draft) <= newest_ns:
             os.utime(draft, ns=(newest_ns + 1, newest_ns + 1))
-        draft.rename(path)
-        handle = os.open(self._folder, os.O_RDONLY)
-        try:
-            os.fsync(handle)
-        finally:
-            os.close(handle)
+        draft.rename(self._path(*committed.place))
+        sync_folder(self._folder)
         self._prune()
 
     def find(self, task: TaskId, round: Round, base: Cid) -> CommittedUpdate | None:
@@ -111,6 +130,8 @@ class CommitmentStore:
     def _prune(self) -> None:
         for path in sorted(self._kept(), key=_written_ns)[:-COMMITMENTS_KEPT_MAX]:
             path.unlink()
+            for note in self._folder.glob(f"{path.stem}.*"):
+                note.unlink()
 
     def _kept(self) -> list[Path]:
         return list(self._folder.glob(f"*{_SUFFIX}"))

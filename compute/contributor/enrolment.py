@@ -1,7 +1,9 @@
 """Finds the settings of a contributor when it joins: its folder, its chain and its address."""
 
 import logging
-from collections.abc import Sequence
+import os
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from ipaddress import IPv4Address, ip_address
 from pathlib import Path
 from typing import Final
@@ -19,12 +21,14 @@ from p2p_aios.documents import (
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.proofs import Trusted
+from p2p_aios.system.files import try_lock
 from p2p_aios.system.refusal import reason
 from p2p_aios.units import Address, Hash
 
 PIN: Final = "chain-id"
 """File in a worker's folder with the id of its chain. The agent signs only for this chain."""
 PIN_BYTES_MAX: Final = 1024
+LOCK: Final = "lock"
 LOOPBACK_FIRST: Final = 160
 """Workers choose loopback addresses whose last number is from here to 254."""
 
@@ -34,6 +38,26 @@ log = logging.getLogger(__name__)
 def default_folder(home: Path, contributor: Address) -> Path:
     """The folder of a contributor. Each key needs its own folder for its committed updates."""
     return home / "workers" / format_address(contributor)
+
+
+@contextmanager
+def holding_folder(folder: Path) -> Iterator[None]:
+    """Two contributors would answer for the same seats. The lock ends with its process.
+
+    Raises Unavailable: `worker_running`, `locks_missing`; and OSError.
+    """
+    folder.mkdir(parents=True, exist_ok=True, mode=0o700)
+    lock = os.open(folder / LOCK, os.O_RDWR | os.O_CREAT, 0o600)
+    try:
+        if not try_lock(lock, folder):
+            raise Unavailable(
+                "worker_running",
+                f"another contributor uses {folder}; stop it first, or use another key and folder "
+                "for other data",
+            )
+        yield
+    finally:
+        os.close(lock)
 
 
 def parse_chain_id(text: str) -> Hash:

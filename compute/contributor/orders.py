@@ -16,6 +16,7 @@ from urllib.parse import urlsplit
 
 import trio
 
+from compute.contributor.signatures import check_keys_signed, check_task_signed
 from p2p_aios.codec.url import is_loopback
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.compute.records import JOBS, JobStatus
@@ -37,6 +38,7 @@ from p2p_aios.sdk.checkpoint import encode_checkpoint, read_checkpoint
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.system.files import replace_file
+from p2p_aios.system.refusal import reason
 from p2p_aios.types.activation import Version
 from p2p_aios.types.block import Header
 from p2p_aios.types.genesis import Genesis, chain_id
@@ -45,7 +47,7 @@ from p2p_aios.types.learning import SubmitTask, is_plain_training
 from p2p_aios.types.learning_work import MaskRound, RevealSlice, TrainRound
 from p2p_aios.types.masking import MaskStep, RoundKeys
 from p2p_aios.types.proof import StateProof
-from p2p_aios.units import Address, Cid, Hash
+from p2p_aios.units import Address, Cid, Hash, Height
 
 FOLLOWED: Final = "followed.json"
 """File with the checkpoint from which the stored committee was proven."""
@@ -86,7 +88,10 @@ class OrderedStep:
     members: tuple[RoundSeat, ...]
     """Those that have keys."""
     posted: dict[Address, bytes]
-    """For UNMASK: the encrypted shares of those that have committed."""
+    """After SHARES: the encrypted shares of those that have committed."""
+    version: Version
+    """As that of `OrderedRound`."""
+    opened: Height
 
     @property
     def threshold(self) -> int:
@@ -109,6 +114,10 @@ class Orders(Protocol):
     async def order_of_round(self, asked: TrainRound) -> OrderedRound: ...
 
     async def order_of_step(self, asked: MaskRound) -> OrderedStep: ...
+
+    async def check_signed(self, asked: MaskRound, order: OrderedStep) -> None:
+        """Raises Invalid(`order_unsigned`) unless the submitter has signed the task, and each
+        member its keys."""
 
     async def spent_privacy(self, worker: Address) -> int:
         """The cost that the chain has recorded for the worker's updates."""
@@ -210,6 +219,8 @@ class ProvenOrders:
             raise _differs()
         if asked.worker not in [seat.worker for seat in round_.seats]:
             raise _differs()
+        if spec.masking is not None:
+            await check_task_signed(await self._connect(), self._source.chain_id, asked.task, task)
         return OrderedRound(task.submitter, task.version)
 
     async def order_of_step(self, asked: MaskRound) -> OrderedStep:
@@ -221,13 +232,21 @@ class ProvenOrders:
             raise _unknown("the round does not wait for this step")
         (group,) = (s.mask.group for s in round_.seats if s.mask and s.worker == asked.worker)
         members, posted = members_of(round_, group), {}
-        if asked.step is MaskStep.UNMASK:
+        if asked.step is not MaskStep.SHARES:
             shares = await self._record(SHARES, shares_key(round_, group, MaskStep.SHARES))
             if shares is None:
                 raise _unknown("the round is over")
             pairs = zip(members, shares.by_member, strict=True)
             posted = {seat.worker: sealed for seat, sealed in pairs if seat.commitment is not None}
-        return OrderedStep(task.spec, round_.base, members, posted)
+        return OrderedStep(task.spec, round_.base, members, posted, task.version, round_.opened)
+
+    async def check_signed(self, asked: MaskRound, order: OrderedStep) -> None:
+        client, chain = await self._connect(), self._source.chain_id
+        task = await self.read_once(TASKS, asked.task)
+        if task is None or task.spec != order.task:
+            raise _differs()
+        await check_task_signed(client, chain, asked.task, task)
+        await check_keys_signed(client, chain, (asked.task, asked.round), order.keys, order.opened)
 
     async def spent_privacy(self, worker: Address) -> int:
         recorded = await self._record(BUDGETS, worker)
@@ -239,9 +258,7 @@ class ProvenOrders:
             is_loopback(urlsplit(url).hostname or "") for url in (source.url, *source.others)
         ):
             return False
-        async with self._turn:
-            self._client = self._client or await _open(source)
-            found, genesis = await self._client.chain()
+        found, genesis = await (await self._connect()).chain()
         return found == source.chain_id and genesis.network.startswith(TESTNET_PREFIX)
 
     async def submitter_of_job(self, asked: RunJob) -> Address:
@@ -317,6 +334,11 @@ class ProvenOrders:
         found: Record = self._read[place]
         return found
 
+    async def _connect(self) -> Client:
+        async with self._turn:
+            self._client = self._client or await _open(self._source)
+            return self._client
+
     async def _record(
         self, table: Table[Record], key: bytes, proof: StateProof | None = None
     ) -> Record | None:
@@ -337,9 +359,14 @@ class ProvenOrders:
         """Store the committee for the next start, because nodes do not keep old committees."""
         if trusted is None or trusted == self._kept:
             return
-        replace_file(self._source.folder / TRUSTED, encode_checkpoint(trusted))
-        if self._source.checkpoint is not None:
-            replace_file(self._source.folder / FOLLOWED, encode_checkpoint(self._source.checkpoint))
+        folder, checkpoint = self._source.folder, self._source.checkpoint
+        try:
+            replace_file(folder / TRUSTED, encode_checkpoint(trusted))
+            if checkpoint is not None:
+                replace_file(folder / FOLLOWED, encode_checkpoint(checkpoint))
+        except OSError as error:
+            # With a full disk, it must still reveal and decline.
+            log.warning("cannot store the latest committee in %s: %s", folder, reason(error))
         self._kept = trusted
 
 

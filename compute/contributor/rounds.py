@@ -5,6 +5,7 @@ from collections.abc import Sequence
 from dataclasses import replace
 from functools import partial
 
+import numpy as np
 import trio
 
 from compute.contributor.agent import Agent, check_blobs
@@ -15,6 +16,7 @@ from compute.contributor.commitments import (
     make_committed,
 )
 from compute.contributor.masked_rounds import FOLDERS, member_of
+from compute.contributor.outbox import ResultOutbox, storing
 from compute.contributor.refusals import LOGGED, refusal_for
 from compute.exact.parameters import read_model, read_update, write_parameters
 from compute.exact.quantize import Int32s
@@ -41,11 +43,15 @@ log = logging.getLogger(__name__)
 
 class RoundWork:
     """Trains each round once. The update is on disk before its commitment leaves, and a repeated
-    request gets the same commitment."""
+    request gets the same commitment.
+
+    A commitment shows that the training has succeeded, so it is charged. The keys of a masked round
+    show nothing, and are not."""
 
     def __init__(self, agent: Agent) -> None:
         self._agent = agent
-        self._store = CommitmentStore(agent.folder / COMMITMENTS)
+        self._outbox = ResultOutbox(agent.folder, COMMITMENTS, agent.budget)
+        self._store = self._outbox.released
         self._secret = CommitmentStore(agent.folder / FOLDERS[MaskStep.KEYS])
         """For masked rounds. Nothing in it is ever revealed."""
 
@@ -68,17 +74,20 @@ class RoundWork:
         # Anybody in the cluster can send wrong blobs. That must not cost the seat.
         await trio.to_thread.run_sync(check_blobs, trained_blobs(asked), blobs)
         demands = _demands_of(asked, blobs) if may_decline or asked.specification else None
-        is_version_2 = asked.specification is not None if order is None else may_decline
-        is_stated = is_version_2 and agent.trainer.is_strict(demands)
+        version = order.version if order else 1 if asked.specification is None else 2
         await agent.settle_budget()
         # The same work with another proof gets no second try after a refusal.
         asked = replace(asked, proof=None)
         try:
             if order is not None:
                 agent.check_submitter(order.submitter, is_task=True)
-            commit = partial(self._commit, asked, blobs[0], demands, is_stated=is_stated)
-            committed = await agent.in_turn(asked, commit)
-        except (Unavailable, Corrupt, OSError):
+            prepare = partial(self._prepare, asked, blobs[0], demands, version)
+            committed = await agent.in_turn(asked, prepare)
+            # Not in that thread: it also goes on when nobody waits for its result any more.
+            if not _is_masked(asked):
+                release = partial(self._outbox.release, committed)
+                committed = await trio.to_thread.run_sync(agent.once, _work_of(asked), release)
+        except (Unavailable, Corrupt):
             raise
         except Exception as fault:  # boundary: the code of a model may raise anything
             if not may_decline:
@@ -102,26 +111,43 @@ class RoundWork:
     def _store_for(self, asked: TrainRound | RevealRound) -> CommitmentStore:
         return self._secret if isinstance(asked, TrainRound) and _is_masked(asked) else self._store
 
-    def _commit(
-        self, asked: TrainRound, base_blob: bytes, demands: TaskDemands | None, *, is_stated: bool
+    def _prepare(
+        self, asked: TrainRound, base_blob: bytes, demands: TaskDemands | None, version: int
     ) -> CommittedUpdate:
-        """The update of a round: trained once, durable, the same ever after.
-
-        is_stated: whether the chain is told of the budget.
-        """
-        found = self._store_for(asked).find(asked.task, asked.round, asked.base)
-        if found is not None:
+        """The update of a round: trained once, durable, the same ever after."""
+        store = self._secret if _is_masked(asked) else self._outbox
+        if (found := store.find(asked.task, asked.round, asked.base)) is not None:
             return found
         check_model(asked.model)
         base = read_model(base_blob, asked.model)
-        # A plain task is the same work with and without its specification.
-        work = replace(asked, specification=None)
-        blob = self._agent.once(work, lambda: self._train(asked, base, demands))
-        committed = make_committed(asked.task, asked.round, asked.base, blob)
-        if is_stated:
-            committed = replace(committed, budget=self._agent.budget.statement)
-        self._store_for(asked).save(committed)
-        return committed
+
+        def make() -> CommittedUpdate:
+            committed = self._calculate(asked, base, demands, version)
+            with storing():
+                if _is_masked(asked) and committed.charge is not None:
+                    self._agent.budget.check_payable(committed.charge)
+                store.save(committed)
+            return committed
+
+        return self._agent.once(_work_of(asked), make)
+
+    def _calculate(
+        self, asked: TrainRound, base: Int32s, demands: TaskDemands | None, version: int
+    ) -> CommittedUpdate:
+        agent, task = self._agent, asked.specification
+        is_strict, zeros = agent.trainer.is_strict(demands), None
+        if is_strict and task is not None and _is_masked(asked) and not shares_noise(task):
+            # Rows can make local steps diverge. Keys are free only if they come all the same.
+            zeros = partial(write_parameters, np.zeros_like(base))
+        blob, charge = agent.use_rows(asked.task, partial(self._train, asked, base, demands), zeros)
+        committed = replace(
+            make_committed(asked.task, asked.round, asked.base, blob), charge=charge
+        )
+        if version == 1 or not is_strict:
+            return committed
+        if charge is None or (_is_masked(asked) and version >= 3):
+            return replace(committed, budget=agent.budget.statement)
+        return replace(committed, budget=agent.budget.statement_after(charge))
 
     def _train(self, asked: TrainRound, base: Int32s, demands: TaskDemands | None) -> bytes:
         task = asked.specification
@@ -157,6 +183,11 @@ class RoundWork:
             chain_id, task, round, worker, committed.base, committed.update, committed.salt
         )
         return CommitUpdate(task, round, commitment, committed.budget)
+
+
+def _work_of(asked: TrainRound) -> TrainRound:
+    """A plain task is the same work with and without its specification."""
+    return replace(asked, specification=None)
 
 
 def _is_masked(asked: TrainRound) -> bool:

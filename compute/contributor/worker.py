@@ -32,6 +32,7 @@ from compute.cluster.raylet import (
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.agent_socket import open_agent_socket
 from compute.contributor.data.origin import DataOrigin
+from compute.contributor.enrolment import holding_folder
 from compute.contributor.loading import await_data, load_granted
 from compute.contributor.orders import ChainSource, ProvenOrders
 from compute.contributor.registration import WorkerOffer, measure_speed, register, watch_place
@@ -85,8 +86,13 @@ async def run_worker(config: WorkerConfig, key: KeyPair, notices: WorkerCallback
 
     Raises Invalid or Unavailable if the configuration cannot work, with the codes of
     `open_rows`, `Consent.check_rows`, `check_token`, `claim_folder`,
-    `ProvenOrders.wait_proven`, `register`.
+    `ProvenOrders.wait_proven`, `register`, `holding_folder`.
     """
+    with holding_folder(config.folder):
+        await _run(config, key, notices)
+
+
+async def _run(config: WorkerConfig, key: KeyPair, notices: WorkerCallbacks) -> None:
     check_token(config.token_file)
     claim_folder(config.ray_folder)
     data = await load_granted(config.data, config.policy, key)

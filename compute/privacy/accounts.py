@@ -32,6 +32,8 @@ from p2p_aios.units import Cid
 ACCOUNTS: Final = Path("privacy", "accounts.json")
 """In $AIOS_HOME."""
 FILE_BYTES_MAX: Final = 64 << 20
+RECEIPTS_MAX: Final = 128
+"""For each account. A receipt is needed only from a crash to the next start."""
 DataNames = frozenset[str]
 UNNAMED: Final[DataNames] = frozenset({"unnamed"})
 """Of the only account in a file that serves one set of rows."""
@@ -46,6 +48,8 @@ class DataAccount:
     """See `p2p_aios.types.privacy`."""
     limit: Guarantee | None = None
     """What its owner has set last. So it also holds for a start that names none."""
+    receipts: tuple[str, ...] = ()
+    """Of the latest charges, so that none is made twice."""
 
 
 def find_accounts(folder: Path) -> Path:
@@ -116,6 +120,7 @@ def _join(accounts: list[DataAccount], names: DataNames) -> DataAccount:
     joined = DataAccount(names.union(*(account.names for account in found)), cost)
     limits = (account.limit for account in found if account.limit is not None)
     joined.limit = min(limits, key=lambda limit: limit.epsilon, default=None)
+    joined.receipts = tuple(receipt for account in found for receipt in account.receipts)
     accounts[:] = [*(account for account in accounts if not account.names & names), joined]
     return joined
 
@@ -127,8 +132,13 @@ def _editing(path: Path) -> Iterator[list[DataAccount]]:
         accounts = _read(path)
         yield accounts
         listed = [
-            {"cost": a.cost, "names": sorted(a.names), "limit": a.limit and schema.to_json(a.limit)}
-            for a in accounts
+            {
+                "cost": account.cost,
+                "names": sorted(account.names),
+                "limit": account.limit and schema.to_json(account.limit),
+                "receipts": account.receipts[-RECEIPTS_MAX:],
+            }
+            for account in accounts
         ]
         replace_file(path, json.dumps({"accounts": listed}, indent=1).encode())
 
@@ -145,6 +155,7 @@ def _read(path: Path) -> list[DataAccount]:
                 frozenset(map(str, entry["names"])),
                 _checked(entry["cost"]),
                 schema.from_json(Guarantee, entry["limit"]) if entry.get("limit") else None,
+                tuple(map(str, entry.get("receipts", ()))),
             )
             for entry in stored["accounts"]
         ]

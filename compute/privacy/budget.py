@@ -6,10 +6,22 @@ once. The costs are added up in the account of the data (`compute.privacy.accoun
 
 import logging
 import math
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass
 from pathlib import Path
-from typing import Final
+from typing import Annotated, Final
 
-from compute.privacy.accounts import UNNAMED, DataNames, open_account, read_account, take_over
+from compute.privacy.accounts import (
+    UNNAMED,
+    DataAccount,
+    DataNames,
+    open_account,
+    read_account,
+    take_over,
+)
+from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.types.privacy import (
     DEFAULT_DELTA,
@@ -18,6 +30,7 @@ from p2p_aios.types.privacy import (
     UNBOUNDED,
     BudgetStatement,
     Guarantee,
+    PrivacyCost,
     add_costs,
     cost_of,
     guarantee_of,
@@ -71,6 +84,22 @@ def limit_of(epsilon: float | None, delta: float) -> Guarantee | None:
     return Guarantee(max(1, round(min(epsilon * FIXED_ONE, EPSILON_MAX))), check_delta(delta))
 
 
+@dataclass(frozen=True, slots=True)
+class PrivacyCharge:
+    """What a result costs when it leaves. It names the account, because after a restart the data
+    may be unread yet, or another."""
+
+    cost: PrivacyCost
+    floor: PrivacyCost
+    """As `PrivacyBudget.floor`."""
+    account: Annotated[tuple[Annotated[bytes, Size(1, 8192)], ...], Size(1, 256)]
+    """Its names. A path need not be Unicode."""
+
+    @property
+    def names(self) -> DataNames:
+        return frozenset(map(os.fsdecode, self.account))
+
+
 class PrivacyBudget:
     """The budget `epsilon_max` of some data. Several processes may spend it at the same time.
 
@@ -80,7 +109,8 @@ class PrivacyBudget:
     def __init__(self, path: Path, epsilon_max: float | None, delta: float = DELTA) -> None:
         """path: the file of the accounts. epsilon_max: None keeps the limit that the data has, and
         infinity ends it. Raises as `limit_of`."""
-        self.limit = limit_of(epsilon_max, delta)
+        self._first_limit = limit_of(epsilon_max, delta)
+        self._deferred: list[int] | None = None
         self._is_stated = epsilon_max is not None
         self.floor = 0
         """A cost that is known from elsewhere. The account counts as at least this."""
@@ -90,10 +120,13 @@ class PrivacyBudget:
         read_account(path, self._names)
 
     @property
+    def limit(self) -> Guarantee | None:
+        """Another process can set or lower it at any time. Only a new start raises it."""
+        return self.statement.limit
+
+    @property
     def statement(self) -> BudgetStatement:
-        return BudgetStatement(
-            max(self.floor, read_account(self._path, self._names).cost), self.limit
-        )
+        return self.statement_after(self.charge_of(0))
 
     @property
     def epsilon(self) -> float:
@@ -108,40 +141,94 @@ class PrivacyBudget:
         take_over(earlier, self._path, names)
         with open_account(self._path, names) as account:
             self._names = names
-            self.limit = account.limit = self.limit if self._is_stated else account.limit
-            if self.limit is not None and account.cost == UNBOUNDED:
+            limit = self._first_limit if self._is_stated else account.limit
+            self._first_limit = account.limit = limit
+            if limit is not None and account.cost == UNBOUNDED:
                 raise Invalid(
                     "privacy_budget_spent",
                     "updates without noise were made from this data, so no budget can hold for it; "
                     "`--epsilon inf` starts without one",
                 )
-        if self.limit is not None and not self._is_stated:
-            log.warning("the data keeps its budget of ε = %g", self.limit.epsilon / FIXED_ONE)
+        if limit is not None and not self._is_stated:
+            log.warning("the data keeps its budget of ε = %g", limit.epsilon / FIXED_ONE)
+        if limit is not None and account.cost:
+            log.warning(
+                "the data has already spent ε = %.4g of its budget of %g%s",
+                epsilon_of(account.cost, limit.delta / DELTA_ONE),
+                limit.epsilon / FIXED_ONE,
+                "" if limit.allows(account.cost) else ", so every training will be declined",
+            )
+
+    def rename(self, names: DataNames) -> None:
+        """The data was edited, and keeps its account. Raises OSError."""
+        with open_account(self._path, self._names | names):
+            pass
+        self._names = names
 
     def check(self, passes: int, noise: float) -> None:
         """Raises Invalid(`privacy_budget_spent`) unless such an update is within the budget."""
-        if self.limit is not None:
-            self._check(add_costs(self.statement.spent, _cost_of(noise, passes)))
+        self._check(read_account(self._path, self._names), self.charge_of(_cost_of(noise, passes)))
 
     def spend(self, passes: int, noise: float) -> None:
-        """Count an update before it is calculated. The new value is on disk when this returns.
-
-        Raises as `check`, and OSError.
-        """
+        """Count an update: at once, unless the caller is `deferring`. Raises as `pay`."""
         cost = _cost_of(noise, passes)
         if cost == UNBOUNDED and self.is_trial and self.limit is None:
             return
-        with open_account(self._path, self._names) as account:
-            account.cost = add_costs(max(account.cost, self.floor), cost)
-            self._check(account.cost)
+        if self._deferred is None:
+            self.pay(self.charge_of(cost))
+        else:
+            self._deferred.append(cost)
 
-    def _check(self, cost: int) -> None:
-        if self.limit is not None and not self.limit.allows(cost):
+    @contextmanager
+    def deferring(self) -> Iterator[list[int]]:
+        """In this block, `spend` only lists its costs. The caller must `pay` them before anything
+        leaves. Only one thread at a time may use it."""
+        self._deferred = []
+        try:
+            yield self._deferred
+        finally:
+            self._deferred = None
+
+    def charge_of(self, *costs: int) -> PrivacyCharge:
+        names = tuple(sorted(map(os.fsencode, self._names)))
+        return PrivacyCharge(min(UNBOUNDED, sum(costs)), self.floor, names)
+
+    def statement_after(self, charge: PrivacyCharge) -> BudgetStatement:
+        account = read_account(self._path, charge.names)
+        limit = min(self._limits(account), key=lambda limit: limit.epsilon, default=None)
+        return BudgetStatement(_cost_after(account, charge), limit)
+
+    def check_payable(self, charge: PrivacyCharge) -> None:
+        """Raises what `pay` would raise now, also for a full disk."""
+        with open_account(self._path, charge.names) as account:
+            self._check(account, charge)
+
+    def pay(self, charge: PrivacyCharge, receipt: str | None = None) -> None:
+        """It is on disk when this returns, and is never refunded.
+
+        receipt: names the result, so that a second call costs nothing. Raises as `check`, and
+        OSError.
+        """
+        with open_account(self._path, charge.names) as account:
+            if receipt not in account.receipts:
+                self._check(account, charge)
+                account.cost = _cost_after(account, charge)
+                account.receipts += (receipt,) if receipt else ()
+
+    def _limits(self, account: DataAccount) -> list[Guarantee]:
+        return [limit for limit in (self._first_limit, account.limit) if limit is not None]
+
+    def _check(self, account: DataAccount, charge: PrivacyCharge) -> None:
+        if not all(limit.allows(_cost_after(account, charge)) for limit in self._limits(account)):
             raise Invalid(
                 "privacy_budget_spent",
                 "the privacy budget of this contributor does not allow this update; see `aios "
                 "worker budget`",
             )
+
+
+def _cost_after(account: DataAccount, charge: PrivacyCharge) -> int:
+    return add_costs(max(account.cost, charge.floor), charge.cost)
 
 
 def _cost_of(noise: float, passes: int) -> int:

@@ -11,6 +11,7 @@ value for each round. So no key is ever used twice for different data.
 """
 
 from collections.abc import Collection, Iterable, Mapping, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field
 from typing import Final
 
@@ -89,19 +90,26 @@ class GroupMember:
 
         A share that cannot be decrypted becomes zero. Its sender could spoil the sum anyway.
         """
-        key, found = self._cipher_key(), []
-        for sender, sealed in posted.items():
-            if sender == self.address:
-                both = self._shares(group, threshold)[sender]
-            else:
-                at = SEALED_BYTES * [each for each in group if each != sender].index(self.address)
-                cipher = self._cipher(key, group[sender], sender + self.address)
-                try:
-                    both = cipher.decrypt(_NONCE, sealed[at : at + SEALED_BYTES], None)
-                except InvalidTag:
-                    both = bytes(2 * SEED_BYTES)
+        opened, found = self.open_shares(group, threshold, posted), []
+        for sender in posted:
+            both = opened.get(sender, bytes(2 * SEED_BYTES))
             found.append(both[:SEED_BYTES] if sender in accepted else both[SEED_BYTES:])
         return b"".join(found)
+
+    def open_shares(
+        self, group: GroupKeys, threshold: int, posted: Mapping[Address, bytes]
+    ) -> dict[Address, bytes]:
+        """Its shares of both seeds, of each sender that has made them for it in this round."""
+        key, opened = self._cipher_key(), {}
+        for sender, sealed in posted.items():
+            if sender == self.address:
+                opened[sender] = self._shares(group, threshold)[sender]
+                continue
+            at = SEALED_BYTES * [each for each in group if each != sender].index(self.address)
+            cipher = self._cipher(key, group[sender], sender + self.address)
+            with suppress(InvalidTag):
+                opened[sender] = cipher.decrypt(_NONCE, sealed[at : at + SEALED_BYTES], None)
+        return opened
 
     def _shares(self, group: GroupKeys, threshold: int) -> dict[Address, bytes]:
         """For each member: its share of the own seed, and then that of the seed of the pairs."""

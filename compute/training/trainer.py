@@ -155,7 +155,7 @@ class Trainer:
             check_step(spec, min(plan.batch, len(data.y)))
             if dp_sgd is not None and self._may_check_base(asked.guarantee):
                 check_base(spec, base, data)
-            # The work may have waited for its turn. Then it must not use up the budget in vain.
+            # The work may have waited for its turn.
             check_overtime()
             self._budget.spend(plan.epochs, noise)
             # The order of the rows is secret, because it shows which rows a step has used.
@@ -215,10 +215,7 @@ class Trainer:
 
     def _source(self) -> LocalData | RowSource:
         if self._data is None:
-            raise Unavailable(
-                "data_awaited",
-                "the contributor has no key for its data yet: it comes from the owner",
-            )
+            raise Unavailable("data_awaited", "the contributor has not read its data yet")
         return self._data
 
 

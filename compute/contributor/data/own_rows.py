@@ -10,6 +10,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import trio
 
+from compute.contributor.data.changes import DataReading, stamp_place
 from compute.contributor.data.origin import (
     DataOrigin,
     ReadingOrder,
@@ -27,7 +28,8 @@ from compute.privacy.accounts import DataNames, name_cids, name_place
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.documents import FileMalformed
-from p2p_aios.errors import AiosError, Invalid, Unavailable
+from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.system.refusal import reason
 from p2p_aios.tables.names import default_name, find_columns, listed
 from p2p_aios.types.fairness import FairnessTerms, columns_of
 from p2p_aios.types.model import ModelSpec, count_classes
@@ -80,6 +82,7 @@ class OwnRows:
         """plain: the rows for work without features, or why there are none. outline: None for
         arrays. made_with: the document that has made the rows, if they are finished."""
         self.names = names
+        self.reading: DataReading | None = None
         self._outline = outline
         self.count = count
         """Number of its rows, with or without a label."""
@@ -89,6 +92,29 @@ class OwnRows:
         # A training copies the rows.
         self._bytes_max = min(TASK_BYTES_MAX, bytes_max // 2)
         self._kept: OrderedDict[tuple[Cid, bool, bool], LocalData] = OrderedDict()
+
+    def read_again(self, *, is_thorough: bool) -> "OwnRows":
+        """The data as it is now: these rows, if `DataReading.is_current`. Call it in a thread.
+
+        Raises Invalid(`data_unreadable`), and Unavailable(`data_awaited`) if a node or a grant may
+        still come. Only the log gets the cause, which may name a cell.
+        """
+        if (reading := self.reading) is None:
+            return self
+        try:
+            if reading.is_current(self.names, is_thorough=is_thorough):
+                return self
+            self._kept.clear()
+            return trio.run(open_rows, reading.origin, reading.reader)
+        except OSError as error:
+            why = reason(error)
+        except AiosError as fault:
+            is_remote = not isinstance(reading.origin.place, Path)
+            if is_remote and (isinstance(fault, Unavailable) or fault.has(Trait.EARLY)):
+                raise Unavailable("data_awaited", fault.message) from None
+            why = fault.message
+        log.warning("the data has changed: %s", why)
+        raise Invalid("data_unreadable", "the contributor can no longer read its data")
 
     def plain(self) -> LocalData:
         """Raises Invalid(`features_needed`)."""
@@ -196,9 +222,17 @@ async def open_rows(origin: DataOrigin, reader: KeyPair) -> OwnRows:
     Raises as `read_prepared`, `load_file`, `find_key`, and `dataset_reader.read_dataset`.
     """
     place = origin.place
+    reading = DataReading(origin, reader, stamp_place(place))
     if isinstance(place, Path) and not place.is_dir():
         opener = _open_arrays if is_arrays(place) else _open_table
-        return await trio.to_thread.run_sync(opener, place, origin)
+        rows = await trio.to_thread.run_sync(opener, place, origin)
+    else:
+        rows = await _open_dataset(origin, reader)
+    rows.reading = reading
+    return rows
+
+
+async def _open_dataset(origin: DataOrigin, reader: KeyPair) -> OwnRows:
     order = await order_reading(origin, reader)
     form = await describe_dataset(order, reader)
     plain: LocalData | Invalid = _unlabelled()
@@ -208,7 +242,7 @@ async def open_rows(origin: DataOrigin, reader: KeyPair) -> OwnRows:
         except Invalid as fault:
             plain = _unless_fatal(fault)
     holding = _HeldDataset(order, reader, form.features, form.label)
-    names = name_place(place) | name_cids(form.first_chunks)
+    names = name_place(origin.place) | name_cids(form.first_chunks)
     outline = _Outline(form.rows, form.features, form.label, origin.use.classes)
     return OwnRows(holding, form.rows, plain, origin.bytes_max, names, outline)
 

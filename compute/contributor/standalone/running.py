@@ -8,6 +8,7 @@ import trio
 
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.data.origin import DataOrigin
+from compute.contributor.enrolment import holding_folder
 from compute.contributor.loading import await_data, load_granted
 from compute.contributor.orders import ChainSource, ProvenOrders
 from compute.contributor.registration import WorkerOffer, measure_speed
@@ -41,8 +42,15 @@ async def run_standalone(
 ) -> None:
     """Contribute until cancelled. registered: is called with the bond.
 
-    Raises as `load_granted`, `Agent.receive`, `open_runner` and `follow_chain`.
+    Raises as `holding_folder`, `load_granted`, `Agent.receive`, `open_runner` and `follow_chain`.
     """
+    with holding_folder(config.source.folder):
+        await _run(config, key, registered)
+
+
+async def _run(
+    config: StandaloneConfig, key: KeyPair, registered: Callable[[Amount], None]
+) -> None:
     orders, contact = ProvenOrders(config.source), NodeContact(config.source, key)
     agent = Agent(key, config.policy, None, config.source.folder, orders)
     place = PlaceKeeper(agent, contact, registered)

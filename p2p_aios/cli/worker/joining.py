@@ -188,8 +188,8 @@ def join(
 
     It needs only a connection to a node, and checks all orders with proofs. The key and the data
     stay in this process. It accepts only the kinds of job and the accounts that you allow. Send the
-    account some AIOS first, for small fees and for bonds. Updates are public, and can reveal
-    something about your data: see docs/concepts/privacy.md.
+    account some AIOS first, for small fees and for bonds. Updates are public, or in a masked task
+    their sum. Both can reveal something about your data: see docs/concepts/privacy.md.
 
     \b
     aios worker join --rpc https://a.example.org --rpc https://b.example.org \\

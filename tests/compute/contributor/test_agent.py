@@ -228,7 +228,7 @@ async def test_of_finished_jobs_the_last_are_remembered(
         return JobOutput(b"output", 1)
 
     monkeypatch.setattr("compute.contributor.assigned_jobs.run_job", run)
-    job = receipt_for(JobKind.TRAIN, TrainArguments(SPEC, PLAN), (BASE,))
+    job = receipt_for(JobKind.EVALUATE, EvaluateArguments(SPEC), (BASE,))
     async with open_agent(tmp_path, tiny_data) as path:
         for number in (*range(FINISHED_MAX + 1), FINISHED_MAX, 0):
             await ask(path, replace(job, assignment=number), BASE)

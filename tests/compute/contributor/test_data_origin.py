@@ -4,21 +4,23 @@ import json
 import sqlite3
 from collections.abc import Sequence
 from dataclasses import replace
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 import numpy as np
 import pytest
+import trio
 
 from compute.contributor.data import origin as origins
 from compute.contributor.data.origin import DataOrigin, open_chunks
-from compute.contributor.data.own_rows import load_data
+from compute.contributor.data.own_rows import load_data, open_rows
 from compute.contributor.data.tables import TableUse, choose_features, choose_table, read_rows
 from compute.models.local_data import LocalData
 from p2p_aios.cli.worker.options import parse_data
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import Corrupt, Invalid, Trait
+from p2p_aios.errors import Corrupt, Invalid, Trait, Unavailable
 from p2p_aios.pump.chunk_store import FolderStore
 from p2p_aios.pump.network_store import OBJECTS
 from p2p_aios.sdk import Client
@@ -30,7 +32,7 @@ from p2p_aios.storage.objects.keys import OwnerKeys, wrap
 from p2p_aios.storage.objects.packing import PackedFolder
 from p2p_aios.storage.objects.transfer import put_object
 from p2p_aios.tables.dataset import CHUNKS, read_manifest, write_manifest
-from p2p_aios.types.grants import Grant, GrantFile
+from p2p_aios.types.grants import Grant, GrantFile, RevokeGrants
 from tests.pump.datasets import pump
 from tests.rpc.serving import serving
 from tests.rpc.test_openrpc import FILE
@@ -55,6 +57,10 @@ def make_dataset(folder: Path, rows: Sequence[tuple[Any, ...]] = ROWS) -> Path:
     return folder / "clinic"
 
 
+async def read_again(rows, is_thorough=False):
+    return await trio.to_thread.run_sync(partial(rows.read_again, is_thorough=is_thorough))
+
+
 async def test_a_grant_gives_the_rows_of_the_folder(tmp_path: Path) -> None:
     folder = make_dataset(tmp_path)
     async with serving() as served, Client(served.url) as client:
@@ -66,11 +72,15 @@ async def test_a_grant_gives_the_rows_of_the_folder(tmp_path: Path) -> None:
         grant = Grant(READER.public_key, wrap(key, READER.public_key))
         await served.backend.act((ALICE, GrantFile(deal, (grant,))))
         granted = DataOrigin(parse_data(format_cid(stored.cid)), USE, served.url)
-        check_rows(await load_data(granted, READER))
+        check_rows((rows := await open_rows(granted, READER)).plain())
         check_rows(await load_data(granted, ALICE))
         with pytest.raises(Invalid, match="object_locked") as refused:
             await load_data(granted, STRANGER)
         assert refused.value.has(Trait.EARLY), "a worker waits for the grant"
+        assert await read_again(rows, is_thorough=True) is rows
+        await served.backend.act((ALICE, RevokeGrants(deal, (READER.public_key,))))
+        with pytest.raises(Unavailable, match="has not granted"):
+            await read_again(rows, is_thorough=True)
 
 
 async def test_chunks_on_the_network_open_with_the_key_of_their_owner(tmp_path: Path) -> None:

@@ -9,6 +9,8 @@ import numpy as np
 import pytest
 
 from compute.contributor.agent import Agent, Policy
+from compute.contributor.commitments import CommitmentStore
+from compute.contributor.masked_rounds import FOLDERS
 from compute.contributor.orders import ChainSource, ProvenOrders
 from compute.contributor.requests import default_handlers
 from compute.exact.parameters import read_model
@@ -82,14 +84,30 @@ class Hospitals:
             return order_mask_step(duty, None, self.terms(duty.worker))
         return order_training(duty, self.spec, self.record.base, None, self.terms(duty.worker))
 
-    async def ask(self, request, is_proven=True):
-        worker = request.worker
+    @property
+    def inputs(self):
+        return [blob_of(self.solo, self.record.base)]
+
+    def agent(self, worker, is_proven=True, has_data=True):
         x = np.random.default_rng(worker[0]).normal(size=(100, 8)).astype(np.float32)
-        policy = Policy(request.terms.chain_id, AIOS // 10, (JobKind.TRAIN,), self.consents[worker])
-        data, folder = LocalData(x, 1 * (x[:, 0] > 0)), self.folder / worker.hex()
-        agent = Agent(MEMBERS[worker], policy, data, folder, self.orders if is_proven else None)
-        inputs = [blob_of(self.solo, self.record.base)]
-        return await default_handlers(agent)[type(request)](request, inputs)
+        chain, folder = self.solo.chain.chain_id, self.folder / worker.hex()
+        policy = Policy(chain, AIOS // 10, (JobKind.TRAIN,), self.consents[worker])
+        data = LocalData(x, 1 * (x[:, 0] > 0)) if has_data else None
+        return Agent(MEMBERS[worker], policy, data, folder, self.orders if is_proven else None)
+
+    def secret(self, worker):
+        store = CommitmentStore(self.folder / worker.hex() / FOLDERS[MaskStep.KEYS])
+        return store.find_last(self.task, self.number)
+
+    def spent(self, worker):
+        """By its own account, and by the chain."""
+        with self.solo.chain.state() as state:
+            recorded = State(state).require(BUDGETS, worker)
+        return self.agent(worker).budget.statement.spent, recorded.spent
+
+    async def ask(self, request, is_proven=True):
+        handlers = default_handlers(self.agent(request.worker, is_proven))
+        return await handlers[type(request)](request, self.inputs)
 
     async def step(self, silent=()):
         """Each is asked twice, and must give the same answer."""
@@ -106,11 +124,18 @@ class Hospitals:
 
     async def finish(self):
         """From INSPECT on."""
+        await self.inspect()
+        await self.step()
+        return await self.judge()
+
+    async def inspect(self):
         solo, updates = self.solo, tuple(seat.update for seat in self.record.revealed)
         asked = InspectRound(MODEL, self.spec.update_limit, updates, is_masked=True)
         inspected = inspect_round(asked, [blob_of(solo, cid) for cid in updates])
         await inspect_updates(solo, self.record, inspected.answer.verdicts)
-        await self.step()
+
+    async def judge(self):
+        solo = self.solo
         with solo.chain.state() as state:
             request = judge_request(state, read_task(state, self.task), self.record)
         judged = judge_round(request, [blob_of(solo, cid) for cid in judged_blobs(request)])
@@ -209,7 +234,8 @@ async def test_a_submitter_sees_whose_budget_does_not_last_for_another_task(tmp_
         world.consents[FIRST] = replace(CONSENT, epsilon_max=1)
         await world.submit(has_guarantee=True)
         draft = TaskDraft(world.spec, ())
-        assert not (await preview_task(client, ALICE.address, draft)).obstacles
-        await world.step()
+        for _ in (MaskStep.KEYS, MaskStep.SHARES, MaskStep.INPUT):
+            assert not (await preview_task(client, ALICE.address, draft)).obstacles
+            await world.step()
         preview = await preview_task(client, ALICE.address, draft)
         assert preview.obstacles == {FIRST: "privacy_budget_spent"}

@@ -25,7 +25,7 @@ from p2p_aios.types.learning import (
     SealResult,
     SeatRefusal,
 )
-from p2p_aios.types.masking import Masking, MaskStep, ShareSeeds, UnmaskSum
+from p2p_aios.types.masking import AdvertiseKeys, Masking, MaskStep, ShareSeeds, UnmaskSum
 from p2p_aios.types.model import ModelKind, ModelSpec, Optimizer, TrainingPlan
 from p2p_aios.types.privacy import BudgetStatement, Guarantee, cost_of
 from p2p_aios.units import AIOS, ZERO_HASH
@@ -120,6 +120,17 @@ def test_statements_in_another_order_are_not_counted_twice():
     for stated, spent in ((2, 2), (1, 2), (0, 3)):
         record_budget(state, ALICE.address, task, BudgetStatement(stated * cost, None))
         assert state.require(BUDGETS, ALICE.address).spent == spent * cost
+
+
+def test_only_a_masked_update_counts_and_keeps_the_limit_that_came_with_the_keys():
+    def state_limit(_, action):
+        is_keys = isinstance(action, AdvertiseKeys)
+        return replace(action, budget=BudgetStatement(0, GUARANTEE)) if is_keys else action
+
+    played = MaskedRound(5, has_guarantee=True).play({0: SHARING, 1: INPUT}, change=state_limit)
+    records = [State(played.world.state).require(BUDGETS, each.address) for each in played.keys]
+    assert [record.spent for record in records] == [0, 0, *[cost_of(played.spec.protection, 1)] * 3]
+    assert {record.limit for record in records} == {GUARANTEE}
 
 
 def test_if_all_is_garbage_the_model_stays():

@@ -1,0 +1,44 @@
+"""Notices that the data of a running contributor is no longer what it has read."""
+
+from dataclasses import dataclass, field
+from pathlib import Path
+
+import trio
+
+from compute.contributor.data.origin import DataOrigin, order_reading
+from compute.privacy.accounts import DataNames, name_place
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.system.steady import stamp_of
+from p2p_aios.tables.dataset import MANIFEST
+from p2p_aios.units import Cid
+
+
+@dataclass(frozen=True, slots=True)
+class DataReading:
+    """How some rows were read."""
+
+    origin: DataOrigin
+    reader: KeyPair = field(repr=False)
+    stamp: tuple[int, ...] | None
+    """`stamp_place`, from before the reading."""
+
+    def is_current(self, names: DataNames, *, is_thorough: bool) -> bool:
+        """Call it in a thread. names: of the rows. is_thorough: also compare the content of a file,
+        since clocks are coarse, and ask whether a grant still holds.
+
+        Raises OSError, and as `order_reading`.
+        """
+        place = self.origin.place
+        if is_thorough and not isinstance(place, Path):
+            trio.run(order_reading, self.origin, self.reader)
+        return stamp_place(place) == self.stamp and (not is_thorough or name_place(place) <= names)
+
+
+def stamp_place(place: Path | Cid) -> tuple[int, ...] | None:
+    """Differs after a change. None for a missing file, and for an object, which never changes."""
+    if not isinstance(place, Path):
+        return None
+    try:
+        return stamp_of((place / MANIFEST if place.is_dir() else place).stat())
+    except OSError:
+        return None
