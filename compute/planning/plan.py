@@ -401,6 +401,7 @@ def _describe_features(fitted: FittedFeatures) -> Iterator[str]:
     )
     counted = "an array" if "numbers" in kinds else counted
     yield f"columns: {counted}, as {document.width:,} inputs (--kind COLUMN=KIND)"
+    yield from fitted.notes
     for why in dict.fromkeys(fitted.left_out.values()):
         names = [name for name, reason in fitted.left_out.items() if reason == why]
         yield f"left out: {listed(names)}: {why} (--kind)"

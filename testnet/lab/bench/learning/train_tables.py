@@ -13,7 +13,7 @@ from sklearn.linear_model import LogisticRegression
 from sklearn.neural_network import MLPRegressor
 
 from compute.export.model import TrainedModel, load_model
-from compute.features.cells import read_numbers, read_seconds, read_texts, value_key
+from compute.features.cells import read_texts, value_key
 from compute.features.document import (
     CategoryFeature,
     ClassLabel,
@@ -23,6 +23,7 @@ from compute.features.document import (
     NumberFeature,
     NumberLabel,
 )
+from compute.features.notation import read_values
 from compute.features.transform import transform, transform_labelled
 from compute.models.local_data import LocalData
 from compute.planning.wishes import TaskWishes
@@ -126,10 +127,8 @@ def _onnx_input(document: FeaturesDocument, feature: Feature, rows: pa.Table) ->
     """A column as the model card asks for it."""
     column, missing = rows[feature.name], {*map(value_key, document.missing)}
     match feature:
-        case NumberFeature():
-            return read_numbers(column, missing)
-        case DateFeature():
-            return read_seconds(column, missing)
+        case NumberFeature() | DateFeature():
+            return read_values(feature, column, missing)
         case CategoryFeature():
             distinct = read_texts(column)
             return np.array([text.strip() for text in distinct.texts], object)[distinct.indices]

@@ -44,7 +44,7 @@ from testnet.lab.bench.private.protocol import (
     name_members,
 )
 
-VERSION: Final = 2
+VERSION: Final = 3
 """Of the chapter `learning`."""
 
 HonestValues = Mapping[Address, Int32s]
