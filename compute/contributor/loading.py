@@ -20,7 +20,7 @@ log = logging.getLogger(__name__)
 async def load_granted(origin: DataOrigin, policy: Policy, key: KeyPair) -> OwnRows | None:
     """The data. None if the owner has not granted it yet. Raises as `open_rows`."""
     try:
-        data = await open_rows(origin, key)
+        data = await open_rows(origin, key, is_strict=policy.consent.epsilon_max is not None)
     except Invalid as fault:
         if not fault.has(Trait.EARLY):
             raise

@@ -58,9 +58,9 @@ DecimalText = Annotated[str, Size(1, 64)]
 class AmountNotation:
     """Cells may also be written as $1,234.00, 1.234,50 €, (12.00) for -12, or <0.6 for 0.6."""
 
-    decimal: Annotated[str, Size(1, 1)] | None = None
+    decimal: Annotated[Annotated[str, Size(1, 1)] | None, Since(3)] = None
     """`.` or `,`. None: a cell such as 1,234 is refused."""
-    currency: Annotated[str, Size(1, 8)] | None = None
+    currency: Annotated[Annotated[str, Size(1, 8)] | None, Since(3)] = None
     """The only one that a cell may name, as `notation.currency_of` spells it."""
 
 
@@ -68,7 +68,7 @@ class AmountNotation:
 class DateNotation:
     """Cells may also be written as 20210125, 25 Jan 2021 or 01/25/2021 03:04 PM."""
 
-    day_first: bool | None = None
+    day_first: Annotated[bool | None, Since(3)] = None
     """Whether 01/02/2021 is in February. None: such a cell is refused."""
 
 
@@ -140,6 +140,14 @@ class VectorFeature:
 
 
 @dataclass(frozen=True, slots=True)
+class ChatLayout:
+    """Chats may have any form of `compute.features.chats`, and turns have weights."""
+
+    prompt: Annotated[FeatureText | None, Since(3)] = None
+    """The column of the questions, if the label's column has only the answers."""
+
+
+@dataclass(frozen=True, slots=True)
 class TokenFeature:
     """The tokens of a text for a pretrained model. A document with it has no other feature."""
 
@@ -148,6 +156,7 @@ class TokenFeature:
     length: Annotated[int, Range(2, 1 << 13)]
     """A longer text is cut."""
     is_chat: bool
+    layout: Annotated[ChatLayout | None, Since(3)] = None
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,7 +225,7 @@ class DecisionRule:
     """The class that a classification looks for."""
 
     positive: FeatureText
-    threshold: DecimalText | None = None
+    threshold: Annotated[DecimalText | None, Since(3)] = None
     """The class is predicted from this probability on, which is above 0 and below 1. None: the
     most probable class is predicted."""
 
@@ -430,6 +439,10 @@ def _check_tokens(document: FeaturesDocument) -> None:
         raise _malformed("a pretrained model reads one column")
     if is_chat and (tokens.name, None) != (document.label.name, document.fairness):
         raise _malformed("chats are their own label, and have no sensitive columns")
+    if tokens.layout is not None and not is_chat:
+        raise _malformed("only chats have a layout")
+    if tokens.layout and tokens.layout.prompt:
+        _check_texts([tokens.name, tokens.layout.prompt], column_key, "the columns")
     try:
         check_pretrained(tokens.base)
     except Invalid as fault:

@@ -46,6 +46,10 @@ _THING: Final = re.compile(
     r"|location|region|country|state|county|city|district|department|ward|hospital|clinic|station"
     r"|route|diagnosis|icd|drg|procedure|source|disposition)( ?id| [0-9]+)?$"
 )
+_MEASURE: Final = re.compile(
+    r"\b(age|years?|months?|days?|time|count|score|income|salary|price|amount|balance|total|value"
+    r"|cost|revenue|population)\b"
+)
 _POSTCODE: Final = re.compile(
     r"\b(zip|(zip|post|postal) ?code|postal|plz|postleitzahl|cep|fips)( [0-9])?$"
 )
@@ -149,7 +153,7 @@ def _why_numbers(
         return "an identifier: it counts the rows"
     if sample.is_named(_NUMBERING) and len(distinct) * rows_min > len(numbers):
         return _BY_MANY
-    if not is_many or distinct[0] < 0 or sample.is_named(_THING):
+    if not is_many or distinct[0] < 0 or sample.is_named(_THING) or sample.is_named(_MEASURE):
         return None
     low, high = (f"{number:.0f}" for number in distinct[[0, -1]])
     # Amounts differ in length or are round. Unix times begin with 1 from 2001 to 2033.

@@ -135,12 +135,6 @@ def load_usually(path: Path, use: TableUse, options: TableOptions) -> tuple[Load
     return loaded, _find_features(loaded, use)
 
 
-def load_file(
-    path: Path, use: TableUse, options: TableOptions
-) -> tuple[LoadedTable, list[str], WrittenTable]:
-    return *load_usually(path, use, options), load_strictly(path, use, options)
-
-
 def name_ambiguous(path: Path, use: TableUse, options: TableOptions) -> DataNames:
     """As `name_rows`, for each reading of a table that `load_usually` refuses. So it finds the
     account that it had before a row was changed, or with other options."""

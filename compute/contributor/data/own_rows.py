@@ -105,7 +105,7 @@ class OwnRows:
             if reading.is_current(self.names, is_thorough=is_thorough):
                 return self
             self._kept.clear()
-            return trio.run(open_rows, reading.origin, reading.reader)
+            return trio.run(partial(open_rows, is_strict=True), reading.origin, reading.reader)
         except OSError as error:
             why = reason(error)
         except AiosError as fault:
@@ -125,9 +125,12 @@ class OwnRows:
     def warn_of_notation(self) -> None:
         """For an owner who expects strict work: before it has cost anything."""
         held = self._holding
-        if isinstance(held, _HeldTable) and (names := held.written.find_misread(held.loaded)):
+        if not isinstance(held, _HeldTable) or held.loaded is None:
+            return
+        if names := held.written.find_misread(held.loaded):
             log.warning(
-                "%s: under a budget or a guarantee, all numbers or dates in %s would be misread; "
+                "%s: under a budget or a guarantee, unless the features of the task have their "
+                "notation, numbers or dates in %s would be misread; "
                 "say how they are written, with --decimal, --day-first or --month-first",
                 held.loaded.path,
                 listed(names),
@@ -136,7 +139,12 @@ class OwnRows:
     def strictly_plain(self, model: ModelSpec) -> LocalData:
         """As with features that take each column as it is. So no cell makes a table unfit, and no
         label changes the number of another. Raises as `plain` and `for_document`."""
-        from compute.features.document import VERSION, ClassLabel, FeaturesDocument, NumberFeature
+        from compute.features.document import (
+            FIRST_VERSION,
+            ClassLabel,
+            FeaturesDocument,
+            NumberFeature,
+        )
 
         if (outline := self._outline) is None:
             return self.plain()
@@ -144,7 +152,9 @@ class OwnRows:
             raise _features_needed(_unlabelled())
         classes = tuple(outline.classes) or tuple(map(str, range(max(2, count_classes(model)))))
         numbers = tuple(NumberFeature(name, "0", "1", False) for name in outline.features)
-        document = FeaturesDocument(VERSION, ClassLabel(outline.label, classes), numbers, (), 127)
+        document = FeaturesDocument(
+            FIRST_VERSION, ClassLabel(outline.label, classes), numbers, (), 127
+        )
         return self.for_document(document, is_protected=True, is_strict=True)
 
     def for_model(
@@ -214,17 +224,18 @@ class OwnRows:
             self._kept.popitem(last=False)
 
 
-async def open_rows(origin: DataOrigin, reader: KeyPair) -> OwnRows:
+async def open_rows(origin: DataOrigin, reader: KeyPair, *, is_strict: bool = False) -> OwnRows:
     """Read the data. That of a dataset is never written to a disk.
 
     reader: key of the contributor. It opens its own datasets, and those that were granted to it.
+    is_strict: whether a table that serves only strict work is enough.
 
-    Raises as `read_prepared`, `load_file`, `find_key`, and `dataset_reader.read_dataset`.
+    Raises as `read_prepared`, `load_usually`, `find_key`, and `dataset_reader.read_dataset`.
     """
     place = origin.place
     reading = DataReading(origin, reader, stamp_place(place))
     if isinstance(place, Path) and not place.is_dir():
-        opener = _open_arrays if is_arrays(place) else _open_table
+        opener = _open_arrays if is_arrays(place) else partial(_open_table, is_strict=is_strict)
         rows = await trio.to_thread.run_sync(opener, place, origin)
     else:
         rows = await _open_dataset(origin, reader)
@@ -260,7 +271,8 @@ async def load_data(origin: DataOrigin, reader: KeyPair) -> LocalData:
 
 @dataclass(frozen=True, slots=True)
 class _HeldTable:
-    loaded: "LoadedTable" = field(repr=False)
+    loaded: "LoadedTable | None" = field(repr=False)
+    """None if the usual reader refuses the file."""
     features: list[str]
     label: str
     written: "WrittenTable"
@@ -270,35 +282,52 @@ class _HeldTable:
     ) -> "AppliedRows":
         from compute.contributor.data.task_rows import apply_features, choose_columns
 
+        if (loaded := self.written.loaded if is_strict else self.loaded) is None:
+            raise _only_strict()
         features = self.written.features if is_strict else self.features
         names = choose_columns(
             [*features, self.label] if self.label else features, self.label, document
         )
-        table = (self.written if is_strict else self.loaded.table).select(names)
-        where = (self.written.loaded if is_strict else self.loaded).where
+        table = (self.written.for_document(document) if is_strict else loaded.table).select(names)
         return apply_features(
-            document, table, where, is_protected=is_protected, is_strict=is_strict
+            document, table, loaded.where, is_protected=is_protected, is_strict=is_strict
         )
 
 
-def _open_table(path: Path, origin: DataOrigin) -> OwnRows:
-    from compute.contributor.data.file_rows import load_file, plain_rows
+def _open_table(path: Path, origin: DataOrigin, *, is_strict: bool) -> OwnRows:
+    """Strict work takes nothing from the usual reading but the names of its privacy account."""
+    from compute.contributor.data import file_rows
     from compute.contributor.data.row_names import name_rows
 
     use = origin.use
-    loaded, features, written = load_file(path, use, origin.reading)
-    for note in loaded.notes:
-        log.warning("%s", note)
-    label = loaded.find(use.label)[0] if use.label else ""
-    plain: LocalData | Invalid
+    written = file_rows.load_strictly(path, use, origin.reading)
+    label = written.loaded.find(use.label)[0] if use.label else ""
+    plain: LocalData | Invalid = _only_strict()
     try:
-        plain = plain_rows(loaded, features, use, origin.bytes_max)
+        loaded, features = file_rows.load_usually(path, use, origin.reading)
     except Invalid as fault:
-        plain = _unless_fatal(fault)
-    holding = _HeldTable(loaded, features, label, written)
+        if not is_strict:
+            raise
+        notes = (*written.loaded.notes, f"{fault.message}; until then, {_only_strict().message}")
+        holding = _HeldTable(None, [], label, written)
+        names = file_rows.name_ambiguous(path, use, origin.reading)
+    else:
+        holding = _HeldTable(loaded, features, label, written)
+        names, notes = name_rows(loaded.table), loaded.notes
+        try:
+            plain = file_rows.plain_rows(loaded, features, use, origin.bytes_max)
+        except Invalid as fault:
+            plain = fault.again() if is_strict else _unless_fatal(fault)
+    for note in notes:
+        log.warning("%s", note)
     outline = _Outline(written.loaded.table.num_rows, written.features, label, use.classes)
-    names = name_place(path) | name_rows(loaded.table)
-    return OwnRows(holding, loaded.table.num_rows, plain, origin.bytes_max, names, outline)
+    return OwnRows(
+        holding, outline.rows, plain, origin.bytes_max, name_place(path) | names, outline
+    )
+
+
+def _only_strict() -> Invalid:
+    return Invalid("data_unreadable", "the data serves only work under a budget or a guarantee")
 
 
 @dataclass(frozen=True, slots=True)

@@ -11,9 +11,10 @@ const FIXED_ONE = 2 ** 24;
 const CID_START = Uint8Array.of(1, 0x55, 0x12, 32);
 /** `added`: [name, shape, default] of the fields that came later. */
 const record = (fields, ...added) => ({ fields: [...Object.entries(fields), ...added] });
+const optional = (name, shape) => [name, { optional: shape }, null];
 const TEXTS = { list: "text" };
 const SCALED = { name: "text", center: "text", scale: "text" };
-const AMOUNTS = ["notation", { optional: "AmountNotation" }, null];
+const AMOUNTS = optional("notation", "AmountNotation");
 /** The node's shapes lack this document, because the ledger does not know it. */
 const FEATURES = new Shapes({
   types: {
@@ -23,10 +24,10 @@ const FEATURES = new Shapes({
       features: { list: { variants: { 1: "NumberFeature", 2: "CategoryFeature", 3: "DateFeature", 4: "TextFeature", 5: "VectorFeature", 6: "TokenFeature", 7: "BasketFeature" } } },
       missing: TEXTS,
       clip: "int",
-    }, ["fairness", { optional: "FairnessTerms" }, null], ["decision", { optional: "DecisionRule" }, null]),
-    DecisionRule: record({ positive: "text", threshold: { optional: "text" } }),
-    AmountNotation: record({ decimal: { optional: "text" }, currency: { optional: "text" } }),
-    DateNotation: record({ day_first: { optional: "bool" } }),
+    }, optional("fairness", "FairnessTerms"), optional("decision", "DecisionRule")),
+    DecisionRule: record({ positive: "text" }, optional("threshold", "text")),
+    AmountNotation: record({}, optional("decimal", "text"), optional("currency", "text")),
+    DateNotation: record({}, optional("day_first", "bool")),
     FairnessTerms: record({ columns: { list: "SensitiveColumn" }, positive: "text" }),
     SensitiveColumn: record({ name: "text", values: TEXTS, has_bands: "bool" }),
     ClassLabel: record({ name: "text", classes: TEXTS }),
@@ -34,9 +35,10 @@ const FEATURES = new Shapes({
     AnswerLabel: record({ name: "text" }),
     NumberFeature: record({ ...SCALED, marks_missing: "bool" }, AMOUNTS),
     CategoryFeature: record({ name: "text", categories: TEXTS, marks_missing: "bool" }),
-    DateFeature: record({ ...SCALED, marks_missing: "bool", cycles: { list: "DateCycle" } }, ["notation", { optional: "DateNotation" }, null]),
+    DateFeature: record({ ...SCALED, marks_missing: "bool", cycles: { list: "DateCycle" } }, optional("notation", "DateNotation")),
     TextFeature: record({ name: "text", buckets: "int" }),
-    TokenFeature: record({ name: "text", base: "PretrainedBase", length: "int", is_chat: "bool" }),
+    TokenFeature: record({ name: "text", base: "PretrainedBase", length: "int", is_chat: "bool" }, optional("layout", "ChatLayout")),
+    ChatLayout: record({}, optional("prompt", "text")),
     PretrainedBase: record({ name: "text", id: "hex", parameters: "int" }),
     BasketFeature: record({ name: "text", size: "int" }),
     VectorFeature: record({ name: "text", size: "int" }),

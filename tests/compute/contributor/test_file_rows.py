@@ -2,7 +2,7 @@
 
 import pytest
 
-from compute.contributor.data.file_rows import load_file, plain_rows
+from compute.contributor.data.file_rows import load_usually, plain_rows
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.own_rows import load_data
 from compute.contributor.data.tables import TableUse
@@ -19,7 +19,7 @@ USE = TableUse(label="state", left_out=("day",))
 
 
 def read_here(path, use):
-    loaded, features, _ = load_file(path, use, TableOptions())
+    loaded, features = load_usually(path, use, TableOptions())
     return plain_rows(loaded, features, use, 1 << 20)
 
 
