@@ -49,6 +49,13 @@ def sync_folder(folder: Path) -> None:
             raise
 
 
+def make_parents(file: Path) -> None:
+    """Create the folders that a result is to be in. Raises OSError."""
+    # Resolved, so that `new/../input.csv` does not become a name of a file that exists.
+    with suppress(FileExistsError):  # Writing the file says better what is in the way.
+        os.makedirs(os.path.realpath(file.parent))
+
+
 def read_umask() -> int:
     """The permissions that new files of this process do not get."""
     umask = os.umask(0o077)
@@ -109,6 +116,7 @@ def open_result(out: Path, *, is_private: bool = False) -> Iterator[BinaryIO]:
     is_private: it stays private. Raises Unavailable(`file_unwritable`).
     """
     try:
+        make_parents(out)
         # A rename would put a file in place of a pipe or a device, such as /dev/null.
         is_stream = out.exists() and not out.is_file() and not out.is_dir()
         with _spool_into(out) if is_stream else _replace_whole(out, is_private) as file:

@@ -14,7 +14,7 @@ import typer
 
 from p2p_aios.codec.cid import cid_of, parse_cid
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.system.files import open_result
+from p2p_aios.system.files import make_parents, open_result
 from p2p_aios.system.refusal import reason
 from p2p_aios.system.terminal import say
 from p2p_aios.units import Cid
@@ -57,6 +57,7 @@ def name_blob(text: str) -> NamedBlob:
 def write_file(file: Path, data: bytes) -> None:
     """Write or replace a file that the user named. Raises Unavailable(`file_unwritable`)."""
     try:
+        make_parents(file)
         file.write_bytes(data)
     except OSError as error:
         raise Unavailable("file_unwritable", f"cannot write {file}: {reason(error)}") from None
