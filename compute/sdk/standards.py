@@ -14,6 +14,7 @@ from compute.features.columns import TableColumns
 from compute.features.document import ClassLabel, FeatureLabel
 from compute.features.fit import MISSING, LearningGoal, fit_label
 from compute.features.groups import fit_terms
+from compute.features.identifiers import find_identifiers
 from compute.features.transform import number_groups
 from compute.planning.split import locating
 from compute.planning.tables import OnWarning, log, read_noted
@@ -25,7 +26,7 @@ from p2p_aios.ledger.fairness.gate import find_objections
 from p2p_aios.ledger.fairness.intervals import estimate_gap, estimate_share
 from p2p_aios.ledger.fairness.report import GROUP_ROWS_MIN, FairnessReport, make_report
 from p2p_aios.ledger.fairness.words import LIMITS, describe_objection, number_text
-from p2p_aios.tables.names import listed, quoted
+from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.types.fairness import DEVIATION_MAX
 from p2p_aios.types.learning import METRIC_ONE
@@ -60,8 +61,11 @@ def draft_standard(
     group_rows_min: int = GROUP_ROWS_MIN,
     reading: TableOptions = DEFAULT_OPTIONS,
     on_warning: OnWarning = log.warning,
+    kept: Sequence[str] = (),
 ) -> StandardDraft:
     """A standard with these audit rows. Nothing is sent. No model gets the column `label`.
+
+    Columns that look like identifiers are left out, unless they are `kept` or define groups.
 
     Without a limit for F, it is the error of the best constant decision: a model that selects
     nobody has no gap. Raises Invalid: `standard_impassable`, `number_malformed`, and as
@@ -75,10 +79,17 @@ def draft_standard(
     objective = Objective.CLASSIFICATION if isinstance(target, ClassLabel) else Objective.REGRESSION
     _check_limits(limits, objective)
     wanted, is_given = read_ideal(target, decisions, missing, on_warning)
-    hidden = {*loaded.find(*left_out), *loaded.key, TableColumns(loaded.table).spelling(label)}
+    shown = {*loaded.find(*kept)}
+    hidden = {*loaded.find(*left_out), TableColumns(loaded.table).spelling(label)}
+    hidden |= {*loaded.key} - shown
     with locating(loaded) as table:
         table = table.drop_columns([name for name in hidden if name])
         terms = fit_terms(TableColumns(table), groups, target, positive, missing)
+        used = {column_key(name) for name in (*shown, *(c.name for c in terms.columns))}
+        for column, identifier in find_identifiers(table, missing).items():
+            if column_key(column) not in used:
+                table = table.drop_columns(column)
+                on_warning(f"left out: {quoted(column)}: {identifier.why} (--keep)")
         table, wanted = table.filter(is_given), wanted[is_given]
         blob = write_audit_rows(table, label, decisions.table.column(0).filter(is_given))
         numbers = number_groups(terms, TableColumns(table), ())

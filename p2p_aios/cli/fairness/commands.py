@@ -3,6 +3,7 @@
 Numpy and Arrow are imported where they are used, because `aios fairness --help` loads this file.
 """
 
+import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -19,13 +20,15 @@ from p2p_aios.cli.fairness.options import (
 )
 from p2p_aios.cli.learn.options import GoalOption, TaskOptions
 from p2p_aios.cli.model.options import BeforeOption
+from p2p_aios.cli.shell.arguments import is_confirmed
 from p2p_aios.cli.shell.display import emit_fields, warn
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.progress import open_steps
-from p2p_aios.cli.shell.session import ask
+from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, deliver
 from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.fairness import queries
 from p2p_aios.ledger.fairness.chapter import NAME
 from p2p_aios.ledger.fairness.queries import AuditStatus, FairnessVerdict
@@ -46,6 +49,17 @@ def _limit(flag: str, text: str) -> Any:
     return typer.Option(flag, metavar="X", help=text, rich_help_panel="Limits of the upper bounds")
 
 
+def _columns(flag: str, verb: str) -> Any:
+    return typer.Option(flag, metavar="COLUMN", help=f"{verb} this column. Repeat it.")
+
+
+def _ask_to_publish() -> None:
+    """Only a person is asked. A program that reads the output must not wait for an answer."""
+    is_watched = all(stream.isatty() for stream in (sys.stdin, sys.stdout, sys.stderr))
+    if is_watched and not current().is_json and not is_confirmed():
+        raise Invalid("standard_unconfirmed", "nothing was sent; --yes agrees to this")
+
+
 @app.command()
 @spread
 def publish(
@@ -64,17 +78,14 @@ def publish(
         str | None, _limit("--f-per-row", "Of eq. (9). Default: as the best constant decision.")
     ] = None,
     goal: GoalOption = None,
-    left_out: Annotated[
-        list[str] | None,
-        typer.Option(
-            "--leave-out", metavar="COLUMN", help="Do not publish this column. Repeat it."
-        ),
-    ] = None,
+    left_out: Annotated[list[str] | None, _columns("--leave-out", "Do not publish")] = None,
     is_dry: DryOption = False,
+    kept: Annotated[list[str] | None, _columns("--keep", "Even as an identifier, publish")] = None,
+    yes: Annotated[bool, typer.Option("--yes", help="Do not ask at a terminal.")] = False,
 ) -> None:
     """Publish a standard: audit rows, groups, ideal decisions and limits.
 
-    Every cell of the table becomes public, and a standard never changes.
+    Identifiers are left out. Every other cell becomes public, and a standard never changes.
 
     \b
     aios fairness publish audit.csv --name census --label income --group sex --dry-run
@@ -95,11 +106,13 @@ def publish(
         name, file, label, options.groups or (), limits, ideal=options.ideal(),
         positive=options.positive, goal=TaskOptions(goal=goal).wishes().goal,
         left_out=left_out or (), group_rows_min=options.group_rows, reading=reading.options(),
-        on_warning=warn,
+        on_warning=warn, kept=kept or (),
     )  # fmt: skip
     if is_dry:
         showing.tell_draft(draft)
         return
+    if not yes:
+        _ask_to_publish()
     key, fee = signing.unlock(), signing.amount
 
     async def send(client: "Client") -> None:

@@ -14,12 +14,20 @@ from p2p_aios.crypto.keys import KeyPair, parse_address
 from p2p_aios.crypto.passphrase import read_passphrase_file
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable
 from p2p_aios.errors import AiosError, Invalid
-from p2p_aios.system.terminal import escape
+from p2p_aios.system.terminal import escape, warn
 from p2p_aios.units import Address, Hash, parse_amount
 
 KEY_DEFAULT: Final = "default"
 Given = ParamSpec("Given")
 T = TypeVar("T")
+
+
+def is_confirmed() -> bool:
+    """Ask at the terminal. False without one."""
+    if not sys.stdin.isatty():
+        return False
+    warn("Type yes to go on.")
+    return sys.stdin.readline().strip().lower() in ("y", "yes")
 
 
 def checked(parse: Callable[Given, T]) -> Callable[Given, T]:
