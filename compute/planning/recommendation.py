@@ -55,6 +55,14 @@ def fit_baskets(sample: pa.Table, label: str, per: str, choices: FitChoices) -> 
             f"fewer than two values of {quoted(label)} occur with {choices.category_rows_min} "
             f"values of {quoted(per)}; give more rows, or lower --category-rows",
         )
+    sizes = np.bincount(baskets.users)
+    if len(names) == 2 or 2 * (sizes >= len(names)).sum() > (sizes > 1).sum():
+        raise wrong_wish(
+            "per",
+            f"recommends items that a user lacks, but {quoted(label)} has only {len(names)} "
+            f"values, which leave no choice. To predict it, with the rows of each {quoted(per)} "
+            "kept together, use --person in place of --per",
+        )
     features = (BasketFeature(per, len(items)),)
     target = ClassLabel(label, items)
     document = FeaturesDocument(VERSION, target, features, (*missing.values(),), CLIP)

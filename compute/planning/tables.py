@@ -27,32 +27,55 @@ UNKNOWN_SHARE_MAX: Final = 0.25
 _NO_NUMBER: Final = "this is no plain number"
 
 
-def load_rows(rows: Any, options: TableOptions, name: str = "the table") -> "LoadedTable":
-    """rows: a path, or what `as_table` takes. That is read like a Parquet file with this name."""
-    from p2p_aios.tables.loading import TableCells
-    from p2p_aios.tables.reader import load_table, type_cells
+def load_rows(
+    rows: Any,
+    options: TableOptions,
+    name: str = "the table",
+    features: "FeaturesDocument | None" = None,
+) -> "LoadedTable":
+    """rows: a path, or what `as_table` takes. That is read like a Parquet file with this name.
 
+    features: of the model that is to predict these rows (`purpose_of`).
+    """
+    from compute.features.purpose import purpose_of
+    from p2p_aios.tables.loading import TableCells
+    from p2p_aios.tables.reader import ANY_PURPOSE, load_table, type_cells
+
+    purpose = purpose_of(features) if features else ANY_PURPOSE
     if isinstance(rows, str | os.PathLike):
-        return load_table(Path(rows), options)
+        return load_table(Path(rows), options, purpose)
     from compute.export.model import as_table
 
-    return type_cells(Path(name), TableCells(as_table(rows)), options, [])
+    return type_cells(Path(name), TableCells(as_table(rows)), options, [], purpose)
 
 
-def read_noted(rows: Any, options: TableOptions, on_warning: OnWarning) -> "LoadedTable":
-    """As `load_rows`. What the reader has assumed is noted, but see `warn_of_text`."""
-    loaded = load_rows(rows, options)
+def read_noted(
+    rows: Any,
+    options: TableOptions,
+    on_warning: OnWarning,
+    features: "FeaturesDocument | None" = None,
+) -> "LoadedTable":
+    """As `load_rows`. What the reader has assumed is noted."""
+    loaded = load_rows(rows, options, features=features)
+    warn_of_reading(loaded, on_warning)
+    return loaded
+
+
+def warn_of_reading(loaded: "LoadedTable", on_warning: OnWarning) -> None:
+    """Tell what the reader has assumed, apart from what `warn_of_text` tells."""
     for note in loaded.notes:
         if _NO_NUMBER not in note:
             on_warning(note)
-    return loaded
 
 
 def warn_of_text(
     features: "FeaturesDocument", loaded: "LoadedTable", on_warning: OnWarning
 ) -> None:
     """Tell of columns that look like numbers and are read as text, if the model uses them."""
+    from compute.features.purpose import purpose_of
+
     used = {column_key(column.name) for column in (features.label, *features.features)}
+    used -= purpose_of(features).settled
     for name in loaded.table.column_names:
         for note in loaded.notes if column_key(name) in used else ():
             if f"column {quoted(name)}: {_NO_NUMBER}" in note:
@@ -60,12 +83,17 @@ def warn_of_text(
 
 
 @contextmanager
-def open_table(file: Path, options: TableOptions, on_warning: OnWarning) -> Iterator["LoadedTable"]:
+def open_table(
+    file: Path,
+    options: TableOptions,
+    on_warning: OnWarning,
+    features: "FeaturesDocument | None" = None,
+) -> Iterator["LoadedTable"]:
     """The table in a file. Inside, errors about its cells and columns get the file and the line.
 
     Raises Invalid with the codes of `load_table`.
     """
-    loaded = read_noted(file, options, on_warning)
+    loaded = read_noted(file, options, on_warning, features)
     try:
         yield loaded
     except Invalid as fault:
@@ -82,15 +110,20 @@ def warn_of_unknown(
     features: "FeaturesDocument", loaded: "LoadedTable", on_warning: OnWarning
 ) -> None:
     """A file that writes `F` for `Female` gives worse results, and no error."""
+    from compute.export.odd_values import explain_unknown
+    from compute.features.document import CategoryFeature
     from compute.features.transform import count_unknown
 
     warn_of_text(features, loaded, on_warning)
     rows = loaded.table.num_rows
+    causes = {
+        f.name: explain_unknown(f) for f in features.features if isinstance(f, CategoryFeature)
+    }
     for name, count in count_unknown(features, loaded.table).items():
         if count > UNKNOWN_SHARE_MAX * rows:
             on_warning(
                 f"{loaded.path}: {count:,} of {rows:,} values of {quoted(name)} are none of the "
-                "categories in the features; are they spelled in another way?"
+                f"categories in the features; {causes[name]}"
             )
 
 

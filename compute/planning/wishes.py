@@ -45,7 +45,16 @@ _COUNTS: Final = {
     "colluders": (1, 62),
     "dropouts": (0, 61),
 }
-_NOT_FOR_ITEMS: Final = ("goal", "kinds", "groups", "base", "module", "person", "positive", "threshold")
+_NOT_FOR_ITEMS: Final = (
+    "goal",
+    "kinds",
+    "groups",
+    "base",
+    "module",
+    "person",
+    "positive",
+    "threshold",
+)
 HIDDEN_LAYERS_MAX: Final = 14
 CHATS: Final = "messages"
 """The column of chats, unless the user names another as the label."""

@@ -19,6 +19,7 @@ from compute.planning.tables import OnWarning, log
 from compute.planning.taskfile import ParentModel, TaskDraft, read_task
 from compute.planning.tasktext import format_task
 from compute.planning.wishes import TaskWishes
+from compute.sdk.adopted import require_features, warn_of_old_rules
 from p2p_aios.codec.versions import FIRST_SCHEMA, version_of
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Trait
@@ -151,7 +152,7 @@ def write_task(
     tables.require_public(wishes, test)
     loaded = tables.read_noted(sample, reading, on_warning)
     if test is None:
-        loaded, held = hold_back(loaded, label, per=wishes.per)
+        loaded, held = hold_back(loaded, label, per=wishes.per, person=wishes.person)
     else:
         held = tables.read_noted(test, reading, on_warning)
     planned = _plan(loaded, held, label, wishes, rows, contributors, reading, on_warning)
@@ -256,6 +257,7 @@ async def submit_task(
     """
     task = (await check_draft(client, draft)).task
     check_accepted(task, await share_accepting(client, task))
+    await warn_of_old_rules(client, task, log.warning)
     await client.blobs.put_missing(draft.uploads)
     return (await client.send_and_wait(key, task, fee=fee, timeout_s=timeout_s)).id
 
@@ -330,6 +332,7 @@ async def check_draft(client: Client, draft: TaskDraft) -> TaskDraft:
     task = await count_test_rows(client.blobs, draft.task)
     if version_of(task) > FIRST_SCHEMA:
         await require_chapter(client, "learning", 2, "this task")
+    await require_features(client, task.features, draft.uploads)
     if task.policies is not None and not task.policies.preloads:
         named = await name_policies(client, task.policies.contracts, task.policies.gas)
         task = replace(task, policies=named)
@@ -413,20 +416,56 @@ def _plan(
     reading: TableOptions,
     on_warning: OnWarning,
 ) -> "PlannedTask":
+    from compute.planning.persons import wishes_for_public
     from compute.planning.plan import plan_task
 
+    sample.find(*filter(None, [wishes.person]))
     if rows is None and wishes.shares_noise:
         on_warning("name the rows of a contributor with --rows: those beyond it do not add weight")
     rows = rows or sample.table.num_rows
     if not wishes.missing:
         wishes = replace(wishes, missing=reading.missing)
     counts = [rows] * max(1, len(named))
-    planned = plan_task(
-        test if wishes.is_private else sample, test, label, counts, wishes, None, named
-    )
+    fitted = test if wishes.is_private else sample
+    planned = plan_task(fitted, test, label, counts, wishes_for_public(wishes, test), None, named)
     tables.warn_of_unknown(planned.features, test, on_warning)
+    _compare_tables(planned, sample, test, wishes, on_warning)
     estimate = f"planned for {rows:,} rows at each contributor (--rows)"
     return replace(planned, choices=(*planned.choices, estimate))
+
+
+def _compare_tables(
+    planned: "PlannedTask",
+    sample: "LoadedTable",
+    test: "LoadedTable",
+    wishes: TaskWishes,
+    on_warning: OnWarning,
+) -> None:
+    """Nothing is refused, since the sample need not be the table of a contributor."""
+    from compute.planning.comparison import compare_sites
+    from compute.planning.overlap import count_common, has_copies, hash_contents
+    from compute.planning.persons import ROW_GUARANTEE, note_persons
+
+    features = planned.features
+    if wishes.is_private and sample.table.equals(test.table):
+        # The public table stands in for a sample, and says nothing of the contributors' rows.
+        if wishes.person and wishes.has_guarantee:
+            on_warning(ROW_GUARANTEE)
+        return
+    is_held = sample.path == test.path and not {*sample.lines} & {*test.lines}
+    for text in note_persons(features, wishes, [sample], None if is_held else test):
+        on_warning(text)
+    if is_held or wishes.per:
+        return
+    for text in compare_sites(features, [sample, test]):
+        on_warning(text)
+    if wishes.is_private:
+        sampled, public = hash_contents([sample, test], features.label.name, wishes)
+        if has_copies(sampled, public):
+            on_warning(
+                f"{count_common(public, sampled):,} of {len(public):,} test rows are also in the "
+                "sample; if a contributor has them, they become public without any protection"
+            )
 
 
 def _pack(loaded: "LoadedTable") -> bytes:

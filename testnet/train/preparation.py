@@ -10,7 +10,6 @@ from contextlib import contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
 from importlib.util import find_spec
-from itertools import combinations
 from pathlib import Path
 from typing import Any, Final
 
@@ -23,17 +22,29 @@ from compute.export.folder import check_place
 from compute.export.model import TrainedModel, load_model
 from compute.features.document import FeaturesDocument, VectorFeature, basket_of
 from compute.features.transform import describe_cut, name_unlabelled, transform_labelled
+from compute.planning.comparison import compare_sites
 from compute.planning.masking import choose_masking, round_rows
+from compute.planning.persons import note_persons, wishes_for_public
 from compute.planning.plan import PlannedTask, fit_sample, plan_task
-from compute.planning.split import TEST_SHARE, hold_back, keep_rows, locating, users_of
-from compute.planning.tables import load_rows, require_public
+from compute.planning.split import (
+    TEST_SHARE,
+    hold_back,
+    hold_back_persons,
+    keep_rows,
+    locating,
+    persons_of,
+    users_of,
+)
+from compute.planning.tables import load_rows, require_public, warn_of_reading, warn_of_text
 from compute.planning.wishes import TaskWishes, wrong_wish
 from p2p_aios.errors import Invalid
+from p2p_aios.tables.habits import inherit_habits
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.reader import LoadedTable
 from p2p_aios.types.model import is_exact
 from p2p_aios.units import Address
+from testnet.train.copies import check_copies
 from testnet.train.request import NewsListener, TrainingNews, TrainingRequest, note
 from testnet.train.written import find_notation, load_written
 
@@ -61,6 +72,8 @@ class DividedRows:
     tests: tuple[LoadedTable, ...]
     columns: tuple[str, ...]
     """Those of the first table, or of the public one. The model can learn from no others."""
+    whole: tuple[LoadedTable, ...]
+    """The user's tables, before they were divided. A test table is the last."""
 
 
 def prepare_training(request: TrainingRequest, tell: NewsListener) -> PreparedTraining:
@@ -81,11 +94,13 @@ def prepare_training(request: TrainingRequest, tell: NewsListener) -> PreparedTr
     if is_tuned:
         _check_packages(request.device)
     divided = read_rows(request, tell)
-    wishes = _with_own_defaults(request.wishes, divided)
+    wishes = _with_own_defaults(wishes_for_public(request.wishes, divided.tests[0]), divided)
     sampled = divided.tests if wishes.is_private else divided.parts
     sample = join_tables(sampled, divided.columns)
     with locating_joined(sampled):
         features = start.features if start else fit_sample(sample, request.label, wishes).document
+    for text in _find_doubts(request, features, divided.whole):
+        tell(note(text))
     count_private = partial(_count_private, is_strict=wishes.has_guarantee)
     count = count_private if wishes.is_private else _count_labelled
     rows = tuple(count(features, part, tell) for part in divided.parts)
@@ -104,6 +119,17 @@ def prepare_training(request: TrainingRequest, tell: NewsListener) -> PreparedTr
         tell(note("the model of --start-from becomes public: nothing protects what it has learned"))
     whole_test = test if is_tuned or wishes.per else None
     return PreparedTraining(request, planned, divided.parts, rows, whole_test)
+
+
+def _find_doubts(
+    request: TrainingRequest, features: FeaturesDocument, tables: Sequence[LoadedTable]
+) -> list[str]:
+    """They are only printed. Nothing of the task depends on them."""
+    doubts = [] if request.wishes.per else compare_sites(features, tables)
+    for loaded in tables:
+        warn_of_text(features, loaded, doubts.append)
+    sites, test = (tables, None) if request.test is None else (tables[:-1], tables[-1])
+    return [*doubts, *note_persons(features, request.wishes, sites, test)]
 
 
 def _check_folders(request: TrainingRequest) -> None:
@@ -143,6 +169,8 @@ def _load_start(request: TrainingRequest) -> TrainedModel | None:
     if wishes.model or wishes.hidden or wishes.goal or wishes.kinds or wishes.groups or wishes.base:
         why = "fixes --model, --hidden, --goal, --kind, --group and --base; leave them out"
         raise wrong_wish("start_from", why)
+    if wishes.positive is not None or wishes.threshold is not None:
+        raise wrong_wish("start_from", "fixes --positive and --threshold; leave them out")
     if bool(wishes.module) == is_exact(start.family.spec):
         raise wrong_wish("start_from", "needs --module if, and only if, its model is such a module")
     if column_key(start.features.label.name) != column_key(request.label):
@@ -219,7 +247,7 @@ def _describe_rows(
 
 
 def read_rows(request: TrainingRequest, tell: NewsListener) -> DividedRows:
-    """Raises Invalid: `rows_unfit`, `too_few_rows`, and as `load_table` and `hold_back`."""
+    """Raises Invalid: `too_few_rows`, and as `load_table`, `check_copies` and `hold_back`."""
     sources = {f"table {number}": table for number, table in enumerate(request.tables, start=1)}
     if request.test is not None:
         sources[_TEST] = request.test
@@ -231,37 +259,52 @@ def read_rows(request: TrainingRequest, tell: NewsListener) -> DividedRows:
         (load_rows if name == _TEST else load)(source, reading, name)
         for name, source in sources.items()
     ]
-    first, per = tables[0], request.wishes.per
+    first, per, person = tables[0], request.wishes.per, request.wishes.person
     chosen = tables[-1] if request.wishes.is_private else first
     known = {column_key(name) for name in chosen.table.column_names}
-    for loaded in tables:
-        for text in loaded.notes:
-            tell(note(text))
-        loaded.find(request.label, *filter(None, [per]))
+    for source, loaded in zip(sources, tables, strict=True):
+        warn_of_reading(loaded, lambda text: tell(note(text)))
+        loaded.find(request.label, *filter(None, [per, None if source == _TEST else person]))
         if others := [name for name in loaded.table.column_names if column_key(name) not in known]:
             tell(note(f"{loaded.path}: left out, because not in {chosen.path}: {listed(others)}"))
+    typed = (
+        list(map(partial(_load_alone, reading), sources.values(), tables)) if is_strict else tables
+    )
+    check_copies(request, typed, tell)
     rank = _rank_as_in(first) if request.wishes.module else _rank_by_name
     tables = [_in_order(loaded, rank) for loaded in tables]
     if request.test is None:
-        share = TEST_SHARE if request.test_share is None else request.test_share
-        parts, tests = zip(*(hold_back(t, request.label, share, per) for t in tables), strict=True)
+        parts, tests = _hold_back_all(request, tables)
     else:
         parts, tests = tuple(tables[:-1]), (tables[-1],)
-        same = _in_order(load(request.test, reading, _TEST), rank) if is_strict else tests[0]
-        if any(part.table.equals(same.table) for part in parts):
-            if request.wishes.is_private:
-                raise wrong_wish("test", "becomes public, so it cannot be a contributor's table")
-            tell(note("the test rows are also trained on, so the scores will be too good"))
-    for one, other in combinations(parts if is_strict else (), 2):
-        if one.table.equals(other.table):
-            raise Invalid("rows_unfit", f"{other.path} repeats {one.path}, so ε would not hold")
     if len(parts) == 1:
-        parts = _deal(parts[0], request.contributors or 1, per)
+        parts = _deal(parts[0], request.contributors or 1, request.wishes)
     if per is not None:
         missing = request.wishes.missing
         apart = [_rename_users(t, per, n, missing) for n, t in enumerate((*parts, *tests))]
         parts, tests = tuple(apart[: len(parts)]), tuple(apart[len(parts) :])
-    return DividedRows(parts, tests, tuple(_in_order(chosen, rank).table.column_names))
+    return DividedRows(
+        parts, tests, tuple(_in_order(chosen, rank).table.column_names), tuple(typed)
+    )
+
+
+def _load_alone(reading: TableOptions, source: Any, written: LoadedTable) -> LoadedTable:
+    """In its own notation: a copy is still one when it is saved with decimal commas."""
+    try:
+        return load_rows(source, reading, str(written.path))
+    except Invalid:  # The table alone may leave open what the public one decides.
+        return written
+
+
+def _hold_back_all(
+    request: TrainingRequest, tables: Sequence[LoadedTable]
+) -> tuple[tuple[LoadedTable, ...], tuple[LoadedTable, ...]]:
+    share = TEST_SHARE if request.test_share is None else request.test_share
+    if (person := request.wishes.person) is None:
+        pairs = [hold_back(table, request.label, share, request.wishes.per) for table in tables]
+    else:
+        pairs = hold_back_persons(tables, request.label, person, share)
+    return tuple(rest for rest, _ in pairs), tuple(held for _, held in pairs if len(held.table))
 
 
 def join_tables(tables: Sequence[LoadedTable], columns: Sequence[str]) -> pa.Table:
@@ -279,7 +322,7 @@ def join_tables(tables: Sequence[LoadedTable], columns: Sequence[str]) -> pa.Tab
             for loaded, spelled in zip(tables, spellings, strict=True)
         ]
         joined[name] = _join_column(name, pieces)
-    return pa.table(joined)
+    return inherit_habits(pa.table(joined), [loaded.table for loaded in tables])
 
 
 @contextmanager
@@ -325,11 +368,15 @@ def _rename_users(
     return replace(loaded, table=loaded.table.set_column(place, name, names))
 
 
-def _deal(loaded: LoadedTable, count: int, per: str | None) -> tuple[LoadedTable, ...]:
-    """Row by row or user by user, like cards. So the parts are alike, also in a sorted file."""
-    cards = np.arange(loaded.table.num_rows) if per is None else users_of(loaded, per)
+def _deal(loaded: LoadedTable, count: int, wishes: TaskWishes) -> tuple[LoadedTable, ...]:
+    """Rows, users or persons in turn, like cards. So the parts are alike, also in a sorted file."""
+    if wishes.per is not None:
+        what, cards = "users", users_of(loaded, wishes.per)
+    elif wishes.person is not None:
+        what, cards = "persons", persons_of([loaded], wishes.person)[0]
+    else:
+        what, cards = "rows", np.arange(loaded.table.num_rows)
     if (found := cards.max(initial=-1) + 1) < count:
-        what = "rows" if per is None else "users"
         raise Invalid("too_few_rows", f"{loaded.path} has {found} {what} for {count} contributors")
     if count == 1:
         return (loaded,)

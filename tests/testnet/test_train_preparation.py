@@ -35,6 +35,12 @@ def saved(tmp_path):
     return save
 
 
+def older(years, times=1):
+    """Rows that are not those of ROWS."""
+    ages = pa.array(np.array(ROWS["age"]) + years)
+    return pa.concat_tables([ROWS.set_column(0, "age", ages)] * times)
+
+
 def prepare(*tables, tell=lambda _: None, **options):
     return prepare_training(TrainingRequest(tables, "plan", TaskWishes(), **options), tell)
 
@@ -103,21 +109,23 @@ def test_contributors_get_finished_rows_if_the_model_takes_columns_by_their_orde
 )
 def test_a_private_task_has_nothing_of_the_contributors_rows(saved, wishes):
     def plan(table, test):
-        tables = (saved("a.csv", table), saved("b.csv", sites), saved("c.csv", sites[1:]))
+        tables = (saved("a.csv", table), saved("b.csv", sites), saved("c.csv", older(0.2, 4)))
         request = TrainingRequest(tables, "plan", TaskWishes(**wishes), test=test)
         return prepare_training(request, lambda _: None).planned
 
-    sites, public = pa.concat_tables([ROWS] * 4), saved("public.csv")
-    odd = pa.table({"age": [999, 1], "town": ["Secret"] * 2, "plan": ["secret", None]})
-    usual, other = plan(sites[2:], public), plan(pa.concat_tables([odd, sites[2:]]), public)
+    sites, own, public = older(0.1, 4), older(0.3, 4)[2:], saved("public.csv")
+    odd = pa.table({"age": [999.0, 1], "town": ["Secret"] * 2, "plan": ["secret", None]})
+    usual, other = plan(own, public), plan(pa.concat_tables([odd, own]), public)
     assert (usual.task, usual.uploads) == (other.task, other.uploads)
     with pytest.raises(Invalid, match="may become public with --test"):
         plan(sites, None)
     with pytest.raises(Invalid, match="cannot be a contributor's table"):
         plan(ROWS, public)
+    with pytest.raises(Invalid, match=r"59 of 60 rows of .*public.csv are in .*a.csv"):
+        plan(ROWS[1:].sort_by("age").select(["plan", "age", "town"]), public)
     if "epsilon" in wishes:
         with pytest.raises(Invalid, match=r"b.csv repeats .*a.csv"):
-            plan(sites, public)
+            plan(sites.sort_by("age"), public)
 
 
 def test_a_private_task_names_the_columns_and_labels_that_the_public_table_lacks(saved):

@@ -1,0 +1,78 @@
+"""The rows of a person stay on one side of each split, and identifiers stay private."""
+
+import numpy as np
+import pandas as pd
+import pyarrow as pa
+import pytest
+
+from compute.fairness.audit_rows import read_audit_rows
+from compute.planning.split import hold_back, persons_of
+from compute.planning.wishes import TaskWishes
+from compute.sdk.fairness import draft_standard
+from compute.sdk.learning import HELD_FILE, REST_FILE, write_task
+from p2p_aios.errors import Invalid
+from testnet.train.preparation import prepare_training, read_rows
+from testnet.train.request import TrainingRequest
+
+PERSON = "patient_id"
+BY_PERSON = TaskWishes(person=PERSON)
+
+
+def visits(first, last):
+    random, patients = np.random.RandomState(first), np.tile(np.arange(first, last), 6)
+    dose, pain = random.rand(len(patients)), random.choice(["no", "yes"], len(patients))
+    return pd.DataFrame({PERSON: patients, "sex": patients % 2, "dose": dose, "pain": pain})
+
+
+def patients_in(*tables):
+    return {int(cell) for loaded in tables for cell in loaded.table[PERSON].to_pylist()}
+
+
+def told(table, test=None, **wishes):
+    news = []
+    prepare_training(TrainingRequest((table,), "pain", TaskWishes(**wishes), test), news.append)
+    return "\n".join(each.text for each in news)
+
+
+def test_a_person_of_several_tables_is_on_one_side_in_all():
+    tables = visits(0, 60), visits(30, 100).astype(str), visits(10, 40)
+    divided = read_rows(TrainingRequest(tables, "pain", BY_PERSON), print)
+    trained, tested = patients_in(*divided.parts), patients_in(*divided.tests)
+    assert (len(trained), len(tested), trained & tested) == (80, 20, set())
+
+
+def test_a_person_goes_to_one_contributor():
+    request = TrainingRequest((visits(0, 50),), "pain", BY_PERSON, contributors=3)
+    assert [len(patients_in(part)) for part in read_rows(request, print).parts] == [14, 13, 13]
+
+
+def test_spellings_are_one_person_and_each_gap_is_another():
+    tables = [pa.table({"who": ["007", " a", "A", None, ""]}), pa.table({"Who": [7.0]})]
+    assert [list(persons) for persons in persons_of(tables, "who")] == [[0, 1, 1, 2, 3], [0]]
+    with pytest.raises(Invalid, match="too_few_rows"):
+        hold_back(pa.table(visits(0, 3)), "pain", person=PERSON)
+
+
+def test_a_task_file_holds_back_whole_persons_in_a_new_folder(tmp_path):
+    folder = tmp_path / "tasks" / "pain"
+    write_task(folder / "task.toml", visits(0, 50), "pain", BY_PERSON)
+    rest, held = ({*pd.read_parquet(folder / name)[PERSON]} for name in (REST_FILE, HELD_FILE))
+    assert (len(held), rest & held) == (10, set())
+    assert PERSON not in (folder / "features.json").read_text()
+
+
+def test_the_user_is_told_what_repeated_persons_mean():
+    site, test = visits(0, 50), visits(45, 60)
+    assert f"--person {PERSON} prevents it" in told(site)
+    assert "too good" not in told(site, person=PERSON)
+    assert f"shares 5 of its values of '{PERSON}' with table 1" in told(site, test)
+    private = told(site, test.drop(columns=PERSON), person=PERSON, epsilon=1)
+    assert f"not for a person: one '{PERSON}' has up to 6 rows" in private
+    with pytest.raises(Invalid, match="--person in place of --per"):
+        told(site, per=PERSON)
+
+
+@pytest.mark.parametrize("kept", [[], [PERSON]])
+def test_a_standard_has_an_identifier_only_if_it_is_kept(kept):
+    draft = draft_standard("pain", visits(0, 50), "pain", ["sex"], kept=kept)
+    assert read_audit_rows(draft.rows, 300)[0].column_names == [*kept, "sex", "dose"]
