@@ -74,7 +74,7 @@ class TrainingNews:
     """One step of the progress."""
 
     event: str
-    """`note`, `choice`, `ready`, `round`, `model`, `score` or `kept`."""
+    """`note`, `choice`, `ready`, `round`, `review`, `model`, `score` or `kept`."""
     text: str
     """For people."""
     figures: Mapping[str, Any] = field(default_factory=dict)

@@ -18,13 +18,17 @@ from compute.contributor.refusals import LOGGED, NEUTRAL
 from compute.export.descriptions import (
     REASONS,
     ending_text,
+    figure_text,
+    mean_loss,
     metric_values,
     metrics_text,
     refusal_text,
 )
 from compute.export.model import TrainedModel
+from compute.export.outcome import describe_outcome, outcome_figures
 from compute.export.scoring import add_score, score_table
 from compute.fairness.words import describe_gaps, report_round
+from compute.features.document import FeaturesDocument
 from compute.sdk.learning import TaskDraft, closed_rounds, share_accepting, submit_task
 from compute.sdk.models import ChainModel, export_model, prove_model
 from p2p_aios.codec import schema
@@ -137,7 +141,10 @@ class TrainingRun:
         addresses = addresses_of(layout, plan)
         logs = (layout.log(worker.name) for worker in plan.workers)
         self.follower = TrainingFollower(
-            dict(zip(addresses, names, strict=True)), dict(zip(addresses, logs, strict=True)), tell
+            dict(zip(addresses, names, strict=True)),
+            dict(zip(addresses, logs, strict=True)),
+            tell,
+            features=prepared.planned.features,
         )
 
     async def train(self) -> None:
@@ -163,10 +170,16 @@ class TrainingRun:
             found = await prove_model(self.client, self.task, allow_modules=request.code)
         else:
             found = await self._write(self.task, request.out)
+        model, names = await found.fetch(self.client), self.follower.names
+        review = await found.review(self.client, model)
+        self.follower.tell(TrainingNews("review", join_lines(*describe_outcome(review, names))))
+        for warning in review.warnings(names):
+            self.follower.tell(note(f"warning: {warning}"))
         best = next(v for v in found.proven.rounds if v.round == found.manifest.best.round)
         where = "" if request.out is None else f"; saved in {request.out}"
         result, measured = self.follower.describe(best)
-        text = f"best model: round {best.round}, {result}{where}"
+        is_start = found.manifest.best.cid == self.prepared.planned.task.base
+        text = f"best model: {'the start' if is_start else f'round {best.round}'}, {result}{where}"
         figures = {
             "folder": request.out and str(request.out),
             "task": self.task.hex(),
@@ -174,10 +187,12 @@ class TrainingRun:
             "best_round": best.round,
             "guarantee": (kept := found.manifest.guarantee) and schema.to_json(kept),
             "masking": (masks := found.manifest.masking) and schema.to_json(masks),
+            "start_kept": is_start,
             **measured,
+            **outcome_figures(review, names),
         }
         self.follower.tell(TrainingNews("model", text, figures))
-        return await found.fetch(self.client)
+        return model
 
     async def _write(self, task: TaskId, folder: Path) -> ChainModel:
         """The chain will be gone. So if the folder has become unusable, another one is taken."""
@@ -210,11 +225,15 @@ class TrainingFollower:
     rounds: list[RoundView] = field(default_factory=list)
     """Those that are closed."""
     spec: SubmitTask | None = None
+    features: FeaturesDocument | None = None
 
     def describe(self, view: RoundView) -> tuple[str, dict[str, Any]]:
         """The results of a round, for people and for programs."""
-        text = metrics_text(view.metrics) if view.score else "no new model"
-        figures: dict[str, Any] = {"metrics": metric_values(view.metrics)}
+        text = metrics_text(view.metrics, self.features) if view.score else "no new model"
+        loss = None if view.score is None else mean_loss(view.score)
+        figures: dict[str, Any] = {"metrics": metric_values(view.metrics), "loss": loss}
+        if loss is not None and "loss" not in figures["metrics"]:
+            text += f", loss {figure_text('loss', loss)}"
         if report := self.spec and report_round(self.spec, view.tallies):
             return f"{text}, {describe_gaps(report)}", figures | {
                 "fairness": schema.to_json(report)

@@ -129,8 +129,9 @@ def test_blobs_go_and_come_back(run: Run, node: Node, files: Path) -> None:
     assert (missing.code, missing.json["error"]["code"]) == (3, "blob_unavailable")
     unreadable = run("blob", "put", "none", "--json")
     assert (unreadable.code, unreadable.json["error"]["code"]) == (1, "blob_file_unreadable")
-    unwritable = run("blob", "get", cid, "--out", "no/such/folder", "--json")
+    unwritable = run("blob", "get", cid, "--out", "/dev/null/file", "--json")
     assert (unwritable.code, unwritable.json["error"]["code"]) == (3, "file_unwritable")
+    assert run("blob", "get", cid, "--out", "new/folders/file").code == 0
 
 
 def test_base_and_shard(run: Run, files: Path) -> None:
@@ -277,7 +278,7 @@ def test_learning(run: Run, node: Node, blobs: Path) -> None:
     # What is over is told too.
     followed = run("learn", "follow", sent["id"])
     first, who, second, *_, last = followed.out.splitlines()
-    assert "round 0: 90 of 100 correct (90.0 %), 5." in first
+    assert "round 0: 90 of 100 correct (90.0 %), loss " in first
     assert who.split() == ["earned:", short_address(WORKER.address), "5.25"]
     assert "round 1:" in second
     assert last.startswith("finished; ")
@@ -311,6 +312,7 @@ def test_an_untrained_base_is_no_result(run: Run, node: Node, blobs: Path) -> No
     node.call(make_blocks, node.backend, 12)  # the only contributor commits to nothing
     followed = run("learn", "follow", sent["id"])
     assert "no round was settled, so there is no trained model" in followed.out
+    assert (followed.code, "model_untrained" in followed.err) == (1, True)
     assert "aios blob get" not in followed.out
     assert "base model" in run("learn", "show", sent["id"]).err
 

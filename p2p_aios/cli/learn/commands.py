@@ -37,7 +37,8 @@ def show(id: IdArgument) -> None:
     emit(task, apart=(*apart, *(("score",) if is_regression else ())))
     if current().is_json:
         return
-    more = {"best_metrics": metrics_text(task.best_metrics), "ending": ending_text(task)}
+    model = ask(lambda client: rounds.find_described(client, task.specification))
+    more = {"best_metrics": metrics_text(task.best_metrics, model), "ending": ending_text(task)}
     more["protection"] = describe_protection(task.specification)
     if (terms := task.specification.fairness) is not None:
         more["groups"] = f"{describe_groups(terms)}; `aios model fairness ID` compares them"
@@ -88,7 +89,7 @@ def _task_row(task: TaskView) -> tuple[str, ...]:
         task.phase.name.lower(),
         finished,
         f"{format_amount(task.remaining)} AIOS",
-        metrics_text(task.best_metrics) or "-",
+        metrics_text(task.best_metrics, task.specification.model) or "-",
     )
 
 

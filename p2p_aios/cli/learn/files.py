@@ -139,6 +139,8 @@ def features(
     loaded = tables.read_noted(sample, reading.options(), warn)
     fitted = fit_sample(loaded, label, wishes)
     tables.warn_of_text(fitted.document, loaded, warn)
+    for note in fitted.notes:
+        warn(note)
     text = format_features(fitted.document)
     if not may_replace:
         tables.refuse_replacing(out, text)

@@ -1,6 +1,7 @@
 """`aios learn rounds`, `follow`, `plot` and `why`: the rounds of a task, and who earned what."""
 
 from collections.abc import Iterator
+from contextlib import suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -9,6 +10,8 @@ import typer
 from compute.export.descriptions import (
     REASONS,
     ending_text,
+    figure_text,
+    mean_loss,
     metrics_text,
     refusal_text,
     short_address,
@@ -23,16 +26,18 @@ from p2p_aios.cli.shell.verdicts import tell_verdict
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.ledger.learning.queries import Rounds, RoundView, TaskView
 from p2p_aios.ledger.learning.reasons import BondState
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.scales import PARAMETER_ONE, format_scaled
-from p2p_aios.system.terminal import join_lines, say
+from p2p_aios.system.terminal import join_lines, say, warn
 from p2p_aios.types.learning import SubmitTask
-from p2p_aios.types.model import Objective
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX, Objective
 from p2p_aios.units import AIOS, Address, Amount, Hash, format_amount
 
 if TYPE_CHECKING:
+    from compute.export.descriptions import Described
     from compute.sdk.learning import RoundExplanation
     from p2p_aios.ledger.learning.income import RoundIncome, SeatIncome
     from p2p_aios.sdk.client import Client
@@ -62,7 +67,8 @@ def rounds(
         return
     task = ask(lambda client: client.task(Hash(id)))
     columns: tuple[str, ...] = ("round", "phase", "score", "loss of a row", "paid", "aggregate")
-    table = [_round_row(view, task.specification) for view in views]
+    model = ask(lambda client: find_described(client, task.specification))
+    table = [_round_row(view, task.specification, model) for view in views]
     if task.specification.masking is not None:
         columns += ("sums",)
         table = [(*row, _sums_text(view)) for row, view in zip(table, views, strict=True)]
@@ -76,6 +82,8 @@ def rounds(
 
 def follow(id: IdArgument) -> None:
     """Print all rounds of a task, also the next ones, until it is finished.
+
+    Then it says who is in the model, and how good it is. Status 1 means that there is no model.
 
     \b
     aios learn follow 3f9c...
@@ -145,7 +153,7 @@ def why(
             lambda client: verify_settled_round(client, task, told.round.round), checked=trusted
         )
     if not current().is_json:
-        _tell_incomes(told)
+        _tell_incomes(told, ask(lambda client: find_described(client, told.task.specification)))
     if found is not None:
         verdict = {"verified": not found.differences, "replayable": found.result is not None}
         result = _explanation_json(told) | verdict | {"differences": list(found.differences)}
@@ -155,22 +163,56 @@ def why(
 
 
 async def tell_rounds(client: "Client", id: Hash) -> TaskView:
-    """Print all rounds of a task when they are closed. Returns the task when it has ended."""
+    """Print all rounds of a task when they are closed. Returns the task when it has ended.
+
+    Raises Invalid(`model_untrained`) if it ends without a model.
+    """
     from compute.sdk.learning import follow_task
 
     spec, told = (await client.task(id)).specification, []
+    model = await find_described(client, spec)
 
     def tell(round: RoundView) -> None:
-        _tell_round(round, spec)
+        _tell_round(round, spec, model)
         told.append(round.round)
 
     task = await follow_task(client, id, tell)
+    if task.score is not None:
+        await _tell_review(client, id)
     if not current().is_json:
-        _tell_end(task, len(told))
+        _tell_end(task, len(told), model)
+    if task.score is None:
+        raise Invalid("model_untrained", "no round of this task is settled, so it has no model")
     return task
 
 
-def _result_text(round: RoundView, spec: SubmitTask) -> str:
+async def find_described(client: "Client", spec: SubmitTask) -> "Described":
+    """The features, which name the classes. If they are gone or broken, only the model."""
+    if spec.features is not None:
+        from compute.features.document import decode_features
+
+        with suppress(AiosError):
+            return decode_features(await client.get_blob(spec.features, DOCUMENT_BYTES_MAX))
+    return spec.model
+
+
+async def _tell_review(client: "Client", id: Hash) -> None:
+    """With --json, each line of the output is a round. So only the warnings are told, aside."""
+    from compute.export.outcome import describe_outcome
+    from compute.sdk.models import prove_model
+
+    try:
+        review = await (await prove_model(client, id)).review(client)
+    except AiosError as fault:
+        warn(f"the model cannot be reviewed: {fault.message}")
+        return
+    if not current().is_json:
+        say(*describe_outcome(review))
+    for text in review.warnings():
+        warn(f"warning: {text}")
+
+
+def _result_text(round: RoundView, spec: SubmitTask, model: "Described") -> str:
     """The score and the metrics of a round."""
     if round.score is None:
         return "-"
@@ -178,7 +220,9 @@ def _result_text(round: RoundView, spec: SubmitTask) -> str:
     gaps = "" if report is None else f", {describe_gaps(report)}"
     if spec.model.objective is Objective.REGRESSION:
         return (metrics_text(round.metrics) or f"scored on {round.score.rows} rows") + gaps
-    others = metrics_text(tuple(metric for metric in round.metrics if metric.name != "accuracy"))
+    others = metrics_text(tuple(m for m in round.metrics if m.name != "accuracy"), model)
+    if any(metric.name == "decided_accuracy" for metric in round.metrics):
+        return others + gaps  # The score counts the likeliest class, not the threshold's.
     return score_text(round.score) + (f", {others}" if others else "") + gaps
 
 
@@ -208,26 +252,28 @@ def some_of(entries: list[str]) -> str:
     return ", ".join(entries[:NAMED_MAX]) + (f" and {rest} others" if rest > 0 else "")
 
 
-def _round_row(round: RoundView, spec: SubmitTask) -> tuple[str, ...]:
+def _round_row(round: RoundView, spec: SubmitTask, model: "Described") -> tuple[str, ...]:
     score, paid = round.score, Amount(sum(seat.paid for seat in round.seats))
     return (
         str(round.round),
         _phase_text(round),
-        _result_text(round, spec),
+        _result_text(round, spec, model),
         "-" if score is None else format_scaled(score.loss // max(1, score.rows), PARAMETER_ONE),
         f"{format_amount(paid)} AIOS",
         "-" if round.aggregate is None else format_cid(round.aggregate),
     )
 
 
-def _tell_round(round: RoundView, spec: SubmitTask) -> None:
+def _tell_round(round: RoundView, spec: SubmitTask, model: "Described") -> None:
     if current().is_json:
         emit(round)
         return
     if round.score is None or round.phase is RoundPhase.VOIDED:
         result = f"no new model: {round.code}"
     else:
-        result = _result_text(round, spec)
+        result = _result_text(round, spec, model)
+        if all(metric.name != "loss" for metric in round.metrics):
+            result += f", loss {figure_text('loss', mean_loss(round.score))}"
     if round.step is not None:
         result += f", {_sums_text(round)} masked sums seen"
     if spec.masking is not None and round.phase is RoundPhase.VOIDED:
@@ -250,7 +296,7 @@ def _incomes(round: RoundView) -> list[str]:
     return [f"{code}: {some_of(entries)}" for code, entries in groups.items()]
 
 
-def _tell_end(task: TaskView, told: int) -> None:
+def _tell_end(task: TaskView, told: int, model: "Described") -> None:
     asked = task.specification.rounds
     early = "" if told == asked else f" after {told} of {asked} rounds"
     early += f" ({ending_text(task)})" if task.ending else ""
@@ -259,7 +305,7 @@ def _tell_end(task: TaskView, told: int) -> None:
         say(f"finished{early}: no round was settled, so there is no trained model")
         return
     if task.best_metrics:
-        say(f"best is round {task.best_round}: {metrics_text(task.best_metrics)}")
+        say(f"best is round {task.best_round}: {metrics_text(task.best_metrics, model)}")
     say(f"finished{early}; `aios model export {task.id.hex()} -o FOLDER` saves the model")
 
 
@@ -288,10 +334,10 @@ def _explanation_json(told: "RoundExplanation") -> dict[str, Any]:
     return document
 
 
-def _tell_incomes(told: "RoundExplanation") -> None:
+def _tell_incomes(told: "RoundExplanation", model: "Described") -> None:
     income, rows = told.income, _named_rows(told)
     refusals = {seat.worker: seat.refusal for seat in told.round.seats if seat.refusal is not None}
-    say(_heading(told.task, told.round))
+    say(_heading(told.task, told.round, model))
     say(_formula(income))
     if groups := _groups(told.round):
         say(_SUMS_VALUED)
@@ -317,10 +363,10 @@ def _tell_incomes(told: "RoundExplanation") -> None:
             say(f"{format_address(seat.worker)} declined: {refusal_text(refusals[seat.worker])}")
 
 
-def _heading(task: TaskView, round_: RoundView) -> str:
+def _heading(task: TaskView, round_: RoundView, model: "Described") -> str:
     texts = [f"round {round_.round}: {_phase_text(round_)}"]
     if round_.score is not None:
-        texts.append(_result_text(round_, task.specification))
+        texts.append(_result_text(round_, task.specification, model))
     if task.best_round == round_.round:
         texts.append("the best round" if task.is_finished else "the best round so far")
     return ", ".join(texts)

@@ -18,7 +18,7 @@ from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.errors import AiosError, Invalid
+from p2p_aios.errors import AiosError
 from p2p_aios.ledger.learning.bases import list_bases
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.system.terminal import say, warn
@@ -73,6 +73,7 @@ def submit_task(
     aios learn submit digits.toml --key alice --follow
     """
     from compute.planning.taskfile import ParentModel, read_task
+    from compute.sdk.adopted import warn_of_old_rules
     from compute.sdk.learning import (
         check_accepted,
         check_draft,
@@ -91,6 +92,7 @@ def submit_task(
         check_place(save)
     draft = ask(lambda client: check_draft(client, written))
     check_accepted(draft.task, ask(lambda client: share_accepting(client, draft.task)))
+    ask(lambda client: warn_of_old_rules(client, draft.task, warn))
     if not current().is_json:
         submitter = signing.address
         if not draft.task.examiners:
@@ -100,13 +102,10 @@ def submit_task(
         warn(PUBLIC_ROWS)
     id = submit(signing, draft.task, draft.uploads)
     if is_followed or save is not None:
-        finished = ask(lambda client: tell_rounds(client, id))
-        if finished.score is not None:
-            # There is no place beside a pipe, or beside a link such as /dev/stdin.
-            beside = file.parent if file.is_file() and not file.is_symlink() else Path()
-            _save(id, save or beside / f"model-{id.hex()[:8]}", save is not None)
-        elif save is not None:
-            raise Invalid("model_untrained", "no round of this task is settled, so it has no model")
+        ask(lambda client: tell_rounds(client, id))
+        # There is no place beside a pipe, or beside a link such as /dev/stdin.
+        beside = file.parent if file.is_file() and not file.is_symlink() else Path()
+        _save(id, save or beside / f"model-{id.hex()[:8]}", save is not None)
 
 
 @spread
