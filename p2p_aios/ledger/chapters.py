@@ -15,13 +15,14 @@ from p2p_aios.ledger.learning.chapter_3 import LEARNING_3
 from p2p_aios.ledger.membership.chapter import MEMBERSHIP
 from p2p_aios.ledger.money.chapter import MONEY
 from p2p_aios.ledger.oracle.chapter import ORACLE_CHAPTER
-from p2p_aios.ledger.registry.chapter import REGISTRY
+from p2p_aios.ledger.registry.chapter import REGISTRY, REGISTRY_2
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.ledger.scores.chapter import SCORES
 from p2p_aios.ledger.storage.chapter import STORAGE
 
 CHAPTERS: Final = (
     REGISTRY,
+    REGISTRY_2,
     ORACLE_CHAPTER,
     MONEY,
     COMPUTE,

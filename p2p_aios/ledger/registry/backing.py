@@ -11,6 +11,7 @@ from dataclasses import replace
 from typing import Final
 
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.activation.records import active_version
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.registry.records import VALIDATOR_INDEX, VALIDATORS, Validator
 from p2p_aios.ledger.shares.influence import comparable, rebase_influence, units_of
@@ -21,6 +22,8 @@ from p2p_aios.types.registry import BackValidator, ValidatorBacked
 from p2p_aios.units import Address, Sum
 
 NOTHING: Final = Contribution(Sum(0), Sum(0))
+RECOUNTED_MAX: Final = 4096
+"""Most participants that `recount_backers` reads, because it must fit into one block."""
 
 
 def contribution_of(state: State, address: Address) -> Contribution:
@@ -79,8 +82,7 @@ def back_validator(env: Environment, sender: Address, action: BackValidator) -> 
     check_backing(state, sender, action)
     influence = influence_of(state, sender)
     _shift(state, represented_by(state, sender), -influence)
-    contribution = replace(contribution_of(state, sender), backed=action.validator)
-    state.put(CONTRIBUTIONS, sender, None if contribution == NOTHING else contribution)
+    _set_backed(state, sender, action.validator)
     _shift(state, represented_by(state, sender), influence)
     env.events.append(ValidatorBacked(sender, action.validator))
 
@@ -94,9 +96,30 @@ def begin_term(state: State, validator: Validator) -> None:
 
 
 def end_term(state: State, validator: Validator) -> None:
-    """Store a validator that gets no new seats. Its backers can choose another one."""
+    """Store a validator that gets no new seats. Its backers can choose another one.
+
+    From version 2 of `registry` on, it backs nobody afterwards. Version 1 revives the backing from
+    before its term, without the influence that `begin_term` has taken from it.
+    """
     ended = replace(validator, is_active=False, influence=Sum(0))
     state.put(VALIDATORS, validator.address, ended)
+    backed = contribution_of(state, validator.address).backed
+    if backed is not None and active_version(state, "registry") != 1:
+        _set_backed(state, validator.address, None)
+
+
+def recount_backers(env: Environment) -> None:
+    """Give each validator the influence of those that it represents, which version 1 can lose."""
+    state, participants = env.state, env.shares.after(None, RECOUNTED_MAX + 1)
+    if len(participants) > RECOUNTED_MAX:
+        return
+    sums = dict.fromkeys(state.require(VALIDATOR_INDEX).addresses, 0)
+    for address in participants:
+        if (validator := represented_by(state, address)) is not None:
+            sums[validator.address] += influence_of(state, address)
+    for address, influence in sums.items():
+        validator = state.require(VALIDATORS, address)
+        _shift(state, validator, influence - validator.influence)
 
 
 def follow_rebase(env: Environment) -> None:
@@ -109,6 +132,11 @@ def follow_rebase(env: Environment) -> None:
         validator = state.require(VALIDATORS, address)
         influence = Sum(validator.influence >> REBASE_HALVINGS)
         state.put(VALIDATORS, address, replace(validator, influence=influence))
+
+
+def _set_backed(state: State, address: Address, validator: Address | None) -> None:
+    contribution = replace(contribution_of(state, address), backed=validator)
+    state.put(CONTRIBUTIONS, address, None if contribution == NOTHING else contribution)
 
 
 def _set_influence(state: State, address: Address, influence: Sum) -> None:

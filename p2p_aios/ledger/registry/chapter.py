@@ -1,12 +1,18 @@
 """Validators: committees, the random beacon, and evidence."""
 
+from dataclasses import replace
 from typing import Final
 
 from p2p_aios.ledger import weights
 from p2p_aios.ledger.chapter import Chapter, Rule, Situation, free_if, on_state
 from p2p_aios.ledger.environment import Environment, epoch_of
 from p2p_aios.ledger.registry.absence import check_return, note_absence, return_validator
-from p2p_aios.ledger.registry.backing import back_validator, check_backing, follow_rebase
+from p2p_aios.ledger.registry.backing import (
+    back_validator,
+    check_backing,
+    follow_rebase,
+    recount_backers,
+)
 from p2p_aios.ledger.registry.beacon import apply_reveal, check_anchor, set_beacon_anchor
 from p2p_aios.ledger.registry.committees import turn_committees
 from p2p_aios.ledger.registry.evidence import report_evidence
@@ -133,3 +139,5 @@ REGISTRY: Final = Chapter(
     end_epoch=_end_epoch,
     queries=QUERIES,
 )
+REGISTRY_2: Final = replace(REGISTRY, version=2, upgrade=recount_backers)
+"""A validator that leaves backs nobody: see `backing.end_term`."""

@@ -7,6 +7,7 @@ from hypothesis import given
 from hypothesis import strategies as st
 
 from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.ledger.chapters import FIRST_EDITIONS
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.lookup import read_validator
 from p2p_aios.ledger.money.records import ACCOUNTS
@@ -21,10 +22,12 @@ from p2p_aios.ledger.scores.payday import pay_due
 from p2p_aios.ledger.scores.records import EPOCH_POOLS, EpochPool
 from p2p_aios.ledger.shares.records import CONTRIBUTIONS, KindScore
 from p2p_aios.ledger.state import State
+from p2p_aios.types.activation import Edition
 from p2p_aios.types.contribution import Kind, KindPool
-from p2p_aios.types.registry import BackValidator, RegisterValidator, RetireValidator
+from p2p_aios.types.registry import BackValidator, RetireValidator
 from p2p_aios.units import Address, Amount, Epoch, Sum
 from tests.examples import examples
+from tests.ledger.activation.test_new_versions import activate
 from tests.ledger.registry.test_registration import NEWCOMER, registration_of, seated
 from tests.ledger.world import ALICE, BOB, PARAMS, World, key
 from tests.ledger.world import VALIDATORS as FOUNDERS
@@ -78,17 +81,18 @@ def weight_of(world: World, who: KeyPair) -> int:
 )
 def test_each_influence_counts_once(steps: list[tuple[KeyPair, object]]) -> None:
     """A validator has exactly the influence of those that it represents, whatever happens."""
-    world = World()
+    world = World(chapters=FIRST_EDITIONS)
     world.audit_each_block = False
     world.fund(NEWCOMER, *FOUNDERS)
     for who, step in steps:
         if isinstance(step, int):
             earn(world, who, step)
-        # A backer that registers and retires is counted wrongly: see docs/concepts/limits.md.
-        elif not isinstance(step, RegisterValidator) or not (
-            contribution_of(State(world.state), who.address).backed
-        ):
+        else:
             world.do((who, step))  # type: ignore[arg-type]
+    assert not any(missing_influence(world))
+
+
+def missing_influence(world: World) -> list[int]:
     state = State(world.state)
     expected = dict.fromkeys(state.require(VALIDATOR_INDEX).addresses, 0)
     for full in [full for full in world.state if full[:1] == CONTRIBUTIONS.prefix]:
@@ -96,9 +100,24 @@ def test_each_influence_counts_once(steps: list[tuple[KeyPair, object]]) -> None
         chosen = represented_by(state, address)
         if chosen is not None:
             expected[chosen.address] += influence_of(state, address)
-    assert expected == {
-        address: state.require(VALIDATORS, address).influence for address in expected
-    }
+    return [due - state.require(VALIDATORS, address).influence for address, due in expected.items()]
+
+
+@pytest.mark.parametrize("adopted_after", [0, 1, 2, 3, None])
+def test_a_backer_that_was_a_validator_takes_its_influence_once(adopted_after: int | None) -> None:
+    """Version 1 must go on taking it twice, because stored chains have that."""
+    world = World()
+    world.audit_each_block = False
+    world.fund(NEWCOMER)
+    earn(world, NEWCOMER, 1000)
+    earn(world, FOUNDERS[0], 5000)
+    backing, registration = BackValidator(FOUNDERS[0].address), registration_of(NEWCOMER)
+    for step, action in enumerate((backing, registration, RetireValidator(), BackValidator(None))):
+        world.do((NEWCOMER, action))
+        if step == adopted_after:
+            activate(world, Edition("registry", 2))
+    lost = influence_of(State(world.state), NEWCOMER.address) if adopted_after is None else 0
+    assert sum(map(abs, missing_influence(world))) == lost
 
 
 def test_backers_seat_a_newcomer_two_epochs_later() -> None:

@@ -267,6 +267,6 @@ async def test_another_genesis_is_refused(tmp_path: Path) -> None:
 async def test_a_program_too_old_for_the_stored_chain_does_not_open_it(tmp_path: Path) -> None:
     """After a downgrade, say. It would otherwise serve clients until the next block stops it."""
     async with FOUNDERS.open_chain(tmp_path / "chain") as chain:
-        store, older = chain.store, Rulebook(ACTIVATION, CHAPTERS[1:])
+        store, older = chain.store, Rulebook(ACTIVATION, CHAPTERS[2:])
         with pytest.raises(Outdated, match="chapter_unknown"):
             await local_chain.open_chain(FOUNDERS.genesis, store, SerialWriter(), older)
