@@ -6,7 +6,9 @@ The update is public, so the submitter can then calculate this row (Fowl et al.,
 Boenisch et al., arXiv:2112.02918).
 
 **The check** calculates the signals of the base on the owner's rows, before training. Honest models
-have some units of the first kind, and almost none of the second.
+have some units of both kinds. Two of their units differ by one row mostly if that row is a large
+part of both sums: in a small table, or if its class is rare. Pairs that are nearly equal otherwise
+(twins) hardly occur by chance, so fewer of them are allowed.
 
 PyTorch modules cannot be checked, because their layers are unknown here.
 
@@ -39,8 +41,13 @@ BROAD_ROWS_MIN: Final = 8
 ALONE_SHARE_MAX: Final = 0.5
 """Largest share of rows that single units may single out. Honest models with 512 units and 63 rows
 reach 0.48, but most stay below 0.1."""
-BETWEEN_MAX: Final = 4
-"""Largest number of rows that pairs of units may single out. Honest models reach 1."""
+BETWEEN_MAX: Final = 14
+"""Largest number of rows that pairs of units may single out. Honest models reach 7 on real tables,
+and 13 with only three inputs."""
+BETWEEN_TWINS_MAX: Final = 5
+"""The same for twins. Honest models reach 3."""
+TWIN_GAP_MAX: Final = 0.005
+"""Twins differ by less than this share of their energy."""
 
 
 def check_base(spec: ModelSpec, base: Int32s, data: LocalData) -> None:
@@ -64,7 +71,8 @@ def is_trap(signals: Sequence[Float32s]) -> bool:
         energy = units * units
         if len(singled_alone(energy)) > ALONE_SHARE_MAX * len(layer):
             return True
-        if len(singled_between(units, energy)) > BETWEEN_MAX:
+        by_pairs, by_twins = singled_between(units, energy)
+        if len(by_pairs) > BETWEEN_MAX or len(by_twins) > BETWEEN_TWINS_MAX:
             return True
     return False
 
@@ -74,14 +82,15 @@ def singled_alone(energy: Float64s) -> set[int]:
     return _main_rows(energy, SHARE_MIN)
 
 
-def singled_between(units: Float64s, energy: Float64s) -> set[int]:
-    """Rows that are almost the whole difference between a unit and the most similar one.
+def singled_between(units: Float64s, energy: Float64s) -> tuple[set[int], set[int]]:
+    """Rows that are almost the whole difference between a unit and the most similar one: for all
+    such pairs, and for twins.
 
     units: (units, rows), each with norm 1. energy: their squares.
     """
     broad = units[np.vecdot(energy, energy) < 1 / BROAD_ROWS_MIN]
     if len(broad) < 2:
-        return set()
+        return set(), set()
     products = broad @ broad.T
     likeness = np.abs(products)
     np.fill_diagonal(likeness, 0)
@@ -91,7 +100,9 @@ def singled_between(units: Float64s, energy: Float64s) -> set[int]:
     shared = products[np.arange(len(broad)), nearest]
     difference = broad - broad[nearest] * shared[:, np.newaxis]
     # All units have norm 1. So this is the squared norm of the difference.
-    return _main_rows(difference * difference, SHARE_MIN * (1 - shared * shared))
+    gaps = 1 - shared * shared
+    squares, least, are_twins = difference * difference, SHARE_MIN * gaps, gaps < TWIN_GAP_MAX
+    return _main_rows(squares, least), _main_rows(squares[are_twins], least[are_twins])
 
 
 def _main_rows(energy: Float64s, least: float | Float64s) -> set[int]:
