@@ -79,8 +79,8 @@ def combine_as_panel(
 ) -> Int32s:
     """What the panel of a task makes of these updates, if all seats have equal weights."""
     subject = subject or digits()
-    test = subject.panel
-    given = RoundUpdates(aggregation, subject.model, base, updates, (1,) * len(updates), ZERO_HASH)
+    test, weights = subject.panel, (1,) * len(updates)
+    given = RoundUpdates(aggregation, subject.model, base, updates, weights, ZERO_HASH, version=3)
     return combine_updates(given, [make_shard(test.x, test.y)]).combined.delta
 
 

@@ -63,7 +63,7 @@ class Setting:
     dp_sgd: DpSgd | None = DP_SGD
     model: ModelSpec = MODEL
     plan: TrainingPlan = PLAN
-    version: int = 2
+    version: int = 3
     """The version of `learning` whose rules the task follows."""
 
 
@@ -144,7 +144,13 @@ def _settle(
 ) -> tuple[PublishedRound, Valuation]:
     seed = Hash(len(history).to_bytes(32, "big"))
     submitted = RoundUpdates(
-        setting.aggregation, setting.model, base, np.stack(updates), weights, seed
+        setting.aggregation,
+        setting.model,
+        base,
+        np.stack(updates),
+        weights,
+        seed,
+        version=setting.version,
     )
     screened = combine_updates(submitted, shards)
     models = [*(settled.base for settled in history), base]

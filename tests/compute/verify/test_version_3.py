@@ -1,0 +1,116 @@
+"""What the panel does differently under version 3 of `learning`, and what clients say before it."""
+
+from dataclasses import replace
+
+import numpy as np
+import pytest
+
+from compute.exact.parameters import read_model, write_parameters
+from compute.exact.shard import make_shard, write_shard
+from compute.features.document import (
+    DecisionRule,
+    encode_features,
+    numbered_features,
+    stamp_features,
+)
+from compute.models.evaluate import evaluate
+from compute.sdk.adopted import warn_of_old_rules
+from compute.sdk.learning import TaskDraft, check_draft
+from compute.verify.judge import judge, next_blob
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.errors import Invalid, Trait
+from p2p_aios.sdk import Client
+from p2p_aios.types.aggregation import DEFAULT_AGGREGATION
+from p2p_aios.types.learning import NamedContributor, Reason
+from p2p_aios.types.learning_work import EarlierWork, JudgeRound
+from p2p_aios.types.model import ModelKind, ModelSpec
+from p2p_aios.types.privacy import Guarantee
+from p2p_aios.units import FIXED_ONE, ZERO_HASH
+from tests.rpc.serving import serving
+from tests.rpc.world import ALICE, BOB, GENESIS, VALIDATOR, open_solo
+
+SPEC = ModelSpec(ModelKind.LINEAR, (2, 2))
+X = np.random.default_rng(0).normal(size=(200, 2)).astype(np.float32)
+SHARD = make_shard(X, (X.sum(axis=1) > 0).astype(np.int64))
+ROWS = write_shard(SHARD)
+PLAIN = numbered_features(2, 2)
+FEATURES = encode_features(stamp_features(replace(PLAIN, decision=DecisionRule("1", "0.2"))))
+GUARANTEE = Guarantee(FIXED_ONE, 10_000)
+
+
+def slopes(first, second):
+    return write_parameters(np.array([0, 0, first, second, 0, 0], np.int32) << 22)
+
+
+BASE, BETTER, WORSE = slopes(1, 1), (slopes(1, 0), slopes(0, 1)), (slopes(-8, 0), slopes(0, -8))
+BLOBS = {cid_of(blob): blob for blob in (BASE, *BETTER, *WORSE, ROWS, FEATURES)}
+
+
+@pytest.fixture
+def task(make_task):
+    return replace(make_task(SPEC, BASE, ROWS), aggregation=DEFAULT_AGGREGATION, test_rows=len(X))
+
+
+def request(task, updates, version=3, earlier=None):
+    cids, base, shards = tuple(map(cid_of, updates)), task.base, (task.test_shard,)
+    return JudgeRound(task, base, cids, (53, 47), shards, ZERO_HASH, base, earlier, version=version)
+
+
+@pytest.mark.parametrize(("version", "reason"), [(2, Reason.NO_CHANGE), (3, Reason.EARNED)])
+def test_the_smaller_site_earns(task, version, reason):
+    asked = request(task, BETTER, version)
+    judged = judge(asked, BLOBS)
+    assert judged.result.reasons == (Reason.EARNED, reason)
+    assert next_blob(asked, BLOBS) == judged.model
+
+
+def test_the_first_round_of_a_private_task_keeps_a_better_start(task):
+    private = replace(task, guarantee=GUARANTEE)
+    kept = judge(request(private, WORSE), BLOBS)
+    assert (kept.model, kept.result.aggregate) == (BASE, task.base)
+    assert kept.result.score == evaluate(SPEC, read_model(BASE, SPEC), SHARD)
+    assert kept.result.reasons == (Reason.LEFT_OUT, Reason.LEFT_OUT)
+    assert max(kept.result.impacts) < 0
+    for moving in (
+        request(private, BETTER),
+        request(private, WORSE, version=2),
+        request(private, WORSE, earlier=EarlierWork((task.base,), ())),
+        request(task, WORSE),
+    ):
+        assert judge(moving, BLOBS).model != BASE
+
+
+def test_newer_features_are_unfit_under_version_2(task):
+    task = replace(task, features=cid_of(FEATURES))
+    assert judge(request(task, BETTER), BLOBS).result.metrics
+    with pytest.raises(Invalid) as caught:
+        judge(request(task, BETTER, version=2), BLOBS)
+    assert caught.value.code == "features_too_new"
+    assert Trait.UNFIT in caught.value.traits
+
+
+@pytest.mark.parametrize("version", [2, 3])
+async def test_a_submitter_is_told_before_it_pays(task, version):
+    editions = (
+        replace(e, version=version) if e.chapter == "learning" else e for e in GENESIS.chapters
+    )
+    named = (NamedContributor(ALICE.address, 53), NamedContributor(BOB.address, 47))
+    old, new = (
+        TaskDraft(replace(task, features=cid_of(blob)), (blob,))
+        for blob in (encode_features(PLAIN), FEATURES)
+    )
+    warnings = []
+    async with (
+        open_solo(replace(GENESIS, chapters=tuple(editions)), VALIDATOR) as solo,
+        serving(backend=solo) as served,
+        Client(served.url) as client,
+    ):
+        await check_draft(client, old)
+        await warn_of_old_rules(client, task, warnings.append)
+        await warn_of_old_rules(client, replace(task, contributors=named), warnings.append)
+        if version == 3:
+            await check_draft(client, new)
+        else:
+            with pytest.raises(Invalid, match=r"version 3 of learning.*testnet upgrade"):
+                await check_draft(client, new)
+    assert ["53% of the rows" in warning for warning in warnings] == [True] * (version == 2)
