@@ -1,11 +1,16 @@
-"""`README.md` of a model folder: the model card."""
+"""`README.md` of a model folder: the model card.
 
-import re
+`aios verify model` writes the card again and compares it. So once a version of the folder is
+released, its words are fixed, also those that come from other modules.
+"""
+
 from typing import Final
 
+from compute.export import first_card
+from compute.export.card_scores import describe_decision, write_metadata, write_scores
 from compute.export.descriptions import (
     UNCHECKED,
-    describe_protection,
+    counted,
     describe_updates,
     figures_of,
     full_name,
@@ -14,26 +19,25 @@ from compute.export.descriptions import (
 from compute.export.graph import describe_input, input_names
 from compute.export.lora_card import describe_use
 from compute.export.manifest import CURVE_FILE, FAIRNESS_FILE, ModelManifest
+from compute.export.markup import plain, sentence, table
 from compute.export.model import TrainedModel
-from compute.export.proofs import ProvenModel
+from compute.export.preparing import PREPARE_SOURCE
 from compute.export.recommending import is_recommender
+from compute.export.review import ModelReview
 from compute.fairness import words
-from compute.features.document import AnswerLabel, ClassLabel
-from compute.features.summary import describe_column, describe_label
+from compute.features.document import AnswerLabel, CategoryFeature, ClassLabel, TextFeature
+from compute.features.summary import describe_column, describe_label, describe_notation
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.ledger.learning.records import Ending, LearningTask
-from p2p_aios.system.terminal import escape
-from p2p_aios.types.learning import Verdict
 from p2p_aios.types.model import Objective
 
-_MARKUP: Final = re.compile(r"[\\`*_\[\]<>|&#~!$:@]")
 _ENDINGS: Final[dict[str | None, str]] = {
     Ending.STOPPED_EARLY: " The task stopped early, because the model no longer improved.",
     Ending.CANCELLED: " The task was cancelled.",
     Ending.NO_WORKERS: " The task ended early, because it found too few contributors.",
 }
 _TRAINING: Final = """\
-{contributors} trained it on an AIOS network, in {rounds}.{ending}
+{summary}{ending}{warnings}
 
 ## Results
 
@@ -41,7 +45,7 @@ _TRAINING: Final = """\
 
 {caveat} The best weights were chosen by their loss, so expect a little less on new rows.{unit}
 
-![The loss and the metrics by round]({curve})
+![The loss and the metrics by round]({curve}){details}
 
 ## Fairness
 
@@ -83,17 +87,25 @@ _CARD: Final = """\
 
 {columns}
 
-The label is {label}: {goal}, {classes}.
+The label is {label}: {goal}, {classes}.{decision}
 
 ## Where it comes from
 
 {origin}
 
-`aios verify model FOLDER` checks these facts, the weights and their scores with the proofs in
-`proofs.cbor`. It needs no node.
+{checks}
 
 No licence is given for this model: ask its owner. Its datasets have their own terms of use.
 """
+_CHECKS: Final = """\
+`aios verify model FOLDER` compares this card and the other files with the proofs in `proofs.cbor`,
+and names what it could not check. It needs no node. Keep your own notes in another file."""
+_PREPARE: Final = f"""
+
+This function reads a column of categories or texts for `model.onnx`, exactly as AIOS does:
+
+```python
+{PREPARE_SOURCE}```"""
 _USE: Final = """\
 ```sh
 aios model predict FOLDER new.csv -o predictions.csv{allow}
@@ -134,12 +146,11 @@ There is no `model.onnx` for this kind of model. Its results differ a little bet
 The `.safetensors` files have the tensors that training changes, as float64."""
 
 
-def write_card(
-    manifest: ModelManifest, model: TrainedModel, proven: ProvenModel, has_onnx: bool
-) -> str:
-    """The text of the card, in Markdown."""
-    label, record, task = model.features.label, manifest.record, proven.task
-    goal, classes = describe_label(model.features)
+def write_card(review: ModelReview, model: TrainedModel, has_onnx: bool) -> str:
+    """The text of the card, in Markdown, for the version of the manifest."""
+    manifest, features, is_first = review.manifest, model.features, review.manifest.is_first_version
+    label, record, task = features.label, manifest.record, review.proven.task
+    goal, classes = first_card.label(features) if is_first else describe_label(features)
     probabilities = " and `probabilities`" if isinstance(label, ClassLabel) else ""
     lora = model.family.lora
     module = (model.family.recipe or manifest.model).module
@@ -148,47 +159,64 @@ def write_card(
         allow_python=f', allow_modules=["{module}"]' if module else "",
         formats=_ONNX.format(probabilities=probabilities) if has_onnx else _NO_ONNX,
     )
+    has_words = any(isinstance(f, CategoryFeature | TextFeature) for f in features.features)
+    use += _PREPARE * (has_onnx and has_words and not is_first)
     does = "answers" if isinstance(label, AnswerLabel) else "predicts"
     if is_recommender(model):
         does, use = "recommends", _RECOMMEND
-    return _CARD.format(
-        heading=f"{_plain(short_name(record))} {does}" if record else f"A model that {does}",
-        label=_plain(label.name),
-        title=f"It is {_plain(model.family.title)}"
-        if lora
-        else _sentence(_plain(model.family.title)),
+    metadata = "" if is_first else write_metadata(review, lora, has_onnx)
+    return metadata + _CARD.format(
+        heading=f"{plain(short_name(record))} {does}" if record else f"A model that {does}",
+        label=plain(label.name),
+        title=f"It is {plain(model.family.title)}" if lora else sentence(plain(model.family.title)),
         parameters=len(model.parameters),
-        training=_training(manifest, model, task, proven) if task else f"It was {UNCHECKED}.",
+        training=_training(review, model, task) if task else f"It was {UNCHECKED}.",
         use=use if lora is None else describe_use(lora),
-        columns=_columns(model, has_onnx),
+        columns=_columns(model, has_onnx, is_first),
         goal=goal,
-        classes=_plain(classes),
+        classes=plain(classes),
+        decision="" if is_first else describe_decision(features),
+        checks=first_card.CHECKS if is_first else _CHECKS,
         origin=_origin(manifest, task),
     )
 
 
-def _training(
-    manifest: ModelManifest, model: TrainedModel, task: LearningTask, proven: ProvenModel
-) -> str:
-    settled = [view for view in proven.rounds if view.score is not None]
-    seats = [seat for view in settled for seat in view.seats if seat.verdict is Verdict.ACCEPTED]
-    ending = _ENDINGS.get(task.ending, "")
+def _training(review: ModelReview, model: TrainedModel, task: LearningTask) -> str:
+    manifest, ending = review.manifest, _ENDINGS.get(task.ending, "")
+    if manifest.is_first_version:
+        summary, protection = first_card.summary(review.proven), first_card.protection(manifest)
+        has_epsilon, warnings, details = (
+            bool(manifest.protection and manifest.protection.noise),
+            [],
+            [],
+        )
+    else:
+        parts, rounds = review.contributors(), counted(len(review.proven.settled), "round")
+        used = (
+            f"{sum(bool(p.used) for p in parts.values())} of {counted(len(parts), 'contributor')}"
+        )
+        summary = f"Its task ran {rounds} on an AIOS network. It has updates of {used}."
+        protection, has_epsilon = review.protection, manifest.guarantee is not None
+        rows = [["contributor", "updates"], *([f"`{n}`", plain(p.text)] for n, p in parts.items())]
+        warnings = review.warnings()
+        details = [*write_scores(review), "## Who is in the model", table(rows)]
     return _TRAINING.format(
-        contributors=_counted(len({seat.worker for seat in seats}), "contributor"),
-        rounds=_counted(len(settled), "round"),
+        summary=summary,
+        warnings="".join(f"\n\n> **Warning:** {sentence(plain(text))}." for text in warnings),
+        details="".join(f"\n\n{paragraph}" for paragraph in details),
         ending=ending if manifest.is_finished else " The task was not finished yet.",
-        results=_results(manifest),
+        results=_results(review),
         caveat="The test rows of each round were secret until its updates were fixed. Each round "
         "had other rows, so with few of them, the best round may just have had the easiest."
         if task.spec.examiners
         else "The test rows were public, so contributors could have trained on them.",
         unit=" The RMSE has the unit of the label." * ("RMSE" in figures_of(manifest.best)),
         curve=CURVE_FILE,
-        fairness=_fairness(model, task, proven.fairness),
-        protection=_sentence(describe_protection(manifest)),
+        fairness=_fairness(review, model, task),
+        protection=sentence(protection),
         masking=describe_updates(manifest.masking),
         colluders=_colluders(manifest),
-        scope=_SCOPE if manifest.protection and manifest.protection.noise else "",
+        scope=_SCOPE * has_epsilon,
     )
 
 
@@ -196,33 +224,38 @@ def _colluders(manifest: ModelManifest) -> str:
     if manifest.masking is None:
         return ""
     what = "The masks" if manifest.guarantee is None else "The masks and ε"
-    members = _counted(manifest.masking.colluders, "member")
+    members = counted(manifest.masking.colluders, "member")
     return f"\n{what} hold if no more than {members} of a group told others what they knew."
 
 
-def _results(manifest: ModelManifest) -> str:
-    titles = list(figures_of(manifest.best) | figures_of(manifest.last))
-    rows = [["weights", "file", "round", *map(_plain, titles), "test rows"]]
+def _results(review: ModelReview) -> str:
+    manifest = review.manifest
+    features = None if manifest.is_first_version else review.features
+    titles = list(figures_of(manifest.best, features) | figures_of(manifest.last, features))
+    rows = [["weights", "file", "round", *map(plain, titles), "test rows"]]
     for name, weights in (("best", manifest.best), ("last", manifest.last)):
-        file, figures = manifest.weights_file(name == "last"), figures_of(weights)
+        file, figures = manifest.weights_file(name == "last"), figures_of(weights, features)
         cells = [figures.get(title, "") for title in titles]
         count = weights.score.rows if weights.score else 0
         rows.append([name, f"`{file}`", str(weights.round), *cells, f"{count:,}"])
-    return _table(rows)
+    return table(rows)
 
 
-def _fairness(model: TrainedModel, task: LearningTask, course: words.Course) -> str:
+def _fairness(review: ModelReview, model: TrainedModel, task: LearningTask) -> str:
     if is_recommender(model):
         return "It was not measured: AIOS compares groups by decisions, not by rankings."
     if task.spec.model.objective is Objective.CHAT:
         return "It was not measured: a chat makes no decisions that groups could compare."
-    if not course:
+    if not (course := review.proven.fairness):
         return _UNMEASURED
     report = course[task.best_round or 0]
     summary = [["", ""], *map(list, words.summarise(report).items())]
     tables = (summary, *map(words.group_table, report.columns), words.gap_table(report))
-    parts = [_table([[*map(_plain, row)] for row in table]) for table in tables]
-    parts += (f"{_plain(sentence)}." for sentence in words.describe_left_out(report))
+    parts = [table([[*map(plain, row)] for row in rows]) for rows in tables]
+    remarks = words.describe_left_out(report)
+    if not review.manifest.is_first_version:
+        remarks += map(sentence, words.describe_no_choice(report))
+    parts += (f"{plain(remark)}." for remark in remarks)
     mitigation = words.describe_mitigation(task.spec.plan.mitigation)
     return _FAIRNESS.format(mitigation=mitigation, tables="\n\n".join(parts), picture=FAIRNESS_FILE)
 
@@ -242,32 +275,17 @@ def _origin(manifest: ModelManifest, task: LearningTask | None) -> str:
         "recipe": recipe and f"`{format_cid(recipe.document)}`",
         "datasets": task and (", ".join(f"`{id.hex()}`" for id in datasets) or "none are named"),
     }
-    return _table([["", ""], *([name, str(fact)] for name, fact in facts.items() if fact)])
+    return table([["", ""], *([name, str(fact)] for name, fact in facts.items() if fact)])
 
 
-def _columns(model: TrainedModel, has_onnx: bool) -> str:
+def _columns(model: TrainedModel, has_onnx: bool, is_first: bool) -> str:
+    onnx_input = first_card.onnx_input if is_first else describe_input
     rows = [["column", "kind", "values", "in `model.onnx`"]]
     for feature, name in zip(model.features.features, input_names(model.features), strict=True):
         kind, values = describe_column(feature)
-        renamed = "" if name == feature.name else f"; called {_plain(name)}"
-        rows.append([_plain(feature.name), kind, _plain(values), describe_input(feature) + renamed])
-    return _table([row if has_onnx else row[:-1] for row in rows])
-
-
-def _table(rows: list[list[str]]) -> str:
-    """The first row has the titles."""
-    lines = [rows[0], ["---"] * len(rows[0]), *rows[1:]]
-    return "\n".join(f"| {' | '.join(cells)} |" for cells in lines)
-
-
-def _sentence(text: str) -> str:
-    return text[0].upper() + text[1:]
-
-
-def _counted(count: int, noun: str) -> str:
-    return f"{count} {noun}{'s' * (count != 1)}"
-
-
-def _plain(text: str) -> str:
-    """Text of a user, so that Markdown shows it as it is."""
-    return _MARKUP.sub(lambda match: f"\\{match[0]}", escape(text))
+        note = "" if name == feature.name else f"; called {plain(name)}"
+        if notation := describe_notation(feature):
+            values += f"; {notation}"
+            note += "; convert its notation first"
+        rows.append([plain(feature.name), kind, plain(values), onnx_input(feature) + note])
+    return table([row if has_onnx else row[:-1] for row in rows])

@@ -5,7 +5,8 @@ It needs no numpy, because `aios learn --help` loads it.
 
 from typing import TYPE_CHECKING, Final
 
-from compute.privacy.budget import DELTA, epsilon_for, qualify_epsilon
+from compute.export.metric_titles import metric_titles
+from compute.privacy.budget import qualify_epsilon
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.learning.queries import TaskView
 from p2p_aios.ledger.learning.records import Ending
@@ -19,14 +20,12 @@ from p2p_aios.units import FIXED_ONE, Address
 
 if TYPE_CHECKING:
     from compute.export.manifest import ModelManifest, RecordName, RoundWeights
+    from compute.features.document import FeaturesDocument
+    from p2p_aios.types.model import ModelSpec
 
-METRIC_TITLES: Final = {
-    "auc": "AUC",
-    "f1": "F1",
-    "rmse": "RMSE",
-    "r2": "R²",
-    "hit_rate_5": "hit rate in the top 5",
-}
+    Described = FeaturesDocument | ModelSpec | None
+    """What `metric_titles` takes to name a class."""
+
 UNCHECKED: Final = "imported, so no task has scored or checked it"
 _ENDINGS: Final[dict[str, str]] = {
     Ending.CANCELLED: "its submitter or the DAO has cancelled it",
@@ -112,24 +111,30 @@ def metrics_of(weights: "RoundWeights") -> dict[str, float]:
     return values | {"loss": mean_loss(score)}
 
 
-def title_of(metric: str) -> str:
-    return METRIC_TITLES.get(metric, ascii(metric)[1:-1])
-
-
-def figures_of(weights: "RoundWeights") -> dict[str, str]:
+def figures_of(weights: "RoundWeights", model: "Described" = None) -> dict[str, str]:
     """`metrics_of`, for people."""
-    return {title_of(name): _figure(name, value) for name, value in metrics_of(weights).items()}
+    values = metrics_of(weights)
+    titles = metric_titles(values, model)
+    return {title: figure_text(name, values[name]) for name, title in titles.items()}
 
 
-def describe_figures(weights: "RoundWeights") -> str:
-    return ", ".join(f"{title} {figure}" for title, figure in figures_of(weights).items())
+def describe_figures(weights: "RoundWeights", model: "Described" = None) -> str:
+    return ", ".join(f"{title} {figure}" for title, figure in figures_of(weights, model).items())
 
 
-def metrics_text(metrics: ModelMetrics) -> str:
-    """Such as `accuracy 85.3 %, AUC 0.907, F1 0.662`. Empty for a task of version 1."""
+def describe_weights(weights: "RoundWeights", model: "Described" = None) -> str:
+    if weights.score is None:
+        return UNCHECKED
+    figures = describe_figures(weights, model)
+    return f"round {weights.round}: {figures}, on {weights.score.rows:,} test rows"
+
+
+def metrics_text(metrics: ModelMetrics, model: "Described" = None) -> str:
+    """Such as `accuracy 85.3 %, AUC 0.907, F1 of 'yes' 0.662`. Empty for a task of version 1."""
+    values = metric_values(metrics)
     return ", ".join(
-        f"{title_of(name)} {_figure(name, value, is_short=True)}"
-        for name, value in metric_values(metrics).items()
+        f"{title} {figure_text(name, values[name], is_short=True)}"
+        for name, title in metric_titles(values, model).items()
     )
 
 
@@ -156,9 +161,7 @@ def describe_protection(manifest: "ModelManifest") -> str:
         worth = qualify_epsilon(guarantee.epsilon / FIXED_ONE)
         promise = f"{describe_guarantee(guarantee)} in this task{worth}"
         return f"clip {clip:g}, noise {noise:g}{where}: {promise}"
-    epsilon = epsilon_for(noise, manifest.passes)
-    worth = qualify_epsilon(epsilon)
-    return f"clip {clip:g}, noise {noise:g}: ε = {epsilon:,.1f} (δ = {DELTA:g}) in this task{worth}"
+    return f"clip {clip:g}, noise {noise:g}: no guarantee"
 
 
 def describe_guarantee(guarantee: Guarantee) -> str:
@@ -173,9 +176,13 @@ def describe_updates(masking: Masking | None) -> str:
     return f"masked in {groups}, so only sums of at least {masking.threshold} were public"
 
 
-def _figure(name: str, value: float, is_short: bool = False) -> str:
-    if name in ("accuracy", "hit_rate_5"):
+def counted(count: int, noun: str) -> str:
+    return f"{count} {noun}{'s' * (count != 1)}"
+
+
+def figure_text(name: str, value: float, is_short: bool = False) -> str:
+    if name in ("accuracy", "decided_accuracy", "hit_rate_5"):
         return f"{100 * value:.1f} %"
-    if is_short and name in ("auc", "f1", "r2"):
+    if is_short and name in ("auc", "f1", "r2", "precision", "recall", "positive_f1"):
         return f"{value:.3f}"
     return f"{value:,.0f}" if abs(value) >= 1000 else f"{value:.4g}"

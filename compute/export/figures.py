@@ -4,18 +4,24 @@ Colours differ in brightness and bars have patterns, so a figure can also be pri
 white. `Figure` is used without pyplot, so no window and no global state is involved.
 """
 
+import warnings
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from typing import Any, Final
 
 import matplotlib as mpl
+import numpy as np
 from matplotlib.figure import Figure
 from matplotlib.lines import Line2D
 from matplotlib.patches import Rectangle
 from matplotlib.ticker import FuncFormatter, MaxNLocator
 
-from compute.export.descriptions import mean_loss, metrics_of, metrics_text, short_address, title_of
-from compute.export.manifest import RoundWeights
+from compute.exact.quantize import ONE
+from compute.export.descriptions import mean_loss, metrics_of, metrics_text, short_address
+from compute.export.evaluation import CalibrationBin, classes_of, positive_place
+from compute.export.metric_titles import metric_titles
+from compute.export.review import ModelReview, share_interval
+from compute.features.document import FeaturesDocument, NumberLabel
 from p2p_aios.ledger.learning.queries import RoundView, SeatView
 from p2p_aios.ledger.learning.reasons import BondState
 from p2p_aios.ledger.learning.records import RoundPhase
@@ -26,6 +32,7 @@ from p2p_aios.units import AIOS, Address
 
 WORKERS_SHOWN: Final = 10
 """Contributors with a row of their own. All others share one."""
+TITLE_MAX: Final = 28
 ROUNDS_MARKED: Final = 60
 """With more rounds, the curve has no points, and bars have no edges."""
 STYLES: Final = (
@@ -66,24 +73,48 @@ class Row:
     pattern: str
 
 
-def draw_curve(settled: Sequence[RoundWeights], best: RoundWeights) -> bytes:
-    """`curve.png` of a model folder: each metric by round. settled: the weights after each."""
-    metrics = {weights.round: metrics_of(weights) for weights in settled}
-    names = list(metrics[best.round])
+def draw_curve(review: ModelReview) -> bytes:
+    """`curve.png` of a model folder: each metric by round."""
+    best = review.manifest.best
+    metrics = {weights.round: metrics_of(weights) for weights in review.proven.settled}
+    names = metric_titles(metrics[best.round], review.features)
     figure = Figure(figsize=(max(5, 2.8 * len(names)), 2.9), layout="constrained")
     for axes, name in zip(figure.subplots(1, len(names), squeeze=False)[0], names, strict=True):
         line = {number: values[name] for number, values in metrics.items() if name in values}
         marker = "." if len(line) <= ROUNDS_MARKED else ""
         axes.plot(list(line), list(line.values()), color=STYLES[0][0], marker=marker)
         (star,) = axes.plot(best.round, line[best.round], "*", color=STYLES[1][0], markersize=14)
-        axes.set_title(title_of(name), loc="left", parse_math=False)
+        axes.set_title(escape(names[name])[:TITLE_MAX], loc="left", parse_math=False)
         axes.set_xlabel("round")
         axes.xaxis.set_major_locator(MaxNLocator(5, integer=True, min_n_ticks=1))
         axes.spines[["top", "right"]].set_visible(False)
         axes.grid(axis="y", color=GRID)
     label = f"the best weights, from round {best.round}"
     figure.legend([star], [label], loc="outside lower center", frameon=False)
-    return encode_figure(figure, "png", dpi=120)
+    return _encode_png(figure)
+
+
+def draw_calibration(features: FeaturesDocument, bins: Sequence[CalibrationBin]) -> bytes:
+    """`calibration.png` of a model folder. Shares have their 95 % intervals."""
+    points = np.array([(part.predicted, part.observed) for part in bins]).T / ONE
+    figure = Figure(figsize=(4.8, 4.4), layout="constrained")
+    axes, label, place = figure.subplots(), features.label, positive_place(features)
+    if isinstance(label, NumberLabel):
+        points, title = points * float(label.scale) + float(label.center), label.name
+        axes.set(xlabel="mean prediction", ylabel="mean true value")
+    else:
+        title = "the predicted class" if place is None else f"'{classes_of(features)[place]}'"
+        ends = [share_interval(round(part.observed * part.rows / ONE), part.rows) for part in bins]
+        axes.vlines(points[0], *np.array(ends).T, color=STYLES[2][0])
+        axes.set(xlabel="mean predicted probability", ylabel="true share, with its 95 % interval")
+    axes.plot(*points, "o", color=STYLES[0][0], markersize=5)
+    low, *_, high = sorted((*axes.get_xlim(), *axes.get_ylim()))
+    axes.plot((low, high), (low, high), color=MUTED, lw=1, ls="--", zorder=0)
+    axes.set(xlim=(low, high), ylim=(low, high))
+    axes.locator_params(nbins=6)
+    axes.set_title(f"Calibration of {escape(title)[:TITLE_MAX]}", loc="left", parse_math=False)
+    axes.spines[["top", "right"]].set_visible(False)
+    return _encode_png(figure)
 
 
 def draw_task(
@@ -149,6 +180,12 @@ def mark_of(seat: SeatView) -> str | None:
     if seat.paid:
         return "earned"
     return None if seat.update is None else "no gain"
+
+
+def _encode_png(figure: Figure) -> bytes:
+    with warnings.catch_warnings():
+        warnings.filterwarnings("ignore", "Glyph")  # the font lacks some scripts
+        return encode_figure(figure, "png", dpi=120)
 
 
 def _draw_scores(axes: Any, rounds: Sequence[RoundView], is_regression: bool) -> None:

@@ -11,14 +11,16 @@ from typing import Final
 from compute.export import manifest as files
 from compute.export.adapter import adapter_files
 from compute.export.card import write_card
-from compute.export.figures import draw_curve
+from compute.export.evaluation import CardReport, format_report
+from compute.export.figures import draw_calibration, draw_curve
 from compute.export.graph import encode_onnx
-from compute.export.manifest import ModelManifest, format_manifest, read_manifest
+from compute.export.manifest import format_manifest, read_manifest
 from compute.export.model import TrainedModel
-from compute.export.proofs import ProvenModel
+from compute.export.review import ModelReview
 from compute.export.weights import WeightsLayout
 from compute.fairness.plot import draw_report
 from compute.features.document import format_features
+from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.system.files import sync_folder, write_new
 from p2p_aios.system.refusal import reason
@@ -34,9 +36,10 @@ def check_place(folder: Path, *, may_replace: bool = False) -> None:
     """
     with _writing(folder):
         place = folder.resolve()
-        if not place.parent.is_dir() or not os.access(place.parent, os.W_OK | os.X_OK):
+        parent = next(path for path in (*place.parents, place) if path.exists())
+        if not parent.is_dir() or not os.access(parent, os.W_OK | os.X_OK):
             raise Unavailable(
-                "file_unwritable", f"cannot write {folder}: {place.parent} is no writable folder"
+                "file_unwritable", f"cannot write {folder}: {parent} is no writable folder"
             )
         if not place.exists():
             return
@@ -66,7 +69,7 @@ def open_folder(folder: Path, *, may_replace: bool = False) -> Iterator[Path]:
     draft, replaced = (place.with_name(f".model.{secrets.token_hex(8)}") for _ in range(2))
     try:
         with _writing(folder):
-            draft.mkdir()
+            draft.mkdir(parents=True)
             yield draft
             check_place(folder, may_replace=may_replace)
             if may_replace and place.exists():
@@ -84,16 +87,11 @@ def open_folder(folder: Path, *, may_replace: bool = False) -> Iterator[Path]:
         shutil.rmtree(draft, ignore_errors=True)
 
 
-def write_model(
-    draft: Path,
-    manifest: ModelManifest,
-    best: TrainedModel,
-    last: TrainedModel,
-    proven: ProvenModel,
-) -> None:
+def write_model(draft: Path, review: ModelReview, best: TrainedModel, last: TrainedModel) -> None:
     """Write the files that follow from the models. Raises OSError."""
-    onnx, layout = encode_onnx(best), WeightsLayout(manifest.tensors, best.family.recipe)
-    course = proven.fairness
+    manifest, onnx = review.manifest, encode_onnx(best, has_metadata=True)
+    layout, pictures = WeightsLayout(manifest.tensors, best.family.recipe), _draw_pictures(review)
+    report = CardReport(review.counts, tuple(cid_of(pictures[name]) for name in review.pictures))
     contents = {
         files.MANIFEST_FILE: format_manifest(manifest),
         files.FEATURES_FILE: format_features(best.features),
@@ -101,11 +99,9 @@ def write_model(
         files.BEST_FILE: layout.encode(best.parameters),
         files.RECIPE_FILE: next(iter(best.family.documents), None),
         files.ONNX_FILE: onnx,
-        files.CURVE_FILE: draw_curve(proven.settled, manifest.best) if proven.task else None,
-        files.FAIRNESS_FILE: draw_report(course[manifest.best.round or 0], course)
-        if course
-        else None,
-        files.CARD_FILE: write_card(manifest, best, proven, onnx is not None).encode(),
+        files.REPORT_FILE: format_report(report),
+        files.CARD_FILE: write_card(review, best, onnx is not None).encode(),
+        **pictures,
     }
     if (lora := best.family.lora) is not None:
         from compute.pretrained.bases import find_opened
@@ -116,6 +112,16 @@ def write_model(
     for name, content in contents.items():
         if content is not None:
             write_new(draft / name, content, FILE_MODE)
+
+
+def _draw_pictures(review: ModelReview) -> dict[str, bytes]:
+    proven, counts = review.proven, review.counts
+    pictures = {files.CURVE_FILE: draw_curve(review)} if proven.task else {}
+    if course := proven.fairness:
+        pictures[files.FAIRNESS_FILE] = draw_report(course[review.manifest.best.round or 0], course)
+    if counts and counts.calibration:
+        pictures[files.CALIBRATION_FILE] = draw_calibration(review.features, counts.calibration)
+    return pictures
 
 
 @contextmanager

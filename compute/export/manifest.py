@@ -24,7 +24,9 @@ from p2p_aios.units import Address, Cid, Hash
 ModelSource = TaskId | ModelNumber
 """Where the chain has a model: in a task, which may still run, or in a record."""
 
-VERSION: Final = 1
+FIRST_VERSION: Final = 1
+VERSION: Final = 2
+"""It has `report.json`, a longer card, and metadata in the ONNX file."""
 MANIFEST_BYTES_MAX: Final = 4 << 20
 
 MANIFEST_FILE: Final = "model.json"
@@ -44,13 +46,15 @@ CARD_FILE: Final = "README.md"
 CURVE_FILE: Final = "curve.png"
 FAIRNESS_FILE: Final = "fairness.png"
 """Only if the task names sensitive columns."""
+CALIBRATION_FILE: Final = "calibration.png"
+REPORT_FILE: Final = "report.json"
 PROOFS_FILE: Final = "proofs.cbor"
 ROUNDS_FOLDER: Final = "rounds"
 """The inputs of all rounds, each in a file whose name is its CID. Only on request."""
 OWN_NAMES: Final = frozenset(
     {MANIFEST_FILE, FEATURES_FILE, RECIPE_FILE, BEST_FILE, LAST_FILE, ONNX_FILE}
     | {CARD_FILE, CURVE_FILE, FAIRNESS_FILE, PROOFS_FILE, ROUNDS_FOLDER}
-    | {ADAPTER_FILE, ADAPTER_CONFIG_FILE, BASE_FILE}
+    | {ADAPTER_FILE, ADAPTER_CONFIG_FILE, BASE_FILE, CALIBRATION_FILE, REPORT_FILE}
 )
 
 
@@ -76,7 +80,7 @@ class RecordName:
 
 @dataclass(frozen=True, slots=True)
 class ModelManifest:
-    version: Annotated[int, Range(VERSION, VERSION)]
+    version: Annotated[int, Range(FIRST_VERSION, VERSION)]
     chain: Hash
     record: RecordName | None
     """None if the task was not finished, or follows version 1 of `learning`."""
@@ -108,6 +112,10 @@ class ModelManifest:
     @property
     def source(self) -> ModelSource:
         return self.task or (self.record.number if self.record else 0)
+
+    @property
+    def is_first_version(self) -> bool:
+        return self.version == FIRST_VERSION
 
     def weights_file(self, is_last: bool) -> str:
         return LAST_FILE if is_last and self.last.cid != self.best.cid else BEST_FILE

@@ -46,7 +46,7 @@ from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import ModelSpec
 from p2p_aios.types.model_records import ModelRecord
 from p2p_aios.types.proof import FinalityProof, StateKey, TrieNodes
-from p2p_aios.units import Cid, Epoch, Height
+from p2p_aios.units import Cid, Epoch, Height, PublicKey
 
 HANDOVERS_MAX: Final = 512
 """Largest number of epochs from the genesis to the proven block."""
@@ -93,6 +93,8 @@ class ProvenModel:
     parent: ModelRecord | None
     header: Header
     committees: tuple[Committee, ...]
+    signers: frozenset[PublicKey] = frozenset()
+    """The validators whose certificate makes `header` final."""
 
     @property
     def spec(self) -> ModelSpec:
@@ -165,6 +167,8 @@ def check_proofs(proofs: ModelProofs, source: ModelSource) -> ProvenModel:
         trusted = check_succession(trusted, committees[-1], handover.following, handover.finality)
         committees.append(trusted.committee)
     header = check_finality(trusted.committee, trusted.chain_id, proofs.finality)
+    members = trusted.committee.members
+    signers = frozenset(members[seat].public_key for seat in proofs.finality.certificate.seats)
     state = State(_ProvenRecords(header, proofs.records))
 
     def model(number: int | None) -> ModelRecord | None:
@@ -173,14 +177,14 @@ def check_proofs(proofs: ModelProofs, source: ModelSource) -> ProvenModel:
     if isinstance(source, int):
         record = _present(model(source))
         if record.task is None:
-            return ProvenModel(None, (), record, None, header, tuple(committees))
+            return ProvenModel(None, (), record, None, header, tuple(committees), signers)
         source = record.task
     task = _present(state.get(TASKS, source))
     stored = (state.get(ROUNDS, round_key(source, number)) for number in range(task.round + 1))
     rounds = (view_round(round_) for round_ in stored if round_ is not None)
     closed = tuple(view for view in rounds if view.closed is not None)
     parent = model(task.spec.parent)
-    return ProvenModel(task, closed, model(task.record), parent, header, tuple(committees))
+    return ProvenModel(task, closed, model(task.record), parent, header, tuple(committees), signers)
 
 
 def manifest_of(

@@ -11,9 +11,10 @@ import numpy as np
 
 from compute.exact.quantize import ONE, Int32s
 from compute.exact.top_items import TOP, order_unknown
-from compute.export.model import TrainedModel, softmax
+from compute.export.model import TrainedModel
 from compute.features.cells import class_key
 from compute.features.document import ClassLabel, basket_of
+from compute.models.decision import softmax
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
 

@@ -1,5 +1,6 @@
 """The score of a trained model on a whole table, calculated as a panel does it."""
 
+import re
 from collections.abc import Callable
 from dataclasses import dataclass, field
 from fractions import Fraction
@@ -12,13 +13,14 @@ from compute.exact.quantize import Int64s
 from compute.exact.shard import make_shard
 from compute.export.descriptions import mean_loss, metric_values, metrics_text
 from compute.export.manifest import CARD_FILE
+from compute.export.markup import plain
 from compute.export.metric_titles import metric_titles
 from compute.export.model import TrainedModel, as_table
 from compute.export.odd_values import describe_odd_values
 from compute.fairness.tally import positive_of
 from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel, basket_of
 from compute.features.transform import describe_cut, name_unlabelled, transform_labelled
-from compute.models.metrics import score_model, score_recommender
+from compute.models.metrics import HIT_RATE, score_model, score_recommender
 from p2p_aios.codec import schema
 from p2p_aios.tables.names import listed
 from p2p_aios.types.learning import ModelMetrics, Score
@@ -27,7 +29,7 @@ from p2p_aios.types.workload import TRANSFORMER_OUTPUTS_MAX, evaluation_work, fr
 _SECTION: Final = """
 ## On all test rows
 
-The best weights have {scored.text}. Exactly: {scored.exactly}.
+The best weights have {text}. Exactly: {exactly}.
 The chain does not prove this. `aios model score FOLDER TABLE` repeats it with the same rows.
 """
 PART_WORK: Final = 1 << 31
@@ -69,9 +71,36 @@ class TableScore:
 
 
 def add_score(folder: Path, scored: TableScore) -> None:
-    """Add the score on all test rows to the card of a model folder. Raises OSError."""
+    """Add the score on all test rows to the card of a fine-tuning or a recommender.
+
+    Raises OSError.
+    """
     with (folder / CARD_FILE).open("a", encoding="utf-8") as card:
-        card.write(_SECTION.format(scored=scored))
+        card.write(_SECTION.format(text=plain(scored.text), exactly=scored.exactly))
+
+
+def is_added_score(text: str, model: TrainedModel) -> bool:
+    """Whether `add_score` could have written this: only figures, and an accuracy that fits."""
+    names = ("accuracy", "decided_accuracy", "f1", "positive_f1", "precision", "recall", "auc")
+    titles = "|".join(
+        re.escape(plain(metric_titles([name], features)[name]))
+        for name in (*names, "rmse", "r2", HIT_RATE)
+        for features in (None, model.features)
+    )
+    count, number = "([0-9][0-9,]{0,15})", "-?[0-9][0-9.,e+-]{0,30}"
+    exactly = (
+        rf"{count} of {count} rows right(?: without the threshold)?, sum of losses \d+ / 2\^24"
+    )
+    pattern = re.escape(_SECTION).replace(r"\{exactly\}", exactly)
+    pattern = pattern.replace(
+        r"\{text\}", f"(?:(?:{titles}) {number}(?: %)?, ){{0,9}}loss {number}"
+    )
+    if (match := re.fullmatch(pattern, text)) is None:
+        return False
+    correct, rows = (int(digits.replace(",", "")) for digits in match.groups())
+    # It may be lower: a recommender also counts items that it lacks.
+    stated = re.findall(r" accuracy ([0-9]+(?:\.[0-9]+)?) %", text)
+    return all((float(percent) - 0.1) * rows <= 100 * correct for percent in stated)
 
 
 def score_table(
@@ -79,7 +108,7 @@ def score_table(
 ) -> TableScore:
     """rows: as `TrainedModel` takes them, with the label. Raises as `transform_labelled`."""
     features, spec = model.features, model.family.spec
-    labelled = transform_labelled(features, table := as_table(rows))
+    labelled = transform_labelled(features, table := as_table(rows, features))
     shard, label = make_shard(labelled.x, labelled.y), features.label
     step = max(1, PART_WORK // (evaluation_work(spec, 1) + frozen_work(spec, 1)))
     step = min(step, TRANSFORMER_OUTPUTS_MAX // spec.layers[-1])

@@ -13,11 +13,15 @@ from dataclasses import dataclass
 from pathlib import Path
 from typing import Final
 
+import trio
+
 from compute.exact.parameters import read_model, write_parameters
 from compute.export import manifest as files
+from compute.export.evaluation import count_rows, counted_shard
 from compute.export.manifest import ModelManifest, ModelSource, plain_features
 from compute.export.model import AllowedFamily, TrainedModel, load_model, open_family
 from compute.export.proofs import ModelProofs, ProvenModel, check_proofs, fetch_proofs, manifest_of
+from compute.export.review import ModelReview
 from compute.export.scoring import score_table
 from compute.export.weights import WeightsLayout
 from compute.features.document import (
@@ -28,13 +32,14 @@ from compute.features.document import (
 )
 from compute.features.model_fit import check_features_fit
 from compute.planning.tables import OnWarning, log
+from compute.sdk.adopted import require_features
 from compute.sdk.naming import find_model, list_models
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.consensus.committee import last_height
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.learning.models import GetModel, check_import, get_model
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.sdk import Client
@@ -70,6 +75,19 @@ class ChainModel:
         weights = self.manifest.last if last else self.manifest.best
         parameters = read_model(await client.get_blob(weights.cid), self.manifest.model)
         return TrainedModel(self.features, self.family, parameters)
+
+    async def review(self, client: Client, best: TrainedModel | None = None) -> ModelReview:
+        """What its card says. It has no counts if the test rows or a pretrained base are gone.
+
+        best: the result of `fetch`, if it is at hand.
+        """
+        task, counts = self.proven.task, None
+        if task is not None and (shard := counted_shard(task.spec)):
+            best = best or await self.fetch(client)
+            with suppress(Invalid, Unavailable):
+                rows = await client.get_blob(shard)
+                counts = await trio.to_thread.run_sync(count_rows, best, task.spec, rows)
+        return ModelReview(self.manifest, self.features, self.proven, counts)
 
 
 @dataclass(frozen=True, slots=True)
@@ -116,7 +134,7 @@ async def export_model(
     with open_folder(Path(folder), may_replace=may_replace) as draft:
         best, last = await model.fetch(client), await model.fetch(client, last=True)
         rounds = model.proven.rounds
-        write_model(draft, model.manifest, best, last, model.proven)
+        write_model(draft, await model.review(client, best), best, last)
         write_new(draft / files.PROOFS_FILE, schema.encode(model.proofs), FILE_MODE)
         if with_rounds and rounds:
             (draft / files.ROUNDS_FOLDER).mkdir()
@@ -143,6 +161,7 @@ async def import_model(
     Raises as `read_import` and `Client.send_and_wait`.
     """
     action, blobs = read_import(Path(folder), name)
+    await require_features(client, action.features, blobs)
     await client.blobs.put_missing(blobs)
     status = await client.send_and_wait(key, action, fee=fee, timeout_s=timeout_s)
     return await client.read(get_model, GetModel(recorded_by(status).number))

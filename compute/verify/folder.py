@@ -1,42 +1,47 @@
 """Checks a model folder without a node, for `aios verify model FOLDER`.
 
 1. The proofs lead from a committee to the records of model and task (`compute.export.proofs`).
-2. The manifest, weights, features, recipe, ONNX file and adapter follow from these records.
-3. If the folder has the inputs of the rounds, each round is calculated again.
-
-The model card, its pictures, and the names of a PyTorch module's tensors are not checked.
+2. All files follow from these records, and no other is there that a program may load.
+3. If it has the inputs of the rounds, the rounds and the card's counts are calculated again.
 """
 
-import json
 import os
 from collections.abc import Callable, Coroutine
-from contextlib import suppress
-from dataclasses import dataclass, fields
+from dataclasses import dataclass, fields, replace
 from pathlib import Path
 from typing import Annotated, Any, TypeVar, cast
 
+from compute.export import first_card
 from compute.export import manifest as files
-from compute.export.adapter import adapter_files
-from compute.export.descriptions import UNCHECKED, full_name
-from compute.export.graph import encode_onnx
-from compute.export.manifest import ModelManifest, RecordName, damaged, read_manifest
-from compute.export.model import load_model, open_family
-from compute.export.proofs import ProvenModel, check_proofs, manifest_of, read_proofs
-from compute.models.lora.recipe import LoraRecipe
+from compute.export.descriptions import (
+    UNCHECKED,
+    describe_protection,
+    describe_updates,
+    describe_weights,
+    full_name,
+)
+from compute.export.evaluation import count_rows, counted_shard
+from compute.export.manifest import ModelManifest, ModelSource, RecordName, damaged, read_manifest
+from compute.export.model import TrainedModel, load_model, open_family
+from compute.export.proofs import ModelProofs, ProvenModel, check_proofs, manifest_of, read_proofs
+from compute.export.review import ModelReview, read_counts
+from compute.verify.folder_files import FileFindings, compare_files
 from compute.verify.lineage import Texts, repeat_rounds
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.codec.limits import Size
-from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file, read_json
-from p2p_aios.errors import Invalid
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.learning.queries import RoundView, TaskView
 from p2p_aios.ledger.learning.records import LearningTask, TaskStatus
 from p2p_aios.sdk import Trusted
+from p2p_aios.types.committee import is_quorum
 from p2p_aios.types.learning import TaskId
-from p2p_aios.types.model import DOCUMENT_BYTES_MAX
 from p2p_aios.types.request import BLOB_BYTES_MAX
 from p2p_aios.units import Cid, Hash
 
 T = TypeVar("T")
+ProveAgain = Callable[[ModelSource], ModelProofs]
+"""`fetch_proofs`, with a client that checks its answers by the user's checkpoint."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -54,10 +59,23 @@ class FolderVerification:
     """Number of rounds that were calculated again."""
     differences: Texts
     """Empty if all is right."""
+    proven: ModelManifest | None = None
+    """Scores, protection and guarantee as the proofs have them. None if the check has failed
+    before the card was compared. They are only claims if `trusts` is `folder`."""
+    figures: Texts = ()
+    """The same in words."""
+    unchecked: Texts = ()
+    """What a user may rely on, but this check does not cover."""
+    warnings: Texts = ()
+    """Weaknesses of the model, also if its card is too old to name them."""
 
     @property
     def confirmed(self) -> str:
         """What is proven, if there are no differences."""
+        if self.trusts == "folder":
+            return (
+                "the files agree with the folder's proofs, but nothing ties these to a real chain"
+            )
         model = "" if self.record is None else f"model {full_name(self.record)}"
         if self.task is None:
             return f"the weights are those of {model}, which was {UNCHECKED}"
@@ -70,38 +88,129 @@ def verify_folder(
     folder: str | os.PathLike[str],
     trusted: Trusted | None = None,
     on_progress: Callable[[float], None] = lambda _: None,
+    *,
+    prove_again: ProveAgain | None = None,
 ) -> FolderVerification:
     """trusted: a committee that the user trusts. on_progress: gets the share of finished rounds.
+    prove_again: is asked only if `trusted` has other validators than the proofs.
 
     Raises Invalid: `unknown_model`, `model_folder_too_new`, and `model_folder_damaged` if the
     manifest cannot be read. All else that is wrong is a difference.
     """
     folder = Path(folder)
     manifest = read_manifest(folder)
-    differences: list[str] = []
-    trusts, has_proven_features, rounds = "folder", False, 0
+    outcome = FolderVerification(
+        manifest.chain, manifest.record, manifest.task, manifest.best.cid, "folder", False, 0, ()
+    )
+    findings = FileFindings()
     try:
         proven = check_proofs(read_proofs(folder), manifest.source)
-        trusts = find_anchor(proven, trusted)
-        differences += compare_manifest(folder, manifest, proven)
-        differences += _compare_files(folder, manifest)
-        has_proven_features = manifest.has_proven_features and not differences
-        if proven.task is not None and (folder / files.ROUNDS_FOLDER).is_dir():
-            source = _SavedRounds(folder / files.ROUNDS_FOLDER, proven.task, proven.rounds)
-            rounds, in_rounds = _finish(repeat_rounds(source, source.view, on_progress))
-            differences += in_rounds
+        outcome = replace(outcome, trusts=_anchor(proven, manifest.source, trusted, prove_again))
+        if differences := compare_manifest(folder, manifest, proven):
+            return replace(outcome, differences=tuple(differences))
+        load_model(folder, last=True)
+        best = load_model(folder)
+        counts = read_counts(folder, manifest, best.features)
+        review = ModelReview(manifest, best.features, proven, counts)
+        outcome = replace(outcome, proven=manifest, figures=_describe(review))
+        findings = compare_files(folder, review, best)
+        has_proven_features = manifest.has_proven_features and not findings.differences
+        rounds, review = _repeat(folder, review, best, findings, on_progress)
+        findings.unchecked.extend(_name_trusted(review, outcome.trusts))
+        outcome = replace(
+            outcome, has_proven_features=has_proven_features, rounds=rounds, warnings=_warn(review)
+        )
     except Invalid as fault:
-        differences.append(fault.message)
-    return FolderVerification(
-        manifest.chain,
-        manifest.record,
-        manifest.task,
-        manifest.best.cid,
-        trusts,
-        has_proven_features,
-        rounds,
-        tuple(differences),
+        findings.differences.append(fault.message)
+    return replace(
+        outcome, differences=tuple(findings.differences), unchecked=tuple(findings.unchecked)
     )
+
+
+def _repeat(
+    folder: Path,
+    review: ModelReview,
+    best: TrainedModel,
+    findings: FileFindings,
+    on_progress: Callable[[float], None],
+) -> tuple[int, ModelReview]:
+    """The number of repeated rounds, and the review with the true counts, if the rows are there."""
+    task, saved = review.proven.task, folder / files.ROUNDS_FOLDER
+    if task is None:
+        return 0, review
+    if not saved.is_dir():
+        findings.unchecked.append("the validators' calculations: export with --with-rounds")
+        if counted_shard(task.spec) or review.counts:
+            findings.unchecked.append(
+                "baselines, counts by class and calibration, with their intervals and warnings: "
+                "the folder lacks the test rows"
+            )
+        return 0, review
+    source = _SavedRounds(saved, task, review.proven.rounds)
+    rounds, differences = _finish(repeat_rounds(source, source.view, on_progress))
+    findings.differences.extend(differences)
+    shard = counted_shard(task.spec)
+    counts = count_rows(best, task.spec, _finish(source.get_blob(shard))) if shard else None
+    # A fine-tuning may have been exported on a machine without its base.
+    may_lack = review.manifest.is_first_version or best.family.lora
+    if counts != review.counts and (review.counts or not may_lack):
+        findings.differences.append(f"{folder / files.REPORT_FILE} does not follow from the rows")
+    return rounds, replace(review, counts=counts)
+
+
+def _describe(review: ModelReview) -> tuple[str, ...]:
+    manifest = review.manifest
+    if manifest.task is None:
+        return ()
+    return (
+        f"best weights: {describe_weights(manifest.best, review.features)}",
+        f"protection: {review.protection}",
+        f"updates: {describe_updates(manifest.masking)}",
+    )
+
+
+def _name_trusted(review: ModelReview, trusts: str) -> list[str]:
+    manifest = review.manifest
+    doubts = {
+        "that the proofs come from a real chain: give --checkpoint": trusts == "folder",
+        "the features: the chain names none for this model": not manifest.has_proven_features,
+        "which rows the contributors have used, and how they have protected them": manifest.task,
+    }
+    return [doubt for doubt, applies in doubts.items() if applies]
+
+
+def _warn(review: ModelReview) -> tuple[str, ...]:
+    manifest, warnings = review.manifest, review.warnings()
+    if manifest.is_first_version:
+        warnings.append("the card is of version 1, which names no weakness of a model")
+        if first_card.protection(manifest) != describe_protection(manifest):
+            warnings.append("the ε on the card is no guarantee: the task gave none")
+    return tuple(warnings)
+
+
+def _anchor(
+    proven: ProvenModel,
+    source: ModelSource,
+    trusted: Trusted | None,
+    prove_again: ProveAgain | None,
+) -> str:
+    """As `find_anchor`. The records of a finished task never change, so a node can prove them to
+    any later committee."""
+    try:
+        return find_anchor(proven, trusted)
+    except Invalid as fault:
+        if prove_again is None or trusted is None or trusted.chain_id != proven.header.chain_id:
+            raise
+        try:
+            now = check_proofs(prove_again(source), source)
+        except (Invalid, Unavailable) as failure:
+            why = f"no node has proven the model instead: {failure.message}"
+        else:
+            names = ("task", "rounds", "record", "parent")
+            if all(getattr(now, name) == getattr(proven, name) for name in names):
+                return "checkpoint"
+            why = "the chain has other records; if the task was still running, export it again"
+        raise Invalid("committee_unproven", f"{fault.message}, and {why}") from None
 
 
 def _finish(work: Coroutine[Any, Any, T]) -> T:
@@ -126,6 +235,11 @@ def find_anchor(proven: ProvenModel, trusted: Trusted | None) -> str:
         return "checkpoint"
     if epoch not in members and is_from_genesis:
         return "genesis"
+    # Honest validators finalize only blocks of the real chain, in whichever epoch.
+    weights = {member.public_key: member.weight for member in trusted.committee.members}
+    signed = sum(weights.get(key, 0) for key in proven.signers)
+    if epoch not in members and is_quorum(signed, sum(weights.values())):
+        return "checkpoint"
     raise Invalid(
         "committee_unproven", f"the proofs do not have the checkpoint's committee of epoch {epoch}"
     )
@@ -135,43 +249,12 @@ def compare_manifest(folder: Path, manifest: ModelManifest, proven: ProvenModel)
     tensors = manifest.tensors
     if manifest.model == proven.spec and not proven.spec.module:
         tensors = open_family(folder, manifest).tensors()
-    expected = manifest_of(proven, manifest.features, tensors)
+    expected = replace(manifest_of(proven, manifest.features, tensors), version=manifest.version)
     return [
         f"{files.MANIFEST_FILE}: {field.name!r} is not as on the chain"
         for field in fields(ModelManifest)
         if getattr(manifest, field.name) != getattr(expected, field.name)
     ]
-
-
-def _compare_files(folder: Path, manifest: ModelManifest) -> list[str]:
-    """Raises Invalid(`model_folder_damaged`) if weights or features are not those of the CIDs."""
-    load_model(folder, last=True)
-    best = load_model(folder)
-    name, expected = files.ONNX_FILE, encode_onnx(best)
-    if (lora := best.family.lora) is not None:
-        adapter = adapter_files(lora, best.parameters)
-        name, expected = files.ADAPTER_FILE, adapter.get(files.ADAPTER_FILE)
-        if not _is_config(folder, adapter.get(files.ADAPTER_CONFIG_FILE), lora):
-            return [f"{folder / files.ADAPTER_CONFIG_FILE} does not follow from the recipe"]
-    path = folder / name
-    if manifest.last.cid == manifest.best.cid and (folder / files.LAST_FILE).exists():
-        return [f"{folder / files.LAST_FILE} is no part of this model"]
-    with suppress(FileUnreadable, FileMalformed):
-        if not path.exists() or read_file(path, len(expected or b"")) == expected:
-            return []
-    return [f"{path} does not follow from the weights and the features"]
-
-
-def _is_config(folder: Path, expected: bytes | None, lora: LoraRecipe) -> bool:
-    """The folder of a base without a name may be any."""
-    path = folder / files.ADAPTER_CONFIG_FILE
-    with suppress(FileUnreadable, FileMalformed):
-        if not path.exists():
-            return True
-        if isinstance(given := read_json(path, DOCUMENT_BYTES_MAX), dict) and expected:
-            anywhere = {} if lora.base.name else {"base_model_name_or_path": ""}
-            return bool(given | anywhere == json.loads(expected))
-    return False
 
 
 class _SavedRounds:

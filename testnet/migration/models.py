@@ -111,7 +111,7 @@ def _write_model(folder: Path, manifest: ModelManifest, task: OldRecord, blob: b
         task=task,
         ending="finished" if manifest.is_finished else "not finished",
         round=weights.round,
-        figures=describe_figures(weights),
+        figures=describe_figures(weights, spec),
         rows=weights.score.rows if weights.score else 0,
         columns=spec.layers[0],
         label=spec.layers[-1] - 1,
@@ -120,7 +120,7 @@ def _write_model(folder: Path, manifest: ModelManifest, task: OldRecord, blob: b
         files.MANIFEST_FILE: format_manifest(manifest),
         files.FEATURES_FILE: format_features(model.features),
         files.BEST_FILE: WeightsLayout(manifest.tensors, None).encode(model.parameters),
-        files.ONNX_FILE: encode_onnx(model),
+        files.ONNX_FILE: encode_onnx(model, has_metadata=True),
         files.CARD_FILE: card.encode(),
     }
     folder.mkdir(parents=True)

@@ -1,6 +1,7 @@
 """Models by their names: list, import, and whose model a name means."""
 
 import shutil
+from dataclasses import replace
 from pathlib import Path
 
 import numpy as np
@@ -10,19 +11,22 @@ from safetensors.numpy import load_file, save_file
 
 from compute.export.manifest import read_manifest
 from compute.export.model import load_model
+from compute.export.proofs import fetch_proofs
 from compute.sdk.models import find_model
 from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.session import ask, open_session
+from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
+from p2p_aios.sdk.checkpoint import encode_checkpoint
 from p2p_aios.system.terminal import warn
 from p2p_aios.types.model_records import ImportModel
 from p2p_aios.types.money import Transfer
 from p2p_aios.units import AIOS
 from tests.cli.test_cli_model import error_of
 from tests.compute.export.training import SPEC, TEST, register_worker, train_on_chain
-from tests.rpc.world import ALICE, BOB, OWNER, WORKER
+from tests.rpc.world import ALICE, BOB, OWNER, WORKER, make_blocks
 
 pytestmark = pytest.mark.usefixtures("keys")
 
@@ -62,6 +66,24 @@ def test_a_changed_folder_becomes_the_next_version_and_a_parent(run, node, tmp_p
         node.call(lambda: train_on_chain(node.backend, base=base, parent=2))
     run("model", "export", "plans@3", "-o", "child")
     assert "/plans@2`, number 2" in Path("child/README.md").read_text()
+    assert "proven protection: clip" in run("verify", "model", "child").out
+    for model in ("child", "plans@3"):
+        assert ": used in " in run("model", "show", model).out
+
+    # As if the chain were old, and then had changed all its validators.
+    proofs = ask(lambda client: fetch_proofs(client, 3, from_genesis=False))
+    Path("child/proofs.cbor").write_bytes(schema.encode(proofs))
+    assert "claimed protection" in run("verify", "model", "child").out
+    with node.paused():
+        node.call(make_blocks, node.backend, proofs.genesis.params.epoch_blocks)
+    monkeypatch.setattr("compute.verify.folder.is_quorum", lambda *_: False)
+    trusted = ask(lambda client: client.checkpoint())
+    assert trusted.committee.epoch > proofs.first.epoch
+    members = (replace(trusted.committee.members[0], public_key=BOB.public_key),)
+    other = replace(trusted, committee=replace(trusted.committee, members=members))
+    for checkpoint, words in ((trusted, "✓ weights and scores"), (other, "no node has proven")):
+        Path("trusted.json").write_bytes(encode_checkpoint(checkpoint))
+        assert words in run("verify", "model", "child", "--checkpoint", "trusted.json").out
     assert run("verify", "model", "child").code == 0
 
 

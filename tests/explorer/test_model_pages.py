@@ -93,7 +93,7 @@ async def test_models_are_shown_found_and_downloaded(tmp_path):
         pages = {
             "models": ("RMSE 1", "Unchecked"),
             "model/2": ("No task has scored",),
-            f"task/{trained.hex()}": ("R²", "ε at most 953.4", "with 300 rows", "plans@1"),
+            f"task/{trained.hex()}": ("R²", "no guarantee", "with 300 rows", "plans@1"),
             f"task/{refused.hex()}": (WORDS, "Cancelled by its submitter"),
             f"round/{refused.hex()}/0": (WORDS,),
             "search/plans": (format_address(ALICE.address), format_address(WORKER.address)),

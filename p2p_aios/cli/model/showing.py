@@ -1,6 +1,8 @@
 """What `aios model` prints about models."""
 
 from collections.abc import Sequence
+from dataclasses import asdict
+from pathlib import Path
 
 from compute.export.descriptions import (
     UNCHECKED,
@@ -8,11 +10,14 @@ from compute.export.descriptions import (
     describe_guarantee,
     describe_protection,
     describe_updates,
+    describe_weights,
     full_name,
     short_name,
 )
 from compute.export.manifest import ModelManifest, RoundWeights
 from compute.export.model import AllowedFamily
+from compute.export.proofs import ProvenModel
+from compute.export.review import ModelReview, read_review
 from compute.fairness.words import describe_groups
 from compute.features.document import FeaturesDocument, VectorFeature, basket_of
 from compute.features.summary import describe_column, describe_label
@@ -22,6 +27,7 @@ from p2p_aios.cli.shell.session import current
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import Invalid
 from p2p_aios.system.terminal import say
 from p2p_aios.types.model_records import ModelRecord, ModelRecorded
 
@@ -31,32 +37,44 @@ def tell_model(
     features: FeaturesDocument,
     family: AllowedFamily,
     place: dict[str, str],
+    proven: ProvenModel | None = None,
 ) -> None:
-    """place: where the model is kept."""
+    """place: where the model is kept. proven: for a model that is in no `folder`."""
+    review = ModelReview(manifest, features, proven) if proven else _read_review(place["folder"])
+    warnings = review.warnings() if review else []
     if current().is_json:
-        emit_json({**place, **schema.to_json(manifest), "columns": schema.to_json(features)})
+        parts = review.contributors() if review else {}
+        added = {
+            "columns": schema.to_json(features),
+            "contributors": {name: asdict(part) for name, part in parts.items()},
+            "warnings": warnings,
+        }
+        emit_json({**place, **schema.to_json(manifest), **added})
         return
     record, parent, task = manifest.record, manifest.parent, manifest.task
-    uncovered = "; ε does not cover what it had learned" if manifest.guarantee else ""
     fields = {
         "name": record and f"{short_name(record)}, number {record.number}",
         "owner": record and format_address(record.owner),
         **place,
         "model": family.title,
         "recommends" if basket_of(features) else "predicts": features.label.name,
-        "best": _describe_weights(manifest.best),
-        "last": task and _describe_weights(manifest.last),
-        "protection": task and describe_protection(manifest),
+        "best": describe_weights(manifest.best, features),
+        "last": task and describe_weights(manifest.last, features),
+        "protection": task and (review.protection if review else describe_protection(manifest)),
         "updates": task and describe_updates(manifest.masking),
         "groups": features.fairness
         and f"{describe_groups(features.fairness)}; see `aios model fairness`",
-        "started_from": parent and full_name(parent) + uncovered,
+        "started_from": parent and full_name(parent),
         "task": task and task.hex(),
         "best_weights": format_cid(manifest.best.cid),
         "last_weights": task and format_cid(manifest.last.cid),
         "features": format_cid(manifest.features),
     }
     emit_fields({name: text for name, text in fields.items() if text})
+    if review and task:
+        say("", *review.lines(key_names()))
+    for warning in warnings:
+        warn(warning)
     if not manifest.is_finished:
         warn("this model is from a task that was not finished: later rounds may be better")
     if not manifest.has_proven_features:
@@ -83,9 +101,14 @@ def tell_records(records: Sequence[ModelRecord]) -> None:
             str(record.number),
             short_name(record),
             keys.get(record.owner) or format_address(record.owner),
-            describe_figures(RoundWeights(record.best, record.round, record.score, record.metrics))
+            describe_figures(
+                RoundWeights(record.best, record.round, record.score, record.metrics), record.model
+            )
             or UNCHECKED,
-            "-" if record.guarantee is None else describe_guarantee(record.guarantee),
+            "-"
+            if record.guarantee is None
+            else describe_guarantee(record.guarantee)
+            + ", not for its parent" * bool(record.parent),
         )
         for record in records
     ]
@@ -99,9 +122,10 @@ def tell_import(event: ModelRecorded) -> None:
         emit_fields({"name": full_name(event), "number": event.number, "results": UNCHECKED})
 
 
-def _describe_weights(weights: RoundWeights) -> str:
-    if weights.score is None:
-        return UNCHECKED
-    return (
-        f"round {weights.round}: {describe_figures(weights)}, on {weights.score.rows:,} test rows"
-    )
+def _read_review(folder: str) -> ModelReview | None:
+    """A folder is shown also without proofs, such as one from a migration."""
+    try:
+        return read_review(Path(folder))
+    except Invalid as fault:
+        warn(f"cannot say who is in this model: {fault.message}")
+        return None

@@ -15,6 +15,7 @@ from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.verdicts import tell_trust, tell_verdict, trust_node
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.system.terminal import say
 from p2p_aios.units import Epoch, Hash, format_amount
 
 if TYPE_CHECKING:
@@ -74,8 +75,9 @@ def verify_model(
     checkpoint from before the task, the node must prove what it says. Status 1 means that something
     differs.
 
-    A folder is checked with its own proofs. If it was exported with its rounds, they are calculated
-    again, too.
+    A folder is checked with its own proofs: all its files, also the card. If it was exported with
+    its rounds, they are calculated again, too. The command prints the proven figures, and names
+    what it has not checked.
 
     \b
     aios verify model --task 5f0c…
@@ -100,17 +102,28 @@ def verify_model(
 
 
 def _verify_folder(folder: Path) -> None:
+    from compute.export.manifest import ModelSource
+    from compute.export.proofs import ModelProofs, fetch_proofs
     from compute.verify.folder import verify_folder
 
+    trusted = current().read_trusted()
+
+    def prove_again(source: ModelSource) -> ModelProofs:
+        return ask(lambda client: fetch_proofs(client, source, from_genesis=False), checked=trusted)
+
     with open_progress("calculating the rounds") as report:
-        outcome = verify_folder(folder, current().read_trusted(), report)
+        outcome = verify_folder(folder, trusted, report, prove_again=prove_again)
+    if not current().is_json:
+        for figure in outcome.figures:
+            say(f"{'claimed' if outcome.trusts == 'folder' else 'proven'} {figure}")
+        for subject in outcome.unchecked:
+            say(f"not checked: {subject}")
     result = {"verified": not outcome.differences, **schema.to_json(outcome)}
     tell_verdict(result, outcome.confirmed, outcome.differences)
-    if current().is_json:
-        return
-    tell_trust(outcome.trusts, outcome.chain)
-    if not outcome.has_proven_features:
-        warn("the features are not proven: the chain names none for this model")
+    if not current().is_json:
+        tell_trust(outcome.trusts, outcome.chain)
+        for warning in outcome.warnings:
+            warn(warning)
 
 
 @app.command("fairness")

@@ -15,16 +15,14 @@ const worthOf = (epsilon) => (epsilon > MEANINGFUL_MAX ? ", which is too large t
 
 export const guaranteeText = (guarantee) => `ε = ${Number(guarantee.epsilon) / 1e9} (δ = ${deltaOf(guarantee)})`;
 
-/** With the ε of a worker that trains in all rounds of the task. */
-export function protectionText({ protection, guarantee, masking, plan, rounds }) {
+export function protectionText({ protection, guarantee, masking, parent }) {
   if (!protection) return "As each worker chooses";
   const [clip, noise] = [protection.clip / 1e9, protection.noise / 1e9];
   if (noise === 0) return clip === 0 ? "None" : `Clip ${clip}, without noise`;
   if (guarantee) {
-    return `Clip ${clip}, noise ${noise}${masking ? " in each sum" : ""}: ${guaranteeText(guarantee)} in this task${worthOf(guarantee.epsilon / 1e9)}`;
+    return `Clip ${clip}, noise ${noise}${masking ? " in each sum" : ""}: ${guaranteeText(guarantee)} in this task${worthOf(guarantee.epsilon / 1e9)}${parent ? "; it is no guarantee for what its parent had learned" : ""}`;
   }
-  const epsilon = epsilonOf((2 * plan.epochs * rounds) / noise ** 2, DEFAULT_DELTA);
-  return `Clip ${clip}, noise ${noise}: ε at most ${epsilon.toFixed(1)} (δ = ${DEFAULT_DELTA}) in this task${worthOf(epsilon)}`;
+  return `Clip ${clip}, noise ${noise}: no guarantee`;
 }
 
 export const maskingText = ({ masking }) => (masking

@@ -11,19 +11,22 @@ import pytest
 from safetensors.numpy import load_file, save_file
 
 from compute.exact.parameters import write_parameters
-from compute.export.card import _plain, write_card
+from compute.export.card import write_card
 from compute.export.descriptions import metrics_of
 from compute.export.folder import open_folder
+from compute.export.graph import encode_onnx
 from compute.export.manifest import format_manifest, read_manifest
+from compute.export.markup import plain
 from compute.export.model import load_model
-from compute.export.proofs import check_proofs, read_proofs
+from compute.export.proofs import read_proofs
+from compute.export.review import read_review
+from compute.export.scoring import add_score, score_table
 from compute.export.weights import WeightsLayout
 from compute.features.document import format_features
 from compute.features.fit import fit_features
 from compute.features.transform import transform
 from compute.models.permission import allowing
 from compute.models.recipe import module_recipe
-from compute.privacy.budget import epsilon_for
 from compute.sdk.models import read_import
 from compute.verify.folder import verify_folder
 from p2p_aios.codec import schema
@@ -76,7 +79,7 @@ def test_best_and_last_weights_have_the_scores_of_the_chain(folder):
 
 
 def test_a_name_stays_text_in_the_card():
-    assert _plain("<b>|\x1b\n# a") == r"\<b\>\|\\x1b\\n\# a"
+    assert plain("<b>|\x1b\n# a") == r"\<b\>\|\\x1b\\n\# a"
 
 
 def test_other_tools_can_use_the_tensors(folder):
@@ -94,14 +97,6 @@ def test_python_needs_no_event_loop(folder):
     )
     said = subprocess.check_output([sys.executable, "-c", program, folder], cwd=ROOT, text=True)
     assert said == "=free set()\n"
-
-
-def test_names_stay_text_in_the_card(folder):
-    manifest, model = read_manifest(folder), load_model(folder)
-    label = replace(FEATURES.label, name="<b>|[a](b)")
-    model = replace(model, features=replace(FEATURES, label=label))
-    card = write_card(manifest, model, check_proofs(read_proofs(folder), manifest.task), True)
-    assert card.startswith("# plans\\@1 predicts \\<b\\>\\|\\[a\\](b)\n")
 
 
 def test_the_whole_training_is_repeated_offline(exported):
@@ -124,7 +119,56 @@ def test_proofs_without_a_way_from_the_genesis_say_so(folder, exported):
     checkpoint = exported[1]
     assert verify_folder(folder, checkpoint).trusts == "checkpoint"
     later = replace(checkpoint, committee=replace(checkpoint.committee, epoch=9))
-    assert "epoch 9" in verify_folder(folder, later).differences[0]
+    assert verify_folder(folder, later).trusts == "checkpoint"
+    assert "nothing ties these to a real chain" in verify_folder(folder).confirmed
+
+    (member,) = later.committee.members
+    members = (member, replace(member, public_key=BOB.public_key))
+    renewed = replace(later, committee=replace(later.committee, members=members))
+    assert "epoch 9" in verify_folder(folder, renewed).differences[0]
+    outcome = verify_folder(folder, renewed, prove_again=lambda _: read_proofs(exported[0]))
+    assert (outcome.trusts, outcome.differences) == ("checkpoint", ())
+
+
+def edit(path, old, new):
+    assert old in path.read_text()
+    path.write_text(path.read_text().replace(old, new))
+
+
+def write_card_again(folder):
+    (folder / "README.md").write_text(write_card(read_review(folder), load_model(folder), True))
+
+
+def other_counts(folder):
+    """With a card that fits them."""
+    report = json.loads((folder / "report.json").read_text())
+    report["counts"]["calibration"][0]["observed"] += 1
+    (folder / "report.json").write_text(json.dumps(report))
+    write_card_again(folder)
+
+
+def test_what_is_harmless_or_unproven_is_named(folder):
+    card = folder / "README.md"
+    other_counts(folder)
+    shutil.rmtree(folder / "rounds")
+    card.write_bytes(card.read_bytes().replace(b"\n", b"\r\n"))
+    (folder / ".git").mkdir()
+    for name in (".DS_Store", ".gitattributes", "notes.md", ".git/config"):
+        (folder / name).touch()
+    outcome = verify_folder(folder)
+    assert (outcome.differences, outcome.proven) == ((), read_manifest(folder))
+    for words in (".DS_Store, .git, .gitattributes, notes.md", "lacks the test rows", "curve.png"):
+        assert words in str(outcome.unchecked)
+
+
+def test_an_older_version_hides_nothing(folder):
+    change_manifest(folder, version=1)
+    (folder / "model.onnx").write_bytes(encode_onnx(load_model(folder)))
+    for name in ("report.json", "calibration.png"):
+        (folder / name).unlink()
+    assert "README.md, line 1," in verify_folder(folder).differences[0]
+    write_card_again(folder)
+    assert "the ε on the card is no guarantee" in verify_folder(folder).warnings[-1]
 
 
 def other_weights(folder):
@@ -169,6 +213,18 @@ def append(path):
         (lambda f: change_manifest(f, task=bytes(32)), "proof of the task"),
         (lambda f: change_proofs(f, records=read_proofs(f).records[:-1]), "is missing"),
         (lambda f: append(f / "model.onnx"), "model.onnx does not follow"),
+        (lambda f: (f / "model.onnx").unlink(), "model.onnx is missing"),
+        (lambda f: (f / "README.md").unlink(), "README.md"),
+        (lambda f: (f / "curve.png").unlink(), "curve.png"),
+        (lambda f: append(f / "calibration.png"), "calibration.png was changed"),
+        (lambda f: edit(f / "README.md", "no guarantee", "ε = 0.1"), "should be: Clip"),
+        (lambda f: add_score(f, score_table(load_model(f), TRAIN)), "README.md, line"),
+        (lambda f: edit(f / "report.json", '"predicted": 0', '"predicted": 1'), "proven score"),
+        (other_counts, "report.json does not follow from the rows"),
+        (lambda f: (f / "config.json").touch(), "config.json is no part"),
+        (lambda f: (f / "vocab.txt").touch(), "vocab.txt is no part"),
+        (lambda f: (f / "fairness.png").touch(), "fairness.png is no part"),
+        (lambda f: shutil.copytree(f / "rounds", f / "onnx"), "is no part"),
         (lambda f: append(f / "proofs.cbor"), "proofs.cbor"),
         (lambda f: append(min((f / "rounds").iterdir())), "does not have this CID"),
         (lambda f: (f / "last.safetensors").unlink(), "last.safetensors"),
@@ -211,7 +267,7 @@ def test_half_a_file_does_not_load(folder, name):
 
 
 def test_a_newer_folder_says_so(folder):
-    (folder / "model.json").write_text(json.dumps({"version": 2}))
+    (folder / "model.json").write_text(json.dumps({"version": 3}))
     with pytest.raises(Invalid, match="model_folder_too_new"):
         load_model(folder)
 
@@ -294,7 +350,12 @@ def test_a_regression_from_the_chain_to_its_card(tmp_path):
     rmse, card = np.sqrt(np.nanmean(errors**2)), (folder / "README.md").read_text()
     assert metrics_of(read_manifest(folder).best)["rmse"] == pytest.approx(rmse, rel=1e-4)
     assert "| RMSE | R² | loss |" in card
-    assert f"ε = {epsilon_for(0.25, 3 * PLAN.epochs):,.1f}" in card
+    assert "noise 0.25: no guarantee." in card
+    assert "ε" not in card
+    (score,), squares = read_review(folder).scores(), errors[~np.isnan(errors)] ** 2
+    assert score.baseline == pytest.approx(np.nanstd(TEST["age"].to_numpy()), rel=1e-4)
+    margin = 1.96 * squares.std(ddof=1) / np.sqrt(len(squares)) * np.array([-1, 1])
+    assert score.interval == pytest.approx(np.sqrt(squares.mean() + margin), rel=1e-4)
     outcome = verify_folder(folder, None)
     assert (outcome.differences, outcome.rounds) == ((), 3)
 
@@ -318,9 +379,9 @@ def test_plain_pytorch_opens_the_weights_of_a_recipe(tmp_path):
     assert verify_folder(folder, None).differences == ()
     module = normalized().eval()
     module.load_state_dict(stored.load_file(folder / "model.safetensors"))
-    plain = module(torch.from_numpy(transform(FEATURES, TEST)).float()).softmax(1).detach()
+    theirs = module(torch.from_numpy(transform(FEATURES, TEST)).float()).softmax(1).detach()
     ours = load_model(folder, allow_modules=[path]).predict_proba(TEST)
-    np.testing.assert_allclose(plain, ours, atol=1e-4)
+    np.testing.assert_allclose(theirs, ours, atol=1e-4)
     stored.save_file(module.state_dict(), folder / "model.safetensors")
     action, blobs = read_import(folder, None)
     assert (action.model, blobs[-1]) == (spec, recipe)

@@ -65,9 +65,14 @@ async def register_worker(solo):
     await solo.act((WORKER, replace(offer, protection=NO_PROTECTION)))
 
 
-async def train_on_chain(solo, spec=SPEC, features=FEATURES, **terms):
-    """A task of three rounds for WORKER, who must be registered. The last has wrong labels."""
+async def train_on_chain(solo, spec=SPEC, features=FEATURES, is_wrong=False, **terms):
+    """A task of three rounds for WORKER, who must be registered. The last has wrong labels.
+
+    is_wrong: all have.
+    """
     data, test = data_of(features, TRAIN), data_of(features, TEST)
+    if is_wrong:
+        data = replace(data, y=np.zeros_like(data.y))
     task = replace(
         TASK,
         model=spec,

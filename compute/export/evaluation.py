@@ -1,0 +1,190 @@
+"""`report.json`: what the model card needs beyond the proofs.
+
+Its counts come from the task's public test rows, and are the same integers on every machine.
+"""
+
+import json
+from collections import Counter
+from dataclasses import dataclass, replace
+from itertools import pairwise
+from pathlib import Path
+from typing import Annotated, Final
+
+import numpy as np
+
+from compute.exact.quantize import ONE, Int32s, Int64s
+from compute.exact.shard import Shard, read_shard
+from compute.exact.top_items import count_hits
+from compute.export.manifest import REPORT_FILE, RoundWeights, damaged
+from compute.export.model import BATCH_CELLS_MAX, BATCH_TEXTS_MAX, TrainedModel
+from compute.fairness.tally import positive_of
+from compute.features.document import ClassLabel, FeaturesDocument, basket_of
+from compute.models.decision import choose_classes, softmax
+from compute.models.evaluate import paid_rows
+from p2p_aios.codec import schema
+from p2p_aios.codec.limits import Range, Size
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
+from p2p_aios.errors import Invalid
+from p2p_aios.ledger.fairness.intervals import Estimate, estimate_mean
+from p2p_aios.types.fairness import columns_of
+from p2p_aios.types.learning import METRIC_ONE, SubmitTask
+from p2p_aios.types.model import Objective, count_classes
+from p2p_aios.units import Cid
+
+BINS: Final = 10
+REPORT_BYTES_MAX: Final = 64 << 20
+_Count = Annotated[int, Range(0, 1 << 22)]
+_Fixed = Annotated[int, Range(-(1 << 31), 1 << 31)]
+
+
+@dataclass(frozen=True, slots=True)
+class ConfusionCell:
+    """Classes are given by their places."""
+
+    true: _Count
+    predicted: _Count
+    rows: _Count
+
+
+@dataclass(frozen=True, slots=True)
+class CalibrationBin:
+    """Rows with similar predictions, and their means with 24 fractional bits."""
+
+    rows: Annotated[int, Range(1, 1 << 22)]
+    predicted: _Fixed
+    observed: _Fixed
+
+
+@dataclass(frozen=True, slots=True)
+class RowCounts:
+    """What does not fit a kind of model is empty."""
+
+    classes: Annotated[tuple[_Count, ...], Size(0, 1 << 20)] = ()
+    """The rows of each."""
+    confusion: Annotated[tuple[ConfusionCell, ...], Size(0, 1 << 22)] = ()
+    calibration: Annotated[tuple[CalibrationBin, ...], Size(0, BINS)] = ()
+    squared_error: Estimate | None = None
+    """Of a regression: the mean, in squared scales of the label with 32 fractional bits."""
+    popular_hits: _Count | None = None
+    """Of a recommender that ranks items by how many test rows already have them."""
+
+
+@dataclass(frozen=True, slots=True)
+class CardReport:
+    counts: RowCounts | None
+    """None if the test rows were secret, or could not be scored at the export."""
+    pictures: Annotated[tuple[Cid, ...], Size(0, 8)]
+    """In the order of `ModelReview.pictures`. Another matplotlib would draw other bytes."""
+
+
+def counted_shard(task: SubmitTask) -> Cid | None:
+    """The test rows, if there is something to count in them."""
+    return None if task.model.objective is Objective.CHAT else task.test_shard
+
+
+def count_rows(model: TrainedModel, task: SubmitTask, blob: bytes) -> RowCounts:
+    """blob: of `counted_shard`. Raises as `read_shard`, and as `find_base` for a fine-tuning."""
+    spec, classes = task.model, count_classes(task.model)
+    shard = read_shard(blob, spec.layers[0], classes, columns_of(task.fairness))
+    with model.family.allowed():
+        shard = paid_rows(spec, shard)
+    step = max(1, min(BATCH_TEXTS_MAX, BATCH_CELLS_MAX // max(spec.layers)))
+    parts = [shard.select(slice(at, at + step)) for at in range(0, len(shard.labels), step)]
+    if basket_of(model.features):
+        return RowCounts(popular_hits=_count_popular(shard, parts))
+    labels = shard.labels.astype(np.int64)
+    counts = RowCounts(tuple(np.bincount(labels, minlength=classes).tolist()) if classes else ())
+    if (model.family.recipe or spec).module:  # its outputs differ between machines
+        return counts
+    outputs = (model.family.outputs(model.parameters, part.features) for part in parts)
+    if not classes:
+        predicted = np.concatenate(list(outputs))[:, 0].astype(np.int64)
+        squares = [error * error >> 16 for error in (predicted - labels).tolist()]
+        mean = estimate_mean(sum(squares), sum(square**2 for square in squares), len(squares))
+        return RowCounts(calibration=_calibrate(predicted, labels), squared_error=mean)
+    decided, watched, chances = np.hstack([_decide(model.features, z) for z in outputs])
+    cells = Counter(zip(labels.tolist(), decided.tolist(), strict=True))
+    return replace(
+        counts,
+        confusion=tuple(ConfusionCell(*pair, rows) for pair, rows in sorted(cells.items())),
+        calibration=_calibrate(chances, (labels == watched) * ONE),
+    )
+
+
+def classes_of(features: FeaturesDocument) -> tuple[str, ...]:
+    """Empty unless the model is a classifier."""
+    label = features.label
+    return label.classes if isinstance(label, ClassLabel) and not basket_of(features) else ()
+
+
+def positive_place(features: FeaturesDocument) -> int | None:
+    """The named class, or the second of two."""
+    if (positive := positive_of(features)) is not None:
+        return positive.place
+    return 1 if len(classes_of(features)) == 2 else None
+
+
+def fit_score(counts: RowCounts, features: FeaturesDocument, best: RoundWeights) -> bool:
+    """Whether the counts add up, and give the rows and the accuracy that the chain has recorded."""
+    score, size, cells = best.score, len(classes_of(features)), counts.confusion
+    if score is None or len(counts.classes) != size:
+        return False
+    true: Counter[int] = Counter()
+    for cell in cells:
+        true[cell.true] += cell.rows
+    right = sum(cell.rows for cell in cells if cell.true == cell.predicted)
+    decided = [metric.value for metric in best.metrics if metric.name == "decided_accuracy"]
+    # With features that the chain does not name, it knows nothing of their threshold.
+    is_accuracy = (
+        all(abs(right * METRIC_ONE - value * score.rows) <= score.rows for value in decided)
+        if features.decision and features.decision.threshold
+        else right == score.correct
+    )
+    parts = counts.classes, [part.rows for part in counts.calibration]
+    return (
+        all(sum(rows) == score.rows for rows in parts if rows)
+        and all(max(cell.true, cell.predicted) < size for cell in cells)
+        and (not cells or (is_accuracy and true == Counter(dict(enumerate(counts.classes)))))
+    )
+
+
+def format_report(report: CardReport) -> bytes:
+    return json.dumps(schema.to_json(report)).encode() + b"\n"
+
+
+def read_report(folder: Path) -> CardReport:
+    """Raises Invalid(`model_folder_damaged`)."""
+    path = folder / REPORT_FILE
+    try:
+        return schema.from_json(CardReport, read_json(path, REPORT_BYTES_MAX))
+    except (FileMissing, FileUnreadable, FileMalformed) as fault:
+        raise damaged(path, str(fault)) from None
+    except Invalid as fault:
+        raise damaged(path, fault.message) from None
+
+
+def _decide(features: FeaturesDocument, logits: Int32s) -> Int64s:
+    """(3, rows): the decision, the class whose calibration is shown, and its probability."""
+    decided, place = choose_classes(logits, positive_of(features)), positive_place(features)
+    watched = decided if place is None else np.full_like(decided, place)
+    chances = softmax(logits)[np.arange(len(logits)), watched] * ONE
+    return np.stack([decided, watched, chances.astype(np.int64)])
+
+
+def _calibrate(predicted: Int64s, observed: Int64s) -> tuple[CalibrationBin, ...]:
+    """Bins of about equal size. Equal predictions share one, so the order of rows has no effect."""
+    order = np.argsort(predicted)
+    both, rows = np.stack([predicted[order], observed[order]]), len(order)
+    starts = both[0].searchsorted(both[0, np.arange(BINS) * rows // BINS])
+    return tuple(
+        CalibrationBin(end - start, *(both[:, start:end].sum(axis=1) // (end - start)).tolist())
+        for start, end in pairwise(sorted({*starts.tolist(), rows}))
+    )
+
+
+def _count_popular(shard: Shard, parts: list[Shard]) -> int:
+    owners = np.count_nonzero(shard.features, axis=0).astype(np.int32)
+    return sum(
+        count_hits(part.features, np.broadcast_to(owners, part.features.shape), part.labels)
+        for part in parts
+    )

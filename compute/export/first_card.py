@@ -1,0 +1,57 @@
+"""Where the card of a folder of version 1 has other words. They serve only to verify such cards."""
+
+from typing import Final
+
+from compute.export.descriptions import counted, describe_protection
+from compute.export.graph import describe_input
+from compute.export.manifest import ModelManifest
+from compute.export.proofs import ProvenModel
+from compute.features.document import (
+    CategoryFeature,
+    Feature,
+    FeaturesDocument,
+    NumberLabel,
+    TextFeature,
+)
+from compute.features.summary import describe_label
+from compute.privacy.budget import DELTA, epsilon_for, qualify_epsilon
+from p2p_aios.types.learning import Verdict
+from p2p_aios.units import FIXED_ONE
+
+CHECKS: Final = """\
+`aios verify model FOLDER` checks these facts, the weights and their scores with the proofs in
+`proofs.cbor`. It needs no node."""
+
+
+def summary(proven: ProvenModel) -> str:
+    settled = [view for view in proven.rounds if view.score is not None]
+    workers = {s.worker for view in settled for s in view.seats if s.verdict is Verdict.ACCEPTED}
+    who, rounds = counted(len(workers), "contributor"), counted(len(settled), "round")
+    return f"{who} trained it on an AIOS network, in {rounds}."
+
+
+def protection(manifest: ModelManifest) -> str:
+    asked = manifest.protection
+    if asked is None or not asked.noise or manifest.guarantee is not None:
+        return describe_protection(manifest)
+    clip, noise = asked.clip / FIXED_ONE, asked.noise / FIXED_ONE
+    epsilon = epsilon_for(noise, manifest.passes)
+    worth = qualify_epsilon(epsilon)
+    return f"clip {clip:g}, noise {noise:g}: ε = {epsilon:,.1f} (δ = {DELTA:g}) in this task{worth}"
+
+
+def label(features: FeaturesDocument) -> tuple[str, str]:
+    if isinstance(features.label, NumberLabel):
+        return "regression", f"about {features.label.center} ± {features.label.scale}"
+    return describe_label(features)
+
+
+def onnx_input(feature: Feature) -> str:
+    if isinstance(feature, CategoryFeature):
+        return "string, empty if missing"
+    if isinstance(feature, TextFeature):
+        return (
+            f"**prepare:** float32, rows × {feature.buckets}, with 1 at "
+            f"`crc32(word) % {feature.buckets}` for each word in lower case, else 0"
+        )
+    return describe_input(feature)

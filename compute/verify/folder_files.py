@@ -1,0 +1,152 @@
+"""Compares the files of a model folder with those that follow from its proofs."""
+
+import json
+import os
+import re
+from collections.abc import Iterator
+from contextlib import suppress
+from dataclasses import dataclass, field
+from itertools import zip_longest
+from pathlib import Path
+from typing import Final
+
+from compute.export import manifest as files
+from compute.export.adapter import adapter_files
+from compute.export.card import write_card
+from compute.export.evaluation import read_report
+from compute.export.graph import encode_onnx
+from compute.export.model import TrainedModel
+from compute.export.review import ModelReview
+from compute.export.scoring import is_added_score
+from compute.features.document import FIRST_VERSION, basket_of
+from compute.models.lora.recipe import LoraRecipe
+from p2p_aios.codec.cid import matches
+from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file, read_json
+from p2p_aios.types.model import DOCUMENT_BYTES_MAX
+
+SHOWN_BYTES_MAX: Final = 64 << 20
+"""Of the card, or a picture."""
+OTHERS_NAMED_MAX: Final = 20
+_HARMLESS: Final = re.compile(
+    r"\.(ds_store|git|gitattributes|gitignore|cache|_.*)|thumbs\.db|desktop\.ini"
+    r"|licen[cs]e|notice|notes|.*\.(md|rst|txt|pdf|docx|log|csv|tsv|xlsx|png|jpe?g)"
+)
+"""Loaders look for ever more names, so all other files count as theirs."""
+_LOADED: Final = re.compile(r".*(vocab|merges|dict|tokens|labels|requirements).*\.txt")
+_TOOL_FOLDERS: Final = (".git", ".cache")
+"""What git and the Hugging Face client add to a download."""
+
+
+@dataclass(frozen=True, slots=True)
+class FileFindings:
+    differences: list[str] = field(default_factory=list)
+    unchecked: list[str] = field(default_factory=list)
+
+
+def compare_files(folder: Path, review: ModelReview, best: TrainedModel) -> FileFindings:
+    """All but what `load_model` checks. Raises Invalid(`model_folder_damaged`)."""
+    manifest, lora, findings = review.manifest, best.family.lora, FileFindings()
+    if manifest.is_first_version and best.features.version != FIRST_VERSION:
+        findings.differences.append(
+            f"{files.MANIFEST_FILE}: its version is older than its features"
+        )
+    onnx = encode_onnx(best, has_metadata=not manifest.is_first_version)
+    derived = {files.ONNX_FILE: onnx} if onnx else {}
+    derived |= adapter_files(lora, best.parameters) if lora else {}
+    for name, content in derived.items():
+        if not (path := folder / name).is_file():
+            findings.differences.append(f"{path} is missing")
+        elif not _has_content(path, content, lora):
+            findings.differences.append(f"{path} does not follow from the weights and the features")
+    own = {files.MANIFEST_FILE, files.FEATURES_FILE, files.PROOFS_FILE, files.CARD_FILE, *derived}
+    own |= {files.BEST_FILE, manifest.weights_file(is_last=True), *review.pictures}
+    optional = {
+        files.RECIPE_FILE: manifest.model.recipe,
+        files.REPORT_FILE: not manifest.is_first_version,
+        files.ROUNDS_FOLDER: manifest.task and (folder / files.ROUNDS_FOLDER).is_dir(),
+        files.BASE_FILE: lora and not lora.base.name,
+    }
+    _name_others(folder, own | {name for name, fits in optional.items() if fits}, findings)
+    _compare_card(folder, review, best, onnx is not None, findings)
+    _compare_pictures(folder, review, findings)
+    if lora is not None:
+        where = "" if lora.base.name else ", nor the path to it in base.txt and adapter_config.json"
+        findings.unchecked.append(f"the pretrained base that other tools load{where}")
+    if module := (best.family.recipe or manifest.model).module:
+        names = ", nor the names and shapes of its tensors" * (best.family.recipe is None)
+        findings.unchecked.append(f"the code of {module}{names}")
+    return findings
+
+
+def _has_content(path: Path, expected: bytes, lora: LoraRecipe | None) -> bool:
+    with suppress(FileMissing, FileUnreadable, FileMalformed):
+        if lora is None or path.name != files.ADAPTER_CONFIG_FILE:
+            return read_file(path, len(expected)) == expected
+        if isinstance(given := read_json(path, DOCUMENT_BYTES_MAX), dict):
+            anywhere = {} if lora.base.name else {"base_model_name_or_path": ""}
+            return bool(given | anywhere == json.loads(expected))
+    return False
+
+
+def _compare_card(
+    folder: Path, review: ModelReview, best: TrainedModel, has_onnx: bool, findings: FileFindings
+) -> None:
+    path, manifest = folder / files.CARD_FILE, review.manifest
+    expected = write_card(review, best, has_onnx)
+    # git may have changed the ends of the lines.
+    given = files.read_part(path, SHOWN_BYTES_MAX).decode(errors="replace").replace("\r\n", "\n")
+    if given == expected:
+        return
+    may_add = manifest.task and (best.family.lora or basket_of(best.features))
+    if may_add and given.startswith(expected) and is_added_score(given[len(expected) :], best):
+        findings.unchecked.append("the card's section 'On all test rows': the chain lacks them")
+        return
+    pairs = enumerate(zip_longest(given.split("\n"), expected.split("\n")), 1)
+    line, right = next((number, own or "") for number, (other, own) in pairs if other != own)
+    findings.differences.append(
+        f"{path}, line {line}, does not follow from the proofs"
+        + f"; it should be: {right[:200]}" * bool(right)
+    )
+
+
+def _compare_pictures(folder: Path, review: ModelReview, findings: FileFindings) -> None:
+    cids = None if review.manifest.is_first_version else read_report(folder).pictures
+    for place, name in enumerate(review.pictures):
+        content = files.read_part(folder / name, SHOWN_BYTES_MAX)
+        if cids is not None and not (place < len(cids) and matches(cids[place], content)):
+            findings.differences.append(f"{folder / name} was changed after the export")
+    if review.pictures:
+        findings.unchecked.append(f"what the pictures show: {', '.join(review.pictures)}")
+
+
+def _name_others(folder: Path, own: set[str], findings: FileFindings) -> None:
+    reserved = {name.lower() for name in files.OWN_NAMES}
+    harmless: list[str] = []
+    foreign: list[str] = []
+    for path in _list_others(folder, own):
+        name, within = path.name.lower(), str(path.relative_to(folder))
+        is_loaded = within.lower() in reserved or _LOADED.fullmatch(name)
+        (harmless if _HARMLESS.fullmatch(name) and not is_loaded else foreign).append(within)
+    findings.differences.extend(
+        f"{folder / name} is no part of this model, and a program may load it"
+        for name in foreign[:OTHERS_NAMED_MAX]
+    )
+    if harmless:
+        names = ", ".join(harmless[:OTHERS_NAMED_MAX]) + ", …" * (len(harmless) > OTHERS_NAMED_MAX)
+        findings.unchecked.append(f"files that AIOS did not write: {names}")
+
+
+def _list_others(folder: Path, own: set[str]) -> Iterator[Path]:
+    """Also in subfolders, without following links."""
+    waiting = [folder]
+    while waiting:
+        place = waiting.pop()
+        try:
+            paths = sorted(set(place.iterdir()) - {folder / name for name in own})
+        except OSError:
+            raise files.damaged(place, "its files cannot be listed") from None
+        for path in paths:
+            if os.path.isdir(path) and not path.is_symlink() and path.name not in _TOOL_FOLDERS:
+                waiting.append(path)
+            else:
+                yield path
