@@ -44,7 +44,7 @@ class Pretrained:
     """The SHA-256 of each file that has an effect, by its name, in the order of the names."""
     coder: TextCoder
     repository: str = ""
-    """OWNER/NAME on the hub."""
+    """OWNER/NAME on the hub. Empty for a folder, or if a mirror names no owner."""
 
     @property
     def id(self) -> str:
@@ -111,7 +111,7 @@ def open_pretrained(
         snapshot.folder, snapshot.commit, snapshot.fetch, on_progress, parameters_max
     )
     snapshot.remember(pretrained.hashes)
-    return replace(pretrained, repository=name.partition("@")[0])
+    return replace(pretrained, repository=snapshot.repository if "/" in snapshot.repository else "")
 
 
 def _read(

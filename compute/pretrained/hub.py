@@ -10,7 +10,8 @@ import os
 import re
 import time
 from collections.abc import Callable, Iterator, Mapping
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
+from email.utils import parsedate_to_datetime
 from http import HTTPStatus
 from pathlib import Path
 from typing import BinaryIO, Final
@@ -20,7 +21,7 @@ import httpx2
 import huggingface_hub
 from huggingface_hub import constants
 from huggingface_hub.errors import HfHubHTTPError, OfflineModeIsEnabled
-from huggingface_hub.utils import build_hf_headers  # type: ignore[attr-defined]
+from huggingface_hub.utils import build_hf_headers, parse_ratelimit_headers  # type: ignore[attr-defined]
 
 from compute.pretrained.config import malformed
 from p2p_aios.errors import Invalid, Unavailable
@@ -32,11 +33,26 @@ DownloadReport = Callable[[str, float], None]
 TRIES_MAX: Final = 3
 """Of requests in a row that bring no byte."""
 PAUSE_S: Final = 0.5
-_NAME: Final = re.compile(rf"({HUB_PART}/{HUB_PART})(?:@({HUB_PART}))?", re.ASCII)
+WAIT_S_MAX: Final = 300
+"""If a busy hub asks for a longer wait, the download ends."""
+_OWNED: Final = rf"{HUB_PART}/{HUB_PART}"
+_NAME: Final = re.compile(
+    rf"({_OWNED}|{HUB_PART})(?:@({HUB_PART}(?:/{HUB_PART}){{0,3}}))?", re.ASCII
+)
+_MOVED: Final = re.compile(
+    rf"/(?:api/resolve-cache/models/({_OWNED})|({_OWNED})/resolve)/", re.ASCII
+)
 _COMMIT: Final = re.compile(r"[0-9a-f]{40}")
 _ETAG: Final = re.compile(r"[0-9a-f]{40}|[0-9a-f]{64}")
 """Git's hash of a small file, or the SHA-256 of a large one."""
 _REFUSALS: Final = (HTTPStatus.UNAUTHORIZED, HTTPStatus.FORBIDDEN, HTTPStatus.NOT_FOUND)
+_PASSING: Final = (408, 429, 500, 502, 503, 504)
+_CAUSES: Final = {
+    "GatedRepo": "has gated this model: accept its terms on its page, with the account whose token "
+    "is in HF_TOKEN",
+    "RevisionNotFound": "has this model, but not this revision: check what follows the @",
+}
+"""By the header X-Error-Code."""
 
 # Its log would print the server's words unescaped.
 logging.getLogger("huggingface_hub").setLevel(logging.ERROR)
@@ -49,7 +65,7 @@ class HubSnapshot:
     """
 
     def __init__(self, name: str, is_renewed: bool, report: DownloadReport) -> None:
-        """name: OWNER/NAME, or OWNER/NAME@REVISION.
+        """name: OWNER/NAME or an old name without an owner, perhaps with @REVISION.
 
         is_renewed: ask for the newest commit, and check the files of the cache against it.
         """
@@ -58,11 +74,13 @@ class HubSnapshot:
                 "unknown_pretrained",
                 "there is no such folder, and a model of Hugging Face is named OWNER/NAME",
             )
-        self._repository, self._revision = named[1], named[2] or "main"
+        self.repository, self._revision = named[1], named[2] or "main"
         self._is_renewed = is_renewed and not constants.is_offline_mode()
         self._report = report
         self._absent: list[Path] = []
-        self._cache = Path(constants.HF_HUB_CACHE, "models--" + named[1].replace("/", "--"))
+        if "/" not in self.repository:
+            self.repository = self._with_owner()
+        self._cache = _cache_of(self.repository)
         self._reference = self._cache / "refs" / self._revision
         self.commit = self._cached_commit() or self._newest_commit()
         self.folder = self._cache / "snapshots" / self.commit
@@ -107,8 +125,23 @@ class HubSnapshot:
             marker.parent.mkdir(parents=True, exist_ok=True)
             marker.touch()
         if self._revision != self.commit and self._referenced() != self.commit:
-            self._reference.parent.mkdir(exist_ok=True)
+            self._reference.parent.mkdir(parents=True, exist_ok=True)
             replace_file(self._reference, self.commit.encode(), 0o666)
+
+    def _with_owner(self) -> str:
+        """A task must name the owner. The hub tells it by a redirection; a mirror may not."""
+        noted = _cache_of(self.repository) / ".aios_name"
+        name = noted.read_text(errors="replace") if noted.is_file() else ""
+        if (named := _NAME.fullmatch(name)) and not self._is_renewed:
+            return named[1]
+        if (found := self._ask(self._revision, "config.json")) is None:
+            raise self._unknown()
+        moved = _MOVED.match(found.location.removeprefix(constants.ENDPOINT).partition("?")[0])
+        name = (moved[1] or moved[2]) if moved else self.repository
+        # Without this folder, the library takes the cache for damaged.
+        noted.with_name("snapshots").mkdir(parents=True, exist_ok=True)
+        replace_file(noted, name.encode(), 0o666)
+        return name
 
     def _referenced(self) -> str:
         is_there = self._reference.is_file()
@@ -127,18 +160,24 @@ class HubSnapshot:
             raise _unavailable("it names no commit")
         return str(found.commit_hash)
 
-    def _ask(self, revision: str, file: str) -> huggingface_hub.HfFileMetadata | None:
+    def _ask(
+        self, revision: str, file: str, tries: int = 1
+    ) -> huggingface_hub.HfFileMetadata | None:
+        _check_proxy()
         try:
             return huggingface_hub.get_hf_file_metadata(
                 self._url(revision, file), timeout=constants.HF_HUB_DOWNLOAD_TIMEOUT
             )
         except HfHubHTTPError as fault:
-            if fault.response.status_code == HTTPStatus.NOT_FOUND:
+            response = fault.response
+            has_cause = response.headers.get("X-Error-Code") in _CAUSES
+            if response.status_code == HTTPStatus.NOT_FOUND and not has_cause:
                 return None
-            raise self._refusal(fault.response.status_code) from None
+            self._wait_after(response, tries)
+            return self._ask(revision, file, tries + 1)
         except OfflineModeIsEnabled:
             raise _unavailable(
-                f"HF_HUB_OFFLINE is set, and {self._repository} is no folder, and not whole in "
+                f"HF_HUB_OFFLINE is set, and {self.repository} is no folder, and not whole in "
                 "the cache; run `aios model pull` without this variable"
             ) from None
         except (httpx2.HTTPError, httpx2.InvalidURL, UnicodeError) as fault:
@@ -170,6 +209,8 @@ class HubSnapshot:
             time.sleep(PAUSE_S * tries)
             try:
                 self._receive(file, draft, size)
+            except httpx2.HTTPStatusError as fault:
+                self._wait_after(fault.response, tries + 1)
             except httpx2.HTTPError as fault:
                 why = f"the download failed ({type(fault).__name__})"
             tries = 0 if draft.tell() > start else tries + 1
@@ -183,8 +224,6 @@ class HubSnapshot:
         url, timeout_s = self._url(self.commit, file), constants.HF_HUB_DOWNLOAD_TIMEOUT
         session = huggingface_hub.get_session()
         with session.stream("GET", url, headers=headers, timeout=timeout_s) as response:
-            if response.status_code in _REFUSALS:
-                raise self._refusal(response.status_code)
             response.raise_for_status()
             # A server that ignores the range sends the beginning again.
             at = draft.tell() if response.status_code == HTTPStatus.PARTIAL_CONTENT else 0
@@ -196,21 +235,57 @@ class HubSnapshot:
                     break
 
     def _url(self, revision: str, file: str) -> str:
-        return f"{constants.ENDPOINT}/{self._repository}/resolve/{revision}/{quote(file)}"
+        place = f"{quote(revision, safe='')}/{quote(file)}"
+        return f"{constants.ENDPOINT}/{self.repository}/resolve/{place}"
 
-    def _refusal(self, status: int) -> Invalid | Unavailable:
-        return (
-            self._unknown()
-            if status in _REFUSALS
-            else _unavailable(f"it answers {status}; try again later")
+    def _wait_after(self, response: httpx2.Response, tries: int) -> None:
+        """Wait as long as a busy hub asks. Raises if no further try is worth it."""
+        status, wait_s = response.status_code, _asked_wait_s(response.headers)
+        if status in _REFUSALS:
+            raise self._unknown(response.headers.get("X-Error-Code", ""))
+        if status not in _PASSING or tries >= TRIES_MAX or wait_s > WAIT_S_MAX:
+            when = f"in {wait_s:.0f} s" if wait_s else "later"
+            raise _unavailable(f"it answers {status}; try again {when}")
+        self._report("waiting for Hugging Face, which is busy", 0)
+        time.sleep(wait_s + PAUSE_S * tries)
+
+    def _unknown(self, cause: str = "") -> Invalid:
+        why = _CAUSES.get(cause) or (
+            "shows no config.json under this name and revision; a private model needs your token "
+            "in HF_TOKEN"
         )
-
-    def _unknown(self) -> Invalid:
         return Invalid(
-            "unknown_pretrained",
-            f"there is no folder {self._repository}, and Hugging Face shows no config.json under "
-            "this name and revision; a private or gated model needs your token in HF_TOKEN",
+            "unknown_pretrained", f"there is no folder {self.repository}, and Hugging Face {why}"
         )
+
+
+def _cache_of(repository: str) -> Path:
+    return Path(constants.HF_HUB_CACHE, "models--" + repository.replace("/", "--"))
+
+
+def _asked_wait_s(headers: Mapping[str, str]) -> float:
+    """Retry-After has seconds or a date (RFC 9110, 10.2.3). The hub also sends RateLimit."""
+    after = headers.get("Retry-After", "").strip()
+    with suppress(ValueError, OverflowError):
+        if after.isdecimal():
+            return float(int(after))
+        if (limit := parse_ratelimit_headers(headers)) is not None and not limit.remaining:
+            return float(limit.reset_in_seconds)
+        return max(0, parsedate_to_datetime(after).timestamp() - time.time())
+    return 0
+
+
+def _check_proxy() -> None:
+    """The client reads the proxies when it is made. Its errors can repeat their passwords."""
+    try:
+        huggingface_hub.get_session()
+    except ImportError:
+        raise _unavailable("a SOCKS proxy is set, which needs the package socksio") from None
+    except (ValueError, httpx2.InvalidURL):
+        raise _unavailable(
+            "ALL_PROXY, HTTPS_PROXY and HTTP_PROXY take addresses that begin with http://, "
+            "https://, socks5:// or socks5h://; check them, and NO_PROXY"
+        ) from None
 
 
 def _keep(draft: Path, blob: Path, file: str) -> None:

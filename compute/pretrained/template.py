@@ -2,8 +2,9 @@
 
 import json
 import re
-from collections.abc import Mapping, Sequence
+from collections.abc import Iterable, Mapping, Sequence
 from dataclasses import dataclass
+from datetime import datetime
 from pathlib import Path
 from typing import Any, Final, NoReturn
 
@@ -18,6 +19,9 @@ STEPS_MAX: Final = 10_000_000
 RENDERED_CHARS_MAX: Final = 1 << 22
 _GENERATION: Final = re.compile(r"(\{%[-+]?\s*)(end)?generation(\s*[-+]?%\})")
 """A tag of transformers that only marks the answers."""
+_TODAY: Final = datetime(2024, 7, 26)
+"""For a template that fails without a date. A true one would change the answers each day."""
+_DATE_WORDS: Final = {"%a": "Fri", "%A": "Friday", "%b": "Jul", "%B": "July", "%p": "AM"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,10 +54,14 @@ class ChatTemplate:
             filters={"tojson": _to_json},
             globals={**self.names, "raise_exception": _refuse, "tools": None, "documents": None},
         )
+        values: dict[str, Any] = {"messages": messages, "add_generation_prompt": is_open}
         try:
-            text = environment.render_str(
-                self.source, messages=messages, add_generation_prompt=is_open
-            )
+            try:
+                text = environment.render_str(self.source, **values)
+            except minijinja.TemplateError:
+                # Only now: receipts depend on the text that a template gives without these two.
+                environment.add_test("iterable", lambda value: isinstance(value, Iterable))
+                text = environment.render_str(self.source, strftime_now=_format_today, **values)
         except minijinja.TemplateError as fault:
             raise malformed(f"its chat template fails: {fault.kind}") from None
         except (TypeError, LookupError, ValueError):  # of a call that it has made
@@ -91,6 +99,16 @@ def is_text(value: object) -> bool:
 def _to_json(value: object, **style: Any) -> str:
     """As in transformers, it leaves the signs of HTML as they are."""
     return json.dumps(value, **{"ensure_ascii": False, **style})
+
+
+def _format_today(form: str) -> str:
+    """The same in every locale and time zone. Raises KeyError for a code that would not be."""
+    numbers = re.compile("%-?[dejmyHIMSY]|%[FT%]")
+    return re.sub(
+        "%-?.",
+        lambda code: _TODAY.strftime(code[0]) if numbers.match(code[0]) else _DATE_WORDS[code[0]],
+        form,
+    )
 
 
 def _refuse(why: object) -> NoReturn:

@@ -1,10 +1,13 @@
 """Downloads, from a server on loopback that answers as Hugging Face does."""
 
 import hashlib
+import os
+import sys
 import threading
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from http.server import BaseHTTPRequestHandler, ThreadingHTTPServer
+from types import SimpleNamespace
 
 import huggingface_hub
 import pytest
@@ -24,6 +27,7 @@ class Hub:
     def __init__(self, folder):
         self.folder, self.commit, self.status = folder, "c" * 40, 200
         self.requests, self.storage_url = [], ""
+        self.refusals = {"HEAD": [], "GET": []}
         self.budget, self.step, self.has_ranges, self.is_lying = None, None, True, False
 
     def gets(self, file=WEIGHTS):
@@ -32,9 +36,16 @@ class Hub:
     def answer(self, method, path, headers):
         """Status, headers, body, and how much of it is sent."""
         self.requests.append((method, path, headers))
+        if self.refusals[method]:
+            return *self.refusals[method].pop(), b"", 0
+        if path.startswith("/tiny/"):
+            return 307, {"Location": f"/owner{path}"}, b"", 0
         *place, file = path.split("/")
         is_known = "/".join(place) in (
-            *(f"/{NAME}/resolve/{revision}" for revision in ("main", "v1", self.commit)),
+            *(
+                f"/{NAME}/resolve/{revision}"
+                for revision in ("main", "v1", "refs%2Fpr%2F1", self.commit)
+            ),
             "/storage",
         )
         if self.status != 200 or not is_known or not (self.folder / file).exists():
@@ -199,7 +210,7 @@ def test_a_refusal_has_a_code_and_no_token(hub, status, code):
 
 
 @pytest.mark.parametrize(
-    "name", ["", "tiny", "a/b/c", "../x", "a/b@../c", "a/b--c", "a/b?c", "a/é"]
+    "name", ["", "./tiny", "a/b@c/../d", "a/b/c", "../x", "a/b@../c", "a/b--c", "a/b?c", "a/é"]
 )
 def test_what_is_no_name_is_not_asked_for(hub, name):
     with pytest.raises(Invalid, match="unknown_pretrained"):
@@ -220,3 +231,45 @@ def test_offline_nothing_is_asked(hub, monkeypatch):
     with pytest.raises(Unavailable, match=r"hub_unavailable.*HF_HUB_OFFLINE"):
         open_pretrained(NAME)
     assert not hub.requests
+
+
+@pytest.mark.parametrize("method", ["HEAD", "GET"])
+def test_a_busy_hub_is_asked_again_after_the_time_that_it_names(hub, monkeypatch, method):
+    waits = []
+    monkeypatch.setattr(hub_module, "time", SimpleNamespace(sleep=waits.append, time=lambda: 0))
+    hub.refusals[method] = [(429, {"Retry-After": "Thu, 01 Jan 1970 01:00:00 GMT"})]
+    with pytest.raises(Unavailable, match="it answers 429; try again in 3600 s"):
+        open_pretrained(NAME)
+    hub.refusals[method] = [(429, {"RateLimit": '"api";r=0;t=7'}), (503, {"Retry-After": "4"})]
+    assert open_pretrained(NAME).commit == hub.commit
+    assert [int(wait) for wait in waits if wait > 1] == [4, 7]
+
+
+@pytest.mark.parametrize("name", ["tiny", f"{NAME}@refs/pr/1"])
+def test_an_old_name_and_a_pull_request_give_a_name_that_tasks_accept(hub, monkeypatch, name):
+    assert open_pretrained(name).base.name == f"{NAME}@{hub.commit}"
+    monkeypatch.setattr(constants, "HF_HUB_OFFLINE", True)
+    assert open_pretrained(name).base.name == f"{NAME}@{hub.commit}"
+    assert not huggingface_hub.scan_cache_dir(constants.HF_HUB_CACHE).warnings
+
+
+@pytest.mark.parametrize(
+    ("status", "cause", "said"),
+    [(403, "GatedRepo", "accept its terms"), (404, "RevisionNotFound", "not this revision")],
+)
+def test_a_refusal_names_its_cause(hub, status, cause, said):
+    hub.refusals["HEAD"] = [(status, {"X-Error-Code": cause})]
+    with pytest.raises(Invalid, match=f"unknown_pretrained.*{said}"):
+        open_pretrained(NAME)
+
+
+@pytest.mark.parametrize(("scheme", "said"), [("socks5", "socksio"), ("socks", "socks5://")])
+def test_a_proxy_that_cannot_be_used_has_a_code(hub, monkeypatch, scheme, said):
+    for name in [name for name in os.environ if name.lower().endswith("_proxy")]:
+        monkeypatch.delenv(name)
+    monkeypatch.setenv("ALL_PROXY", hub.storage_url.replace("http://", f"{scheme}://me:{TOKEN}@"))
+    monkeypatch.setitem(sys.modules, "socksio", None)
+    huggingface_hub.close_session()
+    with pytest.raises(Unavailable, match=f"hub_unavailable.*{said}") as raised:
+        open_pretrained(NAME)
+    assert TOKEN not in str(raised.value)

@@ -5,6 +5,7 @@ from dataclasses import replace
 import numpy as np
 import pytest
 
+from compute.pretrained.template import read_template
 from compute.sdk.pretrained import Assistant, Embedder, TokenSampling, open_pretrained
 from p2p_aios.errors import Invalid
 from tests.compute.pretrained.tiny import BERT, END, START, change, write_pretrained
@@ -145,3 +146,17 @@ def test_every_change_of_an_answer_is_noticed(folder):
         {"digest": "0" * 64},
     ):
         assert not assistant.check(HELLO, replace(answer, **changed)), changed
+
+
+@pytest.mark.parametrize(
+    ("template", "text"),
+    [
+        ("{% if tools is iterable and tools | length > 0 %}a{% else %}b{% endif %}", "b"),
+        ("{{ strftime_now('%d %b %Y') }}{{ '!' if messages is iterable }}", "26 Jul 2024!"),
+        # Jinja writes these otherwise, but receipts depend on them.
+        ("{{ strftime_now('%Y') if strftime_now is defined else 'once' }}", "once"),
+        ("{{ 'a' if tools is iterable else 'b' }}", "a"),
+    ],
+)
+def test_only_a_template_that_would_fail_gets_a_date_and_the_test_of_jinja(template, text):
+    assert read_template(None, {"chat_template": template}).render(HELLO) == text
