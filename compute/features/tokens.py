@@ -1,7 +1,6 @@
 """Turns a column of texts or chats into rows of tokens (`compute.exact.token_rows`)."""
 
-import json
-from collections.abc import Iterator
+from collections.abc import Callable, Iterable, Iterator
 from typing import TYPE_CHECKING, Any, Final
 
 import numpy as np
@@ -10,6 +9,7 @@ import pyarrow as pa
 from compute.exact.quantize import Float32s
 from compute.exact.token_rows import write_token_row
 from compute.features.cells import CellUnfit, read_texts
+from compute.features.chats import parse_chat
 from compute.features.document import TokenFeature
 from p2p_aios.errors import Invalid
 
@@ -18,10 +18,6 @@ if TYPE_CHECKING:
 
 TOKEN_CHARS_MAX: Final = 64
 """Of a text, only so many characters are read for each token that a row holds."""
-_CHAT_FORM: Final = (
-    'this base learns chats, as JSON such as [{"role": "user", "content": "Hello"}, …]; to learn '
-    "classes, take an encoder"
-)
 
 
 def fill_tokens(
@@ -31,20 +27,35 @@ def fill_tokens(
 
     Raises CellUnfit if the cells are no texts, and as `find_base` and `check_template`.
     """
+    if feature.is_chat:
+        yield from fill_chats(rows, feature, column.to_pylist(), parse_chat)
+    else:
+        _fill_texts(rows, _coder_of(feature), column)
+
+
+def fill_chats(
+    rows: Float32s, feature: TokenFeature, cells: Iterable[Any], read: Callable[[Any], list[Any]]
+) -> Iterator[CellUnfit]:
+    """As `fill_tokens`. read: gives the messages of a cell. Version 1 knows no weights."""
+    coder = _coder_of(feature)
+    coder.check_template()
+    for number, cell in enumerate(cells):
+        try:
+            if cell is not None:
+                chat = read(cell)
+                unlearned = {
+                    n for n, turn in enumerate(chat) if feature.layout and not turn["weight"]
+                }
+                write_token_row(rows[number], *coder.encode_example(chat, rows.shape[1], unlearned))
+        except Invalid as fault:  # also of the template: one chat must not stop a contributor
+            yield CellUnfit(number, fault.message)
+
+
+def _coder_of(feature: TokenFeature) -> "TextCoder":
     # Imported here: other features need no tokenizer.
     from compute.pretrained.bases import find_coder
 
-    coder = find_coder(feature.base)
-    if not feature.is_chat:
-        _fill_texts(rows, coder, column)
-        return
-    coder.check_template()
-    for number, cell in enumerate(column.to_pylist()):
-        try:
-            if cell is not None:
-                write_token_row(rows[number], *coder.encode_example(_chat_in(cell), rows.shape[1]))
-        except Invalid as fault:  # also of the template: one chat must not stop a contributor
-            yield CellUnfit(number, fault.message)
+    return find_coder(feature.base)
 
 
 def _fill_texts(rows: Float32s, coder: "TextCoder", column: pa.ChunkedArray) -> None:
@@ -54,14 +65,3 @@ def _fill_texts(rows: Float32s, coder: "TextCoder", column: pa.ChunkedArray) -> 
         (tokens,), cut = coder.encode_texts([text.strip()[:chars_max]], length)
         write_token_row(row, tokens[:length], (), bool(cut) or len(text) > chars_max)
     rows[:] = coded[distinct.indices]
-
-
-def _chat_in(cell: Any) -> list[Any]:
-    """A file without lists, such as CSV, has a chat as JSON. Raises Invalid(`chat_malformed`)."""
-    try:
-        chat = json.loads(cell) if isinstance(cell, str) else cell
-    except (ValueError, RecursionError):
-        chat = None
-    if not isinstance(chat, list):
-        raise Invalid("chat_malformed", _CHAT_FORM)
-    return chat

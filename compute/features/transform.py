@@ -29,6 +29,7 @@ from compute.features.cells import (
     value_key,
     words_of,
 )
+from compute.features.chats import chat_columns_of
 from compute.features.columns import TableColumns
 from compute.features.document import (
     CYCLE_STEPS,
@@ -49,7 +50,7 @@ from compute.features.document import (
     width_of,
 )
 from compute.features.notation import read_values
-from compute.features.tokens import fill_tokens
+from compute.features.tokens import fill_chats, fill_tokens
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
 from p2p_aios.types.fairness import DECIMAL, FairnessTerms, SensitiveColumn, group_ranges
@@ -86,9 +87,14 @@ def transform(document: FeaturesDocument, table: pa.Table, first_row: int = 0) -
     """
     check_by_row(document)
     _check_cells(table.num_rows, document.width)
+    x = np.zeros((table.num_rows, document.width), np.float32)
+    if (tokens := tokens_of(document)) and (chats := chat_columns_of(document)):
+        with naming_cell(chats.choose(table.column_names)[0], first_row):
+            for fault in fill_chats(x, tokens, chats.rows(table), chats.read):
+                raise fault
+        return x
     columns = TableColumns(table, document).of_features(document)
     missing = {value_key(text) for text in document.missing}
-    x = np.zeros((table.num_rows, document.width), np.float32)
     start = 0
     for feature, named in zip(document.features, columns, strict=True):
         inputs = x[:, start : start + width_of(feature)]

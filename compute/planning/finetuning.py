@@ -20,20 +20,20 @@ from compute.features.columns import TableColumns
 from compute.features.document import (
     VERSION,
     AnswerLabel,
+    ChatLayout,
     FeatureLabel,
     FeaturesDocument,
     TokenFeature,
-    decode_features,
-    encode_features,
     outputs_of,
+    stamp_features,
     tokens_of,
 )
-from compute.features.fit import CLIP, FitChoices, FittedFeatures, fit_label
-from compute.features.groups import fit_terms
+from compute.features.fit import CLIP, FitChoices, FittedFeatures, fit_decision, fit_label
 from compute.features.transform import transform
 from compute.models.lora.recipe import LoraRecipe, adapted_maps
 from compute.models.lora.scoring import count_work
 from compute.models.recipe import decode_recipe, encode_recipe, lora_spec
+from compute.planning.chat_tables import wished_chats
 from compute.planning.protection import ProtectionWish
 from compute.planning.split import spread_over
 from compute.planning.wishes import TaskWishes, wrong_wish
@@ -43,7 +43,6 @@ from compute.pretrained.files import Pretrained
 from compute.privacy.consent import PASSES_MAX, STEPS_MIN
 from p2p_aios.errors import Invalid, require
 from p2p_aios.tables.names import column_key, listed, quoted
-from p2p_aios.types.fairness import columns_of
 from p2p_aios.types.model import ModelSpec, Objective, check_model
 from p2p_aios.types.workload import (
     EVALUATION_WORK_MAX,
@@ -75,33 +74,32 @@ def fit_tokens(
     pretrained, columns = open_base(require(wishes.base, "it has a base")), TableColumns(sample)
     sizes = pretrained.architecture
     missing = choices.all_missing
-    (column,) = columns.require([label])
-    if pa.types.is_nested(column.type) and not sizes.is_decoder:
+    target: FeatureLabel
+    if chats := wished_chats(label, wishes):
+        if wishes.goal or wishes.groups:
+            raise wrong_wish("base", "names a model for chats: leave out --goal and --group")
+        name, read = tidy(columns.spelling(label) or label), chats.choose(sample.column_names)
+        target, layout = AnswerLabel(name), ChatLayout(chats.prompt and tidy(chats.prompt))
+    elif pa.types.is_nested(columns.require([label])[0].type):
         raise wrong_wish("base", "must be of the Llama family: an encoder cannot learn chats")
-    name, terms = tidy(columns.spelling(label) or label), None
-    target: FeatureLabel = AnswerLabel(name)
-    if not sizes.is_decoder:
-        target, name = (
-            fit_label(sample, label, choices.goal, missing),
-            _text_of(sample, label, wishes),
-        )
-        if choices.groups:
-            rows_min = choices.category_rows_min
-            terms = fit_terms(columns, choices.groups, target, choices.positive, missing, rows_min)
-    elif wishes.goal or wishes.groups or column_key(wishes.text or label) != column_key(label):
-        raise wrong_wish("base", "names a model for chats: leave out --goal, --group and --text")
+    else:
+        target = fit_label(sample, label, choices.goal, missing)
+        name = _text_of(sample, label, wishes)
+        read, layout = [name], None
     if (wishes.max_tokens or 0) > sizes.context:
         raise wrong_wish("max_tokens", f"can be at most {sizes.context} for this base")
     length = wishes.max_tokens or min(TOKENS_MAX, sizes.context)
-    feature = TokenFeature(name, pretrained.base, length, sizes.is_decoder)
-    document = FeaturesDocument(VERSION, target, (feature,), (*missing.values(),), CLIP, terms)
+    feature = TokenFeature(name, pretrained.base, length, sizes.is_decoder, layout)
+    terms, decision = fit_decision(sample, target, choices)
+    gaps = tuple(missing.values())
+    document = FeaturesDocument(VERSION, target, (feature,), gaps, CLIP, terms, decision)
     if wishes.max_tokens is None:
         length = min(length, max(TOKENS_MIN, 1 << (_longest(document, sample) - 1).bit_length()))
         document = replace(document, features=(replace(feature, length=length),))
-    used = {column_key(column.name) for column in (target, feature, *columns_of(terms))}
+    used = {*map(column_key, (*read, *document.column_names))}
     left_out = [tidy(name) for name in sample.column_names if column_key(name) not in used]
     why = "a pretrained model reads one column"
-    return FittedFeatures(decode_features(encode_features(document)), dict.fromkeys(left_out, why))
+    return FittedFeatures(stamp_features(document), dict.fromkeys(left_out, why))
 
 
 def make_lora(

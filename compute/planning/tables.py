@@ -5,7 +5,7 @@ Numpy and Arrow are imported where they are used: a task of blobs needs neither.
 
 import logging
 import os
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Collection, Iterator
 from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -32,16 +32,18 @@ def load_rows(
     options: TableOptions,
     name: str = "the table",
     features: "FeaturesDocument | None" = None,
+    texts: Collection[str] = (),
 ) -> "LoadedTable":
     """rows: a path, or what `as_table` takes. That is read like a Parquet file with this name.
 
-    features: of the model that is to predict these rows (`purpose_of`).
+    features: of the model that is to predict these rows (`purpose_of`). texts: without them,
+    `TablePurpose.texts`.
     """
     from compute.features.purpose import purpose_of
     from p2p_aios.tables.loading import TableCells
-    from p2p_aios.tables.reader import ANY_PURPOSE, load_table, type_cells
+    from p2p_aios.tables.reader import TablePurpose, load_table, type_cells
 
-    purpose = purpose_of(features) if features else ANY_PURPOSE
+    purpose = purpose_of(features) if features else TablePurpose(texts=frozenset(texts))
     if isinstance(rows, str | os.PathLike):
         return load_table(Path(rows), options, purpose)
     from compute.export.model import as_table

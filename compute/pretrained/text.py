@@ -6,7 +6,7 @@ cannot bring the tokens that begin one of another role.
 
 import re
 import threading
-from collections.abc import Iterable, Iterator, Mapping, Sequence
+from collections.abc import Collection, Iterable, Iterator, Mapping, Sequence
 from contextlib import contextmanager
 from itertools import takewhile
 from pathlib import Path
@@ -83,14 +83,17 @@ class TextCoder:
         return self._encode_chat(messages, is_open=True)
 
     def encode_example(
-        self, messages: Sequence[ChatMessage], length: int
+        self, messages: Sequence[ChatMessage], length: int, unlearned: Collection[int] = ()
     ) -> tuple[list[int], list[int], bool]:
         """A chat to learn from: its first tokens, the places of those that the assistant has
-        chosen, and whether some were cut off. Raises as `encode_chat`."""
+        chosen, and whether some were cut off.
+
+        unlearned: the places of messages that are only context. Raises as `encode_chat`.
+        """
         _check_chat(messages)
         whole, answers = self._encode_chat(messages, is_open=False), list[int]()
         turns = (n for n, message in enumerate(messages) if n and message["role"] == "assistant")
-        for number in turns:
+        for number in (turn for turn in turns if turn not in unlearned):
             start = _shared(whole, self._encode_chat(messages[:number], is_open=True))
             if start >= length:
                 return whole[:length], answers, True

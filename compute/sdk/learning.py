@@ -19,7 +19,7 @@ from compute.planning.tables import OnWarning, log
 from compute.planning.taskfile import ParentModel, TaskDraft, read_task
 from compute.planning.tasktext import format_task
 from compute.planning.wishes import TaskWishes
-from compute.sdk.adopted import require_features, warn_of_old_rules
+from compute.sdk.adopted import adapt_features, require_features, warn_of_old_rules
 from p2p_aios.codec.versions import FIRST_SCHEMA, version_of
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Trait
@@ -118,7 +118,9 @@ def draft_task(
     sample: rows like those of the contributors. test: the rows that become public. rows: about how
     many a contributor has; by default as the sample. contributors: the only ones that take part.
     """
-    loaded, held = (tables.read_noted(table, reading, on_warning) for table in (sample, test))
+    from compute.planning.chat_tables import read_sample
+
+    loaded, held = (read_sample(own, reading, label, wishes, on_warning) for own in (sample, test))
     planned = _plan(loaded, held, label, wishes, rows, contributors, reading, on_warning)
     tables.warn_of_text(planned.features, loaded, on_warning)
     return TaskDraft(planned.task, planned.uploads, planned.choices)
@@ -143,6 +145,7 @@ def write_task(
     written if one is refused: Invalid(`file_exists`), Invalid(`output_is_input`).
     """
     from compute.features.document import format_features
+    from compute.planning.chat_tables import read_sample
     from compute.planning.split import hold_back
 
     file = Path(file)
@@ -150,11 +153,11 @@ def write_task(
         raise Invalid("output_is_input", "--out is the name of the task file, such as task.toml")
     on_warning("the test rows and the features become public when you submit this task")
     tables.require_public(wishes, test)
-    loaded = tables.read_noted(sample, reading, on_warning)
+    loaded = read_sample(sample, reading, label, wishes, on_warning)
     if test is None:
         loaded, held = hold_back(loaded, label, per=wishes.per, person=wishes.person)
     else:
-        held = tables.read_noted(test, reading, on_warning)
+        held = read_sample(test, reading, label, wishes, on_warning)
     planned = _plan(loaded, held, label, wishes, rows, contributors, reading, on_warning)
     choices, source = planned.choices, (HELD_FILE, DEFAULT_OPTIONS)
     files = {file.with_name(FEATURES_FILE): format_features(planned.features)}
@@ -255,7 +258,8 @@ async def submit_task(
 
     Raises as `check_draft`, `check_accepted` and `Client.send_and_wait`.
     """
-    task = (await check_draft(client, draft)).task
+    draft = await check_draft(client, draft)
+    task = draft.task
     check_accepted(task, await share_accepting(client, task))
     await warn_of_old_rules(client, task, log.warning)
     await client.blobs.put_missing(draft.uploads)
@@ -324,11 +328,14 @@ def plot_task(task: TaskView, rounds: Sequence[RoundView], file_format: str = "p
     return draw_task(title, rounds, file_format, is_regression, task.best_round)
 
 
-async def check_draft(client: Client, draft: TaskDraft) -> TaskDraft:
+async def check_draft(
+    client: Client, draft: TaskDraft, on_warning: OnWarning = log.warning
+) -> TaskDraft:
     """The draft with its number of test rows, and the preloads of its policies.
 
     Raises as `check_shard`, `require_chapter` and `name_policies`.
     """
+    draft = await adapt_features(client, draft, on_warning)
     task = await count_test_rows(client.blobs, draft.task)
     if version_of(task) > FIRST_SCHEMA:
         await require_chapter(client, "learning", 2, "this task")

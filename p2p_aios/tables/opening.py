@@ -7,6 +7,7 @@ from typing import Final
 from p2p_aios.tables.encodings import as_utf8
 from p2p_aios.tables.faults import malformed
 from p2p_aios.tables.formats import format_of, zip_format
+from p2p_aios.tables.json_array import unwrap_array
 from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.unpacking import PlainFile, unpack
 
@@ -33,13 +34,14 @@ def open_file(
         if binary := _binary_format(file):
             return file, binary
         file = as_utf8(file, options.encoding, checked_bytes, notes)
+        named = format_of(str(file.name))
+        if named == "jsonl" or file.name.suffix.lower() == ".json":
+            return file if options.skip_rows else unwrap_array(file, bytes_max), "jsonl"
     except BaseException:
         file.close()
         raise
-    named = format_of(str(file.name))
     is_json = file.read(0, 1024).lstrip(b"\xef\xbb\xbf \t\r\n").startswith((b'{"', b"{ ", b"{\n"))
-    is_named_json = named == "jsonl" or file.name.suffix.lower() == ".json"
-    return file, "jsonl" if is_named_json or (is_json and named != "csv") else "csv"
+    return file, "jsonl" if is_json and named != "csv" else "csv"
 
 
 def _binary_format(file: PlainFile) -> str:

@@ -29,7 +29,7 @@ from p2p_aios.tables.faults import LOADED_BYTES_MAX, malformed, place
 from p2p_aios.tables.habits import with_habits
 from p2p_aios.tables.layout import name_columns
 from p2p_aios.tables.loading import TableCells, load_cells, load_dataset
-from p2p_aios.tables.names import default_name, find_columns
+from p2p_aios.tables.names import column_key, default_name, find_columns
 from p2p_aios.tables.notations import Notation, grouped_number
 from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
@@ -96,6 +96,8 @@ class TablePurpose:
     """`column_key`s of columns whose notation it knows. If they are ambiguous, they stay text."""
     keeps_gaps: bool = False
     """Whether an empty line in a file with one column is a row. Those at the end never are."""
+    texts: frozenset[str] = frozenset()
+    """`column_key`s of columns that are text whatever they contain, if the table has them."""
 
 
 ANY_PURPOSE: Final = TablePurpose()
@@ -140,6 +142,7 @@ def type_cells(
     lines = np.arange(1, table.num_rows + 1) if cells.lines is None else cells.lines
     loaded = LoadedTable(path, table, lines, cells.unit, key=cells.key)
     kept = frozenset(loaded.find(*options.text))
+    kept |= {name for name in table.column_names if column_key(name) in purpose.texts}
     options = replace(options, separator=cells.separator, text=tuple(kept))
     named = zip(table.column_names, table.columns, strict=True)
     columns = {name: _plain(column, name in kept, options) for name, column in named}

@@ -20,8 +20,10 @@ import pyarrow.compute as pc
 from compute.contributor.data.task_rows import apply_features, choose_columns
 from compute.export.folder import check_place
 from compute.export.model import TrainedModel, load_model
+from compute.features.chats import ChatColumns, chat_columns_of
 from compute.features.document import FeaturesDocument, VectorFeature, basket_of
 from compute.features.transform import describe_cut, name_unlabelled, transform_labelled
+from compute.planning.chat_tables import gather_chats, wished_chats
 from compute.planning.comparison import compare_sites
 from compute.planning.masking import choose_masking, round_rows
 from compute.planning.persons import note_persons, wishes_for_public
@@ -93,7 +95,8 @@ def prepare_training(request: TrainingRequest, tell: NewsListener) -> PreparedTr
     is_tuned = bool(request.wishes.base or (start and start.family.lora))
     if is_tuned:
         _check_packages(request.device)
-    divided = read_rows(request, tell)
+    chats = wished_chats(request.label, request.wishes)
+    divided = read_rows(request, tell, chat_columns_of(start.features) if start else chats)
     wishes = _with_own_defaults(wishes_for_public(request.wishes, divided.tests[0]), divided)
     sampled = divided.tests if wishes.is_private else divided.parts
     sample = join_tables(sampled, divided.columns)
@@ -246,19 +249,25 @@ def _describe_rows(
     )
 
 
-def read_rows(request: TrainingRequest, tell: NewsListener) -> DividedRows:
+def read_rows(
+    request: TrainingRequest, tell: NewsListener, chats: ChatColumns | None = None
+) -> DividedRows:
     """Raises Invalid: `too_few_rows`, and as `load_table`, `check_copies` and `hold_back`."""
     sources = {f"table {number}": table for number, table in enumerate(request.tables, start=1)}
     if request.test is not None:
         sources[_TEST] = request.test
-    load: Callable[[Any, TableOptions, str], LoadedTable] = load_rows
+    load_typed = partial(load_rows, texts=chats.keys if chats else ())
+    load: Callable[[Any, TableOptions, str], LoadedTable] = load_typed
     reading, is_strict = request.reading, request.wishes.has_guarantee
     if is_strict:
         load = partial(load_written, find_notation(request.test, reading))
     tables = [
-        (load_rows if name == _TEST else load)(source, reading, name)
+        (load_typed if name == _TEST else load)(source, reading, name)
         for name, source in sources.items()
     ]
+    if chats:
+        private = (request.wishes.is_private and name != _TEST for name in sources)
+        tables = [*map(partial(gather_chats, chats), tables, private)]
     first, per, person = tables[0], request.wishes.per, request.wishes.person
     chosen = tables[-1] if request.wishes.is_private else first
     known = {column_key(name) for name in chosen.table.column_names}
@@ -268,7 +277,9 @@ def read_rows(request: TrainingRequest, tell: NewsListener) -> DividedRows:
         if others := [name for name in loaded.table.column_names if column_key(name) not in known]:
             tell(note(f"{loaded.path}: left out, because not in {chosen.path}: {listed(others)}"))
     typed = (
-        list(map(partial(_load_alone, reading), sources.values(), tables)) if is_strict else tables
+        list(map(partial(_load_alone, reading), sources.values(), tables))
+        if is_strict and not chats
+        else tables
     )
     check_copies(request, typed, tell)
     rank = _rank_as_in(first) if request.wishes.module else _rank_by_name

@@ -281,14 +281,17 @@ class _HeldTable:
         self, document: "FeaturesDocument", is_protected: bool, is_strict: bool
     ) -> "AppliedRows":
         from compute.contributor.data.task_rows import apply_features, choose_columns
+        from compute.features.chats import chat_columns_of
 
-        if (loaded := self.written.loaded if is_strict else self.loaded) is None:
+        # An answer such as 3.50 must not become a number.
+        is_written = is_strict or chat_columns_of(document) is not None
+        if (loaded := self.written.loaded if is_written else self.loaded) is None:
             raise _only_strict()
-        features = self.written.features if is_strict else self.features
+        features = self.written.features if is_written else self.features
         names = choose_columns(
             [*features, self.label] if self.label else features, self.label, document
         )
-        table = (self.written.for_document(document) if is_strict else loaded.table).select(names)
+        table = (self.written.for_document(document) if is_written else loaded.table).select(names)
         return apply_features(
             document, table, loaded.where, is_protected=is_protected, is_strict=is_strict
         )

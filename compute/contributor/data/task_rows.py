@@ -30,6 +30,7 @@ import pyarrow.compute as pc
 from compute.exact.quantize import Float32s
 from compute.exact.token_rows import ANSWER, have_flag
 from compute.features import cells
+from compute.features.chats import chat_columns_of, parse_chat
 from compute.features.columns import TableColumns
 from compute.features.document import (
     AnswerLabel,
@@ -42,7 +43,7 @@ from compute.features.document import (
     tokens_of,
 )
 from compute.features.notation import ScaledColumn, spell_plainly
-from compute.features.tokens import fill_tokens
+from compute.features.tokens import fill_chats
 from compute.features.transform import (
     count_unknown,
     describe_cut,
@@ -82,12 +83,15 @@ class AppliedRows:
 def choose_columns(names: Sequence[str], label: str, document: FeaturesDocument) -> list[str]:
     """The columns of `document.column_names`, in this order, as `names` spells them.
 
-    label: the only column that may be predicted; empty for any.
+    label: the only column that may be predicted; empty for any. Chats have the columns of
+    their form.
 
     Raises Invalid: `label_not_allowed`, `features_differ`, `column_missing`, `column_ambiguous`.
     """
     if any(isinstance(feature, VectorFeature) for feature in document.features):
         raise Invalid("features_differ", "the task takes columns by their order, not by name")
+    if chats := chat_columns_of(document):
+        return chats.choose(names, label)
     header = pa.table({name: [name] for name in names})
     chosen = [
         str(column[0]) for column in TableColumns(header, document).require(document.column_names)
@@ -115,10 +119,10 @@ def apply_features(
 
     Raises Invalid(`cell_unfit`) for a column of lists, records or bytes.
     """
-    table = table.rename_columns(document.column_names)
     tokens = tokens_of(document)
     if tokens is not None and tokens.is_chat:
-        return _apply_chats(document, tokens, table.column(0), locate, is_protected, is_strict)
+        return _apply_chats(document, tokens, table, locate, is_protected, is_strict)
+    table = table.rename_columns(document.column_names)
     if basket_of(document) is not None:
         return _apply_baskets(document, table)
     notes: list[str] = []
@@ -169,16 +173,19 @@ def check_labels(document: FeaturesDocument, labelled: int, unknown: int) -> Non
 def _apply_chats(
     document: FeaturesDocument,
     feature: TokenFeature,
-    column: pa.ChunkedArray,
+    table: pa.Table,
     locate: LocateCell,
     is_protected: bool,
     is_strict: bool,
 ) -> AppliedRows:
-    x = np.zeros((len(column), feature.length), np.float32)
+    chats, name = chat_columns_of(document), table.column_names[0]
+    rows = [*chats.rows(table)] if chats else table.column(0).to_pylist()
+    x = np.zeros((len(rows), feature.length), np.float32)
     outcome = "count as blank" if is_protected else "are left out"
-    faults = list(fill_tokens(x, feature, column))[:1]
-    notes = [f"{locate(f.row, feature.name)}: {f.why}; such rows {outcome}" for f in faults]
-    is_labelled, is_known = column.is_valid().to_numpy(), have_flag(x, ANSWER)
+    faults = list(fill_chats(x, feature, rows, chats.read if chats else parse_chat))[:1]
+    notes = [f"{locate(f.row, name)}: {f.why}; such rows {outcome}" for f in faults]
+    is_labelled = np.array([row is not None for row in rows], np.bool_)
+    is_known = have_flag(x, ANSWER)
     x = x[(is_labelled if is_protected else is_known) | is_strict]
     counts = int(is_labelled.sum()), int((is_labelled & ~is_known).sum())
     data = LocalData(x, np.zeros(len(x), np.int64))

@@ -13,7 +13,7 @@ from p2p_aios.types.pretrained import OWNER_PARAMETERS, AcceptedBases, AllowedBa
 if TYPE_CHECKING:
     from compute.features.document import FeaturesDocument
 
-LABEL_HELP: Final = "The column to predict. For chats, the default is `messages`."
+LABEL_HELP: Final = "The column to predict. Chats in a common form need none."
 
 
 def allowed_bases(names: Sequence[str], parameters_max: int = OWNER_PARAMETERS) -> AllowedBases:

@@ -1,0 +1,62 @@
+"""Brings tables of chats into one form, so that they can be split, joined and compared."""
+
+from dataclasses import replace
+from typing import Any, Final
+
+import pyarrow as pa
+
+from compute.features.chats import ChatColumns, Turn
+from compute.planning.tables import OnWarning, load_rows, warn_of_reading
+from compute.planning.wishes import TaskWishes
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import column_key
+from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.reader import LoadedTable
+
+_CHAT: Final = pa.list_(
+    pa.struct({"role": pa.string(), "content": pa.string(), "weight": pa.int8()})
+)
+
+
+def wished_chats(label: str, wishes: TaskWishes) -> ChatColumns | None:
+    """None unless the base is a model for chats. Raises as `open_base`."""
+    if not wishes.base:
+        return None
+    from compute.pretrained.bases import open_base
+
+    prompt = None if column_key(wishes.text or label) == column_key(label) else wishes.text
+    return ChatColumns(label, prompt) if open_base(wishes.base).architecture.is_decoder else None
+
+
+def read_sample(
+    rows: Any, options: TableOptions, label: str, wishes: TaskWishes, on_warning: OnWarning
+) -> LoadedTable:
+    """As `read_noted`, for a new task of any kind. Raises also as `gather_chats`."""
+    chats = wished_chats(label, wishes)
+    loaded = load_rows(rows, options, texts=chats.keys if chats else ())
+    warn_of_reading(loaded, on_warning)
+    return gather_chats(chats, loaded) if chats else loaded
+
+
+def gather_chats(chats: ChatColumns, loaded: LoadedTable, is_private: bool = False) -> LoadedTable:
+    """The table with whole chats under the name of the label, in place of their columns.
+
+    is_private: a malformed chat is noted, and becomes empty. It must not stop the task.
+    Raises Invalid: `cell_unfit`, `column_missing`, `column_ambiguous`.
+    """
+    try:
+        names, rows = chats.choose(loaded.table.column_names), [*chats.rows(loaded.table)]
+    except Invalid as fault:
+        raise Invalid(fault.code, f"{loaded.path}: {fault.message}") from None
+    cells: list[list[Turn] | None] = []
+    faults = []
+    for number, row in enumerate(rows):
+        try:
+            cells.append(None if row is None else chats.read(row))
+        except Invalid as fault:
+            faults.append(f"{loaded.where(number, names[0])}: {fault.message}")
+            if not is_private:
+                raise Invalid("cell_unfit", faults[0]) from None
+            cells.append([])
+    table = loaded.table.drop_columns(names).append_column(chats.label, pa.array(cells, _CHAT))
+    return replace(loaded, table=table, notes=(*loaded.notes, *faults[:1]))
