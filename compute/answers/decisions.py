@@ -44,6 +44,7 @@ from compute.features.document import (
     VectorFeature,
     width_of,
 )
+from compute.features.notation import spell_number
 from compute.features.transform import transform
 from compute.models.decision import choose_classes, softmax
 from p2p_aios.errors import Invalid
@@ -114,16 +115,18 @@ class DecideSkill:
         return [self._output(asked.question.threshold, *rest) for asked, *rest in results]
 
     def _encode(self, rows: list[Json]) -> Int32s:
-        columns: dict[str, list[Any]] = {}
+        columns: dict[str, pa.Array] = {}
         for feature in self._features:
             cells = [row["text" if self._is_text else feature.name] for row in rows]
             if isinstance(feature, VectorFeature):
                 places = enumerate(zip(*cells, strict=True))
-                columns |= {f"{feature.name}[{place}]": list(own) for place, own in places}
+                columns |= {
+                    f"{feature.name}[{n}]": _column_of(feature, [*own]) for n, own in places
+                }
             else:
-                columns[feature.name] = cells
+                columns[feature.name] = _column_of(feature, cells)
         try:
-            return quantize(transform(self._model.features, _table_of(columns)))
+            return quantize(transform(self._model.features, pa.table(columns)))
         except Invalid as fault:
             if (column := fault.details.get("column")) is None:
                 raise
@@ -202,7 +205,8 @@ def list_odd_values(features: FeaturesDocument, rows: Sequence[Json]) -> list[li
     Raises CellUnfit for a row that the model refuses.
     """
     scaled = tuple(own for own in features.features if isinstance(own, NumberFeature | DateFeature))
-    table = _table_of({own.name: [row.get(own.name) for row in rows] for own in scaled})
+    columns = [_column_of(own, [row.get(own.name) for row in rows]) for own in scaled]
+    table = pa.table(columns, [own.name for own in scaled])
     lists: list[list[Json]] = [[] for _ in rows]
     for odd in find_odd_values(replace(features, features=scaled), table, by_row=True):
         for row in np.flatnonzero(odd.rows):
@@ -210,9 +214,11 @@ def list_odd_values(features: FeaturesDocument, rows: Sequence[Json]) -> list[li
     return lists
 
 
-def _table_of(columns: dict[str, list[Any]]) -> pa.Table:
-    texts = [pa.array(map(_text_of, cells), pa.large_string()) for cells in columns.values()]
-    return pa.table(texts, list(columns))
+def _column_of(feature: Feature, cells: list[Any]) -> pa.Array:
+    """Plain numbers are read several times faster than their texts, with the same result."""
+    if isinstance(feature, NumberFeature) and all(map(is_exact_number, cells)):
+        return pa.array(cells, pa.float64())
+    return pa.array(map(_text_of, cells), pa.large_string())
 
 
 def _schema_of(feature: Feature) -> Json:
@@ -246,4 +252,4 @@ def _checked(feature: Feature, value: Any) -> Any:
 
 def _text_of(cell: Any) -> str | None:
     """As a CSV file would have it."""
-    return cell if cell is None or isinstance(cell, str) else repr(cell).lower()
+    return cell if cell is None or isinstance(cell, str) else spell_number(repr(cell).lower())

@@ -17,7 +17,7 @@ from typing import Any, Final
 
 import numpy as np
 
-from compute.answers.receipts import METADATA, RECEIPT_KEY, WRAPPERS, AnswerReceipt, parse_receipt
+from compute.answers.receipts import METADATA, RECEIPT_KEY, WRAPPERS, AnswerReceipt, receipts_in
 from compute.answers.skills import Json, canonical, parse_object
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.fairness.intervals import Estimate
@@ -68,6 +68,7 @@ class _EnvelopeWalk:
 
     def __init__(self, receipt: AnswerReceipt, remarks: Mapping[str, Any]) -> None:
         self._receipt, self._remarks = receipt, remarks
+        self._found = receipts_in(receipt.envelope or {})
         self.differing: list[str] = []
         self.unchecked: list[str] = []
         self.warned: dict[str, bool] = {}
@@ -123,7 +124,7 @@ class _EnvelopeWalk:
             "embedding": partial(self._vector, self._receipt),
             "data": [
                 {"object": "embedding", "index": index, "embedding": partial(self._vector, own)}
-                | {"receipt": partial(self._same_receipt, own=own)}
+                | {"receipt": partial(self._same_receipt, index=index)}
                 for index, own in enumerate(receipts)
             ],
         }
@@ -163,11 +164,10 @@ class _EnvelopeWalk:
                 return
         self.differing.append(place)
 
-    def _same_receipt(self, place: str, given: Any, own: AnswerReceipt | None = None) -> None:
-        with suppress(Invalid):
-            found = parse_receipt({"receipt": given}).to_json()
-            return self._equal((own or self._receipt).to_json(), place, found)
-        return self.differing.append(place)
+    def _same_receipt(self, place: str, given: Any, index: int = 0) -> None:
+        """No other receipt may stand beside the one that is checked."""
+        if given is not self._found[index]:
+            self._equal(self._found[index], place, given)
 
     def _remark(self, name: str, place: str, given: Any) -> None:
         if name == "odd_values":

@@ -101,11 +101,11 @@ def parse_receipt(value: Any) -> AnswerReceipt:
     """
     if not isinstance(value, dict) or "claim" in value:
         return _parse_bare(value)
-    first, *others = map(_parse_bare, _receipts_in(value))
+    first, *others = map(_parse_bare, receipts_in(value))
     return replace(first, envelope=value, others=tuple(others))
 
 
-def _receipts_in(answer: Json) -> list[Any]:
+def receipts_in(answer: Json) -> list[Any]:
     """What stands where receipts belong. It is never empty."""
     for name in WRAPPERS:
         if "receipt" not in answer and isinstance(answer.get(name), dict):

@@ -204,7 +204,7 @@ class TrainedModel:
         on_warning: gets the sentences about odd values after the last batch, in place of warnings.
         """
         self.check_predicts()
-        table, label, classes = as_table(rows), self.features.label, self.classes
+        table, label, classes = as_table(rows, self.features), self.features.label, self.classes
         for outputs, cut in self._outputs(table):
             decided = decide(label, outputs, positive_of(self.features))
             if isinstance(label, ClassLabel):
@@ -231,7 +231,11 @@ class TrainedModel:
     def _outputs(self, rows: Any) -> Iterator[tuple[Int32s, int]]:
         """Also the number of texts that were cut."""
         self.check_predicts()
-        table, classes, tokens = as_table(rows), self.classes, tokens_of(self.features)
+        table, classes, tokens = (
+            as_table(rows, self.features),
+            self.classes,
+            tokens_of(self.features),
+        )
         step = max(1, BATCH_CELLS_MAX // max(self.features.width, len(classes)))
         step = step if tokens is None else min(step, BATCH_TEXTS_MAX)
         for start in range(0, max(1, table.num_rows), step):
@@ -337,14 +341,19 @@ def read_folder_features(folder: Path, manifest: ModelManifest) -> FeaturesDocum
     return features
 
 
-def as_table(rows: Any) -> pa.Table:
-    """What `TrainedModel` takes as rows. Raises Invalid(`rows_unfit`)."""
+def as_table(rows: Any, features: FeaturesDocument | None = None) -> pa.Table:
+    """What `TrainedModel` takes as rows. A file is read as these features need it.
+
+    Raises Invalid(`rows_unfit`).
+    """
     if isinstance(rows, pa.Table):
         return rows
     if isinstance(rows, str | os.PathLike):
-        from p2p_aios.tables.reader import read_table
+        from compute.features.purpose import purpose_of
+        from p2p_aios.tables.reader import ANY_PURPOSE, load_table
 
-        return read_table(Path(rows))
+        purpose = ANY_PURPOSE if features is None else purpose_of(features)
+        return load_table(Path(rows), purpose=purpose).table
     try:
         if isinstance(rows, np.ndarray) and rows.ndim == 2:
             rows = {str(number): column for number, column in enumerate(rows.T)}

@@ -18,10 +18,11 @@ import numpy.typing as npt
 import pyarrow as pa
 
 from compute.exact.quantize import Float64s
-from compute.features.cells import read_numbers, read_seconds, read_texts, value_key
+from compute.features.cells import read_texts, value_key
 from compute.features.columns import TableColumns
 from compute.features.document import CategoryFeature, DateFeature, FeaturesDocument, NumberFeature
 from compute.features.fit import LISTED_MAX
+from compute.features.notation import read_values
 from p2p_aios.tables.names import quoted
 
 FAR_SCALES: Final = 8
@@ -66,8 +67,7 @@ def find_odd_values(
         if isinstance(feature, CategoryFeature):
             problems = _among_categories(feature, column, missing)
         else:
-            read = read_seconds if isinstance(feature, DateFeature) else read_numbers
-            problems = _among_numbers(feature, read(column, missing), by_row)
+            problems = _among_numbers(feature, read_values(feature, column, missing), by_row)
         if feature.marks_missing:
             del problems[OddProblem.MISSING]
         yield from (OddColumn(feature, why, rows) for why, rows in problems.items() if rows.any())

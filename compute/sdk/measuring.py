@@ -47,7 +47,7 @@ def measure_fairness(
     """
     model = model if isinstance(model, TrainedModel) else load_model(model)
     model.check_predicts()
-    features, loaded = model.features, read_noted(rows, reading, on_warning)
+    features, loaded = model.features, read_noted(rows, reading, on_warning, model.features)
     target = replace(features.label, name=label or features.label.name)
     missing = {*map(value_key, (*features.missing, *reading.missing))}
     decisions = find_ideal(loaded, target.name, ideal, features)

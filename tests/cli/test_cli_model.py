@@ -100,6 +100,16 @@ def test_from_tables_to_predictions(run, node, monkeypatch):
     correct = sum(row["prediction"].lstrip("'") == y for row, y in zip(rows, labels, strict=True))
     assert correct == shown["best"]["score"]["correct"] > 100
 
+    rule = "--positive", "senior", "--threshold", "0.1"
+    lowered = csv.DictReader(run("model", "predict", folder, "new.csv", *rule).out.splitlines())
+    for row in lowered:
+        assert (row["prediction"] == "senior") == (float(row["probability_senior"]) >= 0.1)
+    assert "recall of 'senior'" in run("model", "score", folder, "test.csv", *rule).out
+    blind = run("model", "fairness", folder, "test.csv", "--group=town", *rule[:3], "0.999999999")
+    assert "selects nobody" in blind.err
+    Path("odd.csv").write_text("town,age,joined\nOslo,inf,\nLima,30,\n")
+    assert "1 of 2 values of 'age' are far" in run("model", "predict", folder, "odd.csv").err
+
     Path("link.csv").symlink_to("new.csv")
     for out in ("new.csv", "link.csv", f"{folder}/features.json"):
         assert "output_is_input" in error_of(run("model", "predict", folder, "new.csv", "-o", out))

@@ -123,7 +123,8 @@ def test_answers_as_the_library_of_openai_saves_them(url, models):
         *_, event = client.responses.create(model="plans", input=json.dumps(ROW), stream=True)
         vectors = client.embeddings.create(model="intents", input=["a", "b"]).model_dump()
         for answer in (client.chat.completions.create(**asked), chunk, event):
-            assert find_changes(parse_receipt(answer.model_dump())) == ()
+            for saved in (answer.model_dump(), answer.to_dict(), json.loads(answer.to_json())):
+                assert find_changes(parse_receipt(saved)) == ()
     assert "earlier chunks" in compare_envelope(parse_receipt(chunk.model_dump()), {})[1][0]
     check_every_change(vectors, {})
     model, second = models["intents"].model, vectors["data"][1]["receipt"]

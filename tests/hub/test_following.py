@@ -37,7 +37,7 @@ async def verify(chain, receipt, checkpoint=None):
 
 def signed_again(receipt, key=ALICE, **changes):
     claim = replace(receipt.claim, **changes)
-    return replace(receipt, signed=sign_claim(key, receipt.signed.chain, claim))
+    return replace(receipt, signed=sign_claim(key, receipt.signed.chain, claim), envelope=None)
 
 
 async def test_it_is_alive_while_it_is_served_and_stops_when_it_retires(chain):

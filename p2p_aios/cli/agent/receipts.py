@@ -1,6 +1,5 @@
 """`aios verify answer`, and `aios agent dispute`."""
 
-import sys
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -8,6 +7,7 @@ import typer
 
 from p2p_aios.cli.agent.answers import answer_fields, brief, odd_fields
 from p2p_aios.cli.agent.options import probe_chain
+from p2p_aios.cli.shell.arguments import is_confirmed
 from p2p_aios.cli.shell.bases import fetch_base_of
 from p2p_aios.cli.shell.display import emit_fields, warn
 from p2p_aios.cli.shell.progress import open_steps
@@ -190,7 +190,7 @@ def dispute(
         f"It costs {format_amount(price)} AIOS and a fee. If the answer is false, you get half of "
         f"{format_amount(bond)} AIOS.",
     )
-    if not yes and not _is_confirmed():
+    if not yes and not is_confirmed():
         raise Invalid("dispute_unconfirmed", "nothing was sent; --yes agrees to this")
     id, status = send(signing, receipt.dispute)
     sent = describe_sent(id, status) | {"price": show_amount(price)}
@@ -204,13 +204,6 @@ def dispute(
     warn(_ENDINGS[ended.status])
     if ended.status is not DisputeStatus.UPHELD:
         raise typer.Exit(EXIT_DIFFERENT)
-
-
-def _is_confirmed() -> bool:
-    if not sys.stdin.isatty():
-        return False
-    warn("Type yes to go on.")
-    return sys.stdin.readline().strip().lower() in ("y", "yes")
 
 
 _ENDINGS: Final = {

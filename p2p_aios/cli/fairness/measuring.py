@@ -7,7 +7,7 @@ import typer
 
 from compute.planning.tables import refuse_overwriting
 from p2p_aios.cli.fairness.options import GroupOptions, PlotOption
-from p2p_aios.cli.model.options import LastOption, ModelArgument, ModelFlags
+from p2p_aios.cli.model.options import LastOption, ModelArgument, ModelFlags, ModelThresholdOption
 from p2p_aios.cli.shell.display import warn
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.table_options import TableReading
@@ -26,6 +26,7 @@ def fairness(
         str | None,
         typer.Option(metavar="COLUMN", help="The ideal decisions. Default: the model's label."),
     ] = None,
+    threshold: ModelThresholdOption = None,
     plot: PlotOption = None,
     last: LastOption = False,
     flags: ModelFlags,
@@ -41,6 +42,7 @@ def fairness(
     aios model fairness income
     """
     from compute.export.manifest import OWN_NAMES
+    from compute.fairness.words import describe_no_choice
     from compute.sdk.fairness import measure_fairness, read_fairness
     from compute.sdk.models import prove_model
     from p2p_aios.cli.fairness.showing import draw, tell_report, tell_task
@@ -48,15 +50,19 @@ def fairness(
     if plot is not None:
         refuse_overwriting(plot, file, *(Path(model, name) for name in OWN_NAMES))
     if file is None:
-        if label is not None or options != GroupOptions():
+        if label is not None or threshold is not None or options != GroupOptions():
             raise typer.BadParameter("these options are for a TABLE; give one after MODEL")
         source = flags.folder_of(model) or flags.ask_about(model, prove_model).proven
         counted = read_fairness(source, last=last)
         subject = f"{model}, round {counted.round}, on the test rows of its task"
         draw(plot, counted.report, subject, counted.course)
         tell_task(counted)
+        for note in describe_no_choice(counted.report):
+            warn(note)
         return
     trained = flags.load(model, last=last)
+    if threshold is not None:
+        trained = trained.with_decision(options.positive, threshold)
     report = measure_fairness(
         trained, file, options.groups or (), label=label,
         ideal=options.ideal(flags.modules), positive=options.positive,
@@ -64,4 +70,5 @@ def fairness(
     )  # fmt: skip
     ideal = options.describe_ideal(label or trained.features.label.name)
     draw(plot, report, f"{model} on {file.name}; ideal: {ideal}")
-    tell_report(report, {"ideal": ideal})
+    rule = {} if trained.threshold is None else {"threshold": str(trained.threshold)}
+    tell_report(report, {"ideal": ideal} | rule)

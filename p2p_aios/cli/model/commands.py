@@ -17,8 +17,8 @@ from p2p_aios.cli.model.options import (
     LastOption,
     ModelArgument,
     ModelFlags,
-    PositiveOption,
-    ThresholdOption,
+    ModelPositiveOption,
+    ModelThresholdOption,
 )
 from p2p_aios.cli.model.pretrained import chat, pull
 from p2p_aios.cli.model.recommending import recommend
@@ -179,7 +179,7 @@ def show(model: ModelArgument, flags: ModelFlags) -> None:
     else:
         on_chain, place = flags.ask_about(model, read)
         features = on_chain.features
-        tell_model(on_chain.manifest, features, on_chain.family, place)
+        tell_model(on_chain.manifest, features, on_chain.family, place, on_chain.proven)
     tell_columns(features)
 
 
@@ -204,8 +204,8 @@ def predict(
     ] = None,
     last: LastOption = False,
     escape_formulas: FormulasOption = True,
-    positive: PositiveOption = None,
-    threshold: ThresholdOption = None,
+    positive: ModelPositiveOption = None,
+    threshold: ModelThresholdOption = None,
 ) -> None:
     """Predict the label of each row of a table, with the probability of each class, if any.
 
@@ -230,7 +230,7 @@ def predict(
     # A bar would mix with predictions on the terminal.
     bar = open_progress("predicting") if out else nullcontext(lambda _: None)
     with (
-        open_table(file, reading.options(), warn) as loaded,
+        open_table(file, reading.options(), warn, trained.features) as loaded,
         open_output(out) as output,
         bar as report,
     ):
@@ -260,8 +260,8 @@ def score(
     flags: ModelFlags,
     reading: TableReading,
     last: LastOption = False,
-    positive: PositiveOption = None,
-    threshold: ThresholdOption = None,
+    positive: ModelPositiveOption = None,
+    threshold: ModelThresholdOption = None,
 ) -> None:
     """Score a model on all rows of a table, as validators do.
 
@@ -275,7 +275,10 @@ def score(
     from compute.export.scoring import score_table
 
     trained = flags.load(model, last=last).with_decision(positive, threshold)
-    with open_table(file, reading.options(), warn) as loaded, open_progress("scoring") as report:
+    with (
+        open_table(file, reading.options(), warn, trained.features) as loaded,
+        open_progress("scoring") as report,
+    ):
         scored = score_table(trained, loaded.table, report)
     for note in scored.notes:
         warn(note)
@@ -309,6 +312,7 @@ def import_folder(
     \b
     aios model import model --name income
     """
+    from compute.sdk.adopted import require_features
     from compute.sdk.models import read_import, recorded_by
     from p2p_aios.cli.model.showing import tell_import
     from p2p_aios.sdk.client import require_success
@@ -317,6 +321,7 @@ def import_folder(
     key = signing.unlock()
 
     async def send(client: "Client") -> None:
+        await require_features(client, action.features, blobs)
         id = await deliver(client, key, action, signing.fee, blobs)
         if signing.no_wait:
             emit_fields({"id": id.hex()})

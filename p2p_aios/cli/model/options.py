@@ -30,11 +30,11 @@ BeforeOption = Annotated[
 LastOption = Annotated[
     bool, typer.Option("--last", help="Use the last weights instead of the best ones.")
 ]
-PositiveOption = Annotated[
+ModelPositiveOption = Annotated[
     str | None,
     typer.Option(metavar="CLASS", help="The class to find. Default: that of the model's task."),
 ]
-ThresholdOption = Annotated[
+ModelThresholdOption = Annotated[
     float | None,
     typer.Option(
         metavar="P",

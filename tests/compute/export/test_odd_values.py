@@ -8,7 +8,7 @@ import pytest
 
 from compute.answers.decisions import list_odd_values
 from compute.export.odd_values import OddValueWarning, describe_odd_values, find_odd_values
-from compute.features.document import CategoryFeature, NumberFeature
+from compute.features.document import AmountNotation, CategoryFeature, NumberFeature
 from p2p_aios.types.model import ModelKind
 from tests.compute.export.test_trained_model import untrained
 from tests.compute.export.training import FEATURES
@@ -41,6 +41,14 @@ def test_a_whole_column_shows_its_unit_but_an_answer_ignores_other_questions():
     assert list_odd_values(document, rows) == [[]] * 20
 
 
+def test_a_number_means_the_same_beside_a_written_amount():
+    document = only(
+        NumberFeature("x", "1", "1", False, AmountNotation(decimal=",", currency="EUR"))
+    )
+    plain, written = list_odd_values(document, [{"x": 1.234}, {"x": "1.234,00 €"}])
+    assert (plain, written) == ([], [{"feature": "x", "problem": "out_of_range"}])
+
+
 @pytest.mark.parametrize(("count", "cause"), [(2, "spelled"), (256, "256 most frequent")])
 def test_a_prediction_warns_with_a_count_and_a_cause(count, cause):
     document = only(CategoryFeature("x", tuple(f"c{n}" for n in range(count)), False))
@@ -50,3 +58,9 @@ def test_a_prediction_warns_with_a_count_and_a_cause(count, cause):
     assert unknown.startswith("1 of 4 values of 'x' are none of the categories")
     assert cause in unknown
     assert missing.startswith("2 of 4 values of 'x' are missing")
+
+
+def test_an_empty_row_of_a_single_column_gets_its_prediction(tmp_path):
+    model = untrained(only(NumberFeature("x", "1", "1", True)), ModelKind.LINEAR, 3)
+    (file := tmp_path / "rows.csv").write_text("x\n1\n\n3\n")
+    assert (model.predict_proba(file) == model.predict_proba({"x": [1, None, 3]})).all()

@@ -7,16 +7,19 @@ import onnx
 import pytest
 from sklearn import metrics as reference
 
+from compute.exact.shard import make_shard, write_shard
 from compute.export.descriptions import metric_values
 from compute.export.graph import encode_onnx
 from compute.export.metric_titles import metric_titles
 from compute.export.model import load_model
 from compute.export.scoring import score_table
 from compute.features.fit import FitChoices, fit_features
+from compute.features.transform import transform_labelled
 from compute.hub.following import open_served_folder
 from compute.models.decision import PositiveClass, choose_classes
 from compute.sdk.agents import HubClient, recompute_answer, verify_answer_offline
-from compute.sdk.fairness import measure_fairness
+from compute.sdk.fairness import measure_fairness, read_fairness
+from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
 from p2p_aios.types.model import ModelKind
 from tests.compute.export.test_trained_model import raw_columns, run_onnx, untrained
@@ -29,8 +32,15 @@ TRUTH = TEST["plan"].to_numpy()
 
 @pytest.fixture(scope="module")
 def folder(tmp_path_factory):
-    features = fit_features(TRAIN, "plan", FitChoices(positive="Senior", threshold=0.05)).document
-    export(folder := tmp_path_factory.mktemp("threshold") / "plans", features=features)
+    choices = FitChoices(
+        kinds={"town": "category"}, groups=["town"], positive="Senior", threshold=0.05
+    )
+    features = fit_features(TRAIN, "plan", choices).document
+    rows = transform_labelled(features, TEST)
+    shard = write_shard(make_shard(rows.x, rows.y, rows.groups))
+    terms = {"test_shard": cid_of(shard), "fairness": features.fairness}
+    folder = tmp_path_factory.mktemp("threshold") / "plans"
+    export(folder, features=features, documents=[shard], **terms)
     return folder
 
 
@@ -67,6 +77,12 @@ def test_new_metrics_follow_the_threshold_and_old_ones_do_not(model, folder):
     assert open_served_folder(folder).manifest.best.metrics == scored.metrics
     assert f"F1 of 'senior' {added['positive_f1']:.3f}" in scored.text
     assert "macro" not in scored.text
+
+
+def test_validators_count_the_groups_at_the_threshold(model, folder):
+    report = measure_fairness(model, TEST)
+    assert report.f_raw == (model.predict(TEST) != TRUTH).sum() * 10**6
+    assert read_fairness(folder).report == report
 
 
 def test_f1_names_its_class():
