@@ -54,7 +54,7 @@ const Model = ({ record, isWrong }) => html`
     ${record.task === null
       ? html`<${Card} title="Not scored"><p>This model was imported. No task has scored or checked it.</p><//>`
       : html`
-        <${Figures}><${Metrics} scored=${record} note=${`Round ${record.round}`} /><//>
+        <${Figures}><${Metrics} scored=${record} terms=${record} note=${`Round ${record.round}`} /><//>
         <${Card} title="Learning curve" note=${`the best weights are from round ${record.round}`}><${Curve} record=${record} /><//>
       `}
     ${record.task && html`<${Privacy} task=${record.task} />`}

@@ -12,15 +12,16 @@ import { Reason } from "./reasons.js";
 
 export function RoundPage({ path: [task = "", number = "0"] }) {
   const found = useRead("learn.round", { task, round: Number(number) }, onRound);
-  return html`<${Answer} of=${found}>${(round) => html`<${Round} round=${round} />`}<//>`;
+  const terms = useRead("learn.get", { id: task }).value?.specification;
+  return html`<${Answer} of=${found}>${(round) => html`<${Round} round=${round} terms=${terms} />`}<//>`;
 }
 
-const Round = ({ round }) => html`
+const Round = ({ round, terms }) => html`
   <${Page} kind=${html`<a href=${to("task", round.task)}>Learning task</a>`} title=${`Round ${round.round}`}>
     <${Figures}>
       <${Figure} name="State" value=${html`<${State} name=${round.phase} />`}
         note=${round.code ? html`<code>${round.code}</code>` : html`<${Phases} phase=${round.phase} />`} />
-      ${round.score && html`<${Metrics} scored=${round} note=${`Loss ${loss(round.score).toFixed(3)}`} />`}
+      ${round.score && html`<${Metrics} scored=${round} terms=${terms} note=${`Loss ${loss(round.score).toFixed(3)}`} />`}
       ${round.step && html`<${Figure} name="Masked sums seen" value=${sumsOf(round)} note=${stepOf(round)} />`}
       <${Figure} name="Paid" value=${html`<${Amount} units=${total(round)} decimals=${4} />`} note="For the value of the updates" />
       <${Figure} name="Blocks" value=${html`<${Height} height=${round.opened} />`}

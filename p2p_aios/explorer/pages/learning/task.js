@@ -34,7 +34,7 @@ function Task({ task }) {
   return html`
     <${Page} kind="Learning task" title=${nameOf(asked)} id=${task.id}>
       <${Figures}>
-        ${score && html`<${Metrics} scored=${scoredOf(task)} note=${task.best_metrics?.length > 0 && `Best round ${task.best_round}`} />`}
+        ${score && html`<${Metrics} scored=${scoredOf(task)} terms=${asked} note=${task.best_metrics?.length > 0 && `Best round ${task.best_round}`} />`}
         <${Figure} name="Loss" value=${score ? loss(score).toFixed(3) : "–"} note="Mean of a test row, latest round" />
         <${Figure} name="Rounds done" value=${roundsDone(task)} unit=${`of ${asked.rounds}`}
           note=${stateOf(task)} />
