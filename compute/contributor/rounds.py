@@ -65,9 +65,8 @@ class RoundWork:
         """
         agent = self._agent
         agent.admit(asked.worker, asked.terms, JobKind.TRAIN)
-        committed = await self._find(asked)
-        if committed is not None:
-            return agent.sign(asked.terms, self._commitment(asked, committed))
+        if (found := await self._find(asked)) is not None:
+            return agent.sign(asked.terms, self._commitment(asked, found))
         orders = agent.proven_orders() if _is_masked(asked) else agent.orders
         order = None if orders is None else await orders.order_of_round(asked)
         may_decline = order is not None and order.version > 1
