@@ -30,6 +30,9 @@ BY_CODE = {
     "p2p_aios/sdk/transactions.py": "a receipt's code",
     "testnet/lab/bench/ledger/contracts.py": "a receipt's code",
     "testnet/lab/bench/network/tx.py": "a receipt's code",
+    "p2p_aios/cli/tx/paying.py": "a receipt's code",
+    "compute/export/review.py": "why an update was paid, or not",
+    "testnet/lab/bench/learning/train.py": "why an update was paid, or not",
     "testnet/demo/view.py": "why an update was paid, or not",
 }
 

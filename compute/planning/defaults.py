@@ -112,7 +112,7 @@ def choose_plan(
     regime = _regime_of(protection)
     size = min(max(regime.batch_min, max(rows) // 128), regime.batch_max)
     if regime is _NOISY:
-        batch = wishes.batch or _whole_batch(model, max(rows), size)
+        batch = wishes.batch or whole_batch(model, max(rows), size)
     else:  # The smallest contributor takes enough steps in a single pass.
         batch = wishes.batch or max(1, min(1 << size.bit_length() - 1, min(rows) // STEPS_MIN))
     passes = max(round(regime.steps * batch / max(rows)), STEPS_MIN / math.ceil(min(rows) / batch))
@@ -217,7 +217,7 @@ def _regime_of(protection: ProtectionWish) -> _Regime:
     return _CLIPPED if protection.noise else _PLAIN
 
 
-def _whole_batch(model: ModelSpec, rows: int, for_module: int) -> int:
+def whole_batch(model: ModelSpec, rows: int, for_module: int) -> int:
     """All rows of the largest contributor, if one step can take them. Each step gets the whole
     noise, so smaller batches would add more of it for the same ε. A PyTorch module needs memory
     for the gradient of each row."""

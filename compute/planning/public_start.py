@@ -81,7 +81,8 @@ class LinearRows:
         if self.model.kind is ModelKind.LOGISTIC:
             z = np.concatenate([np.zeros_like(z), z])
         z = np.exp(np.maximum(z - z.max(axis=0), -60))
-        return z / z.sum(axis=0)
+        z /= z.sum(axis=0)
+        return z
 
     def losses(self, predicted: Float64s, truth: Float64s) -> Float64s:
         """Of each row: half the squared error, or the cross-entropy."""

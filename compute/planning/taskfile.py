@@ -270,7 +270,7 @@ def _take_shard(
     if isinstance(reading, dict):
         reading = {**schema.to_json(DEFAULT_OPTIONS), **reading}
     file = folder / str(values.pop("test_file"))
-    loaded = read_noted(file, _convert(TableOptions, reading), on_warning)
+    loaded = read_noted(file, _convert(TableOptions, reading), on_warning, start.features)
     features, test = start.features, loaded
     if "start_share" in values:
         fit = _take_fit(values, features, start.model, loaded)

@@ -64,7 +64,8 @@ def score_unseen(
 
 def score_rivals(features: FeaturesDocument, tables: SiteTables) -> dict[str, float]:
     """A constant, and scikit-learn's linear model of the public rows alone and of all rows."""
-    is_regression, figures = isinstance(features.label, NumberLabel), {}
+    is_regression = isinstance(features.label, NumberLabel)
+    figures: dict[str, float] = {}
     linear = Ridge() if is_regression else LogisticRegression(max_iter=1000)
     everything = _join([*tables.sites, tables.public])
     unseen = transform_labelled(features, tables.unseen)
