@@ -11,13 +11,15 @@ from collections.abc import Collection
 from dataclasses import dataclass
 from datetime import datetime, timedelta
 from decimal import Context, Decimal
-from typing import Final
+from typing import Annotated, Final
 
 import numpy as np
 import pyarrow as pa
 import pyarrow.compute as pc
 
 from compute.exact.quantize import Float64s, Int64s
+from p2p_aios.codec.limits import Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.tables.names import fold_letters
 
 TEXT_CHARS_MAX: Final = 4096
@@ -45,6 +47,27 @@ _WORD: Final = re.compile(r"[0-9a-z\u00c0-\u1fff\u2070-\u2fff\u3040-\U0010ffff]+
 _DIGITS: Final = Context(prec=80)
 _EPOCH: Final = datetime(1970, 1, 1)
 _TICKS: Final = {"s": 1, "ms": 10**3, "us": 10**6, "ns": 10**9}
+
+
+@dataclass(frozen=True, slots=True)
+class AmountNotation:
+    """Cells may also be written as $1,234.00, 1.234,50 €, (12.00) for -12, or <0.6 for 0.6."""
+
+    decimal: Annotated[Annotated[str, Size(1, 1)] | None, Since(3)] = None
+    """`.` or `,`. None: a cell such as 1,234 is refused."""
+    currency: Annotated[Annotated[str, Size(1, 8)] | None, Since(3)] = None
+    """The only one that a cell may name, as `notation.currency_of` spells it."""
+    is_required: Annotated[bool | None, Since(3)] = None
+    """Whether the sample has cells that version 1 cannot read. It changes no reading."""
+
+
+@dataclass(frozen=True, slots=True)
+class DateNotation:
+    """Cells may also be written as 20210125, 25 Jan 2021 or 01/25/2021 03:04 PM."""
+
+    day_first: Annotated[bool | None, Since(3)] = None
+    """Whether 01/02/2021 is in February. None: such a cell is refused."""
+    is_required: Annotated[bool | None, Since(3)] = None
 
 
 class CellUnfit(Exception):

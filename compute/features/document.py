@@ -21,6 +21,8 @@ from enum import IntEnum
 from pathlib import Path
 from typing import Annotated, Any, Final
 
+from compute.features.cells import AmountNotation as AmountNotation
+from compute.features.cells import DateNotation as DateNotation
 from compute.features.cells import class_key, value_key
 from p2p_aios.codec import cbor, schema
 from p2p_aios.codec.cid import cid_of
@@ -52,24 +54,6 @@ _DECIMAL: Final = re.compile(r"0|-?(0|[1-9][0-9]*)\.[0-9]*[1-9]|-?[1-9][0-9]*")
 FeatureText = Annotated[str, Size(1, TEXT_BYTES_MAX)]
 DecimalText = Annotated[str, Size(1, 64)]
 """A number in its only spelling: no exponent, no plus, and no zeros that can be left out."""
-
-
-@dataclass(frozen=True, slots=True)
-class AmountNotation:
-    """Cells may also be written as $1,234.00, 1.234,50 €, (12.00) for -12, or <0.6 for 0.6."""
-
-    decimal: Annotated[Annotated[str, Size(1, 1)] | None, Since(3)] = None
-    """`.` or `,`. None: a cell such as 1,234 is refused."""
-    currency: Annotated[Annotated[str, Size(1, 8)] | None, Since(3)] = None
-    """The only one that a cell may name, as `notation.currency_of` spells it."""
-
-
-@dataclass(frozen=True, slots=True)
-class DateNotation:
-    """Cells may also be written as 20210125, 25 Jan 2021 or 01/25/2021 03:04 PM."""
-
-    day_first: Annotated[bool | None, Since(3)] = None
-    """Whether 01/02/2021 is in February. None: such a cell is refused."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -145,6 +129,8 @@ class ChatLayout:
 
     prompt: Annotated[FeatureText | None, Since(3)] = None
     """The column of the questions, if the label's column has only the answers."""
+    is_required: Annotated[bool | None, Since(3)] = None
+    """As in `AmountNotation`."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,9 +3,8 @@
 from collections import Counter
 from collections.abc import Sequence
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final, TypeVar
-
-import numpy as np
 
 from compute.exact.quantize import Float64s
 from compute.features.cells import CellUnfit
@@ -79,6 +78,7 @@ def _has_form(kind: CellNotation, text: str) -> bool:
 
 def _choose(sample: SampleColumn, ways: Sequence[Chosen], options: str) -> tuple[Float64s, Chosen]:
     """ways: two that exclude each other, and the one to take if both fit."""
+    ways = [replace(way, is_required=True) for way in ways]
     fitting, faults = [], []
     for way in ways[:2]:
         try:
@@ -86,7 +86,7 @@ def _choose(sample: SampleColumn, ways: Sequence[Chosen], options: str) -> tuple
         except CellUnfit as fault:
             faults.append(fault)
     if not fitting:
-        raise faults[int(np.argmax([fault.row for fault in faults]))]
+        raise max(faults, key=lambda fault: fault.row)
     if len(fitting) == 1:
         return fitting[0]
     try:

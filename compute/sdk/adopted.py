@@ -5,7 +5,9 @@ its panel must then call unfit.
 """
 
 from collections.abc import Callable, Iterable
+from dataclasses import replace
 
+from compute.planning.taskfile import TaskDraft
 from p2p_aios.codec.cid import matches
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.chapters import ADOPTING, follows_chapter, require_chapter
@@ -27,6 +29,33 @@ async def require_features(client: Client, features: Cid | None, uploads: Iterab
     version = decode_features(blob or await client.get_blob(features)).version
     if version > FIRST_VERSION:
         await require_chapter(client, "learning", 3, f"a features document of version {version}")
+
+
+async def adapt_features(
+    client: Client, draft: TaskDraft, on_warning: Callable[[str], object]
+) -> TaskDraft:
+    """The draft with features of version 1, if the chain needs these and they are enough.
+
+    The rows of examiners and a parent model are bound to their document, so theirs stays.
+    """
+    task = draft.task
+    own = [blob for blob in draft.uploads if task.features and matches(task.features, blob)]
+    if not own or task.examiners or task.parent is not None:
+        return draft
+    if await follows_chapter(client, "learning", 3):
+        return draft
+    from compute.features.document import decode_features, encode_features
+    from compute.features.fallback import fall_back
+
+    older, losses = fall_back(decode_features(own[0])) or (None, [])
+    if older is None or not losses:
+        return draft
+    on_warning(
+        "this chain has not adopted version 3 of learning, so the task gets features of version 1, "
+        f"with another CID: {'; '.join(losses)}. {ADOPTING}"
+    )
+    uploads = tuple(encode_features(older) if blob in own else blob for blob in draft.uploads)
+    return replace(draft, task=replace(task, features=older.cid), uploads=uploads)
 
 
 async def warn_of_old_rules(

@@ -90,7 +90,7 @@ def submit_task(
         from compute.export.folder import check_place
 
         check_place(save)
-    draft = ask(lambda client: check_draft(client, written))
+    draft = ask(lambda client: check_draft(client, written, warn))
     check_accepted(draft.task, ask(lambda client: share_accepting(client, draft.task)))
     ask(lambda client: warn_of_old_rules(client, draft.task, warn))
     if not current().is_json:

@@ -12,6 +12,7 @@ const CID_START = Uint8Array.of(1, 0x55, 0x12, 32);
 /** `added`: [name, shape, default] of the fields that came later. */
 const record = (fields, ...added) => ({ fields: [...Object.entries(fields), ...added] });
 const optional = (name, shape) => [name, { optional: shape }, null];
+const REQUIRED = optional("is_required", "bool");
 const TEXTS = { list: "text" };
 const SCALED = { name: "text", center: "text", scale: "text" };
 const AMOUNTS = optional("notation", "AmountNotation");
@@ -26,8 +27,8 @@ const FEATURES = new Shapes({
       clip: "int",
     }, optional("fairness", "FairnessTerms"), optional("decision", "DecisionRule")),
     DecisionRule: record({ positive: "text" }, optional("threshold", "text")),
-    AmountNotation: record({}, optional("decimal", "text"), optional("currency", "text")),
-    DateNotation: record({}, optional("day_first", "bool")),
+    AmountNotation: record({}, optional("decimal", "text"), optional("currency", "text"), REQUIRED),
+    DateNotation: record({}, optional("day_first", "bool"), REQUIRED),
     FairnessTerms: record({ columns: { list: "SensitiveColumn" }, positive: "text" }),
     SensitiveColumn: record({ name: "text", values: TEXTS, has_bands: "bool" }),
     ClassLabel: record({ name: "text", classes: TEXTS }),
@@ -38,7 +39,7 @@ const FEATURES = new Shapes({
     DateFeature: record({ ...SCALED, marks_missing: "bool", cycles: { list: "DateCycle" } }, optional("notation", "DateNotation")),
     TextFeature: record({ name: "text", buckets: "int" }),
     TokenFeature: record({ name: "text", base: "PretrainedBase", length: "int", is_chat: "bool" }, optional("layout", "ChatLayout")),
-    ChatLayout: record({}, optional("prompt", "text")),
+    ChatLayout: record({}, optional("prompt", "text"), REQUIRED),
     PretrainedBase: record({ name: "text", id: "hex", parameters: "int" }),
     BasketFeature: record({ name: "text", size: "int" }),
     VectorFeature: record({ name: "text", size: "int" }),
