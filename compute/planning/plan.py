@@ -114,6 +114,8 @@ class PublicRows:
     x: Float32s = field(repr=False)
     y: Labels = field(repr=False)
     """Of all test rows."""
+    base: bytes | None = field(default=None, repr=False)
+    """Where a new fine-tuning starts, if these rows decide it."""
 
 
 def plan_task(
@@ -151,6 +153,7 @@ def plan_task(
     )
     protection.check_possible(recipes)
     tested = make_test_shard(features, test, model, () if start else recipes)
+    base = tested.base or base
     chosen = _with_training(tested, recipes, rows, protection, wishes)
     task = _make_task(features, tested, cid_of(base), rows, protection, chosen)
     share, told = None, []
@@ -311,10 +314,12 @@ def make_test_shard(
     most = defaults.shard_rows_max(model, len(columns_of(features.fairness)))
     if labelled.unlabelled:
         notes.append(f"test {name_unlabelled(features)} are left out: {labelled.unlabelled:,}")
+    base = None
     if pretrained_of(model) is not None:
-        from compute.planning.finetuning import choose_test_rows
+        from compute.planning.finetuning import choose_test_rows, start_head
 
         model, shard = choose_test_rows(model, recipes, shard)
+        base = start_head(model, shard.labels) if recipes else None
         notes += (
             f"test rows: {note} (--max-tokens)" for note in describe_cut(features, labelled.x)
         )
@@ -326,7 +331,7 @@ def make_test_shard(
         return PublicRows(blob, most, notes, model, labelled.x, labelled.y)
     if rows > (used := len(shard.labels)):
         notes.append(f"a round uses {used:,} of {rows:,} test rows; `aios model score` takes all")
-    return PublicRows(write_shard(shard), used, notes, model, labelled.x, labelled.y)
+    return PublicRows(write_shard(shard), used, notes, model, labelled.x, labelled.y, base)
 
 
 def make_base(model: ModelSpec, paths: Sequence[str] = (), recipes: Sequence[bytes] = ()) -> bytes:

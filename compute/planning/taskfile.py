@@ -280,7 +280,7 @@ def _take_shard(
         on_warning(note)
     warn_of_unknown(features, loaded, on_warning)
     values.setdefault("test_rows", tested.rows)
-    return replace(start, model=tested.model), tested.blob
+    return replace(start, model=tested.model, base=tested.base or start.base), tested.blob
 
 
 def _take_fit(
