@@ -85,4 +85,5 @@ def _are_equal(one: LoadedTable, other: LoadedTable) -> bool:
     """Apart from their order. Tables can be too small or too uniform for `has_copies`."""
     if one.table.shape != other.table.shape:
         return False
-    return np.array_equal(*map(np.sort, hash_rows([one.table, other.table])))
+    left, right = hash_rows([one.table, other.table])
+    return np.array_equal(np.sort(left), np.sort(right))

@@ -1,7 +1,9 @@
 """Fairness at the command line, on a chain in one process."""
 
 import json
+import pty
 import re
+import sys
 from dataclasses import replace
 from pathlib import Path
 
@@ -143,6 +145,21 @@ def test_validators_hold_a_model_to_a_standard_and_anybody_repeats_it(aios, node
     balance = aios("account show alice --json").json["balance"]
     assert "no column 'income'" in aios("fairness audit loans --standard 4 --key alice", 1).err
     assert aios("account show alice --json").json["balance"] == balance
+
+
+@pytest.mark.usefixtures("keys", "node")
+def test_a_terminal_asks_before_rows_become_public(run, tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    pyarrow.csv.write_csv(odd(TEST), "test.csv")
+    for stream in (sys.stdout, sys.stderr):
+        monkeypatch.setattr(stream, "isatty", lambda: True)
+    for answer, flags, standards in (("no", (), 0), ("yes", (), 1), ("no", ("--yes",), 2)):
+        ours, theirs = pty.openpty()
+        with open(ours, "wb", buffering=0) as keyboard, open(theirs) as terminal:
+            keyboard.write(f"{answer}\n".encode())
+            monkeypatch.setattr(sys, "stdin", terminal)
+            assert ("standard_unconfirmed" in run(*PUBLISH.split(), *flags).err) == (not standards)
+            assert len(run("fairness", "list", "--json").json) == standards
 
 
 def test_an_examiner_offers_rows_with_the_groups_of_their_features(aios):

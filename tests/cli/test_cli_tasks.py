@@ -206,6 +206,13 @@ def test_a_regression_is_cancelled_and_continued(run, node):
         assert "declined: too_few_rows: no\\x1b[2J\\nway\n" in shown[name]
         assert "best is round 0" in shown[name]
     assert "its submitter or the DAO has cancelled it" in shown["follow"]
+    for words in (
+        ", loss ",
+        "used in 1 round (0)",
+        "paid 10.00 AIOS",
+        "always predicting the mean",
+    ):
+        assert words in shown["follow"]
 
     Path("task.toml").write_text(
         'start_from = "age"\ntest_file = "test.csv"\nrounds = 1\nbudget = "1"\n'

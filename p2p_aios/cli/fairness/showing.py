@@ -66,6 +66,8 @@ def tell_audit(outcome: "FairnessVerdict | AuditPreview", subject: str, plot: Pa
     word = f"{'' if is_real else 'would be '}{'refused' if outcome.objections else 'passed'}"
     if outcome.report is not None:
         draw(plot, outcome.report, f"{word}: {subject}")
+        for note in words.describe_no_choice(outcome.report):
+            warn(note)
     if current().is_json:
         emit(outcome)
     elif outcome.report is not None:

@@ -171,7 +171,7 @@ def rows(
     tables.refuse_overwriting(out, table, document)
     chosen = read_features(document)
     fetch_base_of(chosen)
-    loaded = tables.read_noted(table, reading.options(), warn)
+    loaded = tables.read_noted(table, reading.options(), warn, chosen)
     with locating(loaded) as cells:
         data = transform_labelled(chosen, cells)
     tables.warn_of_unknown(chosen, loaded, warn)
