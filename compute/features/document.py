@@ -301,14 +301,17 @@ def encode_features(document: FeaturesDocument) -> bytes:
     return schema.encode(document)
 
 
-def decode_features(data: bytes) -> FeaturesDocument:
-    """Raises Invalid: `features_malformed`, `features_too_large`, `features_too_new`."""
+def decode_features(data: bytes, learning: int | None = None) -> FeaturesDocument:
+    """Raises Invalid: `features_malformed`, `features_too_large`, `features_too_new`.
+
+    learning: for validators, the version of that chapter. All must refuse the same documents.
+    """
     _check_size(len(data))
     try:
         plain = cbor.decode_lenient(data, DOCUMENT_BYTES_MAX)
     except Invalid as fault:
         raise _malformed(fault.message) from None
-    _check_version(plain[0] if isinstance(plain, list) and plain else None)
+    _check_version(plain[0] if isinstance(plain, list) and plain else None, learning)
     try:
         document = schema.decode(FeaturesDocument, data, DOCUMENT_BYTES_MAX)
     except Invalid as fault:
@@ -366,12 +369,14 @@ def _check_size(size: int) -> None:
         )
 
 
-def _check_version(version: object) -> None:
+def _check_version(version: object, learning: int | None = None) -> None:
     if type(version) is int and version > VERSION:
         raise Invalid(
             "features_too_new",
             f"the features document is newer than version {VERSION}; update AIOS to read it",
         )
+    if type(version) is int and version > FIRST_VERSION and learning is not None and learning < 3:
+        raise Invalid("features_too_new", "these features need version 3 of `learning`")
 
 
 def _check(document: FeaturesDocument) -> None:

@@ -31,6 +31,7 @@ from p2p_aios.ledger.fairness.report import FairnessReport, make_report
 from p2p_aios.ledger.learning.models import GetModel, get_model
 from p2p_aios.ledger.learning.pricing import price_of_work
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.adoption import active_versions, read_chapters
 from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.sdk.storage.deals import OnProgress
 from p2p_aios.types.standards import GateLimits, OrderAudit, StandardPublished
@@ -180,7 +181,8 @@ async def preview_audit(client: Client, model: int, standard: int) -> AuditPrevi
     published = await client.read(queries.get_standard, queries.GetStandard(standard))
     spec = published.spec
     check_auditable(record, spec)
-    asked = counting_request(record, published)
+    learning = active_versions(await read_chapters(client))["learning"]
+    asked = counting_request(record, published, learning)
     blobs = [await client.get_blob(cid) for cid in asked.blobs]
     try:
         tallies = await trio.to_thread.run_sync(tally_audit, asked, blobs)

@@ -24,7 +24,9 @@ def repeat_answer(asked: RepeatAnswer, inputs: Sequence[bytes]) -> Answered[Answ
 
         find_base(base, asked.bases)
     given = asked.features
-    features = plain_features(spec) if given is None else decode_features(blobs[given])
+    features = (
+        plain_features(spec) if given is None else decode_features(blobs[given], asked.learning)
+    )
     check_features_fit(features, spec)
     family = AllowedFamily(spec, documents=tuple(blobs[cid] for cid in model_documents(spec)))
     family.tensors()  # refuses a recipe that names another base

@@ -13,6 +13,7 @@ from compute.features.model_fit import check_features_fit
 from compute.features.transform import number_groups, read_labels
 from compute.verify.rounds import differing
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.environment import epoch_of
 from p2p_aios.ledger.fairness.queries import (
     FairnessVerdict,
     GetStandard,
@@ -23,10 +24,12 @@ from p2p_aios.ledger.fairness.queries import (
 from p2p_aios.ledger.fairness.records import counting_request
 from p2p_aios.ledger.learning.models import GetModel, get_model
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.adoption import read_chapters
 from p2p_aios.types.fairness import GroupTally
 from p2p_aios.types.gateway import Answered
 from p2p_aios.types.model import model_documents
 from p2p_aios.types.standards import CountGroups, FairnessFinding, GroupsCounted
+from p2p_aios.units import Height
 
 
 @dataclass(frozen=True, slots=True)
@@ -44,7 +47,7 @@ def tally_audit(asked: CountGroups, inputs: Sequence[bytes]) -> tuple[GroupTally
     group: not its missing values, and not its own sensitive columns.
     """
     blobs, spec = dict(zip(asked.blobs, inputs, strict=True)), asked.standard
-    features = decode_features(blobs[asked.features])
+    features = decode_features(blobs[asked.features], asked.learning)
     check_features_fit(features, asked.model)
     documents = tuple(blobs[cid] for cid in model_documents(asked.model))
     parameters = read_model(blobs[asked.weights], asked.model)
@@ -78,6 +81,7 @@ async def verify_audit(client: Client, model: int, standard: int) -> AuditVerifi
     asked = counting_request(
         await client.read(get_model, GetModel(model)),
         await client.read(get_standard, GetStandard(standard)),
+        await _find_learning(client, verdict.ordered, verdict.finding),
     )
     own = answer_audit(asked, [await client.get_blob(cid) for cid in asked.blobs]).answer.finding
     differences = differing(
@@ -85,3 +89,14 @@ async def verify_audit(client: Client, model: int, standard: int) -> AuditVerifi
         ("tallies", verdict.finding.tallies, own.tallies),
     )
     return AuditVerification(verdict, differences)
+
+
+async def _find_learning(client: Client, ordered: Height, finding: FairnessFinding) -> int:
+    """The version of `learning` under which an audit was counted. The state names only the active
+    edition, so for an earlier audit the finding tells whether newer features were read."""
+    active = (await read_chapters(client)).active
+    dated = next(dated for dated in active if dated.edition.chapter == "learning")
+    was_refused = finding.unfit == "features_too_new"
+    if was_refused and epoch_of(ordered, await client.params()) < dated.epoch:
+        return 2
+    return dated.edition.version

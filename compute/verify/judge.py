@@ -210,9 +210,7 @@ def _read_features(task: SubmitTask, blobs: BlobsByCid, version: int) -> Feature
     """Those of the task, if it has some. Raises if they do not fit."""
     if task.features is None:
         return None
-    features = decode_features(blobs[task.features])
-    if version < 3 and features.version > 1:
-        raise Invalid("features_too_new", "these features need version 3 of `learning`")
+    features = decode_features(blobs[task.features], version)
     check_features_fit(features, task.model)
     label, terms, mitigation = features.label, features.fairness, task.plan.mitigation
     is_alike = terms == task.fairness

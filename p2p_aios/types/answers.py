@@ -7,8 +7,10 @@ from typing import Annotated, Final
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.types.action import Action
+from p2p_aios.types.activation import Version
 from p2p_aios.types.agents import AgentNumber
 from p2p_aios.types.event import Event, Payment
 from p2p_aios.types.gateway import WorkAnswer, WorkRequest
@@ -163,6 +165,8 @@ class RepeatAnswer(WorkRequest, tag=64):
     weights: Cid
     features: Cid | None
     bases: AllowedBases
+    learning: Annotated[Version, Since(3)] = 2
+    """The version of that chapter which the chain follows. It decides which features are read."""
 
     @property
     def blobs(self) -> tuple[Cid, ...]:

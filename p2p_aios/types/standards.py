@@ -9,7 +9,9 @@ from dataclasses import dataclass
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Range
+from p2p_aios.codec.versions import Since
 from p2p_aios.types.action import Action
+from p2p_aios.types.activation import Version
 from p2p_aios.types.event import Code, Event, Payment
 from p2p_aios.types.fairness import FairnessTerms, Millionths, Tallies
 from p2p_aios.types.gateway import WorkAnswer, WorkRequest
@@ -125,6 +127,8 @@ class CountGroups(WorkRequest, tag=48):
     model: ModelSpec
     weights: Cid
     features: Cid
+    learning: Annotated[Version, Since(3)] = 2
+    """The version of that chapter which the chain follows. It decides which features are read."""
 
     @property
     def blobs(self) -> tuple[Cid, ...]:

@@ -73,7 +73,7 @@ async def answer_open_audit(solo, change=lambda finding: finding):
         state = State(reader)
         (due,) = index_of(state).open
         audit = state.require(FAIRNESS_AUDITS, due.id)
-        asked = counting_request(*find_subjects(state, audit.model, audit.standard))
+        asked = counting_request(*find_subjects(state, audit.model, audit.standard), learning=3)
     blobs = [blob_of(solo, cid) for cid in asked.blobs]
     finding = change((await trio.to_thread.run_sync(answer_audit, asked, blobs)).answer.finding)
     seal = answer_seal(solo.chain.chain_id, due.id, solo.key.address, finding, ZERO_HASH)

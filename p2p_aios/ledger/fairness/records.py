@@ -94,7 +94,7 @@ def find_subjects(state: State, model: int, standard: int) -> tuple[ModelRecord,
     return record, published
 
 
-def counting_request(record: ModelRecord, standard: Standard) -> CountGroups:
+def counting_request(record: ModelRecord, standard: Standard, learning: int = 2) -> CountGroups:
     """What the committee calculates, for a model that has passed `check_auditable`."""
     features = require(record.features, "only models with features are audited")
-    return CountGroups(standard.spec, record.model, record.best, features)
+    return CountGroups(standard.spec, record.model, record.best, features, learning)

@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from p2p_aios.errors import require
+from p2p_aios.ledger.activation.records import active_version
 from p2p_aios.ledger.agents.records import DISPUTED_QUESTIONS, DISPUTES, Dispute, index_of
 from p2p_aios.ledger.learning.models import MODELS
 from p2p_aios.ledger.state import State, StateReader
@@ -47,7 +48,10 @@ async def _repeat(tools: Tools, id: DisputeId) -> AnswerFinding:
         dispute = state.require(DISPUTES, id)
         question = state.require(DISPUTED_QUESTIONS, id).question
         record = state.require(MODELS, number_key(require(dispute.model, "it is open")))
-    request = RepeatAnswer(question, record.model, record.best, record.features, tools.bases)
+        learning = require(active_version(state, "learning"), "it has recorded the model")
+    request = RepeatAnswer(
+        question, record.model, record.best, record.features, tools.bases, learning
+    )
     for cid in request.blobs:
         limit = update_bytes_max(record.model) if cid == record.best else DOCUMENT_BYTES_MAX
         await tools.blobs.hold(cid, limit, JOBS_QUARTERS)

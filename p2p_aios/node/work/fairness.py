@@ -5,6 +5,7 @@ from dataclasses import dataclass
 from typing import ClassVar, Final
 
 from p2p_aios.errors import require
+from p2p_aios.ledger.activation.records import active_version
 from p2p_aios.ledger.fairness.records import (
     FAIRNESS_AUDITS,
     FairnessAudit,
@@ -43,7 +44,8 @@ async def _count(tools: Tools, id: AuditId) -> FairnessFinding:
         state = State(reader)
         audit = require(state.get(FAIRNESS_AUDITS, id), "an audit stays in the state")
         record, standard = find_subjects(state, audit.model, audit.standard)
-    request, spec = counting_request(record, standard), standard.spec
+        learning = require(active_version(state, "learning"), "it has recorded the model")
+    request, spec = counting_request(record, standard, learning), standard.spec
     limits = {spec.rows: spec.size, record.best: update_bytes_max(record.model)}
     for cid in request.blobs:
         await tools.blobs.hold(cid, limits.get(cid, DOCUMENT_BYTES_MAX), JOBS_QUARTERS)

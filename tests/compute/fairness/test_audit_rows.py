@@ -27,7 +27,7 @@ DRAFT = draft_standard("loans", TEST, "approved", ["sex", "age:40"])
 def finding_of(model, draft=DRAFT, **changes):
     features = encode_features(replace(model.features, **changes))
     blobs = (draft.rows, write_parameters(model.parameters), features)
-    asked = CountGroups(draft.spec, model.family.spec, *map(cid_of, blobs[1:]))
+    asked = CountGroups(draft.spec, model.family.spec, *map(cid_of, blobs[1:]), learning=3)
     return answer_audit(asked, blobs).answer.finding
 
 

@@ -1,6 +1,7 @@
 """What the panel does differently under version 3 of `learning`, and what clients say before it."""
 
 from dataclasses import replace
+from types import SimpleNamespace
 
 import numpy as np
 import pytest
@@ -16,15 +17,19 @@ from compute.features.document import (
 from compute.models.evaluate import evaluate
 from compute.sdk.adopted import warn_of_old_rules
 from compute.sdk.learning import TaskDraft, check_draft
+from compute.verify.answers import repeat_answer
+from compute.verify.audits import answer_audit
 from compute.verify.judge import judge, next_blob
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.sdk import Client
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION
+from p2p_aios.types.answers import RepeatAnswer
 from p2p_aios.types.learning import NamedContributor, Reason
 from p2p_aios.types.learning_work import EarlierWork, JudgeRound
 from p2p_aios.types.model import ModelKind, ModelSpec
 from p2p_aios.types.privacy import Guarantee
+from p2p_aios.types.standards import CountGroups
 from p2p_aios.units import FIXED_ONE, ZERO_HASH
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, BOB, GENESIS, VALIDATOR, open_solo
@@ -87,6 +92,19 @@ def test_newer_features_are_unfit_under_version_2(task):
         judge(request(task, BETTER, version=2), BLOBS)
     assert caught.value.code == "features_too_new"
     assert Trait.UNFIT in caught.value.traits
+
+
+def test_audits_and_disputes_refuse_them_too():
+    """Before they look at the audit rows or the question."""
+    model = SPEC, cid_of(BASE), cid_of(FEATURES)
+    standard = SimpleNamespace(rows=cid_of(ROWS), row_count=len(X))
+    old, new = (
+        answer_audit(CountGroups(standard, *model, version), (ROWS, BASE, FEATURES)).answer.finding
+        for version in (2, 3)
+    )
+    assert (old.unfit, new.unfit) == ("features_too_new", "audit_rows_malformed")
+    with pytest.raises(Invalid, match="features_too_new"):
+        repeat_answer(RepeatAnswer(None, *model, None, learning=2), (BASE, FEATURES))
 
 
 @pytest.mark.parametrize("version", [2, 3])
