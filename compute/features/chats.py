@@ -103,7 +103,7 @@ class ChatColumns:
         elif asked and not _has_messages(row[answer]):
             raise _malformed(f"this answer has no question in the column {quoted(asked[0])}")
         else:
-            turns = [*map(_read_message, parse_chat(row[answer]))]
+            turns = _read_messages(row[answer])
         if "system" in row and turns and turns[0]["role"] != "system":
             return [_turn("system", row["system"]), *turns]
         return turns
@@ -145,8 +145,8 @@ def _has_messages(cell: Any) -> bool:
 def _read_pair(questions: Sequence[Any], answer: Any) -> list[Turn]:
     """Both may be lists of messages. Then the answers within the prompt are not learned."""
     if len(questions) == 1 and _has_messages(questions[0]) and _has_messages(answer):
-        given = [_read_message(message) | {"weight": 0} for message in parse_chat(questions[0])]
-        return [*given, *map(_read_message, parse_chat(answer))]
+        given = [turn | {"weight": 0} for turn in _read_messages(questions[0])]
+        return given + _read_messages(answer)
     return [_turn("user", "\n".join(map(_tidy_text, questions))), _turn("assistant", answer)]
 
 
@@ -157,18 +157,22 @@ def _read_history(cell: Any) -> list[Turn]:
     return [turn for pair in pairs for turn in map(_turn, ("user", "assistant"), pair)]
 
 
-def _read_message(message: Any) -> Turn:
+def _read_messages(cell: Any) -> list[Turn]:
+    return [_read_message(message, number) for number, message in enumerate(parse_chat(cell), 1)]
+
+
+def _read_message(message: Any, number: int) -> Turn:
     role = _either(message, "role", "from") if isinstance(message, dict) else None
     if not isinstance(role, str) or role not in _ROLES:
-        raise _malformed(f"a message needs a role under `role` or `from`: {', '.join(_ROLES)}")
+        raise _malformed(f"message {number} needs a role, one of {', '.join(_ROLES)}")
     if message.get("tool_calls") or message.get("function_call"):
         raise _malformed("calls of tools cannot be learned")
     if (weight := message.get("weight")) not in (None, 0, 1):
-        raise _malformed("the `weight` of a message must be the number 0 or 1")
+        raise _malformed(f"the `weight` of message {number} must be the number 0 or 1")
     content = _either(message, "content", "value")
     if isinstance(content, list):
         if not all(map(_is_text_part, content)):
-            raise _malformed("all parts of a message must be texts")
+            raise _malformed(f"all parts of message {number} must be texts")
         content = "\n".join(part["text"] for part in content)  # as the hub joins them
     return _turn(_ROLES[role], content) | {"weight": int(weight != 0)}
 

@@ -5,7 +5,7 @@ from typing import Any, Final
 
 import pyarrow as pa
 
-from compute.features.chats import ChatColumns, Turn
+from compute.features.chats import ChatColumns, Turn, parse_chat
 from compute.planning.tables import OnWarning, load_rows, warn_of_reading
 from compute.planning.wishes import TaskWishes
 from p2p_aios.errors import Invalid
@@ -16,6 +16,8 @@ from p2p_aios.tables.reader import LoadedTable
 _CHAT: Final = pa.list_(
     pa.struct({"role": pa.string(), "content": pa.string(), "weight": pa.int8()})
 )
+_NEEDS_LAYOUT: Final = b"aios.needs_layout"
+"""Marks a table that needed it before it was gathered."""
 
 
 def wished_chats(label: str, wishes: TaskWishes) -> ChatColumns | None:
@@ -59,4 +61,30 @@ def gather_chats(chats: ChatColumns, loaded: LoadedTable, is_private: bool = Fal
                 raise Invalid("cell_unfit", faults[0]) from None
             cells.append([])
     table = loaded.table.drop_columns(names).append_column(chats.label, pa.array(cells, _CHAT))
+    if needs_layout(chats, loaded.table):
+        table = table.replace_schema_metadata(
+            {**(table.schema.metadata or {}), _NEEDS_LAYOUT: b"1"}
+        )
     return replace(loaded, table=table, notes=(*loaded.notes, *faults[:1]))
+
+
+def needs_layout(chats: ChatColumns, table: pa.Table) -> bool:
+    """Whether features of version 1 would refuse some of these chats, or misread them."""
+    rows, label = filter(None, chats.rows(table)), column_key(chats.label)
+    read = {label, "system", *chats.forms[label]}
+    return _NEEDS_LAYOUT in (table.schema.metadata or {}) or not all(
+        row.keys() & read == {label} and _is_plain(row[label]) for row in rows
+    )
+
+
+def _is_plain(cell: Any) -> bool:
+    try:
+        return all(
+            isinstance(turn, dict)
+            and turn.get("role") in ("system", "user", "assistant")
+            and isinstance(turn.get("content"), str)
+            and turn.get("weight") != 0
+            for turn in parse_chat(cell)
+        )
+    except Invalid:
+        return False

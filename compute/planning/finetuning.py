@@ -12,7 +12,8 @@ import numpy as np
 import pyarrow as pa
 
 from compute.exact import transformer
-from compute.exact.quantize import Float32s, quantize
+from compute.exact.parameters import write_parameters
+from compute.exact.quantize import Float32s, Int32s, quantize
 from compute.exact.shard import Shard
 from compute.exact.token_rows import write_token_row
 from compute.features.cells import tidy
@@ -33,8 +34,9 @@ from compute.features.transform import transform
 from compute.models.lora.recipe import LoraRecipe, adapted_maps
 from compute.models.lora.scoring import count_work
 from compute.models.recipe import decode_recipe, encode_recipe, lora_spec
-from compute.planning.chat_tables import wished_chats
-from compute.planning.protection import ProtectionWish
+from compute.planning.chat_tables import needs_layout, wished_chats
+from compute.planning.defaults import BATCH_MAX, whole_batch
+from compute.planning.protection import USUAL_CLIP, ProtectionWish
 from compute.planning.split import spread_over
 from compute.planning.wishes import TaskWishes, wrong_wish
 from compute.pretrained.bases import find_base, open_base
@@ -43,7 +45,7 @@ from compute.pretrained.files import Pretrained
 from compute.privacy.consent import PASSES_MAX, STEPS_MIN
 from p2p_aios.errors import Invalid, require
 from p2p_aios.tables.names import column_key, listed, quoted
-from p2p_aios.types.model import ModelSpec, Objective, check_model
+from p2p_aios.types.model import ModelSpec, Objective, check_model, count_parameters
 from p2p_aios.types.workload import (
     EVALUATION_WORK_MAX,
     TRANSFORMER_WORK_MAX,
@@ -65,6 +67,14 @@ DECODER_LORA: Final = (4, 8)
 ALPHA_BY_RANK: Final = 2
 ROUND_STEPS: Final = 40
 """A small table is used several times in a round, to take so many steps."""
+CLIPPED_BATCH: Final = 64
+HEAD_STEP_MIN: Final = 24
+HEAD_STEP_MAX: Final = 115
+"""The rate of SGD for classes, times the width of the encoder."""
+CLASS_ROWS_MIN: Final = 10
+"""With fewer test rows for a class on average, their shares say too little for a start."""
+PRIOR_FACTOR: Final = 2
+"""A head that separates the classes has more extreme biases than one that only knows shares."""
 
 
 def fit_tokens(
@@ -79,7 +89,10 @@ def fit_tokens(
         if wishes.goal or wishes.groups:
             raise wrong_wish("base", "names a model for chats: leave out --goal and --group")
         name, read = tidy(columns.spelling(label) or label), chats.choose(sample.column_names)
-        target, layout = AnswerLabel(name), ChatLayout(chats.prompt and tidy(chats.prompt))
+        target = AnswerLabel(name)
+        layout = ChatLayout(
+            chats.prompt and tidy(chats.prompt), needs_layout(chats, sample) or None
+        )
     elif pa.types.is_nested(columns.require([label])[0].type):
         raise wrong_wish("base", "must be of the Llama family: an encoder cannot learn chats")
     else:
@@ -154,6 +167,21 @@ def choose_test_rows(
     return _priced(recipes[0], chosen.features) if recipes else model, chosen
 
 
+def start_head(model: ModelSpec, labels: Int32s) -> bytes | None:
+    """A base whose biases know which classes are rare, or None if it stays at zeros.
+
+    labels: of the test shard, which is public. SGD hardly moves a bias, whose input is 1 beside
+    hundreds of others. So the weights would have to learn the shares, and would rank texts worse.
+    """
+    classes = model.layers[-1]
+    if model.objective is not Objective.CLASSIFICATION or len(labels) < CLASS_ROWS_MIN * classes:
+        return None
+    logs = np.log(np.bincount(labels, minlength=classes) + 1)
+    base = np.zeros(count_parameters(model), np.float32)
+    base[-classes:] = np.round(PRIOR_FACTOR * (logs - logs.mean()), 2)
+    return write_parameters(quantize(base))
+
+
 def tuning_wishes(
     model: ModelSpec,
     recipe: bytes,
@@ -168,20 +196,17 @@ def tuning_wishes(
     """
     is_chat, width = model.objective is Objective.CHAT, _lora_in(recipe).width
     optimizer = wishes.optimizer or ("adam" if is_chat and not wishes.momentum else "sgd")
-    size = (4 if is_chat else 32) * (1 if not protection.noise else 2 if protection.is_mild else 8)
-    batch = wishes.batch or max(1, min(size, min(rows) // STEPS_MIN))
-    steps = math.ceil(max(rows) / batch)
-    epochs = 1 if is_chat or protection.noise else round(ROUND_STEPS / steps)
+    batch, epochs = _choose_steps(model, rows, protection, wishes)
     rate = 0.01 if is_chat else 0.001
     if optimizer == "sgd":
-        # The inputs of the head have the squared length `width`. Fewer classes curve the loss more.
-        curved = 0.5 if model.objective is Objective.REGRESSION else min(115, 2 * model.layers[-1])
-        rate = (0.1 if is_chat else curved / width) * (1 - (wishes.momentum or 0))
+        # The inputs of the head have the squared length `width`.
+        rate = 0.1 if is_chat else _head_step(model, protection, min(batch, max(rows))) / width
+        rate *= 1 - (wishes.momentum or 0)
     return replace(
         wishes,
         optimizer=optimizer,
         batch=batch,
-        epochs=wishes.epochs or min(PASSES_MAX, max(1, epochs)),
+        epochs=wishes.epochs or min(PASSES_MAX, epochs),
         rate=wishes.rate or float(f"{rate:.2g}"),
         rounds=wishes.rounds or (3 if is_chat else 8),
         # The loss on so few rows rises by chance, and most of the gain comes as the rate falls.
@@ -194,6 +219,38 @@ def head_curvature(recipe: bytes) -> float:
     much of it lies in one direction. The clip shortens the gradients of classes most."""
     lora = _lora_in(recipe)
     return lora.width / (32 if lora.objective is Objective.CLASSIFICATION else 4)
+
+
+def _choose_steps(
+    model: ModelSpec, rows: Sequence[int], protection: ProtectionWish, wishes: TaskWishes
+) -> tuple[int, int]:
+    """The batch and the epochs. Each step gets the whole noise, however few rows it has. So where
+    noise matters, a small site makes more passes, and does not shrink the batch of all."""
+    if wishes.has_guarantee:
+        size, steps = whole_batch(model, max(rows), BATCH_MAX), 1
+    elif _has_clipped_classes(model, protection):
+        size, steps = CLIPPED_BATCH, ROUND_STEPS // 2
+    else:
+        is_chat = model.objective is Objective.CHAT
+        factor = 1 if not protection.noise else 2 if protection.is_mild else 8
+        size = max(1, min((4 if is_chat else 32) * factor, min(rows) // STEPS_MIN))
+        steps = 1 if is_chat or protection.noise else ROUND_STEPS
+    batch = wishes.batch or size
+    least = math.ceil(STEPS_MIN / math.ceil(min(rows) / batch)) if protection.clip else 1
+    return batch, max(least, round(steps / math.ceil(max(rows) / batch)))
+
+
+def _head_step(model: ModelSpec, protection: ProtectionWish, batch: int) -> float:
+    """Fewer classes curve the loss more, unless a clip shortens their gradients."""
+    if model.objective is Objective.REGRESSION:
+        return 0.5
+    clipped = HEAD_STEP_MAX * batch / CLIPPED_BATCH * _has_clipped_classes(model, protection)
+    return min(HEAD_STEP_MAX, max(HEAD_STEP_MIN, 2 * model.layers[-1], clipped))
+
+
+def _has_clipped_classes(model: ModelSpec, protection: ProtectionWish) -> bool:
+    is_usual = bool(protection.noise) and protection.is_mild and protection.clip <= USUAL_CLIP
+    return is_usual and model.objective is Objective.CLASSIFICATION
 
 
 def _priced(recipe: bytes, x: np.ndarray) -> ModelSpec:

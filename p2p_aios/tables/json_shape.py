@@ -30,7 +30,7 @@ def check_shape(data: bytes, schema: pa.Schema | None = None) -> None:
     if full and full.count(b":") * (data.count(b"{") + data.count(b"null")) <= cells_max:
         return  # With a schema, Arrow adds no column and no level.
     if data.lstrip()[:1] != b"{":
-        raise TableFault("each line must be one JSON object, without a list around them")
+        raise TableFault("each line must be one JSON object; a .json table may be one array")
     keys, cells = _count(full + _unescaped(data))
     if keys > COLUMNS_MAX or cells > cells_max:
         told = f"more than {COLUMNS_MAX}" if keys > COLUMNS_MAX else keys

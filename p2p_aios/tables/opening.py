@@ -34,14 +34,14 @@ def open_file(
         if binary := _binary_format(file):
             return file, binary
         file = as_utf8(file, options.encoding, checked_bytes, notes)
-        named = format_of(str(file.name))
-        if named == "jsonl" or file.name.suffix.lower() == ".json":
+        if file.name.suffix.lower() == ".json":
             return file if options.skip_rows else unwrap_array(file, bytes_max), "jsonl"
     except BaseException:
         file.close()
         raise
+    named = format_of(str(file.name))
     is_json = file.read(0, 1024).lstrip(b"\xef\xbb\xbf \t\r\n").startswith((b'{"', b"{ ", b"{\n"))
-    return file, "jsonl" if is_json and named != "csv" else "csv"
+    return file, "jsonl" if named == "jsonl" or (is_json and named != "csv") else "csv"
 
 
 def _binary_format(file: PlainFile) -> str:

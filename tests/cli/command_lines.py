@@ -165,6 +165,7 @@ DISKLESS: Final = {
     *(
         "bench aggregate",
         "bench transformer",
+        "bench tuning",
         "bench committee",
         "bench settle",
         "econ sim",

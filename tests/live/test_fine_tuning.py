@@ -10,7 +10,7 @@ import pytest
 
 from p2p_aios.system.children import python_command
 from tests.compute.pretrained.tiny import BERT, write_pretrained
-from tests.compute.pretrained.tuning import chats, texts, write_lines
+from tests.compute.pretrained.tuning import texts
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(600)]
 
@@ -52,9 +52,10 @@ def test_an_encoder_learns_and_anyone_repeats_its_scores(aios, tmp_path):
 
 def test_a_decoder_learns_with_protection_and_chats(aios, tmp_path):
     write_pretrained(tmp_path / "base")
-    write_lines(tmp_path / "chats.jsonl", chats(60))
+    pairs = texts(60).rename_columns(["instruction", "output"])
+    (tmp_path / "chats.json").write_text(json.dumps(pairs.to_pylist(), indent=1))
     code, news = aios(
-        "testnet train chats.jsonl --base base -o tuned --rounds 2 --protection default"
+        "testnet train chats.json --base base -o tuned --rounds 2 --protection default"
     )
     assert code == 0
     assert len([event["metrics"]["loss"] for event in news if event["event"] == "round"]) == 2

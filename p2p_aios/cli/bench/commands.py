@@ -96,6 +96,9 @@ BENCHES: Final = {
     "transformer": Bench(
         "learning.transformer", "the exact pass of pretrained models, beside PyTorch", "encoder"
     ),
+    "tuning": Bench(
+        "learning.tuning", "a small fine-tuning, beside a head on the frozen encoder", "encoder"
+    ),
     "aggregate": Bench(
         "learning.aggregate", "time to combine 100 updates with a million parameters, for each rule"
     ),
@@ -263,6 +266,16 @@ def _transformer(
     run_bench("transformer", is_json, data=data, encoder=encoder, decoder=decoder)
 
 
+def _tuning(
+    data: Annotated[Path, typer.Option(help="Has the folder sms-spam.")],
+    encoder: Annotated[
+        str | None, typer.Option(metavar="MODEL", help="Default: all-MiniLM-L6-v2.")
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    run_bench("tuning", as_json or current().is_json, data=data, encoder=encoder)
+
+
 def _hub(
     seconds: Annotated[float | None, typer.Option(help="Length of each load.", min=1)] = None,
     chat: Annotated[
@@ -355,7 +368,7 @@ def _command_of(name: str) -> Callable[..., None]:
         "megabytes": filled,
         "data": _train,
         "protection": _fairness,
-        "encoder": _transformer,
+        "encoder": _tuning if name == "tuning" else _transformer,
     }
     return described if BENCHES[name].has_page else commands[BENCHES[name].takes]
 

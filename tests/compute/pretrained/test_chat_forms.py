@@ -11,7 +11,8 @@ import pytest
 from compute.contributor.data.task_rows import apply_features, choose_columns
 from compute.exact.quantize import quantize
 from compute.exact.token_rows import read_token_row
-from compute.features.document import stamp_features
+from compute.features.document import decode_features, stamp_features
+from compute.features.fallback import fall_back
 from compute.features.transform import transform
 from compute.planning.tables import load_rows
 from compute.planning.wishes import TaskWishes
@@ -21,6 +22,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import DEFAULT_OPTIONS
 from testnet.train.preparation import prepare_training
 from testnet.train.request import TrainingRequest
+from tests.compute.contributor.test_own_rows import hold
 from tests.compute.pretrained.tiny import write_pretrained
 from tests.compute.pretrained.tuning import chat, plan
 
@@ -66,20 +68,23 @@ def write(path, form, pairs=PAIRS):
     return path
 
 
-def contribute(features, table, label=""):
-    chosen = table.select(choose_columns(table.column_names, label, features))
+def contribute(features, table):
+    chosen = table.select(choose_columns(table.column_names, "", features))
     return apply_features(features, chosen, lambda *_: "", is_protected=True, is_strict=True)
 
 
 @pytest.mark.parametrize("ending", ["json", "csv"])
 @pytest.mark.parametrize("form", FORMS)
-def test_every_form_gives_the_same_task_and_tokens(base, planned, tmp_path, form, ending):
+async def test_every_form_gives_the_same_task_and_tokens(base, planned, tmp_path, form, ending):
     path, features = write(tmp_path / f"chats.{ending}", FORMS[form]), planned.features
     wishes = TaskWishes(base=base, protection="none")
-    assert draft_task(path, "messages", wishes, test=path).task == planned.task
+    drafted = draft_task(path, "messages", wishes, test=path)
+    assert replace(drafted.task, features=features.cid) == planned.task
+    assert bool(fall_back(decode_features(drafted.uploads[2]))) == (form == "messages")
     table = load_rows(path, DEFAULT_OPTIONS, features=features).table
     assert np.array_equal(transform(features, table), transform(features, TABLE))
-    assert np.array_equal(contribute(features, table).data.x, transform(features, TABLE))
+    held = (await hold(path)).for_document(features, is_protected=False)
+    assert np.array_equal(held.x, transform(features, TABLE))
 
 
 @pytest.mark.parametrize(("text", "label"), [("prompt", "completion"), ("question", "answer")])
@@ -106,6 +111,7 @@ def test_a_turn_of_weight_0_is_only_context_but_version_1_learns_it(base, planne
     turns, coder = chat("1+1?", "no", "Again", "2"), open_base(base).coder
     turns[1]["weight"] = 0
     new = planned.features
+    assert fall_back(plan(base, pa.table({"messages": [turns]})).features) is None
     old = stamp_features(replace(new, features=(replace(new.features[0], layout=None),)))
     for features, version, learned in ((new, 2, "2"), (old, 1, "no2")):
         (x,) = transform(features, pa.table({"messages": [turns]}))

@@ -11,7 +11,7 @@ import pytest
 import trio
 
 from compute.contributor.data.task_rows import apply_features
-from compute.exact.parameters import write_parameters
+from compute.exact.parameters import read_model, write_parameters
 from compute.exact.quantize import ONE, quantize
 from compute.exact.shard import Shard, make_shard, read_shard
 from compute.exact.token_rows import CUT, have_flag, read_token_row
@@ -23,19 +23,22 @@ from compute.features.transform import transform, transform_labelled
 from compute.models.evaluate import evaluate, paid_rows
 from compute.models.family import family_of
 from compute.models.lora import family, scoring
+from compute.planning.plan import plan_task
 from compute.planning.split import hold_back
 from compute.planning.taskfile import read_task
 from compute.planning.wishes import TaskWishes
 from compute.pretrained import bases
 from compute.pretrained.bases import accept_bases, find_base, open_base
+from compute.privacy.consent import Consent
 from compute.sdk.learning import write_task
 from compute.sdk.pretrained import Assistant
+from compute.training.local import check_step
 from compute.verify.panel import judge_round
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.types.learning_work import JudgeRound, judged_blobs
 from p2p_aios.types.pretrained import AllowedBases
-from p2p_aios.units import ZERO_HASH
+from p2p_aios.units import FIXED_ONE, ZERO_HASH
 from tests.compute.contributor.test_own_rows import hold
 from tests.compute.pretrained.tiny import BERT, END, change, write_pretrained
 from tests.compute.pretrained.tuning import chat, chats, model_of, plan, texts, write_lines
@@ -188,7 +191,7 @@ def test_a_panel_needs_the_permission_and_scores_about_ten_models(case, monkeypa
     blobs = {cid_of(blob): blob for blob in (*planned.uploads, *updates)}
     asked = JudgeRound(
         task, task.base, tuple(map(cid_of, updates)), (1,) * 4, (task.test_shard,), ZERO_HASH,
-        task.base, None, version=2,
+        task.base, None, version=3,
     )  # fmt: skip
     inputs = [blobs[cid] for cid in judged_blobs(asked)]
     with pytest.raises(Invalid, match="base_not_allowed") as refused:
@@ -264,3 +267,41 @@ async def test_a_sandbox_reads_the_same_tokens_from_a_dataset(case, tmp_path):
     )
     assert np.array_equal(data.x, expected.x)
     assert np.array_equal(data.y, expected.y)
+
+
+def test_a_head_starts_from_the_shares_of_the_public_rows_alone(bert):
+    public = texts(40).set_column(1, "intent", [["cards"] * 35 + ["fees"] * 5])
+    sample = texts(40, 1).set_column(1, "intent", [["cards", "fees"] * 20])
+    planned = plan_task(sample, public, "intent", [40], TaskWishes(base=str(bert)))
+    base = read_model(planned.uploads[0], planned.task.model) / ONE
+    assert not base[:-2].any()
+    assert base[-2:] == pytest.approx([np.log(6), -np.log(6)], abs=0.01)
+
+
+@pytest.mark.parametrize(
+    ("classes", "rows", "protection", "steps", "step"),
+    [
+        (77, [2500] * 4, "none", (32, 1), 115),
+        (77, [2500] * 4, "default", (64, 1), 115),
+        (2, [300, 100, 50], "none", (12, 2), 24),
+        (2, [300, 100, 50], "default", (64, 4), 115),
+    ],
+)
+def test_the_plans_are_those_that_were_measured(bert, classes, rows, protection, steps, step):
+    table = texts(770).set_column(1, "intent", [[f"c{row % classes}" for row in range(770)]])
+    wishes = TaskWishes(base=str(bert), protection=protection)
+    planned = plan_task(table, table, "intent", rows, wishes)
+    training = planned.task.plan
+    assert not read_model(planned.uploads[0], planned.task.model).any()
+    assert (training.batch, training.epochs) == steps
+    assert training.learning_rate / FIXED_ONE * BERT["hidden_size"] == pytest.approx(step, rel=0.05)
+
+
+@pytest.mark.parametrize("largest", [2000, 1_000_000])
+def test_under_a_guarantee_the_batch_follows_the_largest_site(case, largest):
+    base, table, _ = case
+    wishes = TaskWishes(base=str(base), epsilon=8)
+    task = plan_task(table, table, table.column_names[-1], [largest, 40], wishes).task
+    assert task.plan.batch >= 2000
+    check_step(task.model, task.plan.batch)
+    Consent().check_steps(task.plan, 40, is_protected=True)
