@@ -13,7 +13,7 @@ import pyarrow as pa
 
 from compute.exact import transformer
 from compute.exact.parameters import write_parameters
-from compute.exact.quantize import Float32s, Int32s, quantize
+from compute.exact.quantize import Float32s, Int64s, quantize
 from compute.exact.shard import Shard
 from compute.exact.token_rows import write_token_row
 from compute.features.cells import tidy
@@ -167,7 +167,7 @@ def choose_test_rows(
     return _priced(recipes[0], chosen.features) if recipes else model, chosen
 
 
-def start_head(model: ModelSpec, labels: Int32s) -> bytes | None:
+def start_head(model: ModelSpec, labels: Int64s) -> bytes | None:
     """A base whose biases know which classes are rare, or None if it stays at zeros.
 
     labels: of the test shard, which is public. SGD hardly moves a bias, whose input is 1 beside

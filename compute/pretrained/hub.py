@@ -36,8 +36,10 @@ PAUSE_S: Final = 0.5
 WAIT_S_MAX: Final = 300
 """If a busy hub asks for a longer wait, the download ends."""
 _OWNED: Final = rf"{HUB_PART}/{HUB_PART}"
+_OWNERLESS: Final = rf"(?:distil)?bert-{HUB_PART}"
+"""Old names of the supported architectures. Another word may be a mistyped folder, or a secret."""
 _NAME: Final = re.compile(
-    rf"({_OWNED}|{HUB_PART})(?:@({HUB_PART}(?:/{HUB_PART}){{0,3}}))?", re.ASCII
+    rf"({_OWNED}|{_OWNERLESS})(?:@({HUB_PART}(?:/{HUB_PART}){{0,3}}))?", re.ASCII
 )
 _MOVED: Final = re.compile(
     rf"/(?:api/resolve-cache/models/({_OWNED})|({_OWNED})/resolve)/", re.ASCII

@@ -38,8 +38,8 @@ class Hub:
         self.requests.append((method, path, headers))
         if self.refusals[method]:
             return *self.refusals[method].pop(), b"", 0
-        if path.startswith("/tiny/"):
-            return 307, {"Location": f"/owner{path}"}, b"", 0
+        if path.startswith("/bert-tiny/"):
+            return 307, {"Location": path.replace("bert-tiny", NAME)}, b"", 0
         *place, file = path.split("/")
         is_known = "/".join(place) in (
             *(
@@ -210,7 +210,7 @@ def test_a_refusal_has_a_code_and_no_token(hub, status, code):
 
 
 @pytest.mark.parametrize(
-    "name", ["", "./tiny", "a/b@c/../d", "a/b/c", "../x", "a/b@../c", "a/b--c", "a/b?c", "a/é"]
+    "name", ["", "tiny", "a/b@c/../d", "a/b/c", "../x", "a/b@../c", "a/b--c", "a/b?c", "a/é"]
 )
 def test_what_is_no_name_is_not_asked_for(hub, name):
     with pytest.raises(Invalid, match="unknown_pretrained"):
@@ -245,7 +245,7 @@ def test_a_busy_hub_is_asked_again_after_the_time_that_it_names(hub, monkeypatch
     assert [int(wait) for wait in waits if wait > 1] == [4, 7]
 
 
-@pytest.mark.parametrize("name", ["tiny", f"{NAME}@refs/pr/1"])
+@pytest.mark.parametrize("name", ["bert-tiny", f"{NAME}@refs/pr/1"])
 def test_an_old_name_and_a_pull_request_give_a_name_that_tasks_accept(hub, monkeypatch, name):
     assert open_pretrained(name).base.name == f"{NAME}@{hub.commit}"
     monkeypatch.setattr(constants, "HF_HUB_OFFLINE", True)
