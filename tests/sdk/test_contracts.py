@@ -165,7 +165,7 @@ def test_the_contracts_in_c_pass_their_own_tests(tmp_path):
     names = [name for name in project.list_templates() if name != "counter-ts"]
     for name in names:
         contracts.create_contract(tmp_path / name, name)
-    assert "16 passed" in run_own_tests(*(tmp_path / name for name in names))
+    assert "17 passed" in run_own_tests(*(tmp_path / name for name in names))
 
 
 async def test_a_client_that_checks_runs_the_contract_itself(monkeypatch, tmp_path):

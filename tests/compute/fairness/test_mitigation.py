@@ -189,7 +189,7 @@ def test_test_rows_have_just_the_groups_of_their_task():
         ({"mitigation": "penalty", "label": "amount"}, "mitigation_impossible: .*classification"),
         ({"label": "grade"}, "groups_malformed: .*--positive"),
         ({"groups": "sex"}, "wish_malformed"),
-        ({"groups": (), "positive": "no"}, "wish_malformed"),
+        ({"groups": (), "positive": "perhaps"}, "decision_malformed"),
     ],
 )
 def test_a_wish_that_cannot_be_met_is_refused(wishes, error):
