@@ -14,6 +14,7 @@ from compute.export.descriptions import (
     describe_updates,
     figures_of,
     full_name,
+    name_round,
     short_name,
 )
 from compute.export.graph import describe_input, input_names
@@ -58,8 +59,9 @@ _TRAINING: Final = """\
 The updates were {masking}.{colluders}
 {scope}"""
 _SCOPE: Final = """
-An ε counts only the updates of this task. It does not cover what a parent model or other first
-weights had learned before, nor what features and test rows reveal."""
+An ε counts only the updates of this task. It does not cover the start, which may come from a parent
+model or from a fit to public rows without any noise. Nor does it cover the public rows, or what
+features and test rows reveal."""
 _FAIRNESS: Final = """\
 The validators have counted the decisions of the best weights on the test rows. The ideal decision
 is the label. The submitter has chosen these rows and groups. Mitigation: {mitigation}.
@@ -216,7 +218,7 @@ def _training(review: ModelReview, model: TrainedModel, task: LearningTask) -> s
         protection=sentence(protection),
         masking=describe_updates(manifest.masking),
         colluders=_colluders(manifest),
-        scope=_SCOPE * has_epsilon,
+        scope=(first_card.SCOPE if manifest.is_first_version else _SCOPE) * has_epsilon,
     )
 
 
@@ -231,13 +233,14 @@ def _colluders(manifest: ModelManifest) -> str:
 def _results(review: ModelReview) -> str:
     manifest = review.manifest
     features = None if manifest.is_first_version else review.features
+    start = None if manifest.is_first_version else review.base
     titles = list(figures_of(manifest.best, features) | figures_of(manifest.last, features))
     rows = [["weights", "file", "round", *map(plain, titles), "test rows"]]
     for name, weights in (("best", manifest.best), ("last", manifest.last)):
         file, figures = manifest.weights_file(name == "last"), figures_of(weights, features)
         cells = [figures.get(title, "") for title in titles]
         count = weights.score.rows if weights.score else 0
-        rows.append([name, f"`{file}`", str(weights.round), *cells, f"{count:,}"])
+        rows.append([name, f"`{file}`", name_round(weights, start), *cells, f"{count:,}"])
     return table(rows)
 
 

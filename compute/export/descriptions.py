@@ -16,7 +16,7 @@ from p2p_aios.types.learning import METRIC_ONE, ModelMetrics, Score, SeatRefusal
 from p2p_aios.types.masking import Masking
 from p2p_aios.types.model_records import ModelRecord, ModelRecorded
 from p2p_aios.types.privacy import DELTA_ONE, Guarantee
-from p2p_aios.units import FIXED_ONE, Address
+from p2p_aios.units import FIXED_ONE, Address, Cid
 
 if TYPE_CHECKING:
     from compute.export.manifest import ModelManifest, RecordName, RoundWeights
@@ -122,11 +122,18 @@ def describe_figures(weights: "RoundWeights", model: "Described" = None) -> str:
     return ", ".join(f"{title} {figure}" for title, figure in figures_of(weights, model).items())
 
 
-def describe_weights(weights: "RoundWeights", model: "Described" = None) -> str:
+def name_round(weights: "RoundWeights", start: Cid | None) -> str:
+    """Its number. start: the first weights of the task, which a round may have kept."""
+    return str(weights.round) + " (the start, unchanged)" * (weights.cid == start)
+
+
+def describe_weights(
+    weights: "RoundWeights", model: "Described" = None, start: Cid | None = None
+) -> str:
     if weights.score is None:
         return UNCHECKED
     figures = describe_figures(weights, model)
-    return f"round {weights.round}: {figures}, on {weights.score.rows:,} test rows"
+    return f"round {name_round(weights, start)}: {figures}, on {weights.score.rows:,} test rows"
 
 
 def metrics_text(metrics: ModelMetrics, model: "Described" = None) -> str:
@@ -181,7 +188,7 @@ def counted(count: int, noun: str) -> str:
 
 
 def figure_text(name: str, value: float, is_short: bool = False) -> str:
-    if name in ("accuracy", "decided_accuracy", "hit_rate_5"):
+    if name in ("accuracy", "decided_accuracy", "balanced_accuracy", "hit_rate_5"):
         return f"{100 * value:.1f} %"
     if is_short and name in ("auc", "f1", "r2", "precision", "recall", "positive_f1"):
         return f"{value:.3f}"

@@ -6,28 +6,31 @@ Its counts come from the task's public test rows, and are the same integers on e
 import json
 from collections import Counter
 from dataclasses import dataclass, replace
+from fractions import Fraction
 from itertools import pairwise
 from pathlib import Path
 from typing import Annotated, Final
 
 import numpy as np
 
+from compute.exact.parameters import read_model
 from compute.exact.quantize import ONE, Int32s, Int64s
 from compute.exact.shard import Shard, read_shard
 from compute.exact.top_items import count_hits
 from compute.export.manifest import REPORT_FILE, RoundWeights, damaged
 from compute.export.model import BATCH_CELLS_MAX, BATCH_TEXTS_MAX, TrainedModel
 from compute.fairness.tally import positive_of
-from compute.features.document import ClassLabel, FeaturesDocument, basket_of
+from compute.features.document import ClassLabel, FeaturesDocument, NumberLabel, basket_of
 from compute.models.decision import choose_classes, softmax
 from compute.models.evaluate import paid_rows
+from compute.models.metrics import score_decisions, score_model
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.fairness.intervals import Estimate, estimate_mean
 from p2p_aios.types.fairness import columns_of
-from p2p_aios.types.learning import METRIC_ONE, SubmitTask
+from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import Objective, count_classes
 from p2p_aios.units import Cid
 
@@ -67,6 +70,8 @@ class RowCounts:
     """Of a regression: the mean, in squared scales of the label with 32 fractional bits."""
     popular_hits: _Count | None = None
     """Of a recommender that ranks items by how many test rows already have them."""
+    start: RoundWeights | None = None
+    """The score of the first weights, where `has_scored_start` holds."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,6 +116,25 @@ def count_rows(model: TrainedModel, task: SubmitTask, blob: bytes) -> RowCounts:
     )
 
 
+def has_scored_start(task: SubmitTask, features: FeaturesDocument) -> bool:
+    """Whether it is a private task of a built-in model, whose start may know public rows."""
+    is_built_in = not (task.model.recipe or task.model.module or basket_of(features))
+    return is_built_in and task.guarantee is not None and task.features is not None
+
+
+def score_start(
+    features: FeaturesDocument, task: SubmitTask, blob: bytes, base: bytes
+) -> RoundWeights:
+    """As a panel scores a round. Raises as `read_shard` and `read_model`."""
+    spec, label = task.model, features.label
+    shard = read_shard(blob, spec.layers[0], count_classes(spec), columns_of(task.fairness))
+    shards = [paid_rows(spec, replace(shard, mitigation=task.plan.mitigation))]
+    scale = Fraction(label.scale if isinstance(label, NumberLabel) else 1)
+    weights, positive = read_model(base, spec), positive_of(features)
+    score, metrics = score_model(spec, weights, shards, scale, positive=positive)
+    return RoundWeights(task.base, None, score, metrics)
+
+
 def classes_of(features: FeaturesDocument) -> tuple[str, ...]:
     """Empty unless the model is a classifier."""
     label = features.label
@@ -125,27 +149,30 @@ def positive_place(features: FeaturesDocument) -> int | None:
 
 
 def fit_score(counts: RowCounts, features: FeaturesDocument, best: RoundWeights) -> bool:
-    """Whether the counts add up, and give the rows and the accuracy that the chain has recorded."""
+    """Whether the counts add up, and give the rows and the metrics that the chain has recorded."""
     score, size, cells = best.score, len(classes_of(features)), counts.confusion
     if score is None or len(counts.classes) != size:
         return False
     true: Counter[int] = Counter()
     for cell in cells:
         true[cell.true] += cell.rows
-    right = sum(cell.rows for cell in cells if cell.true == cell.predicted)
-    decided = [metric.value for metric in best.metrics if metric.name == "decided_accuracy"]
-    # With features that the chain does not name, it knows nothing of their threshold.
-    is_accuracy = (
-        all(abs(right * METRIC_ONE - value * score.rows) <= score.rows for value in decided)
-        if features.decision and features.decision.threshold
-        else right == score.correct
-    )
     parts = counts.classes, [part.rows for part in counts.calibration]
-    return (
-        all(sum(rows) == score.rows for rows in parts if rows)
-        and all(max(cell.true, cell.predicted) < size for cell in cells)
-        and (not cells or (is_accuracy and true == Counter(dict(enumerate(counts.classes)))))
-    )
+    if any(sum(rows) != score.rows for rows in parts if rows):
+        return False
+    if not cells:
+        return True
+    pairs = {(c.true, c.predicted) for c in cells if c.rows and max(c.true, c.predicted) < size}
+    if len(pairs) != len(cells) or true != Counter(dict(enumerate(counts.classes))):
+        return False
+    positive, places = positive_of(features), [(cell.true, cell.predicted) for cell in cells]
+    labels, decided = np.repeat(places, [cell.rows for cell in cells], axis=0).T
+    has_threshold = positive is not None and positive.threshold is not None
+    own = {m.name: m.value for m in score_decisions(decided, labels, size, positive)}
+    proven = {metric.name: metric.value for metric in best.metrics}
+    # With features that the chain does not name, it knows nothing of their decision rule.
+    names = own.keys() & proven.keys() | ({"precision"} if "recall" in proven else set())
+    is_accuracy = has_threshold or int((decided == labels).sum()) == score.correct
+    return is_accuracy and all(own.get(name) == proven.get(name) for name in names)
 
 
 def format_report(report: CardReport) -> bytes:

@@ -17,7 +17,14 @@ from matplotlib.patches import Rectangle
 from matplotlib.ticker import FuncFormatter, MaxNLocator
 
 from compute.exact.quantize import ONE
-from compute.export.descriptions import mean_loss, metrics_of, metrics_text, short_address
+from compute.export.descriptions import (
+    mean_loss,
+    metric_values,
+    metrics_of,
+    metrics_text,
+    name_round,
+    short_address,
+)
 from compute.export.evaluation import CalibrationBin, classes_of, positive_place
 from compute.export.metric_titles import metric_titles
 from compute.export.review import ModelReview, share_interval
@@ -89,7 +96,7 @@ def draw_curve(review: ModelReview) -> bytes:
         axes.xaxis.set_major_locator(MaxNLocator(5, integer=True, min_n_ticks=1))
         axes.spines[["top", "right"]].set_visible(False)
         axes.grid(axis="y", color=GRID)
-    label = f"the best weights, from round {best.round}"
+    label = f"the best weights, from round {name_round(best, review.base)}"
     figure.legend([star], [label], loc="outside lower center", frameon=False)
     return _encode_png(figure)
 
@@ -197,6 +204,9 @@ def _draw_scores(axes: Any, rounds: Sequence[RoundView], is_regression: bool) ->
         axes.set(ylim=(0, 1.2 * max(values.values(), default=0) or 1), ylabel="RMSE, solid")
     else:
         values = {n: 100 * score.correct / max(1, score.rows) for n, score in scores.items()}
+        for view in rounds:
+            if (decided := metric_values(view.metrics).get("decided_accuracy")) is not None:
+                values[view.round] = 100 * decided
         last = f"{values[max(values)]:.1f} %" if values else ""
         axes.set(ylim=(0, 100), ylabel="accuracy, solid")
         axes.yaxis.set_major_formatter(FuncFormatter(lambda value, _: f"{value:.0f} %"))

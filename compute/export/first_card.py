@@ -21,6 +21,9 @@ from p2p_aios.units import FIXED_ONE
 CHECKS: Final = """\
 `aios verify model FOLDER` checks these facts, the weights and their scores with the proofs in
 `proofs.cbor`. It needs no node."""
+SCOPE: Final = """
+An ε counts only the updates of this task. It does not cover what a parent model or other first
+weights had learned before, nor what features and test rows reveal."""
 
 
 def summary(proven: ProvenModel) -> str:

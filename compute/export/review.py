@@ -8,14 +8,20 @@ from collections import Counter, defaultdict
 from collections.abc import Iterator, Mapping, Sequence
 from dataclasses import dataclass, field
 from fractions import Fraction
-from math import sqrt
+from math import fsum, sqrt
 from pathlib import Path
 from typing import Final
 
 from compute.export import manifest as files
-from compute.export.descriptions import counted, describe_protection, figure_text, metrics_of
+from compute.export.descriptions import (
+    counted,
+    describe_figures,
+    describe_protection,
+    figure_text,
+    metrics_of,
+)
 from compute.export.evaluation import RowCounts, classes_of, fit_score, read_report
-from compute.export.manifest import ModelManifest
+from compute.export.manifest import ModelManifest, RoundWeights
 from compute.export.metric_titles import metric_titles
 from compute.export.model import read_folder_features
 from compute.export.proofs import ProvenModel, check_proofs, read_proofs
@@ -25,7 +31,7 @@ from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.fairness.intervals import Z, estimate_share
 from p2p_aios.ledger.learning.queries import RoundView, SeatView
 from p2p_aios.types.learning import METRIC_ONE, Verdict
-from p2p_aios.units import Address
+from p2p_aios.units import Address, Cid
 
 IMPROVING: Final = 0.005
 """A model was still improving if its last round has lowered the best loss by this share."""
@@ -37,6 +43,7 @@ _LEFT_OUT: Final[dict[str | None, str]] = {
     "sum_hidden": "too few of its masked group stayed",
     "sum_garbage": "the sum of its masked group was garbage",
 }
+_NOT_BETTER: Final = "the result was no better than the start on the test rows"
 _NO_COUNTS: Final = RowCounts()
 Names = Mapping[Address, str] | None
 """What to call contributors in place of their addresses."""
@@ -88,22 +95,34 @@ class ModelReview:
         return [name for name, subject in shown.items() if subject]
 
     @property
+    def base(self) -> Cid | None:
+        """The weights from which the task started."""
+        return self.proven.task.spec.base if self.proven.task else None
+
+    @property
+    def start(self) -> RoundWeights | None:
+        """Their score, if it was counted."""
+        return (self.counts or _NO_COUNTS).start
+
+    @property
     def protection(self) -> str:
         text, parent = describe_protection(self.manifest), self.proven.parent
-        if parent is None or self.manifest.guarantee is None:
+        if self.manifest.guarantee is None:
             return text
-        if parent.guarantee is None:
-            return f"{text}; its parent had no guarantee, and ε does not cover what that learned"
-        return f"{text}; ε does not cover what its parents learned"
+        if parent is not None and parent.guarantee is None:
+            text += "; its parent had no guarantee, and ε does not cover what that learned"
+        elif parent is not None:
+            text += "; ε does not cover what its parents learned"
+        return f"{text}; ε holds for one row, not for a person with several rows"
 
     def contributors(self, names: Names = None) -> dict[str, Participation]:
         """All who were named or had a seat."""
-        task, best = self.proven.task, self.manifest.best.round or 0
+        task, best = self.proven.task, self.manifest.best
         named = task.spec.contributors if task else ()
         parts = defaultdict(Participation, {one.address: Participation() for one in named})
         for view in self.proven.rounds:
             for seat in view.seats:
-                part, why = parts[seat.worker], _why_left_out(view, seat, best)
+                part, why = parts[seat.worker], _why_left_out(view, seat, best, self.base)
                 (part.left_out.setdefault(why, []) if why else part.used).append(view.round)
         titles = {worker: (names or {}).get(worker) or format_address(worker) for worker in parts}
         uses = Counter(titles.values())
@@ -127,6 +146,8 @@ class ModelReview:
             if score.baseline is not None:
                 line += f"; {score.rival} gives {figure_text(name, score.baseline)}"
             lines.append(line)
+        if self.start and self.manifest.best.cid != self.base:
+            lines.append(f"the start had {describe_figures(self.start, self.features)}")
         return lines
 
     def scores(self) -> Iterator[ComparedScore]:
@@ -148,6 +169,8 @@ class ModelReview:
         right = round(value * rows)
         baseline = None if hits is None else hits / rows
         yield ComparedScore(name, right / rows, share_interval(right, rows), baseline, rival)
+        if name == "decided_accuracy" and counts.confusion:
+            yield _compare_recalls(counts)
         if "auc" in values and len(counts.classes) == 2:
             interval = auc_interval(values["auc"], *counts.classes)
             yield ComparedScore("auc", values["auc"], interval, 0.5, "a constant")
@@ -174,20 +197,18 @@ class ModelReview:
         return warnings
 
     def _weak_scores(self) -> list[str]:
-        warnings, counts = [], self.counts or _NO_COUNTS
+        warnings, few = [], "the test rows are too few to tell"
         for score in self.scores():
+            # A threshold gives up accuracy on purpose, so balanced accuracy counts in its place.
+            if (baseline := score.baseline) is None or score.name == "decided_accuracy":
+                continue
             title, sign = metric_titles([score.name])[score.name], -1 if score.name == "rmse" else 1
-            if score.name == "decided_accuracy":
-                # A threshold gives up accuracy on purpose. The recalls of a constant add up to 1.
-                hits = (c for c in counts.confusion if c.true == c.predicted and c.rows)
-                recalls = sum(Fraction(cell.rows, counts.classes[cell.true]) for cell in hits)
-                if counts.confusion and recalls <= 1:
-                    warnings.append("in balanced accuracy, the model does not beat a constant")
-            elif (baseline := score.baseline) is not None:
-                if sign * score.value <= sign * baseline:
-                    warnings.append(f"in {title}, the model does not beat {score.rival}")
-                elif score.interval and score.interval[0] <= baseline <= score.interval[1]:
-                    warnings.append(f"in {title}, the lead over {score.rival} may be chance")
+            lead = sign * (score.value - baseline)
+            if lead and score.interval and score.interval[0] <= baseline <= score.interval[1]:
+                gap = "lead over" if lead > 0 else "lag behind"
+                warnings.append(f"in {title}, the {gap} {score.rival} may be chance: {few}")
+            elif lead <= 0:
+                warnings.append(f"in {title}, the model does not beat {score.rival}")
         return warnings
 
 
@@ -240,9 +261,29 @@ def _compare_error(values: Mapping[str, float], counts: RowCounts, scale: float)
     return ComparedScore("rmse", rmse, interval, baseline, "always predicting the mean")
 
 
-def _why_left_out(view: RoundView, seat: SeatView, best: int) -> str | None:
+def _compare_recalls(counts: RowCounts) -> ComparedScore:
+    """Their mean. Its interval adds those of the classes in squares, as Newcombe's method does."""
+    hits = Counter({c.true: c.rows for c in counts.confusion if c.true == c.predicted})
+    recalls = [
+        (Fraction(hits[place], rows), ends)
+        for place, rows in enumerate(counts.classes)
+        if (ends := share_interval(hits[place], rows))
+    ]
+    size = len(recalls)
+    mean = float(sum(recall for recall, _ in recalls) / size)
+    down, up = (sqrt(fsum((r - ends[n]) ** 2 for r, ends in recalls)) / size for n in (0, 1))
+    return ComparedScore(
+        "balanced_accuracy", mean, (mean - down, mean + up), 1 / size, "a constant"
+    )
+
+
+def _why_left_out(
+    view: RoundView, seat: SeatView, best: RoundWeights, start: Cid | None
+) -> str | None:
     if seat.refusal is not None:
         return f"it declined ({seat.refusal.code})"
+    if seat.reason == "no_change" and view.previous is None and view.aggregate == start:
+        return _NOT_BETTER
     if seat.reason in _LEFT_OUT:
         return _LEFT_OUT[seat.reason]
     if view.aggregate == view.base and seat.verdict is Verdict.ACCEPTED:
@@ -251,7 +292,9 @@ def _why_left_out(view: RoundView, seat: SeatView, best: int) -> str | None:
         return f"the round gave no model ({view.code})"
     if view.score is None or seat.verdict is not Verdict.ACCEPTED:
         return f"no usable update came ({seat.reason})"
-    return "the saved weights are earlier" if view.round > best else None
+    if best.cid == start:
+        return _NOT_BETTER
+    return "the saved weights are earlier" if view.round > (best.round or 0) else None
 
 
 def _rounds(numbers: Sequence[int]) -> str:

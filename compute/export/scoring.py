@@ -58,9 +58,10 @@ class TableScore:
         score = self.score
         rule = self.features and self.features.decision
         right = "right without the threshold" if rule and rule.threshold else "right"
-        return (
-            f"{score.correct:,} of {score.rows:,} rows {right}, sum of losses {score.loss} / 2^24"
-        )
+        rows = f"{score.correct:,} of {score.rows:,} rows {right}"
+        if self.features and isinstance(self.features.label, NumberLabel):
+            rows = f"{score.rows:,} rows"
+        return f"{rows}, sum of losses {score.loss} / 2^24"
 
     @property
     def figures(self) -> dict[str, Any]:
@@ -91,13 +92,15 @@ def is_added_score(text: str, model: TrainedModel) -> bool:
     exactly = (
         rf"{count} of {count} rows right(?: without the threshold)?, sum of losses \d+ / 2\^24"
     )
+    if isinstance(model.features.label, NumberLabel):  # earlier cards say "0 of 9 rows right"
+        exactly = rf"(?:(0) of )?{count} rows(?: right)?, sum of losses \d+ / 2\^24"
     pattern = re.escape(_SECTION).replace(r"\{exactly\}", exactly)
     pattern = pattern.replace(
         r"\{text\}", f"(?:(?:{titles}) {number}(?: %)?, ){{0,9}}loss {number}"
     )
     if (match := re.fullmatch(pattern, text)) is None:
         return False
-    correct, rows = (int(digits.replace(",", "")) for digits in match.groups())
+    correct, rows = (int(digits.replace(",", "")) for digits in match.groups("0"))
     # It may be lower: a recommender also counts items that it lacks.
     stated = re.findall(r" accuracy ([0-9]+(?:\.[0-9]+)?) %", text)
     return all((float(percent) - 0.1) * rows <= 100 * correct for percent in stated)

@@ -179,6 +179,7 @@ class HubAgent:
             "channel": self.channel,
             "model": manifest.record and full_name(manifest.record),
             "weights": format_cid(manifest.best.cid),
+            "decision_rule": (rule := served.model.features.decision) and schema.to_json(rule),
             "metrics": metrics_of(manifest.best),
             "fairness": served.fairness,
             "has_proofs": served.proofs is not None,

@@ -121,6 +121,16 @@ def score_recommender(
     return score, _rounded({k: _FINE_ONE * n // (score.rows + unlisted) for k, n in right.items()})
 
 
+def score_decisions(
+    decided: Int64s, labels: Int64s, classes: int, positive: PositiveClass | None
+) -> tuple[Metric, ...]:
+    """The metrics of `score_model` that follow from the decisions alone, but for `accuracy`."""
+    figures = {} if positive is None else _decision_figures(decided, labels, positive)
+    if positive is None or positive.threshold is None:
+        figures["f1"] = _f1(decided.astype(np.int32), labels, classes)
+    return _rounded(figures)
+
+
 def add_scores(scores: Sequence[Score]) -> Score:
     """The score on the rows of several shards."""
     return Score(

@@ -9,7 +9,7 @@ import os
 import time
 from collections.abc import Callable, Iterable
 from contextlib import suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Final
 
@@ -17,7 +17,7 @@ import trio
 
 from compute.exact.parameters import read_model, write_parameters
 from compute.export import manifest as files
-from compute.export.evaluation import count_rows, counted_shard
+from compute.export.evaluation import count_rows, counted_shard, has_scored_start, score_start
 from compute.export.manifest import ModelManifest, ModelSource, plain_features
 from compute.export.model import AllowedFamily, TrainedModel, load_model, open_family
 from compute.export.proofs import ModelProofs, ProvenModel, check_proofs, fetch_proofs, manifest_of
@@ -87,6 +87,10 @@ class ChainModel:
             with suppress(Invalid, Unavailable):
                 rows = await client.get_blob(shard)
                 counts = await trio.to_thread.run_sync(count_rows, best, task.spec, rows)
+                if has_scored_start(task.spec, self.features):
+                    given = self.features, task.spec, rows, await client.get_blob(task.spec.base)
+                    start = await trio.to_thread.run_sync(score_start, *given)
+                    counts = replace(counts, start=start)
         return ModelReview(self.manifest, self.features, self.proven, counts)
 
 

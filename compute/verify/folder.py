@@ -20,7 +20,7 @@ from compute.export.descriptions import (
     describe_weights,
     full_name,
 )
-from compute.export.evaluation import count_rows, counted_shard
+from compute.export.evaluation import count_rows, counted_shard, has_scored_start, score_start
 from compute.export.manifest import ModelManifest, ModelSource, RecordName, damaged, read_manifest
 from compute.export.model import TrainedModel, load_model, open_family
 from compute.export.proofs import ModelProofs, ProvenModel, check_proofs, manifest_of, read_proofs
@@ -145,12 +145,18 @@ def _repeat(
                 "baselines, counts by class and calibration, with their intervals and warnings: "
                 "the folder lacks the test rows"
             )
+        if review.start:
+            findings.unchecked.append("the score of the start")
         return 0, review
     source = _SavedRounds(saved, task, review.proven.rounds)
     rounds, differences = _finish(repeat_rounds(source, source.view, on_progress))
     findings.differences.extend(differences)
     shard = counted_shard(task.spec)
     counts = count_rows(best, task.spec, _finish(source.get_blob(shard))) if shard else None
+    # An export goes without the start's score if the node no longer has these weights.
+    if shard and counts and review.start and has_scored_start(task.spec, best.features):
+        rows, base = (_finish(source.get_blob(cid)) for cid in (shard, task.spec.base))
+        counts = replace(counts, start=score_start(best.features, task.spec, rows, base))
     # A fine-tuning may have been exported on a machine without its base.
     may_lack = review.manifest.is_first_version or best.family.lora
     if counts != review.counts and (review.counts or not may_lack):
@@ -163,7 +169,7 @@ def _describe(review: ModelReview) -> tuple[str, ...]:
     if manifest.task is None:
         return ()
     return (
-        f"best weights: {describe_weights(manifest.best, review.features)}",
+        f"best weights: {describe_weights(manifest.best, review.features, review.base)}",
         f"protection: {review.protection}",
         f"updates: {describe_updates(manifest.masking)}",
     )

@@ -8,10 +8,11 @@ from dataclasses import replace
 import pytest
 
 from compute.export.proofs import read_proofs
+from compute.features.document import DecisionRule, stamp_features
 from compute.hub.following import open_served_folder
 from p2p_aios.cli.agent import asking
 from p2p_aios.codec import schema
-from tests.compute.export.training import export, register_worker, train_on_chain
+from tests.compute.export.training import FEATURES, export, register_worker, train_on_chain
 from tests.hub.serving import ROW, agents_of, hub_in_thread
 
 SET = [f"--set={name}={value}" for name, value in ROW.items()]
@@ -67,6 +68,14 @@ def test_an_answer_as_json_is_a_receipt_too(served, receipt, run):
     receipt.write_text(answer.replace('"senior"', '"basic"', 1))
     changed = run("verify", "answer", "answer.json")
     assert (changed.code, "'output' of the answer differs" in changed.out) == (1, True)
+
+
+def test_a_decision_names_its_threshold(run, tmp_path):
+    features = stamp_features(replace(FEATURES, decision=DecisionRule("senior", "0.05")))
+    export(folder := tmp_path / "plans", features=features)
+    with hub_in_thread(agents_of({"plans": open_served_folder(folder)})) as url:
+        asked = run("agent", "ask", "plans", *SET, "--hub", url)
+    assert "senior (threshold: 'senior' from a probability of 0.05)" in asked.out
 
 
 def test_odd_values_and_unchecked_fields_are_named(served, receipt, run):

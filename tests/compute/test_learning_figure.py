@@ -77,6 +77,11 @@ def test_each_contributor_has_a_line_with_what_it_earned() -> None:
     assert draw_task("a task & its name", rounds, "svg") == picture
 
 
+def test_the_accuracy_is_that_at_the_threshold() -> None:
+    view = replace(settled(0, seat(1, "earned", 1)), metrics=(Metric("decided_accuracy", 821_000),))
+    assert b"82.1 %" in draw_task("bank", [view], "svg")
+
+
 def test_a_regression_shows_its_error_and_the_best_round() -> None:
     rounds = [
         replace(settled(number, seat(1, "earned", 1)), metrics=(Metric("rmse", error),))

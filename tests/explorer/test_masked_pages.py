@@ -40,7 +40,7 @@ async def test_masks_and_epsilon_are_shown_and_proven(tmp_path):
             f"task/{task}": (f"in each sum: {PROMISE}", "Masked in 3 groups", "2 of 3"),
             f"round/{task}/0": ("Sum of its group was garbage", "Too few of its group stayed"),
             f"round/{task}/1": ("0 of 3", "publish keys"),
-            "model/1": (PROMISE, "Masked in 3 groups", "not what a parent model had learned"),
+            "model/1": (PROMISE, "Masked in 3 groups", "a parent model or public rows"),
             "models": (PROMISE,),
             f"transaction/{task}": (PROMISE,),
             f"account/{worker}": ("Privacy budget", "ε = 4 (δ = 1e-7)"),

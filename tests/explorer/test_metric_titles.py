@@ -19,3 +19,7 @@ async def test_the_positive_class_and_its_threshold_are_shown(tmp_path):
         task = (await train_on_chain(served.backend, features=features)).hex()
         pages, texts = ("model/1", f"task/{task}", f"round/{task}/0"), ("senior", "threshold 0.05")
         await read_pages(browser, served.url, dict.fromkeys(pages, texts))
+        metrics = "[{name: 'accuracy', value: 846000}, {name: 'decided_accuracy', value: 821000}]"
+        module = "import('/explorer/pages/learning/metrics.js')"
+        shown = f"{module}.then((own) => own.figureOf({{metrics: {metrics}}}, 'accuracy'))"
+        assert await browser.run(shown) == "82.1 %"

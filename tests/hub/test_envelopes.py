@@ -86,7 +86,10 @@ def test_odd_values_reach_every_caller_and_are_derived_again(decisions, folder):
     for seen in (native, mcp["result"]["structuredContent"], data["data"], *map(json.loads, texts)):
         assert seen["odd_values"] == ODD
     # The hubs of earlier releases name none.
-    for answer in (*decisions, native | {"odd_values": None}, native["receipt"]):
+    bare = json.loads(json.dumps(completion))
+    del bare["odd_values"]
+    bare["choices"][0]["message"]["content"] = json.dumps(native["output"])
+    for answer in (*decisions, bare, native | {"odd_values": None}, native["receipt"]):
         checks = verify_answer_offline(parse_receipt(answer), folder)
         assert (checks.differences, list(checks.odd_values)) == ((), ODD)
     assert compare_envelope(parse_receipt(native), {}) == ((), ("odd_values",))

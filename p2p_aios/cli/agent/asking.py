@@ -3,7 +3,7 @@
 import json
 import os
 import sys
-from contextlib import nullcontext
+from contextlib import nullcontext, suppress
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any
@@ -14,6 +14,7 @@ from p2p_aios.cli.agent.options import HUB_DEFAULT, AgentArgument, look_up, prob
 from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, unlock
 from p2p_aios.cli.shell.display import emit_fields, emit_json, warn
 from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.codec.cid import format_cid
 from p2p_aios.codec.url import parse_url
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.system.files import open_result
@@ -21,7 +22,7 @@ from p2p_aios.system.terminal import say, say_piece
 from p2p_aios.types.answers import INPUT_BYTES_MAX
 
 if TYPE_CHECKING:
-    from compute.sdk.hub_client import HubReply
+    from compute.sdk.hub_client import HubClient, HubReply
     from compute.sdk.vouchers import VoucherPurse
     from p2p_aios.ledger.agents.records import AgentRecord
     from p2p_aios.sdk import Client
@@ -80,27 +81,45 @@ def ask_agent(
     entry = _find_entry(agent, hub)
     name = agent.lower() if entry is None else entry.spec.name
     url = hub or (HUB_DEFAULT if entry is None else entry.spec.listing.endpoint)
-    # Anybody can register an agent, and name an endpoint that collects keys.
-    api_key = os.environ.get("AIOS_API_KEY") if hub or url == HUB_DEFAULT else None
 
-    async def run(client: "Client") -> "HubReply":
+    async def run(client: "Client") -> tuple["HubReply", str]:
         async def find_purse(number: int) -> "VoucherPurse":
             if entry is not None and number != entry.number:
                 raise Unavailable("hub_faulty", f"the hub wants your voucher for agent {number}")
             return await open_purse(client, unlock(key, passphrase_file), number, current().home)
 
-        async with HubClient(url, api_key) as caller:
+        async with HubClient(url, _api_key_for(url, hub)) as caller:
             on_text = None if current().is_json else say_piece
             more: dict[str, Any] = {"skill": skill, "on_text": on_text, "writes_off": write_off}
             answer = await caller.ask(name, text, arguments, purse=find_purse, **more)
-            return await caller.add_proofs(answer) if receipt else answer
+            answer = await caller.add_proofs(answer) if receipt else answer
+            return answer, await _describe_threshold(caller, answer)
 
     # Opened first: a paid answer must not be lost for a wrong path.
     with open_result(receipt, is_private=True) if receipt else nullcontext() as file:
-        answer = ask(run)
+        answer, threshold = ask(run)
         if file is not None:
             file.write(json.dumps(answer.receipt.to_json(), indent=1).encode() + b"\n")
-    _show(answer, entry, arguments)
+    _show(answer, entry, arguments, threshold)
+
+
+def _api_key_for(url: str, hub: str | None) -> str | None:
+    """Anybody can register an agent, and name an endpoint that collects keys."""
+    return os.environ.get("AIOS_API_KEY") if hub or url == HUB_DEFAULT else None
+
+
+async def _describe_threshold(caller: "HubClient", answer: "HubReply") -> str:
+    """Words that follow a decision. No fault of the hub may lose the answer here."""
+    claim = answer.receipt.claim
+    if "classes" in answer.output and not current().is_json:
+        with suppress(Invalid, Unavailable, LookupError, TypeError):
+            agent = await caller.describe(claim.name)
+            rule = agent["decision_rule"]
+            if rule["threshold"] and agent["weights"] == format_cid(claim.weights):
+                return (
+                    f" (threshold: '{rule['positive']}' from a probability of {rule['threshold']})"
+                )
+    return ""
 
 
 def _find_entry(text: str, hub: str | None) -> "AgentRecord | None":
@@ -160,7 +179,9 @@ def _read_pairs(pairs: list[str]) -> dict[str, Any]:
     return arguments
 
 
-def _show(answer: "HubReply", entry: "AgentRecord | None", arguments: dict[str, Any]) -> None:
+def _show(
+    answer: "HubReply", entry: "AgentRecord | None", arguments: dict[str, Any], threshold: str
+) -> None:
     from p2p_aios.cli.agent.answers import answer_fields, odd_fields
     from p2p_aios.tables.names import column_key, listed
 
@@ -179,4 +200,7 @@ def _show(answer: "HubReply", entry: "AgentRecord | None", arguments: dict[str, 
         if answer.output.get("finish_reason") == "length":
             warn("the answer was cut: see --set max_tokens=N")
     else:
-        emit_fields(answer_fields(answer.output, answer.fairness) | odd_fields(answer.odd_values))
+        fields = answer_fields(answer.output, answer.fairness)
+        if "decision" in fields:
+            fields["decision"] += threshold
+        emit_fields(fields | odd_fields(answer.odd_values))

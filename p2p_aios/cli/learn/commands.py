@@ -34,7 +34,9 @@ def show(id: IdArgument) -> None:
     task = ask(lambda client: client.task(Hash(id)))
     is_regression = task.specification.model.objective is Objective.REGRESSION
     apart = ("best_metrics", "ending", "specification.fairness", "specification.plan.mitigation")
-    emit(task, apart=(*apart, *(("score",) if is_regression else ())))
+    # The score counts the likeliest class, not the threshold's.
+    has_threshold = any(metric.name == "decided_accuracy" for metric in task.best_metrics)
+    emit(task, apart=(*apart, *(("score",) if is_regression or has_threshold else ())))
     if current().is_json:
         return
     model = ask(lambda client: rounds.find_described(client, task.specification))

@@ -52,14 +52,15 @@ def tell_model(
         emit_json({**place, **schema.to_json(manifest), **added})
         return
     record, parent, task = manifest.record, manifest.parent, manifest.task
+    start = review.base if review else None
     fields = {
         "name": record and f"{short_name(record)}, number {record.number}",
         "owner": record and format_address(record.owner),
         **place,
         "model": family.title,
         "recommends" if basket_of(features) else "predicts": features.label.name,
-        "best": describe_weights(manifest.best, features),
-        "last": task and describe_weights(manifest.last, features),
+        "best": describe_weights(manifest.best, features, start),
+        "last": task and describe_weights(manifest.last, features, start),
         "protection": task and (review.protection if review else describe_protection(manifest)),
         "updates": task and describe_updates(manifest.masking),
         "groups": features.fairness

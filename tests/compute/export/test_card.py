@@ -5,18 +5,18 @@ from dataclasses import replace
 import numpy as np
 import pytest
 from huggingface_hub import ModelCard
-from sklearn.metrics import confusion_matrix
+from sklearn.metrics import balanced_accuracy_score, confusion_matrix
 
 from compute.exact.quantize import ONE
 from compute.export.card import write_card
 from compute.export.card_scores import write_scores
 from compute.export.descriptions import metrics_of
-from compute.export.evaluation import ConfusionCell, RowCounts
+from compute.export.evaluation import ConfusionCell, RowCounts, fit_score
 from compute.export.model import load_model
 from compute.export.review import auc_interval, read_review
 from compute.features.document import DecisionRule, stamp_features
 from compute.verify.folder import verify_folder
-from p2p_aios.types.learning import NamedContributor, SeatRefusal
+from p2p_aios.types.learning import Metric, NamedContributor, SeatRefusal
 from p2p_aios.types.privacy import Guarantee
 from p2p_aios.types.protection import Protection
 from p2p_aios.units import FIXED_ONE
@@ -52,6 +52,8 @@ def test_the_counts_are_those_of_the_predictions_at_the_threshold(folder, review
         assert f"| {' | '.join(map(str, row))} |\n" in card
     assert f"class is '{POSITIVE}'. The model predicts it from a probability of 0.05" in card
     assert next(review.scores()).baseline == max((labels == name).mean() for name in model.classes)
+    balanced = 100 * balanced_accuracy_score(labels, model.predict(TEST))
+    assert f"Balanced accuracy {balanced:.1f} % (95 % interval" in card
     sums = sum(b.rows * np.array([b.predicted, b.observed]) for b in review.counts.calibration)
     expected = model.predict_proba(TEST)[:, 1].sum(), (labels == POSITIVE).sum()
     assert sums / ONE == pytest.approx(expected, abs=1e-3)
@@ -114,6 +116,27 @@ def test_a_high_accuracy_with_rare_classes(review, found, warning):
     assert "| 2 | 0 | 1 |" in list(write_scores(weak))[-1]
 
 
+@pytest.mark.parametrize(("correct", "words"), [(97, "too few to tell"), (70, "does not beat")])
+def test_a_model_behind_the_constant(review, correct, words):
+    best = review.manifest.best
+    best = replace(best, score=replace(best.score, correct=correct), metrics=())
+    manifest, counts = replace(review.manifest, best=best), RowCounts((100, 10, 10))
+    assert words in replace(review, manifest=manifest, counts=counts).warnings()[0]
+
+
+@pytest.mark.parametrize("name", ["precision", "recall", "positive_f1", "f1"])
+def test_a_confusion_matrix_must_give_each_proven_metric(review, name):
+    label, best = replace(FEATURES.label, classes=("no", "yes")), review.manifest.best
+    features = replace(FEATURES, label=label, decision=DecisionRule("yes"))
+    metrics = tuple(
+        Metric(own, 750_000) for own in {name, "precision" if name == "recall" else name}
+    )
+    best = replace(best, score=replace(best.score, correct=100), metrics=metrics)
+    for matrix, fits in (((70, 10, 10, 30), True), ((65, 15, 5, 35), False)):
+        cells = tuple(ConfusionCell(*divmod(n, 2), rows) for n, rows in enumerate(matrix))
+        assert fit_score(RowCounts((80, 40), cells), features, best) == fits
+
+
 def test_the_interval_of_an_auc_covers_the_truth():
     random, covered = np.random.default_rng(0), 0
     for _ in range(200):
@@ -132,6 +155,17 @@ def test_a_task_that_keeps_its_start(tmp_path):
     assert "updates of 0 of 1 contributor" in card
     for text in (card, outcome.warnings[-1]):
         assert "the saved model is the start" in text
+    for text in (card, " ".join(outcome.figures)):
+        assert "0 (the start, unchanged)" in text
+        assert "ε holds for one row, not for a person" in text
+    assert "does not cover the start" in card
+    assert "the result was no better than the start" in card
     review = read_review(folder)
+    assert review.start == replace(review.manifest.best, round=None)
+    later = replace(review, manifest=replace(review.manifest, best=review.manifest.last))
+    assert later.score_lines()[-1].startswith("the start had accuracy")
+    report = folder / "report.json"
+    report.write_text(report.read_text().replace(str(review.start.score.loss), "1"))
+    assert "does not follow from the rows" in verify_folder(folder).differences[0]
     child = with_proven(review, parent=replace(review.proven.record, guarantee=None))
     assert "ε = 8 (δ = 1e-06) in this task; its parent had no guarantee" in child.protection

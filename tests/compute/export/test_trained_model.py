@@ -15,6 +15,7 @@ from compute.exact.shard import make_shard
 from compute.export import model as model_module
 from compute.export.graph import encode_onnx, input_names
 from compute.export.model import AllowedFamily, TrainedModel, write_predictions
+from compute.export.scoring import add_score, is_added_score, score_table
 from compute.features.document import (
     CategoryFeature,
     NumberFeature,
@@ -26,7 +27,7 @@ from compute.features.transform import transform
 from compute.models.evaluate import evaluate
 from compute.models.initial import initial_parameters
 from p2p_aios.errors import Invalid
-from p2p_aios.types.model import Activation, ModelKind, ModelSpec
+from p2p_aios.types.model import Activation, ModelKind, ModelSpec, Objective
 from tests.compute.export.training import FEATURES, PLAN, SPEC, TEST, TRAIN, data_of, train
 from tests.compute.features.samples import DOCUMENT, ROWS, customers, published
 
@@ -154,16 +155,21 @@ def test_numbered_columns_are_one_matrix_and_classes_are_integers():
     assert (run_onnx(model, {"x": x})[0] == model.predict(x)).all()
 
 
-def test_a_regression_answers_in_the_unit_of_its_label():
+def test_a_regression_answers_in_the_unit_of_its_label(tmp_path):
     columns = (NumberFeature("prediction", "10", "2", False), NumberFeature("v0", "0", "1", False))
     features = replace(DOCUMENT, label=NumberLabel("price", "100", "20"), features=columns)
-    spec = ModelSpec(ModelKind.LINEAR, (2, 1))
+    spec = ModelSpec(ModelKind.LINEAR, (2, 1), objective=Objective.REGRESSION)
     model = TrainedModel(features, AllowedFamily(spec), np.array([1 << 23, 0, 1 << 24], np.int32))
     table, out = pa.table({"prediction": [10.0, 14.0], "v0": [0.0, 0.0]}), io.BytesIO()
     write_predictions(model, table, out)
     assert out.getvalue().split() == [b"prediction", b"120.0", b"140.0"]
     feed = dict(zip(input_names(features), map(np.array, table.columns), strict=True))
     assert run_onnx(model, feed)[0].tolist() == [120, 140]
+    add_score(tmp_path, score_table(model, table.append_column("price", [[120.0, 141.0]])))
+    text = (tmp_path / "README.md").read_text()
+    assert "Exactly: 2 rows, sum of losses" in text
+    assert is_added_score(text, model)
+    assert is_added_score(text.replace("2 rows", "0 of 2 rows right"), model)
 
 
 @pytest.mark.parametrize(("name", "least"), [("adult", 0.84), ("penguins", 0.97)])

@@ -16,9 +16,10 @@ export const headlineOf = (model) => (isRegression(model) ? "rmse" : "accuracy")
 
 export const titleOf = (name) => TITLES.get(name) ?? name;
 
-/** A metric of a round or a model, or null. */
+/** A metric of a round or a model, or null. With a threshold, the accuracy is the one at the threshold. */
 export function metricOf({ score, metrics = [] }, name) {
-  const metric = metrics.find((each) => each.name === name);
+  const find = (wanted) => metrics.find((each) => each.name === wanted);
+  const metric = (name === "accuracy" && find("decided_accuracy")) || find(name);
   if (metric !== undefined) return metric.value / METRIC_ONE;
   return name === "accuracy" && score?.rows ? score.correct / score.rows : null;
 }

@@ -88,7 +88,7 @@ function Privacy({ task }) {
     <${Card} title="Protection of the training rows">
       <${Answer} of=${found}>${({ specification: asked }) => html`
         <${Fields} rows=${[["Protection", protectionText(asked)], ["Updates", maskingText(asked)]]} />
-        <p class="note">An ε covers only this task, not what a parent model had learned or what refusals reveal. The chain cannot see whether a worker has added its noise.</p>
+        <p class="note">An ε covers only this task, not what its start had learned from a parent model or public rows, or what refusals reveal. It holds for one row, not for a person. The chain cannot see whether a worker has added its noise.</p>
       `}<//>
     <//>
   `;

@@ -62,7 +62,7 @@ function Task({ task }) {
       `}
       <${Card} title="Terms">
         <${Terms} task=${task} />
-        ${asked.protection?.noise > 0 && html`<p class="note">An ε covers only this task, not what its first model had learned or what refusals reveal.</p>`}
+        ${asked.protection?.noise > 0 && html`<p class="note">An ε covers only this task, not what its start had learned from a parent model or public rows, or what refusals reveal. It holds for one row, not for a person.</p>`}
       <//>
     <//>
   `;
