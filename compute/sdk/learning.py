@@ -5,9 +5,9 @@ used, so that following a task does not wait for them.
 """
 
 import os
-from collections.abc import AsyncGenerator, AsyncIterator, Callable, Mapping, Sequence
-from contextlib import asynccontextmanager
-from dataclasses import dataclass, replace
+from bisect import bisect_left
+from collections.abc import Callable, Mapping, Sequence
+from dataclasses import dataclass, field, replace
 from fractions import Fraction
 from pathlib import Path
 from typing import TYPE_CHECKING, Any, Final
@@ -20,6 +20,7 @@ from compute.planning.taskfile import ParentModel, TaskDraft, read_task
 from compute.planning.tasktext import format_task
 from compute.planning.wishes import TaskWishes
 from compute.sdk.adopted import adapt_features, require_features, warn_of_old_rules
+from compute.sdk.following import CLOSED, closed_rounds, list_rounds
 from p2p_aios.codec.versions import FIRST_SCHEMA, version_of
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Trait
@@ -29,7 +30,6 @@ from p2p_aios.ledger.learning.budgets import BudgetRecord, GetBudget, get_budget
 from p2p_aios.ledger.learning.income import RoundIncome, income_of_round, unseated
 from p2p_aios.ledger.learning.pricing import round_price, task_escrow
 from p2p_aios.ledger.learning.queries import GetRowOffer, RoundView, TaskView, get_row_offer
-from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.ledger.learning.seating import obstacle_of
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.sdk import Client
@@ -40,11 +40,12 @@ from p2p_aios.system.files import open_result
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.types.committee import is_quorum
 from p2p_aios.types.learning import CancelTask, SubmitTask, TaskId
-from p2p_aios.types.learning_events import RoundSettled, RoundVoided, TaskFinished
+from p2p_aios.types.learning_events import TaskFinished
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, Objective, pretrained_of
 from p2p_aios.types.model_records import ModelRecord
 from p2p_aios.types.privacy import add_costs, cost_of
-from p2p_aios.types.views import PAGE_MAX, TransactionStatus
+from p2p_aios.types.protection import Protection
+from p2p_aios.types.views import TransactionStatus
 from p2p_aios.units import Address, Amount
 
 if TYPE_CHECKING:
@@ -57,10 +58,7 @@ __all__ = [
     "list_rounds", "load_task", "plot_task", "preview_task", "submit_task", "write_task",
 ]  # fmt: skip
 
-LOOK_S: Final = 5.0
-"""Longest wait for an event. After that, the task is requested again."""
 BUDGETS_MAX: Final = 64
-CLOSED: Final = (RoundPhase.SETTLED, RoundPhase.VOIDED)
 FEATURES_FILE: Final = "features.json"
 HELD_FILE: Final = "test-rows.parquet"
 REST_FILE: Final = "training-rows.parquet"
@@ -87,11 +85,13 @@ class TaskPreview:
     """For one round."""
     willing: tuple[Address, ...]
     obstacles: Mapping[Address, str]
-    """Why the others cannot: a code of `obstacle_of`, `examiner`, `unknown_worker` or
-    `privacy_budget_spent`."""
+    """Why the others cannot, or not in all rounds: a code of `obstacle_of`, `examiner`,
+    `unknown_worker` or `privacy_budget_spent`."""
     workers: Mapping[Address, WorkerView]
     accepting: Fraction = Fraction(1)
     """The share of the validators' weight that accepts its pretrained model, if it has one."""
+    budget_rounds: Mapping[Address, int] = field(default_factory=dict)
+    """For each worker with `privacy_budget_spent`: in how many rounds it can still take part."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -216,13 +216,13 @@ async def preview_task(client: Client, submitter: Address, draft: TaskDraft) -> 
         address: "examiner" if address in examiners else obstacle_of(worker, submitter, task)
         for address, worker in workers.items()
     }
+    budget_rounds = {}
     # Each is a request, so a large network is not asked in full.
     for address in [address for address, code in codes.items() if code is None][:BUDGETS_MAX]:
         if task.protection is not None and task.protection.noise:
-            budget, passes = await find_budget(client, address), task.rounds * task.plan.epochs
-            spent = add_costs(budget.spent, cost_of(task.protection, passes))
-            if budget.limit is not None and not budget.limit.allows(spent):
-                codes[address] = "privacy_budget_spent"
+            rounds = _count_affordable(await find_budget(client, address), task, task.protection)
+            if rounds < task.rounds:
+                codes[address], budget_rounds[address] = "privacy_budget_spent", rounds
     for named in task.contributors:
         codes.setdefault(named.address, "unknown_worker")
     return TaskPreview(
@@ -233,7 +233,16 @@ async def preview_task(client: Client, submitter: Address, draft: TaskDraft) -> 
         obstacles={address: code for address, code in codes.items() if code is not None},
         workers=workers,
         accepting=await share_accepting(client, task),
+        budget_rounds=budget_rounds,
     )
+
+
+def _count_affordable(budget: BudgetRecord, task: SubmitTask, protection: Protection) -> int:
+    def is_beyond(rounds: int) -> bool:
+        spent = add_costs(budget.spent, cost_of(protection, rounds * task.plan.epochs))
+        return budget.limit is not None and not budget.limit.allows(spent)
+
+    return bisect_left(range(1, task.rounds + 1), True, key=is_beyond)
 
 
 async def find_budget(client: Client, worker: Address) -> BudgetRecord:
@@ -278,24 +287,20 @@ async def cancel_task(
 
 
 async def follow_task(
-    client: Client, id: TaskId, on_round: Callable[[RoundView], None] = lambda _: None
+    client: Client,
+    id: TaskId,
+    on_round: Callable[[RoundView], None] = lambda _: None,
+    *,
+    on_wait: Callable[[TaskView], None] = lambda _: None,
 ) -> TaskView:
-    """Wait until a task has ended. on_round: gets each round when it is closed, from the first."""
-    async with closed_rounds(client, id) as rounds:
+    """Wait until a task has ended. on_round: gets each round when it is closed, from the first.
+
+    on_wait: gets the task once for each round that keeps waiting for contributors.
+    """
+    async with closed_rounds(client, id, on_wait) as rounds:
         async for round in rounds:
             on_round(round)
     return await client.task(id)
-
-
-async def list_rounds(client: Client, id: TaskId, first: int = 0) -> list[RoundView]:
-    """All rounds of a task that are closed now, from this number on."""
-    rounds: list[RoundView] = []
-    while True:
-        page = await client.rounds(id, first + len(rounds))
-        closed = [round for round in page if round.phase in CLOSED]
-        rounds += closed
-        if len(closed) < PAGE_MAX:
-            return rounds
 
 
 async def explain_round(
@@ -371,38 +376,11 @@ def refund_of(status: TransactionStatus) -> Amount | None:
     return next((event.refunded for event in events if isinstance(event, TaskFinished)), None)
 
 
-@asynccontextmanager
-async def closed_rounds(client: Client, id: TaskId) -> AsyncIterator[AsyncIterator[RoundView]]:
-    """All rounds of a task, each when it is settled or voided, until the task has ended."""
-    kinds = [kind.__name__ for kind in (RoundSettled, RoundVoided, TaskFinished)]
-    # Subscribe before the first request, so that the end of a round is never missed.
-    async with client.subscribe_events(kinds, id.hex()) as events:
-        rounds = _watch(client, id, events)
-        try:
-            yield rounds
-        finally:
-            await rounds.aclose()
-
-
-async def _watch(
-    client: Client, id: TaskId, events: AsyncIterator[Any]
-) -> AsyncGenerator[RoundView, None]:
-    first = 0
-    while True:
-        is_finished = (await client.task(id)).is_finished
-        for round in await list_rounds(client, id, first):
-            yield round
-            first = round.round + 1
-        if is_finished:
-            return
-        with trio.move_on_after(LOOK_S):
-            await anext(events)
-
-
 async def find_parent(
     client: Client, name: str, owner: "Address | OwnKeys | None", on_warning: OnWarning
 ) -> ParentModel:
     """The model that `start_from` names, and its features."""
+    from compute.features.chats import warn_of_weights
     from compute.features.document import decode_features
     from compute.sdk.naming import find_model
 
@@ -410,7 +388,9 @@ async def find_parent(
     record = await find_model(client, name, owner, on_warning=on_warning)
     if record.features is None:
         return record, None
-    return record, decode_features(await client.get_blob(record.features, DOCUMENT_BYTES_MAX))
+    features = decode_features(await client.get_blob(record.features, DOCUMENT_BYTES_MAX))
+    warn_of_weights(features, on_warning)
+    return record, features
 
 
 def _plan(

@@ -20,7 +20,7 @@ import pyarrow.compute as pc
 from compute.contributor.data.task_rows import apply_features, choose_columns
 from compute.export.folder import check_place
 from compute.export.model import TrainedModel, load_model
-from compute.features.chats import ChatColumns, chat_columns_of
+from compute.features.chats import ChatColumns, chat_columns_of, warn_of_weights
 from compute.features.document import FeaturesDocument, VectorFeature, basket_of
 from compute.features.transform import describe_cut, name_unlabelled, transform_labelled
 from compute.planning.chat_tables import gather_chats, wished_chats
@@ -89,7 +89,8 @@ def prepare_training(request: TrainingRequest, tell: NewsListener) -> PreparedTr
     _check_folders(request)
     if request.code:
         _open_working_folder(request.device)
-    start = _load_start(request)
+    if (start := _load_start(request)) is not None:
+        warn_of_weights(start.features, lambda text: tell(note(text)))
     if start is not None and (basket := basket_of(start.features)) is not None:
         request = replace(request, wishes=replace(request.wishes, per=basket.name))
     is_tuned = bool(request.wishes.base or (start and start.family.lora))
@@ -260,7 +261,8 @@ def read_rows(
     load: Callable[[Any, TableOptions, str], LoadedTable] = load_typed
     reading, is_strict = request.reading, request.wishes.has_guarantee
     if is_strict:
-        load = partial(load_written, find_notation(request.test, reading))
+        spelling = replace(find_notation(request.test, reading), is_for_notations=not chats)
+        load = partial(load_written, spelling)
     tables = [
         (load_typed if name == _TEST else load)(source, reading, name)
         for name, source in sources.items()

@@ -29,7 +29,8 @@ from compute.export.outcome import describe_outcome, outcome_figures
 from compute.export.scoring import add_score, score_table
 from compute.fairness.words import describe_gaps, report_round
 from compute.features.document import FeaturesDocument
-from compute.sdk.learning import TaskDraft, closed_rounds, share_accepting, submit_task
+from compute.sdk.following import closed_rounds
+from compute.sdk.learning import TaskDraft, share_accepting, submit_task
 from compute.sdk.models import ChainModel, export_model, prove_model
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keystore import load_keystore

@@ -27,9 +27,11 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid
+from p2p_aios.ledger.learning.private import seats_needed
 from p2p_aios.ledger.learning.queries import Rounds, RoundView, TaskView
 from p2p_aios.ledger.learning.reasons import BondState
 from p2p_aios.ledger.learning.records import RoundPhase
+from p2p_aios.ledger.learning.tasks import WAIT_BLOCKS_MAX
 from p2p_aios.scales import PARAMETER_ONE, format_scaled
 from p2p_aios.system.terminal import join_lines, say, warn
 from p2p_aios.types.learning import SubmitTask
@@ -176,7 +178,7 @@ async def tell_rounds(client: "Client", id: Hash) -> TaskView:
         _tell_round(round, spec, model)
         told.append(round.round)
 
-    task = await follow_task(client, id, tell)
+    task = await follow_task(client, id, tell, on_wait=_tell_wait)
     if task.score is not None:
         await _tell_review(client, id)
     if not current().is_json:
@@ -184,6 +186,14 @@ async def tell_rounds(client: "Client", id: Hash) -> TaskView:
     if task.score is None:
         raise Invalid("model_untrained", "no round of this task is settled, so it has no model")
     return task
+
+
+def _tell_wait(task: TaskView) -> None:
+    warn(
+        f"round {task.round} waits for contributors that can take part: it needs at least "
+        f"{seats_needed(task.specification)}. Without them, the task ends after about "
+        f"{WAIT_BLOCKS_MAX} blocks; see also `aios learn cancel`"
+    )
 
 
 async def find_described(client: "Client", spec: SubmitTask) -> "Described":

@@ -40,7 +40,7 @@ _OBSTACLES: Final = {
     "worker_outdated": "they must update AIOS and join again",
     "protection_too_weak": "they demand at least clip={:g},noise={:g}",
     "base_not_allowed": "they have not allowed the pretrained model",
-    "privacy_budget_spent": "their privacy budget does not last for all rounds",
+    "privacy_budget_spent": "their privacy budget does not last for one round",
     "examiner": "they are examiners of the task",
     "unknown_worker": "they are named, but have not joined",
 }
@@ -192,11 +192,18 @@ def _tell_terms(task: SubmitTask, preview: "TaskPreview") -> None:
         warn(line.partition(" (--")[0])
     if (base := pretrained_of(task.model)) is not None:
         warn(f"validators with {float(preview.accepting):.0%} of the weight accept {base.title}")
-    warn(f"can take part: {some_of(list(map(short_address, preview.willing))) or 'nobody'}")
-    if preview.willing and task.features is not None:
+    partly = {address: rounds for address, rounds in preview.budget_rounds.items() if rounds}
+    able = [*map(short_address, preview.willing)] + [
+        f"{short_address(address)} (its privacy budget lasts for {rounds} of {task.rounds} rounds)"
+        for address, rounds in partly.items()
+    ]
+    warn(f"can take part: {some_of(able) or 'nobody'}")
+    if able and task.features is not None:
         warn("their columns are not known yet: one that lacks a column declines in the first round")
     by_obstacle: dict[str, list[str]] = defaultdict(list)
     for address, code in preview.obstacles.items():
+        if address in partly:
+            continue
         why, worker = _OBSTACLES.get(code, code), preview.workers.get(address)
         if worker is not None and (least := worker.protection) is not None:
             why = why.format(least.clip / FIXED_ONE, least.noise / FIXED_ONE)

@@ -7,6 +7,7 @@ from dataclasses import replace
 
 import numpy as np
 import pytest
+import trio
 
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.commitments import CommitmentStore
@@ -16,9 +17,11 @@ from compute.contributor.requests import default_handlers
 from compute.exact.parameters import read_model
 from compute.models.local_data import LocalData
 from compute.privacy.consent import Consent
-from compute.sdk.learning import TaskDraft, preview_task
+from compute.sdk.learning import TaskDraft, follow_task, preview_task
 from compute.verify.panel import inspect_round, judge_round
 from compute.verify.rounds import verify_settled_round
+from p2p_aios.cli.learn.rounds import _tell_wait
+from p2p_aios.cli.learn.submitting import _tell_terms
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.learning.budgets import BUDGETS
@@ -229,7 +232,7 @@ async def test_nobody_shares_its_noise_with_strangers_or_against_too_few_collude
         assert world.record.phase is RoundPhase.VOIDED
 
 
-async def test_a_submitter_sees_whose_budget_does_not_last_for_another_task(tmp_path):
+async def test_a_submitter_sees_whose_budget_does_not_last_for_another_task(tmp_path, capsys):
     async with hospitals(tmp_path) as world, Client(world.url) as client:
         world.consents[FIRST] = replace(CONSENT, epsilon_max=1)
         await world.submit(has_guarantee=True)
@@ -239,3 +242,16 @@ async def test_a_submitter_sees_whose_budget_does_not_last_for_another_task(tmp_
             await world.step()
         preview = await preview_task(client, ALICE.address, draft)
         assert preview.obstacles == {FIRST: "privacy_budget_spent"}
+        _tell_terms(world.spec, preview)
+        said = capsys.readouterr().err
+        assert "its privacy budget lasts for 2 of 3 rounds" in said
+        assert "cannot, because" not in said
+
+
+async def test_a_follower_hears_that_a_round_waits(tmp_path, monkeypatch, capsys):
+    monkeypatch.setattr("compute.sdk.following.LOOK_S", 0)
+    async with hospitals(tmp_path) as world, Client(world.url) as client:
+        (task,) = await world.solo.act((ALICE, replace(TASK, seats=8, updates_min=8)))
+        with trio.CancelScope() as scope:
+            await follow_task(client, task, on_wait=lambda view: (_tell_wait(view), scope.cancel()))
+    assert "round 0 waits for contributors" in capsys.readouterr().err

@@ -11,6 +11,7 @@ import pytest
 from compute.contributor.data.task_rows import apply_features, choose_columns
 from compute.exact.quantize import quantize
 from compute.exact.token_rows import read_token_row
+from compute.features.chats import warn_of_weights
 from compute.features.document import decode_features, stamp_features
 from compute.features.fallback import fall_back
 from compute.features.transform import transform
@@ -119,6 +120,8 @@ def test_a_turn_of_weight_0_is_only_context_but_version_1_learns_it(base, planne
         assert "no" in "".join(coder.decode_pieces(row.tokens))
         assert "".join(coder.decode_pieces(row.tokens[row.answers])) == learned
         assert features.version == version
+        warn_of_weights(features, (warnings := []).append)
+        assert len(warnings) == (version == 1)
 
 
 def test_system_and_history_come_first(planned):

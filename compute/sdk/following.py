@@ -1,0 +1,66 @@
+"""The closed rounds of a task, now or as they come. `learning` offers them to programs."""
+
+from collections.abc import AsyncGenerator, AsyncIterator, Callable
+from contextlib import asynccontextmanager
+from typing import Any, Final
+
+import trio
+
+from p2p_aios.ledger.learning.queries import RoundView, TaskView
+from p2p_aios.ledger.learning.records import RoundPhase
+from p2p_aios.sdk import Client
+from p2p_aios.types.learning import TaskId
+from p2p_aios.types.learning_events import RoundSettled, RoundVoided, TaskFinished
+from p2p_aios.types.views import PAGE_MAX
+
+__all__: list[str] = []
+
+LOOK_S: Final = 5.0
+"""Longest wait for an event. After that, the task is requested again."""
+CLOSED: Final = (RoundPhase.SETTLED, RoundPhase.VOIDED)
+
+
+async def list_rounds(client: Client, id: TaskId, first: int = 0) -> list[RoundView]:
+    """All rounds of a task that are closed now, from this number on."""
+    rounds: list[RoundView] = []
+    while True:
+        page = await client.rounds(id, first + len(rounds))
+        closed = [round for round in page if round.phase in CLOSED]
+        rounds += closed
+        if len(closed) < PAGE_MAX:
+            return rounds
+
+
+@asynccontextmanager
+async def closed_rounds(
+    client: Client, id: TaskId, on_wait: Callable[[TaskView], None] = lambda _: None
+) -> AsyncIterator[AsyncIterator[RoundView]]:
+    """All rounds of a task, each when it is settled or voided, until the task has ended."""
+    kinds = [kind.__name__ for kind in (RoundSettled, RoundVoided, TaskFinished)]
+    # Subscribe before the first request, so that the end of a round is never missed.
+    async with client.subscribe_events(kinds, id.hex()) as events:
+        rounds = _watch(client, id, events, on_wait)
+        try:
+            yield rounds
+        finally:
+            await rounds.aclose()
+
+
+async def _watch(
+    client: Client, id: TaskId, events: AsyncIterator[Any], on_wait: Callable[[TaskView], None]
+) -> AsyncGenerator[RoundView, None]:
+    first, announced, quiet_round = 0, None, None
+    while True:
+        task = await client.task(id)
+        for round in await list_rounds(client, id, first):
+            yield round
+            first = round.round + 1
+        if task.is_finished:
+            return
+        # Every round is open for a moment. That is no news.
+        if task.phase is RoundPhase.OPEN and task.round == quiet_round != announced:
+            announced = task.round
+            on_wait(task)
+        with trio.move_on_after(LOOK_S) as look:
+            await anext(events)
+        quiet_round = task.round if look.cancelled_caught else None
