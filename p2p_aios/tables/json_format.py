@@ -5,6 +5,7 @@ Only parts with such values go through the slow parser of Python.
 
 import io
 import json
+import math
 import re
 from collections.abc import Callable, Collection, Iterator
 from dataclasses import dataclass
@@ -97,6 +98,28 @@ class JsonLines:
             if not self.has_float_words or (bare := _with_floats(data, schema)) is data:
                 raise
         return _parse(bare, schema, text)
+
+
+def spell_records(data: bytes) -> Iterator[tuple[dict[str, str | None], dict[str, bool]]]:
+    """The values of each record as texts, each by itself, and which of them had no quotes.
+
+    Raises TableFault.
+    """
+    for line, row in _numbered_rows(data, float):
+        try:
+            "".join(row).encode()
+            texts = {name: _spell(value) for name, value in row.items()}
+        except (RecursionError, UnicodeError):
+            raise TableFault("a value is nested too deep, or a key is no Unicode", line) from None
+        yield texts, {name: not isinstance(value, str) for name, value in row.items()}
+
+
+def _spell(value: Any) -> str | None:
+    if isinstance(value, str):
+        return value.encode(errors="replace").decode()  # JSON allows half a surrogate pair.
+    if isinstance(value, float):
+        return None if math.isnan(value) else repr(value).removesuffix(".0")
+    return None if value is None else json.dumps(value)
 
 
 def find_rounded(table: pa.Table, data: bytes) -> dict[str, int]:
@@ -213,13 +236,15 @@ def _float_paths(kind: pa.DataType, path: _KeyPath = ()) -> Iterator[_KeyPath]:
         yield path
 
 
-def _numbered_rows(data: bytes) -> Iterator[tuple[int, dict[str, Any]]]:
+def _numbered_rows(
+    data: bytes, fraction: Callable[[str], Any] = _Fraction
+) -> Iterator[tuple[int, dict[str, Any]]]:
     """Raises TableFault."""
     for line, record in enumerate(data.splitlines()):
         if not record.strip():
             continue
         try:
-            row = json.loads(record, parse_float=_Fraction, object_pairs_hook=_unique)
+            row = json.loads(record, parse_float=fraction, object_pairs_hook=_unique)
         except (ValueError, RecursionError):
             row = None
         if not isinstance(row, dict):

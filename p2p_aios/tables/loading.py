@@ -1,5 +1,6 @@
 """Brings all cells of a file into memory, as the file has them, each row with its line."""
 
+from collections.abc import Iterable
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -14,7 +15,7 @@ from p2p_aios.tables.csv_format import CsvFormat, Positions
 from p2p_aios.tables.dataset import CHUNKS, SUFFIX, DataChunk, damaged, read_manifest
 from p2p_aios.tables.faults import ambiguous, check_columns, check_loaded, malformed, unfit_value
 from p2p_aios.tables.formats import FILE_NUMBER
-from p2p_aios.tables.json_format import JsonLines, JsonMisfit, find_rounded
+from p2p_aios.tables.json_format import JsonLines, JsonMisfit, find_rounded, spell_records
 from p2p_aios.tables.lines import LineFile, open_csv, open_json
 from p2p_aios.tables.names import default_name, listed
 from p2p_aios.tables.options import TableOptions
@@ -36,12 +37,17 @@ class TableCells:
     """Whether all cells are text because the format has no types, or none that can be trusted."""
     key: tuple[str, ...] = ()
     """Columns that only identify a row."""
+    unquoted: pa.Table | None = None
+    """If JSON was read strictly: for each cell, whether it was no text in the file."""
 
 
 def load_cells(
     file: PlainFile, form: str, options: TableOptions, notes: list[str], *, is_strict: bool = False
 ) -> TableCells:
-    """form: the format. is_strict: as in `find_layout`. Raises as `reader.load_table`."""
+    """form: the format. is_strict: no row decides the layout, or the type of another's cell.
+
+    Raises as `reader.load_table`.
+    """
     if form == "parquet":
         return TableCells(ParquetParts(file).load())
     if form == "npz":
@@ -53,6 +59,8 @@ def load_cells(
     check_loaded(file.path, 0, 0, file.size)
     if form == "jsonl":
         records = open_json(file, options)
+        if is_strict:
+            return _load_json_strictly(records)
         # Digits are lost in a float before its column could become text.
         text = frozenset(options.text if options.exact else ())
         return _load_json(replace(records, form=JsonLines(text)), options)
@@ -103,6 +111,32 @@ def _load_json(records: LineFile[JsonLines], options: TableOptions) -> TableCell
             table = pa.concat_tables(widened, promote_options="default")
             return TableCells(table, np.concatenate(lines), "line")
         records = replace(records, form=JsonLines(records.form.text | mixed))
+
+
+def _load_json_strictly(records: LineFile[JsonLines]) -> TableCells:
+    texts, marks, lines = [], [], []
+    line, rows = records.file.line_at(records.start), 0
+    names: dict[str, None] = {}
+    for start, end in records.ranges():
+        data = records.read(start, end)
+        with records.placing(start):
+            spelled = list(spell_records(data))
+        names |= {name: None for row, _ in spelled for name in row}
+        lines.append(line + records.form.lines_of(data))
+        line, rows = line + count_lines(data), rows + len(spelled)
+        check_columns(records.file.path, len(names))
+        check_loaded(records.file.path, rows, len(names))
+        texts.append(pa.array([row for row, _ in spelled], _record_of(names, pa.string())))
+        marks.append(pa.array([row for _, row in spelled], _record_of(names, pa.bool_())))
+    table, unquoted = (
+        pa.concat_tables(map(pa.Table.from_struct_array, parts), promote_options="default")
+        for parts in (texts, marks)
+    )
+    return TableCells(table, np.concatenate(lines), "line", unquoted=unquoted)
+
+
+def _record_of(names: Iterable[str], kind: pa.DataType) -> pa.DataType:
+    return pa.struct([(name, kind) for name in names])
 
 
 def _as_floats(table: pa.Table, names: set[str]) -> pa.Table:

@@ -15,7 +15,7 @@ from compute.contributor.data.row_memory import check_size
 from compute.contributor.data.row_names import name_rows
 from compute.contributor.data.tables import TableUse, number_classes
 from compute.features import cells as values
-from compute.features.document import FIRST_VERSION, DateNotation, FeaturesDocument
+from compute.features.document import FIRST_VERSION, DateNotation, FeaturesDocument, tokens_of
 from compute.features.notation import spell_plainly
 from compute.models.local_data import FEATURE_MAX, LocalData
 from compute.privacy.accounts import DataNames
@@ -56,13 +56,15 @@ class WrittenTable:
     features: list[str]
     options: TableOptions
     spelling: CellSpelling
+    unquoted: pa.Table | None = field(default=None, repr=False)
+    """As in `TableCells`. Such cells are plain already, whatever `spelling` says."""
 
     def spelled(self, spelling: CellSpelling) -> "WrittenTable":
         return replace(self, spelling=spelling)
 
     def for_document(self, document: FeaturesDocument) -> "WrittenTable":
-        is_later = document.version > FIRST_VERSION
-        return self.spelled(replace(self.spelling, is_for_notations=is_later))
+        has_notations = document.version > FIRST_VERSION and tokens_of(document) is None
+        return self.spelled(replace(self.spelling, is_for_notations=has_notations))
 
     def select(self, names: Sequence[str]) -> pa.Table:
         return pa.table([self._column(name) for name in names], list(names))
@@ -87,6 +89,18 @@ class WrittenTable:
         return found
 
     def _column(self, name: str) -> pa.ChunkedArray:
+        if self.unquoted is None:
+            return self._respelled(name)
+        plain = self._unambiguous(self.loaded.table[name])
+        return pc.if_else(self.unquoted[name], plain, self._respelled(name))
+
+    def _unambiguous(self, numbers: pa.ChunkedArray) -> pa.ChunkedArray:
+        if not self.spelling.is_for_notations:
+            return numbers
+        is_unclear = matches(pc.ascii_ltrim(numbers, "+"), LIKE_THOUSANDS)
+        return pc.if_else(is_unclear, pc.binary_join_element_wise(numbers, "0", ""), numbers)
+
+    def _respelled(self, name: str) -> pa.ChunkedArray:
         """Numbers and dates that are written as `spelling` says get their plain one."""
         column, options, spelling = self.loaded.table[name], self.options, self.spelling
         if pa.types.is_dictionary(column.type):
@@ -99,9 +113,7 @@ class WrittenTable:
         if mark := spelling.decimal:
             bare = pc.replace_substring_regex(texts, rf"[^-+\pL\d\x{{2212}}{mark}]", "")
             bare = pc.replace_substring(pc.replace_substring(bare, mark, "."), "\u2212", "-")
-            if spelling.is_for_notations:
-                is_unclear = matches(pc.ascii_ltrim(bare, "+"), LIKE_THOUSANDS)
-                bare = pc.if_else(is_unclear, pc.binary_join_element_wise(bare, "0", ""), bare)
+            bare = self._unambiguous(bare)
             texts = pc.if_else(matches(texts, f"^({grouped_number(mark).pattern})$"), bare, texts)
         if spelling.day_first is not None:
             date = r"\3-\2-\1" if spelling.day_first else r"\3-\1-\2"
@@ -168,6 +180,7 @@ def as_written(
         _find_features(loaded, use),
         replace(options, text=tuple(loaded.find(*options.text))),
         CellSpelling(options.decimal, options.day_first),
+        None if cells.unquoted is None else cells.unquoted.rename_columns(names),
     )
 
 

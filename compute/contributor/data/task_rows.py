@@ -10,7 +10,8 @@ the noise shows the number of rows. So each row gives one row, whatever its cell
 - So does a chat that is malformed, or has no answer.
 - A value of a sensitive column that is in no group counts for the rest of this column.
 - A row with an empty label is left out. No document has a say in that. For strict work
-  (`compute.training.trainer`) it becomes blank, too, and lists, records and bytes count as missing.
+  (`compute.training.trainer`) it becomes blank, too, and columns of lists, records or bytes count
+  as missing. JSON has no types of columns, so its lists and records arrive here as text.
 
 A recommendation is never protected. Its rows are those of `compute.features.baskets`.
 """
