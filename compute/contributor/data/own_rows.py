@@ -129,9 +129,9 @@ class OwnRows:
             return
         if names := held.written.find_misread(held.loaded):
             log.warning(
-                "%s: under a budget or a guarantee, unless the features of the task have their "
-                "notation, numbers or dates in %s would be misread; "
-                "say how they are written, with --decimal, --day-first or --month-first",
+                "%s: numbers or dates in %s are read by tasks whose features have their notation. "
+                "Under a budget or a guarantee, other tasks need them as 1234.5 and 2024-12-31; "
+                "1,5 needs --decimal, and 01/02/2024 needs --day-first or --month-first",
                 held.loaded.path,
                 listed(names),
             )
@@ -316,7 +316,9 @@ def _open_table(path: Path, origin: DataOrigin, *, is_strict: bool) -> OwnRows:
         names = file_rows.name_ambiguous(path, use, origin.reading)
     else:
         holding = _HeldTable(loaded, features, label, written)
-        names, notes = name_rows(loaded.table), loaded.notes
+        names = name_rows(loaded.table)
+        # A task may read such a column by a notation. `apply_features` notes what it cannot read.
+        notes = tuple(note for note in loaded.notes if "so the column is text" not in note)
         try:
             plain = file_rows.plain_rows(loaded, features, use, origin.bytes_max)
         except Invalid as fault:

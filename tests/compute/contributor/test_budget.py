@@ -130,10 +130,11 @@ async def test_the_account_follows_rows_that_are_saved_otherwise(tmp_path):
         assert (await start(path, tmp_path / name)).statement.spent == spent
 
 
-async def test_an_owner_hears_at_the_start_of_columns_that_would_be_misread(tmp_path, caplog):
-    (path := tmp_path / "a.csv").write_text("size;kind\n1,5;a\n2,25;b\n")
+async def test_an_owner_hears_at_the_start_of_columns_that_need_a_notation(tmp_path, caplog):
+    (path := tmp_path / "a.csv").write_text("size;cost;crp\n1,5;$4;2\n2,25;$5;<1\n3;$6;3\n")
     (await hold(path)).warn_of_notation()
-    assert "in 'size' would be misread; say how they are written, with --decimal" in caplog.text
+    (told,) = caplog.messages
+    assert "in 'size' are read by tasks whose features have their notation" in told
 
 
 @pytest.mark.slow
