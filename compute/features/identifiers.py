@@ -31,12 +31,21 @@ _WHO: Final = (
     "patient|patienten|paciente|pat|pt|subject|subj|usubj|participant|proband|respondent|person"
     "|individual|customer|cust|client|cliente|kunde|kunden|user|member|employee|emp|student|pupil"
     "|donor|applicant|borrower|beneficiary|subscriber|household|account|acct"
+    "|versicherten|mitglieds|mitarbeiter|teilnehmer|probanden|adh[eé]rent|assur[eé]|utilisateur"
+    "|usuario|afiliado|patiënt|cliënt|klant|deelnemer"
 )
 _TAG: Final = "id|identifier|no|nr|num|nbr|number|nummer|code|key|ref|hash|name"
+_FILE: Final = (
+    "fall|akten|aufnahme|personal|personen|matrikel|konto|versicherungs|dossier|s[eé]jour|compte"
+    "|s[eé]curit[eé] sociale|expediente|historia( cl[ií]nica)?|cuenta|zaak|polis|burgerservice"
+)
+"""What is numbered for each person in German, French, Spanish and Dutch."""
 _PERSONAL: Final = re.compile(
     rf"\b({_WHO}|record|chart|case|nhs|passport|insurance|policy|social security) ?({_TAG})"
     rf"( [0-9]+| hash| hashed| anon)?$|^(id|code|name) ?(of )?({_WHO})$|^[pus]?id$"
     r"|\b(mrn|ssn|iban|uuid|guid|pseudonym|(first|last|full|given|family|sur) ?name)$"
+    rf"|\b({_FILE}) ?(id|nr|nummer)$|^(bsn|nhc|kvnr|matricule)$"
+    rf"|^(id|identifiant|n[uú]m[eé]ro|c[oó]digo) ?(d[eu]? |del )?({_WHO}|{_FILE})$"
 )
 _BARE: Final = re.compile(rf"^(?!pt$)({_WHO}|name)$")
 _ID: Final = re.compile(r"\b(id|identifier|mrn)\b|(visit|encounter|stay|study|session|order)id$")

@@ -75,6 +75,20 @@ def test_what_describes_a_row_is_kept(name, cells, kind):
     assert isinstance(fit_features(table, "y").document.features[1], kind)
 
 
+def test_names_in_other_languages():
+    ids = ("Fallnummer", "Fall-Nr.", "Numéro de dossier", "Número de historia", "Patiëntnummer")
+    others = (
+        "Fallzahl",
+        "fall",
+        "fall number",
+        "Número de pacientes",
+        "Durée de séjour",
+        "Personen",
+    )
+    table = visits(**{name: [15_095 + 37 * n for n in MIXED] for name in (*ids, *others)})
+    assert tuple(find_identifiers(table)) == ids
+
+
 @pytest.mark.parametrize("groups", [(), ("illness",)])
 def test_a_public_value_needs_five_persons(groups):
     illness = ["rabies" if who < 4 else ("flu", "cold")[who % 2] for who in PERSONS]
