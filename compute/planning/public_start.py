@@ -111,12 +111,13 @@ def fit_start(
     share: float,
     person: str | None = None,
 ) -> PublicStart:
-    """share: of the rows, for the fit; at least half. person: a column by which rows stay together.
+    """share: of the rows, for the fit. person: a column by which rows stay together.
     Raises Invalid as `hold_back` and `transform_labelled`."""
     with locating(public) as cells:
         if person and column_key(person) not in map(column_key, cells.column_names):
             person = None  # a public table need not name its persons
-    given, unseen = hold_back(public, features.label.name, round(1 - share, 9), person=person)
+    parts = hold_back(public, features.label.name, round(min(share, 1 - share), 9), person=person)
+    given, unseen = parts if share >= 0.5 else parts[::-1]
     with locating(given, "the test rows") as cells:
         labelled = transform_labelled(features, cells)
     rows = linear_rows(model, labelled.x, labelled.y)

@@ -290,8 +290,8 @@ def _take_fit(
     from compute.planning.public_start import PARAMETERS_MAX, fit_start, is_fittable
 
     share, person = values.pop("start_share"), values.pop("person", None)
-    if not isinstance(share, Decimal | float) or not 0.5 <= float(share) < 1:
-        raise Invalid("task_malformed", "start_share must be at least 0.5, and below 1")
+    if not isinstance(share, Decimal | float) or not 0.01 <= float(share) <= 0.99:
+        raise Invalid("task_malformed", "start_share must be a number from 0.01 to 0.99")
     if not is_fittable(model):
         why = f"needs a linear or logistic model with at most {PARAMETERS_MAX:,} parameters"
         raise Invalid("task_malformed", f"start_share {why}; for another, remove it")

@@ -50,7 +50,7 @@ class TriedSteps:
     def start_share(self) -> float:
         """Of the public rows. If the rounds can make up for a weaker start, it matters more to
         choose well among them. Otherwise the start is most of the model, and needs the rows."""
-        return 0.5 if self.gain > 0.4 else 0.9
+        return 0.25 if self.gain > 0.5 else 0.5 if self.gain > 0.4 else 0.9
 
 
 def try_steps(

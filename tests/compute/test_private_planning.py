@@ -60,7 +60,7 @@ def test_the_fit_is_that_of_scikit_learn(classes, model, peer):
 def test_the_start_has_not_seen_the_rows_that_choose_the_round():
     public = table(200)
     planned = plan(public)
-    given, held = hold_back(public, "y", 1 - planned.start_share)
+    held, given = hold_back(public, "y", planned.start_share)
     assert len(read_shard(planned.uploads[1], 4, 2).labels) == len(held) == 200 - len(given)
 
     def with_a_reversed(part):
@@ -85,7 +85,7 @@ def test_each_site_takes_a_few_steps_over_all_its_rows(wishes):
 def test_few_private_rows_get_short_steps_and_a_start_from_most_public_rows():
     few, many = plan(table(400), (100, 100)), plan(table(400), (50_000, 50_000))
     assert 10 * few.task.plan.learning_rate < many.task.plan.learning_rate
-    assert (few.start_share, many.start_share) == (0.9, 0.5)
+    assert (few.start_share, many.start_share) == (0.9, 0.25)
 
 
 def test_a_rate_and_a_clip_of_the_user_stay():
@@ -104,17 +104,17 @@ def test_a_task_file_gives_the_same_start_and_clip(classes, tmp_path):
     public, file = table(200, classes), tmp_path / "task.toml"
     write_task(file, public, "y", OPEN, test=public, rows=20_000)
     assert read_task(file).task == plan(public, (20_000,)).task
-    file.write_text(file.read_text().replace("start_share = 0.5", "start_share = 1.5"))
+    file.write_text(file.read_text().replace("start_share = 0.", "start_share = 1."))
     with pytest.raises(Invalid, match="start_share must be"):
         read_task(file)
 
 
 def test_skewed_amounts_are_learned_within_the_usual_clip():
     sites = tuple(table(rows, 0) for rows in (9000, 5000, 1000))
-    tables = SiteTables(sites, table(100, 0), table(4000, 0), "y")
+    tables = SiteTables(sites, table(400, 0), table(4000, 0), "y")
     assert plan(tables.public).task.protection.covers(Consent().protection)
     own, rivals = measure_case(tables, MASKED, 1)
-    assert own["r2"] > max(rivals["public_r2"], rivals["pooled_r2"] - 0.03)
+    assert own["r2"] > max(rivals["public_r2"], rivals["pooled_r2"] - 0.01)
 
 
 def test_the_periods_of_a_bank_add_to_the_public_rows(shared):
