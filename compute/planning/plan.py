@@ -208,7 +208,7 @@ def _try_publicly(
         scale = Decimal(label.scale) * round(tried.clip / USUAL_CLIP)
         features = replace(features, label=replace(label, scale=f"{scale.normalize():f}"))
         tried = replace(tried, clip=USUAL_CLIP)
-    return features, tried, tried.start_share if fits else None
+    return features, tried, tried.start_share(task) if fits else None
 
 
 def _make_task(

@@ -26,6 +26,7 @@ from p2p_aios.types.model import ModelKind
 from p2p_aios.units import FIXED_ONE
 
 TEACHERS: Final = 4
+FEW_SEATS: Final = 4
 CLIPS: Final = (1, 0.7, 0.5, 0.3)
 """In units of the gradient of a typical row on which the model is as wrong as can be."""
 RATES: Final = tuple(2.0 ** (power / 1.5) for power in range(-9, 13))
@@ -46,11 +47,14 @@ class TriedSteps:
     gain: float
     """The share of the start's distance from the teacher that the rounds remove."""
 
-    @property
-    def start_share(self) -> float:
+    def start_share(self, task: SubmitTask) -> float:
         """Of the public rows. If the rounds can make up for a weaker start, it matters more to
-        choose well among them. Otherwise the start is most of the model, and needs the rows."""
-        return 0.25 if self.gain > 0.5 else 0.5 if self.gain > 0.4 else 0.9
+        choose well among them. Otherwise the start is most of the model, and needs the rows. But
+        screening that picks among many noisy updates would learn a few test rows by heart."""
+        if self.gain > 0.5:
+            return 0.25
+        has_many = task.masking.groups > 1 if task.masking else task.seats > FEW_SEATS
+        return 0.5 if has_many or self.gain > 0.4 else 0.9
 
 
 def try_steps(

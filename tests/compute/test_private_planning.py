@@ -88,6 +88,10 @@ def test_few_private_rows_get_short_steps_and_a_start_from_most_public_rows():
     assert (few.start_share, many.start_share) == (0.9, 0.25)
 
 
+def test_screening_among_many_updates_gets_half_of_the_public_rows():
+    assert plan(table(400), (100,) * 10).start_share == 0.5
+
+
 def test_a_rate_and_a_clip_of_the_user_stay():
     task = plan(table(200, 0), rate=0.125, protection="clip=7").task
     assert (task.plan.learning_rate, task.protection.clip) == (FIXED_ONE // 8, 7 * FIXED_ONE)
