@@ -16,5 +16,7 @@ def test_the_notebook_trains_a_model_and_leaves_nothing_behind(tmp_path):
         0, nbformat.v4.new_code_cell(f"import tempfile; tempfile.tempdir = {str(tmp_path)!r}")
     )
     NotebookClient(notebook, timeout=500, startup_timeout=120).execute(cwd=tmp_path)
-    assert float(notebook.cells[-1].outputs[0]["data"]["text/plain"]) > 0.9
+    *notes, result = notebook.cells[-1].outputs
+    assert all("OddValueWarning" in note["text"] for note in notes[:1])
+    assert float(result["data"]["text/plain"]) > 0.9
     assert list(tmp_path.glob("aios-*")) == []
