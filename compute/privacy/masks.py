@@ -19,7 +19,7 @@ import numpy as np
 import numpy.typing as npt
 from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey, X25519PublicKey
-from cryptography.hazmat.primitives.ciphers import Cipher, algorithms, modes
+from cryptography.hazmat.primitives.ciphers import Cipher, CipherContext, algorithms, modes
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
@@ -72,7 +72,7 @@ class GroupMember:
         """committed: the members that have shared their seeds."""
         key = _mask_key(self.context, self._seed(b"pairs"))
         masks = [
-            _pair_mask(self.context, key, self.address, other, group[other].mask)
+            pair_mask(self.context, key, self.address, other, group[other].mask)
             for other in committed
             if other != self.address
         ]
@@ -125,14 +125,14 @@ class GroupMember:
         return {member: a + b for member, a, b in zip(group, own, pairs, strict=True)}
 
     def _seed(self, name: bytes) -> bytes:
-        return to_element(_derive(self.secret, self.context, b"seed " + name))
+        return to_element(derive_key(self.secret, self.context, b"seed " + name))
 
     def _cipher_key(self) -> X25519PrivateKey:
-        return X25519PrivateKey.from_private_bytes(_derive(self.secret, self.context, b"cipher"))
+        return X25519PrivateKey.from_private_bytes(derive_key(self.secret, self.context, b"cipher"))
 
     def _cipher(self, key: X25519PrivateKey, other: RoundKeys, way: bytes) -> AESGCM:
         """way: the sender, and then the receiver."""
-        return AESGCM(_derive(_agree(key, other.cipher), self.context, b"shares " + way))
+        return AESGCM(derive_key(agree_secret(key, other.cipher), self.context, b"shares " + way))
 
 
 def unmask_sum(context: bytes, group: Sequence[MaskedMember], masked: Iterable[Int32s]) -> Int32s:
@@ -147,30 +147,30 @@ def unmask_sum(context: bytes, group: Sequence[MaskedMember], masked: Iterable[I
         if gone.update is None:
             # What it would have added cancels what the others have added.
             key = _mask_key(context, gone.seed)
-            masks += (_pair_mask(context, key, gone.worker, m.worker, m.mask_key) for m in stayed)
+            masks += (pair_mask(context, key, gone.worker, m.worker, m.mask_key) for m in stayed)
     return _add_masks(total, masks)
 
 
-def _derive(secret: bytes, context: bytes, purpose: bytes) -> bytes:
+def derive_key(secret: bytes, context: bytes, purpose: bytes) -> bytes:
     return HKDF(SHA256(), 32, context, _DOMAIN + purpose).derive(secret)
 
 
 def _mask_key(context: bytes, seed: bytes) -> X25519PrivateKey:
-    return X25519PrivateKey.from_private_bytes(_derive(seed, context, b"mask key"))
+    return X25519PrivateKey.from_private_bytes(derive_key(seed, context, b"mask key"))
 
 
 def _own_mask(context: bytes, seed: bytes) -> bytes:
-    return _derive(seed, context, b"own mask")
+    return derive_key(seed, context, b"own mask")
 
 
-def _pair_mask(
+def pair_mask(
     context: bytes, key: X25519PrivateKey, own: Address, other: Address, other_key: bytes
 ) -> _SignedMask:
     pair = min(own, other) + max(own, other)
-    return _derive(_agree(key, other_key), context, b"pair mask " + pair), own < other
+    return derive_key(agree_secret(key, other_key), context, b"pair mask " + pair), own < other
 
 
-def _agree(key: X25519PrivateKey, other: bytes) -> bytes:
+def agree_secret(key: X25519PrivateKey, other: bytes) -> bytes:
     """A key of low order gives a secret that everybody knows. Its owner could as well publish the
     secret, so that is no reason to drop out and lose a bond."""
     try:
@@ -179,12 +179,14 @@ def _agree(key: X25519PrivateKey, other: bytes) -> bytes:
         return bytes(32)
 
 
+def mask_stream(key: bytes) -> CipherContext:
+    """It turns zeros into the mask."""
+    return Cipher(algorithms.AES(key), modes.CTR(bytes(16))).encryptor()
+
+
 def _add_masks(values: Int32s, masks: Sequence[_SignedMask]) -> Int32s:
     """In place. Integers of numpy wrap around."""
-    streams = [
-        (Cipher(algorithms.AES(key), modes.CTR(bytes(16))).encryptor(), is_added)
-        for key, is_added in masks
-    ]
+    streams = [(mask_stream(key), is_added) for key, is_added in masks]
     zeros, room = memoryview(bytes(4 * CHUNK_WORDS)), bytearray(4 * CHUNK_WORDS + 16)
     words: npt.NDArray[np.int32] = np.frombuffer(room, "<i4")
     for start in range(0, len(values), CHUNK_WORDS):

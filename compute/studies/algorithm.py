@@ -1,0 +1,159 @@
+"""The interface of an algorithm: questions for a site's rows, and a pure function that asks them.
+
+    @dataclass(frozen=True, slots=True)
+    class CountAbove:
+        column: str
+        bound: float
+
+        @property
+        def layout(self) -> SumLayout:
+            return ((1, COUNT_BITS),)
+
+        def measure(self, rows: SiteRows) -> list[int]:
+            return rows.add(lambda chunk: [(chunk.numbers(self.column) > self.bound).sum()])
+
+    def conduct(settings: Settings, study: StudyFacts) -> Asking[StudyResult]:
+        (old,) = yield CountAbove("age", 65.0)      # one step: the total of all sites
+        ...
+
+`measure` may use floating point. `conduct` must give the same bytes on every machine, because each
+site runs it, and all must agree: it uses integers, fractions and decimals, and no library of
+floats.
+"""
+
+import json
+from collections.abc import Callable, Generator, Mapping, Sequence
+from dataclasses import dataclass, field
+from itertools import islice
+from typing import Any, Final, Generic, Protocol, TypeVar
+
+from compute.studies.result import StudyResult
+from compute.studies.ring import SumLayout
+from compute.studies.rows import CellKind, RowNeeds, SiteRows
+from compute.studies.rules import DisclosureRules
+from p2p_aios.codec import schema
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import listed, quoted
+from p2p_aios.types.studies import StudyKind
+
+COUNT_BITS: Final = 40
+
+T = TypeVar("T")
+Settings = TypeVar("Settings")
+
+
+class Question(Protocol):
+    """A frozen dataclass of numbers, text, bytes, tuples and such dataclasses.
+
+    Its name and its fields are hashed into masks and commitments.
+    """
+
+    @property
+    def layout(self) -> SumLayout: ...
+
+    def measure(self, rows: SiteRows) -> Sequence[int]:
+        """The same rows give the same vector. The submitter reads the message of an Invalid."""
+
+
+Asking = Generator[Question, list[int], T]
+"""Yields a question for each step, and gets its total."""
+
+
+@dataclass(frozen=True, slots=True)
+class StudyFacts:
+    """What all sites know when an algorithm begins."""
+
+    sites: tuple[str, ...]
+    site_rules: tuple[DisclosureRules, ...]
+    rules: DisclosureRules
+    """The strictest."""
+    salt: bytes = field(repr=False)
+    """Known only to the sites. Questions may depend on it, but the result must not."""
+    rows: int
+    incomplete: int
+    kinds: Mapping[str, tuple[CellKind, ...]]
+    """Of each column at each site."""
+
+    def sites_with(self, column: str, *kinds: CellKind) -> list[str]:
+        pairs = zip(self.sites, self.kinds[column], strict=True)
+        return [site for site, kind in pairs if kind in kinds]
+
+    def require_numbers(self, column: str) -> None:
+        """Raises Invalid(`study_column_unfit`)."""
+        if sites := self.sites_with(column, "text", "date"):
+            raise Invalid(
+                "study_column_unfit",
+                f"column {quoted(column)} needs numbers, but has other cells at {listed(sites)}",
+            )
+
+
+@dataclass(frozen=True, slots=True)
+class Algorithm(Generic[Settings]):
+    kind: StudyKind
+    settings: type[Settings]
+    """A dataclass for `codec.schema`, with limits. It is data, never code or a formula's text."""
+    needs: Callable[[Settings], RowNeeds]
+    """Raises Invalid for settings that cannot work. The submitter calls it before it pays."""
+    conduct: Callable[[Settings, StudyFacts], Asking[StudyResult]]
+    """Raises Invalid if there is no result. Its message obeys the disclosure rules, too."""
+    steps_max: int
+    """Of `conduct`."""
+
+
+def together(*parts: Asking[Any]) -> Asking[list[Any]]:
+    """Let independent parts of an algorithm share their steps. Returns their results."""
+    results: list[Any] = [None] * len(parts)
+    totals: dict[int, Any] = dict.fromkeys(range(len(parts)))
+    while True:
+        asked = {}
+        for place, total in totals.items():
+            try:
+                asked[place] = parts[place].send(total)
+            except StopIteration as end:
+                results[place] = end.value
+        if not asked:
+            return results
+        values = iter((yield JointQuestion(tuple(asked.values()))))
+        totals = {
+            place: list(islice(values, sum(count for count, _ in question.layout)))
+            for place, question in asked.items()
+        }
+
+
+def ask(question: Question) -> Asking[list[int]]:
+    """One question, as a part of `together`."""
+    return (yield question)
+
+
+@dataclass(frozen=True, slots=True)
+class JointQuestion:
+    parts: tuple[Question, ...]
+
+    @property
+    def layout(self) -> SumLayout:
+        return tuple(run for part in self.parts for run in part.layout)
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        return [value for part in self.parts for value in part.measure(rows)]
+
+
+def in_slot(values: Sequence[int], site: int, sites: int) -> list[int]:
+    """Zeros in the places of all other sites. So the total shows these values to every site."""
+    return [*[0] * (site * len(values)), *values, *[0] * ((sites - site - 1) * len(values))]
+
+
+def write_settings(settings: object) -> str:
+    """Also for a cohort and for rules. Raises as `read_settings` beyond their limits."""
+    text = json.dumps(schema.to_json(settings), ensure_ascii=False, separators=(",", ":"))
+    read_settings(type(settings), text)
+    return text
+
+
+def read_settings(kind: type[T], text: str) -> T:
+    """Raises Invalid(`study_malformed`)."""
+    try:
+        return schema.from_json(kind, json.loads(text))
+    except (ValueError, RecursionError):
+        raise Invalid("study_malformed", "the settings of the study are not JSON") from None
+    except Invalid as fault:
+        raise Invalid("study_malformed", f"the settings of the study: {fault.message}") from None

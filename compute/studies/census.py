@@ -1,0 +1,99 @@
+"""The first steps of every study: is the cohort large enough, and which site has which columns?"""
+
+import json
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final, get_args
+
+from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, in_slot
+from compute.studies.ring import SumLayout
+from compute.studies.rows import CellKind, RowNeeds, SiteRows
+from compute.studies.rules import DisclosureRules, strictest
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import listed, quoted
+
+CENSUS_STEPS_MAX: Final = 3
+_KINDS: Final[tuple[CellKind, ...]] = get_args(CellKind)
+
+
+def take_census(
+    needs: RowNeeds, sites: tuple[str, ...], site_rules: tuple[DisclosureRules, ...], salt: bytes
+) -> Asking[StudyFacts]:
+    """Raises Invalid: `unknown_column`, `cohort_too_small`."""
+    count, rules = len(sites), strictest(site_rules)
+    columns = (yield from _find_columns(count)) if needs.columns is None else needs.columns
+    rows, incomplete, filled, *codes = yield CountRows(columns, count)
+    kinds = {
+        name: tuple(_KINDS[code] for code in codes[place :: len(columns)])
+        for place, name in enumerate(columns)
+    }
+    study = StudyFacts(sites, site_rules, rules, salt, rows, incomplete, kinds)
+    for name in columns:
+        lacking = study.sites_with(name, "absent")
+        if len(lacking) == count or (lacking and name in needs.complete):
+            raise Invalid(
+                "unknown_column", f"column {quoted(name)} is not offered at {listed(lacking)}"
+            )
+    # One message for both causes and for no rows at all, so that it does not find a person.
+    if rows < rules.cohort_min or filled < rules.sites_min:
+        raise Invalid(
+            "cohort_too_small",
+            f"the sites demand at least {rules.cohort_min} complete rows, from at least "
+            f"{rules.sites_min} of them; choose a wider cohort, or columns with fewer gaps",
+        )
+    return study
+
+
+@dataclass(frozen=True, slots=True)
+class CountRows:
+    columns: tuple[str, ...]
+    sites: int
+
+    @property
+    def layout(self) -> SumLayout:
+        return ((3, COUNT_BITS), (self.sites * len(self.columns), 16))
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        kinds = [_KINDS.index(rows.kinds.get(name, "absent")) for name in self.columns]
+        return [rows.count, rows.incomplete, rows.count > 0, *in_slot(kinds, rows.site, self.sites)]
+
+
+def _find_columns(sites: int) -> Asking[tuple[str, ...]]:
+    """Of several sites with the same columns, only the first spells them."""
+    marks = yield MarkColumns(sites)
+    digests, sizes = marks[::2], marks[1::2]
+    sizes = [size * (digests.index(digests[site]) == site) for site, size in enumerate(sizes)]
+    spelled = yield SpellColumns(tuple(sizes))
+    lists = (json.loads(n.to_bytes(size)) for n, size in zip(spelled, sizes, strict=True) if size)
+    return tuple(dict.fromkeys(str(name) for names in lists for name in names))
+
+
+@dataclass(frozen=True, slots=True)
+class MarkColumns:
+    sites: int
+
+    @property
+    def layout(self) -> SumLayout:
+        return ((2 * self.sites, 136),)
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        names = _names(rows)
+        return in_slot([int.from_bytes(sha256(names)[:16]), len(names)], rows.site, self.sites)
+
+
+@dataclass(frozen=True, slots=True)
+class SpellColumns:
+    sizes: Sequence[int]
+
+    @property
+    def layout(self) -> SumLayout:
+        return tuple((1, 8 * max(0, size) + 8) for size in self.sizes)
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        names = int.from_bytes(_names(rows)) if self.sizes[rows.site] else 0
+        return in_slot([names], rows.site, len(self.sizes))
+
+
+def _names(rows: SiteRows) -> bytes:
+    return json.dumps(list(rows.kinds)).encode()

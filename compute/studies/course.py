@@ -1,0 +1,117 @@
+"""The pure step of a study: from the totals so far to the next question, or to the result."""
+
+import decimal
+import json
+from collections.abc import Iterator, Sequence
+from dataclasses import fields, replace
+from typing import Any, Final
+
+from compute.studies.algorithm import Algorithm, Asking, Question
+from compute.studies.census import CENSUS_STEPS_MAX, take_census
+from compute.studies.result import StudyResult
+from compute.studies.ring import layout_bytes, pack_vector, ring_bytes, unpack_vector
+from compute.studies.rows import SiteRows
+from compute.studies.rules import DisclosureRules
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.errors import Invalid, require
+from p2p_aios.types.studies import MESSAGE_BYTES_MAX
+from p2p_aios.units import Hash
+
+VECTOR_BYTES_MAX: Final = MESSAGE_BYTES_MAX - 16
+DECIMALS: Final = decimal.Context(
+    prec=60,
+    rounding=decimal.ROUND_HALF_EVEN,
+    Emin=-999_999,
+    Emax=999_999,
+    traps=[decimal.InvalidOperation, decimal.DivisionByZero, decimal.Overflow],
+)
+"""In force while an algorithm runs. Its arithmetic, `sqrt`, `exp` and `ln` round correctly, so
+every machine gets the same digits. That is not so for a power whose exponent is no integer."""
+
+
+class Course:
+    """One run of an algorithm. Its state follows from the totals, so it is never stored."""
+
+    def __init__(
+        self,
+        algorithm: Algorithm[Any],
+        settings: object,
+        sites: tuple[str, ...],
+        rules: tuple[DisclosureRules, ...],
+        salt: bytes,
+    ) -> None:
+        self._asking = _conduct(algorithm, settings, sites, rules, salt)
+        self._steps_left = algorithm.steps_max + CENSUS_STEPS_MAX
+        self.question: Question | None = None
+        self.result: StudyResult | None = None
+        self.state = Hash(bytes(32))
+        """The hash of all questions, also the open one, and of all totals."""
+        self._advance(None)
+
+    @property
+    def vector_bytes(self) -> int:
+        return layout_bytes(self._asked().layout)
+
+    def measure(self, rows: SiteRows) -> int:
+        """A site's vector for the open question, packed."""
+        return pack_vector(self._asked().layout, self._asked().measure(rows))
+
+    def step(self, packed: int) -> list[int]:
+        """packed: the sum of the sites' vectors. Returns its values.
+
+        Raises Invalid: `study_too_large`, `study_failed`, and what the algorithm refuses.
+        """
+        total = unpack_vector(self._asked().layout, packed)
+        self.state = sha256(self.state + ring_bytes(packed, self.vector_bytes))
+        self._advance(list(total))
+        return total
+
+    def _asked(self) -> Question:
+        return require(self.question, "a question is open")
+
+    def _advance(self, total: Any) -> None:
+        self.question = None
+        try:
+            with decimal.localcontext(DECIMALS):
+                question = self._asking.send(total)
+        except StopIteration as end:
+            self.result = end.value
+            return
+        except (ArithmeticError, LookupError, TypeError, ValueError) as fault:
+            # A site can send any numbers. The text of the fault might repeat a total.
+            why = f"the algorithm cannot use the totals ({type(fault).__name__})"
+            raise Invalid("study_failed", why) from fault
+        self._steps_left -= 1
+        if self._steps_left < 0 or layout_bytes(question.layout) > VECTOR_BYTES_MAX:
+            raise Invalid(
+                "study_too_large",
+                f"the study needs too many steps, or more than {MESSAGE_BYTES_MAX >> 20} MiB from "
+                "a site in one step; ask for fewer columns, groups or terms",
+            )
+        self.question = question
+        self.state = sha256(self.state + json.dumps(question, default=_plain).encode())
+
+    def run_locally(self, sites: Sequence[SiteRows]) -> Iterator[tuple[Question, list[int]]]:
+        """Without a chain or masks. Yields each question with its total."""
+        while (question := self.question) is not None:
+            vectors = (self.measure(replace(rows, site=site)) for site, rows in enumerate(sites))
+            yield question, self.step(sum(vectors))
+
+
+def _conduct(
+    algorithm: Algorithm[Any],
+    settings: object,
+    sites: tuple[str, ...],
+    rules: tuple[DisclosureRules, ...],
+    salt: bytes,
+) -> Asking[StudyResult]:
+    study = yield from take_census(algorithm.needs(settings), sites, rules, salt)
+    result = yield from algorithm.conduct(settings, study)
+    counts = {"rows": study.rows, "rows_incomplete": study.incomplete}
+    return replace(result, facts={**counts, **result.facts})
+
+
+def _plain(value: Any) -> object:
+    if isinstance(value, bytes):
+        return value.hex()
+    return {type(value).__name__: [getattr(value, field.name) for field in fields(value)]}

@@ -1,0 +1,178 @@
+"""The messages of a study, without input or output.
+
+1. Each site draws one secret, and joins with two public keys that follow from it.
+2. In step 0, it sends a random share to all sites. The hash of the shares is the *study's key*.
+3. In each later step, it adds to its vector a mask for every other site, which that site subtracts
+   (`compute.privacy.masks`), and encrypts the outcome with the study's key. So this key opens the
+   totals, but no single vector: the masks of the pairs do not follow from it.
+4. All sites encrypt the result to the submitter, and sign a commitment to it.
+
+Masks and commitments follow from chain, study, sites, settings, step, and all questions and totals
+so far. If a site were led to another question, its masks would cancel with nobody's.
+"""
+
+from collections.abc import Sequence
+from dataclasses import replace
+from typing import Any, Final
+
+from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
+
+from compute.privacy.masks import derive_key, mask_stream, pair_mask
+from compute.studies.algorithm import Algorithm, read_settings, write_settings
+from compute.studies.algorithms import find_algorithm
+from compute.studies.census import CENSUS_STEPS_MAX
+from compute.studies.course import Course
+from compute.studies.result import encode_result
+from compute.studies.ring import ring_bytes
+from compute.studies.rows import SiteRows
+from compute.studies.rules import DisclosureRules
+from compute.studies.sealing import box_key, decipher, encipher, open_box, seal_box
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.errors import Invalid, require
+from p2p_aios.ledger.studies.records import StudyAgreement, first_transcript, next_transcript
+from p2p_aios.types.studies import (
+    MESSAGE_BYTES_MAX,
+    AnswerStep,
+    JoinStudy,
+    SignResult,
+    StudyId,
+    result_digest,
+)
+from p2p_aios.units import Hash
+
+SALT_BYTES: Final = 32
+"""In front of a result."""
+
+
+def steps_needed(algorithm: Algorithm[Any]) -> int:
+    """For `SubmitStudy.steps_max`."""
+    return 1 + CENSUS_STEPS_MAX + algorithm.steps_max
+
+
+def join_study(study: StudyId, secret: bytes, rules: DisclosureRules) -> JoinStudy:
+    """secret: 32 random bytes, which must never serve other rows."""
+    mask, cipher = (box_key(derive_key(secret, study, name)) for name in (b"pairs", b"cipher"))
+    return JoinStudy(study, mask, cipher, write_settings(rules))
+
+
+def agreed_rules(agreement: StudyAgreement) -> tuple[DisclosureRules, ...]:
+    return tuple(read_settings(DisclosureRules, join.rules) for join in _joins(agreement))
+
+
+class OpenedStudy:
+    """A study from step 1 on, for whoever has its key: a site, or somebody who repeats it."""
+
+    def __init__(self, chain_id: Hash, study: StudyId, agreement: StudyAgreement, key: bytes):
+        """Raises Invalid: `study_kind_unknown`, `study_malformed`."""
+        spec, algorithm = agreement.spec, find_algorithm(agreement.spec.kind)
+        self.key = key
+        self._origin = chain_id + study + first_transcript(agreement)
+        self._result_key = spec.result_key
+        self._step = 1
+        self.course = Course(
+            algorithm,
+            read_settings(algorithm.settings, spec.settings),
+            tuple(site.name for site in spec.sites),
+            agreed_rules(agreement),
+            derive_key(key, self._origin, b"study salt"),
+        )
+
+    @property
+    def context(self) -> bytes:
+        return self._origin + self._step.to_bytes(2) + self.course.state
+
+    @property
+    def commitment(self) -> Hash:
+        return Hash(self._derive(b"commitment"))
+
+    def message_key(self, site: int) -> bytes:
+        return self._derive(b"message " + bytes([site]))
+
+    def absorb(self, messages: Sequence[bytes]) -> list[int]:
+        """Returns the total. Raises Invalid(`study_unreadable`), and as `Course.step`."""
+        vectors = (decipher(self.message_key(site), data) for site, data in enumerate(messages))
+        packed = sum(int.from_bytes(vector, "little") for vector in vectors)
+        self._step += 1
+        return self.course.step(packed)
+
+    def seal_result(self) -> tuple[Hash, bytes]:
+        """The commitment and the message. Raises Invalid(`study_too_large`)."""
+        result = encode_result(require(self.course.result, "the algorithm has ended"))
+        salted = self._derive(b"result salt") + result
+        box = seal_box(salted, [self._result_key], self._derive(b"result box"))
+        if len(box) > MESSAGE_BYTES_MAX:
+            raise Invalid("study_too_large", "the result is too large; ask for fewer columns")
+        return sha256(salted), box
+
+    def _derive(self, purpose: bytes) -> bytes:
+        return derive_key(self.key, self.context, b"study " + purpose)
+
+
+class StudyMember:
+    """One site, once all have joined. After a restart, a new one absorbs all steps again."""
+
+    def __init__(
+        self, chain_id: Hash, study: StudyId, agreement: StudyAgreement, key: KeyPair, secret: bytes
+    ) -> None:
+        self._chain_id, self._study, self._agreement = chain_id, study, agreement
+        self._key, self._secret = key, secret
+        self._sites = [site.address for site in agreement.spec.sites]
+        self._place = self._sites.index(key.address)
+        self.step = 0
+        self.transcript = first_transcript(agreement)
+        self.opened: OpenedStudy | None = None
+        """From step 1 on."""
+
+    def answer(self, rows: SiteRows) -> tuple[AnswerStep | SignResult, bytes]:
+        """The action of the open step, and its message. The caller stores both before it sends
+        them, and never asks twice: two vectors under the same masks show their difference.
+
+        Raises Invalid, as the algorithm does.
+        """
+        opened = self.opened
+        if opened is None:
+            receivers = [join.cipher_key for join in _joins(self._agreement)]
+            message = seal_box(self._derive(b"share"), receivers, self._derive(b"share box"))
+        elif opened.course.result is None:
+            message = self._mask(opened, opened.course.measure(replace(rows, site=self._place)))
+        else:
+            commitment, message = opened.seal_result()
+            digest = result_digest(self._chain_id, self._study, self.transcript, commitment)
+            signed = (self._key.public_key, self._key.sign_digest(digest))
+            return SignResult(self._study, self.step, commitment, cid_of(message), *signed), message
+        return AnswerStep(self._study, self.step, self._commitment(), cid_of(message)), message
+
+    def absorb(self, messages: Sequence[bytes]) -> None:
+        """messages: of all sites, as the chain lists them. Raises as `OpenedStudy`."""
+        cids = [cid_of(message) for message in messages]
+        self.transcript = next_transcript(self.transcript, self._commitment(), cids)
+        self.step += 1
+        if self.opened is not None:
+            self.opened.absorb(messages)
+            return
+        secret = self._derive(b"cipher")
+        shares = (open_box(box, secret, self._place, len(messages)) for box in messages)
+        key = sha256(b"".join(map(sha256, shares)))
+        self.opened = OpenedStudy(self._chain_id, self._study, self._agreement, key)
+
+    def _commitment(self) -> Hash:
+        return self.transcript if self.opened is None else self.opened.commitment
+
+    def _mask(self, opened: OpenedStudy, packed: int) -> bytes:
+        own, zeros = self._key.address, bytes(opened.course.vector_bytes)
+        key = X25519PrivateKey.from_private_bytes(self._derive(b"pairs"))
+        for other, join in zip(self._sites, _joins(self._agreement), strict=True):
+            if other != own:
+                seed, is_added = pair_mask(opened.context, key, own, other, join.mask_key)
+                mask = int.from_bytes(mask_stream(seed).update(zeros), "little")
+                packed += mask if is_added else -mask
+        return encipher(opened.message_key(self._place), ring_bytes(packed, len(zeros)))
+
+    def _derive(self, purpose: bytes) -> bytes:
+        return derive_key(self._secret, self._study, purpose)
+
+
+def _joins(agreement: StudyAgreement) -> list[JoinStudy]:
+    return [require(join, "all sites have joined") for join in agreement.joins]

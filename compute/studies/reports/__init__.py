@@ -1,0 +1,1 @@
+"""Results for people. Each algorithm has a module whose `present` gives its `blocks`."""

@@ -1,0 +1,96 @@
+"""The parts of a report. All text in them is plain: the page and the terminal escape it.
+
+`aios verify study` writes the page again and compares it. So figures come from the result by the
+four basic operations, or by `decimal`.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Final
+
+from compute.studies.result import Figure
+
+NO_FIGURE: Final = "—"
+
+
+@dataclass(frozen=True, slots=True)
+class TextTable:
+    title: str
+    head: Sequence[str]
+    rows: Sequence[Sequence[str]]
+    """The first cell names the row. Two blanks in front of it indent it."""
+    note: str = ""
+    is_printed: bool = True
+    """Whether the command shows it, too."""
+
+
+@dataclass(frozen=True, slots=True)
+class ForestPlot:
+    title: str
+    axis: str
+    rows: Sequence[tuple[str, float, float, float]]
+    """Name, estimate and the ends of its interval, on the scale of the link."""
+    is_ratio: bool
+    """Whether the axis is labelled with their exponentials."""
+
+
+@dataclass(frozen=True, slots=True)
+class PlotLine:
+    name: str
+    points: Sequence[tuple[float, float]]
+    band: Sequence[tuple[float, float]] = ()
+    """Low and high for each point, or nothing."""
+
+
+@dataclass(frozen=True, slots=True)
+class LinePlot:
+    title: str
+    x_axis: str
+    y_axis: str
+    lines: Sequence[PlotLine]
+    is_steps: bool = False
+    has_diagonal: bool = False
+
+
+@dataclass(frozen=True, slots=True)
+class BarPlot:
+    """A histogram, or the shares of categories."""
+
+    title: str
+    y_axis: str
+    labels: Sequence[str]
+    series: Sequence[tuple[str, Sequence[float | None]]]
+    """A name, and a height for each label. None: hidden."""
+
+
+ReportBlock = TextTable | ForestPlot | LinePlot | BarPlot
+
+
+@dataclass(frozen=True, slots=True)
+class StudyReport:
+    """What `present(settings, result)` returns. The page adds warnings, cohort, sites and rules."""
+
+    title: str
+    blocks: Sequence[ReportBlock]
+    methods: str
+    """The statistical methods, as a paper would state them."""
+
+
+def show_figure(value: Figure, digits: int = 3) -> str:
+    if value is None or isinstance(value, str):
+        return NO_FIGURE if value is None else value
+    if isinstance(value, int) or 10 ** (digits - 1) <= abs(value) < 1e15:
+        return f"{round(value):,}"
+    return f"{value:#.{digits}g}".rstrip(".") if value else "0"
+
+
+def show_interval(value: Figure, low: Figure, high: Figure, digits: int = 3) -> str:
+    if low is None or high is None:
+        return show_figure(value, digits)
+    return "{} ({} to {})".format(*(show_figure(each, digits) for each in (value, low, high)))
+
+
+def show_p(value: Figure) -> str:
+    if value is None or isinstance(value, str):
+        return show_figure(value)
+    return "< 0.001" if value < 0.001 else f"{value:.3f}"

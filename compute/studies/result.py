@@ -1,0 +1,37 @@
+"""What the submitter gets, after the disclosure rules. All sites make the same bytes of it."""
+
+import json
+from collections.abc import Mapping, Sequence
+from dataclasses import asdict, dataclass, field
+
+Figure = str | int | float | None
+"""None: hidden, or not defined. A float is finite, and rounded once from an exact number."""
+
+
+@dataclass(frozen=True, slots=True)
+class ResultTable:
+    columns: Sequence[str]
+    rows: Sequence[Sequence[Figure]]
+
+    def records(self) -> list[dict[str, Figure]]:
+        return [dict(zip(self.columns, row, strict=True)) for row in self.rows]
+
+
+@dataclass(frozen=True, slots=True)
+class StudyResult:
+    tables: Mapping[str, ResultTable]
+    """Each becomes NAME.csv."""
+    facts: Mapping[str, Figure] = field(default_factory=dict)
+    """Single figures. `course` adds `rows` and `rows_incomplete`."""
+    warnings: Sequence[str] = ()
+    """Whole sentences."""
+
+
+def encode_result(result: StudyResult) -> bytes:
+    return json.dumps(asdict(result), allow_nan=False, separators=(",", ":")).encode()
+
+
+def decode_result(data: bytes) -> StudyResult:
+    parts = json.loads(data)
+    tables = {name: ResultTable(**table) for name, table in parts["tables"].items()}
+    return StudyResult(tables, parts["facts"], parts["warnings"])

@@ -1,0 +1,97 @@
+"""A site's rows as an algorithm sees them: fixed for the study, and in chunks."""
+
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import repeat
+from typing import Any, Final, Literal, Protocol, TypeVar
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from compute.exact.quantize import Float64s, Int64s
+
+CHUNK_ROWS: Final = 1 << 16
+MISSING: Final = -1
+UNLISTED: Final = -2
+
+T = TypeVar("T")
+CellKind = Literal["number", "text", "date", "empty", "absent"]
+
+
+@dataclass(frozen=True, slots=True)
+class RowNeeds:
+    """What an algorithm reads."""
+
+    columns: tuple[str, ...] | None
+    """None: all that the owner offers."""
+    complete: tuple[str, ...] = ()
+    """Every site must have these columns. Rows with a missing value there are left out."""
+    descending: str | None = None
+    """A column of `complete`, by whose numbers the rows are sorted over all chunks."""
+
+
+@dataclass(frozen=True, slots=True)
+class RowChunk:
+    """At most `CHUNK_ROWS` rows. A column that the site lacks reads as missing."""
+
+    table: pa.Table
+    """Numbers are finite float64, all else is text, and missing cells are null."""
+
+    def __len__(self) -> int:
+        return int(self.table.num_rows)
+
+    def numbers(self, column: str) -> Float64s:
+        """NaN where missing, and for a column of text."""
+        if column not in self.table.column_names or self.table[column].type != pa.float64():
+            return np.full(len(self), np.nan)
+        return np.asarray(self.table[column].to_numpy())
+
+    def labels(self, column: str) -> tuple[Int64s, list[str]]:
+        """For each row its place in a list of the values as text, or `MISSING`."""
+        if column not in self.table.column_names:
+            return np.full(len(self), MISSING), []
+        coded = pc.dictionary_encode(self.table[column].combine_chunks())
+        places = coded.indices.fill_null(MISSING).to_numpy().astype(np.int64)
+        return places, [spell_level(value) for value in coded.dictionary.to_pylist()]
+
+    def codes(self, column: str, levels: Sequence[str]) -> Int64s:
+        """For each row its place in `levels`, or `MISSING`, or `UNLISTED`."""
+        places, labels = self.labels(column)
+        known = {level: place for place, level in enumerate(levels)}
+        return np.array([*(known.get(label, UNLISTED) for label in labels), MISSING])[places]
+
+
+def spell_level(value: str | float) -> str:
+    """4.0 at one site and 4 at another are the same level."""
+    return value if isinstance(value, str) else repr(value + 0.0).removesuffix(".0")
+
+
+class ChunkSource(Protocol):
+    def map(self, function: Callable[..., T], *arguments: Iterable[Any]) -> Iterator[T]:
+        """As the built-in `map` over the chunks, of which there is at least one, perhaps empty.
+
+        It may run on Ray, so `function` must not change or capture large things.
+        """
+
+
+@dataclass(frozen=True, slots=True)
+class SiteRows:
+    """The rows of the cohort that are complete."""
+
+    chunks: ChunkSource
+    kinds: Mapping[str, CellKind]
+    """Of the columns that are needed, as the study spells them."""
+    count: int
+    incomplete: int
+    """Rows of the cohort that were left out for missing values."""
+    site: int = 0
+    """Its place among the sites."""
+    attachment: bytes = b""
+
+    def add(self, function: Callable[[RowChunk], Iterable[int]]) -> list[int]:
+        """The exact sum of a vector for each chunk."""
+        total: Iterable[int] = repeat(0)
+        for part in self.chunks.map(function):
+            total = [sum_ + int(value) for sum_, value in zip(total, part, strict=False)]
+        return list(total)

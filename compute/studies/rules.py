@@ -1,0 +1,42 @@
+"""Disclosure rules. They prevent accidents; only an ε bounds many questions together."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from typing import Annotated, Final
+
+from p2p_aios.codec.limits import Range
+
+LEVELS_MAX: Final = 200
+
+
+@dataclass(frozen=True, slots=True)
+class DisclosureRules:
+    """Of one site. The defaults are those of DataSHIELD, or stricter."""
+
+    cell_min: Annotated[int, Range(1, 10**6)] = 3
+    """Least rows behind a figure. A count of zero is shown."""
+    cohort_min: Annotated[int, Range(1, 10**9)] = 10
+    """Least rows of a study, at all sites together."""
+    parameters_percent: Annotated[int, Range(1, 100)] = 33
+    """Most parameters of a model, and most levels of a column, for 100 rows."""
+    levels_max: Annotated[int, Range(2, LEVELS_MAX)] = 40
+    allows_two_sites: bool = False
+    """Of two sites, each sees the other's sums."""
+    allows_site_figures: bool = False
+    """Whether a result may have figures of this site alone."""
+
+    @property
+    def sites_min(self) -> int:
+        """Least sites that have rows in the cohort."""
+        return 3 if not self.allows_two_sites else 1 if self.allows_site_figures else 2
+
+
+def strictest(rules: Sequence[DisclosureRules]) -> DisclosureRules:
+    return DisclosureRules(
+        max(site.cell_min for site in rules),
+        max(max(site.cohort_min, site.cell_min) for site in rules),
+        min(site.parameters_percent for site in rules),
+        min(site.levels_max for site in rules),
+        all(site.allows_two_sites for site in rules),
+        all(site.allows_site_figures for site in rules),
+    )

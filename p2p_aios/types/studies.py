@@ -1,0 +1,142 @@
+"""Studies: named sites calculate one result from masked sums (paper §4.1, §5.1).
+
+The chain orders the steps, records who agreed to what, and pays. It knows no algorithm, and can
+read neither the messages of the steps nor the result. `compute.studies.protocol` makes both.
+"""
+
+from enum import IntEnum
+from typing import Annotated, Final
+
+from p2p_aios.codec.limits import Range, Size
+from p2p_aios.crypto.hashing import signing_digest
+from p2p_aios.lazy_dataclass import dataclass
+from p2p_aios.types.action import Action
+from p2p_aios.units import Address, Amount, Cid, Hash, PublicKey, Signature
+
+SITES_MAX: Final = 64
+STEPS_MAX: Final = 256
+MESSAGE_BYTES_MAX: Final = 4 << 20
+"""Of one site in one step, and of a result."""
+
+StudyId = Hash
+StepNumber = Annotated[int, Range(0, STEPS_MAX)]
+BoxKey = Annotated[bytes, Size.exactly(32)]
+"""A public key of X25519."""
+
+
+@dataclass(frozen=True, slots=True)
+class StudyKind:
+    """An algorithm."""
+
+    name: Annotated[str, Size(1, 32)]
+    version: Annotated[int, Range(1, 65535)]
+
+
+@dataclass(frozen=True, slots=True)
+class StudySite:
+    address: Address
+    name: Annotated[str, Size(1, 64)]
+    """What the submitter calls it in the result."""
+
+
+@dataclass(frozen=True, slots=True)
+class OfferStudies(Action, tag=170, since=3):
+    """A site says which studies may name it. Without kinds, it takes no further ones."""
+
+    kinds: Annotated[tuple[StudyKind, ...], Size(0, 32)]
+    submitters: Annotated[tuple[Address, ...], Size(0, 64)]
+    """Beside its own account."""
+    key: BoxKey
+    """For attachments."""
+
+
+@dataclass(frozen=True, slots=True)
+class SubmitStudy(Action, tag=171, since=3):
+    """Ask the sites for one result. All of this is public."""
+
+    sites: Annotated[tuple[StudySite, ...], Size(2, SITES_MAX)]
+    kind: StudyKind
+    settings: Annotated[str, Size(0, 32768)]
+    """JSON, as the algorithm defines it."""
+    cohort: Annotated[str, Size(0, 8192)]
+    """JSON of the conditions that select rows. Empty: all rows."""
+    attachment: Cid | None
+    """What the sites need beside their rows, such as a model. It is encrypted to them."""
+    salt: Hash
+    """The submitter derives the secret of `result_key` from this and its account's key."""
+    result_key: BoxKey
+    steps_max: Annotated[int, Range(1, STEPS_MAX)]
+    blocks: Annotated[int, Range(1, 2**32)]
+    """Until the deadline."""
+    budget: Amount
+    """In equal shares for the sites, if all sign a result. Otherwise it returns."""
+
+
+@dataclass(frozen=True, slots=True)
+class JoinStudy(Action, tag=172, since=3):
+    """A site agrees to a study, and publishes keys that serve no other."""
+
+    study: StudyId
+    mask_key: BoxKey
+    cipher_key: BoxKey
+    rules: Annotated[str, Size(0, 512)]
+    """JSON of its disclosure rules."""
+
+
+@dataclass(frozen=True, slots=True)
+class AnswerStep(Action, tag=173, since=3):
+    """A site's message of a step."""
+
+    study: StudyId
+    step: StepNumber
+    commitment: Hash
+    """To its state and its question, salted. If two sites differ, the study stops."""
+    message: Cid
+
+
+@dataclass(frozen=True, slots=True)
+class SignResult(Action, tag=174, since=3):
+    """In place of a further step. If two sites differ, the study stops."""
+
+    study: StudyId
+    step: StepNumber
+    commitment: Hash
+    """To the result, salted."""
+    message: Cid
+    """Salt and result, encrypted to the submitter. All sites make the same bytes."""
+    signer: PublicKey
+    signature: Signature
+    """Of `result_digest`."""
+
+
+class StopCause(IntEnum):
+    """It is public, so it says little."""
+
+    DECLINED = 1
+    """The owner does not allow this study."""
+    REFUSED = 2
+    """The data, a disclosure rule or a limit allows no result."""
+    FAILED = 3
+    """A site has lost its state or its rows, or cannot use a message."""
+
+
+@dataclass(frozen=True, slots=True)
+class StopStudy(Action, tag=175, since=3):
+    """A site ends the study for all."""
+
+    study: StudyId
+    cause: StopCause
+    reason: Annotated[bytes, Size(0, 2048)]
+    """Encrypted to the submitter."""
+
+
+@dataclass(frozen=True, slots=True)
+class CancelStudy(Action, tag=176, since=3):
+    """The submitter ends the study, before a site has signed a result."""
+
+    study: StudyId
+
+
+def result_digest(chain_id: Hash, study: StudyId, transcript: Hash, commitment: Hash) -> Hash:
+    """transcript: the hash of the request, the sites' agreements and all steps."""
+    return signing_digest("study-result", chain_id, study + transcript + commitment)

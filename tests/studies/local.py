@@ -1,0 +1,95 @@
+"""Runs an algorithm on data frames, without a chain."""
+
+import json
+import os
+import zlib
+from dataclasses import dataclass, replace
+from pathlib import Path
+
+import pandas as pd
+import pyarrow as pa
+
+from compute.studies.algorithm import read_settings, write_settings
+from compute.studies.course import Course
+from compute.studies.result import decode_result, encode_result
+from compute.studies.ring import pack_vector
+from compute.studies.rows import CHUNK_ROWS, RowChunk, SiteRows
+from compute.studies.rules import DisclosureRules
+
+OPEN = DisclosureRules(allows_two_sites=True, allows_site_figures=True)
+VECTORS = Path(__file__).parents[1] / "vectors" / "studies"
+
+
+@dataclass
+class HeldChunks:
+    chunks: list
+
+    def map(self, function, *arguments):
+        return map(function, self.chunks, *arguments)
+
+
+def rows_of(frame, needs, chunk_rows=CHUNK_ROWS):
+    names = list(frame) if needs.columns is None else needs.columns
+    kinds = {name: kind_of(frame, name) for name in names}
+    kept = frame.dropna(subset=[name for name in needs.complete if name in frame])
+    if kinds.get(needs.descending) == "number":
+        kept = kept.sort_values(needs.descending, ascending=False, kind="stable")
+    table = pa.table(
+        {
+            name: pa.array(kept[name]).cast(pa.string() if kind == "text" else pa.float64())
+            for name, kind in kinds.items()
+            if kind != "absent"
+        }
+    )
+    chunks = [RowChunk(table.slice(at, chunk_rows)) for at in range(0, len(kept) or 1, chunk_rows)]
+    return SiteRows(HeldChunks(chunks), kinds, len(kept), len(frame) - len(kept))
+
+
+def kind_of(frame, name):
+    if name not in frame or frame[name].isna().all():
+        return "empty" if name in frame else "absent"
+    return "number" if pd.api.types.is_numeric_dtype(frame[name]) else "text"
+
+
+def begin(algorithm, settings, sites, rules=OPEN, salt=bytes(32)):
+    """rules: for all sites, or a list with those of each."""
+    settings = read_settings(algorithm.settings, write_settings(settings))
+    rules = tuple(rules) if isinstance(rules, list) else (rules,) * sites
+    return Course(algorithm, settings, tuple(f"site-{n}" for n in range(sites)), rules, salt)
+
+
+def trace(algorithm, settings, frames, attachment=b"", chunk_rows=CHUNK_ROWS, **terms):
+    """The ended course, and each question with its total."""
+    course, needs = begin(algorithm, settings, len(frames), **terms), algorithm.needs(settings)
+    sites = [replace(rows_of(frame, needs, chunk_rows), attachment=attachment) for frame in frames]
+    return course, list(course.run_locally(sites))
+
+
+def run(algorithm, settings, frames, **options):
+    return decode_result(encode_result(trace(algorithm, settings, frames, **options)[0].result))
+
+
+def frame_of(result, name):
+    return pd.DataFrame(result.tables[name].rows, columns=result.tables[name].columns)
+
+
+def check_golden(name, algorithm, settings, frames, **options):
+    """Stored totals must give the stored questions and result, to the bit. Today's totals must give
+    nearly that result. AIOS_WRITE_VECTORS=1 writes the vectors of an unreleased version."""
+    course, steps = trace(algorithm, settings, frames, **options)
+    totals, expected = VECTORS / f"{name}.totals.z", VECTORS / f"{name}.json"
+    if os.environ.get("AIOS_WRITE_VECTORS"):
+        VECTORS.mkdir(exist_ok=True)
+        totals.write_bytes(zlib.compress(json.dumps([total for _, total in steps]).encode()))
+        expected.write_text(outcome_of(course))
+    again = begin(algorithm, settings, len(frames), options.get("rules", OPEN))
+    for total in json.loads(zlib.decompress(totals.read_bytes())):
+        again.step(pack_vector(again.question.layout, total))
+    assert outcome_of(again) == expected.read_text()
+    for table in again.result.tables:
+        today, stored = (frame_of(each.result, table) for each in (course, again))
+        pd.testing.assert_frame_equal(today, stored, rtol=1e-7)
+
+
+def outcome_of(course):
+    return f'{{"state":"{course.state.hex()}","result":{encode_result(course.result).decode()}}}\n'
