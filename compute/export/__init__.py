@@ -1,7 +1,7 @@
 """The model folder: a trained model that works without a node, and that other tools open.
 
 Read in this order: `manifest` and `folder` (what is in it), `traits` (what a family adds),
-`weights`, `model` (`load_model`, and predictions), `odd_values`, `graph` (ONNX), `proofs`,
-`evaluation` (figures of the test rows) and `review` (what they mean). For people: `card` with
-`card_scores` and `first_card`, `outcome` (for terminals), `descriptions` and `figures`.
+`weights`, `model` (`load_model`, and predictions), `odd_values`, `graph` (ONNX), `proofs` with
+`record_proofs`, `evaluation` (figures of the test rows) and `review` (what they mean). For people:
+`card` with `card_scores` and `first_card`, `outcome` (for terminals), `descriptions` and `figures`.
 """

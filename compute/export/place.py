@@ -1,22 +1,15 @@
 """The place of a model folder. It appears whole or not at all, and replaces only another one."""
 
-import os
-import secrets
-import shutil
-from collections.abc import Iterator
-from contextlib import contextmanager, suppress
+from contextlib import AbstractContextManager, suppress
+from functools import partial
 from pathlib import Path
-from typing import Final
 
 from compute.export import manifest as files
+from compute.export.drafts import FILE_MODE as FILE_MODE
+from compute.export.drafts import list_place, open_draft
 from compute.export.manifest import read_manifest
 from compute.export.model import load_model
-from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.system.files import sync_folder
-from p2p_aios.system.refusal import reason
-
-FILE_MODE: Final = 0o666
-"""The umask decides."""
+from p2p_aios.errors import Invalid
 
 
 def check_place(folder: Path, *, may_replace: bool = False) -> None:
@@ -24,20 +17,12 @@ def check_place(folder: Path, *, may_replace: bool = False) -> None:
 
     Raises Invalid(`model_folder_taken`), Unavailable(`file_unwritable`).
     """
-    with _writing(folder):
-        place = folder.resolve()
-        parent = next(path for path in (*place.parents, place) if path.exists())
-        if not parent.is_dir() or not os.access(parent, os.W_OK | os.X_OK):
-            raise Unavailable(
-                "file_unwritable", f"cannot write {folder}: {parent} is no writable folder"
-            )
-        if not place.exists():
-            return
-        if not place.is_dir() or place == Path.cwd():
-            raise _taken(folder, "is a file or the current folder; choose a new name")
-        names = set(os.listdir(place))
+    names = list_place(folder)
+    if names is None:
+        raise _taken(folder, "is a file or the current folder; choose a new name")
     if not names:
         return
+    place = folder.resolve()
     try:
         read_manifest(place)
     except Invalid:
@@ -52,41 +37,13 @@ def check_place(folder: Path, *, may_replace: bool = False) -> None:
         raise _taken(folder, "has a model already; choose a new name, or replace it with --force")
 
 
-@contextmanager
-def open_folder(folder: Path, *, may_replace: bool = False) -> Iterator[Path]:
+def open_folder(folder: Path, *, may_replace: bool = False) -> AbstractContextManager[Path]:
     """An empty draft. If the context ends without an error, it becomes `folder`.
 
     Raises Invalid(`model_folder_taken`), Unavailable(`file_unwritable`).
     """
-    check_place(folder, may_replace=may_replace)
-    place = folder.resolve()
-    draft, replaced = (place.with_name(f".model.{secrets.token_hex(8)}") for _ in range(2))
-    try:
-        with _writing(folder):
-            draft.mkdir(parents=True)
-            yield draft
-            check_place(folder, may_replace=may_replace)
-            if may_replace and place.exists():
-                place.rename(replaced)
-            try:
-                # The system refuses this if the place is a file, or a folder that is not empty.
-                draft.rename(place)
-            except BaseException:
-                if replaced.exists():
-                    replaced.rename(place)
-                raise
-            sync_folder(place.parent)
-            shutil.rmtree(replaced, ignore_errors=True)
-    finally:
-        shutil.rmtree(draft, ignore_errors=True)
-
-
-@contextmanager
-def _writing(folder: Path) -> Iterator[None]:
-    try:
-        yield
-    except OSError as error:
-        raise Unavailable("file_unwritable", f"cannot write {folder}: {reason(error)}") from None
+    check = partial(check_place, may_replace=may_replace)
+    return open_draft(folder, check, may_replace=may_replace)
 
 
 def _taken(folder: Path, why: str) -> Invalid:

@@ -1,17 +1,14 @@
 """`proofs.cbor`: what ties the weights of a model folder to a chain, without a node.
 
-    weights → their CID in the records of model and task → state root → header → certificate
-    → committee → the committees before it → genesis
-
-A chain that is too old for this, or whose node has forgotten its first committees, gives proofs
-that begin at the current committee. The checks are those of the light client (`sdk.proofs`),
-without its clock: a folder does not expire.
+weights → their CID in the records of model and task → state root → header → certificate
+→ committee → the committees before it → genesis
 """
 
 from collections import Counter
 from dataclasses import dataclass
+from functools import partial
 from pathlib import Path
-from typing import Annotated, Final, TypeVar
+from typing import TypeVar
 
 from compute.export.manifest import (
     PROOFS_FILE,
@@ -25,61 +22,26 @@ from compute.export.manifest import (
     plain_features,
     read_part,
 )
+from compute.export.record_proofs import PROOFS_BYTES_MAX as PROOFS_BYTES_MAX
+from compute.export.record_proofs import ModelProofs as ModelProofs
+from compute.export.record_proofs import check_records, prove_records
 from compute.fairness.words import Course, report_round
 from p2p_aios.codec import schema
-from p2p_aios.codec.limits import Size
-from p2p_aios.consensus.committee import last_height
-from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.fairness.report import FairnessReport, make_report
 from p2p_aios.ledger.learning.models import MODELS, GetModel, get_model
 from p2p_aios.ledger.learning.queries import RoundView, view_round
 from p2p_aios.ledger.learning.records import ROUNDS, TASKS, LearningTask, TaskStatus, round_key
-from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import number_key
 from p2p_aios.sdk import Client
-from p2p_aios.sdk.proofs import Trusted, check_finality, check_succession, trust_genesis
-from p2p_aios.trie.roots import verify_record
 from p2p_aios.types.block import Header
 from p2p_aios.types.committee import Committee
-from p2p_aios.types.genesis import Genesis
 from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import ModelSpec
 from p2p_aios.types.model_records import ModelRecord
-from p2p_aios.types.proof import FinalityProof, StateKey, TrieNodes
-from p2p_aios.units import Cid, Epoch, Height, PublicKey
+from p2p_aios.units import Cid, Height, PublicKey
 
-HANDOVERS_MAX: Final = 512
-"""Largest number of epochs from the genesis to the proven block."""
-PROOFS_BYTES_MAX: Final = 256 << 20
 Record = TypeVar("Record")
-
-
-@dataclass(frozen=True, slots=True)
-class CommitteeHandover:
-    """Proof of the next committee."""
-
-    finality: FinalityProof
-    """Of the last block of the epoch before."""
-    following: Committee
-
-
-@dataclass(frozen=True, slots=True)
-class RecordPath:
-    """The trie nodes that lead to a record, and contain it."""
-
-    key: StateKey
-    nodes: TrieNodes
-
-
-@dataclass(frozen=True, slots=True)
-class ModelProofs:
-    genesis: Genesis
-    first: Committee
-    """The committee with which the checks begin. That of epoch 0 follows from the genesis."""
-    handovers: Annotated[tuple[CommitteeHandover, ...], Size(0, HANDOVERS_MAX)]
-    finality: FinalityProof
-    records: Annotated[tuple[RecordPath, ...], Size(1, 1 << 20)]
-    """The task, its rounds, its model and the parent, after the block of `finality`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -142,34 +104,14 @@ async def fetch_proofs(
 
     Raises Invalid: `unknown_task`, `unknown_model`, and the errors of the node.
     """
-    chain, genesis = await client.chain()
-    newest = await client.prove_state(_key_of(source))
-    height = newest.finality.headers[0].height
-    records = [RecordPath(newest.key, newest.nodes)]
-    for key in await _fetch_keys(client, source, height):
-        if key != newest.key:
-            records.append(RecordPath(key, (await client.prove_state(key, height)).nodes))
-    committee = await client.committee(newest.finality.certificate.ballot.epoch)
-    check_finality(committee, chain, newest.finality)
-    way = await _fetch_way(client, genesis, committee.epoch) if from_genesis else None
-    first, handovers = way or (committee, ())
-    return ModelProofs(genesis, first, handovers, newest.finality, tuple(records))
+    keys = partial(_fetch_keys, client, source)
+    return await prove_records(client, _key_of(source), keys, from_genesis=from_genesis)
 
 
 def check_proofs(proofs: ModelProofs, source: ModelSource) -> ProvenModel:
     """Raises Invalid: `proof_off_topic`, `committee_unproven`, and the codes of wrong proofs."""
-    founding = trust_genesis(proofs.genesis)
-    if proofs.first.epoch == 0 and proofs.first.members != founding.committee.members:
-        raise Invalid("committee_unproven", "the first committee is not that of the genesis")
-    trusted = Trusted(founding.chain_id, founding.epoch_blocks, proofs.first, founding.timestamp_ms)
-    committees = [trusted.committee]
-    for handover in proofs.handovers:
-        trusted = check_succession(trusted, committees[-1], handover.following, handover.finality)
-        committees.append(trusted.committee)
-    header = check_finality(trusted.committee, trusted.chain_id, proofs.finality)
-    members = trusted.committee.members
-    signers = frozenset(members[seat].public_key for seat in proofs.finality.certificate.seats)
-    state = State(_ProvenRecords(header, proofs.records))
+    block = check_records(proofs)
+    state, finality = block.state, (block.header, block.committees, block.signers)
 
     def model(number: int | None) -> ModelRecord | None:
         return None if number is None else _present(state.get(MODELS, number_key(number)))
@@ -177,14 +119,14 @@ def check_proofs(proofs: ModelProofs, source: ModelSource) -> ProvenModel:
     if isinstance(source, int):
         record = _present(model(source))
         if record.task is None:
-            return ProvenModel(None, (), record, None, header, tuple(committees), signers)
+            return ProvenModel(None, (), record, None, *finality)
         source = record.task
     task = _present(state.get(TASKS, source))
     stored = (state.get(ROUNDS, round_key(source, number)) for number in range(task.round + 1))
     rounds = (view_round(round_) for round_ in stored if round_ is not None)
     closed = tuple(view for view in rounds if view.closed is not None)
     parent = model(task.spec.parent)
-    return ProvenModel(task, closed, model(task.record), parent, header, tuple(committees), signers)
+    return ProvenModel(task, closed, model(task.record), parent, *finality)
 
 
 def manifest_of(
@@ -261,37 +203,3 @@ async def _fetch_keys(client: Client, source: ModelSource, height: Height) -> li
     numbers = filter(None, (view.record, view.specification.parent))
     rounds = (ROUNDS.prefix + round_key(task, number) for number in range(view.round + 1))
     return [_key_of(task), *map(_key_of, numbers), *rounds]
-
-
-async def _fetch_way(
-    client: Client, genesis: Genesis, last: Epoch
-) -> tuple[Committee, tuple[CommitteeHandover, ...]] | None:
-    """The first committee and the proofs of all others up to `last`. None if they cannot be had."""
-    if last > HANDOVERS_MAX:
-        return None
-    try:
-        # Not `client.committee`: one that checks refuses epochs before its checkpoint.
-        first, *others = [
-            await client.request("committee.get", Committee, epoch=epoch)
-            for epoch in range(last + 1)
-        ]
-        blocks = genesis.params.epoch_blocks
-        ends = [await client.prove_block(last_height(Epoch(n), blocks)) for n in range(last)]
-    except Unavailable as fault:
-        if fault.has(Trait.GONE):
-            return None
-        raise
-    return first, tuple(map(CommitteeHandover, ends, others))
-
-
-class _ProvenRecords:
-    """A state of which only some records are known."""
-
-    def __init__(self, header: Header, records: tuple[RecordPath, ...]) -> None:
-        self._header = header
-        self._nodes = {record.key: record.nodes for record in records}
-
-    def get(self, key: bytes, /) -> bytes | None:
-        if key not in self._nodes:
-            raise Invalid("proof_off_topic", "the proof of the task, a round or a model is missing")
-        return verify_record(self._header, key, self._nodes[key])

@@ -27,10 +27,10 @@ from compute.export.proofs import (
     name_of,
     read_proofs,
 )
+from compute.export.record_proofs import find_anchor
 from compute.features.cells import CellUnfit
 from compute.features.document import FeaturesDocument
 from compute.features.encoding import decode_features, read_features
-from compute.verify.folder import find_anchor
 from compute.verify.lineage import ModelTrace, TracedDataset, read_datasets
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of

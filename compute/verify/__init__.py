@@ -1,5 +1,6 @@
 """Calculates again what the chain records: for validators, and for `compute.sdk.verify`.
 
 Read in this order: `judge` (the result of a round), `panel` (what a node asks its gateway for),
-`rounds`, `lineage` (all rounds of a model), `folder` (without a node), `epochs`, `supply`.
+`rounds`, `lineage` (all rounds of a model), `folder` and `study` (without a node), `epochs`,
+`supply`.
 """

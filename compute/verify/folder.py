@@ -24,6 +24,7 @@ from compute.export.evaluation import count_rows, counted_shard, has_scored_star
 from compute.export.manifest import ModelManifest, ModelSource, RecordName, damaged, read_manifest
 from compute.export.model import TrainedModel, load_model, open_family
 from compute.export.proofs import ModelProofs, ProvenModel, check_proofs, manifest_of, read_proofs
+from compute.export.record_proofs import find_anchor
 from compute.export.review import ModelReview, read_counts
 from compute.verify.folder_files import FileFindings, compare_files
 from compute.verify.lineage import Texts, repeat_rounds
@@ -34,7 +35,6 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.learning.queries import RoundView, TaskView
 from p2p_aios.ledger.learning.records import LearningTask, TaskStatus
 from p2p_aios.sdk import Trusted
-from p2p_aios.types.committee import is_quorum
 from p2p_aios.types.learning import TaskId
 from p2p_aios.types.request import BLOB_BYTES_MAX
 from p2p_aios.units import Cid, Hash
@@ -226,29 +226,6 @@ def _finish(work: Coroutine[Any, Any, T]) -> T:
     except StopIteration as end:
         return cast(T, end.value)
     raise AssertionError("saved rounds are read without waiting")
-
-
-def find_anchor(proven: ProvenModel, trusted: Trusted | None) -> str:
-    """Raises Invalid(`committee_unproven`) if the proofs do not go together with `trusted`."""
-    is_from_genesis = proven.committees[0].epoch == 0
-    if trusted is None:
-        return "genesis" if is_from_genesis else "folder"
-    if trusted.chain_id != proven.header.chain_id:
-        raise Invalid("committee_unproven", "the checkpoint is of another chain than the model")
-    members = {committee.epoch: committee.members for committee in proven.committees}
-    epoch = trusted.committee.epoch
-    if members.get(epoch) == trusted.committee.members:
-        return "checkpoint"
-    if epoch not in members and is_from_genesis:
-        return "genesis"
-    # Honest validators finalize only blocks of the real chain, in whichever epoch.
-    weights = {member.public_key: member.weight for member in trusted.committee.members}
-    signed = sum(weights.get(key, 0) for key in proven.signers)
-    if epoch not in members and is_quorum(signed, sum(weights.values())):
-        return "checkpoint"
-    raise Invalid(
-        "committee_unproven", f"the proofs do not have the checkpoint's committee of epoch {epoch}"
-    )
 
 
 def compare_manifest(folder: Path, manifest: ModelManifest, proven: ProvenModel) -> list[str]:

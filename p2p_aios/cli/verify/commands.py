@@ -126,6 +126,45 @@ def _verify_folder(folder: Path) -> None:
             warn(warning)
 
 
+@app.command("study")
+def verify_study(
+    folder: Annotated[Path, typer.Argument(metavar="FOLDER", help="The folder of a study.")],
+    key_file: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="The study's key, from a site: repeat every step, too."),
+    ] = None,
+) -> None:
+    """Check a study's report and tables against the sites' signatures and the chain, offline.
+
+    Status 1 means that something differs. The command names what it has not checked.
+
+    \b
+    aios verify study odds
+    aios verify study odds --key-file odds.key
+    """
+    from compute.export.record_proofs import ModelProofs
+    from compute.studies.evidence import prove_study
+    from compute.verify.study import read_study_key, verify_study
+
+    trusted = current().read_trusted()
+
+    def prove_again(study: Hash) -> ModelProofs:
+        return ask(lambda client: prove_study(client, study, from_genesis=False), checked=trusted)
+
+    key = None if key_file is None else read_study_key(key_file)
+    with open_progress("repeating the steps") as report:
+        found = verify_study(folder, trusted, key=key, on_progress=report, prove_again=prove_again)
+    if not current().is_json:
+        for site in found.sites:
+            say(f"signed by {format_address(site.address)} ({site.name})")
+        for subject in found.unchecked:
+            say(f"not checked: {subject}")
+    result = {"verified": not found.differences, **schema.to_json(found)}
+    tell_verdict(result, found.confirmed, found.differences)
+    if not current().is_json:
+        tell_trust(found.trusts, found.chain)
+
+
 @app.command("fairness")
 def verify_fairness(model: RecordArgument, standard: StandardOption) -> None:
     """Calculate the audit of a model again. Status 1 means that the counts differ.

@@ -1,0 +1,106 @@
+"""Brings the result of a study from the chain into a folder, with its proofs."""
+
+import json
+import os
+import shutil
+from dataclasses import dataclass
+from pathlib import Path
+from typing import Final
+
+from compute.export.drafts import FILE_MODE, list_place, open_draft
+from compute.studies import folder as files
+from compute.studies.evidence import ProvenStudy, check_study, prove_study
+from compute.studies.protocol import SALT_BYTES
+from compute.studies.reports.blocks import StudyReport
+from compute.studies.result import StudyResult
+from compute.studies.sealing import open_box, result_secret
+from compute.verify.study import verify_study as verify_study
+from p2p_aios.codec import schema
+from p2p_aios.codec.cid import format_cid
+from p2p_aios.crypto.keys import KeyPair, format_address
+from p2p_aios.errors import Invalid, Unavailable, require
+from p2p_aios.sdk import Client
+from p2p_aios.system.files import write_new
+from p2p_aios.types.studies import MESSAGE_BYTES_MAX, StudyId
+from p2p_aios.units import Hash
+
+STEPS_BYTES_MAX: Final = 256 << 20
+"""Larger steps are saved only on request."""
+
+
+@dataclass(frozen=True, slots=True)
+class SavedStudy:
+    folder: Path
+    id: StudyId
+    result: StudyResult
+    report: StudyReport
+    summary: str
+    steps: int
+    """With the joining and the signing."""
+    blocks: int
+    has_steps: bool
+    """Whether the folder has what a holder of the study's key needs to repeat it."""
+
+
+def check_study_place(folder: Path) -> None:
+    """Raises Invalid(`study_folder_taken`), Unavailable(`file_unwritable`)."""
+    if list_place(folder) != set():
+        raise Invalid("study_folder_taken", f"{folder} exists already; choose a new name")
+
+
+async def save_study(
+    client: Client,
+    study: StudyId,
+    key: KeyPair,
+    folder: str | os.PathLike[str],
+    *,
+    with_steps: bool | None = None,
+) -> SavedStudy:
+    """key: the submitter's. with_steps: by default, if nodes still have them and they are small.
+
+    Raises Invalid: `study_unproven`, `study_unreadable`; Unavailable(`blob_unavailable`); and as
+    `check_study_place`.
+    """
+    proofs = await prove_study(client, study)
+    proven = check_study(proofs, study)
+    record = proven.record
+    if key.address != record.submitter:
+        owner = format_address(record.submitter)
+        raise Invalid("study_unreadable", f"only the key of {owner} opens the result of this study")
+    box = await client.get_blob(require(record.messages[0], "all have signed"), MESSAGE_BYTES_MAX)
+    salted = open_box(box, result_secret(key, proven.agreement.spec.salt))
+    proven.check_result(salted)
+    shown = files.present_study(proven, salted[SALT_BYTES:])
+    manifest = files.StudyManifest(files.VERSION, proven.chain_id, study, Hash(salted[:SALT_BYTES]))
+    contents = shown.files | {
+        files.MANIFEST_FILE: json.dumps(schema.to_json(manifest), indent=2).encode() + b"\n",
+        files.RESULT_FILE: salted[SALT_BYTES:],
+        files.PROOFS_FILE: schema.encode(proofs),
+    }
+    with open_draft(Path(folder), check_study_place) as draft:
+        for name, content in contents.items():
+            write_new(draft / name, content, FILE_MODE)
+        place = draft / files.STEPS_FOLDER
+        has_steps = with_steps is not False and await _save_steps(client, proven, place, with_steps)
+        if not has_steps:
+            shutil.rmtree(place, ignore_errors=True)
+    pace = record.step + 2, require(record.ended, "it is done") - record.submitted
+    return SavedStudy(
+        Path(folder), study, shown.result, shown.report, shown.summary, *pace, has_steps
+    )
+
+
+async def _save_steps(client: Client, proven: ProvenStudy, place: Path, must: bool | None) -> bool:
+    place.mkdir()
+    size = 0
+    for cid in (cid for step in proven.steps[1:] for cid in step.messages):
+        try:
+            message = await client.get_blob(cid, MESSAGE_BYTES_MAX)
+        except Unavailable:
+            if must:
+                raise
+            return False
+        if (size := size + len(message)) > STEPS_BYTES_MAX and not must:
+            return False
+        write_new(place / format_cid(cid), message, FILE_MODE)
+    return True

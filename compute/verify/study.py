@@ -1,0 +1,210 @@
+"""Checks the folder of a study without a node, for `aios verify study`.
+
+1. The proofs lead from a committee to the study, and each site has signed request, steps and
+result. 2. The report and the tables follow from that result.
+3. With the study's key, each question and the result follow from the totals, to the bit.
+"""
+
+import os
+from collections.abc import Callable, Iterator
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Annotated, Final
+
+from compute.export.record_proofs import PROOFS_BYTES_MAX, ModelProofs, find_anchor
+from compute.studies import folder as files
+from compute.studies.algorithms import find_algorithm
+from compute.studies.evidence import ProvenStudy, check_study
+from compute.studies.protocol import OpenedStudy
+from p2p_aios.codec import schema
+from p2p_aios.codec.cid import format_cid, matches
+from p2p_aios.codec.limits import Size
+from p2p_aios.documents import (
+    FileMalformed,
+    FileMissing,
+    FileUnreadable,
+    decode_text,
+    parse_json,
+    read_file,
+    shown,
+)
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.sdk import Trusted
+from p2p_aios.tables.names import listed
+from p2p_aios.types.studies import MESSAGE_BYTES_MAX, SITES_MAX, StudyId, StudySite
+from p2p_aios.units import Hash
+
+NOTE_BYTES_MAX: Final = 4096
+_Sentences = Annotated[tuple[Annotated[str, Size(0, 1 << 16)], ...], Size(0, 1 << 16)]
+ProveStudy = Callable[[StudyId], ModelProofs]
+"""`prove_study`, with a client that checks its answers by the user's checkpoint."""
+
+
+@dataclass(frozen=True, slots=True)
+class StudyVerification:
+    chain: Hash
+    study: StudyId
+    trusts: Annotated[str, Size(0, 16)] = "folder"
+    """Where the first committee comes from: `checkpoint`, `genesis`, or only from the `folder`."""
+    sites: Annotated[tuple[StudySite, ...], Size(0, SITES_MAX)] = ()
+    """Those that have signed."""
+    steps: int = 0
+    """Number of sums that were calculated again."""
+    differences: _Sentences = ()
+    """Empty if all is right."""
+    unchecked: _Sentences = ()
+
+    @property
+    def confirmed(self) -> str:
+        """What is proven, if there are no differences."""
+        again = f"; its {self.steps} sums give the same result again, to the bit" * bool(self.steps)
+        return (
+            f"report and tables are the result that the {len(self.sites)} sites of study "
+            f"{self.study.hex()[:16]} have signed{again}"
+        )
+
+
+def verify_study(
+    folder: str | os.PathLike[str],
+    trusted: Trusted | None = None,
+    *,
+    key: bytes | None = None,
+    on_progress: Callable[[float], None] = lambda _: None,
+    prove_again: ProveStudy | None = None,
+) -> StudyVerification:
+    """trusted: a committee that the user trusts. key: the study's, from one of its sites.
+    prove_again: is asked only if `trusted` has other validators than the proofs.
+
+    Raises Invalid: `study_folder_damaged` if the manifest cannot be read, `study_folder_too_new`,
+    `study_kind_unknown`. All else that is wrong is a difference.
+    """
+    folder = Path(folder)
+    manifest = _read_manifest(folder)
+    outcome = StudyVerification(manifest.chain, manifest.study)
+    try:
+        proven = read_study(folder)
+    except Invalid as fault:
+        return replace(outcome, differences=(fault.message,))
+    find_algorithm(proven.agreement.spec.kind)
+    try:
+        trusts = _anchor(proven, trusted, prove_again)
+        result = _read(folder / files.RESULT_FILE, MESSAGE_BYTES_MAX)
+        proven.check_result(manifest.salt + result)
+        expected = files.present_study(proven, result).files
+        differences = tuple(_compare(folder, expected))
+        steps = 0
+        for steps, _ in enumerate(() if key is None else repeat_steps(folder, proven, key), 1):
+            on_progress(steps / (len(proven.steps) - 1))
+    except Invalid as fault:
+        return replace(outcome, differences=(fault.message,))
+    own = {*expected, files.MANIFEST_FILE, files.RESULT_FILE, files.PROOFS_FILE, files.STEPS_FOLDER}
+    others = sorted(name for name in os.listdir(folder) if name not in own and name[0] != ".")
+    doubts = {
+        f"files that are no part of the study: {listed(others)}": others,
+        "that the proofs come from a real chain: give --checkpoint": trusts == "folder",
+        "the sites' arithmetic: get the study's key from a site, and give --key-file": key is None,
+        "whose accounts these are, and that their rows are true": True,
+    }
+    unchecked = tuple(doubt for doubt, applies in doubts.items() if applies)
+    sites = proven.agreement.spec.sites
+    return StudyVerification(
+        manifest.chain, manifest.study, trusts, sites, steps, differences, unchecked
+    )
+
+
+def read_study(folder: Path) -> ProvenStudy:
+    """Raises Invalid(`study_folder_damaged`)."""
+    manifest, path = _read_manifest(folder), folder / files.PROOFS_FILE
+    data = _read(path, PROOFS_BYTES_MAX)
+    try:
+        proven = check_study(schema.decode(ModelProofs, data, PROOFS_BYTES_MAX), manifest.study)
+    except Invalid as fault:
+        raise _damaged(path, fault.message) from None
+    if proven.chain_id != manifest.chain:
+        raise _damaged(path, f"it is of another chain than {files.MANIFEST_FILE} says")
+    return proven
+
+
+def read_study_key(path: Path) -> bytes:
+    """Raises Invalid(`study_key_malformed`)."""
+    try:
+        if len(key := bytes.fromhex(decode_text(read_file(path, NOTE_BYTES_MAX)))) == 32:
+            return key
+    except (FileMissing, FileUnreadable, FileMalformed, ValueError):
+        pass
+    raise Invalid(
+        "study_key_malformed",
+        f"{shown(path, is_secret=True)} is no readable file with a key of 64 hexadecimal digits",
+    )
+
+
+def repeat_steps(folder: Path, proven: ProvenStudy, key: bytes) -> Iterator[list[int]]:
+    """Yields each total. Raises Invalid if anything differs from what the sites have signed."""
+    opened = OpenedStudy(proven.chain_id, proven.record.id, proven.agreement, key)
+    for number, step in enumerate(proven.steps[1:], 1):
+        if opened.course.question is None or opened.commitment != step.commitment:
+            why = f"the question of step {number} does not follow from the totals before it"
+            raise Invalid("study_unproven", why if number > 1 else "this is not the study's key")
+        messages = []
+        for cid in step.messages:
+            path = folder / files.STEPS_FOLDER / format_cid(cid)
+            messages.append(_read(path, MESSAGE_BYTES_MAX))
+            if not matches(cid, messages[-1]):
+                raise _damaged(path, "it is not the message that the chain names")
+        yield opened.absorb(messages)
+    if opened.course.result is None or opened.seal_result()[0] != proven.record.commitment:
+        raise Invalid("study_unproven", "the signed result does not follow from the totals")
+
+
+def _anchor(proven: ProvenStudy, trusted: Trusted | None, prove_again: ProveStudy | None) -> str:
+    """The record of an ended study never changes, so a node can prove it to any later committee."""
+    try:
+        return find_anchor(proven.block, trusted)
+    except Invalid as fault:
+        if prove_again is None or trusted is None or trusted.chain_id != proven.chain_id:
+            raise
+        try:
+            if check_study(prove_again(proven.record.id), proven.record.id).record == proven.record:
+                return "checkpoint"
+        except (Invalid, Unavailable) as failure:
+            why = f"{fault.message}, and no node has proven the study instead: {failure.message}"
+            raise Invalid("committee_unproven", why) from None
+        raise
+
+
+def _compare(folder: Path, expected: dict[str, bytes]) -> Iterator[str]:
+    for name, content in expected.items():
+        try:
+            given = _read(folder / name, 2 * len(content))
+        except Invalid as fault:
+            yield fault.message
+            continue
+        # git may have changed the ends of the lines.
+        if given.splitlines() != content.splitlines():
+            yield f"{folder / name} does not follow from the signed result"
+
+
+def _read_manifest(folder: Path) -> files.StudyManifest:
+    path = folder / files.MANIFEST_FILE
+    data = _read(path, NOTE_BYTES_MAX)
+    try:
+        document = parse_json(decode_text(data))
+        version = document.get("version") if isinstance(document, dict) else None
+        if not isinstance(version, int) or version <= files.VERSION:
+            return schema.from_json(files.StudyManifest, document)
+    except (FileMalformed, Invalid):
+        raise _damaged(path, "it is not the manifest of a study") from None
+    raise Invalid("study_folder_too_new", f"a later AIOS has written {folder}; update this program")
+
+
+def _read(path: Path, bytes_max: int) -> bytes:
+    try:
+        return read_file(path, bytes_max)
+    except FileMissing:
+        raise _damaged(path, "it is missing") from None
+    except (FileUnreadable, FileMalformed) as fault:
+        raise _damaged(path, str(fault)) from None
+
+
+def _damaged(path: Path, why: str) -> Invalid:
+    return Invalid("study_folder_damaged", f"{path}: {why}")
