@@ -1,6 +1,6 @@
 """A site's rows as an algorithm sees them: fixed for the study, and in chunks."""
 
-from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
+from collections.abc import Callable, Collection, Iterable, Iterator, Mapping, Sequence
 from dataclasses import dataclass
 from itertools import repeat
 from typing import Any, Final, Literal, Protocol, TypeVar
@@ -10,6 +10,8 @@ import pyarrow as pa
 import pyarrow.compute as pc
 
 from compute.exact.quantize import Float64s, Int64s
+from p2p_aios.tables.names import column_key
+from p2p_aios.types.pretrained import NONE_ALLOWED, AllowedBases
 
 CHUNK_ROWS: Final = 1 << 16
 MISSING: Final = -1
@@ -29,6 +31,10 @@ class RowNeeds:
     """Every site must have these columns. Rows with a missing value there are left out."""
     descending: str | None = None
     """A column of `complete`, by whose numbers the rows are sorted over all chunks."""
+    verbatim: bool = False
+    """Whether `RowChunk.table` has the cells as `load_table` gives them, for a model's features."""
+    settled: tuple[str, ...] = ()
+    """Columns that stay text if they are ambiguous, because the algorithm knows their notation."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -43,12 +49,14 @@ class RowChunk:
 
     def numbers(self, column: str) -> Float64s:
         """NaN where missing, and for a column of text."""
+        column = match_column(column, self.table.column_names)
         if column not in self.table.column_names or self.table[column].type != pa.float64():
             return np.full(len(self), np.nan)
         return np.asarray(self.table[column].to_numpy())
 
     def labels(self, column: str) -> tuple[Int64s, list[str]]:
         """For each row its place in a list of the values as text, or `MISSING`."""
+        column = match_column(column, self.table.column_names)
         if column not in self.table.column_names:
             return np.full(len(self), MISSING), []
         coded = pc.dictionary_encode(self.table[column].combine_chunks())
@@ -60,6 +68,14 @@ class RowChunk:
         places, labels = self.labels(column)
         known = {level: place for place, level in enumerate(levels)}
         return np.array([*(known.get(label, UNLISTED) for label in labels), MISSING])[places]
+
+
+def match_column(column: str, names: Collection[str]) -> str:
+    """The one of `names` that differs only in case or blanks, or else `column` itself."""
+    if column in names:
+        return column
+    alike = [name for name in names if column_key(name) == column_key(column)]
+    return alike[0] if len(alike) == 1 else column
 
 
 def spell_level(value: str | float) -> str:
@@ -88,6 +104,12 @@ class SiteRows:
     site: int = 0
     """Its place among the sites."""
     attachment: bytes = b""
+    modules: frozenset[str] = frozenset()
+    bases: AllowedBases = NONE_ALLOWED
+    """The PyTorch modules and pretrained models that the owner allows."""
+
+    def kind_of(self, column: str) -> CellKind:
+        return self.kinds.get(match_column(column, self.kinds), "absent")
 
     def add(self, function: Callable[[RowChunk], Iterable[int]]) -> list[int]:
         """The exact sum of a vector for each chunk."""
