@@ -11,7 +11,7 @@ from compute.studies.rows import CellKind, RowNeeds, SiteRows
 from compute.studies.rules import DisclosureRules, strictest
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import listed, quoted
+from p2p_aios.tables.names import column_key, listed, quoted
 
 CENSUS_STEPS_MAX: Final = 3
 _KINDS: Final[tuple[CellKind, ...]] = get_args(CellKind)
@@ -55,7 +55,7 @@ class CountRows:
         return ((3, COUNT_BITS), (self.sites * len(self.columns), 16))
 
     def measure(self, rows: SiteRows) -> list[int]:
-        kinds = [_KINDS.index(rows.kinds.get(name, "absent")) for name in self.columns]
+        kinds = [_KINDS.index(rows.kind_of(name)) for name in self.columns]
         return [rows.count, rows.incomplete, rows.count > 0, *in_slot(kinds, rows.site, self.sites)]
 
 
@@ -66,7 +66,10 @@ def _find_columns(sites: int) -> Asking[tuple[str, ...]]:
     sizes = [size * (digests.index(digests[site]) == site) for site, size in enumerate(sizes)]
     spelled = yield SpellColumns(tuple(sizes))
     lists = (json.loads(n.to_bytes(size)) for n, size in zip(spelled, sizes, strict=True) if size)
-    return tuple(dict.fromkeys(str(name) for names in lists for name in names))
+    spellings: dict[str, str] = {}
+    for name in (str(name) for names in lists for name in names):
+        spellings.setdefault(column_key(name), name)
+    return tuple(spellings.values())
 
 
 @dataclass(frozen=True, slots=True)

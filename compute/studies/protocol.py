@@ -1,6 +1,6 @@
 """The messages of a study, without input or output.
 
-1. Each site draws one secret, and joins with two public keys that follow from it.
+1. Each site draws one secret, and signs two public keys that follow from it.
 2. In step 0, it sends a random share to all sites. The hash of the shares is the *study's key*.
 3. In each later step, it adds to its vector a mask for every other site, which that site subtracts
    (`compute.privacy.masks`), and encrypts the outcome with the study's key. So this key opens the
@@ -28,8 +28,8 @@ from compute.studies.rows import SiteRows
 from compute.studies.rules import DisclosureRules
 from compute.studies.sealing import box_key, decipher, encipher, open_box, seal_box
 from p2p_aios.codec.cid import cid_of
-from p2p_aios.crypto.hashing import sha256
-from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.crypto.hashing import sha256, signing_digest
+from p2p_aios.crypto.keys import KeyPair, address_of, is_signed
 from p2p_aios.errors import Invalid, require
 from p2p_aios.ledger.studies.records import StudyAgreement, first_transcript, next_transcript
 from p2p_aios.types.studies import (
@@ -40,7 +40,7 @@ from p2p_aios.types.studies import (
     StudyId,
     result_digest,
 )
-from p2p_aios.units import Hash
+from p2p_aios.units import Hash, Signature
 
 SALT_BYTES: Final = 32
 """In front of a result."""
@@ -51,10 +51,13 @@ def steps_needed(algorithm: Algorithm[Any]) -> int:
     return 1 + CENSUS_STEPS_MAX + algorithm.steps_max
 
 
-def join_study(study: StudyId, secret: bytes, rules: DisclosureRules) -> JoinStudy:
+def join_study(
+    chain_id: Hash, study: StudyId, key: KeyPair, secret: bytes, rules: DisclosureRules
+) -> JoinStudy:
     """secret: 32 random bytes, which must never serve other rows."""
     mask, cipher = (box_key(derive_key(secret, study, name)) for name in (b"pairs", b"cipher"))
-    return JoinStudy(study, mask, cipher, write_settings(rules))
+    join = JoinStudy(study, mask, cipher, write_settings(rules), key.public_key, Signature(b""))
+    return replace(join, signature=key.sign_digest(_join_digest(chain_id, join)))
 
 
 def agreed_rules(agreement: StudyAgreement) -> tuple[DisclosureRules, ...]:
@@ -116,6 +119,13 @@ class StudyMember:
     def __init__(
         self, chain_id: Hash, study: StudyId, agreement: StudyAgreement, key: KeyPair, secret: bytes
     ) -> None:
+        """Raises Invalid(`order_unsigned`): not even all validators can slip in a key."""
+        for site, join in zip(agreement.spec.sites, _joins(agreement), strict=True):
+            is_own = (join.study, address_of(join.signer)) == (study, site.address)
+            if not is_own or not is_signed(
+                join.signer, _join_digest(chain_id, join), join.signature
+            ):
+                raise Invalid("order_unsigned", "a site has not signed its keys for this study")
         self._chain_id, self._study, self._agreement = chain_id, study, agreement
         self._key, self._secret = key, secret
         self._sites = [site.address for site in agreement.spec.sites]
@@ -153,7 +163,9 @@ class StudyMember:
             self.opened.absorb(messages)
             return
         secret = self._derive(b"cipher")
-        shares = (open_box(box, secret, self._place, len(messages)) for box in messages)
+        shares = [open_box(box, secret, self._place, len(messages)) for box in messages]
+        # Anybody can seal a box. With the true own share, a forger still lacks the key.
+        shares[self._place] = self._derive(b"share")
         key = sha256(b"".join(map(sha256, shares)))
         self.opened = OpenedStudy(self._chain_id, self._study, self._agreement, key)
 
@@ -172,6 +184,11 @@ class StudyMember:
 
     def _derive(self, purpose: bytes) -> bytes:
         return derive_key(self._secret, self._study, purpose)
+
+
+def _join_digest(chain_id: Hash, join: JoinStudy) -> Hash:
+    signed = join.study + join.mask_key + join.cipher_key + join.rules.encode()
+    return signing_digest("study-join", chain_id, signed)
 
 
 def _joins(agreement: StudyAgreement) -> list[JoinStudy]:
