@@ -1,0 +1,155 @@
+"""The levels of a column at all sites, without spelling a rare one.
+
+Sites count their rows in buckets, by the first bits of a keyed hash h of the value. For a bucket
+with n ≥ `cell_min` rows they then add h and h². It holds a single value exactly if nΣh² = (Σh)²
+(Cauchy–Schwarz). Such buckets are spelled, and the others are divided. That usually takes three or
+four steps. The key can change the number of steps, but not the result.
+"""
+
+import hmac
+import re
+from collections import Counter
+from dataclasses import dataclass, field
+from typing import Final
+
+import numpy as np
+import pyarrow.compute as pc
+
+from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts
+from compute.studies.ring import SumLayout
+from compute.studies.rows import RowChunk, SiteRows
+
+LABEL_BYTES_MAX: Final = 200
+"""A longer value is free text. Its rows count as rare."""
+SPARE_VALUES: Final = 50
+"""Rare values for each allowed level. A column with more is taken for ids, and not searched."""
+_HASH_BITS, _FIRST_BITS, _NEXT_BITS = 130, 10, 4
+LEVEL_STEPS_MAX: Final = 3 + (_HASH_BITS - _FIRST_BITS) // _NEXT_BITS
+_NUMBER: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?(e[-+][0-9]+)?")
+
+
+@dataclass(frozen=True, slots=True)
+class Levels:
+    names: tuple[str, ...] = ()
+    """With at least `cell_min` rows each. Numbers come first, by their size."""
+    counts: tuple[int, ...] = ()
+    rare: int = 0
+    """Rows with other values. It can be too small for a result."""
+    has_too_many: bool = False
+    """Then nothing else is known."""
+
+
+def levels_allowed(study: StudyFacts) -> int:
+    return min(study.rules.levels_max, study.rows * study.rules.parameters_percent // 100)
+
+
+def find_levels(column: str, study: StudyFacts, most: int | None = None) -> Asking[Levels]:
+    """most: a limit on the levels, in place of `levels_allowed`."""
+    most = levels_allowed(study) if most is None else most
+    source = HashedColumn(column, most * (len(study.sites) + SPARE_VALUES), study.salt)
+    values, *counts = yield CountBuckets(source)
+    if values > source.values_max:
+        return Levels(has_too_many=True)
+    buckets, shift = dict(enumerate(counts)), _HASH_BITS - _FIRST_BITS
+    pure: list[tuple[int, int, int]] = []
+    while full := {bucket: n for bucket, n in buckets.items() if n >= study.rules.cell_min}:
+        total = yield CheckBuckets(source, tuple(full), shift)
+        buckets, shift = {}, shift - _NEXT_BITS
+        for place, (bucket, count) in enumerate(full.items()):
+            hashes, squares, size, *parts = total[place :: len(full)]
+            if count * squares != hashes**2:
+                buckets.update(enumerate(parts, bucket << _NEXT_BITS))
+            elif 0 <= size <= count * LABEL_BYTES_MAX:
+                pure.append((hashes // count, size // count, count))
+        if len(pure) > most:
+            return Levels(has_too_many=True)
+    spelled = (yield SpellLevels(source, tuple(pure))) if pure else []
+    levels = {
+        (letters // count).to_bytes(size).decode(): count
+        for letters, (_, size, count) in zip(spelled, pure, strict=True)
+    }
+    names = sorted(levels, key=lambda n: (0, float(n), n) if _NUMBER.fullmatch(n) else (1, 0, n))
+    return Levels(tuple(names), tuple(levels[n] for n in names), sum(counts) - sum(levels.values()))
+
+
+@dataclass(frozen=True, slots=True)
+class HashedColumn:
+    column: str
+    values_max: int
+    salt: bytes = field(repr=False)
+
+    def tally(self, rows: SiteRows) -> dict[int, tuple[bytes, int]] | None:
+        """Each value and its rows, by its hash. None as soon as there are too many."""
+        counts = Counter[bytes]()
+        for part in rows.chunks.map(self._count):
+            counts.update(part)
+            if part is None or len(counts) > self.values_max:
+                return None
+        return {
+            int.from_bytes(hmac.digest(self.salt, label, "sha256")) >> 256 - _HASH_BITS: (label, n)
+            for label, n in counts.items()
+        }
+
+    def _count(self, chunk: RowChunk) -> Counter[bytes] | None:
+        is_held = self.column in chunk.table.column_names
+        if is_held and pc.count_distinct(chunk.table[self.column]).as_py() > self.values_max:
+            return None
+        places, labels = chunk.labels(self.column)
+        counts = Counter[bytes]()
+        for label, count in zip(labels, np.bincount(places[places >= 0]), strict=True):
+            counts[label.encode()] += int(count)  # 0.0 and -0.0 have the same label.
+        return counts
+
+
+@dataclass(frozen=True, slots=True)
+class CountBuckets:
+    source: HashedColumn
+    layout: SumLayout = ((1 + (1 << _FIRST_BITS), COUNT_BITS),)
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        tally, counts = self.source.tally(rows), [0] * (1 << _FIRST_BITS)
+        for hashed, (_, count) in (tally or {}).items():
+            counts[hashed >> _HASH_BITS - _FIRST_BITS] += count
+        return [self.source.values_max + 1 if tally is None else len(tally), *counts]
+
+
+@dataclass(frozen=True, slots=True)
+class CheckBuckets:
+    """For each bucket Σh, Σh², the bytes of its values, and the rows in each of its parts."""
+
+    source: HashedColumn
+    buckets: tuple[int, ...]
+    shift: int
+
+    @property
+    def layout(self) -> SumLayout:
+        count = len(self.buckets)
+        return ((count, 176), (count, 304), (count, 64), (count << _NEXT_BITS, COUNT_BITS))
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        parts = 1 << _NEXT_BITS
+        sums = {bucket: [0] * (3 + parts) for bucket in self.buckets}
+        for hashed, (label, count) in (self.source.tally(rows) or {}).items():
+            if bucket := sums.get(hashed >> self.shift):
+                part = (hashed * parts >> self.shift) % parts
+                for place, value in (*enumerate((hashed, hashed**2, len(label))), (3 + part, 1)):
+                    bucket[place] += count * value
+        return [value for run in zip(*sums.values(), strict=True) for value in run]
+
+
+@dataclass(frozen=True, slots=True)
+class SpellLevels:
+    """Every row adds its value, so the total does not show how many sites have it."""
+
+    source: HashedColumn
+    levels: tuple[tuple[int, int, int], ...]
+    """The hash, bytes and rows of each."""
+
+    @property
+    def layout(self) -> SumLayout:
+        return tuple((1, 8 * size + COUNT_BITS) for _, size, _ in self.levels)
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        tally = self.source.tally(rows) or {}
+        own = (tally.get(hashed, (b"", 0)) for hashed, _, _ in self.levels)
+        return [int.from_bytes(label) * count for label, count in own]
