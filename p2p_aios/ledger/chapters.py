@@ -19,6 +19,7 @@ from p2p_aios.ledger.registry.chapter import REGISTRY, REGISTRY_2
 from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.ledger.scores.chapter import SCORES
 from p2p_aios.ledger.storage.chapter import STORAGE
+from p2p_aios.ledger.studies.chapter import STUDY_CHAPTER
 
 CHAPTERS: Final = (
     REGISTRY,
@@ -37,6 +38,7 @@ CHAPTERS: Final = (
     SCORES,
     GOVERNANCE,
     AGENT_CHAPTER,
+    STUDY_CHAPTER,
     MEMBERSHIP,
 )
 RULEBOOK: Final = Rulebook(ACTIVATION, CHAPTERS)

@@ -4,6 +4,7 @@ The chain orders the steps, records who agreed to what, and pays. It knows no al
 read neither the messages of the steps nor the result. `compute.studies.protocol` makes both.
 """
 
+from collections.abc import Iterable
 from enum import IntEnum
 from typing import Annotated, Final
 
@@ -11,6 +12,7 @@ from p2p_aios.codec.limits import Range, Size
 from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
+from p2p_aios.types.event import Event, Payment
 from p2p_aios.units import Address, Amount, Cid, Hash, PublicKey, Signature
 
 SITES_MAX: Final = 64
@@ -22,6 +24,13 @@ StudyId = Hash
 StepNumber = Annotated[int, Range(0, STEPS_MAX)]
 BoxKey = Annotated[bytes, Size.exactly(32)]
 """A public key of X25519."""
+SiteAddresses = Annotated[tuple[Address, ...], Size(0, SITES_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class StudyParameters:
+    blocks_max: Annotated[int, Range(1, 2**32)] = 5_184_000
+    """Until a deadline: 30 days, for which nodes keep its messages by default."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -81,6 +90,9 @@ class JoinStudy(Action, tag=172, since=3):
     cipher_key: BoxKey
     rules: Annotated[str, Size(0, 512)]
     """JSON of its disclosure rules."""
+    signer: PublicKey
+    signature: Signature
+    """The other sites check it, so that they need not trust the validators."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -135,6 +147,68 @@ class CancelStudy(Action, tag=176, since=3):
     """The submitter ends the study, before a site has signed a result."""
 
     study: StudyId
+
+
+class StudyStatus(IntEnum):
+    JOINING = 1
+    RUNNING = 2
+    SIGNING = 3
+    """A site has signed a result."""
+    DONE = 4
+    STOPPED = 5
+    """By a site."""
+    DISAGREED = 6
+    CANCELLED = 7
+    EXPIRED = 8
+
+    @property
+    def is_open(self) -> bool:
+        return self < StudyStatus.DONE
+
+
+@dataclass(frozen=True, slots=True)
+class StudySubmitted(Event, tag=170, since=3):
+    study: StudyId
+    """The id of the transaction."""
+    submitter: Address
+    sites: SiteAddresses
+    kind: StudyKind
+    budget: Amount
+
+    def payments(self) -> Iterable[Payment]:
+        return [(self.submitter, -self.budget)]
+
+
+@dataclass(frozen=True, slots=True)
+class SiteResponded(Event, tag=171, since=3):
+    """A site has joined, answered, signed or stopped."""
+
+    study: StudyId
+    site: Address
+
+
+@dataclass(frozen=True, slots=True)
+class StudyStepOpened(Event, tag=172, since=3):
+    """All sites have joined, or have answered the step before."""
+
+    study: StudyId
+    sites: SiteAddresses
+    step: StepNumber
+
+
+@dataclass(frozen=True, slots=True)
+class StudyEnded(Event, tag=173, since=3):
+    study: StudyId
+    submitter: Address
+    sites: SiteAddresses
+    status: StudyStatus
+    share: Amount
+    """For each site."""
+    refund: Amount
+
+    def payments(self) -> Iterable[Payment]:
+        paid = self.sites if self.share else ()
+        return [(self.submitter, self.refund), *((site, self.share) for site in paid)]
 
 
 def result_digest(chain_id: Hash, study: StudyId, transcript: Hash, commitment: Hash) -> Hash:

@@ -55,6 +55,7 @@ from p2p_aios.types.storage import (
     StorageOffered,
     StorageProven,
 )
+from p2p_aios.types.studies import StudyEnded, StudySubmitted
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Address, Hash
 
@@ -83,7 +84,7 @@ class Books:
         self.pools: dict[int, int] = {}
         """What each epoch still has to pay."""
         self.escrow: dict[Hash, int] = {}
-        """By job or task."""
+        """By job, task or study."""
         self.payers: dict[Hash, Address] = {}
         self.bonds: dict[Bond, int] = {}
         self.stakes: dict[Hash, int] = {}
@@ -188,6 +189,7 @@ class Books:
         self._enter_rows(event)
         self._enter_check(event)
         self._enter_agent(event)
+        self._enter_study(event)
         match event:
             case Transferred(sender, recipient, amount):
                 self.balances[sender] -= amount
@@ -284,6 +286,15 @@ class Books:
             case DisputeEnded(_, agent, DisputeStatus.UPHELD, challenger, reward):
                 self.balances[challenger] += reward
                 self.reserve += self.agent_bonds.pop(agent, 0) - reward
+
+    def _enter_study(self, event: Event) -> None:
+        match event:
+            case StudySubmitted(study=study, submitter=submitter, budget=budget):
+                self._lock(study, submitter, budget)
+            case StudyEnded(study=study, sites=sites, share=share):
+                self.balances[self.payers[study]] += self.escrow.pop(study) - share * len(sites)
+                for site in sites:
+                    self.balances[site] += share
 
     def _enter_check(self, event: Event) -> None:
         match event:

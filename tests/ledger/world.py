@@ -34,6 +34,7 @@ from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.ledger.scores.records import EPOCH_POOLS
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.ledger.storage.records import PROVIDERS, STORAGE_ESCROW
+from p2p_aios.ledger.studies.records import STUDIES
 from p2p_aios.params import MAINNET, Params
 from p2p_aios.types.action import Action
 from p2p_aios.types.aggregation import Aggregation, AggregationRule
@@ -264,8 +265,8 @@ class World:
 
     @property
     def escrow(self) -> int:
-        """What jobs, tasks, checks, callers of agents and owners of files have paid in advance."""
-        return self.supply.held_by(JOBS, TASKS, STORAGE_ESCROW, CHECKS, DEPOSITS)
+        """What jobs, tasks, studies, checks, callers of agents and owners of files have prepaid."""
+        return self.supply.held_by(JOBS, TASKS, STORAGE_ESCROW, CHECKS, DEPOSITS, STUDIES)
 
     @property
     def bonds(self) -> int:

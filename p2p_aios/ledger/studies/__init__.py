@@ -1,1 +1,1 @@
-"""The chapter `studies`."""
+"""The chapter `studies`. Read in this order: `records`, `submission`, `steps`, `ending`."""

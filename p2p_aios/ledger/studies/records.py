@@ -1,14 +1,15 @@
 """What the chain keeps of studies. Each tuple with a place for every site has their order."""
 
 from collections.abc import Sequence
-from enum import IntEnum
 from typing import Annotated, Final
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.hashing import sha256
+from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.lazy_dataclass import dataclass
-from p2p_aios.ledger.table import table
+from p2p_aios.ledger.state import State
+from p2p_aios.ledger.table import Count, table
 from p2p_aios.types.studies import (
     SITES_MAX,
     JoinStudy,
@@ -16,35 +17,22 @@ from p2p_aios.types.studies import (
     StepNumber,
     StopStudy,
     StudyId,
+    StudyKind,
     SubmitStudy,
 )
+from p2p_aios.types.studies import StudyStatus as StudyStatus
 from p2p_aios.units import Address, Amount, Cid, Hash, Height, PublicKey, Signature
 
+NAME: Final = "studies"
 SITE_STUDIES_MAX: Final = 16
 """Open studies of one site."""
-
-
-class StudyStatus(IntEnum):
-    JOINING = 1
-    RUNNING = 2
-    SIGNING = 3
-    """A site has signed a result."""
-    DONE = 4
-    STOPPED = 5
-    """By a site."""
-    DISAGREED = 6
-    CANCELLED = 7
-    EXPIRED = 8
-
-    @property
-    def is_open(self) -> bool:
-        return self < StudyStatus.DONE
 
 
 @dataclass(frozen=True, slots=True)
 class SiteOffer:
     offer: OfferStudies
     open: Annotated[tuple[StudyId, ...], Size(0, SITE_STUDIES_MAX)]
+    """If very many studies end at once, some leave this list in a later block."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -77,9 +65,12 @@ class StudyRecord:
     id: StudyId
     submitter: Address
     sites: Annotated[tuple[Address, ...], Size(2, SITES_MAX)]
+    kind: StudyKind
+    steps_max: StepNumber
     status: StudyStatus
     submitted: Height
     deadline: Height
+    """It expires at the end of this block, or later if very many studies end at once."""
     locked: Amount
     step: StepNumber
     """So many steps are complete."""
@@ -95,6 +86,16 @@ class StudyRecord:
     ended: Height | None = None
 
 
+@dataclass(frozen=True, slots=True)
+class StudyCount:
+    count: Count
+
+
+@dataclass(frozen=True, slots=True)
+class ListedStudy:
+    id: StudyId
+
+
 SITE_OFFERS: Final = table(b"\x70", SiteOffer)
 """By address."""
 STUDIES: Final = table(b"\x71", StudyRecord, holds=lambda study: study.locked)
@@ -102,6 +103,18 @@ AGREEMENTS: Final = table(b"\x72", StudyAgreement)
 """Both by id."""
 STUDY_STEPS: Final = table(b"\x73", StudyStep)
 """By `step_key`."""
+STUDY_COUNTS: Final = table(b"\x74", StudyCount)
+"""By the name of a list: its length. By study and address: the late actions of a site."""
+LISTED_STUDIES: Final = table(b"\x75", ListedStudy)
+"""By the name of a list, and the `number_key` of a place in it."""
+TABLES: Final = (SITE_OFFERS, STUDIES, AGREEMENTS, STUDY_STEPS, STUDY_COUNTS, LISTED_STUDIES)
+
+
+def require_study(state: State, id: StudyId) -> StudyRecord:
+    """Raises Unavailable(`unknown_study`), because this node may lag."""
+    if (study := state.get(STUDIES, id)) is None:
+        raise Unavailable("unknown_study", "no study with this id at this height", Trait.EARLY)
+    return study
 
 
 def step_key(study: StudyId, step: int) -> bytes:

@@ -1,0 +1,67 @@
+"""The declaration of the chapter `studies`."""
+
+from typing import Any, Final
+
+from p2p_aios.ledger import weights
+from p2p_aios.ledger.chapter import Chapter, Rule, free_if, on_chain, on_state
+from p2p_aios.ledger.membership.guards import only_members
+from p2p_aios.ledger.studies import blobs, ending, records, steps, submission
+from p2p_aios.ledger.studies.queries import QUERIES
+from p2p_aios.types import studies
+
+ANSWER_BYTES: Final = 1024
+"""What the submitter pays for each site and step: the size and weight of an answer."""
+SITE_BYTES: Final = 4096 * (2 + steps.LATE_ACTIONS_MAX)
+"""Likewise for the other actions of a site: to join, to sign or stop, and the late ones."""
+
+
+def _prepaid(action: type[steps.SiteAction], weight: int) -> Rule[Any]:
+    check, weigh = on_chain(steps.check_turn), weights.always(weight)
+    return Rule(action, steps.take_turn, check, weight=weigh, is_free=free_if(check), priority=32)
+
+
+STUDY_CHAPTER: Final = Chapter(
+    records.NAME,
+    version=1,
+    schema=3,
+    rules=(
+        Rule(
+            studies.OfferStudies,
+            submission.offer_studies,
+            weight=weights.always(weights.RECORD),
+            members=only_members("be sites of studies"),
+        ),
+        Rule(
+            studies.SubmitStudy,
+            submission.submit_study,
+            check=on_state(submission.check_submission),
+            spends=lambda _, __, spec: spec.budget,
+            stores=lambda _, spec: len(spec.sites) * (SITE_BYTES + spec.steps_max * ANSWER_BYTES),
+            weight=lambda spec: weights.RECORD + len(spec.sites) * weights.RECORD // 4,
+            members=submission.named_members,
+        ),
+        _prepaid(studies.JoinStudy, weights.RECORD + weights.LARGE_RECORD),
+        _prepaid(studies.AnswerStep, weights.RECORD // 2),
+        _prepaid(studies.SignResult, weights.RECORD + weights.LARGE_RECORD),
+        _prepaid(studies.StopStudy, weights.RECORD),
+        Rule(
+            studies.CancelStudy,
+            ending.cancel_study,
+            check=on_state(ending.check_cancel),
+            weight=weights.always(weights.RECORD),
+        ),
+    ),
+    events=(
+        studies.StudySubmitted,
+        studies.SiteResponded,
+        studies.StudyStepOpened,
+        studies.StudyEnded,
+    ),
+    tables=records.TABLES,
+    parameters=studies.StudyParameters,
+    has_defaults=True,
+    end_block=ending.close_due,
+    queries=QUERIES,
+    keepers=(blobs.STUDY_KEEPER,),
+    uploaders=blobs.list_uploaders,
+)

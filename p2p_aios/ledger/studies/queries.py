@@ -1,0 +1,107 @@
+"""What clients can ask about studies."""
+
+from typing import Annotated, Final
+
+from p2p_aios.codec.limits import Range, Size
+from p2p_aios.errors import Invalid
+from p2p_aios.lazy_dataclass import dataclass
+from p2p_aios.ledger.query import newest_first, query
+from p2p_aios.ledger.state import State
+from p2p_aios.ledger.studies import lists, records
+from p2p_aios.ledger.studies.records import STUDIES, SiteOffer, StudyRecord, StudyStep, step_key
+from p2p_aios.ledger.table import Count
+from p2p_aios.params import Params
+from p2p_aios.types.studies import STEPS_MAX, SiteAddresses, StepNumber, StudyId, StudyStatus
+from p2p_aios.types.views import PAGE_MAX
+from p2p_aios.units import Address
+
+
+@dataclass(frozen=True, slots=True)
+class StudyView:
+    record: StudyRecord
+    agreement: records.StudyAgreement
+    awaited: SiteAddresses
+    """The sites that must join, answer or sign now. Empty after the end."""
+
+
+@dataclass(frozen=True, slots=True)
+class NumberedStudy:
+    number: Count
+    """Its place in this list, from 1 on."""
+    record: StudyRecord
+
+
+@dataclass(frozen=True, slots=True)
+class GetStudy:
+    id: StudyId
+
+
+@dataclass(frozen=True, slots=True)
+class ListStudies:
+    account: Address | None = None
+    """Only those with this submitter or site."""
+    before: Count | None = None
+    """Last number of the previous page."""
+    limit: Annotated[int, Range(1, PAGE_MAX)] = PAGE_MAX
+
+
+@dataclass(frozen=True, slots=True)
+class GetStudySite:
+    address: Address
+
+
+@dataclass(frozen=True, slots=True)
+class ListStudySteps:
+    id: StudyId
+    first: StepNumber = 0
+
+
+NumberedStudies = Annotated[tuple[NumberedStudy, ...], Size(0, PAGE_MAX)]
+StudySteps = Annotated[tuple[StudyStep, ...], Size(0, STEPS_MAX)]
+
+
+def _no_study(_: object) -> Invalid:
+    return Invalid("unknown_study", "no study with this id in the final state")
+
+
+def _no_offer(_: GetStudySite) -> Invalid:
+    return Invalid("study_not_offered", "no offer of studies from this account")
+
+
+@query("study.get", GetStudy, StudyView, absent=_no_study)
+def get_study(state: State, _: Params, asked: GetStudy) -> StudyView | None:
+    """A study: who has agreed to what, its progress, and for whom it waits."""
+    if (study := state.get(STUDIES, asked.id)) is None:
+        return None
+    agreement = state.require(records.AGREEMENTS, asked.id)
+    parts = agreement.joins if study.status is StudyStatus.JOINING else study.messages
+    awaited = tuple(site for site, part in zip(study.sites, parts, strict=True) if part is None)
+    return StudyView(study, agreement, awaited if study.status.is_open else ())
+
+
+@query("study.list", ListStudies, NumberedStudies)
+def list_studies(state: State, _: Params, asked: ListStudies) -> NumberedStudies:
+    """Studies, the newest first."""
+    name = asked.account or lists.ALL
+    return tuple(
+        NumberedStudy(number, state.require(STUDIES, lists.listed(state, name, number)))
+        for number in newest_first(lists.count_of(state, name), asked)
+    )
+
+
+@query("study.site", GetStudySite, SiteOffer, absent=_no_offer)
+def get_site(state: State, _: Params, asked: GetStudySite) -> SiteOffer | None:
+    """Which studies a site allows, and its open ones."""
+    return state.get(records.SITE_OFFERS, asked.address)
+
+
+@query("study.steps", ListStudySteps, StudySteps, absent=_no_study)
+def list_steps(state: State, _: Params, asked: ListStudySteps) -> StudySteps | None:
+    """The complete steps of a study, from `first` on."""
+    if (study := state.get(STUDIES, asked.id)) is None:
+        return None
+    steps = range(asked.first, study.step)
+    return tuple(state.require(records.STUDY_STEPS, step_key(study.id, step)) for step in steps)
+
+
+QUERIES: Final = (get_study, list_studies, get_site, list_steps)
