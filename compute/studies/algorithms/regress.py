@@ -1,0 +1,353 @@
+"""Linear, logistic and Poisson regression, by iteratively reweighted least squares (IRLS)."""
+
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
+from decimal import Decimal
+from functools import partial
+from math import lgamma, log
+from operator import mul
+from typing import Annotated, Final
+
+import numpy as np
+
+from compute.exact.quantize import Float64s
+from compute.studies import newton
+from compute.studies.algorithm import (
+    COUNT_BITS,
+    Algorithm,
+    Asking,
+    StudyFacts,
+    ask,
+    in_slot,
+    together,
+)
+from compute.studies.design import (
+    DESIGN_STEPS_MAX,
+    SCALE_LAYOUT,
+    Design,
+    plan_design,
+    read_scale,
+    sum_scale,
+)
+from compute.studies.distributions import LN_2_PI, chi2_p
+from compute.studies.formula import ModelFormula, parse_factor, parse_formula
+from compute.studies.result import Figure, StudyResult
+from compute.studies.ring import SumLayout
+from compute.studies.rows import RowChunk, RowNeeds, SiteRows, spell_level
+from compute.studies.terms import (
+    CATEGORY,
+    NUMERAL,
+    PLAIN,
+    TRANSFORMS,
+    Factor,
+    check_width,
+    columns_of,
+)
+from p2p_aios.codec.limits import Size
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import listed, quoted
+from p2p_aios.types.studies import StudyKind
+
+FAMILIES: Final = ("linear", "logistic", "poisson")
+_COLLINEAR_DIGITS: Final = 17
+_BLOCK_ROWS: Final = 2048
+"""Of one QR decomposition, which then stays in the processor's cache."""
+
+
+@dataclass(frozen=True, slots=True)
+class RegressSettings:
+    family: Annotated[str, Size(1, 16)]
+    formula: ModelFormula
+    positive: Annotated[str, Size(1, 256)] | None
+    """The value of a logistic outcome whose odds are modelled. None: the later of the two."""
+    site_intercepts: bool
+
+
+def make_settings(
+    formula: str,
+    family: str = "linear",
+    offset: str | None = None,
+    positive: str | float | None = None,
+    site_intercepts: bool = False,
+) -> RegressSettings:
+    """Raises Invalid: `formula_malformed`, `study_malformed`, `study_too_large`."""
+    model = parse_formula(formula)
+    if offset and (factor := parse_factor(offset)) not in model.offsets:
+        model = replace(model, offsets=(*model.offsets, factor))
+    level = None if positive is None else str(positive)
+    needs(settings := RegressSettings(family, model, level, site_intercepts))
+    return settings
+
+
+def needs(settings: RegressSettings) -> RowNeeds:
+    model, is_logistic = settings.formula, settings.family == "logistic"
+    if settings.family not in FAMILIES:
+        raise Invalid("study_malformed", f"the family must be one of {listed(FAMILIES)}")
+    if settings.positive is not None and not is_logistic:
+        raise Invalid("study_malformed", "--positive needs --family logistic")
+    if any(factor.form not in TRANSFORMS for factor in (model.outcome, *model.offsets)):
+        raise Invalid("formula_malformed", "write the outcome and an offset without C()")
+    if settings.family != "linear" and model.outcome.form != PLAIN:
+        raise Invalid("formula_malformed", "only a linear model can transform its outcome")
+    if model.outcome.column in columns_of(model.terms):
+        raise Invalid("formula_malformed", "the outcome cannot be a term, too")
+    check_width(width := len(model.terms) + (model.has_intercept or settings.site_intercepts))
+    if not width:
+        raise Invalid("formula_malformed", "the formula has neither a term nor an intercept")
+    columns = columns_of([(model.outcome,), *model.terms, model.offsets])
+    return RowNeeds(columns, columns)
+
+
+def conduct(settings: RegressSettings, study: StudyFacts) -> Asking[StudyResult]:
+    question, variance = yield from _prepare(settings, study)
+    design, width = question.design, len(question.design.names)
+    first = newton.read_derivatives((yield question), width)
+    if first.likelihood.is_infinite():
+        raise Invalid("study_overflow", "the outcome or the offset is too large")
+    fit = newton.take_first_step(first, study.rows, _COLLINEAR_DIGITS)
+    residual, df = None, study.rows - fit.rank
+    if df < 1:
+        raise Invalid("model_disclosive", "the model has as many parameters as rows; use fewer")
+    if settings.family == "linear":
+        fit, squares = _restore_units(fit, question, study.rows)
+        facts, notes = _judge_linear(question, squares, variance, study.rows, df)
+        residual = squares / df, df
+    else:
+        fit = yield from newton.maximise(question.at, width, study.rows, fit)
+        facts, notes = _judge_glm(question, fit, df)
+    is_hidden = settings.site_intercepts and not study.rules.allows_site_figures
+    table, warnings = newton.tabulate(design, fit, residual, is_hidden * len(design.intercepts))
+    if is_hidden:
+        notes.append("The sites' intercepts are not shown: not all sites allow their own figures.")
+    facts |= {"parameters": fit.rank, "df_residual": df}
+    return StudyResult({"coefficients": table}, facts, warnings + notes)
+
+
+def _prepare(settings: RegressSettings, study: StudyFacts) -> Asking[tuple["SumIrls", Decimal]]:
+    """The first question of the fit, and the variance of the outcome."""
+    model, is_logistic = settings.formula, settings.family == "logistic"
+    for factor in model.offsets if is_logistic else (model.outcome, *model.offsets):
+        study.require_numbers(factor.column)
+    intercepts: tuple[str, ...] | None = ("Intercept",) if model.has_intercept else None
+    places = (0,) * len(study.sites)
+    if settings.site_intercepts:
+        filled = yield MarkFilledSites(len(study.sites), study.rules.cell_min)
+        if filled.pop():
+            why = f"--site-intercepts needs {study.rules.cell_min} rows at each site that has any"
+            raise Invalid("model_disclosive", why + "; leave it out, or choose a wider cohort")
+        intercepts = tuple(f"Intercept[{s}]" for s, n in zip(study.sites, filled, strict=True) if n)
+        places = tuple(sum(filled[:site]) for site in range(len(filled)))
+    outcome = Factor(model.outcome.column, CATEGORY) if is_logistic else model.outcome
+    planning = plan_design(model.terms, study, intercepts, (outcome, *model.offsets))
+    if is_logistic:
+        design = yield from planning
+        positive = _pick_positive(settings, dict(design.levels)[outcome])
+        return SumIrls(replace(settings, positive=positive), design, places), Decimal(0)
+    design, (*sums, uncounted) = yield from together(planning, ask(SumOutcome(settings)))
+    if settings.family == "poisson" and (uncounted or not sums[0]):
+        why = "needs counts: whole numbers, none negative and not all zero"
+        raise Invalid("study_column_unfit", f"the Poisson outcome {quoted(outcome.name)} {why}")
+    mean, variance = read_scale(sums, study.rows)
+    scale = (variance + (mean / 2**20 if intercepts else mean) ** 2).sqrt()
+    return SumIrls(settings, design, places, float(mean), float(scale) or 1.0, study.rows), variance
+
+
+def _pick_positive(settings: RegressSettings, levels: Sequence[str]) -> str:
+    outcome = f"the logistic outcome {quoted(settings.formula.outcome.column)}"
+    if len(levels) != 2:
+        raise Invalid("study_column_unfit", f"{outcome} needs two values, but has {len(levels)}")
+    wanted = settings.positive or levels[1]
+    number = {"true": "1", "false": "0"}.get(wanted.lower(), wanted)
+    spellings = wanted, wanted.lower(), NUMERAL.fullmatch(number) and spell_level(float(number))
+    for level in spellings:
+        if level and level in levels:
+            return level
+    raise Invalid("study_column_unfit", f"--positive is no value of {outcome}: {listed(levels)}")
+
+
+@dataclass(frozen=True, slots=True)
+class MarkFilledSites:
+    """Which sites have rows, and how many have too few."""
+
+    sites: int
+    cell_min: int
+
+    @property
+    def layout(self) -> SumLayout:
+        return ((self.sites + 1, 8),)
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        return [*in_slot([rows.count > 0], rows.site, self.sites), 0 < rows.count < self.cell_min]
+
+
+@dataclass(frozen=True, slots=True)
+class SumOutcome:
+    """Its scale, and how many of its values are no counts."""
+
+    settings: RegressSettings
+
+    @property
+    def layout(self) -> SumLayout:
+        return (*SCALE_LAYOUT, (1, COUNT_BITS))
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        return rows.add(self._sum)
+
+    @np.errstate(all="ignore")
+    def _sum(self, chunk: RowChunk) -> list[int]:
+        y = _read_outcome(self.settings, chunk)[0]
+        return [*sum_scale(y[np.isfinite(y)]), (y != np.abs(y.round())).sum()]
+
+
+def _read_outcome(settings: RegressSettings, chunk: RowChunk) -> tuple[Float64s, Float64s]:
+    """With the offset, which a linear outcome has lost already."""
+    model = settings.formula
+    offset = sum((factor.numbers(chunk) for factor in model.offsets), np.zeros(len(chunk)))
+    if settings.positive is not None:
+        return 1.0 * (chunk.codes(model.outcome.column, [settings.positive]) == 0), offset
+    return model.outcome.numbers(chunk) - offset * (settings.family == "linear"), offset
+
+
+@dataclass(frozen=True, slots=True)
+class SumIrls:
+    """The derivatives of -deviance / 2, and one further sum: Pearson's χ², or in the first step the
+    log-likelihood of a perfect fit. A linear model needs only that step, and sends yᵀy there."""
+
+    settings: RegressSettings
+    design: Design
+    places: tuple[int, ...]
+    """Of each site's intercept."""
+    mean: float = 0.0
+    scale: float = 1.0
+    """Both of the outcome."""
+    rows: int = 0
+    coefficients: tuple[float, ...] | None = None
+    """None: start from fitted values near each row's outcome, which no offset can mislead."""
+
+    @property
+    def layout(self) -> SumLayout:
+        return newton.derivatives_layout(len(self.design.names), extras=1)
+
+    def at(self, coefficients: tuple[float, ...]) -> "SumIrls":
+        return replace(self, coefficients=coefficients)
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        return rows.add(partial(self._sum, self.places[rows.site]))
+
+    @np.errstate(all="ignore")
+    def _sum(self, intercept: int, chunk: RowChunk) -> list[int]:
+        x, (y, offset) = self.design.matrix(chunk, intercept), _read_outcome(self.settings, chunk)
+        if self.settings.family == "linear":
+            y = (y - self.mean * bool(self.design.intercepts)) / self.scale
+            products, last = _cross_products(np.column_stack([x, y])), -x.shape[1] - 1
+            return [0, 0, *products[last:-1], *products[:last], products[-1]]
+        is_poisson = self.settings.family == "poisson"
+        if self.coefficients is None:
+            eta = np.log(y + 0.1) if is_poisson else log(3) * (2 * y - 1)
+        else:
+            eta = x @ np.array(self.coefficients) + offset
+        loss, residual, weight = self._poisson(y, eta) if is_poisson else _logistic(y, eta)
+        if self.coefficients is None:
+            residual += weight * (eta - offset)
+            extra = _saturated_likelihood(y) if is_poisson else 0.0
+        else:
+            extra = np.nansum((residual**2 / weight).clip(0, 1e40)) if is_poisson else 0.0
+        *head, tail = newton.pack_floats([-loss.sum(), *(residual @ x), extra])
+        x *= 0 if head[0] else np.sqrt(weight)[:, None]
+        return [*head, *_cross_products(x), tail]
+
+    def _poisson(self, y: Float64s, eta: Float64s) -> tuple[Float64s, Float64s, Float64s]:
+        """With an intercept, no fitted count exceeds the sum of all. Beyond that, exp goes on as a
+        parabola, which does not overflow, and from which Newton's method returns at once."""
+        bound = log(max(1, self.mean * self.rows)) + 1 if self.design.intercepts else 100
+        beyond, eta = (eta - bound).clip(0), eta.clip(None, bound)
+        mu, error = np.exp(eta), eta - np.log(y)
+        loss = np.where(y > 0, y * (np.expm1(error) - error), mu)
+        return loss + beyond * (mu - y + mu * beyond / 2), y - mu - mu * beyond, mu
+
+
+def _logistic(y: Float64s, eta: Float64s) -> tuple[Float64s, Float64s, Float64s]:
+    """For each row: half its deviance, its residual and its weight."""
+    sign = 2 * y - 1
+    loss = np.logaddexp(0, -sign * eta)
+    wrong = -np.expm1(-loss)
+    return loss, sign * wrong, wrong * np.exp(-loss)
+
+
+def _saturated_likelihood(y: Float64s) -> float:
+    counts = zip(*np.unique(y[y > 0], return_counts=True), strict=True)
+    return float(sum(rows * (k * log(k) - k - lgamma(k + 1)) for k, rows in counts))
+
+
+def _cross_products(x: Float64s) -> list[int]:
+    """The lower triangle of XᵀX. In floats it would lose twice the digits that nearly collinear
+    columns cost. So X is reduced to the R of its QR decomposition, and RᵀR is taken in integers."""
+    r = np.zeros((x.shape[1], x.shape[1]))
+    for start in range(0, len(x), _BLOCK_ROWS):
+        r = np.linalg.qr(np.vstack([r, x[start : start + _BLOCK_ROWS]]), mode="r")
+    unit = 2.0 ** (newton.FRACTION_BITS // 2)
+    columns = [[round(v * unit) for v in row[: k + 1]] for k, row in enumerate(r.T.tolist())]
+    return [sum(map(mul, a, b)) for a in columns for b in columns[: len(a)]]
+
+
+def _restore_units(
+    fit: newton.NewtonFit, question: SumIrls, rows: int
+) -> tuple[newton.NewtonFit, Decimal]:
+    """With the residual sum of squares, which is 0 if it is only rounding."""
+    scale, mean = Decimal(question.scale), Decimal(question.mean)
+    squares = fit.last.extras[0] - newton.dot(fit.coefficients, fit.last.gradient)
+    coefficients = [
+        value * scale + mean * (place < len(question.design.intercepts))
+        for place, value in enumerate(fit.coefficients)
+    ]
+    is_rounding = squares < rows * Decimal("1e-29")
+    return replace(fit, coefficients=coefficients), squares * scale**2 * (not is_rounding)
+
+
+def _judge_linear(
+    question: SumIrls, squares: Decimal, variance: Decimal, rows: int, df: int
+) -> tuple[dict[str, Figure], list[str]]:
+    if not squares:
+        return {"r_squared": 1.0}, ["The fit is perfect, so there are no standard errors."]
+    categories = dict(question.design.levels).keys()
+    has_constant = bool(question.design.intercepts) or any(
+        categories >= set(term) for term in question.settings.formula.terms
+    )
+    unexplained = squares / rows / (variance + Decimal(0 if has_constant else question.mean) ** 2)
+    likelihood = -rows * (LN_2_PI + (squares / rows).ln() + 1) / 2
+    return {
+        "r_squared": float(1 - unexplained),
+        "r_squared_adjusted": float(1 - unexplained * (rows - has_constant) / df),
+        "residual_deviation": float((squares / df).sqrt()),
+        **_likelihood_facts(likelihood, rows - df),
+    }, []
+
+
+def _judge_glm(
+    question: SumIrls, fit: newton.NewtonFit, df: int
+) -> tuple[dict[str, Figure], list[str]]:
+    facts = _likelihood_facts(fit.last.likelihood + fit.first.extras[0], fit.rank)
+    facts["deviance"] = float(-2 * fit.last.likelihood)
+    if question.settings.family == "logistic":
+        return {**facts, "positive": question.settings.positive}, []
+    pearson = fit.last.extras[0]
+    facts["dispersion"] = float(pearson / df)
+    if pearson / df < Decimal("1.2") or chi2_p(pearson, df) > Decimal("0.01"):
+        return facts, []
+    return facts, [
+        f"Overdispersion: the counts vary {float(pearson / df):.3g} times as much as the Poisson "
+        "model assumes, so its intervals are too narrow and its p-values too small."
+    ]
+
+
+def _likelihood_facts(likelihood: Decimal, parameters: int) -> dict[str, Figure]:
+    return {"log_likelihood": float(likelihood), "aic": float(2 * (parameters - likelihood))}
+
+
+ALGORITHM: Final = Algorithm(
+    StudyKind("regress", 1),
+    RegressSettings,
+    needs,
+    conduct,
+    steps_max=1 + DESIGN_STEPS_MAX + newton.NEWTON_STEPS_MAX,
+)

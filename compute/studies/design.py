@@ -1,0 +1,246 @@
+"""From terms to a design matrix: levels, disclosure checks, and the scale of each column.
+
+All checks come before the first product of two columns, since a cell with one row would show that
+whole row in XᵀX.
+"""
+
+from collections.abc import Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from decimal import Decimal
+from fractions import Fraction
+from functools import cache
+from itertools import islice
+from math import prod
+from typing import Final
+
+import numpy as np
+
+from compute.exact.quantize import Float64s
+from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, ask, together
+from compute.studies.levels import LEVEL_STEPS_MAX, find_levels, levels_allowed
+from compute.studies.ring import SumLayout
+from compute.studies.rows import RowChunk, SiteRows
+from compute.studies.terms import (
+    PLAIN,
+    TERMS_MAX,
+    TRANSFORMS,
+    DesignColumn,
+    Factor,
+    ModelTerm,
+    check_width,
+    code_terms,
+)
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import quoted
+
+DESIGN_STEPS_MAX: Final = LEVEL_STEPS_MAX + 1
+_SCALE_BITS: Final = 400
+"""On each side of the point."""
+
+Split = tuple[Factor, tuple[str, ...] | int]
+"""What divides rows into cells: levels, or the bit of the hash that tells two numbers apart."""
+
+
+@dataclass(frozen=True, slots=True)
+class Design:
+    intercepts: tuple[str, ...]
+    """Names of the first columns. Each row has a 1 in one of them."""
+    columns: tuple[DesignColumn, ...]
+    centres: tuple[float, ...]
+    scales: tuple[float, ...]
+    levels: tuple[tuple[Factor, tuple[str, ...]], ...]
+
+    @property
+    def names(self) -> tuple[str, ...]:
+        return (*self.intercepts, *(column.name for column in self.columns))
+
+    def matrix(self, chunk: RowChunk, intercept: int = 0) -> Float64s:
+        """(rows, names), centred and scaled. intercept: which of them these rows have."""
+        matrix, first = np.zeros((len(chunk), len(self.names)), order="F"), len(self.intercepts)
+        matrix[:, :first] = np.arange(first) == intercept
+        for place, values in enumerate(_column_values(self.columns, chunk)):
+            matrix[:, first + place] = (values - self.centres[place]) / self.scales[place]
+        return matrix
+
+    def contrast(self, place: int) -> list[Decimal]:
+        """Weights that make a coefficient in the data's units from those of `matrix`."""
+        first = len(self.intercepts)
+        unit = [Decimal(other == place) for other in range(len(self.names))]
+        rest = unit[first:] if place >= first else [-Decimal(centre) for centre in self.centres]
+        return unit[:first] + [w / Decimal(s) for w, s in zip(rest, self.scales, strict=True)]
+
+
+def plan_design(
+    terms: Sequence[ModelTerm],
+    study: StudyFacts,
+    intercepts: tuple[str, ...] | None = (),
+    others: Sequence[Factor] = (),
+) -> Asking[Design]:
+    """intercepts: None for a model without any; empty where a baseline takes their part, as in Cox.
+    others: outcome and offsets, which are checked too, but get no column.
+
+    Raises Invalid: `study_column_unfit`, `model_disclosive`, `study_too_large`.
+    """
+    factors = dict.fromkeys(factor for term in (others, *terms) for factor in term)
+    found = yield from together(*(_find_split(factor, study) for factor in factors))
+    splits = dict(filter(None, found))
+    levels = {factor: by for factor, by in splits.items() if isinstance(by, tuple)}
+    columns = tuple(islice(code_terms(terms, levels, intercepts is not None), TERMS_MAX + 1))
+    check_width(width := len(intercepts or ()) + len(columns))
+    if 100 * width > study.rules.parameters_percent * study.rows:
+        raise Invalid(
+            "model_disclosive",
+            f"the model has {width} parameters, but the sites allow only "
+            f"{study.rules.parameters_percent} for 100 rows; use fewer terms or a wider cohort",
+        )
+    checks = (_check_cells(term, splits, study) for term in terms)
+    sums, *_ = yield from together(ask(SumColumns(columns)), *checks)
+    centres, scales = [], []
+    for place, column in enumerate(columns):
+        check_counts([sums[3 * place]], column.name, study)
+        mean, variance = read_scale(sums[3 * place : 3 * place + 3], study.rows)
+        centres.append(0.0 if intercepts is None else float(mean))
+        # The mean's part keeps a column that varies only by rounding from being magnified.
+        part = mean if intercepts is None else mean / 2**20
+        scales.append(float((variance + part**2).sqrt()) or 1.0)
+    return Design(intercepts or (), columns, tuple(centres), tuple(scales), tuple(levels.items()))
+
+
+def check_counts(counts: Sequence[int], name: str, study: StudyFacts) -> None:
+    if any(0 < count < study.rules.cell_min for count in counts):
+        raise Invalid(
+            "model_disclosive",
+            f"{quoted(name)} has a level or cell with fewer than {study.rules.cell_min} rows; "
+            "leave it out of the model, merge its levels, or select the common ones with --where",
+        )
+
+
+def _find_split(factor: Factor, study: StudyFacts) -> Asking[Split | None]:
+    is_text = factor.form == PLAIN and not study.sites_with(factor.column, "number", "date")
+    if is_text or factor.form not in TRANSFORMS:
+        levels = yield from find_levels(factor.column, study)
+        if levels.has_too_many:
+            raise Invalid(
+                "model_disclosive",
+                f"column {quoted(factor.column)} has more than the {levels_allowed(study)} levels "
+                "that the sites allow; merge some, or leave it out",
+            )
+        if levels.rare:
+            raise Invalid(
+                "model_disclosive",
+                f"column {quoted(factor.column)} has a level with fewer than "
+                f"{study.rules.cell_min} rows, or with too long a name; leave it out of the model, "
+                "merge its levels, or select the common ones with --where",
+            )
+        return factor, levels.names
+    study.require_numbers(factor.column)
+    undefined, *ones = yield CountHashBits(factor)
+    if undefined:
+        why = f"{quoted(factor.name)} is not defined for all rows; select rows with --where"
+        raise Invalid("study_column_unfit", why)
+    minorities = [min(count, study.rows - count) for count in ones]
+    check_counts([largest := max(minorities)], factor.name, study)
+    return (factor, minorities.index(largest)) if set(minorities) == {0, largest} else None
+
+
+@dataclass(frozen=True, slots=True)
+class CountHashBits:
+    """If a column has two values, each bit of their hashes divides the rows alike, or not at all.
+    If all but a few rows have one value, no bit divides off more than these."""
+
+    factor: Factor
+
+    @property
+    def layout(self) -> SumLayout:
+        return ((65, COUNT_BITS),)
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        return rows.add(self._count)
+
+    def _count(self, chunk: RowChunk) -> list[int]:
+        values = self.factor.numbers(chunk)
+        return [int((~np.isfinite(values)).sum()), *_hash_bits(self.factor, chunk).sum(axis=0)]
+
+
+def _hash_bits(factor: Factor, chunk: RowChunk) -> np.typing.NDArray[np.uint8]:
+    """(rows, 64). The last bit of a logarithm depends on the machine, so the cells are hashed. Only
+    a square makes two numbers one."""
+    cells = chunk.numbers(factor.column) + 0.0
+    mixed = (np.abs(cells) if TRANSFORMS[factor.form] is np.square else cells).view(np.uint64)
+    for _ in range(3):
+        mixed = (mixed ^ mixed >> np.uint64(31)) * np.uint64(0xBF58476D1CE4E5B9)
+    return np.unpackbits(mixed.astype("<u8").view(np.uint8)).reshape(-1, 64)
+
+
+def _check_cells(
+    term: ModelTerm, splits: Mapping[Factor, tuple[str, ...] | int], study: StudyFacts
+) -> Asking[None]:
+    crossed = tuple((factor, splits[factor]) for factor in term if factor in splits)
+    if len(crossed) > 1:
+        check_counts((yield CountCrossing(crossed)), ":".join(f.name for f in term), study)
+
+
+@dataclass(frozen=True, slots=True)
+class CountCrossing:
+    splits: tuple[Split, ...]
+
+    @property
+    def layout(self) -> SumLayout:
+        return ((prod(2 if isinstance(by, int) else len(by) for _, by in self.splits), COUNT_BITS),)
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        return rows.add(self._count)
+
+    def _count(self, chunk: RowChunk) -> list[int]:
+        cells = np.zeros(len(chunk), np.int64)
+        for factor, by in self.splits:
+            if isinstance(by, int):
+                cells = cells * 2 + _hash_bits(factor, chunk)[:, by]
+            else:
+                cells = cells * len(by) + chunk.codes(factor.column, by).clip(0)
+        return list(np.bincount(cells, minlength=self.layout[0][0]))
+
+
+SCALE_LAYOUT: Final = ((1, COUNT_BITS), (2, 4 * _SCALE_BITS))
+
+
+@dataclass(frozen=True, slots=True)
+class SumColumns:
+    columns: tuple[DesignColumn, ...]
+
+    @property
+    def layout(self) -> SumLayout:
+        return SCALE_LAYOUT * len(self.columns)
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        return rows.add(
+            lambda chunk: [n for x in _column_values(self.columns, chunk) for n in sum_scale(x)]
+        )
+
+
+def sum_scale(values: Float64s) -> list[int]:
+    """How many are not zero, their sum, and that of their squares. Beyond 10¹¹⁰, it overflows."""
+    count = len(values)
+    if not count or not np.abs(values).max() < 1e110:
+        return [0, 0, count << 4 * _SCALE_BITS]
+    mean, spread = (int(Fraction(v) * 2**_SCALE_BITS) for v in (values.mean(), values.std()))
+    return [int(np.count_nonzero(values)), count * mean, count * (mean**2 + spread**2)]
+
+
+def read_scale(sums: Sequence[int], rows: int) -> tuple[Decimal, Decimal]:
+    """Mean and variance (over n), from a total of `sum_scale`."""
+    (_, total, squares), unit = sums, rows << _SCALE_BITS
+    return Decimal(total) / unit, Decimal(rows * squares - total**2) / unit**2
+
+
+def _column_values(columns: Sequence[DesignColumn], chunk: RowChunk) -> Iterator[Float64s]:
+    labels = cache(chunk.labels)
+    for column in columns:
+        values = np.ones(len(chunk))
+        for factor, level in column.parts:
+            if level is None:
+                values *= factor.numbers(chunk)
+            else:
+                places, names = labels(factor.column)
+                values *= np.array([name == level for name in names], bool)[places]
+        yield values

@@ -1,0 +1,95 @@
+"""Tails of distributions in `decimal`, so that all sites get the same p-values and intervals.
+
+They need the precision of `course.DECIMALS`, and are then right to the last digit of a float.
+"""
+
+from collections.abc import Callable
+from decimal import Decimal
+from fractions import Fraction
+from math import prod
+from typing import Final
+
+Z_95: Final = Decimal("1.959963984540054235524594430520551527955550")
+LN_2_PI: Final = Decimal("1.837877066409345483560659472811235279722795")
+_HALF: Final = Decimal("0.5")
+_ERROR_MAX: Final = Decimal("1e-25")
+_TERMS_MAX: Final = 10_000
+
+ExactNumber = Decimal | Fraction | int
+
+
+def to_decimal(value: ExactNumber) -> Decimal:
+    return value if isinstance(value, Decimal) else Decimal(value.numerator) / value.denominator
+
+
+def normal_p(z: ExactNumber) -> Decimal:
+    """Two-sided."""
+    return chi2_p(to_decimal(z) ** 2, 1)
+
+
+def chi2_p(statistic: ExactNumber, df: int) -> Decimal:
+    """The upper tail: an incomplete gamma function."""
+    a, x = df * _HALF, to_decimal(statistic) / 2
+    if x <= 0:
+        return Decimal(1)
+    front = (a * x.ln() - x - _ln_gamma(a)).exp()
+    if x < a + 10:
+        return 1 - front / a * _series(lambda n: x / (a + n))
+    return front / _continued(x + 1 - a, lambda n: (n * (a - n), x + 2 * n + 1 - a))
+
+
+def t_p(t: ExactNumber, df: int) -> Decimal:
+    """Two-sided: an incomplete beta function."""
+    a, t = df * _HALF, abs(to_decimal(t))
+    x, front = df / (df + t * t), 2 * t * _t_density(t, df)
+    if t * t < min(df, 16):
+        return 1 - front * _series(lambda n: (a + n - _HALF) / (n + _HALF) * (1 - x))
+
+    def part(n: int) -> tuple[Decimal, Decimal]:
+        m = n // 2
+        above = -(a + m) * (a + m + _HALF) if n % 2 else m * (_HALF - m)
+        return above * x / (a + n - 1) / (a + n), Decimal(1)
+
+    return front / df / _continued(Decimal(1), part)
+
+
+def t_95(df: int) -> Decimal:
+    """Half the width of a 95 % interval, in standard errors."""
+    t = Z_95
+    for _ in range(10):  # Newton's method. One degree of freedom is the slowest case.
+        t += (t_p(t, df) - Decimal("0.05")) / (2 * _t_density(t, df))
+    return t
+
+
+def _t_density(t: Decimal, df: int) -> Decimal:
+    a = df * _HALF
+    ln_peak = _ln_gamma(a + _HALF) - _ln_gamma(a) - (LN_2_PI + a.ln()) / 2
+    return (ln_peak - (a + _HALF) * (1 + t * t / df).ln()).exp()
+
+
+def _ln_gamma(x: Decimal) -> Decimal:
+    """Stirling's series, far enough to the right for 28 digits."""
+    z = x + 200
+    rest = sum(1 / (c * z ** (2 * k + 1)) for k, c in enumerate((12, -360, 1260, -1680, 1188)))
+    shift = prod((x + k for k in range(1, 200)), start=x)
+    return (z - _HALF) * z.ln() - z + LN_2_PI / 2 + rest - shift.ln()
+
+
+def _series(ratio: Callable[[int], Decimal]) -> Decimal:
+    total = term = Decimal(1)
+    for n in range(1, _TERMS_MAX):
+        total += (term := term * ratio(n))
+        if term < _ERROR_MAX:
+            break
+    return total
+
+
+def _continued(first: Decimal, part: Callable[[int], tuple[Decimal, Decimal]]) -> Decimal:
+    """first + a₁ / (b₁ + a₂ / (b₂ + …)), by Lentz's method."""
+    value, c, d = first, first, Decimal(0)
+    for a, b in map(part, range(1, _TERMS_MAX)):
+        c, d = b + a / c, 1 / (b + a * d)
+        value *= c * d
+        if abs(c * d - 1) < _ERROR_MAX:
+            break
+    return value

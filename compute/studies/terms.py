@@ -1,0 +1,132 @@
+"""The terms of a model as data, and their columns, as statsmodels (patsy) codes and names them."""
+
+import re
+from collections.abc import Callable, Iterator, Mapping, Sequence
+from dataclasses import dataclass
+from itertools import combinations, product
+from typing import Annotated, Final
+
+import numpy as np
+
+from compute.exact.quantize import Float64s
+from compute.studies.rows import RowChunk
+from p2p_aios.codec.limits import Size
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import quoted
+
+TERMS_MAX: Final = 200
+"""Of a formula, and also the most coefficients that its levels may make of them."""
+FACTORS_MAX: Final = 5
+"""Of one interaction."""
+PLAIN: Final = "{}"
+CATEGORY: Final = "C({})"
+WITH_REFERENCE: Final = ("C({}, Treatment({}))", "C({}, Treatment(reference={}))")
+TRANSFORMS: Final[Mapping[str, Callable[[Float64s], Float64s]]] = {
+    PLAIN: np.asarray,
+    "I({} ** 2)": np.square,
+    "I({} ** 3)": lambda x: x * x * x,
+    **{
+        prefix + function.__name__ + "({})": function
+        for function in (np.log, np.log2, np.log10, np.log1p, np.sqrt)
+        for prefix in ("", "np.")
+    },
+}
+NUMERAL: Final = re.compile(r"-?[0-9]+(\.[0-9]*)?")
+
+
+@dataclass(frozen=True, slots=True)
+class Factor:
+    column: Annotated[str, Size(1, 256)]
+    form: Annotated[str, Size(1, 32)] = PLAIN
+    """`CATEGORY`, or one of `WITH_REFERENCE` or `TRANSFORMS`. Plain text is a category, too."""
+    reference: Annotated[str, Size(0, 256)] = ""
+
+    @property
+    def name(self) -> str:
+        level = self.reference if NUMERAL.fullmatch(self.reference) else f"'{self.reference}'"
+        return self.form.format(self.column, level)
+
+    def numbers(self, chunk: RowChunk) -> Float64s:
+        with np.errstate(all="ignore"):
+            return TRANSFORMS[self.form](chunk.numbers(self.column))
+
+
+ModelTerm = Annotated[tuple[Factor, ...], Size(1, FACTORS_MAX)]
+ModelTerms = Annotated[tuple[ModelTerm, ...], Size(0, TERMS_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class DesignColumn:
+    name: str
+    parts: tuple[tuple[Factor, str | None], ...]
+    """It is their product: of a factor's numbers, or of whether the factor has this level."""
+
+
+def columns_of(terms: Sequence[ModelTerm]) -> tuple[str, ...]:
+    """The columns of the data that are read. Raises Invalid(`formula_malformed`)."""
+    factors = [factor for term in terms for factor in term]
+    if {factor.form for factor in factors} - {CATEGORY, *WITH_REFERENCE, *TRANSFORMS}:
+        raise Invalid("formula_malformed", "a term has an unknown transform")
+    return tuple(dict.fromkeys(factor.column for factor in factors))
+
+
+def check_width(count: int) -> None:
+    """Raises Invalid(`study_too_large`)."""
+    if count > TERMS_MAX:
+        raise Invalid(
+            "study_too_large",
+            f"the model expands to more than {TERMS_MAX} terms; use fewer interactions or levels",
+        )
+
+
+def code_terms(
+    terms: Sequence[ModelTerm], levels: Mapping[Factor, Sequence[str]], has_intercept: bool
+) -> Iterator[DesignColumn]:
+    """levels: of the categorical factors. Raises Invalid(`study_column_unfit`)."""
+    by_numbers: dict[frozenset[Factor], list[ModelTerm]] = {frozenset(): []}
+    for term in terms:
+        by_numbers.setdefault(frozenset(term).difference(levels), []).append(term)
+    for numbers, alike in by_numbers.items():
+        spanned = {frozenset[Factor]()} if has_intercept and not numbers else set()
+        for term in sorted(alike, key=len):
+            for coding in _pick_codings([f for f in term if f in levels], spanned):
+                factors = [f for f in term if f in numbers or f in coding]
+                choices = [
+                    _code_levels(f, levels[f], coding[f]) if f in coding else [(f.name, None)]
+                    for f in reversed(factors)
+                ]
+                for choice in product(*choices):
+                    names, chosen = zip(*reversed(choice), strict=True)
+                    yield DesignColumn(":".join(names), tuple(zip(factors, chosen, strict=True)))
+
+
+def _pick_codings(
+    factors: Sequence[Factor], spanned: set[frozenset[Factor]]
+) -> list[dict[Factor, bool]]:
+    """a:b stands for 1 + a + b + a:b, less what earlier terms span. Two of these parts that differ
+    by one factor are joined, and that factor keeps all its levels (True)."""
+    subsets = [s for size in range(len(factors) + 1) for s in combinations(factors, size)]
+    codings = [dict.fromkeys(s, False) for s in subsets if frozenset(s) not in spanned]
+    spanned.update(map(frozenset, subsets))
+    while True:
+        for short, long in combinations(codings, 2):
+            if len(long) == len(short) + 1 and short.items() <= long.items():
+                long.update(dict.fromkeys(long.keys() - short.keys(), True))
+                codings.remove(short)
+                break
+        else:
+            return codings
+
+
+def _code_levels(
+    factor: Factor, levels: Sequence[str], keeps_all: bool
+) -> list[tuple[str, str | None]]:
+    reference = factor.reference if factor.form in WITH_REFERENCE else levels[0]
+    if reference not in levels:
+        raise Invalid(
+            "study_column_unfit",
+            f"column {quoted(factor.column)} has no level {quoted(reference)} for a reference",
+        )
+    if keeps_all:
+        return [(f"{factor.name}[{level}]", level) for level in levels]
+    return [(f"{factor.name}[T.{level}]", level) for level in levels if level != reference]
