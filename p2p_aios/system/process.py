@@ -4,6 +4,8 @@ import atexit
 import gc
 import os
 import signal
+from collections.abc import Iterator
+from contextlib import contextmanager
 from typing import Final
 
 ONE_THREAD: Final = {
@@ -29,6 +31,19 @@ def ending_signals() -> tuple[signal.Signals, ...]:
     if signal.getsignal(signal.SIGHUP) is signal.SIG_IGN:
         return _ENDING
     return (*_ENDING, signal.SIGHUP)
+
+
+@contextmanager
+def ending_as_interrupt() -> Iterator[None]:
+    """Inside, `kill` and a closed terminal do what Ctrl-C does."""
+    before = {
+        number: signal.signal(number, signal.default_int_handler) for number in ending_signals()
+    }
+    try:
+        yield
+    finally:
+        for number, handler in before.items():
+            signal.signal(number, handler)
 
 
 def collect_rarely() -> None:

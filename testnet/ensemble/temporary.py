@@ -15,15 +15,20 @@ from testnet.folder.layout import Layout, layout_at
 
 
 @contextmanager
-def temporary_layout(prefix: str, tell: Callable[[str], None]) -> Iterator[Layout]:
-    """A new folder that only this user can read. After an error, its logs stay."""
+def temporary_layout(
+    prefix: str, tell: Callable[[str], None], *explained: type[Exception]
+) -> Iterator[Layout]:
+    """A new folder that only this user can read. After an error, its logs stay.
+
+    explained: errors whose message is enough.
+    """
     layout = layout_at(Path(tempfile.mkdtemp(prefix=prefix)))
     try:
         if (me := read_process(os.getpid())) is not None:
             layout.owner_file.write_text(f"{me.id.pid} {me.id.started_ticks}")
         yield layout
     except Exception as error:
-        if layout.logs.is_dir():
+        if layout.logs.is_dir() and not isinstance(error, explained):
             logs = tempfile.mkdtemp(prefix=f"{prefix}logs-")
             layout.logs.chmod(0o700)
             layout.logs.rename(logs)

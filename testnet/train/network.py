@@ -4,6 +4,7 @@ Nobody is far away, and nothing else happens on it. So blocks come fast, and a r
 all have answered. Its windows are long, so that a slow machine loses no round.
 """
 
+import shlex
 import sys
 from dataclasses import replace
 from pathlib import Path
@@ -30,8 +31,9 @@ from testnet.ensemble.readiness import LOG_LINES
 from testnet.ensemble.state import is_supervised, read_state
 from testnet.folder.creation import Wish, create
 from testnet.folder.governance import VOTING_S
-from testnet.folder.layout import Layout, Plan
+from testnet.folder.layout import Layout, Plan, invite
 from testnet.train.preparation import PreparedTraining
+from testnet.train.request import TrainingNews, note
 
 BLOCK_MS: Final = 100
 """For each validator, up to the usual half second: an empty block costs each about 10 ms."""
@@ -68,7 +70,7 @@ def create_network(layout: Layout, prepared: PreparedTraining, voting_s: float =
         worker_options=tuple(
             (*options, *(() if is_prepared else _reading_of(table))) for table in tables
         ),
-        search_path=_search_path() if request.code else (),
+        search_path=search_path() if request.code else (),
         voting_s=voting_s,
         bases=_bases_of(features),
     )
@@ -123,7 +125,7 @@ async def watch_processes(layout: Layout) -> None:
                     ),
                 )
         await trio.sleep(WATCH_S)
-    raise Unavailable("testnet_failed", "the network was stopped during the training")
+    raise Unavailable("testnet_failed", "the network was stopped during its work")
 
 
 def _bases_of(features: FeaturesDocument) -> tuple[str, ...]:
@@ -153,9 +155,21 @@ def _reading_of(table: pa.Table) -> list[str]:
     return [f"--text={field.name}" for field in table.schema if field.type == pa.string()]
 
 
-def _search_path() -> tuple[str, ...]:
+def search_path() -> tuple[str, ...]:
     """Where this process finds modules. The installation comes first, so nothing can hide it."""
     folders = [Path(entry).absolute() for entry in sys.path]
     homes = (sys.prefix, sys.base_prefix)
     folders.sort(key=lambda folder: not any(map(folder.is_relative_to, homes)))
     return tuple(dict.fromkeys(map(str, folders)))
+
+
+def describe_kept(layout: Layout, plan: Plan) -> TrainingNews:
+    if not is_supervised(layout):
+        return note(f"the network has stopped; {layout.root} has copies of your rows")
+    where = f"--dir {shlex.quote(str(layout.root))}"
+    text = join_lines(
+        f"the network keeps running; {invite(plan)}",
+        f'eval "$(aios testnet env {where})" lets the other commands use it',
+        f"`aios testnet down {where}` stops it; its folder has copies of your rows",
+    )
+    return TrainingNews("kept", text, {"folder": str(layout.root), "rpc": plan.nodes[0].url})

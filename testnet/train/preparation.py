@@ -47,11 +47,15 @@ def prepare_training(request: TrainingRequest, tell: NewsListener) -> PreparedTr
 def _check_folders(request: TrainingRequest) -> None:
     if request.out is not None:
         check_place(request.out, may_replace=request.may_replace)
-    keep = request.keep
+    check_kept_folder(request.keep, request.out)
+
+
+def check_kept_folder(keep: Path | None, out: Path | None) -> None:
+    """Raises Invalid(`testnet_folder_foreign`)."""
     if keep is None:
         return
-    is_in_model = request.out is not None and keep.resolve().is_relative_to(request.out.resolve())
-    if is_in_model or (keep.exists() and (not keep.is_dir() or any(keep.iterdir()))):
+    is_in_result = out is not None and keep.resolve().is_relative_to(out.resolve())
+    if is_in_result or (keep.exists() and (not keep.is_dir() or any(keep.iterdir()))):
         raise Invalid(
             "testnet_folder_foreign", f"--keep needs a new or empty folder of its own, not {keep}"
         )

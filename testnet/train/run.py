@@ -3,7 +3,6 @@
 Whatever ends it, the best model so far is saved, and then the network stops.
 """
 
-import shlex
 import tempfile
 from collections.abc import Mapping
 from contextlib import AsyncExitStack, suppress
@@ -44,10 +43,15 @@ from p2p_aios.types.model import pretrained_of
 from p2p_aios.units import Address
 from testnet.demo.network import open_network
 from testnet.ensemble.logs import tail
-from testnet.ensemble.state import is_supervised
 from testnet.ensemble.temporary import temporary_layout
 from testnet.folder.layout import Layout, Plan, invite, layout_at, page_of
-from testnet.train.network import addresses_of, create_network, local_task, watch_processes
+from testnet.train.network import (
+    addresses_of,
+    create_network,
+    describe_kept,
+    local_task,
+    watch_processes,
+)
 from testnet.train.preparation import PreparedTraining
 from testnet.train.request import NewsListener, TrainingNews, note
 
@@ -91,7 +95,7 @@ async def run_training(
                 await client.send(run.key, CancelTask(run.task))
         model = await run.save()
         if keep is not None:
-            tell(_kept(layout, plan))
+            tell(describe_kept(layout, plan))
     if model is not None and prepared.test is not None:
         await trio.to_thread.run_sync(_score_all, prepared, model, tell, interruption)
     return model
@@ -298,15 +302,3 @@ def _fault_of(seat: SeatView) -> str | None:
         return refusal_text(seat.refusal)
     is_at_fault = seat.reason is not None and seat.reason.startswith("update_")
     return REASONS.get(str(seat.reason), seat.reason) if is_at_fault else None
-
-
-def _kept(layout: Layout, plan: Plan) -> TrainingNews:
-    if not is_supervised(layout):
-        return note(f"the network has stopped; {layout.root} has copies of your rows")
-    where = f"--dir {shlex.quote(str(layout.root))}"
-    text = join_lines(
-        f"the network keeps running; {invite(plan)}",
-        f'eval "$(aios testnet env {where})" lets the other commands use it',
-        f"`aios testnet down {where}` stops it; its folder has copies of your rows",
-    )
-    return TrainingNews("kept", text, {"folder": str(layout.root), "rpc": plan.nodes[0].url})

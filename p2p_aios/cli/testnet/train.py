@@ -1,8 +1,5 @@
 """`aios testnet train`."""
 
-import signal
-from collections.abc import Iterator
-from contextlib import contextmanager
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import Annotated, Any
@@ -16,7 +13,7 @@ from p2p_aios.cli.shell.display import emit_json, warn
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.table_options import TableReading
-from p2p_aios.system.process import ending_signals
+from p2p_aios.system.process import ending_as_interrupt
 from p2p_aios.system.terminal import say
 from testnet.train.request import TrainingNews, TrainingRequest
 
@@ -116,18 +113,5 @@ def train(
         else:
             say(news.text)
 
-    with _ending_as_interrupt():
+    with ending_as_interrupt():
         train_blocking(request, tell)
-
-
-@contextmanager
-def _ending_as_interrupt() -> Iterator[None]:
-    """Inside, `kill` and a closed terminal do what Ctrl-C does."""
-    before = {
-        number: signal.signal(number, signal.default_int_handler) for number in ending_signals()
-    }
-    try:
-        yield
-    finally:
-        for number, handler in before.items():
-            signal.signal(number, handler)
