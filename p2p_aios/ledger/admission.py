@@ -43,6 +43,8 @@ class Admissible:
     weight: int
     """The space that it takes in a block."""
     preloads: Sequence[Preload] = ()
+    prepaid: int = 0
+    """Units that an earlier fee has paid for it."""
 
 
 def check_admission(
@@ -82,4 +84,5 @@ def check_admission(
     # missing coins only from the receipt, after paying the fee.
     cost = body.fee + rule.spends(here, sender, body.action)
     check_funds(account, cost)
-    return Admissible(account, cost, weight, rule.preloads(body.action))
+    prepaid = params.fee_per_byte * weight if rule.is_prepaid else 0
+    return Admissible(account, cost, weight, rule.preloads(body.action), prepaid)

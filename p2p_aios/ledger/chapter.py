@@ -109,6 +109,9 @@ class Rule(Generic[A]):
     """Checked before all else, while the chain follows a chapter with `Chapter.admits`."""
     is_lasting: bool = False
     """Whether a node that drops old blocks keeps those with this action."""
+    is_prepaid: bool = False
+    """Whether it is free because an earlier fee has paid for its weight. It then competes by that
+    price, and takes none of the places that mempool and blocks keep for free transactions."""
 
     def paid_bytes(self, params: Params, action: A) -> int:
         """What the fee pays for, besides the bytes of the transaction."""

@@ -3,7 +3,7 @@
 from collections.abc import Mapping
 
 from p2p_aios.errors import Unavailable
-from p2p_aios.mempool.lanes import Lane, is_free
+from p2p_aios.mempool.lanes import Lane
 from p2p_aios.mempool.queue import Queue, Ranking
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Address
@@ -62,7 +62,7 @@ def last_of_greediest(
             waiting = queues[most].entries
             for nonce in sorted(waiting, reverse=True):
                 victim = waiting[nonce].transaction
-                if is_free(victim) and (count > 0 or size > 0):
+                if waiting[nonce].is_free and (count > 0 or size > 0):
                     victims.append(victim)
                     count, size = count - 1, size - len(victim.raw)
     is_greedy = lane.counts[newcomer.sender] >= account_count_max

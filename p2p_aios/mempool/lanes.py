@@ -7,6 +7,8 @@ these, and free ones cannot take the others.
 Storage providers send free transactions, too, and they need only a small bond. So nobody may keep
 out the votes of validators: if all free places are taken, the account with most of them gives some
 to others. And in each block, accounts with few free transactions go first.
+
+The sites of studies need no bond. Their transactions are prepaid, and count as those with a fee.
 """
 
 from collections import Counter
@@ -94,8 +96,3 @@ def price_weight(
         return 1
     others = sum(priority(each.body.action) > 1 for each in waiting)
     return weight if others < PREFERRED_MAX else 1
-
-
-def is_free(transaction: CheckedTransaction) -> bool:
-    """Whether the fee is zero. The ledger decides whether this is allowed."""
-    return transaction.body.fee == 0

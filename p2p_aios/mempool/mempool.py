@@ -29,7 +29,7 @@ from typing import Final
 from p2p_aios.errors import Invalid, Trait, Unavailable, invariant
 from p2p_aios.mempool.entrance import check_client_nonce, check_gap, check_means, check_replacement
 from p2p_aios.mempool.eviction import cheapest, last_of_greediest
-from p2p_aios.mempool.lanes import Lane, Limits, Priority, is_free, price_weight
+from p2p_aios.mempool.lanes import Lane, Limits, Priority, price_weight
 from p2p_aios.mempool.queue import Entry, Queue, Rank, Ranking, choose
 from p2p_aios.types.contracts import Preload, weigh_preloads
 from p2p_aios.types.transaction import CheckedTransaction
@@ -133,12 +133,14 @@ class Mempool:
         balance: int = 0,
         weight: int | None = None,
         preloads: Sequence[Preload] = (),
+        prepaid: int = 0,
     ) -> Added:
         """Add a transaction.
 
         cost: the largest amount that it can take from the sender's account.
         weight: the space that it takes in a block. By default, its bytes.
         preloads: further weight, which it shares with all that have the same. Its price counts it.
+        prepaid: what somebody else has paid for it. Its price counts this like a fee.
         account_nonce, balance: those of the sender in the finalized state.
         is_heard: whether it came by gossip. Otherwise it came from a client, and this node sends it
         to others. replaces: id of a waiting transaction that the client wants to replace.
@@ -165,15 +167,15 @@ class Mempool:
             check_replacement(replaced.transaction, transaction)
         check_means(queue, replaced, cost, balance)
         weight = weight or len(transaction.raw)
-        rank = self._rank(transaction, weight + weigh_preloads(preloads))
+        rank = self._rank(transaction, weight + weigh_preloads(preloads), prepaid)
         is_ready = nonce <= pending_nonce
-        displaced = self._make_room(transaction, rank[0] if is_ready else WAITING_PRICE, replaced)
         # The gossip message itself is passed on, so this node need not send the transaction again.
         is_told = is_heard and is_ready
         entry = Entry(
             transaction, rank, weight, cost, is_told, now_height + REPEAT_BLOCKS, REPEAT_BLOCKS
         )
         entry.preloads = frozenset(preloads)
+        displaced = self._make_room(entry, rank[0] if is_ready else WAITING_PRICE, replaced)
         self._insert(entry, account_nonce)
         if is_ready:
             self._tell(self._queues[sender], nonce)
@@ -272,23 +274,24 @@ class Mempool:
                 Trait.OUTRUN,
             )
 
-    def _rank(self, transaction: CheckedTransaction, weight: int) -> Rank:
+    def _rank(self, transaction: CheckedTransaction, weight: int, prepaid: int) -> Rank:
         self._arrivals += 1
         queue = self._queues.get(transaction.sender)
         waiting = (entry.transaction for entry in queue.entries.values()) if queue else ()
-        fee = transaction.body.fee * price_weight(self._priority, transaction, waiting)
+        fee = (transaction.body.fee + prepaid) * price_weight(self._priority, transaction, waiting)
         price = (fee << _PRICE_SHIFT) // weight
         return (-price, self._arrivals, transaction.sender)
 
-    def _lane(self, transaction: CheckedTransaction) -> Lane:
-        return self._free if is_free(transaction) else self._paying
+    def _lane(self, entry: Entry) -> Lane:
+        return self._free if entry.is_free else self._paying
 
     def _make_room(
-        self, transaction: CheckedTransaction, negated_price: int, replaced: Entry | None
+        self, entry: Entry, negated_price: int, replaced: Entry | None
     ) -> tuple[Hash, ...]:
-        """Remove others to make space for `transaction`. Raises Unavailable(`mempool_full`)."""
-        lane, going = self._lane(transaction), replaced.transaction if replaced else None
-        same = going if going is not None and self._lane(going) is lane else None
+        """Remove others to make space for `entry`. Raises Unavailable(`mempool_full`)."""
+        transaction = entry.transaction
+        lane, going = self._lane(entry), replaced.transaction if replaced else None
+        same = going if replaced is not None and self._lane(replaced) is lane else None
         count, size = lane.excess(transaction, same)
         if lane is self._free:
             account_count_max = self._limits.free_account_count_max
@@ -317,15 +320,16 @@ class Mempool:
         )
         queue.put(nonce, entry)
         self._by_id[transaction.id] = transaction
-        self._lane(transaction).enter(transaction)
+        self._lane(entry).enter(transaction)
         self._expiring.setdefault(transaction.body.expires, {})[transaction.id] = None
         self._place(account, queue)
 
     def _drop(self, queue: Queue, nonce: int) -> None:
         """Remove one transaction. The caller must then call `_place`."""
+        lane = self._lane(queue.entries[nonce])
         transaction = queue.take(nonce)
         del self._by_id[transaction.id]
-        self._lane(transaction).leave(transaction)
+        lane.leave(transaction)
         expiring = self._expiring[transaction.body.expires]
         del expiring[transaction.id]
         if not expiring:
@@ -354,7 +358,7 @@ class Mempool:
         """Update both rankings after a change of the queue. Remove an empty queue."""
         head, tail = queue.head(), queue.tail()
         self._heads.place(account, head.rank if head else None)
-        rank = tail.rank if tail and not is_free(tail.transaction) else None
+        rank = tail.rank if tail and not tail.is_free else None
         if rank is not None and queue.has_gap():
             rank = (WAITING_PRICE, *rank[1:])
         self._tails.place(account, rank)

@@ -7,7 +7,6 @@ from heapq import heappop, heappush
 from itertools import islice
 from typing import Final
 
-from p2p_aios.mempool.lanes import is_free
 from p2p_aios.types.contracts import Preload, weigh_preloads
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Address
@@ -80,6 +79,11 @@ class Entry:
     """Number of blocks between the last two times."""
     preloads: frozenset[Preload] = frozenset()
     """They take space, too, unless another transaction of the block has the same."""
+
+    @property
+    def is_free(self) -> bool:
+        """Whether nobody pays for it. The ledger decides whether this is allowed."""
+        return self.rank[0] == 0
 
 
 @dataclass(slots=True)
@@ -201,7 +205,7 @@ def _choose_free(
         account = rank[2]
         queue = queues[account]
         entry = queue.entries.get(ahead.get(account, queue.next_nonce))
-        if entry is not None and is_free(entry.transaction):
+        if entry is not None and entry.is_free:
             found.append((free_counts[account], rank, entry))
     chosen: list[Entry] = []
     bytes_max = FREE_BYTES_MAX

@@ -27,6 +27,7 @@ from p2p_aios.ledger.schedule import Due
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.storage import records as stored
 from p2p_aios.ledger.storage.grants import GRANTS, PASSED_MAX, FileGrants
+from p2p_aios.ledger.studies import records as studied
 from p2p_aios.types import (
     agents,
     answers,
@@ -40,6 +41,7 @@ from p2p_aios.types import (
     rows,
     standards,
     storage,
+    studies,
 )
 from p2p_aios.types.action import Action
 from p2p_aios.types.datasets import SOURCES_MAX
@@ -54,6 +56,7 @@ from tests.ledger.full_state import FAR, KINDS, crowd, fill
 from tests.ledger.registry.test_committees import NOTARIZE_A, NOTARIZE_B, vote
 from tests.ledger.registry.test_registration import registration_of
 from tests.ledger.storage.columns import BOND, Cloud
+from tests.ledger.studies import sites
 from tests.ledger.world import PARAMS, VALIDATORS, World, attest, cid, inspect, key, make_task
 
 MUCH = Amount(30 * AIOS)
@@ -96,14 +99,17 @@ class HeavyChain:
         fill(world)
         state = State(world.state)
         self._fill_indexes(state)
+        self._studies: list[list[Action]] = []
         for number in range(count):
             self._fill_work(state, number)
             self._fill_file(state, number)
+            self._studies.append(self._fill_studies(state, number))
             for step in (KEYS, SHARES, UNMASK):
                 self._fill_masked(state, number, step)
         world.state |= {name: value for name, value in state.writes().items() if value}
         # Only the work of transactions counts, not what each block does by itself.
         kernel, *rest = (replace(each, begin_block=lambda _: None) for each in RULEBOOK.chapters)
+        rest = [replace(c, end_block=lambda _: None) if c.name == studied.NAME else c for c in rest]
         world.rulebook = Rulebook(kernel, rest)
 
     def actions(self, number: int) -> list[Action]:
@@ -149,6 +155,7 @@ class HeavyChain:
             standards.ReportAudit(sha256(b"audit %d" % number), FAIR, ZERO_HASH),
             storage.OfferStorage(USERS[0], 1, Amount(1), MUCH),
             *self._agent_actions(number),
+            *self._studies[number],
             storage.WithdrawStorage(),
             self._cloud.order_for("another", columns=1, needed=1),
             storage.ExtendStorage(deal, 1 + number),
@@ -175,6 +182,37 @@ class HeavyChain:
             disputing(chain, sender, agent=agent),
             answers.SealDispute(dispute, ZERO_HASH),
             answers.ReportDispute(dispute, answers.AnswerFinding(ZERO_HASH), ZERO_HASH),
+        ]
+
+    def _fill_studies(self, state: State, number: int) -> list[Action]:
+        """The sender is the last of 64 sites for which each study waits."""
+        sender = self.senders[number]
+        keys = [*(key(f"site {number} {place}") for place in range(63)), sender]
+        kinds = tuple(replace(sites.KIND, version=version) for version in range(32, 0, -1))
+        offer = studies.OfferStudies(kinds, (*USERS[1:], sender.address), bytes(32))
+        spec, named = sites.request(keys, steps_max=1), tuple(site.address for site in keys)
+        for site in named:
+            state.put(studied.SITE_OFFERS, site, studied.SiteOffer(offer, (ZERO_HASH,) * 15))
+        signature, made = studied.SiteSignature(sender.public_key, bytes(64)), []
+        for status in list(studies.StudyStatus)[:3]:
+            id = sha256(b"study %d %d" % (number, status))
+            messages = (*[cid("result")] * 63, None)
+            signed = (*[signature if status is status.SIGNING else None] * 63, None)
+            rest = (status, 0, FAR, MUCH, 0, id, sites.RESULT, messages, signed)
+            made.append(studied.StudyRecord(id, sender.address, named, sites.KIND, 1, *rest))
+            state.put(studied.STUDIES, id, made[-1])
+            joins = (*[sites.join(id)] * 63, None)
+            state.put(studied.AGREEMENTS, id, studied.StudyAgreement(spec, joins))
+        joining, running, signing = made
+        return [
+            offer,
+            spec,
+            sites.join(joining.id),
+            studies.AnswerStep(running.id, 0, sites.RESULT, cid("last")),
+            studies.AnswerStep(signing.id, 0, ZERO_HASH, cid("differs")),
+            sites.sign(self.world.chain_id, signing, sender),
+            sites.stop(signing.id),
+            studies.CancelStudy(running.id),
         ]
 
     def _fill_agents(self, state: State, jury: Jury) -> None:

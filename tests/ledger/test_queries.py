@@ -57,6 +57,7 @@ from p2p_aios.ledger.storage.queries import (
     get_deal,
     get_provider,
 )
+from p2p_aios.ledger.studies import queries as studies
 from p2p_aios.types.compute import JobKind, RetireWorker, SubmitJob
 from p2p_aios.types.learning import Verdict
 from p2p_aios.units import AIOS, Amount, Epoch, Hash
@@ -254,6 +255,9 @@ def test_what_does_not_exist_is_refused_with_a_reason() -> None:
         agents.find_agent: (agents.FindAgent(ALICE.address, "none"), "unknown_agent"),
         agents.get_deposit: (agents.GetDeposit(1, ALICE.address), "unknown_deposit"),
         agents.get_dispute: (agents.GetDispute(none), "unknown_dispute"),
+        studies.get_study: (studies.GetStudy(none), "unknown_study"),
+        studies.list_steps: (studies.ListStudySteps(none), "unknown_study"),
+        studies.get_site: (studies.GetStudySite(ALICE.address), "study_not_offered"),
         get_oracle: (NoParameters(), "oracle_absent"),
         get_rewards: (GetRewards(Epoch(99)), "unknown_rewards"),
         get_dataset: (GetDataset(none), "unknown_dataset"),

@@ -38,6 +38,7 @@ from tests.ledger.learning.test_examiners import offer
 from tests.ledger.membership import test_membership
 from tests.ledger.oracle.test_oracle import open_oracle
 from tests.ledger.storage.columns import PROVIDERS_HERE, Cloud
+from tests.ledger.studies.test_studies import Consortium
 from tests.ledger.world import (
     ALICE,
     BOB,
@@ -173,6 +174,9 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     test_membership.vote(closed, [BOB], True, (0,))
     masked = MaskedRound(3, has_guarantee=True).play(until=MaskStep.INPUT).world
     found |= check_records(governed) | check_records(closed) | check_records(masked)
+    studied = Consortium()
+    studied.advance(4)
+    found |= check_records(studied)
     assert found | {INFLUENCE_UNITS.prefix} == RULEBOOK.tables.keys()
 
 

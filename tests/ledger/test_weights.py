@@ -62,7 +62,7 @@ def test_no_action_works_much_more_than_it_weighs() -> None:
     rules = RULEBOOK.rules(State(world.state))
     for actions in zip(chain.actions(0), chain.actions(1), strict=True):
         both = [
-            world.transaction(sender, action, fee=AIOS)
+            world.transaction(sender, action, fee=2 * AIOS)
             for sender, action in zip(chain.senders, actions, strict=True)
         ]
         steps = count_steps(world, both) - count_steps(world, both[:1])

@@ -40,3 +40,14 @@ def test_a_full_mempool_removes_heavy_ones_first() -> None:
     assert pool.add(transaction(2, 0), 0, NOW).displaced == (heavy.id,)
     with pytest.raises(Unavailable, match="mempool_full"):
         pool.add(heavy, 0, NOW, weight=HEAVY)
+
+
+def test_prepaid_ones_compete_by_their_price_and_leave_the_free_places_to_votes() -> None:
+    pool = Mempool(Limits(free_count_max=1))
+    cheap, dear, vote = transaction(1, 0, 10), transaction(2, 0, 1000), transaction(3, 0, 0)
+    answers = [transaction(site, 0, 0) for site in range(4, 8)]
+    for answer in answers:
+        pool.add(answer, 0, 0, prepaid=100)
+    for other in (cheap, dear, vote):
+        pool.add(other, 0, 0)
+    assert pool.select(1 << 20, 9, {}) == (vote, dear, *answers, cheap)

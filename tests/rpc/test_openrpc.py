@@ -43,6 +43,7 @@ from tests.ledger.fairness.test_standards import MODEL, STANDARD, UNFAIR
 from tests.ledger.governance.test_changes import OPEN
 from tests.ledger.governance.voting import GAS, TERMS, editions
 from tests.ledger.learning.test_examiners import offer
+from tests.ledger.studies import sites
 from tests.node.chain_backend import ChainBackend
 from tests.node.founders import Founders
 from tests.rpc.serving import serving
@@ -52,6 +53,7 @@ from tests.rpc.world import (
     GENESIS,
     TASK,
     VALIDATOR,
+    WORKER,
     await_histories,
     keeping_histories,
     make_blocks,
@@ -81,6 +83,7 @@ WITHOUT_PARAMETERS = (
 OWN_TESTS = (
     "learn.budget",
     "agent.",
+    "study.",
     "gov.",
     "storage.",
     "object.",
@@ -347,6 +350,21 @@ async def test_answers_about_agents_satisfy_their_schemas() -> None:
             "agent.list": {},
             "agent.deposit": {"agent": 1, "payer": alice},
             "agent.dispute": {"id": id.hex()},
+        }.items():
+            check(name, asked, (await served.call(name, asked))["result"])
+
+
+async def test_answers_about_studies_satisfy_their_schemas() -> None:
+    async with serving() as served:
+        solo, both = served.backend, (ALICE, WORKER)
+        id = await sites.submit(solo, both)
+        await solo.act(*((site, sites.join(id)) for site in both))
+        await solo.act(*((site, sites.answer(id, 0, site)) for site in both))
+        for name, asked in {
+            "study.get": {"id": id.hex()},
+            "study.list": {},
+            "study.site": {"address": format_address(ALICE.address)},
+            "study.steps": {"id": id.hex()},
         }.items():
             check(name, asked, (await served.call(name, asked))["result"])
 

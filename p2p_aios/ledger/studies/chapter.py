@@ -16,8 +16,16 @@ SITE_BYTES: Final = 4096 * (2 + steps.LATE_ACTIONS_MAX)
 
 
 def _prepaid(action: type[steps.SiteAction], weight: int) -> Rule[Any]:
-    check, weigh = on_chain(steps.check_turn), weights.always(weight)
-    return Rule(action, steps.take_turn, check, weight=weigh, is_free=free_if(check), priority=32)
+    check = on_chain(steps.check_turn)
+    return Rule(
+        action,
+        steps.take_turn,
+        check=check,
+        weight=weights.always(weight),
+        is_free=free_if(check),
+        is_prepaid=True,
+        priority=16,
+    )
 
 
 STUDY_CHAPTER: Final = Chapter(

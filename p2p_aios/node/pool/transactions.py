@@ -297,7 +297,9 @@ class TransactionPool:
             account = read_account(state, transaction.sender)
             editions = State(state).require(ACTIVE).editions
             least = self._chain.rulebook.least_fee(self._chain.params, transaction, editions)
-            check_fee(least, transaction.body.fee, account)
+            rule = self._chain.rulebook.rules(State(state)).find(transaction.body.action)
+            # Whether it is prepaid shows only later. Until then, the sender's coins vouch for it.
+            check_fee(least, Amount(least) if rule.is_prepaid else transaction.body.fee, account)
         except Invalid:
             return False
         return True
@@ -323,6 +325,7 @@ class TransactionPool:
             cost=found.cost,
             weight=found.weight,
             preloads=found.preloads,
+            prepaid=found.prepaid,
             balance=found.account.balance,
         )
         if added.admission is AddStatus.READY:

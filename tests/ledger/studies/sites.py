@@ -7,6 +7,7 @@ from typing import Any
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.ledger.studies.records import StudyRecord
+from p2p_aios.solo.chain import Solo
 from p2p_aios.types import studies
 from p2p_aios.units import AIOS, ZERO_HASH, Hash
 from tests.ledger.world import ALICE, WORKERS, cid
@@ -38,3 +39,9 @@ def sign(chain: Hash, study: StudyRecord, site: KeyPair, of: Hash = RESULT) -> s
 
 def stop(id: Hash) -> studies.StopStudy:
     return studies.StopStudy(id, studies.StopCause.DECLINED, b"sealed")
+
+
+async def submit(solo: Solo, sites: Sequence[KeyPair], /, **changes: Any) -> Hash:
+    """The first site is the submitter, too."""
+    await solo.act(*((site, replace(OFFER, submitters=(sites[0].address,))) for site in sites))
+    return (await solo.act((sites[0], replace(request(sites), **changes))))[0]
