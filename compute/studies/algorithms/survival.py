@@ -1,0 +1,202 @@
+"""Kaplan–Meier curves and the log-rank test of the pooled rows, and Cox stratified by site."""
+
+from collections.abc import Iterable, Mapping, Sequence
+from dataclasses import dataclass
+from decimal import Decimal
+from itertools import accumulate, pairwise
+from math import inf
+from typing import Annotated, Final
+
+from compute.studies import life_table, newton
+from compute.studies.algorithm import Algorithm, Asking, StudyFacts, together
+from compute.studies.cox import SumCox
+from compute.studies.design import DESIGN_STEPS_MAX, Design, plan_design
+from compute.studies.follow_up import FollowUp, read_follow_up
+from compute.studies.formula import parse_terms
+from compute.studies.kaplan_meier import CurvePoint, Exits, log_rank, merge_intervals, trace_curve
+from compute.studies.result import Figure, ResultTable, StudyResult
+from compute.studies.rows import RowNeeds
+from compute.studies.terms import CATEGORY, TRANSFORMS, Factor, ModelTerms, check_width, columns_of
+from p2p_aios.codec.limits import Size
+from p2p_aios.errors import Invalid
+from p2p_aios.types.studies import StudyKind
+
+GRID_MAX: Final = 100
+EVENT_TIMES_MAX: Final = 10_000
+CELLS_MAX: Final = 50_000
+"""Event times × groups. Beyond either limit, times are rounded."""
+_CURVES: Final = "group time at_risk events censored survival conf_low conf_high"
+_GROUPS: Final = "group rows events median_after median"
+_Text = Annotated[str, Size(1, 256)]
+
+
+@dataclass(frozen=True, slots=True)
+class SurvivalSettings:
+    time: _Text
+    event: _Text
+    event_value: _Text | None
+    by: Factor | None
+    terms: ModelTerms
+    """Of the Cox model, with `by`."""
+    times: Annotated[tuple[_Text, ...], Size(0, GRID_MAX)]
+
+
+def make_settings(
+    time: str,
+    event: str,
+    by: str | None = None,
+    adjust: str | Sequence[str] | None = None,
+    times: str | Iterable[float] | None = None,
+    event_value: str | float | None = None,
+) -> SurvivalSettings:
+    """Raises Invalid: `formula_malformed`, `study_malformed`, `study_too_large`."""
+    text = adjust if isinstance(adjust, str) else " + ".join(adjust or ())
+    terms, group = parse_terms(text) if text else (), None
+    if by:
+        coded = (f for term in terms for f in term if f.column == by and f.form not in TRANSFORMS)
+        group = next(coded, Factor(by, CATEGORY))
+        recoded = (tuple(group if f == Factor(by) else f for f in term) for term in terms)
+        terms = tuple(dict.fromkeys([(group,), *recoded]))
+    listed = times.replace(",", " ").split() if isinstance(times, str) else times
+    grid = () if listed is None else tuple(map(str, listed))
+    value = None if event_value is None else str(event_value)
+    needs(settings := SurvivalSettings(time, event, value, group, terms, grid))
+    return settings
+
+
+def needs(settings: SurvivalSettings) -> RowNeeds:
+    _read_times(settings)
+    check_width(len(settings.terms))
+    columns = (settings.time, settings.event, *columns_of(settings.terms))
+    if len(set(columns)) < len(columns):
+        raise Invalid("study_malformed", "time and event need two columns that no term uses")
+    if (by := settings.by) and (by.form in TRANSFORMS or (by,) not in settings.terms):
+        raise Invalid("study_malformed", "the groups must be a category among the terms")
+    return RowNeeds(columns, columns, settings.time if settings.terms else None)
+
+
+def _read_times(settings: SurvivalSettings) -> list[float]:
+    try:
+        times = [float(time.encode()) for time in settings.times]
+    except ValueError:
+        times = [inf]
+    if len(times) > GRID_MAX or not all(0 <= time < inf for time in times):
+        why = f"--times takes up to {GRID_MAX} numbers, none negative, such as 12,24,60"
+        raise Invalid("study_malformed", why)
+    return sorted(set(times) - {0})
+
+
+def conduct(settings: SurvivalSettings, study: StudyFacts) -> Asking[StudyResult]:
+    reading = read_follow_up(settings.time, settings.event, settings.event_value, study)
+    (follow_up, events, notes), design = yield from together(
+        reading, plan_design(settings.terms, study)
+    )
+    groups = dict(design.levels)[settings.by] if settings.by else ("all",)
+    curves, model = yield from together(
+        _estimate_curves(settings, follow_up, groups, study.rules.cell_min),
+        _fit_cox(follow_up, design, events),
+    )
+    facts = {**curves.facts, "event_value": follow_up.event_value}
+    warnings = [*notes, *curves.warnings, *model.warnings]
+    return StudyResult({**curves.tables, **model.tables}, facts, warnings)
+
+
+def _fit_cox(follow_up: FollowUp, design: Design, events: int) -> Asking[StudyResult]:
+    if not design.names:
+        return StudyResult({})
+    sizes: dict[str, float] = {}
+
+    def question_at(coefficients: tuple[float, ...]) -> SumCox:
+        sizes.update(zip(design.names, map(abs, coefficients), strict=True))
+        return SumCox(follow_up, design, coefficients)
+
+    try:
+        fit = yield from newton.maximise(question_at, len(design.names), events)
+    except Invalid:
+        # If a number puts all events in order, the weights overflow long before the limit.
+        names = [f"'{name}'" for name, size in sizes.items() if 10 * size >= max(sizes.values())]
+        why = "The Cox model has not converged. Look for a monotone likelihood or extreme values in"
+        table = ResultTable(newton.COEFFICIENT_COLUMNS, [[name, *[None] * 5] for name in sizes])
+        return StudyResult({"coefficients": table}, {}, [f"{why}: {', '.join(names)}."])
+    table, warnings = newton.tabulate(design, fit)
+    if any(estimate is None for _, estimate, *_ in table.rows):
+        warnings.append(
+            "The Cox model compares rows within sites, so a term that is constant in each site is "
+            "collinear. A separated term has a monotone likelihood, as a group without events does."
+        )
+    return StudyResult({"coefficients": table}, {}, warnings)
+
+
+def _estimate_curves(
+    settings: SurvivalSettings, follow_up: FollowUp, groups: tuple[str, ...], cell_min: int
+) -> Asking[StudyResult]:
+    times_max = min(EVENT_TIMES_MAX, CELLS_MAX // len(groups))
+    ranges = yield from life_table.find_event_times(follow_up, times_max)
+    grid = _read_times(settings) or _round_times(ranges, cell_min)
+    # Each time of the grid gets a range to itself, so counts up to it are exact in any case.
+    edges = {life_table.key_of(time) + after for time in grid for after in (0, 1)}
+    keys = tuple(sorted({0, *edges, *(start for start, _, _ in ranges)}))
+    by = settings.by.column if settings.by else None
+    counts = iter((yield life_table.CountExits(follow_up, keys, by, groups)))
+    exits = {group: {key: (next(counts), next(counts)) for key in keys} for group in groups}
+    exact = {start for start, stop, _ in ranges if stop == start + 1}
+    curves = {group: list(trace_curve(exits[group], exact, grid, cell_min)) for group in groups}
+    tables, warnings = _tabulate(exits, curves, cell_min, _read_times(settings))
+    if len(groups) > 1:
+        tables["log_rank"] = log_rank(list(exits.values()))
+    bound = 0.0
+    if len(exact) < len(ranges):
+        error = max([Decimal("1e-16"), *(p.error for points in curves.values() for p in points)])
+        bound = float(f"1e{error.adjusted() + 1}")
+        warnings.append(
+            "Events have too many distinct times, so the curves and the log-rank test use times "
+            f"rounded down to a fine grid. No estimate of survival is off by more than {bound:g}."
+        )
+    return StudyResult(tables, {"survival_error_max": bound}, warnings)
+
+
+def _round_times(ranges: life_table.KeyRanges, cell_min: int) -> list[float]:
+    """Up to 20 of them cover 95 % of the events. The very last events have no say."""
+    later = list(accumulate(count for _, _, count in reversed(ranges)))
+    skipped = sum(count < max(cell_min, later[-1] // 20) for count in later)
+    least = Decimal(repr(life_table.time_of(ranges[-1 - skipped][0]) or 20)) / 20
+    step = min(s for n in (1, 2, 5, 10) if (s := Decimal(n).scaleb(least.adjusted())) >= least)
+    return [float(step * n) for n in range(1, GRID_MAX + 1)]
+
+
+def _tabulate(
+    exits: Mapping[str, Exits],
+    curves: Mapping[str, list[CurvePoint]],
+    cell_min: int,
+    wanted: Sequence[float],
+) -> tuple[dict[str, ResultTable], list[str]]:
+    lines, groups, warnings = list[list[Figure]](), list[list[Figure]](), []
+    for group, points in curves.items():
+        censored, events = map(sum, zip(*exits[group].values(), strict=True))
+        rows, end = events + censored, CurvePoint(inf, events, censored)
+        shown, has_total = merge_intervals(points, end, cell_min, prefers_total=not wanted)
+        median: list[Figure] = [shown[-1].time, None]
+        for last, point in pairwise(shown):
+            counts = rows - point.events - point.censored, *point.since(last)
+            lines.append([group, point.time, *counts, float(point.survival), *point.interval()])
+            if float(point.survival) <= 0.5 < float(last.survival):
+                median = [last.time, point.time]
+        groups.append([group, rows, events if has_total else None, *median])
+        if len(shown) <= (len(wanted) or 2):
+            warnings.append(
+                f"The curve of '{group}' is shown at only {len(shown) - 1} of the times: the "
+                "others have too few events, censored rows or rows at risk."
+            )
+    return {
+        "curves": ResultTable(_CURVES.split(), lines),
+        "groups": ResultTable(_GROUPS.split(), groups),
+    }, warnings
+
+
+ALGORITHM: Final = Algorithm(
+    StudyKind("survival", 1),
+    SurvivalSettings,
+    needs,
+    conduct,
+    steps_max=DESIGN_STEPS_MAX + max(newton.NEWTON_STEPS_MAX, life_table.SEARCH_STEPS_MAX + 1),
+)
