@@ -28,9 +28,9 @@ class TableColumns:
         for place, name in enumerate(self._names):
             self._places.setdefault(column_key(name), []).append(place)
         if document is not None:
-            self._add_spellings({*map(column_key, document.column_names)})
+            self.add_spellings({*map(column_key, document.column_names)})
 
-    def _add_spellings(self, wanted: set[str]) -> None:
+    def add_spellings(self, wanted: set[str]) -> None:
         """Only where it is clear: no other column of the table or the document is as similar."""
         spare: dict[str, list[int]] = {}
         for key, places in self._places.items():

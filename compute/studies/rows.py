@@ -59,7 +59,9 @@ class RowChunk:
         column = match_column(column, self.table.column_names)
         if column not in self.table.column_names:
             return np.full(len(self), MISSING), []
-        coded = pc.dictionary_encode(self.table[column].combine_chunks())
+        cells = self.table[column]
+        cells = cells if cells.type == pa.float64() else cells.cast(pa.string())
+        coded = pc.dictionary_encode(cells.combine_chunks())
         places = coded.indices.fill_null(MISSING).to_numpy().astype(np.int64)
         return places, [spell_level(value) for value in coded.dictionary.to_pylist()]
 

@@ -1,7 +1,7 @@
 """The one reader of tables in files, for the pump, for training and for predictions.
 
-`reader` is the entrance, and `parts` the one for tables that do not fit into memory. Then follow a
-file:
+`reader` is the entrance, and `parts` (values unchanged) and `scanning` are those for tables that do
+not fit into memory. Then follow a file:
 
 - `opening` finds its bytes, with `formats`, `unpacking` and `encodings`.
 - `loading` gets its cells: from `lines` of `csv_format` or `json_format` (with `json_shape`), from

@@ -91,7 +91,7 @@ def _load_json(records: LineFile[JsonLines], options: TableOptions) -> TableCell
         kinds: dict[str, set[pa.DataType]] = {}
         for start, end in records.ranges():
             data = records.read(start, end)
-            parts.append(_parse_json(records, start, data, options))
+            parts.append(parse_json(records, start, data, options))
             lines.append(line + records.form.lines_of(data))
             if len(lines[-1]) != parts[-1].num_rows:
                 raise malformed(records.file.path, "each line must be one JSON object")
@@ -146,7 +146,7 @@ def _as_floats(table: pa.Table, names: set[str]) -> pa.Table:
     return table.cast(pa.schema(fields), safe=False)
 
 
-def _parse_json(
+def parse_json(
     records: LineFile[JsonLines], start: int, data: bytes, options: TableOptions
 ) -> pa.Table:
     form = records.form

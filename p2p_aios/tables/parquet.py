@@ -3,7 +3,8 @@
 from collections.abc import Iterator
 from contextlib import contextmanager
 from itertools import chain
-from typing import Final
+from math import prod
+from typing import Any, Final
 
 import pyarrow as pa
 import pyarrow.compute as pc
@@ -13,6 +14,8 @@ from p2p_aios.tables.faults import check_columns, check_loaded, malformed
 from p2p_aios.tables.unpacking import PlainFile
 
 SAMPLE_ROWS: Final = 1000
+STREAMED_BYTES: Final = 8 << 20
+_BY_PAGES: Final[dict[str, Any]] = {"buffer_size": 1 << 16, "pre_buffer": False}
 _NANOSECOND_YEARS_MS: Final = 9_223_372_036_000
 """Nanoseconds in 64 bits reach so many milliseconds from 1970: from 1677 to 2262."""
 
@@ -58,9 +61,19 @@ class ParquetParts:
             return table
 
     def sample(self) -> pa.Table:
-        with self._open() as parquet:
+        with self._open(**_BY_PAGES) as parquet:
             batch = next(parquet.iter_batches(SAMPLE_ROWS), None)
             return pa.Table.from_batches([] if batch is None else [batch], parquet.schema_arrow)
+
+    def stream(self) -> Iterator[pa.Table]:
+        """All rows, in parts of about `STREAMED_BYTES`, however large the row groups are."""
+        yield self.schema.empty_table()
+        sample = self.sample()
+        rows = 1 + STREAMED_BYTES * len(sample) // (1 + sample.nbytes + 8 * prod(sample.shape))
+        with self._open(**_BY_PAGES) as parquet:
+            for batch in parquet.iter_batches(rows, use_threads=False):
+                batch.validate(full=True)
+                yield pa.Table.from_batches([batch])
 
     def load(self) -> pa.Table:
         """All rows. Raises as `check_loaded`."""
@@ -92,11 +105,13 @@ class ParquetParts:
                     yield from chain.from_iterable(map(_ticks, batch.columns))
 
     @contextmanager
-    def _open(self, int96_unit: str = "") -> Iterator[pq.ParquetFile]:
+    def _open(self, int96_unit: str = "", **reading: Any) -> Iterator[pq.ParquetFile]:
         # Several threads cannot share an open file.
         try:
             with pq.ParquetFile(
-                self._file.location, coerce_int96_timestamp_unit=int96_unit or self._int96_unit
+                self._file.location,
+                coerce_int96_timestamp_unit=int96_unit or self._int96_unit,
+                **reading,
             ) as parquet:
                 yield parquet
         except (pa.ArrowInvalid, pa.ArrowNotImplementedError, OSError, UnicodeError) as error:

@@ -7,7 +7,7 @@
     loaded.numbers("Amount")                            # floats, or an error with such a place
     loaded.notes                                        # what was assumed; show it to the user
 
-All rows decide the types. For files that are larger than memory, see `parts`.
+All rows decide the types. For files that are larger than memory, see `scanning` and `parts`.
 """
 
 import re
@@ -76,7 +76,7 @@ class LoadedTable:
                 ways = (_PADDED_NUMBER, grouped_number("."), grouped_number(","))
                 fits = [way.first_misfit(texts) for way in ways if way.read(texts) is None]
                 raise self._no_number(max(fits), name)
-        elif not _is_number(values.type) and values.null_count < len(values):
+        elif not is_number(values.type) and values.null_count < len(values):
             raise self._no_number(pc.index(pc.is_valid(values), True).as_py(), name)
         if values.null_count == len(values):
             return np.full(len(values), np.nan)
@@ -145,7 +145,7 @@ def type_cells(
     kept |= {name for name in table.column_names if column_key(name) in purpose.texts}
     options = replace(options, separator=cells.separator, text=tuple(kept))
     named = zip(table.column_names, table.columns, strict=True)
-    columns = {name: _plain(column, name in kept, options) for name, column in named}
+    columns = {name: plain_column(column, name in kept, options) for name, column in named}
     loaded = replace(loaded, table=pa.table(columns))
     if cells.is_written and not options.exact:
         table, is_kept = only_values(loaded.table)
@@ -169,12 +169,12 @@ def type_cells(
     )
 
 
-def _is_number(kind: pa.DataType) -> bool:
+def is_number(kind: pa.DataType) -> bool:
     tests = (pa.types.is_integer, pa.types.is_floating, pa.types.is_decimal, pa.types.is_boolean)
     return any(test(kind) for test in tests)
 
 
-def _plain(column: pa.ChunkedArray, is_text: bool, options: TableOptions) -> pa.ChunkedArray:
+def plain_column(column: pa.ChunkedArray, is_text: bool, options: TableOptions) -> pa.ChunkedArray:
     """One type for all kinds of text, and one way to say that a value is missing."""
     if pa.types.is_dictionary(column.type):
         column = column.cast(column.type.value_type)

@@ -1,21 +1,31 @@
 """`aios pump in --ray`: all machines of a real Ray cluster read the same snapshot of PostgreSQL,
-or the same file."""
+or the same file. The chunks of a study use this cluster, too."""
 
 import json
+import os
 import subprocess
 import sys
 import threading
+from contextlib import closing
+from itertools import count
 from pathlib import Path
+from unittest.mock import patch
 
+import numpy as np
 import psycopg
+import pyarrow as pa
+import pyarrow.parquet as pq
 import pytest
 
+from compute.contributor.standalone.own_cluster import WINDOW_CALLS, ClusterRunner, OwnCluster
+from p2p_aios.errors import Invalid
 from p2p_aios.system.children import child_environment
 from p2p_aios.tables.dataset import read_manifest
 from testnet.lab.bench.data.databases import serve_postgres
 from tests.live.raylets import TwoMachines, two_machines
 from tests.pump.conftest import serve
 from tests.pump.datasets import PASSWORD, rows_of
+from tests.studies.snapshots import snap
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 ROWS = 4000
@@ -45,6 +55,7 @@ def test_two_machines_read_one_snapshot(tmp_path: Path) -> None:
                 (tmp_path / "t.csv").write_text("id,code\n" + lines)
                 pump_in(cluster, str(tmp_path / "t.csv"), tmp_path / "file")
                 assert cluster.have_all_worked()
+                check_chunks_of_a_study(cluster, tmp_path / "site.parquet")
         finally:
             is_over.set()
             writer.join()
@@ -55,6 +66,30 @@ def test_two_machines_read_one_snapshot(tmp_path: Path) -> None:
     assert {name.rstrip("0") for _, name, _ in rows} == {"xxxxx "}
     found = rows_of(tmp_path / "file", read_manifest(tmp_path / "file"))
     assert found == [(number, f"{number:07}") for number in range(ROWS)]
+
+
+def check_chunks_of_a_study(cluster: TwoMachines, path: Path) -> None:
+    names = [f"x{number}" for number in range(20)]
+    columns = np.random.default_rng(1).normal(size=(len(names), 1000 * (WINDOW_CALLS + 2)))
+    pq.write_table(pa.table(list(columns), names), path)
+    with patch("compute.contributor.studies.chunks.CHUNK_ROWS", 1000):
+        snapshot = snap(path)
+
+    def measure(chunk, place):
+        if place < 0:
+            raise Invalid("study_failed", "no such place")
+        x = np.array([chunk.numbers(name) for name in names])
+        return (place, (x @ np.exp(x).T).tobytes()), os.getpid()
+
+    with closing(ClusterRunner(OwnCluster(cluster.address, cluster.token_file), "cpu")) as runner:
+        with pytest.raises(Invalid, match="no such place"):
+            list(snapshot.rows(runner).chunks.map(measure, count(-1)))
+        here, there = (
+            dict(snapshot.rows(way).chunks.map(measure, count())) for way in (None, runner)
+        )
+        assert os.getpid() not in (*there.values(), runner(os.getpid))
+    assert list(here) == list(there)
+    assert len(there) == WINDOW_CALLS + 2
 
 
 def pump_in(cluster: TwoMachines, source: str, dataset: Path, *options: str) -> str:

@@ -40,6 +40,7 @@ from p2p_aios.tables.dataset import CHUNKS, Dataset, read_manifest
 from p2p_aios.units import Cid
 
 PARSER: Final = "compute.contributor.data.row_parser"
+CELL_PARSER: Final = "compute.contributor.data.cell_parser"
 
 
 async def read_dataset(order: ReadingOrder, file: int) -> RowsForm:
@@ -72,15 +73,18 @@ async def _parse(order: ReadingOrder, dataset: Dataset, read: ReadChunk, file: i
         usable = tuple(list_usable(table, use))
         return RowsForm(table.rows, usable, use.label, first_chunks=first_chunks(table))
     applied = order.features
-    features = choose_features(table, use) if applied is None else ()
-    width = len(features) if applied is None else applied.width
-    reserve(file, table.rows, width, order.bytes_max)
 
     async def feed(send: SendPiece) -> None:
         await send(json.dumps(schema.to_json(ParsingOrder(table, use, applied))).encode())
         for chunk in table.chunks:
             await send(await read(chunk.cid))
 
+    if order.is_spelled:
+        await ask_sandboxed(CELL_PARSER, file, feed=feed, files=(file,))
+        return RowsForm(table.rows, (), use.label)
+    features = choose_features(table, use) if applied is None else ()
+    width = len(features) if applied is None else applied.width
+    reserve(file, table.rows, width, order.bytes_max)
     arguments = (file, table.rows, width, int(applied is not None), applied.base if applied else "")
     answer = await ask_sandboxed(PARSER, *arguments, feed=feed, files=(file,))
     counts = None if applied is None else schema.from_json(AppliedCounts, answer)

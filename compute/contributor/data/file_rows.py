@@ -1,6 +1,6 @@
 """Turns a table in the contributor's own file into rows for training."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
 from contextlib import closing, suppress
 from dataclasses import dataclass, field, replace
 from itertools import product
@@ -129,7 +129,7 @@ def holds_dates(kind: pa.DataType) -> bool:
 
 def load_strictly(path: Path, use: TableUse, options: TableOptions) -> WrittenTable:
     """Raises as `load_usually`, but never for what a cell contains."""
-    options = _options_for(use, options)
+    options = options_for(use, options)
     notes: list[str] = []
     with watch_file(path):
         file, form = open_file(path, options, notes, LOADED_BYTES_MAX, LOADED_BYTES_MAX)
@@ -143,7 +143,7 @@ def load_usually(path: Path, use: TableUse, options: TableOptions) -> tuple[Load
 
     Raises Invalid(`data_malformed`), and as `load_table`.
     """
-    loaded = load_table(path, _options_for(use, options))
+    loaded = load_table(path, options_for(use, options))
     return loaded, _find_features(loaded, use)
 
 
@@ -151,13 +151,22 @@ def name_ambiguous(path: Path, use: TableUse, options: TableOptions) -> DataName
     """As `name_rows`, for each reading of a table that `load_usually` refuses. So it finds the
     account that it had before a row was changed, or with other options."""
     names: DataNames = frozenset()
-    for mark, is_day_first in product(options.decimal or ".,", (True, False)):
-        tried = replace(options, decimal=mark, day_first=is_day_first)
-        for footer in (0, 1) if options.skip_footer is None else (options.skip_footer,):
-            with suppress(Invalid):
-                loaded, _ = load_usually(path, use, replace(tried, skip_footer=footer))
-                names |= name_rows(loaded.table)
+    for other in other_readings(options):
+        with suppress(Invalid):
+            names |= name_rows(load_usually(path, use, other)[0].table)
     return names
+
+
+def other_readings(options: TableOptions) -> Iterator[TableOptions]:
+    footers = (0, 1) if options.skip_footer is None else (options.skip_footer,)
+    for mark, is_day_first, footer in product(options.decimal or ".,", (True, False), footers):
+        yield replace(options, decimal=mark, day_first=is_day_first, skip_footer=footer)
+
+
+def find_numbering(names: Sequence[str], separator: str) -> tuple[str, ...]:
+    """A first column that alone has no name numbers the rows, even if a number comes twice."""
+    is_numbered = separator and names[0] == default_name(0) and default_name(1) not in names[1:2]
+    return (*names[: bool(is_numbered)], *filter(PANDAS_INDEX.fullmatch, names))
 
 
 def as_written(
@@ -167,11 +176,7 @@ def as_written(
         raise malformed(path, "it is empty")
     if not cells.is_written:
         names = list(name_columns(path, names, options.names))
-    # A first column that alone has no name numbers the rows, whether or not a number comes twice.
-    is_numbered = (
-        cells.separator and names[0] == default_name(0) and names[1:2] != [default_name(1)]
-    )
-    key = (*names[: bool(is_numbered)], *filter(PANDAS_INDEX.fullmatch, names))
+    key = find_numbering(names, cells.separator)
     lines = np.arange(1, cells.table.num_rows + 1) if cells.lines is None else cells.lines
     table = cells.table.rename_columns(names)
     loaded = LoadedTable(path, table, lines, cells.unit, tuple(notes), key)
@@ -184,7 +189,7 @@ def as_written(
     )
 
 
-def _options_for(use: TableUse, options: TableOptions) -> TableOptions:
+def options_for(use: TableUse, options: TableOptions) -> TableOptions:
     # What is left out cannot be ambiguous, and a class such as `true` is compared as it is written.
     is_worded = use.label and not all(name.lstrip("-").isdigit() for name in use.classes)
     text = (*options.text, *use.left_out, *([use.label] if is_worded else []))

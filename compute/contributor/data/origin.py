@@ -107,6 +107,8 @@ class ReadingOrder:
     is_parsed: bool = True
     """False: only the manifest is read."""
     ca_file: WordText | None = None
+    is_spelled: bool = False
+    """True: the file is a pipe, which gets the cells as text from `cell_parser`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -143,13 +145,13 @@ async def order_reading(origin: DataOrigin, reader: KeyPair) -> ReadingOrder:
 async def describe_dataset(order: ReadingOrder, reader: KeyPair) -> RowsForm:
     """Raises as `dataset_reader.read_dataset`."""
     with open_memory_file() as file:
-        return await _read(replace(order, is_parsed=False), reader, file)
+        return await run_reader(replace(order, is_parsed=False), reader, file)
 
 
 async def read_plain(order: ReadingOrder, reader: KeyPair) -> LocalData:
     """Raises as `dataset_reader.read_dataset`."""
     with open_memory_file() as file:
-        form = await _read(order, reader, file)
+        form = await run_reader(order, reader, file)
         written = map_rows(file, form.rows, len(form.features))
     data = await trio.to_thread.run_sync(_checked, written)
     tell_features(data, form.features)
@@ -178,7 +180,7 @@ async def read_with_features(
 
         use = replace(use, base=str(find_base(base).folder))
     with open_memory_file() as file:
-        form = await _read(replace(order, features=use), reader, file)
+        form = await run_reader(replace(order, features=use), reader, file)
         written = map_rows(file, form.rows, use.width)
     assert form.counts is not None
     x, y = written.x[: form.counts.kept], written.y[: form.counts.kept]
@@ -247,7 +249,7 @@ async def open_chunks(folder: Path, origin: DataOrigin, owner: KeyPair) -> tuple
     return tuple(found)
 
 
-async def _read(order: ReadingOrder, reader: KeyPair, file: int) -> RowsForm:
+async def run_reader(order: ReadingOrder, reader: KeyPair, file: int) -> RowsForm:
     """Run the child that writes the rows to this file.
 
     It must not have the account's key. So this process signs in, and passes on a fresh token.

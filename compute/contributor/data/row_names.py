@@ -6,6 +6,7 @@ their rows in common have a band in common with the chance J^4. So one of 16 is 
 """
 
 import zlib
+from collections.abc import Iterable
 from contextlib import suppress
 from typing import Final
 
@@ -27,16 +28,31 @@ _Words = npt.NDArray[np.uint64]
 def name_rows(table: pa.Table) -> DataNames:
     """The order of the columns does not count. A table whose rows mostly repeat gets no name,
     because tables of other people would have the same rows."""
+    return name_parts([table])
+
+
+def name_parts(parts: Iterable[pa.Table]) -> DataNames:
+    """As `name_rows` for all these rows together."""
+    seeds = mix_words(np.arange(BANDS * BAND_HASHES, dtype=np.uint64))
+    least, hashes = ~np.zeros_like(seeds), bytearray()
+    for rows in map(_hash_rows, filter(len, parts)):
+        least = np.minimum(least, [mix_words(rows ^ seed).min() for seed in seeds])
+        hashes += rows.tobytes()
+    rows = np.frombuffer(hashes, np.uint64)
+    rows.sort()
+    if 1 + np.count_nonzero(rows[1:] != rows[:-1]) < max(DISTINCT_MIN, 0.9 * len(rows)):
+        return frozenset()
+    bands = least.reshape(BANDS, BAND_HASHES)
+    return frozenset(f"rows:{int(np.bitwise_xor.reduce(band)):016x}" for band in bands)
+
+
+def _hash_rows(table: pa.Table) -> _Words:
     rows = np.zeros(table.num_rows, np.uint64)
     for name, column in zip(table.column_names, table.columns, strict=True):
         with suppress(cells.CellUnfit):
-            rows += _mix(_words_of(column) ^ np.uint64(zlib.crc32(column_key(name).encode()) << 32))
-    distinct = np.unique(rows)
-    if len(distinct) < max(DISTINCT_MIN, 0.9 * len(rows)):
-        return frozenset()
-    seeds = _mix(np.arange(BANDS * BAND_HASHES, dtype=np.uint64))
-    least = np.array([_mix(distinct ^ seed).min() for seed in seeds]).reshape(BANDS, BAND_HASHES)
-    return frozenset(f"rows:{int(np.bitwise_xor.reduce(band)):016x}" for band in least)
+            seed = np.uint64(zlib.crc32(column_key(name).encode()) << 32)
+            rows += mix_words(_words_of(column) ^ seed)
+    return rows
 
 
 def _words_of(column: pa.ChunkedArray) -> _Words:
@@ -52,7 +68,7 @@ def _words_of(column: pa.ChunkedArray) -> _Words:
     return np.array(words, np.uint64)[distinct.indices]
 
 
-def _mix(words: _Words) -> _Words:
+def mix_words(words: _Words) -> _Words:
     """The output function of SplitMix64."""
     words = words + np.uint64(0x9E3779B97F4A7C15)
     words = (words ^ (words >> np.uint64(30))) * np.uint64(0xBF58476D1CE4E5B9)

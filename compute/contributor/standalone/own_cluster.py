@@ -9,14 +9,18 @@ gets the rows, and its answers are unpickled. So all its machines must belong to
 import pickle
 import subprocess
 import sys
-from collections.abc import AsyncIterator, Callable
+from collections.abc import AsyncIterator, Callable, Iterable, Iterator
 from contextlib import asynccontextmanager, suppress
 from dataclasses import dataclass
+from functools import partial
+from itertools import chain, islice
 from multiprocessing.connection import Connection
 from pathlib import Path
 from socket import socketpair
+from threading import Lock
 from typing import Any, Final, TypeVar
 
+import cloudpickle
 import trio
 
 from compute.cluster.joining import join_cluster
@@ -27,6 +31,8 @@ from p2p_aios.types.gateway import error_of, failure_of
 
 POLL_S: Final = 0.2
 JOINING_S_MAX: Final = 90.0
+WINDOW_CALLS: Final = 16
+"""Of a `map`, so many are on the cluster at once."""
 
 T = TypeVar("T")
 
@@ -41,23 +47,37 @@ class OwnCluster:
 
 
 class ClusterRunner:
-    """A `WorkRunner` for one thread at a time. After a failure it starts another driver."""
+    """A `WorkRunner`, at which threads take turns. After a failure it starts another driver."""
 
     def __init__(self, cluster: OwnCluster, device: str) -> None:
         self._arguments = (cluster.address, cluster.token_file, int(device.startswith("cuda")))
         self._driver: tuple[subprocess.Popen[bytes], Connection] | None = None
+        self._turn = Lock()
 
     def __call__(self, work: Callable[[], T], /) -> T:
         """Raises what `work` raises, as `join_cluster`, and Unavailable(`ray_failed`)."""
+        with self._turn:
+            result: T = self._run(pickle.dumps(work), [()])[0]
+        return result
+
+    def map(self, function: Callable[..., T], *arguments: Iterable[Any]) -> Iterator[T]:
+        """As the built-in `map`, also for a closure. Raises as a call."""
+        work, calls = cloudpickle.dumps(function), zip(*arguments, strict=False)
+        for first in calls:
+            with self._turn:
+                results = self._run(work, chain([first], islice(calls, WINDOW_CALLS - 1)))
+            yield from results
+
+    def _run(self, work: bytes, calls: Iterable[tuple[Any, ...]]) -> list[Any]:
         try:
             pipe = self.connect()
-            pipe.send_bytes(pickle.dumps(work))
-            result: T = _receive(pipe)
+            for message in chain([work], map(pickle.dumps, calls), [b""]):
+                pipe.send_bytes(message)
+            return _receive(pipe)
         except (OSError, EOFError, Unavailable) as error:
             # Ray ends the work of a driver that is gone.
             self.close()
             raise error if isinstance(error, Unavailable) else _failed(error) from None
-        return result
 
     def connect(self) -> Connection:
         if self._driver is None:
@@ -109,10 +129,14 @@ async def open_runner(cluster: OwnCluster, device: str) -> AsyncIterator[Cluster
         runner.close()
 
 
-def _receive(pipe: Connection) -> Any:
+def _receive(pipe: Connection) -> list[Any]:
     while not pipe.poll(POLL_S):
         check_overtime()
-    result, failure, details = pickle.loads(pipe.recv_bytes())
+    return list(map(_unpack, pipe.recv()))
+
+
+def _unpack(answer: bytes) -> Any:
+    result, failure, details = pickle.loads(answer)
     if failure is not None:
         error = error_of(failure)
         error.details.update(details)
@@ -140,28 +164,29 @@ def _refuse(error: AiosError) -> bytes:
     return pickle.dumps((None, failure_of(0, error), error.details))
 
 
-def _calculate(order: bytes) -> bytes:
-    return _answer(pickle.loads(order))
+def _calculate(order: bytes, arguments: bytes) -> bytes:
+    return _answer(partial(pickle.loads(order), *pickle.loads(arguments)))
 
 
 def main(address: str, token_file: str, gpus: str, socket: str) -> None:
     """Pass work to the cluster, until the contributor has ended."""
     pipe = Connection(int(socket))
     with suppress(EOFError, OSError):
-        pipe.send_bytes(_answer(lambda: join_cluster(address, Path(token_file))))
+        pipe.send([_answer(lambda: join_cluster(address, Path(token_file)))])
         order = pipe.recv_bytes()
         import ray
 
         calculate = ray.remote(num_gpus=int(gpus), max_retries=0)(_calculate)
         while True:
-            result = calculate.remote(order)
-            while not ray.wait([result], timeout=POLL_S)[0]:
+            work = ray.put(order)
+            results = [calculate.remote(work, call) for call in iter(pipe.recv_bytes, b"")]
+            while ray.wait(results, num_returns=len(results), timeout=POLL_S)[1]:
                 if pipe.poll():
                     return
             try:
-                pipe.send_bytes(ray.get(result))
+                pipe.send(ray.get(results))
             except ray.exceptions.RayError as error:
-                pipe.send_bytes(_refuse(_failed(error)))
+                pipe.send([_refuse(_failed(error))])
             order = pipe.recv_bytes()
 
 

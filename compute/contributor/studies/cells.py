@@ -1,0 +1,142 @@
+"""Gives a value one spelling at all sites, whatever their files are, and applies a cohort."""
+
+from functools import partial
+from typing import Final
+
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from compute.studies.cohort import ORDERINGS, Cohort, CohortTerm, as_date, as_number
+from compute.studies.rows import CellKind, match_column
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.columns import MISSING_WORDS, clean_texts
+from p2p_aios.tables.grammar import WHOLE
+from p2p_aios.tables.habits import Habit
+from p2p_aios.tables.names import quoted
+from p2p_aios.tables.notations import matches
+from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
+from p2p_aios.tables.reader import is_number
+from p2p_aios.tables.scanning import ScannedTable, map_distinct
+from p2p_aios.tables.texts import cell_texts
+
+LEVEL_WORDS: Final = ("None", "none", "na", "-", "--", "\u2013", "\u2014")
+"""Gaps among numbers, but among words they may be an answer: no therapy, a negative test."""
+_GAPS: Final = TableOptions(missing=tuple(sorted({*MISSING_WORDS} - {*LEVEL_WORDS})))
+_SPELLINGS: Final = {rf"^(-?{WHOLE})[.,]00?$": r"\1", "(?i)^true$": "1", "(?i)^false$": "0"}
+_JOINTS: Final = {"and": "and_kleene", "or": "or_kleene", "not": "invert"}
+_MIDNIGHT: Final = " 00:00:00"
+_ADVICE: Final = {
+    "number": "numbers: compare it with a number",
+    "date": "dates: compare it with a date such as 2024-12-31",
+    "text": "text: compare it by ==, != or `in` with 'text' in quotes",
+}
+
+
+class StudyCells:
+    """The offered columns of a table."""
+
+    def __init__(self, table: ScannedTable, offered: list[str]) -> None:
+        self._table = table
+        self.kinds = {name: self._find_kind(name) for name in offered}
+        """They follow from all rows, so that they tell nothing about a small cohort."""
+
+    def normalise(self, part: pa.Table) -> pa.Table:
+        """As `RowChunk.table`."""
+        return pa.table({name: self._normalise(name, part[name]) for name in self.kinds})
+
+    def check(self, cohort: Cohort) -> None:
+        """Raises Invalid: `unknown_column`, `study_column_unfit`."""
+        for term in cohort.tests:
+            name = match_column(term.column, self.kinds)
+            subject = f"column {quoted(term.column)} of --where"
+            if name not in self.kinds:
+                raise Invalid("unknown_column", f"{subject} is not offered")
+            kind = self.kinds[name]
+            if term.operator != "missing" and kind != "empty" and not self._values(name, term):
+                raise Invalid("study_column_unfit", f"{subject} has {_ADVICE[kind]}")
+
+    def select(self, cohort: Cohort, rows: pa.Table) -> pa.ChunkedArray:
+        """For each of these normalised rows, whether it is in the cohort."""
+        if not cohort.terms:
+            return pa.chunked_array([pa.repeat(True, rows.num_rows)])
+        return cohort.fold(
+            partial(self._test, rows), lambda joint, parts: pc.call_function(_JOINTS[joint], parts)
+        ).fill_null(False)
+
+    def _find_kind(self, name: str) -> CellKind:
+        kind = self._table.types[name]
+        if pa.types.is_date(kind) or pa.types.is_timestamp(kind):
+            return "date"
+        if is_number(kind):
+            return "number"
+        sample = self._sample(name)
+        is_empty = kind == pa.null() or (sample is not None and sample.null_count == len(sample))
+        return "empty" if is_empty else "text"
+
+    def _sample(self, name: str) -> pa.ChunkedArray | None:
+        reading = self._table.readings.get(name)
+        return reading and self._levels(name, reading.values.cast(pa.string()))
+
+    def _normalise(self, name: str, column: pa.ChunkedArray) -> pa.ChunkedArray:
+        kind, options = self.kinds[name], self._table.options
+        if kind == "empty":
+            return pa.chunked_array([pa.nulls(len(column), pa.float64())])
+        if kind == "text":
+            return map_distinct(cell_texts(column).cast(pa.string()), partial(self._levels, name))
+        if kind == "date":
+            return map_distinct(column, lambda dates: clean_texts(_spell_dates(dates), options))
+        if column.type == pa.float32() or pa.types.is_decimal(column.type):
+            column = column.cast(pa.string())  # Their 0.1 must be the 0.1 of a CSV file.
+        numbers = pc.add(column.cast(pa.float64(), safe=False), 0.0)  # -0 becomes 0
+        is_gap = pc.is_in(numbers, pa.array(map(as_number, options.missing), pa.float64()))
+        return pc.if_else(pc.and_not(pc.is_finite(numbers), is_gap), numbers, None)
+
+    def _levels(self, name: str, texts: pa.ChunkedArray) -> pa.ChunkedArray:
+        """Codes among words are spelled as at a site that has only numbers in this column."""
+        if name in self._table.options.text:
+            return clean_texts(texts, DEFAULT_OPTIONS)
+        texts = clean_texts(texts, _GAPS)
+        if (reading := self._table.readings.get(name)) and reading.habit == Habit.COMMA:
+            texts = pc.replace_substring_regex(texts, r"^(-?\d+),(\d+)$", r"\1.\2")
+        for pattern, plain in _SPELLINGS.items():
+            texts = pc.replace_substring_regex(texts, pattern, plain)
+        return texts
+
+    def _values(self, name: str, term: CohortTerm) -> list[float] | list[str]:
+        """Those of the term that the column could hold, spelled as its cells."""
+        if self.kinds[name] == "number":
+            return [number + 0.0 for number in map(as_number, term.values) if number is not None]
+        if self.kinds[name] == "date":
+            dates = list(filter(None, map(as_date, term.values)))
+            return dates if len(dates) == len(term.values) else []
+        if term.operator in ORDERINGS or (term.is_numeric and not self._has_codes(name)):
+            return []
+        texts = self._levels(name, pa.chunked_array([term.values], pa.string()))
+        return list(texts.drop_null().to_pylist())
+
+    def _has_codes(self, name: str) -> bool:
+        sample = self._sample(name)
+        return sample is not None and bool(pc.any(matches(sample, r"^-?\d")).as_py())
+
+    def _test(self, rows: pa.Table, term: CohortTerm) -> pa.ChunkedArray:
+        name = match_column(term.column, self.kinds)
+        column, kind = rows[name], self.kinds[name]
+        if term.operator == "missing":
+            return column.is_null()
+        if kind == "empty":
+            return column.cast(pa.bool_())
+        values, days = self._values(name, term), column
+        if kind == "date":
+            # A date without a time stands for its whole day.
+            days = pc.utf8_slice_codeunits(column, 0, len("2024-12-31"))
+            column = pc.replace_substring_regex(column, r"^\S+$", rf"\0{_MIDNIGHT}")
+        if term.operator in ORDERINGS:
+            cells = column if ":" in term.values[0] else days
+            return pc.call_function(ORDERINGS[term.operator], [cells, pa.scalar(values[0])])
+        is_listed = pc.or_(*(pc.is_in(cells, pa.array(values)) for cells in (column, days)))
+        return pc.if_else(column.is_valid(), is_listed, None)
+
+
+def _spell_dates(dates: pa.ChunkedArray) -> pa.ChunkedArray:
+    texts = dates.cast(pa.timestamp("s"), safe=False).cast(pa.string())
+    return pc.replace_substring(texts, _MIDNIGHT, "")

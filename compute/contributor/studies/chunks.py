@@ -1,0 +1,95 @@
+"""Chunks of rows on disk: how they are cut and sorted, and where work on them runs."""
+
+from collections.abc import Callable, Iterable, Iterator
+from dataclasses import dataclass
+from functools import cache, partial
+from itertools import chain
+from pathlib import Path
+from tempfile import TemporaryFile
+from threading import RLock
+from typing import Any, Final, Protocol, TypeVar
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+from threadpoolctl import ThreadpoolController
+
+from compute.studies.rows import CHUNK_ROWS, RowChunk
+
+CHUNK_BYTES_MAX: Final = 16 << 20
+RUN_BLOCKS: Final = 256
+"""While runs are merged, one block of each is in memory."""
+_CALCULATING: Final = RLock()
+"""The number of threads of BLAS is a setting of the whole process."""
+_libraries: Final = cache(ThreadpoolController)
+
+T = TypeVar("T")
+
+
+class ChunkRunner(Protocol):
+    def map(self, function: Callable[..., T], *arguments: Iterable[Any]) -> Iterator[T]: ...
+
+
+@dataclass(frozen=True, slots=True)
+class StoredChunks:
+    """A `ChunkSource`."""
+
+    paths: tuple[Path, ...]
+    runner: ChunkRunner | None = None
+
+    def map(self, function: Callable[..., T], *arguments: Iterable[Any]) -> Iterator[T]:
+        work, chunks = partial(_calculate, function), map(Path.read_bytes, self.paths)
+        if self.runner is None:
+            return map(work, chunks, *arguments)
+        return self.runner.map(work, chunks, *arguments)
+
+
+def _calculate(function: Callable[..., T], chunk: bytes, *arguments: Any) -> T:
+    """With several threads, BLAS would add in another order."""
+    with _CALCULATING, _libraries().limit(limits=1):
+        return function(RowChunk(pa.ipc.open_stream(chunk).read_all()), *arguments)
+
+
+def encode_chunk(table: pa.Table) -> bytes:
+    sink = pa.BufferOutputStream()
+    with pa.ipc.new_stream(sink, table.schema) as writer:
+        writer.write_table(table.combine_chunks())
+    return bytes(sink.getvalue())
+
+
+def cut_chunks(parts: Iterator[pa.Table]) -> Iterator[pa.Table]:
+    """At least one part gives at least one chunk."""
+    rest: list[pa.Table] = []
+    for part in parts:
+        table = pa.concat_tables([*rest, part]).combine_chunks()
+        rows = min(CHUNK_ROWS, 1 + CHUNK_BYTES_MAX * len(table) // max(1, table.nbytes))
+        while len(table) > rows:
+            yield table[:rows]
+            table = table[rows:]
+        rest = [table]
+    yield from rest
+
+
+def sort_descending(parts: Iterator[pa.Table], column: str, scratch: Path) -> Iterator[pa.Table]:
+    """An external merge sort with forecasting: the blocks of all sorted runs are read in the order
+    of their first keys. A row can leave as soon as no unread block begins above it."""
+    order, heads = [(column, "descending")], []
+    runs = cut_chunks(parts)
+    first = next(runs)
+    with TemporaryFile(dir=scratch) as file:
+        with pa.ipc.new_file(file, first.schema) as writer:
+            for run in filter(len, chain([first], runs)):
+                for block in run.sort_by(order).to_batches(1 + len(run) // RUN_BLOCKS):
+                    heads.append(block[column][0].as_py())
+                    writer.write_batch(block)
+        blocks, rest = pa.ipc.open_file(file), first[:0]
+        unread = np.argsort(np.negative(heads), kind="stable")
+        while len(unread):
+            taken, unread = np.split(unread, [RUN_BLOCKS])
+            more = pa.Table.from_batches([blocks.get_batch(place) for place in taken])
+            rows = pa.concat_tables([rest, more]).combine_chunks().sort_by(order)
+            bound = heads[unread[0]] if len(unread) else -np.inf
+            ready = pc.sum(pc.greater_equal(rows[column], bound)).as_py()
+            yield rows[:ready]
+            rest = rows[ready:]
+        yield rest

@@ -1,0 +1,233 @@
+"""Fixes a site's rows for one study: a copy in chunks, which outlasts the file and the process.
+
+The manifest is written last, so a snapshot is either whole or absent. Call all of this in a thread.
+"""
+
+import logging
+from collections.abc import Iterator
+from contextlib import ExitStack, contextmanager, suppress
+from dataclasses import dataclass
+from pathlib import Path
+from shutil import rmtree
+from typing import Annotated, Final, cast
+
+import pyarrow as pa
+
+from compute.contributor.data.changes import stamp_place
+from compute.contributor.data.origin import DataOrigin
+from compute.contributor.data.tables import TableUse
+from compute.contributor.studies.cells import StudyCells
+from compute.contributor.studies.chunks import (
+    ChunkRunner,
+    StoredChunks,
+    cut_chunks,
+    encode_chunk,
+    sort_descending,
+)
+from compute.contributor.studies.source import list_offered, open_source
+from compute.contributor.studies.used_rows import RowSketcher, RowUse, UsedRows
+from compute.features.columns import TableColumns
+from compute.studies.cohort import Cohort
+from compute.studies.rows import CellKind, RowNeeds, SiteRows, match_column
+from p2p_aios.codec import schema
+from p2p_aios.codec.limits import Size
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.system.files import sync_folder, write_new
+from p2p_aios.tables.dataset import DataTexts
+from p2p_aios.tables.names import column_key
+from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.scanning import ScannedTable, UntypedTable, open_untyped
+from p2p_aios.units import Hash
+
+MANIFEST: Final = "manifest"
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class SnapshotManifest:
+    chunks: Annotated[tuple[Hash, ...], Size(1, 1 << 20)]
+    columns: DataTexts
+    kinds: DataTexts
+    incomplete: int
+    use: RowUse
+
+
+@dataclass(frozen=True, slots=True)
+class RowSnapshot:
+    folder: Path
+    manifest: SnapshotManifest
+
+    @property
+    def digest(self) -> Hash:
+        """It would confirm a guess of the rows, so it stays at the site."""
+        return sha256(schema.encode(self.manifest))
+
+    @property
+    def use(self) -> RowUse:
+        return self.manifest.use
+
+    @property
+    def paths(self) -> tuple[Path, ...]:
+        return tuple(_chunk_path(self.folder, n) for n in range(len(self.manifest.chunks)))
+
+    def rows(self, runner: ChunkRunner | None = None) -> SiteRows:
+        manifest, chunks = self.manifest, StoredChunks(self.paths, runner)
+        kinds = zip(manifest.columns, cast(tuple[CellKind, ...], manifest.kinds), strict=True)
+        return SiteRows(chunks, dict(kinds), self.use.count, manifest.incomplete)
+
+
+def take_snapshot(
+    folder: Path,
+    origin: DataOrigin,
+    reader: KeyPair,
+    needs: RowNeeds,
+    cohort: Cohort,
+    memory: UsedRows,
+) -> RowSnapshot:
+    """The snapshot in this folder, which holds nothing else. It is made if it is not there.
+
+    Raises Invalid, which the submitter may read: `data_unreadable`, and as `StudyCells.check` and
+    `open_snapshot`. Raises Unavailable(`data_awaited`) and OSError, which are for the owner.
+    """
+    if (folder / MANIFEST).exists():
+        return open_snapshot(folder)
+    rmtree(folder, ignore_errors=True)
+    folder.mkdir(0o700, parents=True)
+    stamp = stamp_place(origin.place)
+    with ExitStack() as stack:
+        with _hiding_cause(origin, stamp):
+            source = stack.enter_context(open_source(origin, reader, folder))
+            selection = _RowSelection(source, origin, needs, cohort)
+        try:
+            selection.cells.check(cohort)
+        except Invalid:
+            with _hiding_cause(origin, stamp):
+                stack.close()
+            raise
+        with _hiding_cause(origin, stamp), stack.pop_all():
+            snapshot = RowSnapshot(folder, selection.write(folder, memory))
+    write_new(folder / MANIFEST, snapshot.digest + schema.encode(snapshot.manifest))
+    sync_folder(folder.parent)
+    return snapshot
+
+
+def open_snapshot(folder: Path) -> RowSnapshot:
+    """Checks all chunks. Raises Invalid(`study_rows_lost`), OSError."""
+    with suppress(FileNotFoundError, Invalid):
+        data = (folder / MANIFEST).read_bytes()
+        snapshot = RowSnapshot(folder, schema.decode(SnapshotManifest, data[32:], len(data)))
+        chunks = tuple(sha256(path.read_bytes()) for path in snapshot.paths)
+        if data.startswith(snapshot.digest) and chunks == snapshot.manifest.chunks:
+            return snapshot
+    raise Invalid("study_rows_lost", "the site's copy of its rows is missing or damaged")
+
+
+def check_table(
+    path: Path, options: TableOptions, needs: RowNeeds, cohort: Cohort
+) -> dict[str, CellKind]:
+    """What a site would find in the user's own file. Raises as `load_table`, `StudyCells.check`."""
+    with open_untyped(path, options) as source:
+        selection = _RowSelection(source, DataOrigin(path, TableUse(), ""), needs, cohort)
+    try:
+        selection.cells.check(cohort)
+    except Invalid as fault:
+        raise Invalid(fault.code, f"{path}: {fault.message}") from None
+    return selection.kinds
+
+
+class _RowSelection:
+    """The rows and columns that a study takes from a table."""
+
+    def __init__(
+        self, source: UntypedTable, origin: DataOrigin, needs: RowNeeds, cohort: Cohort
+    ) -> None:
+        used = set(map(column_key, (*(needs.columns or ()), *cohort.columns)))
+        settled = set(map(column_key, (*needs.settled, *origin.use.left_out)))
+
+        def must_be_clear(name: str) -> bool:
+            key = column_key(name)
+            return key not in settled and (needs.columns is None or key in used)
+
+        self._needs, self._cohort = needs, cohort
+        self._table = ScannedTable(source, must_be_clear)
+        self._offered = list_offered(origin, self._table)
+        self.cells = StudyCells(self._table, self._offered)
+        self._names = _match_columns(needs, self._offered)
+        self.kinds = {
+            name: self.cells.kinds.get(own, "absent") for name, own in self._names.items()
+        }
+        self._count = self._incomplete = 0
+
+    def write(self, folder: Path, memory: UsedRows) -> SnapshotManifest:
+        for note in self._table.notes:
+            log.warning("%s", note)
+        sketchers, needs, digests = memory.sketchers(self._offered), self._needs, []
+        parts = self._parts(sketchers)
+        if needs.descending and self.kinds.get(needs.descending) == "number":
+            parts = sort_descending(parts, needs.descending, folder)
+        present = [name for name, kind in self.kinds.items() if kind != "absent"]
+        for number, chunk in enumerate(cut_chunks(parts)):
+            data = encode_chunk(chunk.select(present))
+            write_new(_chunk_path(folder, number), data)
+            digests.append(sha256(data))
+        # A site may also have no rows because it never fills a column.
+        emptying = "" if self._count else "\0".join(needs.complete)
+        selection = sha256(schema.encode(self._cohort) + emptying.encode())
+        use = RowUse(self._count, selection, tuple(sketcher.finish() for sketcher in sketchers))
+        columns, kinds = tuple(self.kinds), tuple(self.kinds.values())
+        return SnapshotManifest(tuple(digests), columns, kinds, self._incomplete, use)
+
+    def _parts(self, sketchers: list[RowSketcher]) -> Iterator[pa.Table]:
+        for typed in self._table.parts(self._offered):
+            rows = self.cells.normalise(typed)
+            source = typed if self._needs.verbatim else rows
+            columns = {
+                name: pa.nulls(len(rows)) if self.kinds[name] == "absent" else source[own]
+                for name, own in self._names.items()
+            }
+            is_used = is_selected = self.cells.select(self._cohort, rows).to_numpy()
+            for name in self._needs.complete:
+                own = self._names.get(name) or match_column(name, self._offered)
+                if own in self._offered:
+                    is_used = is_used & source[own].is_valid().to_numpy()
+            self._count += int(is_used.sum())
+            self._incomplete += int(is_selected.sum() - is_used.sum())
+            for sketcher in sketchers:
+                sketcher.add(rows, is_used)
+            yield pa.table(columns).filter(is_used)
+
+
+def _match_columns(needs: RowNeeds, offered: list[str]) -> dict[str, str]:
+    """From the study's spelling to the table's. A model also finds `first name` as `FirstName`."""
+    wanted = offered if needs.columns is None else needs.columns
+    names = {name: match_column(name, offered) for name in wanted}
+    if needs.verbatim:
+        header = TableColumns(pa.table(dict.fromkeys(offered, pa.nulls(0))))
+        header.add_spellings(set(map(column_key, wanted)))
+        names |= {name: header.spelling(name) or name for name in {*names.values()} - {*offered}}
+    return names
+
+
+def _chunk_path(folder: Path, number: int) -> Path:
+    return folder / f"{number}.arrow"
+
+
+@contextmanager
+def _hiding_cause(origin: DataOrigin, stamp: tuple[int, ...] | None) -> Iterator[None]:
+    """The reader's errors name paths, lines, and columns that the owner does not offer."""
+    try:
+        yield
+    except (AiosError, pa.ArrowException) as fault:
+        log.warning("the data cannot be read for a study: %s", fault)
+        is_early = isinstance(fault, Invalid) and fault.has(Trait.EARLY)
+        may_come = not isinstance(origin.place, Path) and (
+            is_early or isinstance(fault, Unavailable)
+        )
+        if may_come or stamp != stamp_place(origin.place):
+            raise Unavailable("data_awaited", "the site's data is not ready") from None
+        raise Invalid(
+            "data_unreadable", "the site cannot read its data; its log says why"
+        ) from None

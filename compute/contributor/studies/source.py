@@ -1,0 +1,110 @@
+"""A contributor's file or dataset as a table in parts, however large it is."""
+
+import json
+import os
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from dataclasses import replace
+from functools import partial
+from pathlib import Path
+from tempfile import TemporaryFile
+from typing import IO, Final
+
+import pyarrow as pa
+import trio
+
+from compute.contributor.data.file_rows import find_numbering, options_for, other_readings
+from compute.contributor.data.origin import DataOrigin, describe_dataset, order_reading, run_reader
+from compute.contributor.data.row_names import name_parts
+from compute.privacy.accounts import DataNames, name_cids, name_place
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import find_columns
+from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.scanning import ScannedTable, UntypedTable, open_untyped
+
+LINE_BYTES_MAX: Final = 128 << 20
+"""Of a batch of a dataset's rows, as JSON."""
+
+
+@contextmanager
+def open_source(origin: DataOrigin, reader: KeyPair, scratch: Path) -> Iterator[UntypedTable]:
+    """scratch: a folder for a file without a name. Raises as `open_untyped` and `run_reader`."""
+    options = origin.reading
+    if path := _file_of(origin):
+        with open_untyped(path, replace(options, sheet=origin.use.table or options.sheet)) as table:
+            yield table
+    else:
+        with TemporaryFile(dir=scratch) as spool:
+            trio.run(_spool_dataset, origin, reader, spool)
+            options = TableOptions(text=options.text, missing=options.missing)
+            yield UntypedTable(Path("the dataset"), partial(_read_spool, spool), options)
+
+
+def list_offered(origin: DataOrigin, table: ScannedTable) -> list[str]:
+    """The columns that studies may use. Raises Invalid(`unknown_column`)."""
+    names = list(table.types)
+    hidden = set(find_numbering(names, table.options.separator))
+    if path := _file_of(origin):
+        hidden.update(find_columns(names, origin.use.left_out, path))
+    return [name for name in names if name not in hidden]
+
+
+def name_data(origin: DataOrigin, reader: KeyPair) -> DataNames:
+    """The names that find the privacy account of `open_rows`, with 8 bytes of memory for a row.
+
+    Raises OSError, and as `describe_dataset`.
+    """
+    names = name_place(origin.place)
+    if (path := _file_of(origin)) is None:
+        order = trio.run(order_reading, origin, reader)
+        return names | name_cids(trio.run(describe_dataset, order, reader).first_chunks)
+    options = options_for(origin.use, origin.reading)
+    with suppress(Invalid):
+        return names | _name_file(path, options)
+    for other in other_readings(options):
+        with suppress(Invalid):
+            names |= _name_file(path, other)
+    return names
+
+
+def _name_file(path: Path, options: TableOptions) -> DataNames:
+    with open_untyped(path, options) as untyped:
+        table = ScannedTable(untyped, lambda _: True)
+        return name_parts(table.parts(list(table.types)))
+
+
+def _file_of(origin: DataOrigin) -> Path | None:
+    return origin.place if isinstance(origin.place, Path) and not origin.place.is_dir() else None
+
+
+async def _spool_dataset(origin: DataOrigin, reader: KeyPair, spool: IO[bytes]) -> None:
+    order = replace(await order_reading(origin, reader), is_spelled=True)
+    ours, theirs = os.pipe()
+
+    async def drain() -> None:
+        async with trio.lowlevel.FdStream(ours) as pipe:
+            async for piece in pipe:
+                if spool.tell() + len(piece) > origin.bytes_max:
+                    raise Invalid("data_too_large", "as text, the dataset is larger than --memory")
+                spool.write(piece)
+
+    try:
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(drain)
+            with open(theirs, "wb"):
+                await run_reader(order, reader, theirs)
+    except ExceptionGroup as faults:
+        raise faults.exceptions[0] from None
+
+
+def _read_spool(spool: IO[bytes]) -> Iterator[pa.Table]:
+    spool.seek(0)
+    while line := spool.readline(LINE_BYTES_MAX):
+        try:
+            columns = dict(json.loads(line))
+            yield pa.table({name: pa.array(cells, pa.string()) for name, cells in columns.items()})
+        except (ValueError, TypeError, RecursionError):
+            raise Invalid(
+                "data_malformed", "the dataset's rows are too long, or no table"
+            ) from None

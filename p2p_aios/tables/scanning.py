@@ -1,0 +1,196 @@
+"""Reads a table with the types of `reader`, but in bounded memory.
+
+`parts` lets the first rows decide the types, and changes no value. Here, a first pass collects the
+cells that decide each column's type, and a second one gives the rows.
+"""
+
+from collections.abc import Callable, Iterator
+from contextlib import closing, contextmanager
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import Final
+
+import numpy as np
+import pyarrow as pa
+import pyarrow.compute as pc
+
+from p2p_aios.system.steady import watch_file
+from p2p_aios.tables.columns import bare_values, clean_texts, guess_types, read_column
+from p2p_aios.tables.csv_format import CsvFormat
+from p2p_aios.tables.faults import UNPACKED_BYTES_MAX, check_columns, malformed
+from p2p_aios.tables.json_format import JsonLines
+from p2p_aios.tables.layout import name_columns
+from p2p_aios.tables.lines import LineFile, open_csv, open_json
+from p2p_aios.tables.loading import load_cells, parse_json
+from p2p_aios.tables.names import column_key, find_columns, quoted
+from p2p_aios.tables.notations import TEXT, Notation
+from p2p_aios.tables.opening import open_file
+from p2p_aios.tables.options import TableOptions
+from p2p_aios.tables.parquet import ParquetParts
+from p2p_aios.tables.reader import plain_column
+from p2p_aios.tables.rows import check_total, find_headers, only_values
+from p2p_aios.tables.texts import cell_texts
+
+LATER_CELLS: Final = 4
+"""Of each later part, so many cells join a column's sample, to settle what was ambiguous."""
+
+
+@dataclass(frozen=True, slots=True)
+class UntypedTable:
+    path: Path
+    read: Callable[[], Iterator[pa.Table]]
+    """Gives the parts. One may lack a column that has no value there."""
+    options: TableOptions
+    """With the separator that the file has."""
+
+    def locate(self, _row: int, column: str) -> str:
+        return f"{self.path}, column {quoted(column)}"
+
+
+@contextmanager
+def open_untyped(path: Path, options: TableOptions) -> Iterator[UntypedTable]:
+    """Workbooks and .npz files are loaded as a whole. Raises as `reader.load_table`."""
+    with watch_file(path):
+        file, form = open_file(path, options, [], UNPACKED_BYTES_MAX, UNPACKED_BYTES_MAX)
+        with closing(file):
+            read: Callable[[], Iterator[pa.Table]]
+            separator, is_written = "", False
+            if form == "csv":
+                records = open_csv(file, options, [])
+                read = partial(_csv_parts, records)
+                separator, is_written = records.form.separator, True
+            elif form == "jsonl":
+                read = partial(_json_parts, open_json(file, options), options)
+            elif form == "parquet":
+                read = ParquetParts(file).stream
+            else:
+                cells = load_cells(file, form, options, [])
+                read, is_written = [cells.table].__iter__, cells.is_written
+            table = UntypedTable(path, read, replace(options, separator=separator))
+            yield replace(table, read=partial(_rows_of_values if is_written else _named, table))
+
+
+class ScannedTable:
+    """A table after the first pass. Raises as `reader.load_table`."""
+
+    def __init__(self, table: UntypedTable, must_be_clear: Callable[[str], bool]) -> None:
+        """must_be_clear: whether this column is refused if it is ambiguous, or stays text."""
+        self._table = table
+        self._texts = set(map(column_key, table.options.text))
+        self._samples: dict[str, pa.ChunkedArray] = {}
+        self._guesses: dict[str, Notation] = {}
+        types: dict[str, set[pa.DataType]] = {}
+        for part in table.read():
+            for name, column in self._columns(part).items():
+                seen = types.setdefault(name, set())
+                if column.null_count < len(column):
+                    if column.type == pa.string():
+                        self._sample(name, column)
+                    else:
+                        seen.add(column.type)
+            check_columns(table.path, len(types))
+        if not types:
+            raise malformed(table.path, "it is empty")
+        text = find_columns(list(types), table.options.text, table.path)
+        self.options = replace(table.options, text=tuple(text))
+        settled = {column_key(name) for name in types if not must_be_clear(name)}
+        self.notes: list[str] = []
+        self.readings = guess_types(self._samples, self.options, table.locate, self.notes, settled)
+        """Of the columns that the file has as text, each with a sample of its values."""
+        for name, reading in self.readings.items():
+            types[name].add(reading.notation.kind)
+        self.types = {name: _common_type(seen) for name, seen in types.items()}
+        """Null for a column without values."""
+
+    def parts(self, names: list[str]) -> Iterator[pa.Table]:
+        for part in self._table.read():
+            columns, gaps = self._columns(part), pa.chunked_array([pa.nulls(part.num_rows)])
+            yield pa.table({name: self._typed(name, columns.get(name, gaps)) for name in names})
+
+    def _columns(self, part: pa.Table) -> dict[str, pa.ChunkedArray]:
+        return {
+            name: plain_column(column, column_key(name) in self._texts, self._table.options)
+            for name, column in zip(part.column_names, part.columns, strict=True)
+        }
+
+    def _sample(self, name: str, column: pa.ChunkedArray) -> None:
+        options = self._table.options
+        texts = clean_texts(pa.chunked_array([pc.unique(column)]), options).drop_null()
+        sample = self._samples.get(name, texts[:0])
+        if name in self._guesses or len(bare_values(sample, options).drop_null()):
+            texts = bare_values(texts, options).drop_null()
+            notation = self._guesses.get(name) or self._guess(name, sample)
+            while notation.read(texts) is None:
+                sample = _joined(sample, texts.take([notation.first_misfit(texts)]))
+                notation = self._guess(name, sample)
+            self._guesses[name] = notation
+            texts = texts.take(np.arange(0, len(texts), 1 + len(texts) // LATER_CELLS))
+        self._samples[name] = _joined(sample, texts)
+
+    def _guess(self, name: str, sample: pa.ChunkedArray) -> Notation:
+        table, settled = self._table, [column_key(name)]
+        return guess_types({name: sample}, table.options, table.locate, [], settled)[name].notation
+
+    def _typed(self, name: str, column: pa.ChunkedArray) -> pa.ChunkedArray:
+        kind = self.types[name]
+        if column.null_count == len(column):
+            return pa.chunked_array([pa.nulls(len(column), kind)])
+        if column.type == pa.string():
+            way = TEXT if kind == pa.string() else self.readings[name].notation
+            column = map_distinct(
+                column,
+                lambda texts: read_column(name, texts, way, self.options, self._table.locate),
+            )
+        elif kind == pa.string():
+            column = cell_texts(column)
+        return column.cast(kind, safe=False)
+
+
+def map_distinct(
+    column: pa.ChunkedArray, convert: Callable[[pa.ChunkedArray], pa.ChunkedArray]
+) -> pa.ChunkedArray:
+    """`convert` gets each value once, and no null."""
+    coded = column.combine_chunks().dictionary_encode()
+    return convert(pa.chunked_array([coded.dictionary])).take(coded.indices)
+
+
+def _joined(first: pa.ChunkedArray, second: pa.ChunkedArray) -> pa.ChunkedArray:
+    return pa.chunked_array(
+        [pa.chunked_array([*first.chunks, *second.chunks], pa.string()).combine_chunks()]
+    )
+
+
+def _common_type(types: set[pa.DataType]) -> pa.DataType:
+    """Only JSON has several types in a column."""
+    if len(types) < 2:
+        return next(iter(types), pa.null())
+    return pa.float64() if types == {pa.int64(), pa.float64()} else pa.string()
+
+
+def _csv_parts(records: LineFile[CsvFormat]) -> Iterator[pa.Table]:
+    for start, end in records.ranges():
+        with records.placing(start):
+            yield records.form.parse(records.read(start, end))
+
+
+def _json_parts(records: LineFile[JsonLines], options: TableOptions) -> Iterator[pa.Table]:
+    for start, end in records.ranges():
+        yield parse_json(records, start, records.read(start, end), options)
+
+
+def _named(table: UntypedTable) -> Iterator[pa.Table]:
+    for part in table.read():
+        yield part.rename_columns(name_columns(table.path, part.column_names, table.options.names))
+
+
+def _rows_of_values(table: UntypedTable) -> Iterator[pa.Table]:
+    header: list[pa.Table] = []
+    for part in table.read():
+        # The header of an appended file gives the order of columns in the following parts, too.
+        cells = pa.concat_tables([*header, part])
+        header = [cells.take([row]) for row, _ in list(find_headers(cells))[-1:]]
+        cells, is_kept = only_values(cells)
+        yield (cells := cells if is_kept.all() else cells.filter(is_kept))
+    if table.options.skip_footer is None:
+        check_total(cells, lambda *_: f"{table.path}, last row")
