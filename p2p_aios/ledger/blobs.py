@@ -32,6 +32,8 @@ class KeptBlobs:
     is_fetched: bool = False
     """Whether validators fetch the results and used blobs that they lack. Only for work that has
     paid for the space of every node."""
+    fetched_bytes_max: int | None = None
+    """They fetch no larger blob."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)

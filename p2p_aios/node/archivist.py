@@ -64,8 +64,8 @@ class Archivist:
         """By table prefix: how many numbered records were read."""
         self._open: dict[bytes, set[bytes]] = defaultdict(set)
         """By table prefix: the keys of the records that must be read again."""
-        self.missing_models: deque[Cid] = deque(maxlen=FINISHED_MAX)
-        """Models of finished tasks that the store lacked. The quorum was faster than this node."""
+        self.missing_models: deque[tuple[Cid, int | None]] = deque(maxlen=FINISHED_MAX)
+        """Results of finished work that the store lacked, each with the limit of its size."""
 
     def collect(self, height: Height) -> None:
         """Delete the blobs whose time is over."""
@@ -135,7 +135,8 @@ class Archivist:
         for full_key, other in used.items():
             self._renew(USED_PREFIX + full_key, other)
         if kept.is_fetched:
-            self.missing_models += (cid for cid in new if not self._store.has(cid))
+            missing = (cid for cid in new if not self._store.has(cid))
+            self.missing_models += ((cid, kept.fetched_bytes_max) for cid in missing)
         return not kept.is_finished
 
     def _renew(self, id: bytes, record: object) -> None:

@@ -13,7 +13,8 @@ from tests.rpc.serving import serving
 
 CHROMIUM = find_chromium()
 VIEWS = b"".join(
-    read_files()[f"proof/{name}.js"].content for name in ("views", "governance", "agents")
+    read_files()[f"proof/{name}.js"].content
+    for name in ("views", "governance", "agents", "studies")
 )
 PROVEN = frozenset(re.findall(r'^  "(\w+\.\w+)":', VIEWS.decode(), re.M))
 """Reads of the state that the page calculates again. It marks all others as reported."""

@@ -119,11 +119,13 @@ async def test_agents_are_shown_found_and_proven(tmp_path):
             assert browser.complaints == []
 
 
-async def test_a_chain_without_agents_says_so(tmp_path):
-    others = tuple(each for each in QUICK.chapters if each.chapter != "agents")
+async def test_a_chain_without_agents_and_studies_says_so(tmp_path):
+    others = tuple(each for each in QUICK.chapters if each.chapter not in ("agents", "studies"))
     async with open_solo(replace(QUICK, chapters=others), VALIDATOR) as solo:
         await solo.finalize()
         async with proving(tmp_path, solo) as browser:
             await visit(browser, "agents")
             await see(browser, "This chain has no agents")
+            await visit(browser, "studies")
+            await see(browser, "This chain has no studies")
             assert browser.complaints == []

@@ -38,6 +38,7 @@ from tests.explorer.test_contract_pages import contract_reads
 from tests.explorer.test_dao_pages import DAO_READS
 from tests.explorer.test_fairness_pages import FAIRNESS_READS
 from tests.explorer.test_model_pages import MODEL_READS
+from tests.explorer.test_study_pages import study_reads
 from tests.node.chain_backend import ChainBackend
 from tests.node.founders import ALICE, BOB, Founders
 from tests.node.full_chain import FullChain
@@ -277,7 +278,7 @@ async def test_a_reader_sees_each_lie(
     lies = lies_about(full, chain.tip.height) | lies_about_files(full, provider)
     # The pages show no offers. Budgets, and the reads of `elsewhere`, have their own tests.
     elsewhere = dict((*MODEL_READS, *FAIRNESS_READS, *DAO_READS, *contract_reads(ALICE.address)))
-    elsewhere |= dict(agent_reads(full.task))
+    elsewhere |= dict(agent_reads(full.task) + study_reads(full.task))
     assert PROVEN - {"learn.offer", "learn.budget", *elsewhere} <= {
         what for _, what, _ in lies.values()
     }

@@ -27,6 +27,7 @@ from tests.explorer.test_dao_pages import DAO_READS
 from tests.explorer.test_fairness_pages import FAIRNESS_READS
 from tests.explorer.test_masked_pages import BUDGET_READ
 from tests.explorer.test_model_pages import MODEL_READS
+from tests.explorer.test_study_pages import study_reads
 from tests.node.chain_backend import ChainBackend
 from tests.node.founders import ALICE, BOB, POOR, Founders
 from tests.node.full_chain import FILE, FullChain
@@ -112,9 +113,9 @@ async def test_every_read_of_the_ledger_is_proven(chain: Chain, tmp_path: Path) 
     await FOUNDERS.extend(chain, transfer)
     reads = reads_of(full, transfer.id.hex())
     absent = ("learn.offer", {"id": "00" * 32})
-    # This chain has no contracts, DAO or agents, and its version 1 of `learning` has no models.
+    # This chain has only the founding chapters, and its version 1 of `learning` has no models.
     elsewhere = (*MODEL_READS, *FAIRNESS_READS, *DAO_READS, *contract_reads(ALICE.address))
-    elsewhere += (*agent_reads(full.task), BUDGET_READ)
+    elsewhere += (*agent_reads(full.task), *study_reads(full.task), BUDGET_READ)
     assert {method for method, _ in (*reads, absent, *elsewhere)} >= PROVEN
     trusted = schema.to_json(trust_genesis(FOUNDERS.genesis))
     async with proving(tmp_path / "browser", ChainBackend(chain)) as browser:

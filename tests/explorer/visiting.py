@@ -74,6 +74,7 @@ async def make_life(solo: Solo) -> dict[str, str]:
         "models": "Models",
         "model/1": f"task-{task.hex()[:8]}@1",
         "model/2": "digits@1",
+        "studies": "Studies",
         "agents": "Agents",
         "agent/1": AGENT.name,
         f"dispute/{dispute.hex()}": "An answer of agent 1",

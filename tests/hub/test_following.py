@@ -156,7 +156,7 @@ async def test_nodes_keep_the_weights_for_as_long_as_the_bond(chain, tmp_path):
             archivist.collect(10**9)
 
     await live(1)
-    assert record.features in archivist.missing_models
+    assert record.features in dict(archivist.missing_models)
     store.put(await chain.client.get_blob(record.best), until=1)
     await chain.solo.act((ALICE, RetireAgent(1)))
     await live(PERIOD + 1)

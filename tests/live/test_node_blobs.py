@@ -107,7 +107,10 @@ async def test_archived_blobs_leave_room_for_duties_but_not_for_clients(tmp_path
 async def test_a_model_that_was_settled_without_us_is_fetched(tmp_path: Path) -> None:
     async with open_scene(tmp_path) as scene:
         model = scene.theirs.put(DATA)
-        scene.blobs.archivist.missing_models += (cid_of(b"nowhere"), model)
+        scene.blobs.archivist.missing_models.append((model, 1))
+        await scene.blobs.fetch_models()
+        assert not scene.blobs.store.has(model), "it is larger than its limit"
+        scene.blobs.archivist.missing_models += ((cid_of(b"nowhere"), None), (model, None))
         await scene.blobs.fetch_models()
         assert list(scene.store) == [model]
 

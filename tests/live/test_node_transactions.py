@@ -20,16 +20,19 @@ from p2p_aios.network.pubsub import ValidationResult
 from p2p_aios.node.chain.local_chain import Chain
 from p2p_aios.node.pool.early import EARLY_BLOCKS, EARLY_PER_SENDER_MAX
 from p2p_aios.node.pool.transactions import TransactionPool
+from p2p_aios.types.activation import Edition
 from p2p_aios.types.block import FinalizedBlock, block_hash
 from p2p_aios.types.compute import JobKind, RegisterWorker
 from p2p_aios.types.learning import CommitUpdate, update_commitment
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.transaction import CheckedTransaction, TransactionBatch
 from p2p_aios.units import ZERO_HASH, Amount, Hash, Height
+from tests.ledger.studies import sites
 from tests.ledger.world import WORKER_BOND, attest, cid, list_tasks, make_task
 from tests.node.founders import ALICE, BOB, POOR, Founders
 
-FOUNDERS = Founders()
+STUDIES = Edition("studies", 1)
+FOUNDERS = Founders(chapters=(*Founders.chapters, STUDIES))
 PAY = Transfer(BOB.address, Amount(7))
 
 
@@ -194,6 +197,22 @@ async def test_a_commit_that_comes_before_its_round_is_held_and_then_waits(tmp_p
             await pair.take(final)
         assert pair.pool.mempool.contains(commit.id)
         assert commit not in pair.pool.early
+
+
+async def test_a_node_that_lags_holds_the_prepaid_action_of_a_site(tmp_path: Path) -> None:
+    async with open_pair(tmp_path / "chain") as pair, FOUNDERS.open_chain(tmp_path / "o") as ahead:
+        offers = [FOUNDERS.transaction(ahead, site, sites.OFFER) for site in (ALICE, BOB)]
+        study = FOUNDERS.transaction(ahead, ALICE, sites.request([ALICE, BOB]), nonce=1, fee=10**7)
+        final = await FOUNDERS.extend(ahead, *offers, study)
+        stranger, join = (
+            FOUNDERS.transaction(ahead, site, sites.join(study.id), fee=0) for site in (POOR, BOB)
+        )
+        await pair.say(stranger, join)
+        await until(lambda: list(pair.pool.early) == [join])
+        await pair.take(final)
+        pay = FOUNDERS.transaction(ahead, ALICE, PAY, fee=2 * FOUNDERS.params.fee_base)
+        await pair.pool.submit(pay.raw)
+        assert pair.pool.mempool.select(1 << 20, 9, {}) == (join, pay)
 
 
 async def open_round(ahead: Chain) -> tuple[Sequence[FinalizedBlock], CheckedTransaction]:

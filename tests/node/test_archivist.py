@@ -134,7 +134,7 @@ async def test_what_was_settled_before_the_start_is_found_before_anything_is_del
     archivist = Archivist(backend.chain, backend.blobs)
     archivist.collect(LATE)
     assert set(backend.blobs) == set(map(cid_of, ROLES.keys() - {b"stranger", b"model 1"}))
-    assert list(archivist.missing_models) == [cid_of(b"model 1")]
+    assert list(archivist.missing_models) == [(cid_of(b"model 1"), None)]
     recorded = backend.blobs.archived_tasks()
     await backend.finalize()
     Archivist(backend.chain, backend.blobs).collect(LATE)
@@ -161,7 +161,7 @@ async def test_features_and_imported_models_are_kept_as_models(backend):
     archivist.collect(LATE)
     kept = archivist.retention([features, weights, others]).blobs
     assert {(blob.role, blob.is_held) for blob in kept} == {(BlobRole.MODEL, True)}
-    assert cid_of(b"absent") not in archivist.missing_models
+    assert cid_of(b"absent") not in dict(archivist.missing_models)
 
 
 async def test_a_promoted_model_and_its_standard_outlive_their_time(tmp_path):

@@ -19,6 +19,7 @@ from p2p_aios.ledger.jury import answer_seal
 from p2p_aios.ledger.learning.records import TaskStatus
 from p2p_aios.ledger.lookup import read_task
 from p2p_aios.ledger.registry.backing import influence_of
+from p2p_aios.ledger.studies.records import STUDIES, StudyStatus
 from p2p_aios.node.chain.replay import replay_chain
 from p2p_aios.sdk import Client
 from p2p_aios.types.activation import Edition
@@ -41,6 +42,7 @@ from tests.ledger.contracts.deploying import COUNTER, call_of, deployment
 from tests.ledger.fairness.test_standards import FAIR, MODEL, STANDARD
 from tests.ledger.governance.test_changes import OPEN, promote
 from tests.ledger.governance.voting import DAO, GAS
+from tests.ledger.studies import sites
 from tests.node.chain_backend import ChainBackend
 from tests.releases.freezing.frozen import RELEASES, thaw
 from tests.releases.freezing.stage import KEYS
@@ -116,6 +118,27 @@ async def test_it_adopts_contracts_fairness_and_the_dao(tmp_path: Path) -> None:
         assert audit_supply(chain.store.state_items(), RULEBOOK.tables).is_sound
         replay = replay_chain(frozen.genesis, chain.store.snapshot, RULEBOOK, tmp_path / "scratch")
         assert replay.block == chain.tip.hash
+
+
+@pytest.mark.slow
+async def test_it_adopts_studies(tmp_path: Path) -> None:
+    async with thaw(tmp_path, "a583132").scripted() as stage:
+        alice, both = KEYS["alice"], stage.committee()[:2]
+        offer = replace(sites.OFFER, submitters=(alice.address,))
+        with pytest.raises(Invalid, match="unknown_action"):
+            RULEBOOK.rules(stage.state).find(offer)
+        await vote(stage, Edition("studies", 1))
+        await stage.until(lambda: active_version(stage.state, "studies"))
+        for site in both:
+            await stage.do((alice, Transfer(site.address, AIOS)))
+            await stage.do((site, offer))
+        id, chain = await stage.submit(alice, sites.request(both)), stage.chain
+        await stage.do(*((site, sites.join(id)) for site in both), fee=0)
+        await stage.do(*((site, sites.answer(id, 0, site)) for site in both), fee=0)
+        study = stage.state.require(STUDIES, id)
+        await stage.do(*((site, sites.sign(chain.chain_id, study, site)) for site in both), fee=0)
+        assert stage.state.require(STUDIES, id).status is StudyStatus.DONE
+        assert audit_supply(chain.store.state_items(), RULEBOOK.tables).is_sound
 
 
 async def govern(stage) -> None:

@@ -124,6 +124,10 @@ const HAPPENINGS = {
   DisputeEnded: ["The dispute of an answer has ended", (event) => (
     `${agent(event)}: ${event.status}${event.reward === "0" ? "" : `, and the challenger gets ${coins(event.reward)}`}`
   )],
+  StudySubmitted: ["A study was submitted", ({ sites, budget }) => `To ${sites.length} sites, with ${coins(budget)}`],
+  SiteResponded: ["A site has responded in a study"],
+  StudyStepOpened: ["A step of a study begins", ({ step }) => `Step ${step}`],
+  StudyEnded: ["A study has ended", ({ status }) => words(status)],
   DatasetRegistered: ["A dataset was registered"],
   CheckOrdered: ["A check of a data card was ordered", ({ surcharge, deposit }) => `For ${coins(surcharge)}, deposit ${coins(deposit)}`],
   CheckersDrawn: ["Validators were drawn to check a data card"],

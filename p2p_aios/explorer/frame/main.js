@@ -32,6 +32,7 @@ import { RulesPage } from "../pages/rules.js";
 import { SearchPage } from "../pages/search.js";
 import { StandardPage, StandardsPage } from "../pages/fairness/standards.js";
 import { StoragePage } from "../pages/data/storage.js";
+import { StudiesPage, StudyPage } from "../pages/studies.js";
 import { SupplyPage } from "../pages/supply.js";
 import { TaskPage } from "../pages/learning/task.js";
 import { TransactionPage } from "../pages/transaction.js";
@@ -52,6 +53,8 @@ const PAGES = {
   round: [RoundPage, "learning"],
   models: [ModelsPage, "models"],
   model: [ModelPage, "models"],
+  studies: [StudiesPage, "studies"],
+  study: [StudyPage, "studies"],
   agents: [AgentsPage, "agents"],
   agent: [AgentPage, "agents"],
   dispute: [DisputePage, "agents"],
@@ -81,8 +84,8 @@ const PAGES = {
   search: [SearchPage, ""],
 };
 const NAVIGATION = [
-  ["overview", "Overview"], ["blocks", "Blocks"], ["learning", "Learning"], ["models", "Models"], ["agents", "Agents"],
-  ["standards", "Fairness"], ["contracts", "Contracts"], ["dao", "DAO"], ["work", "Jobs and workers"],
+  ["overview", "Overview"], ["blocks", "Blocks"], ["learning", "Learning"], ["models", "Models"], ["studies", "Studies"],
+  ["agents", "Agents"], ["standards", "Fairness"], ["contracts", "Contracts"], ["dao", "DAO"], ["work", "Jobs and workers"],
   ["data", "Data"], ["storage", "Storage"], ["validators", "Validators"], ["epoch", "Epochs"],
   ["supply", "Supply"], ["rules", "Rules"], ["node", "This node"], ["reads", "All reads"],
 ];

@@ -17,7 +17,7 @@ const PAGES = {
   block: "block", parent: "block", hash: "block", transaction: "transaction",
   transaction_ids: "transaction", replaced_by: "transaction", task: "task", job: "job", deal: "file",
   dataset: "dataset", datasets: "dataset", sources: "dataset", previous: "dataset", audit: "transaction",
-  dispute: "dispute", lost: "dispute",
+  dispute: "dispute", lost: "dispute", study: "study",
 };
 /** Fields with the number of something that has a page of that name. */
 const NUMBERED = new Set(["model", "standard", "proposal", "agent"]);
@@ -30,8 +30,8 @@ const WORDS = new Set(["state", "status", "phase", "kind", "verdict", "objective
 const TEXTS = new Set(["network", "version", "code", "type", "kind", "chapter"]);
 /** Free texts, such as the names of columns, groups and classes: shown as they are, whatever they look like. */
 const VERBATIM = new Set(["name", "detail", "column", "group", "values", "positive", "method", "channel", "endpoint"]);
-/** What a proposer has written. */
-const QUOTED = new Set(["title", "description"]);
+/** What a proposer, a submitter or a site has written. */
+const QUOTED = new Set(["title", "description", "settings", "cohort", "rules"]);
 /** Fields with bytes that only a contract understands. They can look like an amount. */
 const CALL_DATA = new Set(["arguments", "output", "data"]);
 const HEX = /^[0-9a-f]*$/;
@@ -75,12 +75,13 @@ function readField(record, key) {
   if (value?.epsilon && value.delta) return guaranteeText(value);
   if (key === "spent" && "limit" in record) return spentText(record);
   if (key === "shares" && record.task) return `${bytes(value.length / 2)} for the masks of its group`;
+  if (key === "reason" && record.study) return `${bytes(value.length / 2)}, encrypted to the submitter`;
   if (key === "noise" || key === "clip") return String(value / 1e9);
   // What a contract has stored is a record with only a `value`.
   const isCallData = CALL_DATA.has(key) || Object.keys(record).join() === "value";
   if (isCallData && typeof value === "string" && HEX.test(value)) return html`<${CallData} record=${{ ...record, ...record.call }} part=${key} />`;
   if (key === "message" && record.cause && value) return html`<${Quote} text=${value} /> <span class="note">in the contract's own words</span>`;
-  if ((QUOTED.has(key) || (key === "reason" && record.support)) && value) return html`<${Quote} text=${value} />`;
+  if ((QUOTED.has(key) || (key === "reason" && record.support)) && value && typeof value === "string") return html`<${Quote} text=${value} />`;
   // What the DAO changes is a model of a channel, or the value of a parameter.
   if (typeof value === "number" && CHANGED.has(key)) {
     if (record.channel) return readNumber(value, "model");

@@ -1,5 +1,5 @@
 // Finds whatever has an id: a block, a transaction, an account, a task, a job, a dataset, a file, a contract,
-// a dispute or a peer, models and agents by their names, and proposals and agents by their numbers.
+// a study, a dispute or a peer, models and agents by their names, and proposals and agents by their numbers.
 
 import { connection } from "../frame/connection.js";
 import { words } from "../frame/format.js";
@@ -10,6 +10,7 @@ import { html, useEffect, useState } from "../frame/view.js";
 /** Reads that know a hash: [method, parameter, page, what it is]. */
 const BY_HASH = [
   ["learn.get", "id", "task", "Learning task"],
+  ["study.get", "id", "study", "Study"],
   ["job.get", "id", "job", "Job"],
   ["storage.deal", "id", "file", "Stored file"],
   ["data.get", "id", "dataset", "Dataset"],
@@ -41,7 +42,7 @@ export function SearchPage({ path: [given = ""] }) {
 
 const Nothing = () => html`
   <p>This node knows nothing with this id. You can search for the height or hash of a block, the id of
-  a transaction, a task, a job, a dataset, a dispute or a stored file, the address of an account or a contract, the id of a peer, the name of a model or an agent, a channel such as <code>dao/income</code>, and a number such as <code>proposal 3</code> or <code>agent 2</code>.</p>
+  a transaction, a task, a study, a job, a dataset, a dispute or a stored file, the address of an account or a contract, the id of a peer, the name of a model or an agent, a channel such as <code>dao/income</code>, and a number such as <code>proposal 3</code> or <code>agent 2</code>.</p>
   <p>If this node does not keep all blocks, it does not find older blocks and transactions.</p>
 `;
 

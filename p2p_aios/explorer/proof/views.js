@@ -10,6 +10,7 @@ import { bytesToHex, concatBytes, eightBytes, hexToBytes, parseAddress, parseCid
 import { findObjections, makeReport } from "./fairness.js";
 import { GOVERNANCE_VIEWS } from "./governance.js";
 import { count, getNewest, PAGE_MAX } from "./lists.js";
+import { STUDY_VIEWS } from "./studies.js";
 import { viewSupply } from "./supply.js";
 
 const LISTING_MAX = 4096;
@@ -107,6 +108,7 @@ export const VIEWS = {
   ),
   ...GOVERNANCE_VIEWS,
   ...AGENT_VIEWS,
+  ...STUDY_VIEWS,
 };
 
 const hexOf = (address) => bytesToHex(parseAddress(address));

@@ -7,7 +7,7 @@ from p2p_aios.ledger.blobs import Keeper, KeptBlobs, Uploader
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.studies import lists
 from p2p_aios.ledger.studies.records import AGREEMENTS, STUDIES, STUDY_STEPS, StudyRecord, step_key
-from p2p_aios.types.studies import StudyId, StudyStatus
+from p2p_aios.types.studies import MESSAGE_BYTES_MAX, StudyId, StudyStatus
 
 LATEST_STUDIES: Final = 256
 """The sites of an older study upload within the quotas of their accounts."""
@@ -34,7 +34,14 @@ def _study_blobs(state: State, study: StudyRecord, recorded: int) -> KeptBlobs:
         inputs.update(state.require(STUDY_STEPS, step_key(study.id, step)).messages)
     progress = 1 + study.step * len(study.sites) + len(messages)
     results = messages[:1] if study.status is StudyStatus.DONE else []
-    return KeptBlobs(results, inputs, progress, not study.status.is_open, is_fetched=True)
+    return KeptBlobs(
+        results,
+        inputs,
+        progress,
+        not study.status.is_open,
+        is_fetched=True,
+        fetched_bytes_max=MESSAGE_BYTES_MAX,
+    )
 
 
 STUDY_KEEPER: Final = Keeper(STUDIES, _study_blobs, _latest)

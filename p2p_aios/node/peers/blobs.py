@@ -139,9 +139,9 @@ class BlobService:
     async def fetch_models(self) -> None:
         """Fetch the models that the archivist misses, from the other validators."""
         while self.archivist.missing_models:
-            cid = self.archivist.missing_models.popleft()
+            cid, bytes_max = self.archivist.missing_models.popleft()
             try:
-                await self.hold(cid)
+                await self.hold(cid, bytes_max or BLOB_BYTES_MAX)
             except Unavailable as error:
                 log.info("model %s is not kept: %s", format_cid(cid), error)
 

@@ -1,0 +1,138 @@
+// Studies: the list, and the progress of one. The chain has neither their totals nor their results.
+
+import { count, plural, words } from "../frame/format.js";
+import { usePages } from "../frame/paging.js";
+import { Amount, Answer, Card, Command, Fields, Figure, Figures, Height, Id, Page, Plain, Quote, State, Table } from "../frame/parts.js";
+import { onBlock, useRead } from "../frame/reading.js";
+import { to } from "../frame/router.js";
+import { html } from "../frame/view.js";
+
+const PAGES = { cursor: "before", placeOf: ({ number }) => number, rows: 25 };
+/** By status: [its colour, its meaning, what a site has done that is not awaited]. */
+const STATUSES = {
+  joining: ["", "All sites must agree first", "agreed"],
+  running: ["", "The sites send masked sums", "answered"],
+  signing: ["", "The sites sign the result", "signed"],
+  done: ["good", "All sites have signed the result", "signed"],
+  stopped: ["bad", "A site has ended it"],
+  disagreed: ["bad", "The sites differed. This does not show who was wrong"],
+  cancelled: ["", "Its submitter has ended it"],
+  expired: ["bad", "It had no result at its deadline"],
+};
+const STOP_CAUSES = {
+  declined: "Its owner does not allow this study.",
+  refused: "The data, a disclosure rule or a limit allows no result.",
+  failed: "It has lost its state or its rows, or cannot use a message.",
+};
+
+const Status = ({ status }) => html`<${State} name=${status} kind=${STATUSES[status][0]} />`;
+const Name = ({ name }) => html`<bdi class="breaks">${name}</bdi>`;
+
+const COLUMNS = [
+  ["Study", ({ id }) => html`<${Id} page="study" id=${id} />`],
+  ["Kind", ({ kind }) => Name(kind)],
+  ["Status", Status],
+  ["Submitter", ({ submitter }) => html`<${Id} page="account" id=${submitter} />`],
+  ["Sites", ({ sites }) => count(sites.length), "number"],
+  ["Steps", ({ step }) => count(step), "number"],
+  ["Block", ({ submitted }) => html`<${Height} height=${submitted} />`, "number minor"],
+];
+
+export function StudiesPage() {
+  const { value: rules } = useRead("chapter.list", {}, onBlock);
+  const isAbsent = rules?.active.every(({ edition }) => edition.chapter !== "studies");
+  return html`
+    <${Page} title="Studies">
+      ${isAbsent
+        ? html`<p>This chain has no studies. Its <a class="in-text" href=${to("rules")}>rules in force</a> do not include the chapter <code>studies</code>.</p>`
+        : html`<${Studies} />`}
+    <//>
+  `;
+}
+
+function Studies() {
+  const { found, isFirst, turns } = usePages("study.list", {}, PAGES);
+  return html`
+    <${Card} title="All studies" note="the newest first">
+      <${Answer} of=${found}>${(studies) => html`
+        <${Table} label="Studies" rows=${studies.map(({ record }) => record)} columns=${COLUMNS} keyOf=${({ id }) => id}
+          empty=${isFirst ? "Nobody has submitted a study yet." : "There is nothing older."} />
+        ${turns(studies)}
+      `}<//>
+      <p class="note">In a study, named sites calculate one result from masked sums. No row leaves its site.</p>
+    <//>
+  `;
+}
+
+export function StudyPage({ path: [id = ""] }) {
+  const found = useRead("study.get", { id }, onBlock);
+  return html`<${Answer} of=${found}>${(study) => html`<${Study} ...${study} />`}<//>`;
+}
+
+function Study({ record, record: { id, status, ended }, agreement: { spec, joins }, awaited }) {
+  const fate = ended === null ? "locked" : status === "done" ? "paid to the sites in equal shares" : "returned";
+  return html`
+    <${Page} kind="Study" title=${Name(spec.kind)} id=${id}>
+      <${Figures}>
+        <${Figure} name="Status" value=${Status(record)} note=${STATUSES[status][1]} />
+        <${Figure} name="Complete steps" value=${count(record.step)} note=${`At most ${count(spec.steps_max)}`} />
+        <${Figure} name=${ended === null ? "Deadline" : "End"} value=${`Block ${count(ended ?? record.deadline)}`} />
+      <//>
+      <${Sites} record=${record} sites=${spec.sites} joins=${joins} awaited=${awaited} />
+      <${Card} title="Request">
+        <${Fields} rows=${[
+          ["Submitter", html`<${Id} page="account" id=${record.submitter} />`],
+          ["Submitted in block", html`<${Height} height=${record.submitted} />`],
+          ["Version of the algorithm", spec.kind.version],
+          ["Settings", html`<${Quote} text=${spec.settings} />`],
+          ["Cohort", spec.cohort ? html`<${Quote} text=${spec.cohort} />` : "All rows"],
+          ["Encrypted attachment", spec.attachment && html`<${Plain} id=${spec.attachment} />`],
+          ["Budget", html`<${Amount} units=${spec.budget} />, ${fate}`],
+        ]} />
+      <//>
+      <${Steps} id=${id} />
+      <${Card} title="Result" mark=${null}>
+        <p>The result, or the reason of a site that stops, is encrypted to the submitter, who gets it with:</p>
+        <${Command} text=${`aios study follow ${id.slice(0, 16)} -o result`} />
+      <//>
+    <//>
+  `;
+}
+
+function Sites({ record: { status, stop, stopped_by: stopper, messages }, sites, joins, awaited }) {
+  const stateAt = (place) => {
+    if (awaited.includes(sites[place].address)) return "awaited";
+    if (sites[place].address === stopper) return "stopped";
+    if (status === "expired" && joins.every(Boolean) && messages[place] === null) return "no_answer";
+    return STATUSES[status][2] ?? (joins[place] ? "agreed" : "not_agreed");
+  };
+  const colours = { awaited: "", not_agreed: "", stopped: "bad", no_answer: "bad" };
+  const columns = [
+    ["Site", (place) => Name(sites[place])],
+    ["Account", (place) => html`<${Id} page="account" id=${sites[place].address} />`],
+    ["State", (place) => html`<${State} name=${stateAt(place)} kind=${colours[stateAt(place)] ?? "good"} />`],
+    ["Disclosure rules", (place) => (joins[place] ? html`<${Quote} text=${joins[place].rules} />` : "–")],
+  ];
+  return html`
+    <${Card} title="Sites" note=${awaited.length ? `waiting for ${plural(awaited.length, "site")}` : undefined}>
+      <${Table} label="Sites" rows=${[...sites.keys()]} columns=${columns} keyOf=${String} />
+      ${stop && html`<p>${words(stop.cause)} by <${Id} page="account" id=${stopper} />. ${STOP_CAUSES[stop.cause]}</p>`}
+      <p class="note">The submitter has chosen the names. The sites apply the strictest of their rules.</p>
+    <//>
+  `;
+}
+
+const STEP_COLUMNS = [
+  ["Step", ([number]) => number],
+  ["Commitment", ([, { commitment }]) => html`<${Plain} id=${commitment} />`],
+  ["Block", ([, { height }]) => html`<${Height} height=${height} />`, "number"],
+];
+
+const Steps = ({ id }) => html`
+  <${Card} title="Steps" note="the newest first">
+    <${Answer} of=${useRead("study.steps", { id }, onBlock)}>${(steps) => html`
+      <${Table} label="Steps" isNarrow rows=${[...steps.entries()].reverse()} columns=${STEP_COLUMNS} keyOf=${([number]) => number}
+        empty="No step is complete." />
+    `}<//>
+  <//>
+`;

@@ -1,0 +1,28 @@
+// The answers about studies, calculated from proven records as in `views.js`: `p2p_aios/ledger/studies/queries.py`.
+
+import { concatBytes, eightBytes, hexToBytes, parseAddress } from "./codec.js";
+import { count, newestFirst } from "./lists.js";
+
+export const STUDY_VIEWS = {
+  "study.get": async (state, { id }) => {
+    const [record, agreement] = await Promise.all([getStudy(state, id), state.get("StudyAgreement", hexToBytes(id))]);
+    if (record === null) return null;
+    const parts = record.status === "joining" ? agreement.joins : record.messages;
+    return { record, agreement, awaited: record.sites.filter((_, place) => record.ended === null && parts[place] === null) };
+  },
+  "study.list": async (state, asked) => {
+    const name = asked.account ? parseAddress(asked.account) : new Uint8Array();
+    return Promise.all(newestFirst((await state.get("StudyCount", name))?.count, asked).map(async (number) => {
+      const { id } = await state.get("ListedStudy", concatBytes(name, eightBytes(number)));
+      return { number, record: await getStudy(state, id) };
+    }));
+  },
+  "study.site": (state, { address }) => state.get("SiteOffer", parseAddress(address)),
+  "study.steps": async (state, { id, first = 0 }) => {
+    const record = await getStudy(state, id);
+    const getStep = (step) => state.get("StudyStep", concatBytes(hexToBytes(id), eightBytes(step).slice(-2)));
+    return record && Promise.all(count(first, record.step).map(getStep));
+  },
+};
+
+const getStudy = (state, id) => state.get("StudyRecord", hexToBytes(id));

@@ -1,0 +1,89 @@
+"""The pages of studies follow the chain, and prove what they show."""
+
+from dataclasses import replace
+
+import pytest
+
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.ledger.studies.queries import GetStudy, get_study
+from p2p_aios.solo.chain import open_solo
+from p2p_aios.types.studies import StudySite
+from tests.explorer.proving import proving, verdicts
+from tests.explorer.test_agent_pages import COLUMN
+from tests.explorer.test_dao_pages import see
+from tests.explorer.test_explorer_access import AXE_SCRIPT, check_access
+from tests.explorer.test_fairness_pages import READ
+from tests.explorer.visiting import needs_chromium, visit
+from tests.ledger.studies.sites import answer, join, sign, stop, submit
+from tests.rpc.world import ALICE, GENESIS, VALIDATOR, WORKER
+
+pytestmark = [pytest.mark.slow, needs_chromium]
+BOTH = ALICE, WORKER
+MARKUP = "<img src=x>"
+RULES = '{"cell_min":3,"rows_min":10,"rows_per_parameter":3,"shows_own_figures":false}'
+
+
+def study_reads(id):
+    site = format_address(WORKER.address)
+    return [
+        ("study.get", {"id": id.hex()}),
+        ("study.list", {}),
+        ("study.list", {"account": site, "before": 3, "limit": 1}),
+        ("study.site", {"address": site}),
+        *(("study.steps", {"id": id.hex(), "first": first}) for first in (0, 1)),
+    ]
+
+
+async def test_a_study_is_followed_found_and_proven(tmp_path):
+    async with open_solo(GENESIS, VALIDATOR) as solo:
+        expired = await submit(solo, BOTH, blocks=2, settings="12345")
+        await solo.act(*((site, join(expired)) for site in BOTH))
+        stopped = await submit(solo, BOTH)
+        (stopping,) = await solo.act((WORKER, replace(stop(stopped), reason=b"\x12\x34")))
+        named = StudySite(ALICE.address, "cleveland"), StudySite(WORKER.address, MARKUP)
+        id = await submit(solo, BOTH, sites=named, settings=MARKUP, cohort="x" * 300)
+        async with proving(tmp_path, solo) as browser:
+
+            async def act(site, action, states):
+                await solo.act((site, action))
+                await browser.until(f"{COLUMN.format('State')}.join(' ') === '{states}'")
+
+            await visit(browser, f"study/{id.hex()}")
+            await see(browser, "waiting for 2 sites", "Deadline", MARKUP)
+            await act(ALICE, join(id, RULES), "Agreed Awaited")
+            await act(WORKER, join(id, MARKUP), "Awaited Awaited")
+            for step in range(2):
+                await act(WORKER, answer(id, step, WORKER), "Awaited Answered")
+                await act(ALICE, answer(id, step, ALICE), "Awaited Awaited")
+            study = (await solo.read(get_study, GetStudy(id))).record
+            await act(ALICE, sign(solo.chain_id, study, ALICE), "Signed Awaited")
+            reads = study_reads(id) + study_reads(stopped)
+            assert await verdicts(browser, READ, reads) == [{"value": "proven"}] * len(reads)
+            await browser.run(AXE_SCRIPT.read_text())
+            for width in (390, 1280):
+                await browser.show(width)
+                await check_access(browser, width)
+            await act(WORKER, sign(solo.chain_id, study, WORKER), "Signed Signed")
+            for path, texts in {
+                "studies": ("Done", "Stopped", "Expired"),
+                f"study/{id.hex()}": ("paid to the sites", RULES),
+                f"study/{stopped.hex()}": ("does not allow this study", "Not agreed", "returned"),
+                f"study/{expired.hex()}": ("no result at its deadline", "No answer"),
+                f"search/{id.hex()}": ("Study", "Transaction"),
+                f"transaction/{expired.hex()}": ("A study was submitted", "12345"),
+                f"transaction/{stopping.hex()}": ("encrypted to the submitter",),
+            }.items():
+                await visit(browser, path)
+                await see(browser, *texts)
+                assert not await browser.run("!!document.querySelector('main img')")
+
+            read = solo.read
+
+            async def blame(query, *arguments, **options):
+                truth = await read(query, *arguments, **options)
+                return replace(truth, awaited=(ALICE.address,)) if query is get_study else truth
+
+            solo.read = blame
+            await visit(browser, f"study/{id.hex()}")
+            await see(browser, "Do not trust this node")
+            assert browser.complaints == []
