@@ -214,7 +214,7 @@ class TrainedModel:
         """
         self.check_predicts()
         table, label, classes = as_table(rows, self.features), self.features.label, self.classes
-        for outputs, cut in self._outputs(table):
+        for outputs, cut in self.output_batches(table):
             decided = decide(label, outputs, positive_of(self.features))
             if isinstance(label, ClassLabel):
                 yield PredictedRows(classes[decided], softmax(outputs), cut)
@@ -229,7 +229,7 @@ class TrainedModel:
     def decide(self, rows: Any) -> Decisions:
         """As `predict`, but a class is its place in `classes`, and nothing is warned of."""
         label, positive = self.features.label, positive_of(self.features)
-        return np.concatenate([decide(label, z, positive) for z, _ in self._outputs(rows)])
+        return np.concatenate([decide(label, z, positive) for z, _ in self.output_batches(rows)])
 
     def check_predicts(self) -> None:
         """Raises Invalid(`pretrained_misfit`), and as `check_by_row`."""
@@ -237,8 +237,8 @@ class TrainedModel:
         if isinstance(self.features.label, AnswerLabel):
             raise Invalid("pretrained_misfit", "this model chats; use `aios model chat`")
 
-    def _outputs(self, rows: Any) -> Iterator[tuple[Int32s, int]]:
-        """Also the number of texts that were cut."""
+    def output_batches(self, rows: Any) -> Iterator[tuple[Int32s, int]]:
+        """As `ModelFamily.outputs`, each batch with the number of texts that were cut."""
         self.check_predicts()
         table, classes, inputs = (
             as_table(rows, self.features),

@@ -77,12 +77,17 @@ def choose_positive(label: FeatureLabel, wish: str | None) -> str:
     raise _wrong(f"{why}; --positive takes one of {listed(label.classes)}")
 
 
+def split_listing(listing: str) -> list[str]:
+    """The values after the mark of a wish. One with a comma stands in quotes."""
+    return [tidy(text) for text in next(csv.reader([tidy(listing)]), []) if tidy(text)]
+
+
 def _fit_column(table: TableColumns, wish: str, rows_min: int) -> SensitiveColumn:
     name, mark, listing = _divide(table, wish)
     if not table.spelling(name) and all(map(table.spelling, wish.split(","))):
         raise _wrong("repeat --group for each sensitive column")
     (column,), name = table.require([name]), tidy(table.spelling(name) or name)
-    named = [tidy(text) for text in next(csv.reader([tidy(listing)]), []) if tidy(text)]
+    named = split_listing(listing)
     with column.naming():
         if mark == ":":
             if not named or not all(map(is_number, named)):

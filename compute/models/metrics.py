@@ -64,7 +64,7 @@ def score_model(
         if classes:
             choices.append(choose_classes(z, positive))
         if 0 < classes <= AUC_CLASSES_MAX:
-            ranks.append(_log_odds(z))
+            ranks.append(np.stack([log_odds(z, k) for k in range(classes)], axis=1))
 
     scores = []
     for shard in shards:
@@ -193,19 +193,15 @@ def _share_in_order(ranks: Int32s, is_positive: npt.NDArray[np.bool_]) -> int:
     return _FINE_ONE * int(below + not_above) // (2 * len(positives) * len(negatives))
 
 
-def _log_odds(z: Int32s) -> Int32s:
-    """ln(p / (1 - p)) of each class, halved so that it fits; z and result: (rows, classes).
+def log_odds(z: Int32s, place: int) -> Int32s:
+    """ln(p / (1 - p)) of one class, halved so that it fits; z: (rows, classes); result: (rows,).
 
     It orders rows as p does. But near 0 and 1, the p of many rows would be rounded to one value.
     """
-    wide = z.astype(np.int64)
-    odds = np.empty_like(wide)
-    for k in range(z.shape[1]):
-        others = np.delete(wide, k, axis=1)
-        top = others.max(axis=1)
-        total = exact.exp_negative(top[:, np.newaxis] - others).sum(axis=1)
-        odds[:, k] = wide[:, k] - top - exact.ln(total)
-    return saturate(odds >> 1)
+    others = np.delete(z, place, axis=1).astype(np.int64)
+    top = others.max(axis=1)
+    total = exact.exp_negative(top[:, np.newaxis] - others).sum(axis=1)
+    return saturate((z[:, place] - top - exact.ln(total)) >> 1)
 
 
 def _mean(figures: Sequence[int]) -> int | None:

@@ -1,0 +1,287 @@
+"""External validation: a trained model on the sites' rows. `scoring` has the parts."""
+
+import os
+import re
+from collections.abc import Iterable, Sequence
+from dataclasses import dataclass
+from decimal import localcontext
+from itertools import islice
+from typing import Any, Final
+
+from compute.export.model import load_model
+from compute.features.cells import tidy, value_key
+from compute.features.document import ClassLabel
+from compute.features.groups import choose_positive, split_listing
+from compute.models.metrics import AUC_CLASSES_MAX
+from compute.studies.algorithm import Algorithm, Asking, StudyFacts, ask, in_slot, together
+from compute.studies.course import DECIMALS
+from compute.studies.levels import LEVEL_STEPS_MAX, find_levels
+from compute.studies.result import ResultTable, StudyResult
+from compute.studies.ring import SumLayout
+from compute.studies.rows import RowNeeds, SiteRows, match_column
+from compute.studies.rules import DisclosureRules, strictest
+from compute.studies.scoring import cells as c
+from compute.studies.scoring import figures, ranking
+from compute.studies.scoring.attachment import pack_model
+from compute.studies.scoring.questions import (
+    PART_SIZE,
+    SUM_BITS,
+    UNIT,
+    CountLabelled,
+    GroupWish,
+    ScoreSettings,
+    SumErrors,
+)
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.names import column_key, listed, quoted
+from p2p_aios.types import fairness
+from p2p_aios.types.fairness import REST, FairnessTerms, SensitiveColumn
+from p2p_aios.types.studies import StudyKind
+
+_ROWS_PER_STRAY: Final = 20
+"""A group takes in at most one row without a group for so many of its own."""
+_SITE_METRICS: Final = 3
+"""The first rows of `metrics`. The others follow from the cells."""
+_SLOT_SIZE: Final = c.CELLS + 3 * _SITE_METRICS
+
+
+def make_request(
+    model: str | os.PathLike[str],
+    *,
+    group: str | Sequence[str] = (),
+    label: str | None = None,
+    positive: str | int | None = None,
+    threshold: float | None = None,
+    allow_modules: Iterable[str] = (),
+) -> tuple[ScoreSettings, bytes]:
+    """Settings and attachment. Raises Invalid as `load_model`, `pack_model` and `needs`."""
+    trained = load_model(model, allow_modules=allow_modules)
+    if isinstance(trained.features.label, ClassLabel) or threshold is not None:
+        trained = trained.with_decision(positive, threshold)
+    (outline, attachment), features = pack_model(trained), trained.features
+    label = features.label.name if label is None else tidy(label)
+    wishes = [group] if isinstance(group, str) else group
+    groups = tuple(_read_wish(wish, outline.columns) for wish in wishes)
+    own = features.decision or features.fairness
+    named = str(positive) if positive is not None else own.positive if own else None
+    if named or groups or len(outline.classes) <= 2:
+        named = choose_positive(features.label, named)
+    needs(settings := ScoreSettings(outline, label, named, groups))
+    return settings, attachment
+
+
+def needs(settings: ScoreSettings) -> RowNeeds:
+    """Raises Invalid: `groups_malformed`, `study_malformed`."""
+    model, label, positive = settings.model, settings.label, settings.positive
+    names = [label, *(group.name for group in settings.groups)]
+    keys = {column_key(name) for name in names}
+    if not label or column_key(label) in map(column_key, model.columns):
+        raise Invalid("study_malformed", "--label needs a column that is no input of the model")
+    if len(keys - {""}) < len(names) or len(settings.groups) > fairness.SENSITIVE_MAX:
+        why = f"name up to {fairness.SENSITIVE_MAX} sensitive columns, each once, and not the label"
+        raise Invalid("groups_malformed", why)
+    if positive is None:
+        is_fit = len(model.classes) > 2 and not settings.groups
+    else:
+        is_fit = (
+            positive in model.classes
+            if model.classes
+            else bool(fairness.DECIMAL.fullmatch(positive))
+        )
+    if not is_fit:
+        raise Invalid("groups_malformed", "--positive takes a class, or a number for a regression")
+    for wish in settings.groups:
+        if wish.values or wish.has_bands:
+            column = SensitiveColumn(wish.name, wish.values or ("",), wish.has_bands)
+            fairness.check_terms(FairnessTerms((column,), ""), False, fairness.REPORTED_GROUPS_MAX)
+    # What is settled and no input is the label, whatever it is called here.
+    inputs = {*map(column_key, model.columns)}
+    settled = tuple(key if key in inputs else label for key in model.settled)
+    columns = tuple(dict.fromkeys((*model.columns, *names))) if model.columns else None
+    return RowNeeds(columns, (label,), verbatim=True, settled=settled)
+
+
+def conduct(settings: ScoreSettings, study: StudyFacts) -> Asking[StudyResult]:
+    """Raises Invalid: `unknown_column`, `cohort_too_small`, `groups_malformed`."""
+    rules, site_rules = study.rules, study.site_rules
+    for name in (settings.label, *settings.model.columns, *(g.name for g in settings.groups)):
+        own = match_column(name, study.kinds)
+        if lacking := study.sites_with(own, "absent") if own in study.kinds else study.sites:
+            why = f"column {quoted(name)} is not offered at {listed(lacking)}"
+            raise Invalid("unknown_column", why)
+    consenting = tuple(site for site, own in enumerate(site_rules) if own.allows_site_figures)
+    (rows, filled, unwilling, total), *columns = yield from together(
+        ask(CountLabelled(settings, consenting)),
+        *(_find_groups(wish, settings, study) for wish in settings.groups),
+    )
+    if rows < rules.cohort_min or filled < rules.sites_min:
+        why = f"at least {rules.cohort_min} rows with a label, from at least {rules.sites_min}"
+        raise Invalid("cohort_too_small", f"the sites demand {why} of them")
+    warnings = []
+    # Subtraction gives the sum of the other sites, so that must be a study which they would allow.
+    others = [own for own in site_rules if not own.allows_site_figures]
+    if consenting and others and unwilling < strictest(others).sites_min:
+        consenting = ()
+        warnings.append(
+            "There are no figures for single sites, because those of a site that does not allow "
+            "them could follow by subtraction."
+        )
+    (tables, pooled, parts), slots = yield from together(
+        _assess(settings, total / (rows * UNIT), rules.cell_min, columns),
+        ask(AssessSites(settings, consenting, rules)),
+    )
+    if columns:
+        tables |= _fairness_tables(settings, columns, parts, rules.cell_min, warnings)
+    if consenting:
+        names = [study.sites[site] for site in consenting]
+        tables["sites"] = _site_table(settings, names, slots, pooled, rules.cell_min)
+    if settings.model.classes and c.pooled_view(pooled, rules.cell_min) != c.FULL:
+        warnings.append(
+            f"The confusion matrix has a cell with fewer than {rules.cell_min} rows, so the counts "
+            "and rates that would show it are hidden. For a rare class, see --threshold."
+        )
+    elif settings.positive in settings.model.classes and not c.count(pooled, c.SELECTED):
+        warnings.append(
+            "The model never predicts the positive class, so gaps of 0 would not show that it is "
+            "fair; see --positive and --threshold."
+        )
+    facts = {"rows": rows, "rows_incomplete": study.incomplete + study.rows - rows}
+    return StudyResult(tables, facts, warnings)
+
+
+@dataclass(frozen=True, slots=True)
+class AssessSites:
+    """Each of these sites validates the model alone, so that its histograms stay at home."""
+
+    settings: ScoreSettings
+    sites: tuple[int, ...]
+    rules: DisclosureRules
+
+    @property
+    def layout(self) -> SumLayout:
+        return ((len(self.sites) * _SLOT_SIZE, SUM_BITS),)
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        is_asked = rows.site in self.sites
+        count, *_, total = CountLabelled(self.settings).measure(rows) if is_asked else (0, 0)
+        if not count:
+            return [0] * (len(self.sites) * _SLOT_SIZE)
+        asking = _assess(self.settings, total / (count * UNIT), self.rules.cell_min)
+        answer: Any = None
+        try:
+            with localcontext(DECIMALS):
+                while True:
+                    answer = asking.send(answer).measure(rows)
+        except StopIteration as end:
+            tables, cells, _ = end.value
+        values = [value for row in tables["metrics"].rows[:_SITE_METRICS] for value in row[1:4]]
+        is_enough = count >= self.rules.cohort_min
+        # An odd number is a figure, and 0 is none.
+        coded = [2 * round(v * UNIT) + 1 if is_enough and v is not None else 0 for v in values]
+        return in_slot([*cells, *coded], self.sites.index(rows.site), len(self.sites))
+
+
+def _assess(
+    settings: ScoreSettings, mean: float, cell_min: int, columns: Sequence[SensitiveColumn] = ()
+) -> Asking[tuple[dict[str, ResultTable], c.Cells, list[list[int]]]]:
+    """The tables and the cells of all rows, and the parts of the groups."""
+    size, watched = len(settings.model.classes), settings.watched
+    ranked = [watched] if size == 2 else range(size if size <= AUC_CLASSES_MAX else 0)
+    curves = yield from ranking.rank_scores(settings, [watched, *ranked] if size else [])
+    edges = ranking.coarse_edges(curves[watched]) if size else ()
+    sums = iter((yield SumErrors(settings, edges, tuple(columns), mean)))
+    matrix = [list(islice(sums, size)) for _ in range(size)]
+    bins = [list(islice(sums, PART_SIZE)) for _ in range(len(edges) + 1)]
+    groups = [list(islice(sums, PART_SIZE)) for _ in range(fairness.count_groups(columns))]
+    if size:
+        curves = {place: curves[place] for place in ranked}
+        tables = figures.class_tables(settings, matrix, bins, curves, cell_min)
+    else:
+        tables = figures.regression_tables(settings, bins[0])
+    return tables, c.add_parts(bins)[: c.CELLS], groups
+
+
+def _read_wish(wish: str, inputs: Sequence[str]) -> GroupWish:
+    """As `features.groups`, but only the names of the model's inputs may contain a mark."""
+    spellings = {column_key(name): name for name in inputs}
+    places = [*(mark.start() for mark in re.finditer("[=:]", wish)), len(wish)]
+    place = max((p for p in places if column_key(wish[:p]) in spellings), default=places[0])
+    name, has_bands = tidy(wish[:place]), wish[place:].startswith(":")
+    values = {value_key(value): value for value in split_listing(wish[place + 1 :])}
+    listing = tuple(values if has_bands else values.values())
+    return GroupWish(spellings.get(column_key(name), name), listing, has_bands)
+
+
+def _find_groups(
+    wish: GroupWish, settings: ScoreSettings, study: StudyFacts
+) -> Asking[SensitiveColumn]:
+    if wish.values:
+        return SensitiveColumn(wish.name, wish.values, wish.has_bands)
+    levels = yield from find_levels(wish.name, study)
+    gaps = {"", REST, *map(value_key, settings.model.missing)}
+    names = {value_key(name): tidy(name) for name in levels.names if value_key(name) not in gaps}
+    if len(names) < 2:
+        raise Invalid(
+            "groups_malformed",
+            f"{quoted(wish.name)} has too many values, or fewer than two with enough rows; choose "
+            "some values, as in race=White,Black, or bands, as in age:30,50",
+        )
+    return SensitiveColumn(wish.name, tuple(names.values()))
+
+
+def _fairness_tables(
+    settings: ScoreSettings,
+    columns: Sequence[SensitiveColumn],
+    parts: Sequence[list[int]],
+    cell_min: int,
+    warnings: list[str],
+) -> dict[str, ResultTable]:
+    groups, gaps = figures.FigureRows(), figures.FigureRows()
+    for column, places in zip(columns, fairness.group_ranges(columns), strict=True):
+        own = list(parts[places.start : places.stop])
+        compared = figures.compare_groups(settings, column, own, cell_min)
+        # A few rows without a group would hide a whole group, and with it the gaps.
+        largest = own.index(max(own[:-1], key=c.count))
+        if 0 < c.count(own[-1]) * _ROWS_PER_STRAY <= c.count(own[largest]):
+            own[largest], own[-1] = c.add_parts([own[largest], own[-1]]), [0] * PART_SIZE
+            merged = figures.compare_groups(settings, column, own, cell_min)
+            if sum(None in row for row in merged[1]) < sum(None in row for row in compared[1]):
+                compared = merged
+                warnings.append(
+                    f"The group {quoted(column.titles[largest])} of {quoted(column.name)} includes "
+                    "the rows with other or missing values, which are too few to be shown apart."
+                )
+        groups, gaps = groups + compared[0], gaps + compared[1]
+    return {
+        "groups": ResultTable(("column", "group", "rows", *figures.METRIC), groups),
+        "gaps": ResultTable(("column", *figures.METRIC), gaps),
+    }
+
+
+def _site_table(
+    settings: ScoreSettings, names: Sequence[str], total: list[int], pooled: c.Cells, cell_min: int
+) -> ResultTable:
+    slots = [total[start : start + _SLOT_SIZE] for start in range(0, len(total), _SLOT_SIZE)]
+    parts, has_classes = [slot[: c.CELLS] for slot in slots], bool(settings.model.classes)
+    rest = [whole - part for whole, part in zip(pooled, c.add_parts(parts), strict=True)]
+    # Without a positive class, TRUTH says no more than SIZE.
+    needed = c.TRUTH if settings.positive in settings.model.classes else c.SIZE
+    ladders = [(c.FULL, margin, c.SIZE) for margin in (needed, c.ERRORS) if has_classes]
+    views = c.choose_views([*parts, rest], cell_min, *ladders, (c.SIZE,))
+    metrics = ("auc", "brier", "log_loss") if has_classes else ("rmse", "mae", "r2")
+    table = figures.FigureRows()
+    for name, slot, view in zip(names, slots, views[:-1], strict=True):
+        values = (n // 2 / UNIT if n and view >= needed else None for n in slot[c.CELLS :])
+        own = {metric: tuple(islice(values, 3)) for metric in metrics}
+        own |= figures.decision_rates(settings, slot, view) if has_classes else {}
+        table += [(name, c.count(slot) if view else None, key, *own[key]) for key in own]
+    return ResultTable(("site", "rows", *figures.METRIC), table)
+
+
+ALGORITHM: Final = Algorithm(
+    StudyKind("score", 1),
+    ScoreSettings,
+    needs,
+    conduct,
+    steps_max=LEVEL_STEPS_MAX + ranking.RANKING_STEPS_MAX + 1,
+)

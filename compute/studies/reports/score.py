@@ -1,0 +1,102 @@
+"""The report of a validation."""
+
+from collections.abc import Iterator
+from typing import Any, Final
+
+from compute.studies.reports.blocks import (
+    LinePlot,
+    PlotLine,
+    ReportBlock,
+    StudyReport,
+    TextTable,
+    show_figure,
+    show_interval,
+)
+from compute.studies.result import ResultTable, StudyResult
+from compute.studies.scoring.questions import ScoreSettings
+from p2p_aios.codec.cid import format_cid
+from p2p_aios.ledger.fairness.report import GROUP_ROWS_MIN
+from p2p_aios.ledger.fairness.words import LIMITS
+
+_TITLES: Final = LIMITS | {
+    **{name: name.upper() for name in ("auc", "rmse", "mae", "ppv", "npv")},
+    "brier": "Brier score",
+    "r2": "R²",
+    "f_raw": "F",
+}
+_DASH: Final = "A dash is a figure that is not defined, or that could show a small count."
+_CLASSIFIER: Final = (
+    "The AUC is within 0.001 of that of the pooled rows, and has DeLong's interval; for more than "
+    "two classes it is the mean of each against the rest, with a conservative interval. Shares "
+    "have Wilson's interval, and Brier score and log loss a t interval on the logarithmic scale. "
+    "The baseline predicts the shares of the classes in these rows; for sensitivity, specificity "
+    "and the predictive values (PPV, NPV), it selects as many rows as the model, at random."
+)
+_REGRESSION: Final = (
+    "RMSE, MAE and 1 - R² have t intervals on the logarithmic scale, by the delta method. The "
+    "baseline predicts the mean of these rows."
+)
+_FAIRNESS: Final = (
+    " F is the sum of the deviations of the decisions from the labels. A gap is the largest "
+    f"difference between two groups of at least {GROUP_ROWS_MIN} rows, with Newcombe's interval."
+)
+
+
+def present(settings: ScoreSettings, result: StudyResult) -> StudyReport:
+    model = settings.model
+    methods = (
+        f"The model with the weights {format_cid(model.weights)} was applied to all rows with a "
+        "label. Intervals have 95 % confidence, and take the rows as independent. "
+        + (_CLASSIFIER if model.classes else _REGRESSION)
+        + _FAIRNESS * bool(settings.groups)
+    )
+    title = f"Validation of a model for {settings.label}"
+    return StudyReport(title, list(_blocks(settings, result)), methods)
+
+
+def _blocks(settings: ScoreSettings, result: StudyResult) -> Iterator[ReportBlock]:
+    model, positive = settings.model, settings.positive
+    rows: dict[str, Any] = {name: table.rows for name, table in result.tables.items()}
+    rule = f"The positive class is {positive}. " if positive in model.classes else ""
+    rule += f"Its threshold is {model.threshold}. " if model.threshold else ""
+    metrics = [(_title(r[0]), show_interval(*r[1:4]), show_figure(r[4])) for r in rows["metrics"]]
+    yield TextTable("Performance", ("", "model (95 % CI)", "baseline"), metrics, rule + _DASH)
+    if model.classes:
+        head = ("true class", "rows", *(f"predicted {name}" for name in model.classes))
+        cells = [[*map(show_figure, row)] for row in rows["confusion"]]
+        yield TextTable("Confusion matrix", head, cells, is_printed=len(cells) <= 5)
+    if roc := rows.get("roc"):
+        line = PlotLine("model", [(x, y) for x, y in roc])
+        yield LinePlot("ROC curve", "1 - specificity", "sensitivity", [line], has_diagonal=True)
+    if bins := rows.get("calibration"):
+        line = PlotLine("model", [(b[2], b[3]) for b in bins], [(b[4], b[5]) for b in bins])
+        axis = f"predicted probability of {positive or 'the likeliest class'}"
+        yield LinePlot("Calibration", axis, "observed share", [line], has_diagonal=True)
+        cells = [[*map(show_figure, (b[2], *b[:2])), show_interval(*b[3:])] for b in bins]
+        head = ("predicted", "rows", "events", "observed (95 % CI)")
+        yield TextTable("Calibration table", head, cells, is_printed=False)
+    selection = (
+        f"A row is selected if {positive}{'' if model.classes else ' or more'} is predicted."
+    )
+    for name, title, note in (
+        ("classes", "Classes", _DASH),
+        ("groups", "Groups", f"{selection} Groups under {GROUP_ROWS_MIN} rows have no rates."),
+        ("gaps", "Fairness", ""),
+        ("sites", "Sites", _DASH),
+    ):
+        if name in rows:
+            yield TextTable(title, *_widen(result.tables[name]), note, is_printed=name == "gaps")
+
+
+def _widen(table: ResultTable) -> tuple[list[str], list[list[str]]]:
+    """A column for each metric."""
+    lines: dict[tuple[str, ...], dict[str, str]] = {}
+    for *key, metric, value, low, high in table.rows:
+        line = lines.setdefault(tuple(map(show_figure, key)), {})
+        line[_title(str(metric))] = show_interval(value, low, high)
+    head = [*table.columns[:-4], *next(iter(lines.values()))]
+    return head, [[*key, *line.values()] for key, line in lines.items()]
+
+
+def _title(metric: str) -> str:
+    return _TITLES.get(metric, metric.replace("_", " "))
