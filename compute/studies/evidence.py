@@ -8,6 +8,7 @@ from compute.export.record_proofs import CertifiedState, ModelProofs, check_reco
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import address_of, is_signed
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.studies.queries import GetStudy, get_study
 from p2p_aios.ledger.studies.records import (
     AGREEMENTS,
     STUDIES,
@@ -49,7 +50,7 @@ class ProvenStudy:
 
 async def prove_study(client: Client, study: StudyId, *, from_genesis: bool = True) -> ModelProofs:
     async def find_keys(height: Height) -> list[bytes]:
-        record = _present(await client.record(STUDIES, study, height))
+        record = (await client.read(get_study, GetStudy(id=study), height)).record
         steps = (STUDY_STEPS.prefix + step_key(study, step) for step in range(record.step))
         return [AGREEMENTS.prefix + study, *steps]
 

@@ -1,0 +1,138 @@
+"""The folder of a study, after its chain is gone: its proofs show each change."""
+
+import json
+import shutil
+from dataclasses import replace
+
+import pandas as pd
+import pytest
+import trio
+
+from compute.sdk.study_folder import save_study
+from compute.studies import evidence
+from compute.studies.algorithms.regress import ALGORITHM
+from compute.verify.study import read_study, read_study_key, verify_study
+from p2p_aios.errors import Invalid
+from p2p_aios.ledger.studies.records import STUDIES
+from p2p_aios.sdk import Client
+from p2p_aios.types.money import Transfer
+from p2p_aios.types.studies import OfferStudies, SignResult
+from p2p_aios.units import AIOS
+from tests.rpc.serving import serving
+from tests.rpc.world import ALICE, BOB, PEER, WORKER
+from tests.studies.test_protocol import SALT, advance, agree, members_of, request
+
+pytestmark = pytest.mark.xdist_group("study_folder")
+SITES = (BOB, PEER, WORKER)
+
+
+async def conduct(solo, client, folder, *, lies=False):
+    """Returns the study's key. lies: all sites sign a result that their totals do not give."""
+    chain, spec = (await client.chain())[0], request(ALICE, SITES)
+    (study,) = await solo.act((ALICE, spec))
+    agreement = agree(spec, chain, study, SITES)
+    await solo.act(*zip(SITES, actions := agreement.joins, strict=True))
+    members = members_of(agreement, chain, study, SITES)
+    while not isinstance(actions[0], SignResult):
+        for member in members if lies else ():
+            if member.opened and member.opened.course.result:
+                member.opened.course.result.facts["rows"] += 1
+        actions, messages = advance(members)
+        for message in messages:
+            solo.blobs.put(message)
+        await solo.act(*zip(SITES, actions, strict=True))
+    with pytest.raises(Invalid, match="study_unreadable"):
+        await save_study(client, study, BOB, folder)
+    await save_study(client, study, ALICE, folder)
+    with pytest.raises(Invalid, match="study_folder_taken"):
+        await save_study(client, study, ALICE, folder)
+    return members[0].opened.key
+
+
+@pytest.fixture(scope="module")
+def saved(tmp_path_factory):
+    root = tmp_path_factory.mktemp("studies")
+
+    async def run():
+        async with serving() as served, Client(served.url) as client:
+            solo, offer = served.backend, OfferStudies((ALGORITHM.kind,), (ALICE.address,), SALT)
+            await solo.act(*((ALICE, Transfer(site.address, AIOS)) for site in SITES))
+            await solo.act(*((site, offer) for site in SITES))
+            return {
+                "root": root,
+                "key": await conduct(solo, client, root / "true"),
+                "other_key": await conduct(solo, client, root / "false", lies=True),
+                "checkpoint": await client.checkpoint(),
+            }
+
+    return trio.run(run)
+
+
+@pytest.fixture
+def folder(saved, tmp_path):
+    return shutil.copytree(saved["root"] / "true", tmp_path / "odds")
+
+
+def test_it_says_what_it_has_checked(saved, folder):
+    (folder / "better.csv").write_text("term\n")
+    plain = verify_study(folder)
+    assert (plain.differences, plain.trusts, plain.steps) == ((), "genesis", 0)
+    assert [site.address for site in plain.sites] == [site.address for site in SITES]
+    assert all(word in " ".join(plain.unchecked) for word in ("better.csv", "--key-file"))
+    whole = verify_study(folder, saved["checkpoint"], key=saved["key"])
+    assert (whole.differences, whole.trusts) == ((), "checkpoint")
+    assert whole.steps == len(read_study(folder).steps) - 1 > 2
+    assert verify_study(folder, replace(saved["checkpoint"], chain_id=SALT)).differences
+
+
+def test_a_change_or_loss_of_any_file_is_a_difference(saved, folder):
+    paths = [path for path in folder.iterdir() if path.is_file() and path.name != "study.json"]
+    assert {"report.html", "coefficients.csv"} < {path.name for path in paths}
+    for path in (*paths, next((folder / "steps").iterdir())):
+        key, data = saved["key"] if path.parent != folder else None, path.read_bytes()
+        path.write_bytes(data[:-9] + bytes([data[-9] ^ 1]) + data[-8:])
+        assert verify_study(folder, key=key).differences, path
+        path.unlink()
+        assert "missing" in verify_study(folder, key=key).differences[0]
+        path.write_bytes(data)
+    manifest = json.loads((folder / "study.json").read_text())
+    for name in ("chain", "study", "salt"):
+        (folder / "study.json").write_text(json.dumps(manifest | {name: SALT.hex()}))
+        assert verify_study(folder).differences
+    (folder / "study.json").write_text(json.dumps(manifest | {"version": 2}))
+    with pytest.raises(Invalid, match="study_folder_too_new"):
+        verify_study(folder)
+
+
+def test_only_the_key_shows_that_all_sites_have_signed_a_wrong_result(saved):
+    folder = saved["root"] / "false"
+    assert not verify_study(folder).differences
+    assert (
+        "not follow from the totals" in verify_study(folder, key=saved["other_key"]).differences[0]
+    )
+    assert verify_study(folder, key=saved["key"]).differences == ("this is not the study's key",)
+
+
+def test_validators_cannot_forge_a_result(folder, monkeypatch):
+    proven = read_study(folder)
+    proven.block.state.put(STUDIES, proven.record.id, replace(proven.record, commitment=SALT))
+    monkeypatch.setattr(evidence, "check_records", lambda _: proven.block)
+    assert "has not signed" in verify_study(folder).differences[0]
+
+
+def test_text_of_the_sites_stays_text(folder):
+    page = (folder / "report.html").read_text()
+    assert "&lt;script&gt;" in page
+    assert "<svg" in page
+    assert not any(text in page for text in ("<script", "\u202e", "://"))
+    table = pd.read_csv(folder / "coefficients.csv")
+    assert ",".join(table) == "term,estimate,std_error,conf_low,conf_high,p_value"
+    assert table["conf_low"].min() < 0
+
+
+def test_a_key_is_read_as_editors_save_it_and_never_repeated(tmp_path):
+    (tmp_path / "key").write_text(f"\ufeff{SALT.hex().upper()}\r\n")
+    assert read_study_key(tmp_path / "key") == SALT
+    with pytest.raises(Invalid, match="study_key_malformed") as refusal:
+        read_study_key(type(tmp_path)(SALT.hex()))
+    assert SALT.hex() not in refusal.value.message
