@@ -1,0 +1,175 @@
+"""The figures of one column, overall and in groups, after the disclosure rules."""
+
+import math
+from collections.abc import Sequence
+from dataclasses import dataclass
+from decimal import Decimal
+from fractions import Fraction
+from typing import Final
+
+import numpy as np
+
+from compute.exact.quantize import Int64s
+from compute.studies.algorithm import COUNT_BITS, Asking, together
+from compute.studies.moments import Grouping, Moments, pool_moments
+from compute.studies.quantiles import GroupSet, interpolate, is_quantile_allowed, search_ranks
+from compute.studies.result import Figure
+from compute.studies.ring import SumLayout
+from compute.studies.rows import MISSING, UNLISTED, RowChunk, SiteRows
+from compute.studies.suppression import hide_cells, is_small, merge_sparse, pool_small
+
+ALL, OTHER = "(all)", "(other)"
+BINS_MAX: Final = 20
+_QUARTILES: Final = {"q1": Fraction(1, 4), "median": Fraction(1, 2), "q3": Fraction(3, 4)}
+
+FigureRow = dict[str, Figure]
+"""A row of a table. What it lacks is hidden."""
+
+
+@dataclass(frozen=True, slots=True)
+class CountCells:
+    """For each group: the sites with values, then the rows in each bin, or of each level and of
+    all other values."""
+
+    column: str
+    grouping: Grouping
+    levels: tuple[str, ...] = ()
+    edges: tuple[float, ...] = ()
+
+    @property
+    def layout(self) -> SumLayout:
+        return (((2 + len(self.levels or self.edges)) * len(self.grouping), COUNT_BITS),)
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        counts, groups = rows.add(self._count), len(self.grouping)
+        return [*(any(counts[group::groups]) for group in range(groups)), *counts]
+
+    def table(self) -> Asking[list[list[int]]]:
+        total, groups = (yield self), len(self.grouping)
+        return [total[at : at + groups] for at in range(0, len(total), groups)]
+
+    def _count(self, chunk: RowChunk) -> Int64s:
+        if self.edges:
+            values = chunk.numbers(self.column)
+            bins = np.where(np.isnan(values), MISSING, np.searchsorted(self.edges, values, "right"))
+        elif self.levels or self.column not in chunk.table.column_names:
+            bins = chunk.codes(self.column, self.levels)
+            bins[bins == UNLISTED] = len(self.levels)
+        else:
+            bins = chunk.table[self.column].is_null().to_numpy() * MISSING
+        cells = (bins * len(self.grouping) + self.grouping.places(chunk))[bins != MISSING]
+        return np.bincount(cells, minlength=self.layout[0][0] - len(self.grouping))
+
+
+@dataclass(frozen=True, slots=True)
+class GroupedColumn:
+    column: str
+    grouping: Grouping
+    shown: dict[str, GroupSet]
+    """`ALL`, and each group whose figures may be shown."""
+    parts: list[GroupSet]
+    """What subtraction tells apart: each group that is shown, and all hidden ones together."""
+    cell_min: int
+
+    def categories(
+        self, levels: Sequence[str], table: list[list[int]]
+    ) -> dict[str, dict[str, int | None]]:
+        """Counts by group and level. The last row of `table` has the rare values."""
+        cells = self._by_part(table)
+        pooled = pool_small(list(map(sum, cells)), self.cell_min, [len(levels)])
+        rows = {printed_name(name): cells[n] for n, name in enumerate(levels) if n not in pooled}
+        rows[OTHER] = [sum(column) for column in zip(*(cells[n] for n in pooled), strict=True)]
+        rows = {level: row for level, row in rows.items() if any(row)}
+        safe = dict(zip(rows, hide_cells([*rows.values()], self.cell_min), strict=True))
+        return {
+            name: {
+                level: sum(row) if name == ALL else safe[level][self.parts.index(groups)]
+                for level, row in rows.items()
+            }
+            for name, groups in self.shown.items()
+        }
+
+    def numbers(
+        self, moments: list[Moments], has_histogram: bool
+    ) -> Asking[tuple[dict[str, FigureRow], list[FigureRow]]]:
+        """The figures of each group, and the bins of the histograms."""
+        pooled = {part: pool_moments([moments[g] for g in part]) for part in self.shown.values()}
+        places = {
+            groups: {
+                name: (own.count - 1) * share
+                for name, share in _QUARTILES.items()
+                if is_quantile_allowed(own.count, share, self.cell_min)
+            }
+            for groups, own in pooled.items()
+        }
+        ranks = {
+            groups: [f(place) for place in own.values() for f in (math.floor, math.ceil)]
+            for groups, own in places.items()
+        }
+        everybody = self.shown[ALL]
+        ranks[everybody].append(middle := pooled[everybody].count // 2)
+        values = yield from search_ranks(self.column, self.grouping, moments, ranks)
+        figures = {
+            groups: {
+                name: float(interpolate(p, values[groups, int(p)], values[groups, math.ceil(p)]))
+                for name, p in own.items()
+            }
+            for groups, own in places.items()
+        }
+        bins: list[FigureRow] = []
+        exposed: list[GroupSet] = []
+        if has_histogram:
+            bins, exposed = yield from together(
+                self._histograms(_round_edges(figures[everybody], pooled[everybody])),
+                self._exposed(values[everybody, middle]),
+            )
+        for groups, own in pooled.items():
+            if own.count and groups not in exposed:
+                figures[groups]["mean"] = float(own.mean)
+                if own.count > 1 and math.isfinite(own.deviation):
+                    figures[groups]["std"] = float(own.deviation)
+        return {name: {**figures[groups]} for name, groups in self.shown.items()}, bins
+
+    def _exposed(self, usual: float) -> Asking[list[GroupSet]]:
+        """If all values but one or two are the usual one, mean and deviation show these."""
+        edges = (usual, math.nextafter(usual, math.inf))
+        _, below, _, above = yield from CountCells(self.column, self.grouping, (), edges).table()
+        unusual = [sum(below[g] + above[g] for g in part) for part in self.parts]
+        parts = [self.parts[place] for place in pool_small(unusual, self.cell_min)]
+        return parts + [self.shown[ALL]] * is_small(sum(unusual), self.cell_min)
+
+    def _histograms(self, edges: tuple[float, ...]) -> Asking[list[FigureRow]]:
+        """The groups share their bins, and each of these is a run of the overall bins."""
+        _, *table = yield from CountCells(self.column, self.grouping, (), edges).table()
+        ends, bins = [None, *edges, None], list[FigureRow]()
+        for name, groups in self.shown.items():
+            cells = self._by_part(table)
+            runs = merge_sparse([[sum(c)] for c in cells] if name == ALL else cells, self.cell_min)
+            table = [[*map(sum, zip(*table[run.start : run.stop], strict=True))] for run in runs]
+            ends = [*(ends[run.start] for run in runs), None]
+            bins += (
+                {"group": name, "low": low, "high": high, "count": sum(row[g] for g in groups)}
+                for row, low, high in zip(table, ends, ends[1:], strict=False)
+                if len(runs) > 1
+            )
+        return bins
+
+    def _by_part(self, table: list[list[int]]) -> list[list[int]]:
+        return [[sum(row[group] for group in part) for part in self.parts] for row in table]
+
+
+def printed_name(level: str) -> str:
+    """A value that looks like `ALL` or `OTHER` gets quotes."""
+    return f"'{level}'" if level.strip("'") in (ALL, OTHER) else level
+
+
+def _round_edges(quartiles: dict[str, float], moments: Moments) -> tuple[float, ...]:
+    """They follow from figures that are shown, never from the smallest or largest value."""
+    low, high = (Decimal(quartiles.get(name, 0)) for name in ("q1", "q3"))
+    middle, reach = (low + high) / 2, 2 * (high - low)
+    if not reach:
+        middle, reach = Decimal(float(moments.mean)), 3 * moments.deviation or Decimal(1)
+    least = 2 * reach / BINS_MAX
+    width = next(w for n in (1, 2, 5, 10) if (w := Decimal(n).scaleb(least.adjusted())) >= least)
+    steps = range(math.ceil((middle - reach) / width), math.ceil((middle + reach) / width))
+    return tuple(filter(math.isfinite, (float(step * width) for step in steps)))
