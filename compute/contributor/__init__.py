@@ -4,5 +4,5 @@ Read in this order: `agent` (holds the key), `orders` (who may ask for work), `r
 asked), then the work: `rounds` with `commitments` and `refusals`, `assigned_jobs`, `examiner`.
 A contributor starts with `enrolment`, `loading` and `registration`. `standalone` runs it through
 the RPC of a node, and `examining` an examiner. `worker` runs it in an operator's Ray cluster, with
-`agent_socket`, `joining` and `actor`. `data` has the rows.
+`agent_socket`, `joining` and `actor`. `data` has the rows, and `studies` makes it a site.
 """

@@ -30,6 +30,7 @@ from compute.contributor.data.own_rows import OwnRows
 from compute.contributor.orders import Orders
 from compute.contributor.outbox import storing
 from compute.contributor.refusals import NEUTRAL, refusal_for
+from compute.contributor.studies.consent import StudyConsent
 from compute.models.local_data import LocalData
 from compute.models.overtime import stopping_when
 from compute.privacy.accounts import ACCOUNTS, DataNames, find_accounts
@@ -71,6 +72,7 @@ class Policy:
     """Job kinds that may run; training rounds need TRAIN."""
     consent: Consent = field(default_factory=Consent)
     """Whom the data may serve, and how."""
+    studies: StudyConsent = field(default_factory=StudyConsent)
 
 
 class Agent:
@@ -268,7 +270,7 @@ class Agent:
         """What it offers within its owner's limits."""
         return RegisterWorker(home, capacity, self.kinds, bond, self.submitters, speed)
 
-    def sign_offer(self, terms: Terms, offer: RegisterWorker) -> Signed:
+    def sign_offer(self, terms: Terms, offer: Action) -> Signed:
         """For its own process alone: whoever reaches the socket must not lead the contributor to
         another home. Raises Invalid: `wrong_chain`, `fee_over_limit`.
         """

@@ -12,6 +12,7 @@ from p2p_aios.crypto.keys import address_of, format_address, is_signed
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.learning.records import LearningTask
 from p2p_aios.sdk.client import Client
+from p2p_aios.types.action import Action
 from p2p_aios.types.history import AccountHistory, HistoryEntry
 from p2p_aios.types.learning import Round, TaskId
 from p2p_aios.types.masking import AdvertiseKeys, RoundKeys
@@ -27,10 +28,17 @@ BLOCKS_AT_ONCE: Final = 16
 async def check_task_signed(client: Client, chain: Hash, id: TaskId, task: LearningTask) -> None:
     """The id of a task is the hash of its transaction. So all who sign keys for this id agree on
     the threshold and the noise. Raises Invalid(`order_unsigned`), and as `Client.transaction`."""
+    await check_order_signed(client, chain, id, task.spec, task.submitter)
+
+
+async def check_order_signed(
+    client: Client, chain: Hash, id: Hash, spec: Action, submitter: Address
+) -> None:
+    """Of a task or a study. Raises as `check_task_signed`."""
     signed = (await client.request("tx.get", TransactionStatus, id=id.hex())).transaction
     found = (transaction_id(signed.body), signed.body.action, _signer_of(signed, chain))
-    if found != (id, task.spec, task.submitter):
-        raise Invalid("order_unsigned", "the submitter has not signed the task as the state has it")
+    if found != (id, spec, submitter):
+        raise Invalid("order_unsigned", "the submitter has not signed what the state shows")
 
 
 async def check_keys_signed(

@@ -21,9 +21,11 @@ from compute.contributor.orders import ChainSource
 from compute.contributor.registration import WorkerOffer
 from compute.contributor.standalone.own_cluster import OwnCluster
 from compute.contributor.standalone.running import StandaloneConfig, run_standalone
+from compute.contributor.studies.consent import StudyConsent
 from compute.models.lora.family import check_trainable
 from compute.pretrained.bases import accept_bases
 from compute.privacy.consent import Consent
+from compute.studies.rules import DisclosureRules
 from p2p_aios.codec.url import parse_url
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.sdk.proofs import Trusted
@@ -31,7 +33,7 @@ from p2p_aios.types.compute import JobKind
 from p2p_aios.types.genesis import Genesis, chain_id
 from p2p_aios.units import AIOS, Amount, Cid
 
-__all__ = ["Consent", "OwnCluster", "contribute", "examine"]
+__all__ = ["Consent", "DisclosureRules", "OwnCluster", "StudyConsent", "contribute", "examine"]
 
 FEE_MAX: Final = Amount(AIOS // 10)
 
@@ -46,25 +48,30 @@ async def contribute(
     checked: Genesis | Trusted | None = None,
     label: str = "",
     left_out: Sequence[str] = (),
-    kinds: Sequence[JobKind] = tuple(JobKind),
+    kinds: Sequence[JobKind] | None = None,
     capacity: int = 2,
     bond: Amount | None = None,
     fee_max: Amount = FEE_MAX,
     cluster: OwnCluster | None = None,
     ca_file: Path | None = None,
     registered: Callable[[Amount], None] = lambda _: None,
+    studies: StudyConsent | None = None,
 ) -> None:
     """Register the account of `key` as a worker, and do its work with `data`.
 
     folder: keeps committed updates and the trusted committee for the next start. consent: by
     default, the data trains only for this account. checked: by default, the first contact is
-    trusted. ca_file: as for `Client`. registered: is called with the locked bond.
+    trusted. ca_file: as for `Client`. registered: is called with the locked bond. studies: makes
+    it a site. kinds: by default all, or none with `studies`; without any, it is no worker.
 
     Raises Invalid or Unavailable if it cannot start. After that, no node can end it.
     """
     source, given = await _open_source(nodes, folder, checked, ca_file), consent or Consent()
     origin = DataOrigin(data, TableUse("", label, tuple(left_out), ()), source.url, ca_file=ca_file)
-    policy = Policy(source.chain_id, fee_max, tuple(sorted(set(kinds))), given)
+    if kinds is None:
+        kinds = tuple(JobKind) if studies is None else ()
+    allowed = tuple(sorted(set(kinds)))
+    policy = Policy(source.chain_id, fee_max, allowed, given, studies or StudyConsent())
     bases = None
     if given.bases.names:
         check_trainable(given.device)

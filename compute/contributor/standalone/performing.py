@@ -9,8 +9,8 @@ from a proof that nobody can commit to the round any more.
 """
 
 import logging
-from collections.abc import Callable, Sequence
-from dataclasses import dataclass, field
+from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import dataclass, field, replace
 from functools import partial
 from typing import Final, assert_never
 
@@ -50,9 +50,10 @@ from p2p_aios.node.work.worker_duties import (
 from p2p_aios.params import Params
 from p2p_aios.sdk.blobs import BLOB_BYTES_MAX
 from p2p_aios.sdk.client import Client
+from p2p_aios.types.action import Action
 from p2p_aios.types.gateway import Terms, WorkRequest
 from p2p_aios.types.learning_work import RevealRound, RevealSlice
-from p2p_aios.units import Cid, Height
+from p2p_aios.units import Amount, Cid, Height
 
 SIGNINGS_MAX: Final = 4
 """Nonces that are tried for one transaction, if other programs use the same key."""
@@ -154,7 +155,7 @@ class DutyPerformer:
         await self._looked.wait()
         contact, is_bonded = self._contact, isinstance(duty, BONDED)
         progress.failed_at.add(contact.url)
-        may_leave = is_bonded or not any(isinstance(each, BONDED) for each in self._progress)
+        may_leave = is_bonded or not self.has_bond_at_stake
         if may_leave and not progress.failed_at.issuperset(contact.urls):
             raise Unavailable("duty_failed", f"{_describe(duty)}: {fault}")
         if is_bonded:
@@ -229,15 +230,45 @@ class DutyPerformer:
         signed = await answer(asked, inputs)
         for blob in signed.blobs:
             await self._upload(client, blob)
+
+        async def sign(latest: Terms) -> bytes:
+            again = signed if latest == terms else await answer(order(latest), inputs)
+            raw: bytes = again.answer.raw
+            return raw
+
+        await self._send_signed(client, params, sign)
+
+    async def send(self, client: Client, params: Params, action: Action, *, is_free: bool) -> None:
+        """For work beside the duties. Raises as `Agent.sign_offer` and `Client.submit`."""
+
+        async def sign(terms: Terms) -> bytes:
+            fee = Amount(0) if is_free else terms.fee
+            return self._agent.sign_offer(replace(terms, fee=fee), action).raw
+
+        await self._send_signed(client, params, sign, action)
+
+    def forget_nonce(self) -> None:
+        """A transaction may be lost."""
+        self._nonce = None
+
+    @property
+    def has_bond_at_stake(self) -> bool:
+        return any(isinstance(duty, BONDED) for duty in self._progress)
+
+    async def _send_signed(
+        self,
+        client: Client,
+        params: Params,
+        sign: Callable[[Terms], Awaitable[bytes]],
+        action: Action | None = None,
+    ) -> None:
         async with self._signing:
             for left in reversed(range(SIGNINGS_MAX)):
-                if (latest := await self._choose_terms(params)) != terms:
-                    terms = latest
-                    signed = await answer(order(terms), inputs)
+                raw = await sign(terms := await self._choose_terms(params, action))
                 self._nonce = terms.nonce + 1
                 try:
                     with self._contact.patiently():
-                        await client.submit(signed.answer.raw)
+                        await client.submit(raw)
                     return
                 except (Invalid, Unavailable) as refusal:
                     if not refusal.has(Trait.OUTRUN) or not left:
@@ -245,7 +276,7 @@ class DutyPerformer:
                         raise
                 self._nonce = max(terms.nonce + 1, await self._prove_nonce())
 
-    async def _choose_terms(self, params: Params) -> Terms:
+    async def _choose_terms(self, params: Params, action: Action | None = None) -> Terms:
         """They stay the same for many blocks. So a second attempt, also after a crash, is mostly
         the same transaction, and costs no second fee."""
         nonce = self._nonce
@@ -253,7 +284,7 @@ class DutyPerformer:
             nonce = await self._prove_nonce()
             nonce = self._nonce = max(nonce, self._nonce or 0)
         height = self._watch.height - self._watch.height % max(1, lifetime(params) // 4)
-        return choose_terms(self._agent.chain_id, params, Height(height), nonce)
+        return choose_terms(self._agent.chain_id, params, Height(height), nonce, action)
 
     async def _prove_nonce(self) -> int:
         with self._contact.patiently():

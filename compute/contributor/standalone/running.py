@@ -1,7 +1,7 @@
 """Runs a standalone contributor or examiner. It listens on no port, and imports no Ray."""
 
-from collections.abc import AsyncIterator, Awaitable, Callable
-from contextlib import AsyncExitStack, asynccontextmanager
+from collections.abc import Awaitable, Callable
+from contextlib import AsyncExitStack
 from dataclasses import dataclass, replace
 
 import trio
@@ -13,12 +13,14 @@ from compute.contributor.loading import await_data, load_granted
 from compute.contributor.orders import ChainSource, ProvenOrders
 from compute.contributor.registration import WorkerOffer, measure_speed
 from compute.contributor.standalone.contact import PATIENCE_S_MAX, NodeContact
+from compute.contributor.standalone.errands import NodeVisit, open_tasks
 from compute.contributor.standalone.own_cluster import OwnCluster, open_runner
 from compute.contributor.standalone.performing import DutyPerformer
 from compute.contributor.standalone.place import PlaceKeeper
 from compute.contributor.standalone.watch import DutyWatch
+from compute.contributor.studies.opening import SiteOpening
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import AiosError, Corrupt, Invalid, Unavailable, first_error
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.params import Params
 from p2p_aios.sdk.client import Client
@@ -42,8 +44,12 @@ async def run_standalone(
 ) -> None:
     """Contribute until cancelled. registered: is called with the bond.
 
-    Raises as `holding_folder`, `load_granted`, `Agent.receive`, `open_runner` and `follow_chain`.
+    Without kinds of job it is only a site: no worker, with a bond of 0, and no table in memory.
+
+    Raises as `holding_folder`, `load_granted`, `Agent.receive`, `open_runner`, `follow_chain`,
+    `StudyConsent.validate` and `SiteOpening.open`.
     """
+    config.policy.studies.validate(config.policy.consent)
     with holding_folder(config.source.folder):
         await _run(config, key, registered)
 
@@ -54,10 +60,20 @@ async def _run(
     orders, contact = ProvenOrders(config.source), NodeContact(config.source, key)
     agent = Agent(key, config.policy, None, config.source.folder, orders)
     place = PlaceKeeper(agent, contact, registered)
-    keep = None if config.offer is None else place.keep
-    async with _open_tasks() as nursery, AsyncExitStack() as stack:
+    is_worker = bool(config.policy.kinds)
+    keep = place.keep if is_worker and config.offer is not None else None
+
+    def offered() -> None:
+        if not is_worker:
+            registered(Amount(0))
+
+    site = SiteOpening(key, config.policy, config.data, agent.folder, config.cluster, offered)
+    async with open_tasks() as nursery, AsyncExitStack() as stack:
         # After a crash, a reveal may be due. It must not wait for the data.
-        nursery.start_soon(follow_chain, agent, orders, contact, keep)
+        nursery.start_soon(follow_chain, agent, orders, contact, keep, site.attend)
+        await stack.enter_async_context(site.open())
+        if not is_worker:
+            await trio.sleep_forever()
         if config.cluster is not None:
             runner = open_runner(config.cluster, config.policy.consent.device)
             agent.trainer.runner = await stack.enter_async_context(runner)
@@ -76,6 +92,7 @@ async def follow_chain(
     orders: ProvenOrders,
     contact: NodeContact,
     keep_place: Callable[[Client], Awaitable[None]] | None = None,
+    attend: Callable[[NodeVisit], Awaitable[None]] | None = None,
 ) -> None:
     """Do the duties of the agent until cancelled, through one node after the other.
 
@@ -86,7 +103,7 @@ async def follow_chain(
     params: Params | None = None
     while True:
         try:
-            async with await contact.open(orders.trusted) as client, _open_tasks() as nursery:
+            async with await contact.open(orders.trusted) as client, open_tasks() as nursery:
                 orders.use(client)
                 if params is None:
                     # It may have to follow the committees of many hours.
@@ -98,19 +115,10 @@ async def follow_chain(
                     contact.is_established = True
                 else:
                     nursery.start_soon(keep_place, client)
+                if attend is not None:
+                    visit = NodeVisit(client, params, contact, orders, watch, performer)
+                    nursery.start_soon(attend, visit)
                 nursery.start_soon(watch.listen, client)
                 await performer.run(client, params)
         except (Invalid, Unavailable) as fault:
             await contact.leave(fault)
-
-
-@asynccontextmanager
-async def _open_tasks() -> AsyncIterator[trio.Nursery]:
-    """A nursery that raises one error of AIOS, instead of a group of them."""
-    try:
-        async with trio.open_nursery() as nursery:
-            yield nursery
-    except BaseExceptionGroup as group:
-        if group.split(AiosError)[1] is not None:
-            raise
-        raise first_error(group, Corrupt, AiosError) from None

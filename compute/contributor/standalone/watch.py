@@ -109,6 +109,7 @@ class DutyWatch:
         """For open tasks: whether they use test rows of this account."""
         self._checks_at_s = 0.0
         self._woken = trio.Event()
+        self._proving = trio.Lock()
 
     def due(self) -> list[OwnDuty]:
         """As of the last look."""
@@ -183,7 +184,7 @@ class DutyWatch:
         return min([LOOK_S, *(count * block_s for count in blocks)])
 
     async def _check(self) -> None:
-        worker = (await self._prove(WORKERS, self._address)).record
+        worker = (await self.prove(WORKERS, self._address)).record
         for task, number in list(self.rounds):
             await self._read_round(task, number)
         for id in list(self.jobs):
@@ -201,7 +202,7 @@ class DutyWatch:
 
     async def _search_tasks(self, seats: int) -> bool:
         """Returns whether the search has to go on."""
-        index = require((await self._prove(TASK_INDEX)).record, "every chain lists its tasks")
+        index = require((await self.prove(TASK_INDEX)).record, "every chain lists its tasks")
         ids = {due.id for due in index.open}
         self._examined = {id: is_used for id, is_used in self._examined.items() if id in ids}
         is_examiner, watched = self._offered.exists(), {task for task, _ in self.rounds}
@@ -214,7 +215,7 @@ class DutyWatch:
             if count == READS_MAX:
                 return True
             self._passed.add(due)
-            task = (await self._prove(TASKS, due.id)).record
+            task = (await self.prove(TASKS, due.id)).record
             if task is not None:
                 self._examined[task.id] = any(share.owner == self._address for share in task.rows)
                 if task.status is TaskStatus.RUNNING and is_wanted(due):
@@ -223,7 +224,7 @@ class DutyWatch:
 
     async def _search_jobs(self, held: int) -> bool:
         """Returns whether the search has to go on."""
-        index = require((await self._prove(JOB_INDEX)).record, "every chain lists its jobs")
+        index = require((await self.prove(JOB_INDEX)).record, "every chain lists its jobs")
         for count, due in enumerate(self._unread((*index.standing, *index.assigned))):
             if len(self.jobs) >= held:
                 break
@@ -242,7 +243,7 @@ class DutyWatch:
 
     async def _read_round(self, task: TaskId, number: Round) -> None:
         self._hints.pop((task, number), None)
-        proven = await self._prove(ROUNDS, round_key(task, number))
+        proven = await self.prove(ROUNDS, round_key(task, number))
         found = proven.record
         if found is None or found.phase >= RoundPhase.SETTLED or not self._is_in(found):
             self.rounds.pop((task, number), None)
@@ -258,15 +259,17 @@ class DutyWatch:
         return is_seated or any(seat.owner == self._address for seat in round_.rows)
 
     async def _read_job(self, id: JobId) -> None:
-        job = (await self._prove(JOBS, id)).record
+        job = (await self.prove(JOBS, id)).record
         if job is not None and job.worker == self._address and find_job(job):
             self.jobs[id] = job
         else:
             self.jobs.pop(id, None)
 
-    async def _prove(self, table: Table[Record], key: bytes = b"") -> ProvenRecord[Record]:
-        with self._contact.patiently():
-            proven = await self._orders.prove(table, key)
+    async def prove(self, table: Table[Record], key: bytes = b"") -> ProvenRecord[Record]:
+        """One at a time, so that no proof overtakes another. Raises as `look`."""
+        async with self._proving:
+            with self._contact.patiently():
+                proven = await self._orders.prove(table, key)
         if proven.header.height < self.height:
             raise Unavailable("answer_stale", "the node is behind another one", Trait.UNPROVEN)
         self.height = proven.header.height

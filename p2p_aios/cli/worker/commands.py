@@ -17,6 +17,7 @@ from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.worker.budget import budget
 from p2p_aios.cli.worker.joining import RayFolder, check_host, join, protection_text, say_event
 from p2p_aios.cli.worker.rows import examine, offer_rows, withdraw_rows
+from p2p_aios.cli.worker.studies import approve, reject, requests
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.compute.queries import Workers, WorkerView
 from p2p_aios.system.terminal import log_to_stderr, warn
@@ -95,6 +96,9 @@ def _drain(signing: Signing) -> None:
 
 app.command()(join)
 app.command()(budget)
+app.command()(requests)
+app.command()(approve)
+app.command()(reject)
 app.command()(offer_rows)
 app.command()(examine)
 app.command()(withdraw_rows)

@@ -24,6 +24,7 @@ from p2p_aios.cli.worker.options import (
     DataOptions,
     parse_data,
 )
+from p2p_aios.cli.worker.studies import DisclosureOptions, StudyConsentOptions
 from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.errors import Invalid
 from p2p_aios.system.process import ONE_THREAD
@@ -43,7 +44,13 @@ if TYPE_CHECKING:
 
 KINDS: Final = ",".join(kind.name.lower() for kind in JobKind)
 
-JobKindsOption = Annotated[str, typer.Option(help="Kinds of job to accept, separated by commas.")]
+JobKindsOption = Annotated[
+    str | None,
+    typer.Option(
+        help=f"Kinds of job to accept, separated by commas. Default: {KINDS}; none with "
+        "--allow-study."
+    ),
+]
 _ray_option = partial(typer.Option, rich_help_panel="If you use Ray")
 RayFolder = Annotated[
     Path | None,
@@ -168,6 +175,8 @@ class RayOptions:
 @spread
 def join(
     consent: ConsentOptions,
+    studies: StudyConsentOptions,
+    rules: DisclosureOptions,
     data: DataOption,
     use: DataOptions,
     reading: TableReading,
@@ -178,7 +187,7 @@ def join(
     folder: FolderOption = None,
     home: HomeOption = None,
     capacity: CapacityOption = 2,
-    kinds: JobKindsOption = KINDS,
+    kinds: JobKindsOption = None,
     bond: BondOption = None,
     fee_max: Annotated[str, typer.Option(help="Highest fee of one transaction, in AIOS.")] = "0.1",
     passphrase_file: PassphraseOption = None,
@@ -206,16 +215,17 @@ def join(
 
     urls, named = chain.open_nodes(as_json), chain.named()
     operators, own = cluster.operators(len(urls), consent.is_cluster_trusted), cluster.own()
-    allowed, limit = checked(_parse_kinds)(kinds), checked(parse_amount)(fee_max)
+    allowed, limit = _choose_kinds(studies, kinds), checked(parse_amount)(fee_max)
     locked = None if bond is None else checked(parse_amount)(bond)
     given, validator = checked(consent.consent)(), checked(parse_address)(home) if home else None
+    site = studies.consent(given, rules.rules(), is_standalone=operators is None)
     offer = WorkerOffer(validator, capacity, locked, bases=_open_bases(given))
     keys, origin = unlock(key, passphrase_file), use.origin(checked(parse_data)(data), reading)
     kept = folder or enrolment.default_folder(current().home, keys.address)
     log_to_stderr()
     if operators is None:
         source = chain.source(urls, kept)
-        policy = Policy(source.chain_id, limit, allowed, given)
+        policy = Policy(source.chain_id, limit, allowed, given, site)
         alone = StandaloneConfig(source, origin, policy, offer if is_registered else None, own)
         return _work_alone(alone, keys)
     place, url = cluster.place(operators[0], keys), current().rpc if is_registered else None
@@ -259,7 +269,8 @@ def _work_alone(config: "StandaloneConfig", keys: "KeyPair") -> None:
     from compute.contributor.standalone.running import run_standalone
 
     _introduce(keys, config.policy, config.source.folder, is_checking=True)
-    work = partial(run_standalone, config, keys, partial(_tell_registered, keys))
+    tell = _tell_registered if config.policy.kinds else _tell_offered
+    work = partial(run_standalone, config, keys, partial(tell, keys))
     trio.run(run_until_signalled, work)
 
 
@@ -278,13 +289,15 @@ def _work_in_cluster(config: "WorkerConfig", keys: "KeyPair") -> None:
 def _introduce(keys: "KeyPair", policy: "Policy", folder: Path, *, is_checking: bool) -> None:
     name, chain = format_address(keys.address), policy.chain_id.hex()
     consent, epsilon = policy.consent, policy.consent.epsilon_max
+    studies = ", ".join(kind.name for kind in policy.studies.offered)
     text = join_lines(
         f"contributor {name}",
         f"chain {chain}",
         f"folder {folder}",
         f"fees up to {format_amount(policy.fee_max)} AIOS",
         f"trains for {_served(policy, is_checking)}",
-        f"least protection {protection_text(consent.protection)}",
+        *([f"least protection {protection_text(consent.protection)}"] if policy.kinds else []),
+        *([f"answers studies: {studies}"] if studies else []),
         *([] if epsilon is None else [f"privacy budget ε = {epsilon:g}, δ = {consent.delta:g}"]),
     )
     say_event(text, event="agent", address=name, chain_id=chain, folder=str(folder))
@@ -295,6 +308,11 @@ def _tell_registered(keys: "KeyPair", bond: Amount) -> None:
         "registered on the chain: waiting for work",
         f"{format_amount(bond)} AIOS are locked; `aios worker retire` with this key returns them",
     )
+    say_event(text, event="registered", address=format_address(keys.address), bond=str(bond))
+
+
+def _tell_offered(keys: "KeyPair", bond: Amount) -> None:
+    text = "the chain knows which studies this site allows"
     say_event(text, event="registered", address=format_address(keys.address), bond=str(bond))
 
 
@@ -326,6 +344,13 @@ def check_host(host: str) -> None:
             "to 127.0.0.254 if all members are on this machine (Ray still listens on all network "
             "interfaces, so use a firewall)",
         )
+
+
+def _choose_kinds(studies: StudyConsentOptions, text: str | None) -> tuple[JobKind, ...]:
+    """Whoever allows studies has not agreed to public updates."""
+    if text is None:
+        return () if studies.allow_study else _parse_kinds(KINDS)
+    return checked(_parse_kinds)(text)
 
 
 def _parse_kinds(text: str) -> tuple[JobKind, ...]:

@@ -114,7 +114,8 @@ class ConsentOptions:
         _consent_option(
             "--allow-submitter",
             metavar="ADDRESS",
-            help="Also train for the learning tasks and jobs of this account. Repeat it for more.",
+            help="Also serve the learning tasks, jobs or studies of this account. Repeat it for "
+            "more.",
         ),
     ] = None
     is_any_task: Annotated[
@@ -203,8 +204,8 @@ class ConsentOptions:
         _consent_option(
             "--partner",
             metavar="ADDRESS",
-            help="Share the noise of masked rounds with this contributor. You trust that it is not "
-            "the submitter. Repeat it for more.",
+            help="Share the noise of masked rounds, and the totals of studies, with this "
+            "contributor. You trust that it is not the submitter. Repeat it for more.",
         ),
     ] = None
     is_any_partner: Annotated[
@@ -323,7 +324,7 @@ class DataOptions:
         _table_option(
             "--leave-out",
             metavar="COLUMN",
-            help="No task may read this column. Repeat it for more.",
+            help="No task or study may read this column. Repeat it for more.",
         ),
     ] = None
     classes: Annotated[

@@ -1,0 +1,136 @@
+"""Carries one study between a node and the site's part in it."""
+
+from collections.abc import Callable, Sequence
+from functools import partial
+from typing import Final, TypeVar
+
+import trio
+
+from compute.contributor.signatures import check_order_signed
+from compute.contributor.standalone.errands import Errand, NodeVisit, open_tasks
+from compute.contributor.standalone.performing import FINDING_S
+from compute.contributor.studies.holdings import SiteHoldings
+from compute.contributor.studies.part import SitePart, StudyStopped
+from compute.studies.sealing import ATTACHMENT_BYTES_MAX
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.errors import Unavailable
+from p2p_aios.ledger.studies.records import (
+    AGREEMENTS,
+    STUDIES,
+    STUDY_STEPS,
+    StudyRecord,
+    step_key,
+)
+from p2p_aios.ledger.table import Record, Table
+from p2p_aios.types.action import Action
+from p2p_aios.types.studies import StudyId
+from p2p_aios.units import Cid
+
+FETCHES_MAX: Final = 8
+"""At the same time, for one study."""
+STALLED_S: Final = 10.0
+"""After so long without a step, the site checks that its node still has all its messages."""
+
+T = TypeVar("T")
+
+
+class AttendedStudy:
+    """It can be cancelled anywhere, and goes on with the next node."""
+
+    def __init__(self, holdings: SiteHoldings, id: StudyId) -> None:
+        self._holdings, self._id = holdings, id
+        self.errand = Errand(f"study {id.hex()[:16]}", self._find_due, is_free=True)
+        self._part: SitePart | None = None
+        self._uploaded: Action | None = None
+        self._serves_at_s = 0.0
+
+    async def attend(self, visit: NodeVisit) -> None:
+        self._uploaded, self._serves_at_s = None, 0.0
+        await self.errand.run(visit)
+
+    async def _find_due(self, visit: NodeVisit) -> Action | None:
+        record = await _prove(visit, STUDIES, self._id)
+        if not record.status.is_open:
+            return None
+        if self._part is None or None in self._part.agreement.joins:
+            agreement = await _prove(visit, AGREEMENTS, self._id)
+            self._part = self._part or SitePart(self._holdings, record, agreement)
+            self._part.agreement = agreement
+        part = self._part
+        try:
+            await self._call(part, partial(part.review, record))
+            if part.agreement.joins[part.place] is None:
+                return await self._join(visit, part)
+            if None in part.agreement.joins:
+                return None
+            return await self._answer(visit, part, record)
+        except StudyStopped:
+            return part.stop
+
+    async def _join(self, visit: NodeVisit, part: SitePart) -> Action | None:
+        if part.start is None:
+            spec, chain_id = part.agreement.spec, self._holdings.chain_id
+            with visit.contact.patiently():
+                await check_order_signed(visit.client, chain_id, self._id, spec, part.submitter)
+            cids = [] if spec.attachment is None else [spec.attachment]
+            sealed = await _fetch(visit, cids, ATTACHMENT_BYTES_MAX)
+            await self._call(part, partial(part.begin, *sealed))
+        return await self._call(part, part.join)
+
+    async def _answer(self, visit: NodeVisit, part: SitePart, record: StudyRecord) -> Action | None:
+        has_answered = record.messages[part.place] is not None
+        if trio.current_time() >= self._serves_at_s:
+            await self._serve(visit, part, record.step + has_answered)
+        for step in range(part.step, record.step):
+            cids = (await _prove(visit, STUDY_STEPS, step_key(self._id, step))).messages
+            messages = await _fetch(visit, cids, part.message_bytes_max)
+            await self._call(part, partial(part.absorb, messages))
+            self._serves_at_s = trio.current_time() + STALLED_S
+        if has_answered:
+            return None
+        with visit.contact.patiently():
+            is_trial = await visit.orders.is_own_testnet()
+        answer = await self._call(part, partial(part.answer, is_trial=is_trial))
+        if self._uploaded != answer.action:
+            await _upload(visit, answer.message)
+            self._uploaded = answer.action
+        return answer.action
+
+    async def _serve(self, visit: NodeVisit, part: SitePart, steps: int) -> None:
+        """A site that has restarted needs the messages of all steps."""
+        for step in range(steps):
+            message = await self._call(part, partial(part.recall, step))
+            with visit.contact.patiently():
+                is_held = await visit.client.has_blob(cid_of(message))
+            if not is_held:
+                await _upload(visit, message)
+        self._serves_at_s = trio.current_time() + STALLED_S
+
+    async def _call(self, part: SitePart, work: Callable[[], T]) -> T:
+        return await self._holdings.in_turn(partial(part.attempt, work))
+
+
+async def _prove(visit: NodeVisit, table: Table[Record], key: bytes) -> Record:
+    if (record := (await visit.watch.prove(table, key)).record) is None:
+        raise Unavailable("answer_stale", "the node lacks a record of the study")
+    return record
+
+
+async def _upload(visit: NodeVisit, message: bytes) -> None:
+    with visit.contact.patiently(size_bytes=len(message)):
+        await visit.client.put_blob(message)
+
+
+async def _fetch(visit: NodeVisit, cids: Sequence[Cid], bytes_max: int) -> list[bytes]:
+    blobs: dict[Cid, bytes] = {}
+    wanted, lanes = iter(cids), min(FETCHES_MAX, len(cids))
+
+    async def fetch() -> None:
+        for cid in wanted:
+            with visit.contact.patiently(FINDING_S, lanes * bytes_max):
+                blobs[cid] = await visit.client.get_blob(cid, bytes_max)
+
+    async with open_tasks() as nursery:
+        for _ in range(lanes):
+            nursery.start_soon(fetch)
+    return [blobs[cid] for cid in cids]

@@ -1,0 +1,53 @@
+"""Which studies the owner of a site allows. By default, none."""
+
+from dataclasses import dataclass, field
+
+from compute.privacy.consent import Consent
+from compute.studies.algorithms import MODULES
+from compute.studies.rules import DisclosureRules
+from p2p_aios.codec import schema
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import Invalid
+from p2p_aios.types.studies import StudyKind, SubmitStudy
+from p2p_aios.units import Address
+
+
+@dataclass(frozen=True, slots=True)
+class StudyConsent:
+    """Submitters and partners are those that the contributor's `Consent` names."""
+
+    kinds: frozenset[str] = frozenset()
+    """Names of algorithms, or "all"."""
+    rules: DisclosureRules = field(default_factory=DisclosureRules)
+    approves_all: bool = False
+    """Whether the owner agrees beforehand to studies that differ little from earlier ones."""
+
+    @property
+    def offered(self) -> tuple[StudyKind, ...]:
+        return tuple(kind for kind in MODULES if {kind.name, "all"} & set(self.kinds))
+
+    def validate(self, consent: Consent) -> None:
+        """Raises Invalid: `kinds_malformed`, `unknown_partner`, and for rules out of range."""
+        names = ["all", *dict.fromkeys(kind.name for kind in MODULES)]
+        if unknown := set(self.kinds).difference(names):
+            why = f"{min(unknown)!r} is no kind of study; choose from {', '.join(names)}"
+            raise Invalid("kinds_malformed", why)
+        if self.kinds and not consent.partners:
+            why = "the other sites of a study see its totals: name each of them with --partner"
+            raise Invalid("unknown_partner", why)
+        schema.from_json(DisclosureRules, schema.to_json(self.rules))
+
+    def check(self, consent: Consent, own: Address, submitter: Address, spec: SubmitStudy) -> None:
+        """Raises Invalid, with a message for the submitter."""
+        if spec.kind not in self.offered:
+            raise Invalid("kind_not_allowed", "its owner does not allow this kind of study")
+        if submitter != own and submitter not in consent.submitters:
+            why = f"{format_address(submitter)} is no --allow-submitter of this site"
+            raise Invalid("submitter_not_allowed", why)
+        others = {site.address for site in spec.sites} - {own}
+        if strangers := others.difference(consent.partners or ()):
+            why = f"{format_address(min(strangers))} is no --partner of this site"
+            raise Invalid("unknown_partner", why)
+        if len(others) < 2 and not self.rules.allows_two_sites:
+            why = "of two sites, each sees the other's sums; that needs --allow-two-sites"
+            raise Invalid("two_sites_not_allowed", why)

@@ -1,0 +1,255 @@
+"""A site's part in one study, without the network: whether it joins, and what it answers.
+
+Everything that it returns is in its journal already. The state of the algorithm is never stored:
+after a restart, it follows again from the messages of all steps.
+"""
+
+import logging
+import secrets
+import shutil
+import traceback
+from collections.abc import Callable, Iterator, Sequence
+from contextlib import contextmanager
+from dataclasses import dataclass, field, replace
+from functools import cached_property
+from typing import Annotated, Final, NoReturn, TypeVar
+
+from compute.contributor.studies.holdings import SiteHoldings
+from compute.contributor.studies.journal import StudyJournal, StudyRequest, state_lost
+from compute.contributor.studies.snapshot import RowSnapshot, open_snapshot, take_snapshot
+from compute.privacy.budget import PrivacyCharge
+from compute.studies.algorithm import read_settings
+from compute.studies.algorithms import find_algorithm
+from compute.studies.cohort import read_cohort
+from compute.studies.protocol import StudyMember, join_study, steps_needed
+from compute.studies.rules import DisclosureRules, strictest
+from compute.studies.sealing import ATTACHMENT_BYTES_MAX, offer_secret, open_box, seal_reason
+from p2p_aios.codec import schema
+from p2p_aios.codec.cid import cid_of
+from p2p_aios.codec.limits import Size
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import AiosError, Invalid, Trait, require
+from p2p_aios.ledger.studies.records import StudyAgreement, StudyRecord
+from p2p_aios.tables.dataset import DataTexts
+from p2p_aios.types.action import Action
+from p2p_aios.types.studies import MESSAGE_BYTES_MAX, JoinStudy, StopCause, StopStudy
+from p2p_aios.units import Cid, Hash
+
+ENVELOPE_BYTES_MAX: Final = 4096
+"""What a message has beside its vector. That of step 0 has nothing else."""
+
+T = TypeVar("T")
+
+log = logging.getLogger(__name__)
+
+
+@dataclass(frozen=True, slots=True)
+class StudyStart:
+    """What a site fixes before it joins."""
+
+    order: Hash
+    """Of the submitter and its request, whose signature the site has checked."""
+    secret: Hash = field(repr=False)
+    snapshot: Hash
+    charge: PrivacyCharge
+    left_out: DataTexts
+    attachment: Annotated[bytes, Size(0, ATTACHMENT_BYTES_MAX)]
+
+
+@dataclass(frozen=True, slots=True)
+class KeptAnswer:
+    action: Action
+    message: Annotated[bytes, Size(1, MESSAGE_BYTES_MAX)]
+
+
+class StudyStopped(Exception):
+    """`SitePart.stop` is due."""
+
+
+class SitePart:
+    """Call its methods with `attempt`, and `review` first."""
+
+    def __init__(self, site: SiteHoldings, record: StudyRecord, agreement: StudyAgreement) -> None:
+        self._site, self._id, self.submitter = site, record.id, record.submitter
+        self._journal = StudyJournal(site.folder, record.id)
+        self.agreement, self.place = agreement, record.sites.index(site.key.address)
+        self.start: StudyStart | None = None
+        self.stop: StopStudy | None = None
+        self.step, self.message_bytes_max = 0, ENVELOPE_BYTES_MAX
+        self._is_charged = self._has_asked = False
+        self._unwritten: KeptAnswer | None = None
+        """While the disk is full."""
+
+    def attempt(self, work: Callable[[], T]) -> T:
+        """Raises StudyStopped and Corrupt. After Unavailable or OSError, try again."""
+        if self.stop is not None:
+            raise StudyStopped
+        try:
+            with self._stopping(StopCause.FAILED):
+                return work()
+        except (StudyStopped, AiosError, OSError):
+            raise
+        except Exception as fault:  # noqa: BLE001  # boundary: its text may have a cell or total
+            log.error("%s", "".join(traceback.format_tb(fault.__traceback__)))
+            why = f"the site's calculation has failed ({type(fault).__name__})"
+            self._end(StopCause.FAILED, Invalid("study_failed", why))
+
+    def review(self, record: StudyRecord) -> None:
+        """Compare the chain with the owner's consent, and with the journal."""
+        site = self._site
+        start = self.start = self.start or self._journal.read("start", StudyStart)
+        join = self._journal.read("join", JoinStudy)
+        with self._stopping(StopCause.DECLINED):
+            site.studies.check(site.consent, site.key.address, self.submitter, self.agreement.spec)
+            if start is not None:
+                self._check_still_allowed(start, join)
+        if start is not None and start.order != self._order:
+            raise Invalid("order_differs", "the chain shows another request than at first")
+        if self.agreement.joins[self.place] not in (None, join) or (join and not start):
+            raise state_lost("the site has lost the secret with which it has joined")
+        if (message := record.messages[self.place]) is not None:
+            self.recall(record.step, message)
+
+    def begin(self, sealed: bytes | None = None) -> None:
+        """Fix the rows and the secret. sealed: the attachment."""
+        site, spec, folder = self._site, self.agreement.spec, self._journal.place / "rows"
+        self._journal.create()
+        if folder.exists():  # The owner may have left out further columns since the crash.
+            shutil.rmtree(folder)
+        with self._stopping(StopCause.REFUSED):
+            algorithm = find_algorithm(spec.kind)
+            needs = algorithm.needs(read_settings(algorithm.settings, spec.settings))
+            if spec.steps_max < steps_needed(algorithm):
+                raise Invalid("study_malformed", "the study allows too few steps")
+            opening = offer_secret(site.key, site.chain_id), self.place, len(spec.sites)
+            attachment = b"" if sealed is None else open_box(sealed, *opening)
+            # Before the snapshot, because its refusals tell something about the rows.
+            self._check_exact(charge := site.charge_for_submitter())
+            cohort = read_cohort(spec.cohort)
+            rows = take_snapshot(folder, site.origin, site.key, needs, cohort, site.memory)
+        secret, left_out = Hash(secrets.token_bytes(32)), site.origin.use.left_out
+        start = StudyStart(self._order, secret, rows.digest, charge, left_out, attachment)
+        self._journal.write("start", start)
+        self.start, self._snapshot = start, rows
+
+    def join(self) -> JoinStudy | None:
+        """None while the owner has to decide."""
+        site, join = self._site, self._journal.read("join", JoinStudy)
+        partners = [format_address(each.address) for each in self.agreement.spec.sites]
+        del partners[self.place]
+        if join is None and self._is_agreed(partners):
+            site.memory.remember(self._id.hex(), self._snapshot.use, partners)
+            secret = self._started.secret
+            join = join_study(site.chain_id, self._id, site.key, secret, site.studies.rules)
+            self._journal.write("join", join)
+            kind, submitter = self.agreement.spec.kind.name, format_address(self.submitter)
+            log.info("study %s: joining (%s, for %s)", self._id.hex(), kind, submitter)
+        return join
+
+    def answer(self, *, is_trial: bool) -> KeptAnswer:
+        """For the open step. is_trial: as of `PrivacyBudget`."""
+        site, start, name = self._site, self._started, f"answer-{self.step}"
+        if self.step and not is_trial and not self._is_charged:
+            with self._stopping(StopCause.DECLINED):
+                site.budget.pay(start.charge)
+            self._is_charged = True
+        if (kept := self._journal.read(name, KeptAnswer)) is None:
+            member, rows = self._member, self._snapshot.rows(site.runner)
+            if member.opened is not None:
+                self._journal.keep_key(member.opened.key)
+            modules, bases = site.consent.modules, site.consent.bases
+            rows = replace(rows, attachment=start.attachment, modules=modules, bases=bases)
+            with self._stopping(StopCause.REFUSED):
+                kept = self._unwritten = self._unwritten or KeptAnswer(*member.answer(rows))
+            self._journal.write(name, kept)
+        self._unwritten = None
+        return kept
+
+    def absorb(self, messages: Sequence[bytes]) -> None:
+        member = self._member
+        self.recall(self.step, cid_of(messages[self.place]))
+        with self._stopping(StopCause.REFUSED):
+            member.absorb(messages)
+        course = require(member.opened, "step 0 opens it").course
+        self.step = member.step
+        self.message_bytes_max = ENVELOPE_BYTES_MAX + (
+            course.vector_bytes if course.question else 0
+        )
+
+    def recall(self, step: int, shown: Cid | None = None) -> bytes:
+        """The site's message of a step that it has answered, as the chain says."""
+        kept = self._journal.read(f"answer-{step}", KeptAnswer)
+        if kept is None or shown not in (None, cid_of(kept.message)):
+            raise state_lost("the site's journal lacks an answer that the chain shows")
+        return kept.message
+
+    def _is_agreed(self, partners: Sequence[str]) -> bool:
+        """After a decision it asks the memory again: another study may have joined meanwhile."""
+        site, journal = self._site, self._journal
+        request = journal.read("request", StudyRequest)
+        decision = None if request is None else journal.decision_on(request)
+        if decision is False:
+            self._end(StopCause.DECLINED, Invalid("study_rejected", "its owner has rejected it"))
+        if site.studies.approves_all:
+            return True
+        if request is not None and decision is None and self._has_asked:
+            return False
+        least = strictest([site.studies.rules]).cohort_min
+        if not (concerns := site.memory.concerns(self._snapshot.use, partners, least)):
+            return True
+        spec, reason = self.agreement.spec, "; ".join(concerns)
+        request = StudyRequest(self._id, self.submitter, spec, self._snapshot.digest, reason)
+        if journal.decision_on(request):
+            return True
+        journal.write("request", request)
+        log.warning("study %s waits; see `aios worker requests`: %s", self._id.hex(), reason)
+        self._has_asked = True
+        return False
+
+    def _check_still_allowed(self, start: StudyStart, join: JoinStudy | None) -> None:
+        self._check_exact(start.charge)
+        rules = self._site.studies.rules
+        agreed = rules if join is None else read_settings(DisclosureRules, join.rules)
+        hides_more = not set(self._site.origin.use.left_out) <= set(start.left_out)
+        if hides_more or strictest([agreed, rules]) != strictest([agreed]):
+            raise Invalid("study_rejected", "its owner has set stricter rules since it began")
+
+    def _check_exact(self, charge: PrivacyCharge) -> None:
+        if self._site.budget.statement_after(charge).limit is not None:
+            why = "its data has a privacy budget, which allows no exact study"
+            self._end(StopCause.DECLINED, Invalid("privacy_budget_spent", why))
+
+    @property
+    def _order(self) -> Hash:
+        return sha256(self.submitter + schema.encode(self.agreement.spec))
+
+    @property
+    def _started(self) -> StudyStart:
+        return require(self.start, "it has begun")
+
+    @cached_property
+    def _snapshot(self) -> RowSnapshot:
+        snapshot = open_snapshot(self._journal.place / "rows")
+        if snapshot.digest != self._started.snapshot:
+            raise state_lost("the site no longer has the rows with which it began")
+        return snapshot
+
+    @cached_property
+    def _member(self) -> StudyMember:
+        site = self._site
+        return StudyMember(site.chain_id, self._id, self.agreement, site.key, self._started.secret)
+
+    @contextmanager
+    def _stopping(self, cause: StopCause) -> Iterator[None]:
+        try:
+            yield
+        except Invalid as fault:
+            self._end(StopCause.FAILED if fault.has(Trait.GONE, Trait.MALFORMED) else cause, fault)
+
+    def _end(self, cause: StopCause, fault: Invalid) -> NoReturn:
+        """It needs no disk: after a restart, the site finds the same cause again."""
+        log.warning("study %s: %s, because of %s", self._id.hex(), cause.name.lower(), fault)
+        reason = seal_reason(fault, self.agreement.spec.result_key, secrets.token_bytes(32))
+        self.stop = StopStudy(self._id, cause, reason)
+        raise StudyStopped from None

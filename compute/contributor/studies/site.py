@@ -1,0 +1,111 @@
+"""Keeps a site's offer as its owner wants it, and attends the studies that the chain lists there.
+
+Events say when to look, and only proofs are believed. Without events, each step takes longer.
+"""
+
+import logging
+from collections.abc import Callable
+from functools import partial
+from typing import Final
+
+import trio
+
+from compute.contributor.standalone import watch
+from compute.contributor.standalone.errands import Errand, NodeVisit
+from compute.contributor.studies.attending import AttendedStudy
+from compute.contributor.studies.holdings import SiteHoldings
+from compute.contributor.studies.journal import list_journals
+from compute.studies.sealing import box_key, offer_secret
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.ledger.studies.records import SITE_OFFERS, STUDIES
+from p2p_aios.types.event import Event
+from p2p_aios.types.studies import (
+    OfferStudies,
+    StudyEnded,
+    StudyId,
+    StudyStepOpened,
+    StudySubmitted,
+)
+
+HEARD: Final = tuple(kind.__name__ for kind in (StudySubmitted, StudyStepOpened, StudyEnded))
+
+log = logging.getLogger(__name__)
+
+
+class OfferedSite:
+    """The studies of one account. It outlives the change to another node."""
+
+    def __init__(self, holdings: SiteHoldings, offered: Callable[[], None]) -> None:
+        """offered: is called once, when the chain has the offer."""
+        self.holdings, self._offered, self._is_offered = holdings, offered, False
+        self._address = holdings.key.address
+        self._offer = OfferStudies(
+            holdings.studies.offered,
+            tuple(sorted(holdings.consent.submitters)) if holdings.studies.kinds else (),
+            box_key(offer_secret(holdings.key, holdings.chain_id)),
+        )
+        self._errand = Errand("the offer of studies", self._look, is_free=False)
+        self._open: dict[StudyId, AttendedStudy] = {}
+        self._looked = trio.Event()
+
+    async def attend(self, visit: NodeVisit) -> None:
+        """Ends only by raising the reason to leave this node."""
+        running: set[StudyId] = set()
+        async with trio.open_nursery() as nursery:
+            nursery.start_soon(self._listen, visit)
+            nursery.start_soon(self._errand.run, visit)
+            while True:
+                for id in self._open.keys() - running:
+                    nursery.start_soon(self._open[id].attend, visit)
+                running, self._looked = set(self._open), trio.Event()
+                await self._looked.wait()
+
+    async def _look(self, visit: NodeVisit) -> OfferStudies | None:
+        listed = (await visit.watch.prove(SITE_OFFERS, self._address)).record
+        ids = () if listed is None else listed.open
+        for id in self._open.keys() - ids:
+            self._open.pop(id).errand.end()
+        for id in ids:
+            if id not in self._open:
+                self._open[id] = AttendedStudy(self.holdings, id)
+        self._looked.set()
+        if (listed.offer != self._offer) if listed else self._offer.kinds:
+            return self._offer
+        if not self._is_offered:
+            self._is_offered = True
+            kinds = ", ".join(kind.name for kind in self._offer.kinds)
+            log.info("studies on offer: %s", kinds or "none")
+            self._offered()
+        await self._close_ended(visit)
+        return None
+
+    async def _close_ended(self, visit: NodeVisit) -> None:
+        for journal in list_journals(self.holdings.folder):
+            if journal.study in self._open:
+                continue
+            # That the offer does not list it is not enough: the node may be behind.
+            record = (await visit.watch.prove(STUDIES, journal.study)).record
+            if record is not None and not record.status.is_open:
+                await self.holdings.in_turn(partial(self.holdings.close, journal, record))
+                log.info("study %s: %s", record.id.hex()[:16], record.status.name.lower())
+
+    async def _listen(self, visit: NodeVisit) -> None:
+        while True:
+            try:
+                async with visit.client.subscribe_events(
+                    HEARD, format_address(self._address)
+                ) as notices:
+                    for errand in (self._errand, *(each.errand for each in self._open.values())):
+                        errand.wake()
+                    async for notice in notices:
+                        self._hear(notice.event)
+            except* (Invalid, Unavailable):
+                self._errand.wake()
+            await trio.sleep(watch.LOOK_S)
+
+    def _hear(self, event: Event) -> None:
+        if isinstance(event, StudyStepOpened) and event.study in self._open:
+            self._open[event.study].errand.wake()
+        else:
+            self._errand.wake()

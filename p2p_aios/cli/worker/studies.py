@@ -1,0 +1,200 @@
+"""For the owner of a site: the options that allow studies, decisions, and `aios study key`."""
+
+from dataclasses import dataclass, replace
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Final
+
+import typer
+
+from compute.contributor.studies.journal import (
+    StudyJournal,
+    StudyRequest,
+    list_journals,
+    read_study_key,
+)
+from compute.studies.rules import LEVELS_MAX, DisclosureRules
+from p2p_aios.cli.shell.arguments import IdArgument, KeyOption, checked
+from p2p_aios.cli.shell.display import emit_fields, emit_json
+from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.session import current
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import Invalid
+from p2p_aios.system.files import open_result
+from p2p_aios.system.terminal import say
+from p2p_aios.units import Hash
+
+if TYPE_CHECKING:
+    from compute.contributor.studies.consent import StudyConsent
+    from compute.privacy.consent import Consent
+
+_USUAL: Final = DisclosureRules()
+_option = partial(typer.Option, rich_help_panel="Which studies you allow")
+_rule = partial(typer.Option, min=1, rich_help_panel="Disclosure rules")
+
+
+@dataclass(frozen=True, slots=True)
+class DisclosureOptions:
+    min_cell: Annotated[int, _rule(max=10**6, help="Least rows behind a figure.")] = _USUAL.cell_min
+    min_cohort: Annotated[
+        int, _rule(max=10**9, help="Least rows of a study, at all sites together.")
+    ] = _USUAL.cohort_min
+    max_parameters: Annotated[
+        int, _rule(max=100, metavar="PERCENT", help="Most parameters of a model for 100 rows.")
+    ] = _USUAL.parameters_percent
+    max_levels: Annotated[
+        int, _rule(min=2, max=LEVELS_MAX, help="Most categories of a column.")
+    ] = _USUAL.levels_max
+
+    def rules(self) -> DisclosureRules:
+        return DisclosureRules(self.min_cell, self.min_cohort, self.max_parameters, self.max_levels)
+
+
+@dataclass(frozen=True, slots=True)
+class StudyConsentOptions:
+    allow_study: Annotated[
+        list[str] | None,
+        _option(
+            metavar="KIND",
+            help="Answer such studies: describe, regress, survival, score, all or none. Repeat it "
+            "for more. The contributor then trains only if you also give --kinds.",
+        ),
+    ] = None
+    allows_two_sites: Annotated[
+        bool, _option("--allow-two-sites", help="Also with one partner, which then sees your sums.")
+    ] = False
+    allows_site_figures: Annotated[
+        bool, _option("--allow-site-figures", help="Results may have figures of your site alone.")
+    ] = False
+    approves_all: Annotated[
+        bool,
+        _option(
+            "--approve-all",
+            help="Never wait for `aios worker approve`. The difference of two results can then "
+            "show single rows.",
+        ),
+    ] = False
+
+    def consent(
+        self, given: "Consent", rules: DisclosureRules, *, is_standalone: bool
+    ) -> "StudyConsent":
+        """Raises typer.BadParameter."""
+        from compute.contributor.studies.consent import StudyConsent
+
+        if not self.allow_study and (self != StudyConsentOptions() or rules != _USUAL):
+            raise typer.BadParameter("disclosure rules and options for studies need --allow-study")
+        if self.allow_study and not is_standalone:
+            raise typer.BadParameter(
+                "a contributor in the cluster of an operator answers no studies, because the "
+                "operator can run code on this machine; use --standalone in place of --address"
+            )
+        kinds = frozenset(
+            name.strip() for text in self.allow_study or () for name in text.split(",")
+        )
+        two, figures = self.allows_two_sites, self.allows_site_figures
+        rules = replace(rules, allows_two_sites=two, allows_site_figures=figures)
+        site = StudyConsent(frozenset() if kinds == {"none"} else kinds, rules, self.approves_all)
+        checked(site.validate)(given)
+        return site
+
+
+@dataclass(frozen=True, slots=True)
+class SiteFolder:
+    key: KeyOption = "default"
+    folder: Annotated[
+        Path | None, typer.Option(help="Folder of the site. Default: $AIOS_HOME/workers/ADDRESS.")
+    ] = None
+
+    def find(self) -> Path:
+        """Raises Invalid(`site_folder_missing`), and as `key_address`."""
+        from compute.contributor.enrolment import PIN, default_folder
+        from p2p_aios.cli.shell.arguments import signing_name
+        from p2p_aios.cli.shell.keyring import key_address
+
+        home = current().home
+        folder = self.folder or default_folder(home, key_address(signing_name(self.key)))
+        if not (folder / PIN).exists():
+            why = f"no contributor has run in {folder}; give its --key or --folder"
+            raise Invalid("site_folder_missing", why)
+        return folder
+
+
+@spread
+def requests(site: SiteFolder) -> None:
+    """Show the studies that wait for your agreement, and why.
+
+    \b
+    aios worker requests --key clinic
+    """
+    found = (journal.find_waiting() for journal in list_journals(site.find()))
+    waiting = [_describe(request) for request in found if request is not None]
+    if current().is_json:
+        emit_json(waiting)
+        return
+    for fields in waiting:
+        emit_fields(fields)
+        say("")
+    say("decide with `aios worker approve ID` or `reject ID`" if waiting else "no study waits")
+
+
+@spread
+def approve(id: IdArgument, site: SiteFolder) -> None:
+    """Agree to a study that `aios worker requests` shows. Your site then joins it.
+
+    \b
+    aios worker approve 3f9c... --key clinic
+    """
+    request = StudyJournal(site.find(), Hash(id)).decide(is_approved=True)
+    emit_fields(_describe(request) | {"decision": "approved"})
+
+
+@spread
+def reject(id: IdArgument, site: SiteFolder) -> None:
+    """Decline a study that `aios worker requests` shows. It then ends for all sites.
+
+    \b
+    aios worker reject 3f9c... --key clinic
+    """
+    request = StudyJournal(site.find(), Hash(id)).decide(is_approved=False)
+    emit_fields(_describe(request) | {"decision": "rejected"})
+
+
+@spread
+def study_key(
+    id: IdArgument,
+    site: SiteFolder,
+    out: Annotated[
+        Path | None, typer.Option("--out", "-o", help="Write it to this file, only for you.")
+    ] = None,
+) -> None:
+    """At a site: show the key of a study, for `aios verify study --key-file`.
+
+    It opens the totals of all steps, which can show single people.
+
+    \b
+    aios study key 3f9c... --key clinic -o study.key
+    """
+    text = read_study_key(site.find(), Hash(id)).hex()
+    if out is not None:
+        with open_result(out, is_private=True) as file:
+            file.write(f"{text}\n".encode())
+        emit_fields({"file": str(out)})
+    elif current().is_json:
+        emit_json({"key": text})
+    else:
+        say(text)
+
+
+def _describe(request: StudyRequest) -> dict[str, str]:
+    from compute.studies.cohort import describe_cohort, read_cohort
+
+    spec = request.spec
+    return {
+        "study": request.study.hex(),
+        "submitter": format_address(request.submitter),
+        "kind": spec.kind.name,
+        "settings": spec.settings,
+        "rows": describe_cohort(read_cohort(spec.cohort)) if spec.cohort else "all",
+        "sites": ", ".join(format_address(site.address) for site in spec.sites),
+        "reason": request.reason,
+    }
