@@ -7,6 +7,7 @@ import os
 from collections.abc import Mapping
 from typing import Final
 
+from compute.studies import algorithms
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
@@ -45,6 +46,11 @@ WORKER_MODULES: Final = (
 )
 TABLE_MODULES: Final = ("compute.contributor.data.file_rows", "pyarrow.parquet", "pandas")
 """For contributors with tables. Arrow imports pandas if it is installed."""
+STUDY_MODULES: Final = (
+    "compute.contributor.studies.site",
+    *(f"{algorithms.__name__}.{name}" for name in algorithms.MODULES.values()),
+)
+ALL_STUDIES: Final = "--allow-study=all"
 ATTACK: Final = "sign-flip"
 """What the hostile workers of a testnet do."""
 RAY_SETTINGS: Final = {"RAY_ENABLE_UV_RUN_RUNTIME_ENV": "0", "RAY_USAGE_STATS_ENABLED": "0"}
@@ -111,6 +117,10 @@ def worker_service(
         "--rpc": home.url,
         "--rows-min": "1",  # the digits are public, and a worker may have few
     }
+    preload = WORKER_MODULES + (TABLE_MODULES if plan.worker_options else ())
+    if ALL_STUDIES in own_options:  # these name the data, and disclosure rules count the rows
+        del options["--data"], options["--rows-min"]
+        preload = (*preload, *STUDY_MODULES)
     named = (word for option in options.items() for word in option)
     accounts = [*dict.fromkeys((*_wallets(layout), *plan.submitters))][:SUBMITTERS_MAX]
     served = (word for account in accounts for word in ("--allow-submitter", account))
@@ -122,7 +132,6 @@ def worker_service(
         ray_options = (*place, *_ray_options(layout, plan, worker.name))
     command = ("join", *named, *served, *modules, *bases, *own_options, *ray_options, "--json")
     program = (*HOSTILE_WORKER, attack) if worker.is_hostile else WORKER
-    preload = WORKER_MODULES + (TABLE_MODULES if plan.worker_options else ())
     return _service(layout, plan, worker.name, (*program, *command), preload)
 
 

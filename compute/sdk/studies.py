@@ -1,0 +1,265 @@
+"""The submitter's side of a study. Between submitting and collecting, it keeps only its key.
+
+order = order_study("regress", formula="disease ~ age", family="logistic")
+id = await submit_study(client, key, order, parse_sites(["north=aios1...", ...]))
+await follow_study(client, id, key)
+saved = await save_study(client, id, key, "odds")      # in `study_folder`
+"""
+
+import math
+import re
+import secrets
+from collections.abc import Callable, Iterable, Mapping, Sequence
+from contextlib import suppress
+from dataclasses import dataclass, field, replace
+from importlib import import_module
+from typing import Any, Final
+
+import trio
+
+from compute.studies import algorithms
+from compute.studies.algorithm import write_settings
+from compute.studies.cohort import parse_where
+from compute.studies.protocol import steps_needed
+from compute.studies.rows import RowNeeds
+from compute.studies.sealing import box_key, open_reason, result_secret, seal_box
+from p2p_aios.codec import schema
+from p2p_aios.crypto.keys import KeyPair, parse_address
+from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.ledger.studies import queries
+from p2p_aios.ledger.studies.queries import StudyView
+from p2p_aios.sdk.client import Client, require_success
+from p2p_aios.system.terminal import escape
+from p2p_aios.tables.names import listed, quoted
+from p2p_aios.types import studies
+from p2p_aios.types.studies import SITES_MAX, StopCause, StudyId, StudySite, StudyStatus
+from p2p_aios.units import AIOS, Address, Amount, Hash, format_amount
+
+NAME_BYTES_MAX: Final = 64
+DEADLINE_S: Final = 7 * 86_400
+"""An owner may have to approve the study, so a weekend must not end it."""
+FINAL_S_MAX: Final = 120.0
+LOOK_S_MIN: Final = 0.15
+LOOK_S_MAX: Final = 3.0
+PATIENCE_S: Final = 5.0
+"""Every step waits for some site for a moment. That is no news."""
+PAGES_MAX: Final = 100
+"""Of the newest studies, in which the beginning of an id is searched."""
+_UNITS_S: Final = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
+_CAUSES: Final = {
+    StopCause.DECLINED: "its owner does not allow it",
+    StopCause.REFUSED: "the data, a disclosure rule or a limit allows no result",
+    StopCause.FAILED: "it has lost its state or its rows, or cannot use a message",
+}
+
+
+@dataclass(frozen=True, slots=True)
+class StudyOrder:
+    """What a study asks, of any sites."""
+
+    kind: studies.StudyKind
+    settings: str
+    cohort: str
+    needs: RowNeeds
+    attachment: bytes = field(repr=False)
+
+
+@dataclass(frozen=True, slots=True)
+class StudyNews:
+    event: str
+    """`note`, `ready`, `submitted`, `step` or `waiting`."""
+    text: str
+    figures: Mapping[str, Any] = field(default_factory=dict)
+    """For programs. They can be written as JSON."""
+
+
+StudyListener = Callable[[StudyNews], None]
+
+
+def order_study(name: str, where: str | None = None, **options: Any) -> StudyOrder:
+    """With the newest version of an algorithm. options: those of its `make_settings`.
+
+    Raises Invalid for all that can be refused without rows or a node.
+    """
+    versions = (kind.version for kind in algorithms.MODULES if kind.name == name)
+    algorithm = algorithms.find_algorithm(studies.StudyKind(name, max(versions, default=1)))
+    module = import_module(f"{algorithms.__name__}.{algorithms.MODULES[algorithm.kind]}")
+    if hasattr(module, "make_request"):
+        settings, attachment = module.make_request(**options)
+    else:
+        settings, attachment = module.make_settings(**options), b""
+    texts = write_settings(settings), write_settings(parse_where(where)) if where else ""
+    order = StudyOrder(algorithm.kind, *texts, algorithm.needs(settings), attachment)
+    _draft(order, [StudySite(Address(bytes(20)), "any")] * 2, 1, Amount(0))
+    return order
+
+
+def parse_sites(texts: Iterable[str]) -> tuple[StudySite, ...]:
+    """Each is ADDRESS or NAME=ADDRESS. Raises as `parse_address` and `check_site_names`."""
+    parts = (text.rpartition("=") for text in texts)
+    sites = tuple(StudySite(parse_address(place), name or place[:12]) for name, _, place in parts)
+    check_site_names([site.name for site in sites])
+    return sites
+
+
+def check_site_names(names: Sequence[str]) -> None:
+    """Raises Invalid: `study_malformed`, `site_repeated`."""
+    if not 2 <= len(names) <= SITES_MAX:
+        raise Invalid("study_malformed", f"a study has 2 to {SITES_MAX} sites, not {len(names)}")
+    for name in names:
+        if name != escape(name) or not 1 <= len(name.encode()) <= NAME_BYTES_MAX:
+            why = f"the name {quoted(name)} must be 1 to {NAME_BYTES_MAX} bytes of visible text"
+            raise Invalid("study_malformed", why)
+        if names.count(name) > 1:
+            raise Invalid("site_repeated", f"the site {quoted(name)} is named twice")
+
+
+def parse_deadline(text: str) -> float:
+    """In seconds. Raises Invalid(`study_malformed`)."""
+    parts = re.fullmatch(r"([0-9]{1,9}(?:\.[0-9]+)?) ?([smhd])", text)
+    if parts is None or not float(parts[1]):
+        raise Invalid("study_malformed", "the deadline must be a time such as 30m, 12h or 7d")
+    return float(parts[1]) * _UNITS_S[parts[2]]
+
+
+async def submit_study(
+    client: Client,
+    key: KeyPair,
+    order: StudyOrder,
+    sites: Sequence[StudySite],
+    *,
+    budget: Amount | None = None,
+    deadline_s: float | None = None,
+    tell: StudyListener = lambda _: None,
+) -> StudyId:
+    """budget: by default 1 AIOS for each site. Raises Invalid, before anything is paid, if a site
+    does not offer this study or a limit is passed; and as `Client.send_and_wait`."""
+    interval_s = (await client.params()).block_interval_ms / 1000
+    if deadline_s is None:
+        blocks = min(math.ceil(DEADLINE_S / interval_s), studies.StudyParameters().blocks_max)
+    else:
+        blocks = math.ceil(deadline_s / interval_s)
+    spec = _draft(order, sites, blocks, Amount(AIOS * len(sites)) if budget is None else budget)
+    if order.attachment:
+        if client.trusted is None:
+            tell(StudyNews("note", "this trusts the node for the sites' keys; see --checkpoint"))
+        keys = [await _offer_key(client, site) for site in sites]
+        box = seal_box(order.attachment, keys, secrets.token_bytes(32))
+        spec = replace(spec, attachment=await client.put_blob(box))
+    id = await client.send(key, replace(spec, result_key=box_key(result_secret(key, spec.salt))))
+    text = f"submitted study {id.hex()}, with a budget of {format_amount(spec.budget)} AIOS"
+    tell(StudyNews("submitted", text, {"study": id.hex()}))
+    require_success(await client.wait(id, FINAL_S_MAX))
+    return id
+
+
+async def follow_study(
+    client: Client, id: StudyId, key: KeyPair | None = None, tell: StudyListener = lambda _: None
+) -> StudyView:
+    """Wait until all sites have signed, also while the node is away.
+
+    Raises Invalid: `unknown_study`, and what `explain_ending` returns.
+    """
+    view, told = await fetch_study(client, id), None
+    changed_s, fault = trio.current_time(), None
+    while view.record.status.is_open:
+        waited_s, stage = trio.current_time() - changed_s, (view.record.status, view.record.step)
+        if (news := fault or describe_progress(view, is_late=waited_s > PATIENCE_S)) != told:
+            tell(told := news)
+        await trio.sleep(min(LOOK_S_MIN + waited_s / 10, LOOK_S_MAX))
+        try:
+            view, fault = await fetch_study(client, id), None
+        except AiosError as error:
+            # A node that has restarted may not have reached the study's block yet.
+            if not isinstance(error, Unavailable) and not error.has(Trait.ABSENT):
+                raise
+            fault = fault or StudyNews("note", f"waiting for the node: {error.message}")
+        if stage != (view.record.status, view.record.step):
+            changed_s = trio.current_time()
+    if ending := explain_ending(view, key):
+        raise ending
+    return view
+
+
+async def cancel_study(client: Client, key: KeyPair, id: StudyId) -> None:
+    """The budget returns. Raises Invalid once a site has signed the result."""
+    await client.send_and_wait(key, studies.CancelStudy(id), timeout_s=FINAL_S_MAX)
+
+
+async def fetch_study(client: Client, id: StudyId) -> StudyView:
+    return await client.read(queries.get_study, queries.GetStudy(id))
+
+
+async def find_study(client: Client, text: str) -> StudyId:
+    """By its id, or the beginning of it. Raises Invalid: `id_malformed`, `unknown_study`."""
+    prefix, before, ids = text.lower().removeprefix("0x"), None, list[StudyId]()
+    if not re.fullmatch("[0-9a-f]{4,64}", prefix):
+        raise Invalid("id_malformed", "give the first 4 to 64 hexadecimal digits of a study's id")
+    if len(prefix) == 64:
+        return Hash(bytes.fromhex(prefix))
+    for _ in range(PAGES_MAX):
+        if not (page := await client.read(queries.list_studies, queries.ListStudies(None, before))):
+            break
+        ids += (entry.record.id for entry in page if entry.record.id.hex().startswith(prefix))
+        before = page[-1].number
+    if len(ids) != 1:
+        why = f"the ids of {len(ids) or 'no'} recent studies begin with {prefix}; give the whole id"
+        raise Invalid("unknown_study", why)
+    return ids[0]
+
+
+def describe_progress(view: StudyView, *, is_late: bool = True) -> StudyNews:
+    """Of an open study. is_late: also say for whom it waits."""
+    status, step = view.record.status, view.record.step
+    figures = {"status": status.name.lower(), "step": step}
+    text = f"step {step + 1}" if status is StudyStatus.RUNNING else status.name.lower()
+    if not is_late:
+        return StudyNews("step", text, figures)
+    names = [site.name for site in view.agreement.spec.sites if site.address in view.awaited]
+    text += f": waiting for {listed(names)}; such a site is off, or is still at work"
+    text += ", or waits for its owner's `aios worker approve`" * (status is StudyStatus.JOINING)
+    return StudyNews("waiting", text, {**figures, "awaited": names})
+
+
+def explain_ending(view: StudyView, key: KeyPair | None = None) -> Invalid | None:
+    """Why a study has ended without a result. The submitter's key opens a site's reason."""
+    record, spec = view.record, view.agreement.spec
+    if record.status is StudyStatus.CANCELLED:
+        return Invalid("study_cancelled", "the submitter has cancelled the study")
+    if record.status is StudyStatus.DISAGREED:
+        return Invalid("study_disagreed", f"the sites have disagreed in step {record.step + 1}")
+    if record.status is StudyStatus.EXPIRED:
+        parts = record.messages if all(view.agreement.joins) else view.agreement.joins
+        late = [site.name for site, part in zip(spec.sites, parts, strict=True) if part is None]
+        return Invalid("study_expired", f"the deadline passed while waiting for {listed(late)}")
+    if record.stop is None:
+        return None
+    name = spec.sites[record.sites.index(record.stopped_by)].name
+    code = "study_stopped"
+    why = _CAUSES[record.stop.cause]
+    if key is not None:
+        with suppress(Invalid):
+            said, text = open_reason(record.stop.reason, result_secret(key, spec.salt))
+            code, why = said if re.fullmatch("[a-z][a-z0-9_]{0,63}", said) else code, escape(text)
+    return Invalid(code, f"{quoted(name)} has stopped the study: {why}", site=name)
+
+
+def _draft(
+    order: StudyOrder, sites: Sequence[StudySite], blocks: int, budget: Amount
+) -> studies.SubmitStudy:
+    """Without attachment and result key. Raises Invalid(`study_malformed`) beyond its limits."""
+    asked = tuple(sites), order.kind, order.settings, order.cohort
+    salt, steps = Hash(secrets.token_bytes(32)), steps_needed(algorithms.find_algorithm(order.kind))
+    spec = studies.SubmitStudy(*asked, None, salt, bytes(32), steps, blocks, budget)
+    try:
+        return schema.decode(studies.SubmitStudy, schema.encode(spec))
+    except Invalid as fault:
+        raise Invalid("study_malformed", f"the study passes a limit: {fault.message}") from None
+
+
+async def _offer_key(client: Client, site: StudySite) -> bytes:
+    try:
+        return (await client.read(queries.get_site, queries.GetStudySite(site.address))).offer.key
+    except Invalid as fault:
+        fault.message = f"the site {quoted(site.name)}: {fault.message}"
+        raise

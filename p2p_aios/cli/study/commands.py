@@ -1,0 +1,221 @@
+"""`aios study`: the four kinds of study, and the commands for those that were submitted."""
+
+import csv
+from pathlib import Path
+from typing import Annotated
+
+import typer
+
+from p2p_aios.cli.model.options import ModelPositiveOption, ModelThresholdOption
+from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, parse_owner, unlock
+from p2p_aios.cli.shell.display import emit, emit_fields, emit_table, print_table
+from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.plugins import new_group
+from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.cli.shell.signing import Signing, show_amount, submit
+from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.cli.study.running import StudyOptions, collect, option
+from p2p_aios.cli.worker.studies import DisclosureOptions, study_key
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.ledger.studies.queries import ListStudies, NumberedStudies, list_studies
+from p2p_aios.types.studies import CancelStudy, StudyId
+
+app = new_group("Calculate statistics of several sites, without moving their rows.")
+
+StudyArgument = Annotated[str, typer.Argument(metavar="ID", help="Its first digits are enough.")]
+ByOption = Annotated[str | None, option("COLUMN", "Compare the groups of this column.")]
+
+
+@app.command()
+@spread
+def describe(
+    study: StudyOptions,
+    rules: DisclosureOptions,
+    reading: TableReading,
+    by: ByOption = None,
+    columns: Annotated[list[str] | None, option("A,B,…", "Only these. Default: all.")] = None,
+    categorical: Annotated[
+        list[str] | None, option("A,B,…", "Columns of numbers to count as categories.")
+    ] = None,
+    reference: Annotated[
+        Path | None, option("TABLE", "A population to compare with: column, level, share or count.")
+    ] = None,
+) -> None:
+    """Describe a cohort: counts, missing values, means, quartiles, categories and histograms.
+
+    \b
+    aios study describe site-*.csv --by disease -o cohort
+    """
+    chosen = {"columns": _split(columns), "categorical": _split(categorical)}
+    study.run("describe", rules, reading, by=by, reference=reference, **chosen)
+
+
+@app.command()
+@spread
+def regress(
+    study: StudyOptions,
+    rules: DisclosureOptions,
+    reading: TableReading,
+    formula: Annotated[str, option("TEXT", 'Such as "disease ~ age * sex + C(cp)".')],
+    family: Annotated[str, option("NAME", "linear (default), logistic or poisson.")] = "linear",
+    offset: Annotated[str | None, option("TERM", "COLUMN or log(COLUMN), with factor 1.")] = None,
+    positive: Annotated[
+        str | None, option("VALUE", "The outcome whose odds are modelled. Default: 1, or yes.")
+    ] = None,
+    site_intercepts: Annotated[
+        bool, option("", "Give each site its own intercept.", "--site-intercepts")
+    ] = False,
+) -> None:
+    """Fit a linear, logistic or Poisson regression, as on the pooled rows.
+
+    \b
+    aios study regress site-*.csv --formula "disease ~ age + sex + C(cp)" --family logistic -o odds
+    aios study regress --site north=aios1... --site south=aios1... --formula "cost ~ age" --detach
+    """
+    model = {"formula": formula, "family": family, "site_intercepts": site_intercepts}
+    study.run("regress", rules, reading, offset=offset, positive=positive, **model)
+
+
+@app.command()
+@spread
+def survival(
+    study: StudyOptions,
+    rules: DisclosureOptions,
+    reading: TableReading,
+    time: Annotated[str, option("COLUMN", "The time until the event or censoring.")],
+    event: Annotated[str, option("COLUMN", "Whether it happened: 0/1, no/yes, or 1/2 as in R.")],
+    event_value: Annotated[
+        str | None, option("VALUE", "This means an event, and all other values mean censored.")
+    ] = None,
+    by: ByOption = None,
+    adjust: Annotated[
+        list[str] | None, option("TERMS", 'Further terms of the Cox model: "age + C(stage)".')
+    ] = None,
+    times: Annotated[str | None, option("T,T,…", "Times of the curves, such as 12,24,60.")] = None,
+) -> None:
+    """Calculate Kaplan-Meier curves, the log-rank test, and a Cox model stratified by site.
+
+    \b
+    aios study survival site-*.csv --time time --event status --by sex --adjust age -o survival
+    """
+    outcome = {"time": time, "event": event, "event_value": event_value}
+    study.run("survival", rules, reading, by=by, adjust=adjust, times=times, **outcome)
+
+
+@app.command()
+@spread
+def score(
+    study: StudyOptions,
+    rules: DisclosureOptions,
+    reading: TableReading,
+    model: Annotated[Path, option("FOLDER", "A model folder. Only the sites get its weights.")],
+    group: Annotated[
+        list[str] | None, option("COLUMN", "For the fairness report: sex, race=A,B or age:30,50.")
+    ] = None,
+    label: Annotated[str | None, option("COLUMN", "The true values. Default: as trained.")] = None,
+    positive: ModelPositiveOption = None,
+    threshold: ModelThresholdOption = None,
+    allow_module: Annotated[
+        list[str] | None, option("PATH", "Let the code of this PyTorch module run on your machine.")
+    ] = None,
+) -> None:
+    """Validate a model on the sites' rows: AUC, calibration, errors and fairness.
+
+    \b
+    aios study score site-*.csv --model model --group sex -o validation
+    """
+    asked = {"group": group or (), "label": label, "positive": positive, "threshold": threshold}
+    study.run("score", rules, reading, model=model, allow_modules=allow_module or (), **asked)
+
+
+@app.command("list")
+def list_all(
+    account: Annotated[str | None, option("ADDRESS|KEY", "Only of this submitter or site.")] = None,
+    before: Annotated[
+        int | None, typer.Option(min=1, help="Only those with lower numbers.")
+    ] = None,
+) -> None:
+    """List studies, the newest first, at most 100 at a time.
+
+    \b
+    aios study list --account alice
+    """
+    asked = ListStudies(parse_owner(account) if account else None, before)
+    columns = ("number", *(f"record.{name}" for name in ("id", "kind.name", "status", "step")))
+    emit_table(ask(lambda client: client.read(list_studies, asked)), NumberedStudies, columns)
+
+
+@app.command()
+def show(id: StudyArgument) -> None:
+    """Show what a study asks, which sites have joined, and for whom it waits.
+
+    \b
+    aios study show 3f9c
+    """
+    from compute.sdk.studies import describe_progress, explain_ending, fetch_study
+
+    study = _find(id)
+    view = ask(lambda client: fetch_study(client, study))
+    if current().is_json:
+        return emit(view)
+    record, spec, ending = view.record, view.agreement.spec, explain_ending(view)
+    state = describe_progress(view).text if record.status.is_open else "done"
+    fields = {
+        "id": study.hex(),
+        "kind": f"{spec.kind.name}, version {spec.kind.version}",
+        "settings": spec.settings,
+        "cohort": spec.cohort or "all rows",
+        "submitter": format_address(record.submitter),
+        "budget": show_amount(spec.budget),
+        "deadline": f"height {record.deadline}",
+        "state": ending.message if ending else state,
+    }
+    emit_fields(fields | ({"reason": "`aios study follow` decrypts it"} if record.stop else {}))
+    joined = zip(spec.sites, view.agreement.joins, strict=True)
+    rows = [(s.name, format_address(s.address), "yes" if join else "no") for s, join in joined]
+    return print_table(("site", "address", "joined"), rows)
+
+
+@app.command()
+def follow(
+    id: StudyArgument,
+    out: Annotated[Path | None, option("FOLDER", "Save the result here.", "--out", "-o")] = None,
+    key: KeyOption = "default",
+    passphrase_file: PassphraseOption = None,
+) -> None:
+    """Wait for a study, and collect its result. That needs only the submitter's key.
+
+    \b
+    aios study follow 3f9c -o odds
+    """
+    from compute.sdk.study_folder import check_study_place
+
+    if out is not None:
+        check_study_place(out)
+    submitter = unlock(key, passphrase_file)
+    collect(_find(id), submitter, out)
+
+
+@app.command()
+@spread
+def cancel(id: StudyArgument, signing: Signing) -> None:
+    """End your study before a site has signed its result. The budget returns.
+
+    \b
+    aios study cancel 3f9c
+    """
+    submit(signing, CancelStudy(_find(id)))
+
+
+app.command("key")(study_key)
+
+
+def _find(text: str) -> StudyId:
+    from compute.sdk.studies import find_study
+
+    return ask(lambda client: find_study(client, text))
+
+
+def _split(lists: list[str] | None) -> list[str]:
+    """A name with a comma stands in quotes, as in CSV."""
+    return [name.strip() for row in csv.reader("\n".join(lists or ()).splitlines()) for name in row]

@@ -1,0 +1,153 @@
+"""What the four kinds of study share: their options, and the way from an order to a folder."""
+
+import shlex
+from collections.abc import Iterator
+from contextlib import contextmanager
+from dataclasses import asdict, dataclass
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import typer
+
+from p2p_aios.cli.shell.arguments import KeyOption, PassphraseOption, checked, unlock
+from p2p_aios.cli.shell.display import emit_json
+from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.cli.study.printing import print_report
+from p2p_aios.cli.worker.studies import DisclosureOptions
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.system.process import ending_as_interrupt
+from p2p_aios.system.terminal import say, warn
+from p2p_aios.units import Hash, parse_amount
+
+if TYPE_CHECKING:
+    from compute.sdk.studies import StudyNews, StudyOrder
+    from compute.sdk.study_folder import SavedStudy
+
+
+def option(metavar: str, text: str, *flags: str) -> Any:
+    return typer.Option(*flags, metavar=metavar, help=text, show_default=False)
+
+
+@dataclass(frozen=True, slots=True)
+class StudyOptions:
+    tables: Annotated[
+        list[Path] | None,
+        typer.Argument(metavar="[TABLE...]", help="Your own files: one for each site."),
+    ] = None
+    site: Annotated[
+        list[str] | None,
+        option("[NAME=]ADDRESS", "A site of a real network, in place of a file. Repeat it."),
+    ] = None
+    where: Annotated[
+        str | None, option("CONDITION", "Only such rows, e.g. \"age >= 50 and sex == 'f'\".")
+    ] = None
+    out: Annotated[
+        Path, option("FOLDER", "New folder for the result. Default: study.", "--out", "-o")
+    ] = Path("study")
+    budget: Annotated[
+        str | None, option("AIOS", "With --site: the pay of all sites. Default: 1 for each.")
+    ] = None
+    deadline: Annotated[
+        str | None, option("TIME", "With --site: give up after 30m, 12h or, by default, 7d.")
+    ] = None
+    detach: Annotated[bool, option("", "With --site: only submit.", "--detach")] = False
+    key: KeyOption = "default"
+    passphrase_file: PassphraseOption = None
+    save_key: Annotated[
+        Path | None, option("FILE", "With files: save the study's key, which opens all totals.")
+    ] = None
+    keep: Annotated[
+        Path | None, option("FOLDER", "With files: leave the network running, in this new folder.")
+    ] = None
+
+    def run(self, kind: str, rules: DisclosureOptions, reading: TableReading, **asked: Any) -> None:
+        """asked: the options of the algorithm."""
+        if bool(self.tables) == bool(self.site):
+            raise typer.BadParameter("give either a file for each site, or --site for each")
+        if self.tables and (self.budget or self.deadline or self.detach):
+            raise typer.BadParameter("--budget, --deadline and --detach need --site")
+        is_usual = (rules, reading) == (DisclosureOptions(), TableReading())
+        if self.site and (self.save_key or self.keep or not is_usual):
+            raise typer.BadParameter(
+                "--save-key, --keep, disclosure rules and options for tables are only for files; "
+                "on a real network, the owner of each site decides"
+            )
+        from compute.sdk.studies import order_study
+
+        order = order_study(kind, self.where, **asked)
+        if not self.tables:
+            return self._submit(order)
+        from testnet.study import LocalSites, study_tables
+
+        modules = tuple(asked.get("allow_modules", ()))
+        sites = LocalSites(self.tables, reading.options(), rules.rules(), modules, self.keep)
+        with ending_as_interrupt():
+            return _print_saved(study_tables(sites, order, self.out, self.save_key, tell))
+
+    def _submit(self, order: "StudyOrder") -> None:
+        from compute.sdk.studies import parse_deadline, parse_sites, submit_study
+        from compute.sdk.study_folder import check_study_place
+
+        sites = checked(parse_sites)(self.site or ())
+        budget = checked(parse_amount)(self.budget) if self.budget else None
+        deadline_s = checked(parse_deadline)(self.deadline) if self.deadline else None
+        if not self.detach:
+            check_study_place(self.out)
+        key = unlock(self.key, self.passphrase_file)
+        submit = partial(submit_study, budget=budget, deadline_s=deadline_s, tell=tell)
+        with _if_interrupted("`aios study list` shows whether the study was submitted"):
+            id = ask(lambda client: submit(client, key, order, sites))
+        if self.detach:
+            warn(_how_to_go_on(id, self.out))
+        else:
+            collect(id, key, self.out)
+
+
+def collect(id: Hash, key: KeyPair, out: Path | None) -> None:
+    """Follow a study to its end, and save the result if there is a folder for it."""
+    from compute.sdk.studies import StudyNews, follow_study
+    from compute.sdk.study_folder import save_study
+
+    with _if_interrupted(_how_to_go_on(id, out or Path("study"))):
+        ask(lambda client: follow_study(client, id, key, tell))
+        if out is None:
+            tell(StudyNews("done", "the study is done; add -o FOLDER to save its result"))
+        else:
+            _print_saved(ask(lambda client: save_study(client, id, key, out)))
+
+
+def tell(news: "StudyNews") -> None:
+    if current().is_json:
+        emit_json({"event": news.event, "text": news.text, **news.figures})
+    else:
+        say(news.text, is_aside=news.event != "submitted")
+
+
+def _print_saved(saved: "SavedStudy") -> None:
+    if current().is_json:
+        tables = {name: table.records() for name, table in saved.result.tables.items()}
+        place = {"event": "result", "study": saved.id.hex(), "folder": str(saved.folder)}
+        pace = {"steps": saved.steps, "blocks": saved.blocks}
+        emit_json(place | pace | asdict(saved.result) | {"tables": tables})
+    else:
+        print_report(saved)
+        say(f"saved in {saved.folder}; open {saved.folder / 'report.html'}")
+
+
+def _how_to_go_on(id: Hash, out: Path) -> str:
+    short = id.hex()[:12]
+    return (
+        f"the study goes on without you. With the same node and key, `aios study follow {short} -o "
+        f"{shlex.quote(str(out))}` collects its result, and `aios study cancel {short}` ends it"
+    )
+
+
+@contextmanager
+def _if_interrupted(text: str) -> Iterator[None]:
+    try:
+        yield
+    except* KeyboardInterrupt:
+        warn(text)
+        raise

@@ -1,0 +1,194 @@
+"""`aios study` for scripts and notebooks, with data frames in and out.
+
+    from p2p_aios import study
+
+    odds = study.regress([north, south, west], "disease ~ age + sex", family="logistic")
+    odds.coefficients
+
+`tables` is a list of data frames or paths, or a dict that names them. In its place, `sites`, `node`
+and `key` run the study on a real network. All functions take the fields of `StudyWishes`, and raise
+AiosError. They also work under a running event loop.
+"""
+
+import os
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass, field, fields
+from pathlib import Path
+from tempfile import TemporaryDirectory
+from typing import Any, Final
+
+import trio
+
+from compute.sdk import studies
+from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
+from compute.studies.result import Figure
+from compute.studies.rules import DisclosureRules
+from compute.verify.study import StudyVerification, read_study_key, verify_study
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.crypto.keystore import load_keystore
+from p2p_aios.errors import Invalid
+from p2p_aios.sdk import Client
+from p2p_aios.sdk.checkpoint import read_checkpoint
+from p2p_aios.system.background import run_blocking
+from p2p_aios.system.terminal import join_lines, say
+from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
+from p2p_aios.units import parse_amount
+
+__all__ = ["StudyFrames", "describe", "regress", "score", "survival", "verify"]
+
+GivenPath = str | os.PathLike[str]
+_USUAL: Final = DisclosureRules()
+_FOR_SITES: Final = {"sites", "node", "key", "token", "checkpoint", "budget", "deadline"}
+_FOR_BOTH: Final = {"where", "out", "quiet"}
+
+
+@dataclass(frozen=True, slots=True)
+class StudyWishes:
+    """As the options of the commands."""
+
+    where: str | None = None
+    out: GivenPath | None = None
+    """None: the result is only in memory."""
+    quiet: bool = False
+    reading: TableOptions = DEFAULT_OPTIONS
+    min_cell: int = _USUAL.cell_min
+    min_cohort: int = _USUAL.cohort_min
+    max_parameters: int = _USUAL.parameters_percent
+    max_levels: int = _USUAL.levels_max
+    save_key: GivenPath | None = None
+    keep: GivenPath | None = None
+    sites: Mapping[str, str] | Sequence[str] = ()
+    """Addresses. A dict names them."""
+    node: str | Sequence[str] = ()
+    key: KeyPair | GivenPath = field(default="", repr=False)
+    """An encrypted file needs $AIOS_PASSPHRASE."""
+    token: str | None = field(default=None, repr=False)
+    checkpoint: GivenPath | None = None
+    budget: str | float | None = None
+    """In AIOS."""
+    deadline: str | None = None
+
+    def tell(self, news: studies.StudyNews) -> None:
+        if not self.quiet and news.event != "step":
+            say(news.text)
+
+
+@dataclass(frozen=True, eq=False, repr=False)
+class StudyFrames:
+    """The result. Each table is also an attribute, such as `coefficients`."""
+
+    title: str
+    tables: Mapping[str, Any]
+    """Data frames, as in the folder's CSV files. A hidden figure is missing."""
+    facts: Mapping[str, Figure]
+    warnings: Sequence[str]
+    id: str
+    folder: Path | None
+
+    def __getattr__(self, name: str) -> Any:
+        if name not in (tables := vars(self).get("tables", {})):
+            raise AttributeError(f"there is no table {name!r}; there are: {', '.join(tables)}")
+        return tables[name]
+
+    def __dir__(self) -> list[str]:
+        return [*super().__dir__(), *self.tables]
+
+    def __repr__(self) -> str:
+        first = repr(next(iter(self.tables.values()))).split("\n")
+        warnings = (f"warning: {text}" for text in self.warnings)
+        ending = f"{self.facts['rows']} rows; tables: {', '.join(self.tables)}"
+        return join_lines(self.title, *first, *warnings, ending)
+
+
+def describe(tables: Any = None, **options: Any) -> StudyFrames:
+    """The first table of a paper. options: `by`, `columns`, `categorical`, `reference`."""
+    return _run("describe", tables, options)
+
+
+def regress(tables: Any = None, formula: str = "", **options: Any) -> StudyFrames:
+    """options: `family` (linear, logistic or poisson), `offset`, `positive`, `site_intercepts`."""
+    return _run("regress", tables, {"formula": formula, **options})
+
+
+def survival(tables: Any = None, *, time: str, event: str, **options: Any) -> StudyFrames:
+    """Kaplan-Meier, log-rank and Cox. options: `by`, `adjust`, `times`, `event_value`."""
+    return _run("survival", tables, {"time": time, "event": event, **options})
+
+
+def score(tables: Any = None, *, model: GivenPath, **options: Any) -> StudyFrames:
+    """Of a model folder. options: `group`, `label`, `positive`, `threshold`, `allow_modules`."""
+    return _run("score", tables, {"model": model, **options})
+
+
+def verify(
+    folder: GivenPath, *, key_file: GivenPath | None = None, checkpoint: GivenPath | None = None
+) -> StudyVerification:
+    """As `aios verify study`. Raises Invalid(`study_unproven`) if anything differs."""
+    trusted = read_checkpoint(Path(checkpoint)) if checkpoint else None
+    outcome = verify_study(
+        folder, trusted, key=read_study_key(Path(key_file)) if key_file else None
+    )
+    if outcome.differences:
+        raise Invalid("study_unproven", "; ".join(outcome.differences))
+    return outcome
+
+
+def _run(kind: str, tables: Any, options: dict[str, Any]) -> StudyFrames:
+    try:
+        import pandas as pd
+    except ImportError:
+        raise Invalid("pandas_missing", "results are data frames: `pip install pandas`") from None
+    given = {f.name: options.pop(f.name) for f in fields(StudyWishes) if f.name in options}
+    wishes, is_local = StudyWishes(**given), tables is not None
+    if not is_local and not (wishes.sites and wishes.node and wishes.key):
+        raise Invalid("wish_malformed", "give either tables, or `sites`, `node` and `key`")
+    for name in sorted(given.keys() - _FOR_BOTH):
+        if (name in _FOR_SITES) == is_local:
+            raise Invalid(
+                "wish_malformed", f"`{name}` is {'not' if is_local else 'only'} for tables"
+            )
+    order = studies.order_study(kind, wishes.where, **options)
+    with TemporaryDirectory(prefix="aios-result-") as spare:
+        out = Path(wishes.out or Path(spare, "result"))
+        if is_local:
+            saved = _ask_tables(tables, order, wishes, out, tuple(options.get("allow_modules", ())))
+        else:
+            saved = run_blocking(lambda interruption: _ask_sites(order, wishes, out, interruption))
+    result, folder = saved.result, out if wishes.out else None
+    frames = {name: pd.DataFrame(t.rows, columns=t.columns) for name, t in result.tables.items()}
+    title, id = saved.report.title, saved.id.hex()
+    return StudyFrames(title, frames, result.facts, result.warnings, id, folder)
+
+
+def _ask_tables(
+    tables: Any, order: studies.StudyOrder, wishes: StudyWishes, out: Path, modules: tuple[str, ...]
+) -> SavedStudy:
+    # Imported here, because only a local network needs Linux.
+    from testnet.study import LocalSites, study_tables
+
+    limits = wishes.min_cell, wishes.min_cohort, wishes.max_parameters, wishes.max_levels
+    keep, key_file = (Path(path) if path else None for path in (wishes.keep, wishes.save_key))
+    sites = LocalSites(tables, wishes.reading, DisclosureRules(*limits), modules, keep)
+    return study_tables(sites, order, out, key_file, wishes.tell)
+
+
+async def _ask_sites(
+    order: studies.StudyOrder, wishes: StudyWishes, out: Path, interruption: trio.CancelScope
+) -> SavedStudy | None:
+    check_study_place(out)
+    key, named, tell = wishes.key, wishes.sites, wishes.tell
+    sites = studies.parse_sites(map("=".join, named.items()) if isinstance(named, dict) else named)
+    budget = None if wishes.budget is None else parse_amount(str(wishes.budget))
+    deadline_s = None if wishes.deadline is None else studies.parse_deadline(str(wishes.deadline))
+    trusted = read_checkpoint(Path(wishes.checkpoint)) if wishes.checkpoint else None
+    if not isinstance(key, KeyPair):
+        key = load_keystore(Path(key), os.environ.get("AIOS_PASSPHRASE"))
+    with interruption:
+        async with Client(wishes.node, wishes.token, checked=trusted, signer=key) as client:
+            id = await studies.submit_study(
+                client, key, order, sites, budget=budget, deadline_s=deadline_s, tell=tell
+            )
+            await studies.follow_study(client, id, key, tell)
+            return await save_study(client, id, key, out)
+    say("a submitted study goes on: see `aios study list`, and then `follow` or `cancel`")
+    return None

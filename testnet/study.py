@@ -1,0 +1,272 @@
+"""Studies of the user's own tables, on a network with one contributor for each of them.
+
+async with open_sites(LocalSites(tables)) as network:
+    saved = await network.run(order, Path("odds"))
+"""
+
+import os
+import re
+import shlex
+import shutil
+from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
+from contextlib import asynccontextmanager
+from dataclasses import asdict, dataclass, field, replace
+from itertools import combinations
+from pathlib import Path
+from typing import Any, Final
+
+import pyarrow.parquet as pq
+import trio
+
+from compute.contributor.studies.journal import read_study_key
+from compute.contributor.studies.snapshot import check_table
+from compute.export.model import as_table
+from compute.sdk import studies
+from compute.sdk.studies import StudyListener, StudyNews, StudyOrder
+from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
+from compute.studies.algorithm import write_settings
+from compute.studies.cohort import read_cohort
+from compute.studies.rules import DisclosureRules
+from p2p_aios.crypto.keys import KeyPair, format_address
+from p2p_aios.crypto.keystore import load_keystore
+from p2p_aios.errors import AiosError, Invalid, first_error
+from p2p_aios.params import PRESETS
+from p2p_aios.sdk import Client
+from p2p_aios.system.background import run_blocking
+from p2p_aios.system.files import make_parents, write_new
+from p2p_aios.system.terminal import escape
+from p2p_aios.tables.names import listed, quoted
+from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
+from p2p_aios.tables.reader import read_table
+from p2p_aios.types.studies import StudySite
+from p2p_aios.units import Millis
+from testnet.demo.network import open_network
+from testnet.ensemble.roster import ALL_STUDIES
+from testnet.ensemble.temporary import temporary_layout
+from testnet.folder.creation import Wish, create
+from testnet.folder.layout import Layout, Plan, invite, layout_at, page_of, write_plan
+from testnet.train import network
+from testnet.train.preparation import check_kept_folder
+
+CONSENT: Final = (ALL_STUDIES, "--allow-two-sites", "--allow-site-figures", "--approve-all")
+_ENDINGS: Final = re.compile(r"\.[a-z]+(\.(gz|bz2|xz|zst|zip))?$", re.IGNORECASE)
+CONSENT_TEXT: Final = (
+    "these tables are your own, so their contributors consent to all kinds of study, to only two "
+    "sites, and to figures of single sites; the disclosure rules still hold"
+)
+
+
+@dataclass(frozen=True, slots=True)
+class LocalSites:
+    tables: Mapping[Any, Any] | Sequence[Any]
+    """Paths or data frames. A dict names the sites."""
+    reading: TableOptions = DEFAULT_OPTIONS
+    rules: DisclosureRules = field(default_factory=DisclosureRules)
+    modules: tuple[str, ...] = ()
+    """Import paths of PyTorch modules that the sites may run."""
+    keep: Path | None = None
+    """A new folder in which the network goes on running."""
+    validators: int = 1
+    block_ms: int | None = None
+    """Default: as fast as the number of validators allows."""
+
+
+@dataclass(frozen=True, slots=True)
+class _SiteFile:
+    path: Path
+    reading: TableOptions
+    is_copy: bool
+
+
+@dataclass(frozen=True, slots=True)
+class StudyNetwork:
+    layout: Layout
+    plan: Plan
+    client: Client
+    key: KeyPair
+    """Of the submitter."""
+    sites: tuple[StudySite, ...]
+    tell: StudyListener
+
+    async def run(self, order: StudyOrder, out: Path, key_file: Path | None = None) -> SavedStudy:
+        """key_file: gets the study's key. Raises as `follow_study` and `save_study`."""
+        id = await studies.submit_study(self.client, self.key, order, self.sites)
+        await studies.follow_study(self.client, id, self.key, self.tell)
+        saved = await save_study(self.client, id, self.key, out, with_steps=bool(key_file) or None)
+        if key_file is not None:
+            secret = read_study_key(self.layout.worker(self.plan.workers[0].name), id)
+            make_parents(key_file)
+            write_new(key_file, f"{secret.hex()}\n".encode())
+        return saved
+
+
+def study_tables(
+    sites: LocalSites, order: StudyOrder, out: Path, key_file: Path | None, tell: StudyListener
+) -> SavedStudy:
+    """One study, for callers without Trio. Raises AiosError; KeyboardInterrupt."""
+    check_study_place(out)
+    check_kept_folder(sites.keep, out)
+    if key_file and (os.path.lexists(key_file) or key_file.resolve().is_relative_to(out.resolve())):
+        why = f"--save-key needs a new file outside {out}: the key opens totals that show people"
+        raise Invalid("wish_malformed", why)
+
+    async def work(interruption: trio.CancelScope) -> SavedStudy | None:
+        with interruption:
+            async with open_sites(sites, [order], tell) as running:
+                return await running.run(order, out, key_file)
+        return None
+
+    return run_blocking(work)
+
+
+@asynccontextmanager
+async def open_sites(
+    sites: LocalSites, orders: Sequence[StudyOrder] = (), tell: StudyListener = lambda _: None
+) -> AsyncIterator[StudyNetwork]:
+    """orders: the tables are checked for them before any process starts.
+
+    Raises as `check_table`, `open_network` and `watch_processes`.
+    """
+    tables, keep = name_sites(sites.tables), sites.keep
+    write_settings(sites.rules)
+    temporary = temporary_layout("aios-study-", lambda text: tell(StudyNews("note", text)), Invalid)
+    with temporary as scratch:
+        files = {
+            name: _as_file(table, sites.reading, scratch.root / f".{number}.parquet")
+            for number, (name, table) in enumerate(tables.items())
+        }
+        for order in orders:
+            await trio.to_thread.run_sync(_check_files, files, order, abandon_on_cancel=True)
+        tell(StudyNews("note", CONSENT_TEXT))
+        layout = scratch if keep is None else layout_at(keep)
+        plan = _create_network(layout, sites, list(files.values()), orders)
+        named = tuple(map(StudySite, network.addresses_of(layout, plan), tables))
+        key = load_keystore(layout.wallet("alice"), None)
+        try:
+            async with (
+                open_network(layout, keep is not None, lambda _: None),
+                Client(plan.nodes[0].url) as client,
+                trio.open_nursery() as nursery,
+            ):
+                nursery.start_soon(network.watch_processes, layout)
+                text = f"{len(named)} sites are ready; {invite(plan)}"
+                tell(StudyNews("ready", text, {"explorer": page_of(plan)}))
+                yield StudyNetwork(layout, plan, client, key, named, tell)
+                nursery.cancel_scope.cancel()
+        except ExceptionGroup as group:
+            raise first_error(group, AiosError, Exception) from None
+    if keep is not None:
+        kept = network.describe_kept(layout, plan)
+        words = [f"{site.name}={format_address(site.address)}" for site in named]
+        tell(StudyNews(kept.event, kept.text, {**kept.figures, "sites": words}))
+        tell(StudyNews("note", f"its sites: {shlex.join(f'--site={word}' for word in words)}"))
+
+
+def name_sites(tables: Mapping[Any, Any] | Sequence[Any]) -> dict[str, Any]:
+    """By their files' names, or else their folders', or else numbered.
+
+    Raises Invalid: `site_repeated`, `study_malformed`.
+    """
+    if not isinstance(tables, Mapping | list | tuple):
+        raise Invalid("study_malformed", "give a list or a dict with the table of each site")
+    if isinstance(tables, Mapping):
+        names, tables = [str(name) for name in tables], list(tables.values())
+    else:
+        paths = [Path(os.path.abspath(t if _is_path(t) else "site")) for t in tables]
+        stems = [_fit_name(_ENDINGS.sub("", path.name)) for path in paths]
+        folders = [_fit_name(path.parent.name) for path in paths]
+        numbered = [f"{stem}-{number}" for number, stem in enumerate(stems, 1)]
+        names = next(way for way in (stems, folders, numbered) if len(set(way)) == len(way))
+    studies.check_site_names(names)
+    for (name, table), (other, second) in combinations(zip(names, tables, strict=True), 2):
+        are_files = all(_is_path(given) and os.path.exists(given) for given in (table, second))
+        if table is second or (are_files and os.path.samefile(table, second)):
+            why = f"{quoted(name)} and {quoted(other)} are one table; its rows would count twice"
+            raise Invalid("site_repeated", why)
+    return dict(zip(names, tables, strict=True))
+
+
+def _is_path(table: object) -> bool:
+    return isinstance(table, str | os.PathLike)
+
+
+def _fit_name(text: str) -> str:
+    """With room for a number."""
+    return escape(text).encode()[: studies.NAME_BYTES_MAX - 3].decode(errors="ignore") or "site"
+
+
+def _as_file(table: Any, reading: TableOptions, copy: Path) -> _SiteFile:
+    """A contributor reads a file where it is. A data frame, a dataset or a pipe needs a copy."""
+    if _is_path(table) and os.path.isfile(table):
+        return _SiteFile(Path(table), reading, False)
+    pq.write_table(read_table(Path(table), reading) if _is_path(table) else as_table(table), copy)
+    return _SiteFile(copy, TableOptions(text=reading.text, missing=reading.missing), True)
+
+
+def _check_files(files: Mapping[str, _SiteFile], order: StudyOrder) -> None:
+    """A site would not tell a submitter what is wrong in its file. These are the user's own."""
+    kinds = {}
+    for name, file in files.items():
+        try:
+            kinds[name] = check_table(
+                file.path, file.reading, order.needs, read_cohort(order.cohort)
+            )
+        except Invalid as fault:
+            raise Invalid(fault.code, f"site {quoted(name)}: {fault.message}") from None
+    for column in order.needs.columns or order.needs.complete:
+        lacking = [name for name in files if kinds[name].get(column, "absent") == "absent"]
+        if len(lacking) == len(files) or (lacking and column in order.needs.complete):
+            raise Invalid("unknown_column", f"no column {quoted(column)} in {listed(lacking)}")
+
+
+def _create_network(
+    layout: Layout, sites: LocalSites, files: Sequence[_SiteFile], orders: Sequence[StudyOrder]
+) -> Plan:
+    preset, rules = PRESETS["fast"], sites.rules
+    block_ms = sites.block_ms or min(preset.block_interval_ms, network.BLOCK_MS * sites.validators)
+    wish = Wish(
+        nodes=sites.validators,
+        workers=len(files),
+        has_ray=False,
+        params=replace(
+            preset, block_interval_ms=Millis(block_ms), epoch_blocks=network.EPOCH_BLOCKS
+        ),
+        worker_options=(CONSENT,) * len(files),
+        search_path=(*network.search_path(), os.getcwd()) if sites.modules else (),
+    )
+    layout.root.mkdir(mode=0o700, parents=True, exist_ok=True)
+    plan = create(layout, wish)
+    shared = [
+        *CONSENT,
+        *(f"--min-cell={rules.cell_min}", f"--max-parameters={rules.parameters_percent}"),
+        *(f"--min-cohort={rules.cohort_min}", f"--max-levels={rules.levels_max}"),
+        *(f"--partner={format_address(site)}" for site in network.addresses_of(layout, plan)),
+        *(f"--allow-module={module}" for module in sites.modules),
+    ]
+    for attachment in (order.attachment for order in orders if order.attachment):
+        from compute.studies.scoring.attachment import base_folders
+
+        shared += (f"--allow-base={base}" for base in base_folders(attachment))
+    options = []
+    for worker, file in zip(plan.workers, files, strict=True):
+        path = file.path.absolute()
+        if file.is_copy:
+            path = shutil.move(path, layout.worker(worker.name) / "data.parquet")
+        options.append((*shared, f"--data={path}", *spell_reading(file.reading)))
+    write_plan(layout, plan := replace(plan, worker_options=tuple(options)))
+    return plan
+
+
+def spell_reading(reading: TableOptions) -> Iterator[str]:
+    """As options of a command."""
+    names = ",".join('"{}"'.format(name.replace('"', '""')) for name in reading.names)
+    for name, value in (asdict(reading) | {"names": names, "exact": None}).items():
+        flag = name.replace("_", "-")
+        if isinstance(value, bool):
+            yield (
+                f"--{flag}" if value else "--month-first" if flag == "day-first" else f"--no-{flag}"
+            )
+        elif value not in ("", None):
+            yield from (
+                f"--{flag}={v}" for v in (value if isinstance(value, tuple | list) else [value])
+            )
