@@ -63,7 +63,8 @@ class Moments:
 
 
 def pool_moments(parts: Sequence[Moments]) -> Moments:
-    return Moments(*map(sum, zip(*((p.count, p.sum, p.squares) for p in parts), strict=True)))
+    counts, sums, squares = zip(*((p.count, p.sum, p.squares) for p in parts), strict=True)
+    return Moments(sum(counts), sum(sums), sum(squares))
 
 
 def find_moments(column: str, grouping: Grouping = EVERYBODY) -> Asking[list[Moments]]:

@@ -18,7 +18,7 @@ from typing import Final
 import numpy as np
 
 from compute.studies.algorithm import COUNT_BITS, Asking
-from compute.studies.moments import EVERYBODY, Grouping, Moments, find_moments, pool_moments
+from compute.studies.moments import Grouping, Moments, pool_moments
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
 
@@ -35,19 +35,6 @@ def is_quantile_allowed(count: int, share: Fraction, cell_min: int) -> bool:
     return cell_min <= (count - 1) * share <= count - 1 - cell_min
 
 
-def find_ranks(column: str, ranks: Sequence[int]) -> Asking[list[float]]:
-    """ranks: from 0, among the values that are not missing."""
-    moments = yield from find_moments(column)
-    values = yield from search_ranks(column, EVERYBODY, moments, {(0,): ranks})
-    return [values[(0,), rank] for rank in ranks]
-
-
-def find_quantiles(column: str, count: int, shares: Sequence[Fraction]) -> Asking[list[Fraction]]:
-    places = [(count - 1) * share for share in shares]
-    ends = yield from find_ranks(column, [f(p) for p in places for f in (math.floor, math.ceil)])
-    return [interpolate(p, *ends[2 * n : 2 * n + 2]) for n, p in enumerate(places)]
-
-
 def interpolate(place: Fraction, low: float, high: float) -> Fraction:
     return Fraction(low) + place % 1 * (Fraction(high) - Fraction(low))
 
@@ -58,6 +45,7 @@ def search_ranks(
     moments: Sequence[Moments],
     wanted: Mapping[GroupSet, Sequence[int]],
 ) -> Asking[dict[tuple[GroupSet, int], float]]:
+    """wanted: ranks from 0, among the values that are not missing. moments: of each group."""
     searches = {
         (groups, *_bounds(pool_moments([moments[group] for group in groups]), ranks)): list(ranks)
         for groups, ranks in wanted.items()

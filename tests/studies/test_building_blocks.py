@@ -10,8 +10,8 @@ import pytest
 
 from compute.studies.algorithm import StudyFacts
 from compute.studies.levels import LABEL_BYTES_MAX, Levels, SpellLevels, find_levels
-from compute.studies.moments import find_moments
-from compute.studies.quantiles import QUANTILE_STEPS_MAX, find_ranks
+from compute.studies.moments import EVERYBODY, find_moments
+from compute.studies.quantiles import QUANTILE_STEPS_MAX, search_ranks
 from compute.studies.ring import pack_vector, unpack_vector
 from compute.studies.rows import RowNeeds
 from compute.studies.suppression import merge_sparse
@@ -74,8 +74,8 @@ def test_moments_and_ranks_are_exact(name):
     exact = list(map(Fraction, values))
     assert (moments.mean, moments.variance) == (statistics.mean(exact), statistics.variance(exact))
     ranks = [0, 5, len(values) // 2, len(values) - 1]
-    found, steps = answer(find_ranks("x", ranks), [*values, None])
-    assert found == list(np.sort(values)[ranks])
+    found, steps = answer(search_ranks("x", EVERYBODY, [moments], {(0,): ranks}), [*values, None])
+    assert [found[(0,), rank] for rank in ranks] == list(np.sort(values)[ranks])
     assert len(steps) <= (QUANTILE_STEPS_MAX if name in ("ends", "every scale") else 5)
 
 

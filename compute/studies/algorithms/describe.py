@@ -92,6 +92,7 @@ def conduct(settings: DescribeSettings, study: StudyFacts) -> Asking[StudyResult
     by = counted[0] if settings.by else None
     columns = [name for name in names if name != by]
     sorting = (_sort_column(name, name in counted, bool(settings.columns), study) for name in names)
+    sorts: dict[str, tuple[str, Levels]]
     sorts = dict(zip(names, (yield from together(*sorting)), strict=True))
     groups = CohortGroups(EVERYBODY, {ALL: (0,)}, {ALL: study.rows})
     if by is not None:
