@@ -57,13 +57,13 @@ class SumCox:
 
     def _pieces(self, rows: SiteRows) -> Iterator[Piece]:
         # A shift changes nothing in a stratum. This one makes a constant column exactly zero.
-        centre = next(rows.chunks.map(self._find_centre))
+        (centre,) = rows.chunks.map(self._median_of_first, [9])
         weights = rows.chunks.map(lambda chunk: np.matmul(*self._weigh(centre, chunk)))
         carries = list(accumulate(weights, initial=np.zeros(1 + len(centre))))
         return chain.from_iterable(rows.chunks.map(partial(self._split, centre), carries[:-1]))
 
-    def _find_centre(self, chunk: RowChunk) -> Float64s:
-        return np.asarray(np.median(self.design.matrix(RowChunk(chunk.table[:9])), axis=0))
+    def _median_of_first(self, chunk: RowChunk, rows: int) -> Float64s:
+        return np.asarray(np.median(self.design.matrix(RowChunk(chunk.table[:rows])), axis=0))
 
     @np.errstate(all="ignore")
     def _weigh(self, centre: Float64s, chunk: RowChunk) -> tuple[Float64s, Float64s]:
@@ -77,7 +77,8 @@ class SumCox:
         events, pieces = self.follow_up.events(chunk), []
         cuts = {0, (times == times[0]).sum(), (times > times[-1]).sum(), len(times)}
         for start, stop in pairwise(sorted(cuts)):
-            t, e, w, z = (column[start:stop] for column in (times, events, weights, matrix))
+            t, w, z = (column[start:stop] for column in (times, weights, matrix))
+            e = events[start:stop]
             wz, observed = w[:, None] * z, e @ z[:, 1:]
             sums, hazard = np.zeros((1 + len(carry), len(carry))), 0.0
             if start > 0 and stop < len(times) and e.any():

@@ -91,7 +91,7 @@ def log_rank(groups: Sequence[Exits]) -> ResultTable:
     hazards, spreads, everybody = [], [], [Decimal(sum(n) or 1) for n in zip(*risks, strict=True)]
     for died, at_risk in zip(map(sum, zip(*deaths, strict=True)), everybody, strict=True):
         hazards.append(died / at_risk)
-        spreads.append(died * (at_risk - died) / (at_risk**2 * max(1, at_risk - 1)))
+        spreads.append(died * (at_risk - died) / (at_risk**2 * (at_risk - 1 or 1)))
     excess, covariance = [], []
     for place, risk in enumerate(risks):
         excess.append(sum(deaths[place]) - dot(risk, hazards))

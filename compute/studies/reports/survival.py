@@ -20,7 +20,7 @@ from compute.studies.rows import spell_level
 
 def present(settings: SurvivalSettings, result: StudyResult) -> StudyReport:
     tables: dict[str, Any] = {name: table.rows for name, table in result.tables.items()}
-    groups, lines, numbers = [], [], []
+    groups, lines, numbers = [], [], list[tuple[str, ...]]()
     for group, rows, events, after, median in tables["groups"]:
         name = f"{settings.by.column} = {group}" if settings.by else "All rows"
         reach = "or later" if median is None else f"to {spell_level(median)}"
