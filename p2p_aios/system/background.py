@@ -9,6 +9,7 @@ import threading
 from collections.abc import Awaitable, Callable
 from concurrent.futures import Future, wait
 from contextlib import suppress
+from contextvars import copy_context
 from typing import Final, Generic, TypeVar
 
 import trio
@@ -59,10 +60,11 @@ class _WorkThread(threading.Thread, Generic[T]):
         self.is_stopped = threading.Event()
         self.outcome: Future[T | None] = Future()
         self._work = work
+        self._context = copy_context()
 
     def run(self) -> None:
         try:
-            self.outcome.set_result(trio.run(self._perform))
+            self.outcome.set_result(self._context.run(trio.run, self._perform))
         except BaseException as error:  # noqa: BLE001 (the caller gets it)
             self.outcome.set_exception(_plain(error))
 
