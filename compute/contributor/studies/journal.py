@@ -60,6 +60,8 @@ class StudyJournal:
         self._key_file = folder / KEYS / study.hex()
 
     def create(self) -> None:
+        if self._key_file.exists():  # A node may show an old state.
+            raise state_lost("the site has begun this study before")
         for folder in (self.place.parents[1], self._key_file.parent, self.place.parent, self.place):
             folder.mkdir(mode=0o700, exist_ok=True)
             sync_folder(folder.parent)

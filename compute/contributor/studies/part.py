@@ -88,6 +88,8 @@ class SitePart:
         try:
             with self._stopping(StopCause.FAILED):
                 return work()
+        except FileNotFoundError:
+            self._end(StopCause.FAILED, state_lost("the site has lost a file"))
         except (StudyStopped, AiosError, OSError):
             raise
         except Exception as fault:  # noqa: BLE001  # boundary: its text may have a cell or total

@@ -70,6 +70,7 @@ class OfferedSite:
             if id not in self._open:
                 self._open[id] = AttendedStudy(self.holdings, id)
         self._looked.set()
+        await self._close_ended(visit)
         if (listed.offer != self._offer) if listed else self._offer.kinds:
             return self._offer
         if not self._is_offered:
@@ -77,7 +78,6 @@ class OfferedSite:
             kinds = ", ".join(kind.name for kind in self._offer.kinds)
             log.info("studies on offer: %s", kinds or "none")
             self._offered()
-        await self._close_ended(visit)
         return None
 
     async def _close_ended(self, visit: NodeVisit) -> None:

@@ -201,13 +201,10 @@ def join(
     their sum. Both can reveal something about your data: see docs/concepts/privacy.md.
 
     \b
-    aios worker join --rpc https://a.example.org --rpc https://b.example.org \\
-        --data mine.csv --leave-out name --key alice --allow-submitter aios1...
+    aios worker join --rpc https://a.example.org --data mine.csv --allow-submitter aios1...
     aios worker join --address 192.168.1.5:6379 --token-file ray.token --data mine.csv
     """
-    # This must happen before the next line imports numpy.
-    os.environ.update(ONE_THREAD)
-    from compute.contributor import enrolment
+    os.environ.update(ONE_THREAD)  # before the next line imports numpy
     from compute.contributor.agent import Policy
     from compute.contributor.registration import WorkerOffer
     from compute.contributor.standalone.running import StandaloneConfig
@@ -221,7 +218,7 @@ def join(
     site = studies.consent(given, rules.rules(), is_standalone=operators is None)
     offer = WorkerOffer(validator, capacity, locked, bases=_open_bases(given))
     keys, origin = unlock(key, passphrase_file), use.origin(checked(parse_data)(data), reading)
-    kept = folder or enrolment.default_folder(current().home, keys.address)
+    kept = folder or _default_folder(keys)
     log_to_stderr()
     if operators is None:
         source = chain.source(urls, kept)
@@ -246,6 +243,12 @@ def join(
         ca_file=current().ca_file,
     )
     return _work_in_cluster(config, keys)
+
+
+def _default_folder(keys: "KeyPair") -> Path:
+    from compute.contributor.enrolment import default_folder
+
+    return default_folder(current().home, keys.address)
 
 
 def _settle_chain(folder: Path, named: Hash | None, url: str | None) -> Hash:

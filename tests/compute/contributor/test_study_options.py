@@ -1,0 +1,60 @@
+"""What the options of `aios worker join` allow, and what the owner's commands refuse."""
+
+import pytest
+
+from compute.contributor.enrolment import PIN
+from compute.studies.rules import DisclosureRules
+from p2p_aios.cli.worker import joining
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.types.compute import JobKind
+from tests.compute.contributor.test_worker_commands import KEY, join, options  # noqa: F401
+from tests.live.aios_here import AiosHere
+
+PARTNER = f"--partner {format_address(KEY.address)}"
+
+
+@pytest.fixture
+def start(options, monkeypatch):  # noqa: F811
+    """Gives the policy with which a contributor would start, or else the exit status."""
+    policies = []
+    monkeypatch.setattr(joining, "_work_alone", lambda config, _: policies.append(config.policy))
+    del options["--ray-folder"]
+    return lambda line: join(options, *line.split()) or policies.pop()
+
+
+def test_studies_and_training_are_allowed_separately(start):
+    usual = start(f"--standalone {PARTNER}")
+    assert (usual.kinds, usual.studies.offered) == (tuple(JobKind), ())
+    site = start(f"--standalone {PARTNER} --allow-study score --min-cell 5 --allow-two-sites")
+    assert (site.kinds, [kind.name for kind in site.studies.offered]) == ((), ["score"])
+    assert site.studies.rules == DisclosureRules(cell_min=5, allows_two_sites=True)
+    both = start(f"--standalone {PARTNER} --allow-study describe,regress --kinds train")
+    assert (both.kinds, len(both.studies.offered)) == ((JobKind.TRAIN,), 2)
+    leaving = start("--standalone --allow-study none")
+    assert (leaving.kinds, leaving.studies.offered) == ((), ())
+
+
+@pytest.mark.parametrize(
+    ("line", "words"),
+    [
+        (f"--allow-study all {PARTNER}", "--standalone"),
+        (f"--standalone --allow-study dance {PARTNER}", "kinds_malformed"),
+        ("--standalone --allow-study all", "unknown_partner"),
+        ("--standalone --allow-study all --any-partner", "unknown_partner"),
+        ("--standalone --min-cell 5", "--allow-study"),
+        (f"--standalone --allow-study all {PARTNER} --min-cell 0", "--min-cell"),
+    ],
+)
+def test_options_that_cannot_work_are_refused(start, capsys, line, words):
+    assert start(line) == 2
+    assert words in capsys.readouterr().err
+
+
+def test_the_owner_is_told_of_a_wrong_folder_or_id(tmp_path):
+    def errors_of(*words):
+        return AiosHere({}).run(*words, "--folder", tmp_path)[2]
+
+    assert "site_folder_missing" in errors_of("worker", "requests")
+    (tmp_path / PIN).touch()
+    assert "study_not_waiting" in errors_of("worker", "approve", "ab" * 32)
+    assert "study_key_missing" in errors_of("study", "key", "ab" * 32)
