@@ -88,7 +88,7 @@ class PollSites:
 
     @property
     def layout(self) -> SumLayout:
-        return ((2 * len(MISSING_CODES), COUNT_BITS), (1 + len(self.levels) + _SIZES, 8))
+        return ((2 * len(MISSING_CODES), COUNT_BITS), (1 + len(self.levels) + _SIZES, 16))
 
     def measure(self, rows: SiteRows) -> list[int]:
         coded, levels, sizes = self.profile(rows)

@@ -157,7 +157,7 @@ class CountSites:
 
     @property
     def layout(self) -> SumLayout:
-        return ((len(self.grouping), 8),)
+        return ((len(self.grouping), 16),)
 
     def measure(self, rows: SiteRows) -> list[bool]:
         groups = range(len(self.grouping))
