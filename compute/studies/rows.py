@@ -35,6 +35,8 @@ class RowNeeds:
     """Whether `RowChunk.table` has the cells as `load_table` gives them, for a model's features."""
     settled: tuple[str, ...] = ()
     """Columns that stay text if they are ambiguous, because the algorithm knows their notation."""
+    named: tuple[str, ...] = ()
+    """Without `columns`: those that the settings name. Some site must have each."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -221,6 +221,9 @@ def test_rows_outlast_the_file_and_damage_is_noticed(path):
     for folder in (first.folder, path):
         with pytest.raises(Invalid, match="study_rows_lost"):
             open_snapshot(folder)
+    first.paths[0].write_bytes(b"")
+    with pytest.raises(Invalid, match="study_rows_lost"):
+        cells_of(first)
 
 
 @pytest.mark.parametrize("times", [1, 3, 10**6])

@@ -22,6 +22,7 @@ from compute.contributor.studies.chunks import (
     StoredChunks,
     cut_chunks,
     encode_chunk,
+    rows_lost,
     sort_descending,
 )
 from compute.contributor.studies.source import list_offered, open_source
@@ -74,7 +75,7 @@ class RowSnapshot:
         return tuple(_chunk_path(self.folder, n) for n in range(len(self.manifest.chunks)))
 
     def rows(self, runner: ChunkRunner | None = None) -> SiteRows:
-        manifest, chunks = self.manifest, StoredChunks(self.paths, runner)
+        manifest, chunks = self.manifest, StoredChunks(self.paths, self.manifest.chunks, runner)
         kinds = zip(manifest.columns, cast(tuple[CellKind, ...], manifest.kinds), strict=True)
         return SiteRows(chunks, dict(kinds), self.use.count, manifest.incomplete)
 
@@ -122,7 +123,7 @@ def open_snapshot(folder: Path) -> RowSnapshot:
         chunks = tuple(sha256(path.read_bytes()) for path in snapshot.paths)
         if data.startswith(snapshot.digest) and chunks == snapshot.manifest.chunks:
             return snapshot
-    raise Invalid("study_rows_lost", "the site's copy of its rows is missing or damaged")
+    raise rows_lost()
 
 
 def check_table(
@@ -221,7 +222,9 @@ def _hiding_cause(origin: DataOrigin, stamp: tuple[int, ...] | None) -> Iterator
     try:
         yield
     except (AiosError, pa.ArrowException) as fault:
-        log.warning("the data cannot be read for a study: %s", fault)
+        # Arrow's messages may repeat a cell.
+        why = fault if isinstance(fault, AiosError) else type(fault).__name__
+        log.warning("the data cannot be read for a study: %s", why)
         is_early = isinstance(fault, Invalid) and fault.has(Trait.EARLY)
         may_come = not isinstance(origin.place, Path) and (
             is_early or isinstance(fault, Unavailable)
