@@ -13,7 +13,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
 from compute.privacy.masks import agree_secret, derive_key
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import AiosError, Invalid
+from p2p_aios.errors import AiosError, Invalid, Trait
 
 ATTACHMENT_BYTES_MAX: Final = 64 << 20
 REASON_BYTES: Final = 1024
@@ -74,7 +74,8 @@ def decipher(key: bytes, data: bytes) -> bytes:
     try:
         return _cipher(key).decrypt(data, None)
     except (InvalidTag, ValueError):
-        raise Invalid("study_unreadable", "this key does not open a message of the study") from None
+        why = "this key does not open a message of the study"
+        raise Invalid("study_unreadable", why, Trait.MALFORMED) from None
 
 
 def _cipher(key: bytes) -> AESSIV:

@@ -16,7 +16,7 @@ from p2p_aios.cli.shell.arguments import JsonOption
 from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import current
-from testnet.lab.bench import TrainWork
+from testnet.lab.bench import StudyPart, TrainWork
 from testnet.lab.bench.private import PrivatePart
 
 
@@ -88,6 +88,7 @@ BENCHES: Final = {
     "train": Bench(
         "learning.train", "models from published tables, beside a training in one place", "data"
     ),
+    "study": Bench("study", "studies, beside statsmodels and lifelines on the pooled rows", "data"),
     "fairness": Bench(
         "learning.fairness", "gap between women and men, with and without mitigation", "protection"
     ),
@@ -322,6 +323,18 @@ def _start(
     run_bench("start", as_json or current().is_json, data=data, beside=beside, runs=runs)
 
 
+def _study(
+    data: Annotated[Path, typer.Option(help="Has the folders sites and statistics.")],
+    part: Annotated[
+        list[StudyPart] | None, typer.Option(help="Run only this part. Repeat it for several.")
+    ] = None,
+    as_json: JsonOption = False,
+) -> None:
+    if not all((data / name).is_dir() for name in ("sites", "statistics")):
+        raise typer.BadParameter(f"{data} lacks sites or statistics", param_hint="--data")
+    run_bench("study", as_json or current().is_json, data=data, part=[*(part or StudyPart)])
+
+
 def _join(
     accounts: Annotated[int | None, typer.Option(help="Size of the state.", min=1)] = None,
     as_json: JsonOption = False,
@@ -405,6 +418,7 @@ def _command_of(name: str) -> Callable[..., None]:
 _OWN: Final[dict[str, Callable[..., None]]] = {
     "hub": _hub,
     "start": _start,
+    "study": _study,
     "join": _join,
     "contributors": _contributors,
     "private": _private,

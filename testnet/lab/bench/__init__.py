@@ -8,7 +8,7 @@ option `--largest` measures growth; `ledger.growth` explains the names of its fi
 The folders: `network` (running nodes), `ledger` (one process), `learning`, `private`, `data`,
 `hub`, and `peers` (the other programs). They share `scratch` (a testnet), `usage` (processor time
 and memory), `machine` and `environments` (where the peers are installed). `start` times whole
-commands.
+commands, and `study` compares studies with the statistics of pooled rows.
 """
 
 from enum import StrEnum
@@ -31,3 +31,13 @@ class TrainWork(StrEnum):
     BANK = "bank"
     HOUSING = "housing"
     CRASH = "crash"
+
+
+class StudyPart(StrEnum):
+    """What `aios bench study` can measure."""
+
+    REGRESS = "regress"
+    SURVIVAL = "survival"
+    SCORE = "score"
+    PACE = "pace"
+    ROWS = "rows"
