@@ -14,6 +14,7 @@ from math import prod
 from typing import Final
 
 import numpy as np
+from numpy.typing import NDArray
 
 from compute.exact.quantize import Float64s
 from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, ask, together
@@ -36,6 +37,7 @@ from p2p_aios.tables.names import quoted
 DESIGN_STEPS_MAX: Final = LEVEL_STEPS_MAX + 1
 _SCALE_BITS: Final = 400
 """On each side of the point."""
+SCALE_LAYOUT: Final = ((2, 4 * _SCALE_BITS),)
 
 Split = tuple[Factor, tuple[str, ...] | int]
 """What divides rows into cells: levels, or the bit of the hash that tells two numbers apart."""
@@ -96,9 +98,8 @@ def plan_design(
     checks = (_check_cells(term, splits, study) for term in terms)
     sums, *_ = yield from together(ask(SumColumns(columns)), *checks)
     centres, scales = [], []
-    for place, column in enumerate(columns):
-        check_counts([sums[3 * place]], column.name, study)
-        mean, variance = read_scale(sums[3 * place : 3 * place + 3], study.rows)
+    for total, squares in zip(sums[::2], sums[1::2], strict=True):
+        mean, variance = read_scale(total, squares, study.rows)
         centres.append(0.0 if intercepts is None else float(mean))
         # The mean's part keeps a column that varies only by rounding from being magnified.
         part = mean if intercepts is None else mean / 2**20
@@ -162,7 +163,7 @@ class CountHashBits:
         return [int((~np.isfinite(values)).sum()), *_hash_bits(self.factor, chunk).sum(axis=0)]
 
 
-def _hash_bits(factor: Factor, chunk: RowChunk) -> np.typing.NDArray[np.uint8]:
+def _hash_bits(factor: Factor, chunk: RowChunk) -> NDArray[np.uint8]:
     """(rows, 64). The last bit of a logarithm depends on the machine, so the cells are hashed. Only
     a square makes two numbers one."""
     cells = chunk.numbers(factor.column) + 0.0
@@ -176,13 +177,16 @@ def _check_cells(
     term: ModelTerm, splits: Mapping[Factor, tuple[str, ...] | int], study: StudyFacts
 ) -> Asking[None]:
     crossed = tuple((factor, splits[factor]) for factor in term if factor in splits)
-    if len(crossed) > 1:
-        check_counts((yield CountCrossing(crossed)), ":".join(f.name for f in term), study)
+    if len(term) > 1:
+        counts = yield CountCrossing(crossed, tuple(f for f in term if f not in splits))
+        check_counts(counts, ":".join(factor.name for factor in term), study)
 
 
 @dataclass(frozen=True, slots=True)
 class CountCrossing:
     splits: tuple[Split, ...]
+    slopes: tuple[Factor, ...]
+    """A row where one of these is 0 adds nothing to its cell, so it hides no other row."""
 
     @property
     def layout(self) -> SumLayout:
@@ -198,10 +202,10 @@ class CountCrossing:
                 cells = cells * 2 + _hash_bits(factor, chunk)[:, by]
             else:
                 cells = cells * len(by) + chunk.codes(factor.column, by).clip(0)
-        return list(np.bincount(cells, minlength=self.layout[0][0]))
-
-
-SCALE_LAYOUT: Final = ((1, COUNT_BITS), (2, 4 * _SCALE_BITS))
+        counted = np.ones(len(chunk), bool)
+        for factor in self.slopes:
+            counted &= factor.numbers(chunk) != 0
+        return list(np.bincount(cells[counted], minlength=self.layout[0][0]))
 
 
 @dataclass(frozen=True, slots=True)
@@ -219,17 +223,17 @@ class SumColumns:
 
 
 def sum_scale(values: Float64s) -> list[int]:
-    """How many are not zero, their sum, and that of their squares. Beyond 10¹¹⁰, it overflows."""
+    """Their sum, and that of their squares. Beyond 10¹¹⁰, it overflows."""
     count = len(values)
     if not count or not np.abs(values).max() < 1e110:
-        return [0, 0, count << 4 * _SCALE_BITS]
+        return [0, count << 4 * _SCALE_BITS]
     mean, spread = (int(Fraction(v) * 2**_SCALE_BITS) for v in (values.mean(), values.std()))
-    return [int(np.count_nonzero(values)), count * mean, count * (mean**2 + spread**2)]
+    return [count * mean, count * (mean**2 + spread**2)]
 
 
-def read_scale(sums: Sequence[int], rows: int) -> tuple[Decimal, Decimal]:
+def read_scale(total: int, squares: int, rows: int) -> tuple[Decimal, Decimal]:
     """Mean and variance (over n), from a total of `sum_scale`."""
-    (_, total, squares), unit = sums, rows << _SCALE_BITS
+    unit = rows << _SCALE_BITS
     return Decimal(total) / unit, Decimal(rows * squares - total**2) / unit**2
 
 

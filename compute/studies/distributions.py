@@ -1,6 +1,6 @@
 """Tails of distributions in `decimal`, so that all sites get the same p-values and intervals.
 
-They need the precision of `course.DECIMALS`, and are then right to the last digit of a float.
+They need the precision of `course.DECIMALS`, and are then right to more than 15 digits.
 """
 
 from collections.abc import Callable
@@ -13,7 +13,7 @@ Z_95: Final = Decimal("1.959963984540054235524594430520551527955550")
 LN_2_PI: Final = Decimal("1.837877066409345483560659472811235279722795")
 _HALF: Final = Decimal("0.5")
 _ERROR_MAX: Final = Decimal("1e-25")
-_TERMS_MAX: Final = 10_000
+_TERMS_MAX: Final = 1_000_000
 
 ExactNumber = Decimal | Fraction | int
 

@@ -65,11 +65,15 @@ class SymmetricSolver:
     def __init__(self, matrix: Sequence[Sequence[Decimal]], floors: Sequence[Decimal]) -> None:
         self._lower: list[list[Decimal]] = []
         self.pivots: list[Decimal] = []
+        self.left_out: dict[int, Decimal] = {}
+        """The true pivots, where `pivots` has 0."""
         for place, (row, floor) in enumerate(zip(matrix, floors, strict=True)):
             reduced = self.reduce(row)
             self._lower.append(self._divide(reduced))
             pivot = row[place] - dot(reduced, self._lower[-1])
             self.pivots.append(pivot if pivot > floor else _ZERO)
+            if pivot <= floor:
+                self.left_out[place] = pivot
         self.rank = sum(map(bool, self.pivots))
 
     def reduce(self, vector: Sequence[Decimal]) -> list[Decimal]:
@@ -113,7 +117,7 @@ def read_derivatives(total: Sequence[int], width: int) -> Derivatives:
 @dataclass(frozen=True, slots=True)
 class NewtonFit:
     coefficients: list[Decimal]
-    """Of the design's matrix."""
+    """Of the centred and scaled columns."""
     first: Derivatives
     last: Derivatives
     solver: SymmetricSolver
@@ -158,23 +162,23 @@ def maximise(
     if start is None:
         first = read_derivatives((yield question_at((0.0,) * width)), width)
         start, best = take_first_step(first, rows, digits=10), first.likelihood
-    step, length = start.coefficients, Decimal(1)
+    step, length, floors = start.coefficients, Decimal(1), start.floors
     previous, stride_below = Decimal("Inf"), Decimal("0.2")
     for _ in range(NEWTON_STEPS_MAX - 1):
         point = tuple(float(b + length * s) for b, s in zip(base, step, strict=True))
         here = read_derivatives((yield question_at(point)), width)
-        solver = SymmetricSolver(here.information, start.floors)
-        onward = solver.solve(here.gradient)
-        ahead = [Decimal(p) + s for p, s in zip(point, onward, strict=True)]
-        fit = NewtonFit(ahead, start.first, here, solver, start.floors)
+        fit = _step_from(point, here, start.first, floors)
+        noise = _ROUNDING * (1 + min(abs(here.likelihood), abs(best)))
         # A slope without information means that rows were pushed far to their wrong side.
-        if here.likelihood < best - _ROUNDING * (1 + abs(best)) or fit.unseen(here.gradient) > 1:
-            length = Decimal(1) if length > 1 else length * max(length, Decimal("0.02")) / 2
+        if here.likelihood < best - noise or fit.unseen(here.gradient) > 1 + noise:
+            length = Decimal(1) if length > 1 else length / (2 if 8 * length >= 1 else 8)
             continue
-        decrement = dot(onward, here.gradient)
+        base, best, floors = list(map(Decimal, point)), here.likelihood, fit.floors
+        step = [ahead - b for ahead, b in zip(fit.coefficients, base, strict=True)]
+        decrement = dot(step, here.gradient)
         if decrement < _CONVERGED or (length == 1 and previous * 9 / 10 < decrement < _ROUNDING):
             return fit
-        base, best, step, length = list(map(Decimal, point)), here.likelihood, onward, Decimal(1)
+        length = Decimal(1)
         if previous / 4 < decrement < min(previous / 2, stride_below):
             length, stride_below = Decimal(_STRIDE), decrement / 10
         previous = decrement
@@ -183,6 +187,23 @@ def maximise(
         f"the model has not converged in {NEWTON_STEPS_MAX} steps; use fewer terms, or transform "
         "columns with extreme values",
     )
+
+
+def _step_from(
+    point: Sequence[float], here: Derivatives, first: Derivatives, floors: list[Decimal]
+) -> NewtonFit:
+    """One extreme value, such as 999999999, looks like separation until its row has lost its
+    weight. But the little information that remains still promises a gain, so its floor sinks."""
+    solver, lowered = SymmetricSolver(here.information, floors), list(floors)
+    slopes, size = solver.reduce(here.gradient), 1 + abs(here.likelihood)
+    noise = max(solver.pivots, default=_ZERO) / 10**22
+    for place, pivot in solver.left_out.items():
+        if max(noise, pivot * _ROUNDING) < slopes[place] ** 2 / size < 10 * pivot:
+            lowered[place] = pivot / 10**6
+    if lowered != floors:
+        solver = SymmetricSolver(here.information, lowered)
+    ahead = [Decimal(p) + s for p, s in zip(point, solver.solve(here.gradient), strict=True)]
+    return NewtonFit(ahead, first, here, solver, lowered)
 
 
 def tabulate(

@@ -1,6 +1,5 @@
 """Linear, logistic and Poisson regression, by iteratively reweighted least squares (IRLS)."""
 
-from collections.abc import Sequence
 from dataclasses import dataclass, replace
 from decimal import Decimal
 from functools import partial
@@ -25,24 +24,18 @@ from compute.studies.design import (
     DESIGN_STEPS_MAX,
     SCALE_LAYOUT,
     Design,
+    check_counts,
     plan_design,
     read_scale,
     sum_scale,
 )
 from compute.studies.distributions import LN_2_PI, chi2_p
 from compute.studies.formula import ModelFormula, parse_factor, parse_formula
+from compute.studies.levels import find_levels
 from compute.studies.result import Figure, StudyResult
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, RowNeeds, SiteRows, spell_level
-from compute.studies.terms import (
-    CATEGORY,
-    NUMERAL,
-    PLAIN,
-    TRANSFORMS,
-    Factor,
-    check_width,
-    columns_of,
-)
+from compute.studies.terms import NUMERAL, PLAIN, TRANSFORMS, check_width, columns_of
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted
@@ -137,25 +130,31 @@ def _prepare(settings: RegressSettings, study: StudyFacts) -> Asking[tuple["SumI
             raise Invalid("model_disclosive", why + "; leave it out, or choose a wider cohort")
         intercepts = tuple(f"Intercept[{s}]" for s, n in zip(study.sites, filled, strict=True) if n)
         places = tuple(sum(filled[:site]) for site in range(len(filled)))
-    outcome = Factor(model.outcome.column, CATEGORY) if is_logistic else model.outcome
-    planning = plan_design(model.terms, study, intercepts, (outcome, *model.offsets))
     if is_logistic:
-        design = yield from planning
-        positive = _pick_positive(settings, dict(design.levels)[outcome])
+        planning = plan_design(model.terms, study, intercepts, model.offsets)
+        positive, design = yield from together(_find_positive(settings, study), planning)
         return SumIrls(replace(settings, positive=positive), design, places), Decimal(0)
-    design, (*sums, uncounted) = yield from together(planning, ask(SumOutcome(settings)))
-    if settings.family == "poisson" and (uncounted or not sums[0]):
+    planning = plan_design(model.terms, study, intercepts, (model.outcome, *model.offsets))
+    design, (total, squares, uncounted) = yield from together(planning, ask(SumOutcome(settings)))
+    mean, variance = read_scale(total, squares, study.rows)
+    outcome = f"the outcome {quoted(model.outcome.name)}"
+    if settings.family == "poisson" and (uncounted or not total):
         why = "needs counts: whole numbers, none negative and not all zero"
-        raise Invalid("study_column_unfit", f"the Poisson outcome {quoted(outcome.name)} {why}")
-    mean, variance = read_scale(sums, study.rows)
-    scale = (variance + (mean / 2**20 if intercepts else mean) ** 2).sqrt()
-    return SumIrls(settings, design, places, float(mean), float(scale) or 1.0, study.rows), variance
+        raise Invalid("study_column_unfit", f"{outcome} {why}")
+    if settings.family == "linear" and variance <= (mean / 10**15) ** 2:
+        raise Invalid("study_column_unfit", f"{outcome} has only one value")
+    scale = (variance if intercepts else variance + mean**2).sqrt()
+    eta_max = ((abs(mean) + 1) * study.rows).ln() + (1 if intercepts else 8)
+    return SumIrls(settings, design, places, float(mean), float(scale), float(eta_max)), variance
 
 
-def _pick_positive(settings: RegressSettings, levels: Sequence[str]) -> str:
-    outcome = f"the logistic outcome {quoted(settings.formula.outcome.column)}"
-    if len(levels) != 2:
-        raise Invalid("study_column_unfit", f"{outcome} needs two values, but has {len(levels)}")
+def _find_positive(settings: RegressSettings, study: StudyFacts) -> Asking[str]:
+    column = settings.formula.outcome.column
+    found = yield from find_levels(column, study, most=2)
+    levels, outcome = found.names, f"the logistic outcome {quoted(column)}"
+    check_counts([found.rare], column, study)
+    if len(levels) != 2 or found.rare:
+        raise Invalid("study_column_unfit", f"{outcome} needs the same two values at all sites")
     wanted = settings.positive or levels[1]
     number = {"true": "1", "false": "0"}.get(wanted.lower(), wanted)
     spellings = wanted, wanted.lower(), NUMERAL.fullmatch(number) and spell_level(float(number))
@@ -210,8 +209,9 @@ def _read_outcome(settings: RegressSettings, chunk: RowChunk) -> tuple[Float64s,
 
 @dataclass(frozen=True, slots=True)
 class SumIrls:
-    """The derivatives of -deviance / 2, and one further sum: Pearson's χ², or in the first step the
-    log-likelihood of a perfect fit. A linear model needs only that step, and sends yᵀy there."""
+    """The derivatives of -deviance / 2, and two further sums. For Poisson, these are Pearson's χ²
+    (at first the saturated log-likelihood) and the rows beyond `eta_max`. A linear model needs only
+    the first step, and sends yᵀy."""
 
     settings: RegressSettings
     design: Design
@@ -220,13 +220,15 @@ class SumIrls:
     mean: float = 0.0
     scale: float = 1.0
     """Both of the outcome."""
-    rows: int = 0
+    eta_max: float = 0.0
+    """With an intercept, no fitted count exceeds the sum of all. A little beyond that, exp goes on
+    as a parabola, which does not overflow, and from which Newton's method returns at once."""
     coefficients: tuple[float, ...] | None = None
     """None: start from fitted values near each row's outcome, which no offset can mislead."""
 
     @property
     def layout(self) -> SumLayout:
-        return newton.derivatives_layout(len(self.design.names), extras=1)
+        return newton.derivatives_layout(len(self.design.names), extras=2)
 
     def at(self, coefficients: tuple[float, ...]) -> "SumIrls":
         return replace(self, coefficients=coefficients)
@@ -240,7 +242,7 @@ class SumIrls:
         if self.settings.family == "linear":
             y = (y - self.mean * bool(self.design.intercepts)) / self.scale
             products, last = _cross_products(np.column_stack([x, y])), -x.shape[1] - 1
-            return [0, 0, *products[last:-1], *products[:last], products[-1]]
+            return [0, 0, *products[last:-1], *products[:last], products[-1], 0]
         is_poisson = self.settings.family == "poisson"
         if self.coefficients is None:
             eta = np.log(y + 0.1) if is_poisson else log(3) * (2 * y - 1)
@@ -249,18 +251,17 @@ class SumIrls:
         loss, residual, weight = self._poisson(y, eta) if is_poisson else _logistic(y, eta)
         if self.coefficients is None:
             residual += weight * (eta - offset)
-            extra = _saturated_likelihood(y) if is_poisson else 0.0
-        else:
-            extra = np.nansum((residual**2 / weight).clip(0, 1e40)) if is_poisson else 0.0
-        *head, tail = newton.pack_floats([-loss.sum(), *(residual @ x), extra])
-        x *= 0 if head[0] else np.sqrt(weight)[:, None]
-        return [*head, *_cross_products(x), tail]
+        extras = [0.0, 0.0]
+        if is_poisson and self.coefficients is None:
+            extras[0] = _saturated_likelihood(y)
+        elif is_poisson:
+            extras = [np.nansum((residual**2 / weight).clip(0, 1e40)), (eta > self.eta_max).sum()]
+        sums = newton.pack_floats([-loss.sum(), *(residual @ x), *extras])
+        x *= 0 if sums[0] else np.sqrt(weight)[:, None]
+        return [*sums[:-2], *_cross_products(x), *sums[-2:]]
 
     def _poisson(self, y: Float64s, eta: Float64s) -> tuple[Float64s, Float64s, Float64s]:
-        """With an intercept, no fitted count exceeds the sum of all. Beyond that, exp goes on as a
-        parabola, which does not overflow, and from which Newton's method returns at once."""
-        bound = log(max(1, self.mean * self.rows)) + 1 if self.design.intercepts else 100
-        beyond, eta = (eta - bound).clip(0), eta.clip(None, bound)
+        beyond, eta = (eta - self.eta_max).clip(0), eta.clip(None, self.eta_max)
         mu, error = np.exp(eta), eta - np.log(y)
         loss = np.where(y > 0, y * (np.expm1(error) - error), mu)
         return loss + beyond * (mu - y + mu * beyond / 2), y - mu - mu * beyond, mu
@@ -284,7 +285,7 @@ def _cross_products(x: Float64s) -> list[int]:
     columns cost. So X is reduced to the R of its QR decomposition, and RᵀR is taken in integers."""
     r = np.zeros((x.shape[1], x.shape[1]))
     for start in range(0, len(x), _BLOCK_ROWS):
-        r = np.linalg.qr(np.vstack([r, x[start : start + _BLOCK_ROWS]]), mode="r")
+        r[:] = np.linalg.qr(np.vstack([r, x[start : start + _BLOCK_ROWS]]), mode="r")
     unit = 2.0 ** (newton.FRACTION_BITS // 2)
     columns = [[round(v * unit) for v in row[: k + 1]] for k, row in enumerate(r.T.tolist())]
     return [sum(map(mul, a, b)) for a in columns for b in columns[: len(a)]]
@@ -330,7 +331,9 @@ def _judge_glm(
     facts["deviance"] = float(-2 * fit.last.likelihood)
     if question.settings.family == "logistic":
         return {**facts, "positive": question.settings.positive}, []
-    pearson = fit.last.extras[0]
+    pearson, beyond = fit.last.extras
+    if beyond:
+        raise Invalid("model_not_converged", "fitted counts are far too large; add an intercept")
     facts["dispersion"] = float(pearson / df)
     if pearson / df < Decimal("1.2") or chi2_p(pearson, df) > Decimal("0.01"):
         return facts, []

@@ -1,0 +1,61 @@
+"""Formulas give the columns that patsy gives, or a clear refusal."""
+
+import random
+
+import numpy as np
+import pandas as pd
+import patsy
+import pytest
+
+from compute.studies.formula import parse_factor, parse_formula, parse_terms
+from compute.studies.terms import Factor, code_terms, columns_of
+from p2p_aios.errors import Invalid
+
+
+def test_random_formulas_have_the_columns_of_patsy():
+    rng = random.Random(0)
+    frame = pd.DataFrame({"a": [*"pqr"], "b": [1, 2, 3], "c": [*"uvv"], "x": np.ones(3), "z": 2.0})
+    atoms = ["a", "C(b,Treatment(reference=2))", "C(c, Treatment('v'))", "I(x**2)", "np.log(z)"]
+    levels = {
+        factor: sorted(set(map(str, frame[factor.column])))
+        for factor in map(parse_factor, atoms[:3])
+    }
+
+    def draw(depth):
+        if not depth or rng.random() < 0.2:
+            return rng.choice(atoms)
+        return rng.choice(["{}", "({})"]).format(
+            draw(depth - 1) + rng.choice("+::*") + draw(depth - 1)
+        )
+
+    for _ in range(60):
+        text = draw(3) + rng.choice(["", " - 1", " + 0", " + a - a"])
+        model = parse_formula("y ~ " + text)
+        names = [column.name for column in code_terms(model.terms, levels, model.has_intercept)]
+        expected = patsy.dmatrix(text, frame).design_info.column_names
+        assert ["Intercept"] * model.has_intercept + names == expected, text
+
+
+def test_odd_names_are_columns():
+    terms = parse_terms("ph.ecog + log(`a ~ {b}`) + Q('c-d') + größe + 1st + C + offset + `2`")
+    assert columns_of(terms) == ("ph.ecog", "a ~ {b}", "c-d", "größe", "1st", "C", "offset", "2")
+    assert parse_factor("years at risk") == Factor("years at risk")
+
+
+@pytest.mark.parametrize(
+    "right",
+    ["", "a +", "a b", "(a", "a)", "a ~ b", "`a", "2", ".", "a**2", "a/b", "exp(a)", "I(a**22)",
+     "wt-loss", "a:offset(t)", "(1|site)", "__import__('os')", "(" * 5000],
+    ids=lambda text: text[:20],
+)  # fmt: skip
+def test_a_bad_formula_is_refused(right):
+    with pytest.raises(Invalid) as refusal:
+        parse_formula("y ~ " + right)
+    assert refusal.value.code == "formula_malformed"
+
+
+@pytest.mark.parametrize("sign", "+*:")
+def test_a_formula_cannot_expand_without_bound(sign):
+    with pytest.raises(Invalid) as refusal:
+        parse_terms(sign.join(f"(a{n} + b{n})" for n in range(500)))
+    assert refusal.value.code == "study_too_large"
