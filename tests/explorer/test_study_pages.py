@@ -41,7 +41,7 @@ async def test_a_study_is_followed_found_and_proven(tmp_path):
         stopped = await submit(solo, BOTH)
         (stopping,) = await solo.act((WORKER, replace(stop(stopped), reason=b"\x12\x34")))
         named = StudySite(ALICE.address, "cleveland"), StudySite(WORKER.address, MARKUP)
-        id = await submit(solo, BOTH, sites=named, settings=MARKUP, cohort="x" * 300)
+        id = await submit(solo, BOTH, sites=named, settings="{" + MARKUP, cohort="x" * 300)
         async with proving(tmp_path, solo) as browser:
 
             async def act(site, action, states):
@@ -66,7 +66,7 @@ async def test_a_study_is_followed_found_and_proven(tmp_path):
             await act(WORKER, sign(solo.chain_id, study, WORKER), "Signed Signed")
             for path, texts in {
                 "studies": ("Done", "Stopped", "Expired"),
-                f"study/{id.hex()}": ("paid to the sites", RULES),
+                f"study/{id.hex()}": ("paid to the sites", "cell_min: 3, rows_min: 10"),
                 f"study/{stopped.hex()}": ("does not allow this study", "Not agreed", "returned"),
                 f"study/{expired.hex()}": ("no result at its deadline", "No answer"),
                 f"search/{id.hex()}": ("Study", "Transaction"),

@@ -28,6 +28,16 @@ const STOP_CAUSES = {
 const Status = ({ status }) => html`<${State} name=${status} kind=${STATUSES[status][0]} />`;
 const Name = ({ name }) => html`<bdi class="breaks">${name}</bdi>`;
 
+/** The fields of a JSON object in a line. The chain accepts any other text, too. */
+function readable(text) {
+  try {
+    const fields = text.startsWith("{") ? Object.entries(JSON.parse(text)) : [];
+    return fields.map(([name, value]) => `${name}: ${JSON.stringify(value)}`).join(", ") || text;
+  } catch {
+    return text;
+  }
+}
+
 const COLUMNS = [
   ["Study", ({ id }) => html`<${Id} page="study" id=${id} />`],
   ["Kind", ({ kind }) => Name(kind)],
@@ -84,7 +94,7 @@ function Study({ record, record: { id, status, ended }, agreement: { spec, joins
           ["Submitter", html`<${Id} page="account" id=${record.submitter} />`],
           ["Submitted in block", html`<${Height} height=${record.submitted} />`],
           ["Version of the algorithm", spec.kind.version],
-          ["Settings", html`<${Quote} text=${spec.settings} />`],
+          ["Settings", html`<${Quote} text=${readable(spec.settings)} />`],
           ["Cohort", spec.cohort ? html`<${Quote} text=${spec.cohort} />` : "All rows"],
           ["Encrypted attachment", spec.attachment && html`<${Plain} id=${spec.attachment} />`],
           ["Budget", html`<${Amount} units=${spec.budget} />, ${fate}`],
@@ -111,7 +121,7 @@ function Sites({ record: { status, stop, stopped_by: stopper, messages }, sites,
     ["Site", (place) => Name(sites[place])],
     ["Account", (place) => html`<${Id} page="account" id=${sites[place].address} />`],
     ["State", (place) => html`<${State} name=${stateAt(place)} kind=${colours[stateAt(place)] ?? "good"} />`],
-    ["Disclosure rules", (place) => (joins[place] ? html`<${Quote} text=${joins[place].rules} />` : "–")],
+    ["Disclosure rules", (place) => (joins[place] ? html`<${Quote} text=${readable(joins[place].rules)} />` : "–")],
   ];
   return html`
     <${Card} title="Sites" note=${awaited.length ? `waiting for ${plural(awaited.length, "site")}` : undefined}>
