@@ -9,7 +9,7 @@ import re
 import shlex
 import shutil
 from collections.abc import AsyncIterator, Iterator, Mapping, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, suppress
 from dataclasses import asdict, dataclass, field, replace
 from itertools import combinations
 from pathlib import Path
@@ -26,6 +26,7 @@ from compute.sdk.studies import StudyListener, StudyNews, StudyOrder
 from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
 from compute.studies.algorithm import write_settings
 from compute.studies.cohort import read_cohort
+from compute.studies.rows import RowNeeds
 from compute.studies.rules import DisclosureRules
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import load_keystore
@@ -35,7 +36,7 @@ from p2p_aios.sdk import Client
 from p2p_aios.system.background import run_blocking
 from p2p_aios.system.files import make_parents, write_new
 from p2p_aios.system.terminal import escape
-from p2p_aios.tables.names import listed, quoted
+from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.tables.reader import read_table
 from p2p_aios.types.studies import StudySite
@@ -128,7 +129,7 @@ async def open_sites(
     Raises as `check_table`, `open_network` and `watch_processes`.
     """
     tables, keep = name_sites(sites.tables), sites.keep
-    write_settings(sites.rules)
+    write_settings(sites.rules)  # refuses numbers with which no contributor would start
     temporary = temporary_layout("aios-study-", lambda text: tell(StudyNews("note", text)), Invalid)
     with temporary as scratch:
         files = {
@@ -205,18 +206,22 @@ def _as_file(table: Any, reading: TableOptions, copy: Path) -> _SiteFile:
 
 def _check_files(files: Mapping[str, _SiteFile], order: StudyOrder) -> None:
     """A site would not tell a submitter what is wrong in its file. These are the user's own."""
-    kinds = {}
+    present, cohort = {}, read_cohort(order.cohort)
     for name, file in files.items():
         try:
-            kinds[name] = check_table(
-                file.path, file.reading, order.needs, read_cohort(order.cohort)
-            )
+            kinds = check_table(file.path, file.reading, order.needs, cohort)
         except Invalid as fault:
-            raise Invalid(fault.code, f"site {quoted(name)}: {fault.message}") from None
-    for column in order.needs.columns or order.needs.complete:
-        lacking = [name for name in files if kinds[name].get(column, "absent") == "absent"]
+            place = quoted(name) if file.is_copy else str(file.path)
+            raise Invalid(fault.code, fault.message.replace(str(file.path), place)) from None
+        present[name] = {column_key(column) for column in kinds if kinds[column] != "absent"}
+    for column in order.needs.columns or order.needs.named:
+        lacking = [name for name in files if column_key(column) not in present[name]]
         if len(lacking) == len(files) or (lacking and column in order.needs.complete):
-            raise Invalid("unknown_column", f"no column {quoted(column)} in {listed(lacking)}")
+            file, why = files[lacking[0]], f"no column {quoted(column)} in {listed(lacking)}"
+            with suppress(Invalid):
+                kinds = check_table(file.path, file.reading, RowNeeds(None), cohort)
+                why += f"; {quoted(lacking[0])} has {listed(list(kinds))}"
+            raise Invalid("unknown_column", why)
 
 
 def _create_network(

@@ -6,6 +6,7 @@ await follow_study(client, id, key)
 saved = await save_study(client, id, key, "odds")      # in `study_folder`
 """
 
+import inspect
 import math
 import re
 import secrets
@@ -67,7 +68,7 @@ class StudyOrder:
 @dataclass(frozen=True, slots=True)
 class StudyNews:
     event: str
-    """`note`, `ready`, `submitted`, `step` or `waiting`."""
+    """`note`, `ready`, `submitted`, `step`, `waiting`, `done` or `kept`."""
     text: str
     figures: Mapping[str, Any] = field(default_factory=dict)
     """For programs. They can be written as JSON."""
@@ -84,10 +85,11 @@ def order_study(name: str, where: str | None = None, **options: Any) -> StudyOrd
     versions = (kind.version for kind in algorithms.MODULES if kind.name == name)
     algorithm = algorithms.find_algorithm(studies.StudyKind(name, max(versions, default=1)))
     module = import_module(f"{algorithms.__name__}.{algorithms.MODULES[algorithm.kind]}")
-    if hasattr(module, "make_request"):
-        settings, attachment = module.make_request(**options)
-    else:
-        settings, attachment = module.make_settings(**options), b""
+    make = getattr(module, "make_request", None) or module.make_settings
+    if unknown := sorted(options.keys() - inspect.signature(make).parameters.keys()):
+        raise Invalid("wish_malformed", f"{name} has no option {listed(unknown)}")
+    made = make(**options)
+    settings, attachment = made if isinstance(made, tuple) else (made, b"")
     texts = write_settings(settings), write_settings(parse_where(where)) if where else ""
     order = StudyOrder(algorithm.kind, *texts, algorithm.needs(settings), attachment)
     _draft(order, [StudySite(Address(bytes(20)), "any")] * 2, 1, Amount(0))

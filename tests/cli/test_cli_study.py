@@ -1,0 +1,151 @@
+"""What `aios study` and `p2p_aios.study` decide before any network."""
+
+import json
+import shlex
+import sys
+import tempfile
+from pathlib import Path
+from types import SimpleNamespace
+
+import pytest
+import typer
+
+from compute.sdk.studies import explain_ending, parse_deadline
+from compute.studies.sealing import box_key, result_secret, seal_reason
+from p2p_aios import study
+from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import Invalid
+from p2p_aios.tables.options import TableOptions
+from p2p_aios.types.studies import StopCause, StopStudy, StudySite, StudyStatus
+from testnet.study import name_sites, spell_reading
+from tests.live.aios_here import AiosHere
+from tests.rpc.world import ALICE, BOB
+
+A, B = (f"--site {format_address(key.address)}" for key in (ALICE, BOB))
+
+
+@pytest.fixture(autouse=True)
+def files(tmp_path, monkeypatch):
+    monkeypatch.chdir(tmp_path)
+    for start in ("testnet.study.create", "p2p_aios.cli.study.running.ask"):
+        monkeypatch.setattr(start, lambda *_: pytest.fail("it has reached a network"))
+    (scratch := tmp_path / "scratch").mkdir()
+    monkeypatch.setattr(tempfile, "tempdir", str(scratch))
+    rows = "1,2\n" * 20
+    for name, text in {"a": "x,y\n", "b": "x,y\n", "other": "x,z\n"}.items():
+        Path(f"{name}.csv").write_text(text + rows)
+    Path("torn.csv").write_text(f"x,y\n{rows}1,2,3\n{rows}")
+    Path("link.csv").symlink_to("a.csv")
+    yield
+    assert list(scratch.iterdir()) == []
+
+
+@pytest.mark.parametrize(
+    ("line", "code", "said"),
+    [
+        ("describe", "usage", "either a file"),
+        (f"describe a.csv {A}", "usage", "either a file"),
+        ("describe a.csv b.csv --detach", "usage", "need --site"),
+        (f"describe {A} {B} --min-cell 1", "usage", "only for files"),
+        (f"describe {A} {A}", "site_repeated", "twice"),
+        (f"describe {A} --site north", "address_malformed", ""),
+        (f"describe {A} {B} --deadline 7", "study_malformed", "12h"),
+        (f"describe {A} {B} -o .", "study_folder_taken", ""),
+        ("describe a.csv", "study_malformed", "2 to 64"),
+        ("describe a.csv link.csv", "site_repeated", "count twice"),
+        ("describe a.csv none.csv", "data_file_missing", "none.csv"),
+        ("describe a.csv torn.csv", "data_file_malformed", "torn.csv, line 22"),
+        ("describe a.csv b.csv --by w", "unknown_column", "has 'x', 'y'"),
+        ("describe a.csv b.csv --columns x,w", "unknown_column", "'w'"),
+        ("describe a.csv b.csv --where 'w > 1'", "unknown_column", "'w'"),
+        ("describe a.csv b.csv --where 'x >'", "where_malformed", ""),
+        ("describe a.csv b.csv -o .", "study_folder_taken", ""),
+        ("describe a.csv b.csv -o out --save-key out/key", "wish_malformed", "outside"),
+        ("describe a.csv b.csv --save-key a.csv", "wish_malformed", "new file"),
+        ("describe a.csv b.csv --keep .", "testnet_folder_foreign", ""),
+        ("regress a.csv other.csv --formula y~x", "unknown_column", "'y' in 'other'"),
+        ("regress a.csv b.csv --formula y~x+", "formula_malformed", ""),
+        ("survival a.csv b.csv --time x --event w", "unknown_column", "'w'"),
+        ("score a.csv b.csv --model none", "unknown_model", "none"),
+    ],
+)
+def test_a_plain_mistake_needs_no_network(line, code, said):
+    _, printed, _ = AiosHere({}).run("--json", "study", *shlex.split(line))
+    error = json.loads(printed)["error"]
+    assert error["code"] == code
+    assert said in error["message"]
+
+
+@pytest.mark.parametrize(
+    ("tables", "options", "said"),
+    [
+        (None, {}, "either tables"),
+        ("a.csv", {}, "a list or a dict"),
+        (["a.csv", 7], {}, "no table"),
+        (["a.csv", "b.csv"], {"bye": "x"}, "no option 'bye'"),
+        (["a.csv", "b.csv"], {"budget": 1}, "not for tables"),
+        (["a.csv", "b.csv"], {"min_cell": 0}, "cell_min"),
+        ({"a\n": "a.csv", "b": "b.csv"}, {}, "visible text"),
+        ({"north": {"z": [1]}, "b": "b.csv"}, {"where": "x > 0"}, "unknown_column: 'north'"),
+    ],
+)
+def test_python_explains_a_mistake(tables, options, said):
+    with pytest.raises(Invalid, match=said):
+        study.describe(tables, **options)
+
+
+def test_python_says_that_it_needs_pandas(monkeypatch):
+    monkeypatch.setitem(sys.modules, "pandas", None)
+    with pytest.raises(Invalid, match="pip install pandas"):
+        study.survival(["a.csv", "b.csv"], time="x", event="y")
+
+
+@pytest.mark.parametrize(
+    ("tables", "names"),
+    [
+        (["st.mary.csv.gz", "x/b.xlsx"], ["st.mary", "b"]),
+        (["north/rows.csv", "south/rows.csv"], ["north", "south"]),
+        (["a.csv", "a.parquet"], ["a-1", "a-2"]),
+        ([{"x": [1]}, {"x": [2]}], ["site-1", "site-2"]),
+        (["ä" * 50, "\x1b.csv"], ["ä" * 30, "\\x1b"]),
+    ],
+)
+def test_sites_get_distinct_names(tables, names):
+    assert list(name_sites(tables)) == names
+
+
+@pytest.mark.parametrize("switch", [True, False, None])
+def test_contributors_read_a_file_as_the_user_said(switch):
+    names = ('a,"b"', "c")
+    given = TableOptions(
+        "\t", ",", "cp1250", switch, names, 0, 2, "-", switch, switch, names, ("",)
+    )
+    app, parsed = typer.Typer(), []
+
+    @app.command()
+    @spread
+    def read(reading: TableReading) -> None:
+        parsed.append(reading.options())
+
+    app(list(spell_reading(given)), standalone_mode=False)
+    assert parsed == [given]
+
+
+def test_deadlines_have_units():
+    assert [*map(parse_deadline, ("90s", "30m", "1.5h", "7d"))] == [90, 1800, 5400, 604_800]
+
+
+def test_the_reason_of_a_site_stays_text():
+    salt = bytes(32)
+    reason = seal_reason(Invalid("\x1b[2J", "a\nb"), box_key(result_secret(ALICE, salt)), salt)
+    stop, site = StopStudy(salt, StopCause.DECLINED, reason), BOB.address
+    view = SimpleNamespace(
+        record=SimpleNamespace(
+            status=StudyStatus.STOPPED, stop=stop, sites=[site], stopped_by=site
+        ),
+        agreement=SimpleNamespace(spec=SimpleNamespace(sites=[StudySite(site, "b")], salt=salt)),
+    )
+    assert str(explain_ending(view, ALICE)) == "study_stopped: 'b' has stopped the study: a\\nb"
+    assert explain_ending(view, BOB).message.endswith("its owner does not allow it")

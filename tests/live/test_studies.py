@@ -1,0 +1,275 @@
+"""Studies as users run them: through commands or Python, a chain, and real contributors."""
+
+import asyncio
+import json
+import os
+import re
+import signal
+import struct
+import subprocess
+import tempfile
+from contextlib import chdir, suppress
+from pathlib import Path
+from types import SimpleNamespace
+
+import pandas as pd
+import psutil
+import pytest
+import trio
+
+from compute.export.model import load_model
+from compute.sdk import studies
+from compute.studies.protocol import OpenedStudy
+from compute.studies.ring import pack_vector, ring_bytes
+from compute.studies.sealing import decipher
+from compute.verify.study import read_study, read_study_key
+from p2p_aios import study
+from p2p_aios.codec.cid import format_cid
+from p2p_aios.crypto.keystore import load_keystore
+from p2p_aios.errors import Unavailable
+from p2p_aios.sdk import Client
+from testnet.ensemble.control import take_down
+from testnet.ensemble.roster import AIOS
+from testnet.faults import kept_down, kill
+from testnet.folder.layout import layout_at, read_plan, variables
+from testnet.study import LocalSites, open_sites
+from testnet.train import network as training
+from tests.live.aios_here import AiosHere
+from tests.live.manual import run, steps_of, text_of
+from tests.releases.trained.stored import unpacked
+from tests.releases.trained.tables import people, write_csv
+
+pytestmark = pytest.mark.timeout(400)
+PAGE = "how-to/studies.md"
+RARE_TEXT, RARE_NUMBER = "Zzyzx Springs", 9876.54321987
+
+
+@pytest.fixture(scope="module")
+def kept(tmp_path_factory):
+    """`describe` of three files, whose network then stands for a real one."""
+    folder, rows = tmp_path_factory.mktemp("studies"), [people(120, seed) for seed in range(3)]
+    rows[1][7] |= {"town": RARE_TEXT, "credit": RARE_NUMBER}
+    files = [write_csv(folder / f"{name}.csv", own) for name, own in zip("abc", rows, strict=True)]
+    layout, own = layout_at(folder / "network"), folder / "submitter"
+    places = "-o", own / "cohort", "--save-key", folder / "cohort.key", "--keep", layout.root
+    home = {"AIOS_HOME": str(own / "home")}
+    command = "study", "describe", *files, "--by", "approved", "--min-cell", 4, *places, "--json"
+    status, printed, errors = AiosHere(home).run(*command)
+    assert status == 0, printed + errors
+    try:
+        (own / "printed").write_text(printed + errors)
+        events = {event["event"]: event for event in map(json.loads, printed.splitlines())}
+        yield SimpleNamespace(
+            folder=folder,
+            own=own,
+            layout=layout,
+            pooled=pd.concat(map(pd.read_csv, files)),
+            result=events["result"],
+            node=events["kept"]["rpc"],
+            sites=events["kept"]["sites"],
+            flags=[f"--site={site}" for site in events["kept"]["sites"]],
+            aios=AiosHere(home | variables(layout, read_plan(layout))),
+        )
+    finally:
+        trio.run(take_down, layout)
+
+
+@pytest.fixture
+def scratch(tmp_path, monkeypatch):
+    """The temporary folder. No process of a network in it may outlast the test."""
+    (folder := tmp_path / "scratch").mkdir()
+    monkeypatch.setenv("TMPDIR", str(folder))
+    monkeypatch.setattr(tempfile, "tempdir", str(folder))
+    yield folder
+    lines = (process.info["cmdline"] for process in psutil.process_iter(["cmdline"]))
+    assert [line for line in lines if str(folder) in str(line)] == []
+
+
+def error_of(aios, *words):
+    status, printed, _ = aios.run("--json", "study", *words)
+    assert status == 1, printed
+    return json.loads(printed.splitlines()[-1])["error"]
+
+
+def interrupt(words, at, **environment):
+    """Press Ctrl-C when the command has said `at`. Returns all that it prints."""
+    pipes = {"stdout": subprocess.PIPE, "stderr": subprocess.STDOUT, "text": True}
+    with subprocess.Popen([*AIOS, "study", *words], env=os.environ | environment, **pipes) as child:
+        printed = ""
+        while at not in printed and (line := child.stdout.readline()):
+            printed += line
+        child.send_signal(signal.SIGINT)
+        printed += child.stdout.read()
+    assert child.returncode == 130, printed
+    return printed
+
+
+def test_files_are_sites_with_the_rules_of_the_command(kept):
+    agreement = read_study(kept.own / "cohort").agreement
+    assert [site.name for site in agreement.spec.sites] == ["a", "b", "c"]
+    assert {json.loads(join.rules)["cell_min"] for join in agreement.joins} == {4}
+    age = next(row for row in kept.result["tables"]["summary"] if row["column"] == "age")
+    assert age["mean"] == pytest.approx(kept.pooled.age.mean(), rel=1e-12)
+    assert "consent to all kinds" in (kept.own / "printed").read_text()
+    assert (kept.folder / "cohort.key").stat().st_mode & 0o077 == 0
+    assert study.verify(kept.own / "cohort", key_file=kept.folder / "cohort.key").steps > 3
+
+
+def forms_of_totals(folder: Path, key: bytes) -> tuple[set[bytes], bytes]:
+    """How each total could be written, and the sums of the decrypted messages.
+
+    Small numbers occur anywhere, so they are searched as parts of their vectors.
+    """
+    proven, forms, sums = read_study(folder), set(), b""
+    opened = OpenedStudy(proven.chain_id, proven.record.id, proven.agreement, key)
+    for step in proven.steps[1:]:
+        messages = [(folder / "steps" / format_cid(cid)).read_bytes() for cid in step.messages]
+        layout, size = opened.course.question.layout, opened.course.vector_bytes
+        vectors = [decipher(opened.message_key(site), data) for site, data in enumerate(messages)]
+        sums += ring_bytes(sum(int.from_bytes(vector, "little") for vector in vectors), size)
+        total = opened.absorb(messages)
+        packed = ring_bytes(pack_vector(layout, total), size)
+        assert sums.endswith(packed)
+        if any(total):
+            forms |= {packed, packed.hex().encode(), str(total).encode()}
+            forms.add(str(total).replace(" ", "").encode())
+        for value in map(abs, total):
+            data = value.to_bytes(value.bit_length() // 8 + 1, "little").strip(b"\0")
+            if len(set(data)) >= 7:
+                forms |= {data, str(value).encode()}
+    return forms, sums
+
+
+def test_neither_a_rare_value_nor_a_total_leaves_the_sites(kept):
+    def content(folder):
+        parts = []
+        for file in filter(Path.is_file, folder.rglob("*")):
+            with suppress(FileNotFoundError):  # a draft of the running node
+                parts.append(file.read_bytes())
+        return b"".join(parts)
+
+    totals, sums = forms_of_totals(kept.own / "cohort", read_study_key(kept.folder / "cohort.key"))
+    written = [RARE_TEXT.encode(), str(RARE_NUMBER)[:10].encode()]
+    rare = {*written, written[0].lower(), *(struct.pack(f"{o}d", RARE_NUMBER) for o in "<>")}
+    node, logs, own = map(content, (kept.layout.node("node-0"), kept.layout.logs, kept.own))
+    # The same search finds what is there.
+    assert all(form in (kept.folder / "b.csv").read_bytes() for form in written)
+    assert sum(form in sums for form in totals) > 10
+    assert all(file.read_bytes() in node for file in (kept.own / "cohort" / "steps").iterdir())
+    assert kept.result["study"].encode() in logs
+    assert b"Oslo" in own
+    for place in (node, logs, own):
+        assert [form for form in totals | rare if form in place] == []
+    assert b"Oslo" not in node + logs
+
+
+def test_a_submitter_leaves_and_collects_the_result_with_only_its_key(kept, tmp_path):
+    asked = "--time", "age", "--event", "approved", "--by", "sex", "--adjust", "credit"
+    with kept_down(kept.layout, "worker-2"):
+        printed = interrupt(["survival", *kept.flags, *asked], "joining", **kept.aios.variables)
+        id = re.search(r"`aios study follow (\w+) -o study`", printed)[1]
+        assert re.search(
+            r"waiting for .*'c'.*aios worker approve", kept.aios.run("study", "show", id)[1]
+        )
+        assert re.search(rf"{id}\w+ +survival +joining", kept.aios.run("study", "list")[1])
+    elsewhere = AiosHere(kept.aios.variables | {"AIOS_HOME": str(tmp_path / "home")})
+    stranger = "--key", kept.layout.wallet("bob"), "-o", tmp_path / "out"
+    assert error_of(elsewhere, "follow", id, *stranger)["code"] == "study_unreadable"
+    result = elsewhere("study", "follow", id, "-o", tmp_path / "out")
+    assert result["facts"]["rows"] == 360
+    assert len(result["tables"]["coefficients"]) == 2
+    assert elsewhere("verify", "study", tmp_path / "out")["verified"]
+
+
+def test_a_model_reaches_the_sites_and_is_scored(kept, tmp_path):
+    with unpacked("a583132", tmp_path, "models"):
+        kept.aios("node", "checkpoint", "-o", "trusted")
+        asked = "--model", "models/open", "--group", "sex", "--checkpoint", "trusted"
+        tables = kept.aios("study", "score", *kept.flags, *asked, "-o", "validation")["tables"]
+        is_right = load_model("models/open").predict(kept.pooled) == kept.pooled.approved
+    metrics = {row["metric"]: row["estimate"] for row in tables["metrics"]}
+    assert metrics["accuracy"] == pytest.approx(is_right.mean())
+
+
+def test_python_asks_real_sites_for_a_cohort(kept):
+    sites = dict(site.split("=") for site in kept.sites)
+    access = {"sites": sites, "node": kept.node, "key": kept.layout.wallet("alice")}
+    result = study.regress(formula="credit ~ age", where="age >= 40", budget=0.5, **access)
+    rows = kept.pooled.query("age >= 40")
+    slope = result.coefficients.set_index("term").estimate["age"]
+    assert slope == pytest.approx(rows.credit.cov(rows.age) / rows.age.var(), rel=1e-9)
+    assert (result.facts["rows"], result.folder) == (len(rows), None)
+
+
+def test_a_study_without_a_result_says_why(kept):
+    asked = "describe", *kept.flags, "--columns", "age,sex"
+    stopped = error_of(kept.aios, *asked, "--where", "age > 200")
+    assert stopped["code"] == "cohort_too_small"
+    assert stopped["site"] in "abc"
+    with kept_down(kept.layout, "worker-2"):
+        expired = error_of(kept.aios, *asked, "--deadline", "0.5s")
+        assert expired["code"] == "study_expired"
+        assert "'c'" in expired["message"]
+        id = kept.aios("study", *asked, "--detach")["study"]
+        kept.aios("study", "cancel", id[:12])
+    assert error_of(kept.aios, "follow", id)["code"] == "study_cancelled"
+    assert error_of(kept.aios, "show", "0" * 40)["code"] == "unknown_study"
+
+
+async def test_following_outlasts_the_node(kept):
+    key, hold = load_keystore(kept.layout.wallet("alice"), None), kept.layout.hold("node-0")
+    order, events = studies.order_study("regress", formula="credit ~ age"), []
+
+    def tell(news):
+        if not events:
+            hold.touch()
+            kill(kept.layout, "node-0")
+        elif news.event == "note":
+            hold.unlink(missing_ok=True)
+        events.append(news.event)
+
+    async with Client(kept.node) as client:
+        id = await studies.submit_study(client, key, order, studies.parse_sites(kept.sites))
+        view = await studies.follow_study(client, id, key, tell)
+    assert all(view.record.signatures)
+    assert "note" in events
+
+
+def test_a_reader_gets_the_pooled_answer_under_an_event_loop(tmp_path, scratch):
+    models = pytest.importorskip("statsmodels.formula.api")
+    run(tmp_path, steps_of(PAGE)[0].commands)
+    names = {}
+
+    async def notebook():
+        exec(re.search(r"```python\n(.*?)```", text_of(PAGE), re.S)[1], names)
+
+    with chdir(tmp_path):
+        asyncio.run(notebook())
+    result, pooled = names["result"], pd.concat(names["tables"].values())
+    expected = models.logit("disease ~ age + sex + C(cp)", pooled).fit(tol=1e-12).params
+    estimates = result.coefficients.set_index("term").estimate
+    assert estimates.to_dict() == pytest.approx(expected.to_dict(), rel=1e-8)
+    assert "std_error" in repr(result)
+    assert not hasattr(result, "curves")
+    assert list(scratch.iterdir()) == []
+
+
+def test_nothing_stays_after_an_interrupt(tmp_path, scratch):
+    files = [write_csv(tmp_path / f"{seed}.csv", people(60, seed)) for seed in range(2)]
+    interrupt(["regress", *files, "--formula", "credit ~ age", "-o", tmp_path / "out"], "are ready")
+    assert list(scratch.iterdir()) == []
+    assert not (tmp_path / "out").exists()
+
+
+async def test_a_contributor_that_dies_is_an_error(tmp_path, scratch, monkeypatch):
+    monkeypatch.setattr(training, "RESTARTS_MAX", 0)
+
+    async def lose_a_site():
+        async with open_sites(LocalSites([people(60, 0), people(60, 1)])) as network:
+            (network.layout.worker("worker-1") / "key.pem").unlink()
+            kill(network.layout, "worker-1")
+            await network.run(studies.order_study("describe"), tmp_path / "out")
+
+    with pytest.raises(Unavailable, match="testnet_failed: worker-1 has ended"):
+        await lose_a_site()
+    assert {file.suffix for file in scratch.rglob("*") if file.is_file()} == {".log"}
