@@ -31,7 +31,7 @@ _KINDS: Final = {Skill.DECIDE: AgentKind.DECISION, Skill.RECOMMEND: AgentKind.RE
 
 
 @dataclass(frozen=True, slots=True)
-class AnswerStep:
+class EngineStep:
     """What a step has done for one question. It is the last one if it has an output or a fault."""
 
     piece: str = ""
@@ -44,7 +44,7 @@ class AnswerStep:
     odd_values: tuple[Json, ...] = ()
     """Of the input. They are no part of the output."""
 
-    def require(self) -> "AnswerStep":
+    def require(self) -> "EngineStep":
         """Raises its fault."""
         if self.fault is not None:
             raise Invalid(*self.fault[:2], **self.fault[2])
@@ -100,9 +100,9 @@ class Engine:
 
     def step(
         self, added: Mapping[int, ModelQuestion], dropped: Collection[int] = ()
-    ) -> dict[int, AnswerStep]:
+    ) -> dict[int, EngineStep]:
         """Questions have numbers, and canonical inputs. Only a chat takes several steps."""
-        steps: dict[int, AnswerStep] = {}
+        steps: dict[int, EngineStep] = {}
         batches: dict[Skill, dict[int, ReadQuestion]] = defaultdict(dict)
         for number in dropped:
             self._chats.pop(number, None)
@@ -125,7 +125,7 @@ class Engine:
                 steps[number] = replace(steps[number], odd_values=tuple(odd))
         return steps | self._advance() if self._chats else steps
 
-    def answer(self, question: ModelQuestion) -> AnswerStep:
+    def answer(self, question: ModelQuestion) -> EngineStep:
         """The last step of a single question, whose input may be any bytes."""
         try:
             canonical(parse_object(question.input, "an input"))
@@ -136,7 +136,7 @@ class Engine:
             step = self.step({}).get(0)
         return step
 
-    def _advance(self) -> dict[int, AnswerStep]:
+    def _advance(self) -> dict[int, EngineStep]:
         told = {number: len(chat.text) for number, chat in self._chats.items()}
         self._chatting.advance(list(self._chats.values()))
         steps = {}
@@ -145,11 +145,11 @@ class Engine:
             if chat.output is not None:
                 steps[number] = _result(chat.output, self._chats.pop(number).text[length:])
             elif len(chat.text) > length:
-                steps[number] = AnswerStep(chat.text[length:])
+                steps[number] = EngineStep(chat.text[length:])
         return steps
 
 
-def _answer(skill: BatchSkill, batch: dict[int, ReadQuestion]) -> dict[int, AnswerStep]:
+def _answer(skill: BatchSkill, batch: dict[int, ReadQuestion]) -> dict[int, EngineStep]:
     """An unfit question fails alone: the batch is halved until it is found."""
     try:
         return dict(zip(batch, map(_result, skill.answer(list(batch.values()))), strict=True))
@@ -160,9 +160,9 @@ def _answer(skill: BatchSkill, batch: dict[int, ReadQuestion]) -> dict[int, Answ
     return _answer(skill, dict(pairs[:half])) | _answer(skill, dict(pairs[half:]))
 
 
-def _result(output: Json, piece: str = "") -> AnswerStep:
-    return AnswerStep(piece, output, sha256(canonical(output)))
+def _result(output: Json, piece: str = "") -> EngineStep:
+    return EngineStep(piece, output, sha256(canonical(output)))
 
 
-def _refusal(fault: Invalid) -> AnswerStep:
-    return AnswerStep(fault=(fault.code, fault.message, fault.details))
+def _refusal(fault: Invalid) -> EngineStep:
+    return EngineStep(fault=(fault.code, fault.message, fault.details))

@@ -7,7 +7,7 @@ from dataclasses import dataclass, field
 from functools import cached_property
 from typing import Final
 
-from compute.answers.engine import AnswerStep, kind_of, require_skill, schemas_of, skills_of
+from compute.answers.engine import EngineStep, kind_of, require_skill, schemas_of, skills_of
 from compute.answers.envelopes import fairness_remark
 from compute.answers.receipts import AnswerReceipt, sign_claim
 from compute.answers.skills import SEED, Json, ModelSkill, canonical, encode_input, read_number
@@ -195,7 +195,7 @@ class HubAgent:
         height: Height,
         question: ModelQuestion,
         input: Json,
-        step: AnswerStep,
+        step: EngineStep,
     ) -> HubAnswer:
         manifest, output = served.manifest, require(step.output, "a last step has an output")
         claim = AnswerClaim(

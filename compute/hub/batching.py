@@ -11,7 +11,7 @@ from typing import Any, Final, Protocol
 
 import trio
 
-from compute.answers.engine import AnswerStep
+from compute.answers.engine import EngineStep
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.types.answers import ModelQuestion
 
@@ -26,7 +26,7 @@ class Stepper(Protocol):
 
     def step(
         self, added: Mapping[int, ModelQuestion], dropped: Collection[int] = ()
-    ) -> dict[int, AnswerStep]: ...
+    ) -> dict[int, EngineStep]: ...
 
 
 @dataclass(frozen=True, slots=True)
@@ -41,7 +41,7 @@ class BatchLimits:
 @dataclass(slots=True)
 class _Ticket:
     question: ModelQuestion
-    steps: trio.MemorySendChannel[AnswerStep | None]
+    steps: trio.MemorySendChannel[EngineStep | None]
     """None: its engine has failed."""
     is_gone: bool = False
 
@@ -93,13 +93,13 @@ class Batcher:
 
     async def answer(
         self, questions: Sequence[ModelQuestion], on_piece: OnPiece | None = None
-    ) -> list[AnswerStep]:
+    ) -> list[EngineStep]:
         """The last step of each. If this is cancelled, their work stops after the current step.
 
         on_piece: for a single question. Raises Unavailable(`agent_failed`), and Invalid for the
         first unfit question.
         """
-        last: list[AnswerStep] = []
+        last: list[EngineStep] = []
         for start in range(0, len(questions), self.limits.batch):
             queued = [self._queue(one) for one in questions[start : start + self.limits.batch]]
             try:
@@ -114,16 +114,16 @@ class Batcher:
 
     def _queue(self, question: ModelQuestion) -> tuple[_Ticket, Any]:
         # Without a bound, a slow reader cannot hold up the batch. The answer has one.
-        send, receive = trio.open_memory_channel[AnswerStep | None](inf)
+        send, receive = trio.open_memory_channel[EngineStep | None](inf)
         ticket = _Ticket(question, send)
         self._waiting.append(ticket)
         self._idle.unpark()
         return ticket, receive
 
-    async def _follow(self, ticket: _Ticket, steps: Any, on_piece: OnPiece | None) -> AnswerStep:
+    async def _follow(self, ticket: _Ticket, steps: Any, on_piece: OnPiece | None) -> EngineStep:
         tries, text, told = 1, "", 0
         while True:
-            step: AnswerStep | None = await steps.receive()
+            step: EngineStep | None = await steps.receive()
             if step is None:
                 if (tries := tries + 1) > TRIES_MAX:
                     raise Unavailable("agent_failed", "the model has failed", Trait.AGAIN)

@@ -5,7 +5,7 @@ from collections.abc import Collection, Mapping
 from pathlib import Path
 from typing import Any, Final
 
-from compute.answers.engine import AnswerStep, Engine
+from compute.answers.engine import Engine, EngineStep
 from compute.cluster.joining import join_cluster
 from compute.export.model import TrainedModel
 from compute.hub.batching import Stepper
@@ -63,7 +63,7 @@ class _RemoteEngine:
 
     def step(
         self, added: Mapping[int, ModelQuestion], dropped: Collection[int] = ()
-    ) -> dict[int, AnswerStep]:
+    ) -> dict[int, EngineStep]:
         import ray
 
         return dict(ray.get(self._actor.step.remote(added, dropped), timeout=STEP_S_MAX))
