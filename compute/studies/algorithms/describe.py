@@ -81,7 +81,7 @@ def make_settings(
 def needs(settings: DescribeSettings) -> RowNeeds:
     names = _distinct([*settings.columns, *settings.counted])
     _check_size(len(names), 1)
-    return RowNeeds(names if settings.columns else None)
+    return RowNeeds(names) if settings.columns else RowNeeds(None, named=names)
 
 
 def conduct(settings: DescribeSettings, study: StudyFacts) -> Asking[StudyResult]:
