@@ -78,7 +78,8 @@ class RowSketcher:
         hashes, keys = np.zeros(len(rows), np.uint64), set(self._columns)
         for key, column in zip(map(column_key, rows.column_names), rows.columns, strict=True):
             if key in keys:
-                hashes += mix_words(mix_words(_words_of(column)) ^ zlib.crc32(key.encode()))
+                seed = np.uint64(zlib.crc32(key.encode()))
+                hashes += mix_words(mix_words(_words_of(column)) ^ seed)
         hashes = mix_words(hashes)
         used = hashes[is_used]
         self._sums += np.array([hashes.sum(), used.sum()])
