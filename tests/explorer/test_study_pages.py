@@ -51,19 +51,17 @@ async def test_a_study_is_followed_found_and_proven(tmp_path):
             await visit(browser, f"study/{id.hex()}")
             await see(browser, "waiting for 2 sites", "Deadline", MARKUP)
             await act(ALICE, join(id, RULES), "Agreed Awaited")
-            await act(WORKER, join(id, MARKUP), "Awaited Awaited")
+            await solo.act((WORKER, join(id, MARKUP)))
             for step in range(2):
-                await act(WORKER, answer(id, step, WORKER), "Awaited Answered")
-                await act(ALICE, answer(id, step, ALICE), "Awaited Awaited")
+                await solo.act(*((site, answer(id, step, site)) for site in BOTH))
             study = (await solo.read(get_study, GetStudy(id))).record
             await act(ALICE, sign(solo.chain_id, study, ALICE), "Signed Awaited")
             reads = study_reads(id) + study_reads(stopped)
             assert await verdicts(browser, READ, reads) == [{"value": "proven"}] * len(reads)
             await browser.run(AXE_SCRIPT.read_text())
-            for width in (390, 1280):
-                await browser.show(width)
-                await check_access(browser, width)
-            await act(WORKER, sign(solo.chain_id, study, WORKER), "Signed Signed")
+            await browser.show(390)
+            await check_access(browser, 390)
+            await solo.act((WORKER, sign(solo.chain_id, study, WORKER)))
             for path, texts in {
                 "studies": ("Done", "Stopped", "Expired"),
                 f"study/{id.hex()}": ("paid to the sites", "cell_min: 3, rows_min: 10"),

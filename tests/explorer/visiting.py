@@ -21,6 +21,7 @@ from tests.explorer.auditing import STANDARD, audit, tallies_of, train_fairly
 from tests.explorer.deploying import deploy_token
 from tests.explorer.governing import GRANT, proposing
 from tests.explorer.memory import register_family, store_file
+from tests.ledger.studies.sites import submit
 from tests.rpc.world import ALICE, BOB, GENESIS, TASK, WORKER, make_blocks
 
 CHROMIUM = find_chromium()
@@ -59,6 +60,7 @@ async def make_life(solo: Solo) -> dict[str, str]:
     await solo.act((solo.key, proposing(GRANT, description="For the audit rows.")))
     await solo.act((WORKER, AGENT))
     dispute = await slash(solo, 1)
+    study = await submit(solo, (WORKER, ALICE))
     height = await solo.height()
     account = await solo.read(get_account, GetAccount(ALICE.address))
     assert account is not None
@@ -75,6 +77,7 @@ async def make_life(solo: Solo) -> dict[str, str]:
         "model/1": f"task-{task.hex()[:8]}@1",
         "model/2": "digits@1",
         "studies": "Studies",
+        f"study/{study.hex()}": "regress",
         "agents": "Agents",
         "agent/1": AGENT.name,
         f"dispute/{dispute.hex()}": "An answer of agent 1",
