@@ -27,12 +27,14 @@ from compute.studies.scoring.questions import (
     PART_SIZE,
     SUM_BITS,
     UNIT,
+    CountHolders,
     CountLabelled,
     GroupWish,
     ScoreSettings,
     SumErrors,
 )
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.fairness.report import GROUP_ROWS_MIN
 from p2p_aios.tables.names import column_key, listed, quoted
 from p2p_aios.types import fairness
 from p2p_aios.types.fairness import REST, FairnessTerms, SensitiveColumn
@@ -117,23 +119,27 @@ def conduct(settings: ScoreSettings, study: StudyFacts) -> Asking[StudyResult]:
     if rows < rules.cohort_min or filled < rules.sites_min:
         why = f"at least {rules.cohort_min} rows with a label, from at least {rules.sites_min}"
         raise Invalid("cohort_too_small", f"the sites demand {why} of them")
-    warnings = []
-    # Subtraction gives the sum of the other sites, so that must be a study which they would allow.
+    warnings, shown = [], consenting
+    # Subtraction gives the sum of the other sites, so there must be as many as they demand.
     others = [own for own in site_rules if not own.allows_site_figures]
     if consenting and others and unwilling < strictest(others).sites_min:
-        consenting = ()
+        shown = ()
         warnings.append(
             "There are no figures for single sites, because those of a site that does not allow "
             "them could follow by subtraction."
         )
-    (tables, pooled, parts), slots = yield from together(
+    (tables, pooled, parts), slots, holders = yield from together(
         _assess(settings, total / (rows * UNIT), rules.cell_min, columns),
-        ask(AssessSites(settings, consenting, rules)),
+        ask(AssessSites(settings, shown, rules)),
+        ask(CountHolders(settings, tuple(columns), consenting)),
     )
+    if any(n == 1 and c.count(p) >= GROUP_ROWS_MIN for n, p in zip(holders, parts, strict=True)):
+        why = "all rows of a group are at one site, which allows no figures of its own"
+        raise Invalid("groups_malformed", f"{why}; choose other groups")
     if columns:
         tables |= _fairness_tables(settings, columns, parts, rules.cell_min, warnings)
-    if consenting:
-        names = [study.sites[site] for site in consenting]
+    if shown:
+        names = [study.sites[site] for site in shown]
         tables["sites"] = _site_table(settings, names, slots, pooled, rules.cell_min)
     if settings.model.classes and c.pooled_view(pooled, rules.cell_min) != c.FULL:
         warnings.append(

@@ -81,7 +81,7 @@ def _blocks(settings: ScoreSettings, result: StudyResult) -> Iterator[ReportBloc
     for name, title, note in (
         ("classes", "Classes", _DASH),
         ("groups", "Groups", f"{selection} Groups under {GROUP_ROWS_MIN} rows have no rates."),
-        ("gaps", "Fairness", ""),
+        ("gaps", "Fairness", _DASH),
         ("sites", "Sites", _DASH),
     ):
         if name in rows:

@@ -125,7 +125,8 @@ def compare_groups(
             groups.append((column.name, group.name, group.rows if view else None, name, *values))
     common = c.FULL.intersection(*(views[g.name] for g in figures.groups if g.is_compared))
     for gap, needed in {"parity": c.SELECTION, "equalized_odds": c.FULL, "error": errors}.items():
-        estimate = getattr(figures, name := f"{gap}_difference") if common >= needed else None
+        name = f"{gap}_difference"
+        estimate = getattr(figures, name) if common >= needed else None
         gaps.append((column.name, name, *_unscaled(estimate)))
     is_known = c.pooled_view(c.add_parts(parts), cell_min) >= errors
     total = report.f_raw / METRIC_ONE if is_known and report.f_raw is not None else None

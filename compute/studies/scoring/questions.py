@@ -1,4 +1,4 @@
-"""The settings of a validation, and what a site adds up for it. Each question runs the model."""
+"""The settings of a validation, and what a site adds up for it."""
 
 from collections.abc import Callable, Iterator, Sequence
 from dataclasses import dataclass, replace
@@ -25,7 +25,7 @@ from compute.studies.scoring.cells import CELLS, cell_of
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted
-from p2p_aios.types.fairness import SENSITIVE_MAX, FairnessTerms, SensitiveColumn, count_groups
+from p2p_aios.types.fairness import SENSITIVE_MAX, FairnessTerms, SensitiveColumns, count_groups
 
 UNIT: Final = 1 << 128
 """Stands for 1 in a sum of real numbers."""
@@ -81,7 +81,7 @@ class ScoredBatch:
 @dataclass(frozen=True, slots=True)
 class CountLabelled:
     """Rows with a label, sites with such rows, those of them that allow no figures of their own,
-    and the sum of a regression's labels in its scale. It alone needs no predictions."""
+    and the sum of a regression's labels in its scale."""
 
     settings: ScoreSettings
     consenting: tuple[int, ...] = ()
@@ -126,7 +126,7 @@ class SumErrors:
 
     settings: ScoreSettings
     edges: tuple[int, ...]
-    columns: tuple[SensitiveColumn, ...]
+    columns: SensitiveColumns
     mean: float
     """Of a regression's labels, in their scale."""
 
@@ -150,8 +150,7 @@ class SumErrors:
             cells = cell_of(truth >= least, decided >= least, False)
             divisions = [np.zeros_like(cells)]
         if self.columns:
-            wanted, table = FairnessTerms(self.columns, ""), TableColumns(batch.table)
-            groups = number_groups(wanted, table, settings.model.missing)
+            groups = _groups_of(settings, self.columns, batch.table)
             divisions += list(groups.T + len(self.edges) + 1)
         terms = [*(cells == cell for cell in range(CELLS)), *(self._terms(batch) * float(UNIT))]
         sums = np.zeros((len(self.edges) + 1 + count_groups(self.columns), PART_SIZE))
@@ -173,6 +172,33 @@ class SumErrors:
         brier = np.square(chances).sum(axis=1) / (2 if chances.shape[1] == 2 else 1)
         loss = cross_entropy(batch.outputs, batch.truth) / ONE
         return np.stack([predicted, brier, brier * brier, loss, loss * loss])
+
+
+@dataclass(frozen=True, slots=True)
+class CountHolders:
+    """For each group, the sites with rows in it. One that allows its figures counts twice."""
+
+    settings: ScoreSettings
+    columns: SensitiveColumns
+    consenting: tuple[int, ...]
+
+    @property
+    def layout(self) -> SumLayout:
+        return ((count_groups(self.columns), 16),)
+
+    def measure(self, rows: SiteRows) -> list[int]:
+        size = count_groups(self.columns)
+
+        def add(_model: TrainedModel, table: pa.Table, _truth: Decisions) -> Iterator[list[int]]:
+            groups = _groups_of(self.settings, self.columns, table)
+            yield np.bincount(groups.ravel(), minlength=size).tolist()
+
+        counts = _add_labelled(self.settings, rows, size, add) if size else []
+        return [(1 + (rows.site in self.consenting)) * (count > 0) for count in counts]
+
+
+def _groups_of(settings: ScoreSettings, columns: SensitiveColumns, table: pa.Table) -> Decisions:
+    return number_groups(FairnessTerms(columns, ""), TableColumns(table), settings.model.missing)
 
 
 def _add_scored(question: CountScores | SumErrors, rows: SiteRows) -> list[int]:
