@@ -1,9 +1,10 @@
 """Calls for blobs. Their CIDs prove their content."""
 
+import base64
 import hashlib
 from collections.abc import Awaitable, Sequence
 from pathlib import Path
-from typing import BinaryIO, Final, TypeVar
+from typing import Annotated, BinaryIO, Final, TypeVar
 
 import trio
 
@@ -17,6 +18,7 @@ from p2p_aios.codec.cid import (
     hasher_of,
     matches,
 )
+from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.sdk.calls import Calls
@@ -26,6 +28,7 @@ from p2p_aios.units import Cid
 
 BLOB_BYTES_MAX: Final = 64 << 20
 _READ_BYTES: Final = 1 << 20
+_BlobText = Annotated[str, Size(0, 1 << 20)]
 B = TypeVar("B", bound=Bytes)
 
 
@@ -67,6 +70,19 @@ class Blobs:
         if not matches(cid, data):
             raise _mismatch(cid)
         return data
+
+    async def get_small(self, cids: Sequence[Cid]) -> list[bytes]:
+        """As `get`, in one request: up to 100 blobs of up to 512 KiB, and a few MiB together."""
+        calls = [(_BlobText, "blob.get", {"cid": format_cid(cid)}) for cid in cids]
+        blobs = []
+        for cid, text in zip(cids, await self._calls.request_all(calls), strict=True):
+            try:
+                blobs.append(base64.b64decode(text))
+            except ValueError:
+                raise _mismatch(cid) from None
+            if not matches(cid, blobs[-1]):
+                raise _mismatch(cid)
+        return blobs
 
     async def find(self, cid: Cid, bytes_max: int = BLOB_BYTES_MAX) -> bytes | None:
         """As `get`, or None if nobody has the blob, or the node sends other bytes."""
