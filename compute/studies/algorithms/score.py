@@ -189,7 +189,7 @@ class AssessSites:
 
 def _assess(
     settings: ScoreSettings, mean: float, cell_min: int, columns: Sequence[SensitiveColumn] = ()
-) -> Asking[tuple[dict[str, ResultTable], c.Cells, list[list[int]]]]:
+) -> Asking[tuple[dict[str, ResultTable], c.DecisionCells, list[list[int]]]]:
     """The tables and the cells of all rows, and the parts of the groups."""
     size, watched = len(settings.model.classes), settings.watched
     ranked = [watched] if size == 2 else range(size if size <= AUC_CLASSES_MAX else 0)
@@ -265,7 +265,11 @@ def _fairness_tables(
 
 
 def _site_table(
-    settings: ScoreSettings, names: Sequence[str], total: list[int], pooled: c.Cells, cell_min: int
+    settings: ScoreSettings,
+    names: Sequence[str],
+    total: list[int],
+    pooled: c.DecisionCells,
+    cell_min: int,
 ) -> ResultTable:
     slots = [total[start : start + _SLOT_SIZE] for start in range(0, len(total), _SLOT_SIZE)]
     parts, has_classes = [slot[: c.CELLS] for slot in slots], bool(settings.model.classes)

@@ -10,7 +10,7 @@ from typing import Any, Final
 
 from compute.studies.suppression import is_small, merge_sparse
 
-Cells = Sequence[int]
+DecisionCells = Sequence[int]
 CellView = frozenset[tuple[int, ...]]
 
 CELLS: Final = 5
@@ -34,7 +34,7 @@ def cell_of(is_positive: Any, is_selected: Any, is_wrong: Any) -> Any:
     return cell + (cell == TN) * is_wrong
 
 
-def count(cells: Cells, which: tuple[int, ...] = EVERY) -> int:
+def count(cells: DecisionCells, which: tuple[int, ...] = EVERY) -> int:
     return sum(cells[cell] for cell in which)
 
 
@@ -42,20 +42,20 @@ def add_parts(parts: Iterable[Sequence[int]]) -> list[int]:
     return [sum(column) for column in zip(*parts, strict=True)] or [0] * CELLS
 
 
-def small_sums(cells: Cells, view: CellView, cell_min: int) -> list[tuple[int, ...]]:
+def small_sums(cells: DecisionCells, view: CellView, cell_min: int) -> list[tuple[int, ...]]:
     """Single cells come first."""
     small = (which for which in view if is_small(count(cells, which), cell_min))
     return sorted(small, key=lambda which: (len(which), which))
 
 
-def pooled_view(cells: Cells, cell_min: int) -> CellView:
+def pooled_view(cells: DecisionCells, cell_min: int) -> CellView:
     """Two margins leave the cells open. A third would give them."""
     views = (FULL, TRUTH | ERRORS, TRUTH, ERRORS, SIZE)
     return next((view for view in views if not small_sums(cells, view, cell_min)), frozenset())
 
 
 def choose_views(
-    parts: Sequence[Cells], cell_min: int, *ladders: Sequence[CellView]
+    parts: Sequence[DecisionCells], cell_min: int, *ladders: Sequence[CellView]
 ) -> list[CellView]:
     """The view of each part, from the ladder that shows most. Each rung contains the next."""
     choices = (_descend(parts, cell_min, ladder) for ladder in ladders)
@@ -70,7 +70,9 @@ def merge_bins(bins: Sequence[Sequence[int]], cell_min: int) -> list[list[int]]:
     return [add_parts(bins[place] for place in run) for run in runs]
 
 
-def _descend(parts: Sequence[Cells], cell_min: int, ladder: Sequence[CellView]) -> list[CellView]:
+def _descend(
+    parts: Sequence[DecisionCells], cell_min: int, ladder: Sequence[CellView]
+) -> list[CellView]:
     pooled, views = pooled_view(add_parts(parts), cell_min), dict[int, CellView]()
     left = list(range(len(parts)))
     for view in filter(pooled.issuperset, ladder):

@@ -18,11 +18,11 @@ from p2p_aios.types.fairness import DEVIATION_MAX, FairnessTerms, GroupTally, Se
 from p2p_aios.types.learning import METRIC_ONE
 from p2p_aios.types.model import Objective
 
-Figures = tuple[float | None, ...]
+MetricInterval = tuple[float | None, ...]
 FigureRows = list[tuple[Figure, ...]]
 INTERVAL: Final = ("estimate", "conf_low", "conf_high")
 METRIC: Final = ("metric", *INTERVAL)
-HIDDEN: Final[Figures] = (None, None, None)
+HIDDEN: Final[MetricInterval] = (None, None, None)
 _RATES: Final = {
     "sensitivity": ((c.TP,), c.POSITIVE, c.SELECTED),
     "specificity": ((c.TN, c.CONFUSED), c.NEGATIVE, c.REJECTED),
@@ -94,7 +94,9 @@ def class_tables(
     return tables | (_curves(c.merge_bins(bins, cell_min), event) if event in view else {})
 
 
-def decision_rates(settings: ScoreSettings, cells: c.Cells, view: c.CellView) -> dict[str, Figures]:
+def decision_rates(
+    settings: ScoreSettings, cells: c.DecisionCells, view: c.CellView
+) -> dict[str, MetricInterval]:
     rates: dict[str, Sequence[tuple[int, ...]]] = {"accuracy": (c.RIGHT, c.EVERY)}
     if settings.watched != LIKELIEST:
         rates |= {**_RATES, "prevalence": (c.POSITIVE, c.EVERY)}
@@ -189,7 +191,7 @@ def _curves(bins: Sequence[Sequence[int]], event: tuple[int, ...]) -> dict[str, 
     return tables
 
 
-def _mean_auc(estimates: Sequence[tuple[Decimal, Decimal] | None]) -> Figures:
+def _mean_auc(estimates: Sequence[tuple[Decimal, Decimal] | None]) -> MetricInterval:
     """The mean of standard errors bounds that of the mean, whatever the correlations are."""
     known = [estimate for estimate in estimates if estimate]
     if not known or None in estimates:
@@ -215,13 +217,13 @@ def _log_interval(value: Decimal, spread: Decimal, rows: int) -> tuple[Decimal, 
     return value, value / factor, value * factor
 
 
-def _share(part: int | None, whole: int | None) -> Figures:
+def _share(part: int | None, whole: int | None) -> MetricInterval:
     if part is None or not whole:
         return HIDDEN
     return part / whole, *_unscaled(estimate_share(part, whole))[1:]
 
 
-def _unscaled(estimate: Estimate | None) -> Figures:
+def _unscaled(estimate: Estimate | None) -> MetricInterval:
     if estimate is None:
         return HIDDEN
     return tuple(value / METRIC_ONE for value in (estimate.value, estimate.low, estimate.high))
