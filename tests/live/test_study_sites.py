@@ -91,14 +91,11 @@ async def hold(client, id, held, freed=None):
     await until(lambda: trio.from_thread.run(fetch_study, client, id).awaited == (held.address,))
 
 
-async def submit_and_hold(client, sites):
-    """It waits for the last site in step 1, to which the others have sent their first vectors."""
-    sites[2].process.send_signal(signal.SIGSTOP)
-    id = await submit_study(client, ANALYST, ORDER, SITES)
+async def reach_first_sum(client, id, sites):
+    """The last site is held before it joins, and afterwards in step 1."""
     await hold(client, id, sites[2])
     await hold(client, id, sites[1], sites[2])
     await hold(client, id, sites[2], sites[1])
-    return id
 
 
 async def expect_end(client, id, code):
@@ -118,7 +115,9 @@ async def refuse_strangers_and_pairs(client):
 
 
 async def set_back(client, sites):
-    id, folder = await submit_and_hold(client, sites), sites[0].home / "workers"
+    sites[2].process.send_signal(signal.SIGSTOP)
+    id, folder = await submit_study(client, ANALYST, ORDER, SITES), sites[0].home / "workers"
+    await reach_first_sum(client, id, sites)
     backup = shutil.copytree(next(folder.glob("*/studies/open")) / id.hex(), folder / "backup")
     await hold(client, id, sites[1], sites[2])
     sites[0].kill()
@@ -129,7 +128,8 @@ async def set_back(client, sites):
     sites[1].process.send_signal(signal.SIGCONT)
 
 
-async def approve_or_expire(client, sites):
+async def expire_then_approve(client, sites):
+    """The approved study is held in step 1."""
     nearly = order_study("regress", "x > 0", formula="y ~ x")
     id = await submit_study(client, ANALYST, nearly, SITES, deadline_s=1)
     await expect_end(client, id, "study_expired")
@@ -139,8 +139,11 @@ async def approve_or_expire(client, sites):
     id = await submit_study(client, ANALYST, nearly, SITES)
     for site in sites:
         await until(lambda site=site: id.hex() in site.aios.run("worker", "requests")[1])
+    sites[2].process.send_signal(signal.SIGSTOP)
+    for site in sites:
         await trio.to_thread.run_sync(site.aios, "worker", "approve", id.hex())
-    await follow_study(client, id, ANALYST)
+    await reach_first_sum(client, id, sites)
+    return id
 
 
 async def test_sites_keep_to_their_consent_and_outlive_crashes(testnet, sites, tmp_path):
@@ -149,14 +152,13 @@ async def test_sites_keep_to_their_consent_and_outlive_crashes(testnet, sites, t
     async with testnet.client() as client:
         await refuse_strangers_and_pairs(client)
         await set_back(client, sites)
-        await approve_or_expire(client, sites)
-        id = await submit_and_hold(client, sites)
+        id = await expire_then_approve(client, sites)
         sites[2].kill()
         with kept_down(testnet.layout, testnet.plan.nodes[1].name):
             sites[2].start()
             await follow_study(client, id, ANALYST)
             saved = await save_study(client, id, ANALYST, tmp_path / "result")
-    pooled = pd.concat(map(rows_of, range(3)))
+    pooled = pd.concat(map(rows_of, range(3))).query("x > 0")
     estimates = list(frame_of(saved.result, "coefficients").estimate)
     assert estimates == pytest.approx(np.polyfit(pooled.x, pooled.y, 1)[::-1], rel=1e-8)
     for words in (
