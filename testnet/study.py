@@ -137,7 +137,7 @@ async def open_sites(
             for number, (name, table) in enumerate(tables.items())
         }
         for order in orders:
-            await trio.to_thread.run_sync(_check_files, files, order, abandon_on_cancel=True)
+            await trio.to_thread.run_sync(_check_files, files, order, abandon_on_cancel=True)  # type: ignore[call-arg]
         tell(StudyNews("note", CONSENT_TEXT))
         layout = scratch if keep is None else layout_at(keep)
         plan = _create_network(layout, sites, list(files.values()), orders)
@@ -256,7 +256,7 @@ def _create_network(
     for worker, file in zip(plan.workers, files, strict=True):
         path = file.path.absolute()
         if file.is_copy:
-            path = shutil.move(path, layout.worker(worker.name) / "data.parquet")
+            path = Path(shutil.move(path, layout.worker(worker.name) / "data.parquet"))
         options.append((*shared, f"--data={path}", *spell_reading(file.reading)))
     write_plan(layout, plan := replace(plan, worker_options=tuple(options)))
     return plan

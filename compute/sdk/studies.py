@@ -42,8 +42,8 @@ DEADLINE_S: Final = 7 * 86_400
 FINAL_S_MAX: Final = 120.0
 LOOK_S_MIN: Final = 0.15
 LOOK_S_MAX: Final = 3.0
-PATIENCE_S: Final = 5.0
-"""Every step waits for some site for a moment. That is no news."""
+PATIENCE_S: Final = 1.5
+"""For each site. Every step waits for some site for a moment. That is no news."""
 PAGES_MAX: Final = 100
 """Of the newest studies, in which the beginning of an id is searched."""
 _UNITS_S: Final = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
@@ -164,9 +164,10 @@ async def follow_study(
     """
     view, told = await fetch_study(client, id), None
     changed_s, fault = trio.current_time(), None
+    patience_s = PATIENCE_S * len(view.record.sites)
     while view.record.status.is_open:
         waited_s, stage = trio.current_time() - changed_s, (view.record.status, view.record.step)
-        if (news := fault or describe_progress(view, is_late=waited_s > PATIENCE_S)) != told:
+        if (news := fault or describe_progress(view, is_late=waited_s > patience_s)) != told:
             tell(told := news)
         await trio.sleep(min(LOOK_S_MIN + waited_s / 10, LOOK_S_MAX))
         try:

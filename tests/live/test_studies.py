@@ -157,10 +157,10 @@ def test_neither_a_rare_value_nor_a_total_leaves_the_sites(kept):
     assert sum(form in sums for form in totals) > 10
     assert all(file.read_bytes() in node for file in (kept.own / "cohort" / "steps").iterdir())
     assert kept.result["study"].encode() in logs
-    assert b"Oslo" in own
+    assert "São Paulo".encode() in own
     for place in (node, logs, own):
         assert [form for form in totals | rare if form in place] == []
-    assert b"Oslo" not in node + logs
+    assert "São Paulo".encode() not in node + logs
 
 
 def test_a_submitter_leaves_and_collects_the_result_with_only_its_key(kept, tmp_path):
@@ -235,6 +235,15 @@ async def test_following_outlasts_the_node(kept):
     assert "note" in events
 
 
+async def test_a_program_cancels_its_study(kept):
+    key, sites = load_keystore(kept.layout.wallet("alice"), None), studies.parse_sites(kept.sites)
+    async with Client(kept.node) as client:
+        with kept_down(kept.layout, "worker-0"):
+            id = await studies.submit_study(client, key, studies.order_study("describe"), sites)
+            await studies.cancel_study(client, key, id)
+        assert (await studies.fetch_study(client, id)).record.locked == 0
+
+
 def test_a_reader_gets_the_pooled_answer_under_an_event_loop(tmp_path, scratch):
     models = pytest.importorskip("statsmodels.formula.api")
     run(tmp_path, steps_of(PAGE)[0].commands)
@@ -261,14 +270,16 @@ def test_nothing_stays_after_an_interrupt(tmp_path, scratch):
     assert not (tmp_path / "out").exists()
 
 
-async def test_a_contributor_that_dies_is_an_error(tmp_path, scratch, monkeypatch):
+async def test_six_sites_answer_and_one_that_dies_is_an_error(tmp_path, scratch, monkeypatch):
     monkeypatch.setattr(training, "RESTARTS_MAX", 0)
 
     async def lose_a_site():
-        async with open_sites(LocalSites([people(60, 0), people(60, 1)])) as network:
+        async with open_sites(LocalSites([people(20, seed) for seed in range(6)])) as network:
+            order = studies.order_study("regress", formula="credit ~ age")
+            assert (await network.run(order, tmp_path / "first")).result.facts["rows"] == 120
             (network.layout.worker("worker-1") / "key.pem").unlink()
             kill(network.layout, "worker-1")
-            await network.run(studies.order_study("describe"), tmp_path / "out")
+            await network.run(order, tmp_path / "second")
 
     with pytest.raises(Unavailable, match="testnet_failed: worker-1 has ended"):
         await lose_a_site()

@@ -192,7 +192,11 @@ async def test_blobs_are_checked_against_their_cid() -> None:
         with pytest.raises(Invalid) as large:
             await client.get_blob(cid, bytes_max=1000)
         assert large.value.code == "answer_too_large"
+        small = [await client.put_blob(text) for text in (b"one", b"two")]
+        assert await client.blobs.get_small(small) == [b"one", b"two"]
         served.backend.open_blob = another
+        with pytest.raises(Invalid, match="blob_mismatch"):
+            await client.blobs.get_small(small)
         with pytest.raises(Invalid) as caught:
             await client.get_blob(cid)
         assert caught.value.code == "blob_mismatch"

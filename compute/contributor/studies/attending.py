@@ -26,8 +26,9 @@ from p2p_aios.types.action import Action
 from p2p_aios.types.studies import StudyId
 from p2p_aios.units import Cid
 
-FETCHES_MAX: Final = 8
-"""At the same time, for one study."""
+FETCHES_MAX: Final = 5
+"""At the same time, for one study. A node serves 32 transfers at once."""
+BATCH_BYTES_MAX: Final = 2 << 20
 STALLED_S: Final = 10.0
 """After so long without a step, the site checks that its node still has all its messages."""
 
@@ -123,7 +124,11 @@ async def _upload(visit: NodeVisit, message: bytes) -> None:
 
 async def _fetch(visit: NodeVisit, cids: Sequence[Cid], bytes_max: int) -> list[bytes]:
     blobs: dict[Cid, bytes] = {}
-    wanted, lanes = iter(cids), min(FETCHES_MAX, len(cids))
+    # All sites fetch all messages at the same moment, perhaps from the same node.
+    if len(cids) > FETCHES_MAX and len(cids) * bytes_max <= BATCH_BYTES_MAX:
+        with visit.contact.patiently(FINDING_S, len(cids) * bytes_max):
+            return await visit.client.blobs.get_small(cids)
+    wanted, lanes = iter(cids), 1 if len(cids) > FETCHES_MAX else len(cids)
 
     async def fetch() -> None:
         for cid in wanted:
