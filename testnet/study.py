@@ -197,7 +197,7 @@ def _fit_name(text: str) -> str:
 
 
 def _as_file(table: Any, reading: TableOptions, copy: Path) -> _SiteFile:
-    """A contributor reads a file where it is. A data frame, a dataset or a pipe needs a copy."""
+    """A contributor reads a file where it is. A data frame or a dataset needs a copy."""
     if _is_path(table) and os.path.isfile(table):
         return _SiteFile(Path(table), reading, False)
     pq.write_table(read_table(Path(table), reading) if _is_path(table) else as_table(table), copy)
