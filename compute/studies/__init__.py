@@ -1,5 +1,10 @@
 """Studies: the answer that the pooled rows would give, from masked sums.
 
-Read in this order: `algorithm` (the interface) with `rows`, `rules` and `result`; `course` (the
-pure step) with `census`; `protocol` (who can read what) with `ring` and `sealing`.
+Read in this order:
+
+- `algorithm` (the interface) with `rows`, `cohort`, `rules` and `result`;
+- `course` (the pure step) with `census`;
+- `protocol` (who can read what) with `ring` and `sealing`;
+- `algorithms`, built of `descriptive`, `regression`, `survival`, `scoring` and `distributions`;
+- `evidence`, `folder` and `reports`: what the submitter gets.
 """

@@ -42,7 +42,7 @@ T = TypeVar("T")
 Settings = TypeVar("Settings")
 
 
-class Question(Protocol):
+class SumQuestion(Protocol):
     """A frozen dataclass of numbers, text, bytes, tuples and such dataclasses.
 
     Its name and its fields are hashed into masks and commitments.
@@ -55,7 +55,7 @@ class Question(Protocol):
         """The same rows give the same vector. The submitter reads the message of an Invalid."""
 
 
-Asking = Generator[Question, list[int], T]
+Asking = Generator[SumQuestion, list[int], T]
 """Yields a question for each step, and gets its total."""
 
 
@@ -120,14 +120,14 @@ def together(*parts: Asking[Any]) -> Asking[list[Any]]:
         }
 
 
-def ask(question: Question) -> Asking[list[int]]:
+def ask(question: SumQuestion) -> Asking[list[int]]:
     """One question, as a part of `together`."""
     return (yield question)
 
 
 @dataclass(frozen=True, slots=True)
 class JointQuestion:
-    parts: tuple[Question, ...]
+    parts: tuple[SumQuestion, ...]
 
     @property
     def layout(self) -> SumLayout:

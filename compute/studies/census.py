@@ -39,8 +39,9 @@ def take_census(
     if rows < rules.cohort_min or filled < rules.sites_min:
         raise Invalid(
             "cohort_too_small",
-            f"the sites demand at least {rules.cohort_min} complete rows, from at least "
-            f"{rules.sites_min} of them; choose a wider cohort, or columns with fewer gaps",
+            f"the sites demand at least {rules.cohort_min} complete rows"
+            + f", from {rules.sites_min} sites or more" * (rules.sites_min > 1)
+            + "; choose a wider cohort, or columns with fewer gaps",
         )
     return study
 

@@ -6,7 +6,7 @@ from collections.abc import Iterator, Sequence
 from dataclasses import fields, replace
 from typing import Any, Final
 
-from compute.studies.algorithm import Algorithm, Asking, Question
+from compute.studies.algorithm import Algorithm, Asking, SumQuestion
 from compute.studies.census import CENSUS_STEPS_MAX, take_census
 from compute.studies.result import StudyResult
 from compute.studies.ring import layout_bytes, pack_vector, ring_bytes, unpack_vector
@@ -29,7 +29,7 @@ DECIMALS: Final = decimal.Context(
 every machine gets the same digits. That is not so for a power whose exponent is no integer."""
 
 
-class Course:
+class StudyCourse:
     """One run of an algorithm. Its state follows from the totals, so it is never stored."""
 
     def __init__(
@@ -42,7 +42,7 @@ class Course:
     ) -> None:
         self._asking = _conduct(algorithm, settings, sites, rules, salt)
         self._steps_left = algorithm.steps_max + CENSUS_STEPS_MAX
-        self.question: Question | None = None
+        self.question: SumQuestion | None = None
         self.result: StudyResult | None = None
         self.state = Hash(bytes(32))
         """The hash of all questions, also the open one, and of all totals."""
@@ -66,7 +66,7 @@ class Course:
         self._advance(list(total))
         return total
 
-    def _asked(self) -> Question:
+    def _asked(self) -> SumQuestion:
         return require(self.question, "a question is open")
 
     def _advance(self, total: Any) -> None:
@@ -91,7 +91,7 @@ class Course:
         self.question = question
         self.state = sha256(self.state + json.dumps(question, default=_plain).encode())
 
-    def run_locally(self, sites: Sequence[SiteRows]) -> Iterator[tuple[Question, list[int]]]:
+    def run_locally(self, sites: Sequence[SiteRows]) -> Iterator[tuple[SumQuestion, list[int]]]:
         """Without a chain or masks. Yields each question with its total."""
         while (question := self.question) is not None:
             vectors = (self.measure(replace(rows, site=site)) for site, rows in enumerate(sites))

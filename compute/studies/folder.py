@@ -56,7 +56,7 @@ class PresentedStudy:
 
 
 def present_study(proven: ProvenStudy, data: bytes) -> PresentedStudy:
-    """data: the signed result. Raises Invalid: `study_kind_unknown`, `study_malformed`."""
+    """data: the signed result. Raises Invalid: `unknown_study_kind`, `study_malformed`."""
     spec = proven.agreement.spec
     settings = read_settings(find_algorithm(spec.kind).settings, spec.settings)
     present = import_module(f"compute.studies.reports.{MODULES[spec.kind]}").present

@@ -21,7 +21,7 @@ from compute.privacy.masks import derive_key, mask_stream, pair_mask
 from compute.studies.algorithm import Algorithm, read_settings, write_settings
 from compute.studies.algorithms import find_algorithm
 from compute.studies.census import CENSUS_STEPS_MAX
-from compute.studies.course import Course
+from compute.studies.course import StudyCourse
 from compute.studies.result import encode_result
 from compute.studies.ring import ring_bytes
 from compute.studies.rows import SiteRows
@@ -68,13 +68,13 @@ class OpenedStudy:
     """A study from step 1 on, for whoever has its key: a site, or somebody who repeats it."""
 
     def __init__(self, chain_id: Hash, study: StudyId, agreement: StudyAgreement, key: bytes):
-        """Raises Invalid: `study_kind_unknown`, `study_malformed`."""
+        """Raises Invalid: `unknown_study_kind`, `study_malformed`."""
         spec, algorithm = agreement.spec, find_algorithm(agreement.spec.kind)
         self.key = key
         self._origin = chain_id + study + first_transcript(agreement)
         self._result_key = spec.result_key
         self._step = 1
-        self.course = Course(
+        self.course = StudyCourse(
             algorithm,
             read_settings(algorithm.settings, spec.settings),
             tuple(site.name for site in spec.sites),
@@ -94,7 +94,7 @@ class OpenedStudy:
         return self._derive(b"message " + bytes([site]))
 
     def absorb(self, messages: Sequence[bytes]) -> list[int]:
-        """Returns the total. Raises Invalid(`study_unreadable`), and as `Course.step`."""
+        """Returns the total. Raises Invalid(`study_unreadable`), and as `StudyCourse.step`."""
         vectors = (decipher(self.message_key(site), data) for site, data in enumerate(messages))
         packed = sum(int.from_bytes(vector, "little") for vector in vectors)
         self._step += 1

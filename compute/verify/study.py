@@ -76,7 +76,7 @@ def verify_study(
     prove_again: is asked only if `trusted` has other validators than the proofs.
 
     Raises Invalid: `study_folder_damaged` if the manifest cannot be read, `study_folder_too_new`,
-    `study_kind_unknown`. All else that is wrong is a difference.
+    `unknown_study_kind`. All else that is wrong is a difference.
     """
     folder = Path(folder)
     manifest = _read_manifest(folder)

@@ -10,7 +10,7 @@ import pandas as pd
 import pyarrow as pa
 
 from compute.studies.algorithm import read_settings, write_settings
-from compute.studies.course import Course
+from compute.studies.course import StudyCourse
 from compute.studies.result import decode_result, encode_result
 from compute.studies.ring import pack_vector
 from compute.studies.rows import CHUNK_ROWS, RowChunk, SiteRows
@@ -55,7 +55,7 @@ def begin(algorithm, settings, sites, rules=OPEN, salt=bytes(32)):
     """rules: for all sites, or a list with those of each."""
     settings = read_settings(algorithm.settings, write_settings(settings))
     rules = tuple(rules) if isinstance(rules, list) else (rules,) * sites
-    return Course(algorithm, settings, tuple(f"site-{n}" for n in range(sites)), rules, salt)
+    return StudyCourse(algorithm, settings, tuple(f"site-{n}" for n in range(sites)), rules, salt)
 
 
 def trace(algorithm, settings, frames, attachment=b"", chunk_rows=CHUNK_ROWS, **terms):

@@ -9,12 +9,12 @@ import pandas as pd
 import pytest
 
 from compute.studies.algorithm import StudyFacts
-from compute.studies.levels import LABEL_BYTES_MAX, Levels, SpellLevels, find_levels
-from compute.studies.moments import EVERYBODY, find_moments
-from compute.studies.quantiles import QUANTILE_STEPS_MAX, search_ranks
+from compute.studies.descriptive.levels import LABEL_BYTES_MAX, Levels, SpellLevels, find_levels
+from compute.studies.descriptive.moments import EVERYBODY, find_moments
+from compute.studies.descriptive.quantiles import QUANTILE_STEPS_MAX, search_ranks
+from compute.studies.descriptive.suppression import merge_sparse
 from compute.studies.ring import pack_vector, unpack_vector
 from compute.studies.rows import RowNeeds
-from compute.studies.suppression import merge_sparse
 from tests.studies.local import OPEN, rows_of
 
 RANDOM = np.random.default_rng(0)

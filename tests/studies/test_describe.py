@@ -8,10 +8,10 @@ import pytest
 from scipy.optimize import LinearConstraint, milp
 
 from compute.studies.algorithms.describe import ALGORITHM, make_settings
+from compute.studies.descriptive.summaries import ALL, OTHER
 from compute.studies.reports.describe import present
 from compute.studies.result import encode_result
 from compute.studies.rules import DisclosureRules
-from compute.studies.summaries import ALL, OTHER
 from p2p_aios.errors import Invalid
 from tests.studies.local import OPEN, begin, check_golden, frame_of, rows_of, run, trace
 

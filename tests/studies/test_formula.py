@@ -7,8 +7,8 @@ import pandas as pd
 import patsy
 import pytest
 
-from compute.studies.formula import parse_factor, parse_formula, parse_terms
-from compute.studies.terms import Factor, code_terms, columns_of
+from compute.studies.regression.formula import parse_factor, parse_formula, parse_terms
+from compute.studies.regression.terms import Factor, code_terms, columns_of
 from p2p_aios.errors import Invalid
 
 

@@ -9,10 +9,10 @@ from lifelines import KaplanMeierFitter
 from lifelines.statistics import multivariate_logrank_test
 from statsmodels.duration.hazard_regression import PHReg
 
-from compute.studies import cox
 from compute.studies.algorithms import survival
 from compute.studies.algorithms.survival import ALGORITHM, make_settings
 from compute.studies.reports.survival import present
+from compute.studies.survival import cox
 from p2p_aios.errors import Invalid
 from tests.studies.local import OPEN, check_golden, frame_of, run, trace
 

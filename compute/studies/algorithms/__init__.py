@@ -19,10 +19,10 @@ MODULES: Final = {
 
 
 def find_algorithm(kind: StudyKind) -> "Algorithm[Any]":
-    """Raises Invalid(`study_kind_unknown`)."""
+    """Raises Invalid(`unknown_study_kind`)."""
     if kind not in MODULES:
         raise Invalid(
-            "study_kind_unknown",
+            "unknown_study_kind",
             f"this program lacks version {kind.version} of the algorithm {kind.name!r}; update it",
         )
     algorithm: Algorithm[Any] = import_module(f"{__name__}.{MODULES[kind]}").ALGORITHM

@@ -8,16 +8,28 @@ from typing import Annotated, Any, Final
 import numpy as np
 
 from compute.studies.algorithm import COUNT_BITS, Algorithm, Asking, StudyFacts, together
-from compute.studies.differences import DIFFERENCES, compare_types, compare_values
-from compute.studies.levels import LEVEL_STEPS_MAX, Levels, find_levels, levels_allowed
-from compute.studies.moments import EVERYBODY, Grouping, find_moments
-from compute.studies.population import WHOLE, ColumnName, PopulationShare, read_population
-from compute.studies.quantiles import QUANTILE_STEPS_MAX, GroupSet
+from compute.studies.descriptive.differences import DIFFERENCES, compare_types, compare_values
+from compute.studies.descriptive.levels import LEVEL_STEPS_MAX, Levels, find_levels, levels_allowed
+from compute.studies.descriptive.moments import EVERYBODY, Grouping, find_moments
+from compute.studies.descriptive.population import (
+    WHOLE,
+    ColumnName,
+    PopulationShare,
+    read_population,
+)
+from compute.studies.descriptive.quantiles import QUANTILE_STEPS_MAX, GroupSet
+from compute.studies.descriptive.summaries import (
+    ALL,
+    OTHER,
+    CountCells,
+    FigureRow,
+    GroupedColumn,
+    printed_name,
+)
+from compute.studies.descriptive.suppression import is_small, pool_small
 from compute.studies.result import ResultTable, StudyResult
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, RowNeeds, SiteRows
-from compute.studies.summaries import ALL, OTHER, CountCells, FigureRow, GroupedColumn, printed_name
-from compute.studies.suppression import is_small, pool_small
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, find_columns, listed, quoted

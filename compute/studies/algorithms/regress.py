@@ -10,7 +10,6 @@ from typing import Annotated, Final
 import numpy as np
 
 from compute.exact.quantize import Float64s
-from compute.studies import newton
 from compute.studies.algorithm import (
     COUNT_BITS,
     Algorithm,
@@ -20,7 +19,10 @@ from compute.studies.algorithm import (
     in_slot,
     together,
 )
-from compute.studies.design import (
+from compute.studies.descriptive.levels import find_levels
+from compute.studies.distributions import LN_2_PI, chi2_p
+from compute.studies.regression import newton
+from compute.studies.regression.design import (
     DESIGN_STEPS_MAX,
     SCALE_LAYOUT,
     Design,
@@ -29,13 +31,11 @@ from compute.studies.design import (
     read_scale,
     sum_scale,
 )
-from compute.studies.distributions import LN_2_PI, chi2_p
-from compute.studies.formula import ModelFormula, parse_factor, parse_formula
-from compute.studies.levels import find_levels
+from compute.studies.regression.formula import ModelFormula, parse_factor, parse_formula
+from compute.studies.regression.terms import NUMERAL, PLAIN, TRANSFORMS, check_width, columns_of
 from compute.studies.result import Figure, StudyResult
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, RowNeeds, SiteRows, spell_level
-from compute.studies.terms import NUMERAL, PLAIN, TRANSFORMS, check_width, columns_of
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import listed, quoted

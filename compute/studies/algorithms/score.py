@@ -15,7 +15,7 @@ from compute.features.groups import choose_positive, split_listing
 from compute.models.metrics import AUC_CLASSES_MAX
 from compute.studies.algorithm import Algorithm, Asking, StudyFacts, ask, in_slot, together
 from compute.studies.course import DECIMALS
-from compute.studies.levels import LEVEL_STEPS_MAX, find_levels
+from compute.studies.descriptive.levels import LEVEL_STEPS_MAX, find_levels
 from compute.studies.result import ResultTable, StudyResult
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowNeeds, SiteRows, match_column

@@ -7,16 +7,30 @@ from itertools import accumulate, pairwise
 from math import inf
 from typing import Annotated, Final
 
-from compute.studies import life_table, newton
 from compute.studies.algorithm import Algorithm, Asking, StudyFacts, together
-from compute.studies.cox import SumCox
-from compute.studies.design import DESIGN_STEPS_MAX, Design, plan_design
-from compute.studies.follow_up import FollowUp, read_follow_up
-from compute.studies.formula import parse_terms
-from compute.studies.kaplan_meier import CurvePoint, Exits, log_rank, merge_intervals, trace_curve
+from compute.studies.regression import newton
+from compute.studies.regression.design import DESIGN_STEPS_MAX, Design, plan_design
+from compute.studies.regression.formula import parse_terms
+from compute.studies.regression.terms import (
+    CATEGORY,
+    TRANSFORMS,
+    Factor,
+    ModelTerms,
+    check_width,
+    columns_of,
+)
 from compute.studies.result import Figure, ResultTable, StudyResult
 from compute.studies.rows import RowNeeds
-from compute.studies.terms import CATEGORY, TRANSFORMS, Factor, ModelTerms, check_width, columns_of
+from compute.studies.survival import life_table
+from compute.studies.survival.cox import SumCox
+from compute.studies.survival.follow_up import FollowUp, read_follow_up
+from compute.studies.survival.kaplan_meier import (
+    CurvePoint,
+    Exits,
+    log_rank,
+    merge_intervals,
+    trace_curve,
+)
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.types.studies import StudyKind

@@ -4,7 +4,8 @@ from collections.abc import Iterator
 from typing import Any, Final
 
 from compute.studies.algorithms.describe import DescribeSettings
-from compute.studies.differences import DIFFERENCES
+from compute.studies.descriptive.differences import DIFFERENCES
+from compute.studies.descriptive.summaries import ALL, OTHER
 from compute.studies.reports.blocks import (
     NO_FIGURE,
     BarPlot,
@@ -16,7 +17,6 @@ from compute.studies.reports.blocks import (
 )
 from compute.studies.result import StudyResult
 from compute.studies.rows import spell_level
-from compute.studies.summaries import ALL, OTHER
 
 METHODS: Final = (
     "Numbers are given as mean and sample standard deviation (SD), and as median and quartiles, "

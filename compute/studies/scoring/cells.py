@@ -8,7 +8,7 @@ lack a view are together large enough in all its sums, so subtraction gives no s
 from collections.abc import Iterable, Sequence
 from typing import Any, Final
 
-from compute.studies.suppression import is_small, merge_sparse
+from compute.studies.descriptive.suppression import is_small, merge_sparse
 
 DecisionCells = Sequence[int]
 CellView = frozenset[tuple[int, ...]]

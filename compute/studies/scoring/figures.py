@@ -6,12 +6,12 @@ from fractions import Fraction
 from math import isqrt
 from typing import Final
 
+from compute.studies.descriptive.suppression import pool_small
 from compute.studies.distributions import Z_95, t_95
 from compute.studies.result import Figure, ResultTable
 from compute.studies.scoring import cells as c
 from compute.studies.scoring.questions import LIKELIEST, UNIT, ScoreSettings
 from compute.studies.scoring.ranking import ScoreBin, estimate_auc
-from compute.studies.suppression import pool_small
 from p2p_aios.ledger.fairness.intervals import Estimate, estimate_share
 from p2p_aios.ledger.fairness.report import make_report
 from p2p_aios.types.fairness import DEVIATION_MAX, FairnessTerms, GroupTally, SensitiveColumn

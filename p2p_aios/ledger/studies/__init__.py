@@ -1,1 +1,1 @@
-"""The chapter `studies`. Read in this order: `records`, `submission`, `steps`, `ending`."""
+"""The chapter of studies. Read in this order: `records`, `submission`, `steps`, `ending`."""

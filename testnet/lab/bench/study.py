@@ -130,7 +130,7 @@ class StudyBench:
             (auc,) = (row["estimate"] for row in metrics.records() if row["metric"] == "auc")
             place = [str(known) for known in model.classes].index(str(positive))
             true = roc_auc_score(pooled[label] == positive, model.predict_proba(pooled)[:, place])
-            self._note(f"{name}_auc", float(require(auc, "both classes are frequent")))
+            self._note(f"{name}_auc", float(auc or math.nan))
             self.peers[f"sklearn_{name}_auc"] = true
             self._note(f"{name}_auc_error", abs(auc - true))
 

@@ -18,11 +18,11 @@ from typing import Any
 import numpy as np
 
 from compute.exact.quantize import Float64s
-from compute.studies.design import Design
-from compute.studies.follow_up import FollowUp
-from compute.studies.newton import derivatives_layout, pack_derivatives
+from compute.studies.regression.design import Design
+from compute.studies.regression.newton import derivatives_layout, pack_derivatives
 from compute.studies.ring import SumLayout
 from compute.studies.rows import CHUNK_ROWS, RowChunk, SiteRows
+from compute.studies.survival.follow_up import FollowUp
 
 Piece = tuple[Any, ...]
 """Of a run of rows: its first time, its `sums`, and the hazard that they put on all earlier runs;

@@ -14,9 +14,9 @@ import numpy as np
 
 from compute.exact.quantize import Int64s
 from compute.studies.algorithm import COUNT_BITS, Asking
-from compute.studies.follow_up import FollowUp
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
+from compute.studies.survival.follow_up import FollowUp
 
 SEARCH_STEPS_MAX: Final = 16
 _SHIFTS: Final = (0, 16, 32, 48)

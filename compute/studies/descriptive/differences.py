@@ -13,8 +13,8 @@ from typing import Final
 import numpy as np
 
 from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, ask, in_slot, together
-from compute.studies.levels import HashedColumn, Levels
-from compute.studies.moments import Moments, find_moments, pool_moments
+from compute.studies.descriptive.levels import HashedColumn, Levels
+from compute.studies.descriptive.moments import Moments, find_moments, pool_moments
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
 

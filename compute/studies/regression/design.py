@@ -18,10 +18,8 @@ from numpy.typing import NDArray
 
 from compute.exact.quantize import Float64s
 from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, ask, together
-from compute.studies.levels import LEVEL_STEPS_MAX, find_levels, levels_allowed
-from compute.studies.ring import SumLayout
-from compute.studies.rows import RowChunk, SiteRows
-from compute.studies.terms import (
+from compute.studies.descriptive.levels import LEVEL_STEPS_MAX, find_levels, levels_allowed
+from compute.studies.regression.terms import (
     PLAIN,
     TERMS_MAX,
     TRANSFORMS,
@@ -31,6 +29,8 @@ from compute.studies.terms import (
     check_width,
     code_terms,
 )
+from compute.studies.ring import SumLayout
+from compute.studies.rows import RowChunk, SiteRows
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted
 

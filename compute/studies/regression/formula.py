@@ -5,8 +5,7 @@ from collections.abc import Iterable
 from dataclasses import dataclass
 from typing import Annotated, Final, NoReturn
 
-from compute.studies.rows import spell_level
-from compute.studies.terms import (
+from compute.studies.regression.terms import (
     CATEGORY,
     FACTORS_MAX,
     NUMERAL,
@@ -17,6 +16,7 @@ from compute.studies.terms import (
     ModelTerms,
     check_width,
 )
+from compute.studies.rows import spell_level
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted

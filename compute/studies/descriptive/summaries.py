@@ -11,12 +11,17 @@ import numpy as np
 
 from compute.exact.quantize import Int64s
 from compute.studies.algorithm import COUNT_BITS, Asking, together
-from compute.studies.moments import Grouping, Moments, pool_moments
-from compute.studies.quantiles import GroupSet, interpolate, is_quantile_allowed, search_ranks
+from compute.studies.descriptive.moments import Grouping, Moments, pool_moments
+from compute.studies.descriptive.quantiles import (
+    GroupSet,
+    interpolate,
+    is_quantile_allowed,
+    search_ranks,
+)
+from compute.studies.descriptive.suppression import hide_cells, is_small, merge_sparse, pool_small
 from compute.studies.result import Figure
 from compute.studies.ring import SumLayout
 from compute.studies.rows import MISSING, UNLISTED, RowChunk, SiteRows
-from compute.studies.suppression import hide_cells, is_small, merge_sparse, pool_small
 
 ALL, OTHER = "(all)", "(other)"
 BINS_MAX: Final = 20

@@ -18,7 +18,7 @@ from typing import Final
 import numpy as np
 
 from compute.studies.algorithm import COUNT_BITS, Asking
-from compute.studies.moments import Grouping, Moments, pool_moments
+from compute.studies.descriptive.moments import Grouping, Moments, pool_moments
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
 

@@ -6,11 +6,11 @@ from decimal import Decimal
 from itertools import accumulate
 from operator import mul
 
+from compute.studies.descriptive.suppression import is_small
 from compute.studies.distributions import Z_95, chi2_p
-from compute.studies.life_table import key_of
-from compute.studies.newton import SymmetricSolver, dot
+from compute.studies.regression.newton import SymmetricSolver, dot
 from compute.studies.result import ResultTable
-from compute.studies.suppression import is_small
+from compute.studies.survival.life_table import key_of
 
 Exits = Mapping[int, tuple[int, int]]
 """A group's censored rows and events, by ascending key."""

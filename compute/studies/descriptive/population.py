@@ -9,7 +9,7 @@ from typing import Annotated, Any, Final
 import numpy as np
 import pyarrow as pa
 
-from compute.studies.levels import LABEL_BYTES_MAX
+from compute.studies.descriptive.levels import LABEL_BYTES_MAX
 from compute.studies.rows import spell_level
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.errors import Invalid

@@ -16,9 +16,9 @@ from typing import Final
 import numpy as np
 
 from compute.exact.quantize import Float64s
-from compute.studies.algorithm import Asking, Question
-from compute.studies.design import Design
+from compute.studies.algorithm import Asking, SumQuestion
 from compute.studies.distributions import Z_95, normal_p, t_95, t_p
+from compute.studies.regression.design import Design
 from compute.studies.result import Figure, ResultTable
 from compute.studies.ring import SumLayout
 from p2p_aios.errors import Invalid
@@ -147,7 +147,7 @@ def take_first_step(first: Derivatives, rows: int, digits: int) -> NewtonFit:
 
 
 def maximise(
-    question_at: Callable[[tuple[float, ...]], Question],
+    question_at: Callable[[tuple[float, ...]], SumQuestion],
     width: int,
     rows: int,
     start: NewtonFit | None = None,

@@ -1,0 +1,4 @@
+"""What generalized linear models and the Cox model share.
+
+Read in this order: `terms`, `formula` (only the submitter parses it), `design`, `newton`.
+"""
