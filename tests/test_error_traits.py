@@ -26,6 +26,7 @@ BY_CODE = {
     "p2p_aios/rpc/jsonrpc/faults.py": "the JSON-RPC number that a code is told with",
     "compute/contributor/data/own_rows.py": "a table that only tasks with features can use",
     "compute/contributor/refusals.py": "lists the causes that may become public",
+    "compute/studies/scoring/questions.py": "which messages of a model may leave a site",
     "p2p_aios/rpc/jsonrpc/registry.py": "tells a misfit of the schema as one of the parameters",
     "p2p_aios/sdk/transactions.py": "a receipt's code",
     "testnet/lab/bench/ledger/contracts.py": "a receipt's code",

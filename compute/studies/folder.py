@@ -6,7 +6,7 @@ So another word or figure in them needs a new `VERSION`, and old folders keep th
 import decimal
 import io
 import re
-from dataclasses import dataclass, replace
+from dataclasses import dataclass, field, replace
 from importlib import import_module
 from typing import Annotated, Final
 
@@ -43,7 +43,7 @@ class StudyManifest:
     version: Annotated[int, Range(1, VERSION)]
     chain: Hash
     study: StudyId
-    salt: Hash
+    salt: Hash = field(repr=False)
     """Of the commitment to the result."""
 
 

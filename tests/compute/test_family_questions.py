@@ -45,6 +45,7 @@ ALLOWED = {
     },
     "they fetch, allow or wait for a pretrained base, whatever its family": {
         "compute.sdk.learning": 3,
+        "compute.studies.scoring.attachment": 1,
         "compute.verify.answers": 1,
         "p2p_aios.cli.learn.submitting": 1,
         "p2p_aios.node.work.panel": 1,
@@ -64,6 +65,7 @@ ALLOWED = {
         "compute.planning.reading": 5,
         "compute.planning.request": 1,
         "compute.planning.steps": 1,
+        "compute.studies.scoring.attachment": 1,
         "p2p_aios.cli.learn.files": 1,
         "p2p_aios.cli.testnet.train": 1,
         "testnet.train.request": 1,

@@ -65,7 +65,7 @@ def _no_study(_: object) -> Invalid:
 
 
 def _no_offer(_: GetStudySite) -> Invalid:
-    return Invalid("study_not_offered", "no offer of studies from this account")
+    return Invalid("unknown_site", "no offer of studies from this account")
 
 
 @query("study.get", GetStudy, StudyView, absent=_no_study)
