@@ -48,7 +48,6 @@ class LinePlot:
     x_axis: str
     y_axis: str
     lines: Sequence[PlotLine]
-    is_steps: bool = False
     has_diagonal: bool = False
 
 

@@ -1,5 +1,6 @@
 """`report.html`: one file, without scripts, and with nothing that it loads from elsewhere."""
 
+import re
 from collections.abc import Sequence
 from html import escape
 from typing import Final
@@ -31,7 +32,8 @@ figure h2, figure p { width: 0; min-width: 100% }
 table { border-collapse: collapse; min-width: 100%; font-variant-numeric: tabular-nums }
 th, td { padding: .25rem .5rem; text-align: right; border-bottom: 1px solid #e3e7ec }
 th:first-child { text-align: left; white-space: pre-wrap }
-thead th { border-bottom: 2px solid #1c2430 }
+small { white-space: nowrap }
+thead th, thead td { border-bottom: 2px solid #1c2430 }
 tbody th { font-weight: normal }
 svg { max-width: 100%; font-size: 12px }
 polyline { fill: none; stroke-width: 2 }
@@ -78,9 +80,13 @@ def _block(block: ReportBlock) -> str:
 def _table(table: TextTable) -> str:
     head = "".join(f"<th>{escape(name)}</th>" if name else "<td></td>" for name in table.head)
     rows = (
-        f'<tr><th scope="row">{escape(name)}</th>'
-        + "".join(f"<td>{escape(cell)}</td>" for cell in cells)
+        f'<tr><th scope="row">{escape(name)}</th>' + "".join(map(_cell, cells))
         for name, *cells in table.rows
     )
     note = f'<p class="note">{escape(table.note)}</p>' * bool(table.note)
     return f"<table><thead><tr>{head}</thead><tbody>{''.join(rows)}</tbody></table>{note}"
+
+
+def _cell(text: str) -> str:
+    """An interval stays on one line."""
+    return "<td>" + re.sub(r"\([^ ]+ to [^ ]+\)$", r"<small>\g<0></small>", escape(text)) + "</td>"

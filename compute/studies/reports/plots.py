@@ -5,7 +5,6 @@ from collections.abc import Iterator, Sequence
 from dataclasses import dataclass
 from decimal import Decimal
 from html import escape
-from itertools import pairwise
 from math import ceil, floor
 from typing import Final
 
@@ -84,8 +83,6 @@ def draw_lines(plot: LinePlot) -> str:
         parts.append(f'<path class="null" d="M{x.start} {y.start}L{x.end} {y.end}"/>')
 
     def corners(points: Sequence[tuple[float, float]]) -> list[str]:
-        if plot.is_steps:
-            points = [*points[:1], *(p for a, b in pairwise(points) for p in ((b[0], a[1]), b))]
         return [f"{x(across)},{y(up)}" for across, up in points]
 
     for place, line in enumerate(plot.lines):

@@ -89,13 +89,16 @@ def _blocks(settings: ScoreSettings, result: StudyResult) -> Iterator[ReportBloc
 
 
 def _widen(table: ResultTable) -> tuple[list[str], list[list[str]]]:
-    """A column for each metric."""
+    """A column for each metric, or a row for each if that makes the table much narrower."""
     lines: dict[tuple[str, ...], dict[str, str]] = {}
     for *key, metric, value, low, high in table.rows:
         line = lines.setdefault(tuple(map(show_figure, key)), {})
         line[_title(str(metric))] = show_interval(value, low, high)
     head = [*table.columns[:-4], *next(iter(lines.values()))]
-    return head, [[*key, *line.values()] for key, line in lines.items()]
+    rows = [[*key, *line.values()] for key, line in lines.items()]
+    if len(head) > max(8, len(rows)):
+        head, *rows = map(list, zip(head, *rows, strict=True))
+    return head, rows
 
 
 def _title(metric: str) -> str:
