@@ -1,7 +1,6 @@
 """The summary of a table: how often each column has each value. Features follow from it alone.
 
-Its counts add up, so the summaries of sites give that of their pooled rows (`add_summaries`).
-`RowClues` holds all that does not add up in this way.
+Its counts would add up over the parts of a table. `RowClues` holds all that would not.
 
 An exact summary lists every value in the order of the rows, and is as private as the table. A
 coarser one, with the middles of bins in place of numbers, has the same form.
@@ -23,7 +22,7 @@ from compute.features import cells
 from compute.features.cells import CellUnfit, number_users, read_texts, tidy, value_key, words_of
 from compute.features.choices import FitChoices
 from compute.features.columns import TableColumns, naming_cell
-from p2p_aios.errors import Invalid, invariant
+from p2p_aios.errors import Invalid
 from p2p_aios.tables.habits import Habit, habit_of
 from p2p_aios.tables.names import quoted
 from p2p_aios.tables.texts import is_text
@@ -39,16 +38,16 @@ _WORD_BORDER: Final = re.compile(r"(?<=[a-z])(?=[A-Z])|(?<=[A-Z])(?=[A-Z][a-z])|
 
 @dataclass(frozen=True, slots=True)
 class RowClues:
-    """What only the rows of a column show. A sum may have other clues than the pooled rows."""
+    """What only the rows of a column show. A summary that is made of counts has no clues."""
 
     counts_rows: bool = False
-    """Whether each row has the next number. In a sum: whether one part says so."""
+    """Whether each row has the next number."""
     determines_trait: bool = False
-    """Whether rows with the same value agree in sex or date of birth. In a sum: as above."""
+    """Whether rows with the same value agree in sex or date of birth."""
     persons: Int64s | None = field(default=None, repr=False)
     """For each value, the persons who have it. They add up only if nobody is in two parts."""
     first_rows: Int64s | range | None = field(default=None, repr=False)
-    """For each value, its first row, for messages. A sum has none."""
+    """For each value, its first row, for messages."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,8 +62,8 @@ class ColumnSummary:
     """For each of `values`, the number of its rows, from 1."""
     missing: Collection[str] = ()
     """The `value_key`s that mean an empty cell."""
-    habits: frozenset[Habit] = frozenset()
-    """How the files have written the column, unless plainly."""
+    habit: Habit = Habit.PLAIN
+    """How the file has written the column."""
     clues: RowClues = RowClues()
     _counted: dict[object, Counter[str]] = field(default_factory=dict, init=False, repr=False)
 
@@ -76,10 +75,6 @@ class ColumnSummary:
     @property
     def total(self) -> int:
         return int(self.rows.sum())
-
-    @property
-    def habit(self) -> Habit:
-        return min(self.habits) if len(self.habits) == 1 else Habit.PLAIN
 
     @property
     def is_numeric(self) -> bool:
@@ -162,19 +157,6 @@ def summarize(
     return TableSummary(tuple(_summarize_column(*own, gaps, persons, traits) for own in columns))
 
 
-def add_summaries(parts: Sequence[TableSummary], *, persons_apart: bool = False) -> TableSummary:
-    """The summary of all their rows, with the columns of the first. Raises as `require`.
-
-    parts: made with the same choices. persons_apart: the caller knows that nobody is in two parts.
-    Otherwise one person at five sites would make a rare category public.
-    """
-    counted = {column.clues.persons is not None for part in parts for column in part.columns}
-    invariant(counted <= {False} or counted == {persons_apart}, "persons add up only if apart")
-    names = parts[0].column_names
-    aligned = (own.columns if own.column_names == names else own.require(names) for own in parts)
-    return TableSummary(tuple(map(_add_columns, zip(*aligned, strict=True))))
-
-
 def ordered(texts: Collection[str]) -> tuple[str, ...]:
     """In an order that does not tell how frequent they are."""
     if all(map(cells.is_number, texts)):
@@ -194,13 +176,13 @@ def _summarize_column(
     persons: Int64s | None,
     traits: Sequence[Int64s],
 ) -> ColumnSummary:
-    habits = frozenset(filter(None, [habit_of(head)]))
+    habit = habit_of(head)
     if persons is None and _is_continuous(column):
         # Counting would take three times the memory of the column, and hardly shorten it.
         ones, clues = np.broadcast_to(1, len(column)), RowClues(first_rows=range(len(column)))
-        return ColumnSummary(head.name, column, ones, missing, habits, clues)
+        return ColumnSummary(head.name, column, ones, missing, habit, clues)
     values, places = _find_distinct(column)
-    summary = ColumnSummary(head.name, values, np.bincount(places), missing, habits)
+    summary = ColumnSummary(head.name, values, np.bincount(places), missing, habit)
     first_rows = np.flatnonzero(np.diff(np.maximum.accumulate(places), prepend=-1))
     counts_rows = determines = False
     holders = None if persons is None else np.zeros(len(values), np.int64)
@@ -258,30 +240,3 @@ def _determines(column: ColumnSummary, places: Int64s, trait: Int64s) -> bool:
     by_chance = is_repeat.sum() * (1 - ((np.bincount(own) / max(1, len(own))) ** 2).sum())
     changes = np.count_nonzero(np.diff(own)[is_repeat])
     return bool(2 * by_chance >= REPEATS_MIN and 50 * changes < by_chance)
-
-
-def _join(columns: Sequence[pa.ChunkedArray]) -> pa.ChunkedArray:
-    """Files may give a column different types. It gets the widest, or else becomes text."""
-    with suppress(pa.ArrowException):
-        is_blank = [is_text(own.type) and own[:2].to_pylist() in ([], [""]) for own in columns]
-        typed = (pa.nulls(len(own)) if is_blank[n] else own for n, own in enumerate(columns))
-        tables = [pa.table([own], [""]) for own in typed]
-        return pa.concat_tables(tables, promote_options="permissive")[0]
-    texts = (own if is_text(own.type) else cells.as_text(own) for own in columns)
-    return pa.chunked_array([own.combine_chunks().cast(pa.large_binary()) for own in texts])
-
-
-def _add_columns(parts: Sequence[ColumnSummary]) -> ColumnSummary:
-    values, places = _find_distinct(_join([own.values for own in parts]))
-
-    def add(amounts: Sequence[Int64s]) -> Int64s:
-        return np.bincount(places, np.concatenate(amounts)).astype(np.int64)
-
-    persons = [own.clues.persons for own in parts if own.clues.persons is not None]
-    clues = RowClues(
-        any(own.clues.counts_rows for own in parts),
-        any(own.clues.determines_trait for own in parts),
-        add(persons) if persons else None,
-    )
-    rows, habits = add([own.rows for own in parts]), (h for own in parts for h in own.habits)
-    return replace(parts[0], values=values, rows=rows, habits=frozenset(habits), clues=clues)

@@ -1,4 +1,4 @@
-"""The added summaries of the parts of a table give the features of the whole."""
+"""Features follow from the counts in the summary of a table."""
 
 from datetime import datetime, timedelta
 
@@ -9,9 +9,8 @@ import pytest
 from compute.features.choices import FeatureKind, FitChoices
 from compute.features.fit import choose_features
 from compute.features.scaling import TAIL, scaling_of
-from compute.features.summary import ColumnSummary, TableSummary, add_summaries, summarize
-from p2p_aios.errors import Invalid, InvariantBroken
-from p2p_aios.tables.reader import read_table
+from compute.features.summary import ColumnSummary, TableSummary, summarize
+from p2p_aios.errors import Invalid
 from tests.compute.features.samples import fit_features
 
 USUAL = FitChoices()
@@ -54,17 +53,13 @@ def random_table(random):
     return pa.table({"who": who} | {name: drawn(values) for name, values in columns.items()})
 
 
-def divide(table, random, by=None):
-    """Uneven parts of shuffled rows, some empty. by: a column whose values stay together."""
-    table, count = table.take(random.permutation(len(table))), int(random.integers(2, 7))
-    sites = random.choice(count, len(table), p=random.dirichlet([0.5] * count))
-    if by:
-        sites = sites[table[by].combine_chunks().dictionary_encode("encode").indices]
-    return [table.filter(sites == site) for site in range(count)]
-
-
-def pooled(*parts, label="y"):
-    return choose_features(add_summaries([*map(summarize, parts)]), label, USUAL)
+def count_values(table):
+    """A summary without clues."""
+    columns = []
+    for name in table.column_names:
+        values, rows = table[name].value_counts().flatten()
+        columns.append(ColumnSummary(name, pa.chunked_array([values]), rows.to_numpy()))
+    return TableSummary(tuple(columns))
 
 
 def site(cells):
@@ -73,50 +68,20 @@ def site(cells):
 
 
 @pytest.mark.parametrize("seed", range(30))
-def test_any_division_gives_the_features_of_the_whole(seed):
+def test_any_order_of_rows_gives_the_same_features(seed):
     random, (label, choices) = np.random.default_rng(seed), CHOICES[seed % len(CHOICES)]
     table = random_table(random)
-    by = choices.person or random.choice([None, "y", "town"])
-    sums = [summarize(part, choices) for part in divide(table, random, by)]
-    while len(sums) > 1:  # in any order and grouping
-        two = [sums.pop(random.integers(len(sums))) for _ in range(2)]
-        sums.append(add_summaries(two, persons_apart=True))
-    assert choose_features(sums[0], label, choices) == fit_features(table, label, choices)
+    shuffled = table.take(random.permutation(len(table)))
+    assert fit_features(shuffled, label, choices) == fit_features(table, label, choices)
 
 
 @pytest.mark.parametrize("size", [1, 255])
-def test_the_columns_of_an_array_add_up(size, monkeypatch):
+def test_any_order_of_rows_gives_the_same_array(size, monkeypatch):
     monkeypatch.setattr("compute.features.arrays.MEASURED_CELLS_MAX", 1000)
     random = np.random.default_rng(size)
     pixels = {f"column_{n + 1}": size * random.random(100) for n in range(32)}
     table = pa.table(pixels | {"y": [0, 1] * 50})
-    assert pooled(*divide(table, random)) == fit_features(table, "y")
-
-
-def test_the_files_of_real_sites_add_up(shared, tmp_path):
-    files = sorted((shared / "data/sites/heart").glob("site-*.csv"))
-    lines = [
-        line for n, file in enumerate(files) for line in file.read_text().splitlines()[n > 0 :]
-    ]
-    (whole := tmp_path / "whole.csv").write_text("\n".join(lines))
-    fitted = pooled(*map(read_table, files), label="disease")
-    assert fitted == fit_features(read_table(whole), "disease")
-
-
-@pytest.mark.parametrize(
-    ("first", "second"),
-    [("1 2", "2.5 1"), ("1 2", "2 many"), ("1,234 0,5", " "), ("1 2", "1,5 2"), ("5 6", "$7 $8")],
-)
-def test_sites_may_differ_in_the_types_and_order_of_columns(tmp_path, first, second):
-    def read(cells):
-        rows = (f"{cell};{'ab'[n % 2]}\n" for n, cell in enumerate(cells.split(" ") * 6))
-        (file := tmp_path / "t.csv").write_text("c;y\n" + "".join(rows))
-        return read_table(file)
-
-    whole = fit_features(read(f"{first} {second}"), "y")
-    assert pooled(read(first), read(second).select(["y", "c"])) == whole
-    with pytest.raises(Invalid, match="column_missing"):
-        pooled(read(first), read(second).select(["y"]))
+    assert fit_features(table.take(random.permutation(100)), "y") == fit_features(table, "y")
 
 
 @pytest.mark.parametrize("seed", range(10))
@@ -140,17 +105,10 @@ def test_a_histogram_is_enough():
 
 
 @pytest.mark.parametrize("repeats", [1, 4])
-def test_a_clue_of_rows_counts_if_one_part_shows_it(repeats):
+def test_a_clue_of_rows_shows_an_identifier(repeats):
     table = site([n // repeats for n in range(200)])
-    assert "an identifier" in pooled(table[:3], table[3:]).left_out["c"]
-    dealt = (table.take(np.arange(200)[n::4][::-1]) for n in range(4))
-    assert not pooled(*dealt).left_out
-
-
-def test_persons_are_added_only_if_nobody_is_in_two_parts():
-    summary = summarize(site([7, 8]), FitChoices(person="c"))
-    with pytest.raises(InvariantBroken, match="persons add up only if apart"):
-        add_summaries([summary] * 5)
+    assert "an identifier" in fit_features(table, "y").left_out["c"]
+    assert not choose_features(count_values(table), "y", USUAL).left_out
 
 
 def test_only_the_summary_of_one_table_names_a_row():
@@ -158,7 +116,7 @@ def test_only_the_summary_of_one_table_names_a_row():
     with pytest.raises(Invalid, match="row 61, column 'c': this is no number"):
         fit_features(table, "y")
     with pytest.raises(Invalid, match="cell_unfit: column 'c': this is no number"):
-        pooled(table, table)
+        choose_features(count_values(table), "y", USUAL)
 
 
 @pytest.mark.parametrize("kind", [np.float32, np.float64])
@@ -168,7 +126,7 @@ def test_measurements_are_not_copied_and_give_the_features_of_their_counts(kind)
     (column,) = summarize(table).require(["c"])
     assert column.values.chunk(0).buffers()[1].address == cells.ctypes.data
     assert column.rows.strides == (0,)
-    counted = add_summaries([summarize(table)])
+    counted = count_values(table)
     assert len(counted.require(["c"])[0].values) < len(cells)
     as_category = FitChoices(kinds={"c": FeatureKind.CATEGORY})
     for wish in (("y", USUAL), ("c", USUAL), ("y", as_category)):
