@@ -15,7 +15,6 @@ from p2p_aios.ledger.studies.records import (
     STUDY_STEPS,
     StudyAgreement,
     StudyRecord,
-    StudyStatus,
     StudyStep,
     first_transcript,
     next_transcript,
@@ -23,7 +22,7 @@ from p2p_aios.ledger.studies.records import (
 )
 from p2p_aios.sdk import Client
 from p2p_aios.tables.names import quoted
-from p2p_aios.types.studies import StudyId, result_digest
+from p2p_aios.types.studies import StudyId, StudyStatus, result_digest
 from p2p_aios.units import Hash, Height
 
 T = TypeVar("T")

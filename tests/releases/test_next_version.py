@@ -19,7 +19,7 @@ from p2p_aios.ledger.jury import answer_seal
 from p2p_aios.ledger.learning.records import TaskStatus
 from p2p_aios.ledger.lookup import read_task
 from p2p_aios.ledger.registry.backing import influence_of
-from p2p_aios.ledger.studies.records import STUDIES, StudyStatus
+from p2p_aios.ledger.studies.records import STUDIES
 from p2p_aios.node.chain.replay import replay_chain
 from p2p_aios.sdk import Client
 from p2p_aios.types.activation import Edition
@@ -36,6 +36,7 @@ from p2p_aios.types.learning_events import RoundSettled
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.proposals import SetParameter, SpendTreasury
 from p2p_aios.types.standards import OrderAudit, ReportAudit, SealAudit
+from p2p_aios.types.studies import StudyStatus
 from p2p_aios.types.transaction import check_transaction
 from p2p_aios.units import AIOS
 from tests.ledger.contracts.deploying import COUNTER, call_of, deployment

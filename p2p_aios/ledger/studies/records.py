@@ -18,9 +18,9 @@ from p2p_aios.types.studies import (
     StopStudy,
     StudyId,
     StudyKind,
+    StudyStatus,
     SubmitStudy,
 )
-from p2p_aios.types.studies import StudyStatus as StudyStatus
 from p2p_aios.units import Address, Amount, Cid, Hash, Height, PublicKey, Signature
 
 NAME: Final = "studies"

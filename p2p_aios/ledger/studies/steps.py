@@ -15,9 +15,9 @@ from p2p_aios.ledger.state import State
 from p2p_aios.ledger.studies import records
 from p2p_aios.ledger.studies.ending import end_study
 from p2p_aios.ledger.studies.lists import count_of, put_count
-from p2p_aios.ledger.studies.records import AGREEMENTS, STUDIES, StudyRecord, StudyStatus
+from p2p_aios.ledger.studies.records import AGREEMENTS, STUDIES, StudyRecord
 from p2p_aios.types import studies
-from p2p_aios.types.studies import AnswerStep, JoinStudy, SignResult, StopStudy
+from p2p_aios.types.studies import AnswerStep, JoinStudy, SignResult, StopStudy, StudyStatus
 from p2p_aios.units import Address, Hash
 
 LATE_ACTIONS_MAX: Final = 3

@@ -11,9 +11,15 @@ from p2p_aios.ledger.membership.guards import not_admitted
 from p2p_aios.ledger.money.accounts import debit
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.studies import lists, records
-from p2p_aios.ledger.studies.records import SITE_OFFERS, SITE_STUDIES_MAX, SiteOffer, StudyStatus
+from p2p_aios.ledger.studies.records import SITE_OFFERS, SITE_STUDIES_MAX, SiteOffer
 from p2p_aios.ledger.table import number_key
-from p2p_aios.types.studies import OfferStudies, StudyParameters, StudySubmitted, SubmitStudy
+from p2p_aios.types.studies import (
+    OfferStudies,
+    StudyParameters,
+    StudyStatus,
+    StudySubmitted,
+    SubmitStudy,
+)
 from p2p_aios.units import ZERO_HASH, Address, Height
 
 
