@@ -28,7 +28,7 @@ from itertools import islice
 from typing import Any, Final, Generic, Protocol, TypeVar
 
 from compute.studies.result import StudyResult
-from compute.studies.ring import SumLayout
+from compute.studies.ring import SumLayout, layout_values
 from compute.studies.rows import CellKind, RowNeeds, SiteRows
 from compute.studies.rules import DisclosureRules
 from p2p_aios.codec import schema
@@ -115,7 +115,7 @@ def together(*parts: Asking[Any]) -> Asking[list[Any]]:
             return results
         values = iter((yield JointQuestion(tuple(asked.values()))))
         totals = {
-            place: list(islice(values, sum(count for count, _ in question.layout)))
+            place: list(islice(values, layout_values(question.layout)))
             for place, question in asked.items()
         }
 

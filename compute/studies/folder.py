@@ -14,7 +14,7 @@ import pyarrow as pa
 
 from compute.studies.algorithm import read_settings
 from compute.studies.algorithms import MODULES, find_algorithm
-from compute.studies.cohort import Cohort, describe_cohort
+from compute.studies.cohort import describe_cohort, read_cohort
 from compute.studies.course import DECIMALS
 from compute.studies.evidence import ProvenStudy
 from compute.studies.protocol import agreed_rules
@@ -76,7 +76,7 @@ def present_study(proven: ProvenStudy, data: bytes) -> PresentedStudy:
 
 def _summary(proven: ProvenStudy, result: StudyResult) -> str:
     spec, left = proven.agreement.spec, result.facts["rows_incomplete"]
-    where = spec.cohort and f", where {describe_cohort(read_settings(Cohort, spec.cohort))}"
+    where = spec.cohort and f", where {describe_cohort(read_cohort(spec.cohort))}"
     gaps = f" Left out for missing values: {left:,} more." if left else ""
     return f"{result.facts['rows']:,} rows at {len(spec.sites)} sites{where}.{gaps}"
 

@@ -14,13 +14,17 @@ SumLayout = tuple[tuple[int, int], ...]
 fewer, to leave room for the sign and for 64 sites."""
 
 
+def layout_values(layout: SumLayout) -> int:
+    return sum(count for count, _ in layout)
+
+
 def layout_bytes(layout: SumLayout) -> int:
     return sum(count * bits for count, bits in layout) // 8
 
 
 def pack_vector(layout: SumLayout, values: Sequence[int]) -> int:
     """Raises Invalid(`study_overflow`)."""
-    invariant(len(values) == sum(count for count, _ in layout), "a vector fits its layout")
+    invariant(len(values) == layout_values(layout), "a vector fits its layout")
     rest, parts = map(int, values), list[bytes]()
     for count, bits in layout:
         run, half = list(islice(rest, count)), 1 << bits - 1

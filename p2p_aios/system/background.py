@@ -14,7 +14,7 @@ from typing import Final, Generic, TypeVar
 
 import trio
 
-from p2p_aios.errors import AiosError, require
+from p2p_aios.errors import AiosError, first_error, require
 from p2p_aios.system.refusal import fault_of
 
 POLL_S: Final = 0.1
@@ -84,8 +84,8 @@ class _WorkThread(threading.Thread, Generic[T]):
 
 def _plain(error: BaseException) -> BaseException:
     """Without the groups in which Trio wraps errors."""
-    while isinstance(error, BaseExceptionGroup):
-        error = (error.subgroup(AiosError) or error).exceptions[0]
+    if isinstance(error, BaseExceptionGroup):
+        error = first_error(error, AiosError, BaseException)
     if isinstance(error, OSError) and not isinstance(error, BrokenPipeError):
         return fault_of(error)
     return error

@@ -15,6 +15,7 @@ import numpy as np
 
 from compute.exact.quantize import Int64s
 from compute.studies.algorithm import COUNT_BITS, Asking
+from compute.studies.distributions import to_decimal
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
 
@@ -59,7 +60,7 @@ class Moments:
 
     @property
     def deviation(self) -> Decimal:
-        return (Decimal(self.variance.numerator) / self.variance.denominator).sqrt()
+        return to_decimal(self.variance).sqrt()
 
 
 def pool_moments(parts: Sequence[Moments]) -> Moments:

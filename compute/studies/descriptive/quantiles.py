@@ -19,6 +19,7 @@ import numpy as np
 
 from compute.studies.algorithm import COUNT_BITS, Asking
 from compute.studies.descriptive.moments import Grouping, Moments, pool_moments
+from compute.studies.distributions import to_decimal
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
 
@@ -99,7 +100,7 @@ class CountBelow:
 
 def _bounds(moments: Moments, ranks: Sequence[int]) -> tuple[float, float]:
     tail = min(min(ranks) + 1, moments.count - max(ranks))
-    mean = Decimal(moments.mean.numerator) / moments.mean.denominator
+    mean = to_decimal(moments.mean)
     reach = moments.deviation * (Decimal(moments.count) / tail).sqrt()
     return float(mean - reach), math.nextafter(float(mean + reach), math.inf)
 

@@ -17,7 +17,7 @@ from compute.features.inputs import number_groups, read_labels
 from compute.models.decision import softmax
 from compute.models.metrics import log_odds
 from compute.studies.algorithm import COUNT_BITS
-from compute.studies.ring import SumLayout
+from compute.studies.ring import SumLayout, layout_values
 from compute.studies.rows import RowChunk, SiteRows
 from compute.studies.rules import LEVELS_MAX
 from compute.studies.scoring.attachment import ModelOutline, unpack_model
@@ -214,7 +214,7 @@ def _add_scored(question: CountScores | SumErrors, rows: SiteRows) -> list[int]:
             decided = decide(features.label, z, positive_of(features))
             yield list(question.add(ScoredBatch(table[part], z, decided, truth[part])))
 
-    return _add_labelled(settings, rows, sum(count for count, _ in question.layout), add)
+    return _add_labelled(settings, rows, layout_values(question.layout), add)
 
 
 def _add_labelled(
