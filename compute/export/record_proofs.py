@@ -138,6 +138,27 @@ def find_anchor(proven: Certified, trusted: Trusted | None) -> str:
     )
 
 
+def confirm_anchor(
+    proven: Certified, trusted: Trusted | None, subject: str, ask_node: Callable[[], str] | None
+) -> str:
+    """As `find_anchor`, but a node can prove finished records to any later committee.
+
+    ask_node: has them proven again, and says how they differ, if at all.
+    """
+    try:
+        return find_anchor(proven, trusted)
+    except Invalid as fault:
+        if ask_node is None or trusted is None or trusted.chain_id != proven.header.chain_id:
+            raise
+        try:
+            why = ask_node()
+        except (Invalid, Unavailable) as failure:
+            why = f"no node has proven the {subject} instead: {failure.message}"
+        if why:
+            raise Invalid("committee_unproven", f"{fault.message}, and {why}") from None
+        return "checkpoint"
+
+
 async def _fetch_way(
     client: Client, genesis: Genesis, last: Epoch
 ) -> tuple[Committee, tuple[CommitteeHandover, ...]] | None:

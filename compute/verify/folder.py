@@ -8,6 +8,7 @@
 import os
 from collections.abc import Callable, Coroutine
 from dataclasses import dataclass, fields, replace
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Any, TypeVar, cast
 
@@ -24,14 +25,14 @@ from compute.export.evaluation import count_rows, counted_shard, has_scored_star
 from compute.export.manifest import ModelManifest, ModelSource, RecordName, damaged, read_manifest
 from compute.export.model import TrainedModel, load_model, open_family
 from compute.export.proofs import ModelProofs, ProvenModel, check_proofs, manifest_of, read_proofs
-from compute.export.record_proofs import find_anchor
+from compute.export.record_proofs import confirm_anchor
 from compute.export.review import ModelReview, read_counts
 from compute.verify.folder_files import FileFindings, compare_files
 from compute.verify.lineage import Texts, repeat_rounds
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.codec.limits import Size
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_file
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid
 from p2p_aios.ledger.learning.queries import RoundView, TaskView
 from p2p_aios.ledger.learning.records import LearningTask, TaskStatus
 from p2p_aios.sdk import Trusted
@@ -105,7 +106,8 @@ def verify_folder(
     findings = FileFindings()
     try:
         proven = check_proofs(read_proofs(folder), manifest.source)
-        outcome = replace(outcome, trusts=_anchor(proven, manifest.source, trusted, prove_again))
+        ask_node = prove_again and partial(_compare_records, proven, manifest.source, prove_again)
+        outcome = replace(outcome, trusts=confirm_anchor(proven, trusted, "model", ask_node))
         if differences := compare_manifest(folder, manifest, proven):
             return replace(outcome, differences=tuple(differences))
         load_model(folder, last=True)
@@ -194,29 +196,12 @@ def _warn(review: ModelReview) -> tuple[str, ...]:
     return tuple(warnings)
 
 
-def _anchor(
-    proven: ProvenModel,
-    source: ModelSource,
-    trusted: Trusted | None,
-    prove_again: ProveAgain | None,
-) -> str:
-    """As `find_anchor`. The records of a finished task never change, so a node can prove them to
-    any later committee."""
-    try:
-        return find_anchor(proven, trusted)
-    except Invalid as fault:
-        if prove_again is None or trusted is None or trusted.chain_id != proven.header.chain_id:
-            raise
-        try:
-            now = check_proofs(prove_again(source), source)
-        except (Invalid, Unavailable) as failure:
-            why = f"no node has proven the model instead: {failure.message}"
-        else:
-            names = ("task", "rounds", "record", "parent")
-            if all(getattr(now, name) == getattr(proven, name) for name in names):
-                return "checkpoint"
-            why = "the chain has other records; if the task was still running, export it again"
-        raise Invalid("committee_unproven", f"{fault.message}, and {why}") from None
+def _compare_records(proven: ProvenModel, source: ModelSource, prove_again: ProveAgain) -> str:
+    now = check_proofs(prove_again(source), source)
+    names = ("task", "rounds", "record", "parent")
+    if all(getattr(now, name) == getattr(proven, name) for name in names):
+        return ""
+    return "the chain has other records; if the task was still running, export it again"
 
 
 def _finish(work: Coroutine[Any, Any, T]) -> T:

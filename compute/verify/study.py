@@ -1,17 +1,19 @@
 """Checks the folder of a study without a node, for `aios verify study`.
 
 1. The proofs lead from a committee to the study, and each site has signed request, steps and
-result. 2. The report and the tables follow from that result.
+   result.
+2. The report and the tables follow from that result.
 3. With the study's key, each question and the result follow from the totals, to the bit.
 """
 
 import os
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass, replace
+from functools import partial
 from pathlib import Path
 from typing import Annotated, Final
 
-from compute.export.record_proofs import PROOFS_BYTES_MAX, ModelProofs, find_anchor
+from compute.export.record_proofs import PROOFS_BYTES_MAX, ModelProofs, confirm_anchor
 from compute.studies import folder as files
 from compute.studies.algorithms import find_algorithm
 from compute.studies.evidence import ProvenStudy, check_study
@@ -28,7 +30,7 @@ from p2p_aios.documents import (
     read_file,
     shown,
 )
-from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Trusted
 from p2p_aios.tables.names import listed
 from p2p_aios.types.studies import MESSAGE_BYTES_MAX, SITES_MAX, StudyId, StudySite
@@ -87,7 +89,8 @@ def verify_study(
         return replace(outcome, differences=(fault.message,))
     find_algorithm(proven.agreement.spec.kind)
     try:
-        trusts = _anchor(proven, trusted, prove_again)
+        ask_node = prove_again and partial(_compare_record, proven, prove_again)
+        trusts = confirm_anchor(proven.block, trusted, "study", ask_node)
         result = _read(folder / files.RESULT_FILE, MESSAGE_BYTES_MAX)
         proven.check_result(manifest.salt + result)
         expected = files.present_study(proven, result).files
@@ -156,20 +159,9 @@ def repeat_steps(folder: Path, proven: ProvenStudy, key: bytes) -> Iterator[list
         raise Invalid("study_unproven", "the signed result does not follow from the totals")
 
 
-def _anchor(proven: ProvenStudy, trusted: Trusted | None, prove_again: ProveStudy | None) -> str:
-    """The record of an ended study never changes, so a node can prove it to any later committee."""
-    try:
-        return find_anchor(proven.block, trusted)
-    except Invalid as fault:
-        if prove_again is None or trusted is None or trusted.chain_id != proven.chain_id:
-            raise
-        try:
-            if check_study(prove_again(proven.record.id), proven.record.id).record == proven.record:
-                return "checkpoint"
-        except (Invalid, Unavailable) as failure:
-            why = f"{fault.message}, and no node has proven the study instead: {failure.message}"
-            raise Invalid("committee_unproven", why) from None
-        raise
+def _compare_record(proven: ProvenStudy, prove_again: ProveStudy) -> str:
+    now = check_study(prove_again(proven.record.id), proven.record.id)
+    return "" if now.record == proven.record else "the chain has another record"
 
 
 def _compare(folder: Path, expected: dict[str, bytes]) -> Iterator[str]:
