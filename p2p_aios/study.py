@@ -116,7 +116,7 @@ def survival(tables: Any = None, *, time: str, event: str, **options: Any) -> St
 
 
 def score(tables: Any = None, *, model: GivenPath, **options: Any) -> StudyFrames:
-    """Of a model folder. options: `group`, `label`, `positive`, `threshold`, `allow_modules`."""
+    """Validate a model. options: `group`, `label`, `positive`, `threshold`, `allow_modules`."""
     return _run("score", tables, {"model": model, **options})
 
 

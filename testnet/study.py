@@ -164,7 +164,7 @@ async def open_sites(
 
 
 def name_sites(tables: Mapping[Any, Any] | Sequence[Any]) -> dict[str, Any]:
-    """By their files' names, or else their folders', or else numbered.
+    """Name the sites after their files, or else after their folders, or else number them.
 
     Raises Invalid: `site_repeated`, `study_malformed`.
     """
@@ -192,7 +192,7 @@ def _is_path(table: object) -> bool:
 
 
 def _fit_name(text: str) -> str:
-    """With room for a number."""
+    """Shorten a name, so that a number still fits behind it."""
     return escape(text).encode()[: studies.NAME_BYTES_MAX - 3].decode(errors="ignore") or "site"
 
 
@@ -263,7 +263,7 @@ def _create_network(
 
 
 def spell_reading(reading: TableOptions) -> Iterator[str]:
-    """As options of a command."""
+    """Write the options for tables as arguments of a command."""
     names = ",".join('"{}"'.format(name.replace('"', '""')) for name in reading.names)
     for name, value in (asdict(reading) | {"names": names, "exact": None}).items():
         flag = name.replace("_", "-")

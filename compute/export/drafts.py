@@ -17,7 +17,7 @@ FILE_MODE: Final = 0o666
 
 
 def list_place(folder: Path) -> set[str] | None:
-    """The names in it. None if it is a file or the current folder.
+    """The names in the folder. None if it is a file or the current folder.
 
     Raises Unavailable(`file_unwritable`).
     """

@@ -46,7 +46,7 @@ class RecordPath:
 
 @dataclass(frozen=True, slots=True)
 class ModelProofs:
-    """Of a model with its task, or of a study."""
+    """The proofs of a model with its task, or of a study."""
 
     genesis: Genesis
     first: Committee
@@ -68,7 +68,7 @@ class Certified(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class CertifiedState:
-    """It holds if `committees[0]` is right."""
+    """Proven records and their block. They are right if `committees[0]` is right."""
 
     state: State
     header: Header

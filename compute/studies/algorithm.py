@@ -66,13 +66,13 @@ class StudyFacts:
     sites: tuple[str, ...]
     site_rules: tuple[DisclosureRules, ...]
     rules: DisclosureRules
-    """The strictest."""
+    """The strictest of `site_rules`, which hold for the study."""
     salt: bytes = field(repr=False)
     """Known only to the sites. Questions may depend on it, but the result must not."""
     rows: int
     incomplete: int
     kinds: Mapping[str, tuple[CellKind, ...]]
-    """Of each column at each site."""
+    """The kind of each column at each site."""
 
     def sites_with(self, column: str, *kinds: CellKind) -> list[str]:
         pairs = zip(self.sites, self.kinds[column], strict=True)
@@ -97,7 +97,7 @@ class Algorithm(Generic[Settings]):
     conduct: Callable[[Settings, StudyFacts], Asking[StudyResult]]
     """Raises Invalid if there is no result. Its message obeys the disclosure rules, too."""
     steps_max: int
-    """Of `conduct`."""
+    """The most questions that `conduct` asks."""
 
 
 def together(*parts: Asking[Any]) -> Asking[list[Any]]:
@@ -138,12 +138,12 @@ class JointQuestion:
 
 
 def in_slot(values: Sequence[int], site: int, sites: int) -> list[int]:
-    """Zeros in the places of all other sites. So the total shows these values to every site."""
+    """Pad values with zeros for all other sites, so that the total shows them to every site."""
     return [*[0] * (site * len(values)), *values, *[0] * ((sites - site - 1) * len(values))]
 
 
 def write_settings(settings: object) -> str:
-    """Also for a cohort and for rules. Raises as `read_settings` beyond their limits."""
+    """Settings, a cohort or rules as JSON. Raises as `read_settings` beyond their limits."""
     text = json.dumps(schema.to_json(settings), ensure_ascii=False, separators=(",", ":"))
     read_settings(type(settings), text)
     return text

@@ -20,7 +20,7 @@ from p2p_aios.tables.names import quoted
 COHORT_BYTES_MAX: Final = 8192
 NESTING_MAX: Final = 32
 ORDERINGS: Final = {"<": "less", "<=": "less_equal", ">": "greater", ">=": "greater_equal"}
-"""With Arrow's names."""
+"""The name of Arrow's function for each comparison."""
 _OPERANDS: Final = {"and": 2, "or": 2, "not": 1, "in": 0, "missing": 0}
 _NUMBER: Final = r"[-+]?([0-9]+\.?[0-9]*|\.[0-9]+)([eE][-+]?[0-9]+)?"
 _DATE: Final = r"\d{4}-\d\d-\d\d([T ]\d\d:\d\d(:\d\d)?)?"
@@ -95,7 +95,7 @@ def read_cohort(text: str) -> Cohort:
 
 
 def describe_cohort(cohort: Cohort) -> str:
-    """In the grammar of `--where`, without codes that a terminal would obey."""
+    """The cohort in the grammar of `--where`, without codes that a terminal would obey."""
 
     def join(operator: str, parts: list[tuple[str, str]]) -> tuple[str, str]:
         if operator == "not" and parts[0][1] == "missing":

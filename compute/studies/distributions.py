@@ -23,7 +23,7 @@ def to_decimal(value: ExactNumber) -> Decimal:
 
 
 def normal_p(z: ExactNumber) -> Decimal:
-    """Two-sided."""
+    """The two-sided p-value of a standard normal statistic."""
     return chi2_p(to_decimal(z) ** 2, 1)
 
 
@@ -39,7 +39,7 @@ def chi2_p(statistic: ExactNumber, df: int) -> Decimal:
 
 
 def t_p(t: ExactNumber, df: int) -> Decimal:
-    """Two-sided: an incomplete beta function."""
+    """The two-sided p-value of Student's t: an incomplete beta function."""
     a, t = df * _HALF, abs(to_decimal(t))
     x, front = df / (df + t * t), 2 * t * _t_density(t, df)
     if t * t < min(df, 16):

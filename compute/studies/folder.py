@@ -44,7 +44,7 @@ class StudyManifest:
     chain: Hash
     study: StudyId
     salt: Hash = field(repr=False)
-    """Of the commitment to the result."""
+    """The commitment is the hash of this salt and the result."""
 
 
 @dataclass(frozen=True, slots=True)

@@ -43,11 +43,11 @@ from p2p_aios.types.studies import (
 from p2p_aios.units import Hash, Signature
 
 SALT_BYTES: Final = 32
-"""In front of a result."""
+"""The salt in front of a result keeps its commitment from confirming a guess."""
 
 
 def steps_needed(algorithm: Algorithm[Any]) -> int:
-    """For `SubmitStudy.steps_max`."""
+    """The least `SubmitStudy.steps_max`: the shares of the key, the census and the algorithm."""
     return 1 + CENSUS_STEPS_MAX + algorithm.steps_max
 
 
@@ -133,7 +133,7 @@ class StudyMember:
         self.step = 0
         self.transcript = first_transcript(agreement)
         self.opened: OpenedStudy | None = None
-        """From step 1 on."""
+        """None until step 0 has given the study's key."""
 
     def answer(self, rows: SiteRows) -> tuple[AnswerStep | SignResult, bytes]:
         """The action of the open step, and its message. The caller stores both before it sends

@@ -101,12 +101,12 @@ class SiteRows:
 
     chunks: ChunkSource
     kinds: Mapping[str, CellKind]
-    """Of the columns that are needed, as the study spells them."""
+    """The kinds of the columns that are needed, as the study spells them."""
     count: int
     incomplete: int
     """Rows of the cohort that were left out for missing values."""
     site: int = 0
-    """Its place among the sites."""
+    """The site's place in the study's list of sites."""
     attachment: bytes = b""
     modules: frozenset[str] = frozenset()
     bases: AllowedBases = NONE_ALLOWED

@@ -11,7 +11,7 @@ LEVELS_MAX: Final = 200
 
 @dataclass(frozen=True, slots=True)
 class DisclosureRules:
-    """Of one site. The defaults are those of DataSHIELD, or stricter."""
+    """The rules of one site. The defaults are those of DataSHIELD, or stricter."""
 
     cell_min: Annotated[int, Range(1, 10**6)] = 3
     """Least rows behind a figure. A count of zero is shown."""

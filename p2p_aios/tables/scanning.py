@@ -97,7 +97,7 @@ class ScannedTable:
         settled = {column_key(name) for name in types if not must_be_clear(name)}
         self.notes: list[str] = []
         self.readings = guess_types(self._samples, self.options, table.locate, self.notes, settled)
-        """Of the columns that the file has as text, each with a sample of its values."""
+        """For each column that the file has as text: its notation, and a sample of its values."""
         for name, reading in self.readings.items():
             types[name].add(reading.notation.kind)
         self.types = {name: _common_type(seen) for name, seen in types.items()}
@@ -150,7 +150,7 @@ class ScannedTable:
 def map_distinct(
     column: pa.ChunkedArray, convert: Callable[[pa.ChunkedArray], pa.ChunkedArray]
 ) -> pa.ChunkedArray:
-    """`convert` gets each value once, and no null."""
+    """Convert a column by its distinct values. `convert` gets each once, and no null."""
     coded = column.combine_chunks().dictionary_encode()
     return convert(pa.chunked_array([coded.dictionary])).take(coded.indices)
 

@@ -20,17 +20,17 @@ from p2p_aios.system.refusal import reason
 from p2p_aios.types.action import Action
 
 SHOWN_S: Final = 3.0
-"""A transaction gets so long, and `SHOWN_BLOCKS_MIN`. Then it is sent again."""
+"""A transaction that is in no block after this time and `SHOWN_BLOCKS_MIN` is sent again."""
 RETRY_S: Final = 0.1
 TOUR_FAILURES: Final = 60
-"""The cause may lie with no node. So each gets one turn within so many failures."""
+"""Each node is tried only once in this many failures, because the cause may lie elsewhere."""
 
 log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
 class NodeVisit:
-    """The time with one node."""
+    """What errands use while the contributor is connected to one node."""
 
     client: Client
     params: Params
@@ -62,7 +62,7 @@ class Errand:
         self._woken.set()
 
     async def run(self, visit: NodeVisit) -> None:
-        """Until `end`. Raises Unavailable(`duty_failed`) if another node should get a turn."""
+        """Work until `end` is called. Raises Unavailable(`duty_failed`) to try another node."""
         if not self._scope.cancel_called:
             with trio.CancelScope() as self._scope:
                 await self._repeat(visit)

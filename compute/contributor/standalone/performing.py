@@ -239,7 +239,7 @@ class DutyPerformer:
         await self._send_signed(client, params, sign)
 
     async def send(self, client: Client, params: Params, action: Action, *, is_free: bool) -> None:
-        """For work beside the duties. Raises as `Agent.sign_offer` and `Client.submit`."""
+        """Sign and submit for an errand. Raises as `Agent.sign_offer` and `Client.submit`."""
 
         async def sign(terms: Terms) -> bytes:
             fee = Amount(0) if is_free else terms.fee
@@ -248,7 +248,7 @@ class DutyPerformer:
         await self._send_signed(client, params, sign, action)
 
     def forget_nonce(self) -> None:
-        """A transaction may be lost."""
+        """Read the nonce from the chain next time, because a transaction may have been lost."""
         self._nonce = None
 
     @property

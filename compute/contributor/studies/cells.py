@@ -41,7 +41,7 @@ class StudyCells:
         """They follow from all rows, so that they tell nothing about a small cohort."""
 
     def normalise(self, part: pa.Table) -> pa.Table:
-        """As `RowChunk.table`."""
+        """The offered columns, with numbers as float64, all else as text, and gaps as null."""
         return pa.table({name: self._normalise(name, part[name]) for name in self.kinds})
 
     def check(self, cohort: Cohort) -> None:
@@ -103,7 +103,7 @@ class StudyCells:
         return texts
 
     def _values(self, name: str, term: CohortTerm) -> list[float] | list[str]:
-        """Those of the term that the column could hold, spelled as its cells."""
+        """The term's values that the column could hold, spelled as its cells."""
         if self.kinds[name] == "number":
             return [number + 0.0 for number in map(as_number, term.values) if number is not None]
         if self.kinds[name] == "date":

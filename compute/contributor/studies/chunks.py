@@ -40,7 +40,7 @@ class ChunkRunner(Protocol):
 
 @dataclass(frozen=True, slots=True)
 class StoredChunks:
-    """A `ChunkSource`."""
+    """A `ChunkSource` that reads files, and checks their hashes."""
 
     paths: tuple[Path, ...]
     digests: tuple[Hash, ...]
@@ -74,7 +74,7 @@ def _hash_file(path: Path, _stamp: tuple[int, ...]) -> Hash:
 
 
 def _calculate(function: Callable[..., T], chunk: bytes, *arguments: Any) -> T:
-    """With several threads, BLAS would add in another order."""
+    """Run on one thread of BLAS, because several would add in another order."""
     with _CALCULATING, _libraries().limit(limits=1):
         return function(RowChunk(pa.ipc.open_stream(chunk).read_all()), *arguments)
 
@@ -87,7 +87,7 @@ def encode_chunk(table: pa.Table) -> bytes:
 
 
 def cut_chunks(parts: Iterator[pa.Table]) -> Iterator[pa.Table]:
-    """At least one part gives at least one chunk."""
+    """Regroup rows into chunks of bounded size. Parts without rows give one empty chunk."""
     rest: list[pa.Table] = []
     for part in parts:
         table = pa.concat_tables([*rest, part]).combine_chunks()

@@ -54,7 +54,7 @@ class SiteHoldings:
         )
 
     def check_data(self) -> None:
-        """At the start. Raises as the reader and `find_charge`, unless a grant may still come."""
+        """Try to read the data. Raises as the reader and `find_charge`, unless a grant may come."""
         try:
             with open_source(self.origin, self.key, self.folder) as source:
                 list_offered(self.origin, ScannedTable(source, lambda _: False))
@@ -67,7 +67,7 @@ class SiteHoldings:
             log.warning("the data has a privacy budget, so every exact study will be declined")
 
     def find_charge(self) -> PrivacyCharge:
-        """For a study of the data as it is now. Raises as `name_data` and `belong_to`."""
+        """What a study costs the privacy account. Raises as `name_data` and `belong_to`."""
         stamp = stamp_place(self.origin.place)
         if not self._is_named or stamp != self._stamp:
             names = name_data(self.origin, self.key)
@@ -89,7 +89,7 @@ class SiteHoldings:
             raise Invalid("data_unreadable", "the site cannot read its data") from None
 
     def close(self, journal: StudyJournal, record: StudyRecord) -> None:
-        """After its end. Step 0 depends on no row."""
+        """Erase an ended study. If it has ended in step 0, it has used no rows."""
         if record.step == 0:
             self.memory.forget(record.id.hex())
         journal.erase()

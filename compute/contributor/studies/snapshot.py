@@ -63,7 +63,7 @@ class RowSnapshot:
 
     @property
     def digest(self) -> Hash:
-        """It would confirm a guess of the rows, so it stays at the site."""
+        """This hash would confirm a guess of the rows, so it stays at the site."""
         return sha256(schema.encode(self.manifest))
 
     @property
@@ -218,7 +218,7 @@ def _chunk_path(folder: Path, number: int) -> Path:
 
 @contextmanager
 def _hiding_cause(origin: DataOrigin, stamp: tuple[int, ...] | None) -> Iterator[None]:
-    """The reader's errors name paths, lines, and columns that the owner does not offer."""
+    """Replace the reader's errors, which name paths, lines, and columns that are not offered."""
     try:
         yield
     except (AiosError, pa.ArrowException) as fault:

@@ -24,7 +24,7 @@ from p2p_aios.tables.options import TableOptions
 from p2p_aios.tables.scanning import ScannedTable, UntypedTable, open_untyped
 
 LINE_BYTES_MAX: Final = 128 << 20
-"""Of a batch of a dataset's rows, as JSON."""
+"""The size of a batch of a dataset's rows, as JSON."""
 
 
 @contextmanager

@@ -58,7 +58,7 @@ class RowSketch:
 class RowUse:
     count: int
     selection: Hash
-    """Of the conditions that chose the rows."""
+    """The hash of the conditions that chose the rows."""
     sketches: Annotated[tuple[RowSketch, ...], Size(1, LAYOUTS_MAX)]
     """The first is over all offered columns."""
 

@@ -31,12 +31,12 @@ _NUMBER: Final = re.compile(r"-?[0-9]+(\.[0-9]+)?(e[-+][0-9]+)?")
 @dataclass(frozen=True, slots=True)
 class Levels:
     names: tuple[str, ...] = ()
-    """With at least `cell_min` rows each. Numbers come first, by their size."""
+    """The levels with at least `cell_min` rows. Numbers come first, by their size."""
     counts: tuple[int, ...] = ()
     rare: int = 0
-    """Rows with other values. It can be too small for a result."""
+    """The number of rows with other values. It may be too small to be shown."""
     has_too_many: bool = False
-    """Then nothing else is known."""
+    """If so, the other fields are empty."""
 
 
 def levels_allowed(study: StudyFacts) -> int:

@@ -69,7 +69,7 @@ def pool_moments(parts: Sequence[Moments]) -> Moments:
 
 
 def find_moments(column: str, grouping: Grouping = EVERYBODY) -> Asking[list[Moments]]:
-    """Of each group, without its missing values."""
+    """The moments of each group, without its missing values."""
     total, one = (yield AddPowers(column, grouping)), 1 << _FRACTION_BITS
     groups = (total[place :: len(grouping)] for place in range(len(grouping)))
     return [Moments(n, Fraction(sum_, one), Fraction(square, one**2)) for n, sum_, square in groups]

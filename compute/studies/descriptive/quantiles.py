@@ -106,7 +106,7 @@ def _bounds(moments: Moments, ranks: Sequence[int]) -> tuple[float, float]:
 
 
 def _cuts(low: float, high: float) -> list[float]:
-    """With both ends. The four basic operations give the same floats on every machine."""
+    """The cuts, with both ends. Basic arithmetic gives the same floats on every machine."""
     cuts = [low + (high - low) * cut / _EVEN_CUTS for cut in range(1, _EVEN_CUTS)]
     first, last = (
         int.from_bytes(struct.pack(">d", abs(end))) * (-1 if end < 0 else 1) for end in (low, high)

@@ -15,9 +15,9 @@ from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import quoted
 
 TERMS_MAX: Final = 200
-"""Of a formula, and also the most coefficients that its levels may make of them."""
+"""The most terms of a formula, and also the most coefficients that its levels may make of them."""
 FACTORS_MAX: Final = 5
-"""Of one interaction."""
+"""The most factors of one interaction."""
 PLAIN: Final = "{}"
 CATEGORY: Final = "C({})"
 WITH_REFERENCE: Final = ("C({}, Treatment({}))", "C({}, Treatment(reference={}))")
@@ -59,7 +59,7 @@ ModelTerms = Annotated[tuple[ModelTerm, ...], Size(0, TERMS_MAX)]
 class DesignColumn:
     name: str
     parts: tuple[tuple[Factor, str | None], ...]
-    """It is their product: of a factor's numbers, or of whether the factor has this level."""
+    """The column is their product. Each is a factor's numbers, or the indicator of its level."""
 
 
 def columns_of(terms: Sequence[ModelTerm]) -> tuple[str, ...]:

@@ -97,7 +97,7 @@ def draw_lines(plot: LinePlot) -> str:
 
 
 def draw_bars(plot: BarPlot) -> str:
-    """The bars lie, so that labels can be long."""
+    """The bars are horizontal, so that labels can be long."""
     band = max(18, 7 * len(plot.series) + 5)
     bottom, thickness = 8 + band * len(plot.labels), (band - 5) // max(1, len(plot.series))
     left = 16 + LETTER * min(22, max(map(len, plot.labels), default=0))

@@ -48,7 +48,7 @@ class ModelOutline:
     """Enough to repeat the steps without the attachment. Each site checks it against that."""
 
     attachment: Cid
-    """Before encryption."""
+    """The CID of the attachment before it is encrypted."""
     weights: Cid
     """As in the folder's manifest."""
     columns: _Names
@@ -59,7 +59,7 @@ class ModelOutline:
     classes: Annotated[tuple[FeatureText, ...], Size(0, CLASSES_MAX)]
     threshold: DecimalText | None
     scale: DecimalText
-    """Of the label of a regression."""
+    """The scale of the label of a regression."""
 
 
 def pack_model(model: TrainedModel) -> tuple[ModelOutline, bytes]:

@@ -29,7 +29,7 @@ FULL: Final = TRUTH | SELECTION | ERRORS | {*zip(EVERY), (TN, CONFUSED), (FP, CO
 
 
 def cell_of(is_positive: Any, is_selected: Any, is_wrong: Any) -> Any:
-    """For one row, or for arrays."""
+    """The cell of one row, or those of arrays of rows."""
     cell = TN - 2 * is_positive - is_selected
     return cell + (cell == TN) * is_wrong
 
@@ -43,13 +43,13 @@ def add_parts(parts: Iterable[Sequence[int]]) -> list[int]:
 
 
 def small_sums(cells: DecisionCells, view: CellView, cell_min: int) -> list[tuple[int, ...]]:
-    """Single cells come first."""
+    """The sums of a view that are too small to be shown. Single cells come first."""
     small = (which for which in view if is_small(count(cells, which), cell_min))
     return sorted(small, key=lambda which: (len(which), which))
 
 
 def pooled_view(cells: DecisionCells, cell_min: int) -> CellView:
-    """Two margins leave the cells open. A third would give them."""
+    """The widest safe view of all rows. Two margins do not reveal the cells, but three would."""
     views = (FULL, TRUTH | ERRORS, TRUTH, ERRORS, SIZE)
     return next((view for view in views if not small_sums(cells, view, cell_min)), frozenset())
 
@@ -63,7 +63,7 @@ def choose_views(
 
 
 def merge_bins(bins: Sequence[Sequence[int]], cell_min: int) -> list[list[int]]:
-    """Also by decision: else the confusion matrix would divide the bin with the threshold."""
+    """Merge sparse bins. Decisions count too: the confusion matrix splits the threshold's bin."""
     bins = [part for part in bins if count(part)]
     sums = sorted(FULL.difference(small_sums(add_parts(bins), FULL, cell_min)))
     runs = merge_sparse([tuple(count(part, which) for which in sums) for part in bins], cell_min)

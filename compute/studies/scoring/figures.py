@@ -173,7 +173,7 @@ def _confusion(
 
 
 def _curves(bins: Sequence[Sequence[int]], event: tuple[int, ...]) -> dict[str, ResultTable]:
-    """Both have the same bins. Their edges stay at the sites, because each is near one score."""
+    """Calibration and ROC curve. The bins' edges stay at the sites: each is near one score."""
     calibration = []
     for part in bins:
         rows, events = c.count(part), c.count(part, event)
@@ -211,7 +211,7 @@ def _mean_loss(mean: Decimal, square: Decimal, rows: int) -> tuple[Decimal, ...]
 
 
 def _log_interval(value: Decimal, spread: Decimal, rows: int) -> tuple[Decimal, ...]:
-    """Losses are skewed. spread: the variance of a row's influence on the logarithm."""
+    """A t interval on the log scale, as losses are skewed. spread: a row's variance there."""
     freedom = max(1, rows - 1)
     factor = (t_95(freedom) * (spread.max(0) / freedom).sqrt()).exp()
     return value, value / factor, value * factor

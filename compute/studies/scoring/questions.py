@@ -31,7 +31,7 @@ UNIT: Final = 1 << 128
 """Stands for 1 in a sum of real numbers."""
 SUM_BITS: Final = 512
 LABEL_MAX: Final = 2.0**64
-"""In scales of the label. The sums of its fourth power fit."""
+"""The largest label, in units of its scale. Sums of its fourth power fit in `SUM_BITS`."""
 LIKELIEST: Final = -1
 """In place of a positive class: the one that is predicted for the row."""
 PART_SIZE: Final = CELLS + 7
@@ -70,7 +70,7 @@ class ScoredBatch:
     truth: Decisions
 
     def bins(self, place: int, edges: Sequence[int]) -> Decisions:
-        """By the log odds of a class. edges: where the second and all further bins begin."""
+        """Each row's bin, by the log odds of a class. edges: where all bins but the first begin."""
         z = np.sort(self.outputs, axis=1) if place == LIKELIEST else self.outputs
         return np.searchsorted(edges, log_odds(z, place), "right")
 
@@ -128,7 +128,7 @@ class SumErrors:
     edges: tuple[int, ...]
     columns: SensitiveColumns
     mean: float
-    """Of a regression's labels, in their scale."""
+    """The mean of a regression's labels, in their scale."""
 
     @property
     def layout(self) -> SumLayout:
@@ -245,7 +245,7 @@ def _add_labelled(
 
 
 def _without_cells(fault: Invalid) -> Invalid:
-    """The usual message names the row, and that of a module may quote it."""
+    """An error for the submitter. The original names the row, and a module's may quote it."""
     if fault.code == "column_missing":
         return fault
     why = "the model fails on the rows"

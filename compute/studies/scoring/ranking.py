@@ -14,7 +14,7 @@ from compute.studies.scoring.questions import CountScores, ScoreSettings
 
 PAIRS_PER_UNKNOWN: Final = 1000
 NEW_BINS: Final = 2048
-"""Of one class in one step, but a bin that is divided gets at least four."""
+"""The new bins of one class in one step, but a bin that is divided gets at least four."""
 RANKING_STEPS_MAX: Final = 12
 """The first step settles 11 of 32 bits, and each further one at least 2."""
 SHOWN_BINS: Final = 10
@@ -43,7 +43,7 @@ def rank_scores(
 
 
 def estimate_auc(bins: Sequence[ScoreBin]) -> tuple[Decimal, Decimal] | None:
-    """With its standard error (DeLong, DeLong and Clarke-Pearson 1988)."""
+    """The AUC and its standard error (DeLong, DeLong and Clarke-Pearson 1988)."""
     _, negatives, positives = zip(*bins, strict=True)
     if min(sum(negatives), sum(positives)) < 2:
         return None
