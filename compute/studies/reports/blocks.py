@@ -53,13 +53,13 @@ class LinePlot:
 
 @dataclass(frozen=True, slots=True)
 class BarPlot:
-    """A histogram, or the shares of categories."""
+    """A histogram."""
 
     title: str
     y_axis: str
     labels: Sequence[str]
-    series: Sequence[tuple[str, Sequence[float | None]]]
-    """A name, and a height for each label. None: hidden."""
+    series: Sequence[tuple[str, Sequence[float]]]
+    """A name, and a height for each label."""
 
 
 ReportBlock = TextTable | ForestPlot | LinePlot | BarPlot

@@ -101,22 +101,15 @@ def draw_bars(plot: BarPlot) -> str:
     band = max(18, 7 * len(plot.series) + 5)
     bottom, thickness = 8 + band * len(plot.labels), (band - 5) // max(1, len(plot.series))
     left = 16 + LETTER * min(22, max(map(len, plot.labels), default=0))
-    top = max((value or 0 for _, values in plot.series for value in values), default=0)
+    top = max((value for _, values in plot.series for value in values), default=0)
     x = PlotAxis(0, top, left, WIDTH // 2 - 20)
     parts = [*_x_axis(x, x.ticks(), bottom, plot.y_axis)]
     for row, label in enumerate(plot.labels):
         parts.append(_text(left - 6, 12 + band * row + band // 2, label, "end", 22))
         for place, (_, values) in enumerate(plot.series):
             y, value, colour = 11 + band * row + thickness * place, values[row], _colour(place)
-            parts.append(
-                _text(left + 6, y + thickness // 2 + 4, "×")
-                if value is None
-                else f'<path d="M{left} {y}H{x(value)}v{thickness}H{left}" fill="{colour}"/>'
-            )
-    has_hidden = any(None in values for _, values in plot.series)
-    legend = (
-        _legend([name for name, _ in plot.series]) + '<p class="note">× hidden</p>' * has_hidden
-    )
+            parts.append(f'<path d="M{left} {y}H{x(value)}v{thickness}H{left}" fill="{colour}"/>')
+    legend = _legend([name for name, _ in plot.series])
     return _svg(plot.title, WIDTH // 2, bottom + 44, parts) + legend
 
 
