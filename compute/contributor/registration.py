@@ -24,7 +24,10 @@ from p2p_aios.ledger.membership.guards import not_admitted
 from p2p_aios.ledger.membership.queries import list_members
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.signing import choose_terms
+from p2p_aios.ledger.studies.chapter import STUDY_CHAPTER
+from p2p_aios.ledger.studies.queries import GetStudySite, get_site
 from p2p_aios.sdk.client import Client, require_success
+from p2p_aios.types.action import Action
 from p2p_aios.types.compute import RegisterWorker
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec
 from p2p_aios.types.pretrained import AcceptedBases
@@ -156,6 +159,19 @@ async def watch_place(agent: Agent, client: Client, bases: AcceptedBases | None 
             log.info("cannot check or renew the registration: %s", error)
 
 
+async def withdraw_studies(agent: Agent, client: Client) -> None:
+    """For a contributor that cannot be a site. Its account may have been one."""
+    try:
+        if await _follows(client, STUDY_CHAPTER):
+            offer = (await client.read(get_site, GetStudySite(agent.address))).offer
+            if offer.kinds:
+                await _submit(agent, client, replace(offer, kinds=(), submitters=()))
+                log.warning("this account no longer offers studies; its open ones wait")
+    except AiosError as error:
+        if not error.has(Trait.ABSENT):
+            log.warning("cannot check or withdraw an offer of studies: %s", error)
+
+
 async def _takes_protection(client: Client) -> bool:
     """Whether the chain follows rules with which a worker can state its least protection."""
     return await _follows(client, COMPUTE_2)
@@ -204,7 +220,7 @@ def _offer_of(worker: WorkerView) -> RegisterWorker:
     )
 
 
-async def _submit(agent: Agent, client: Client, offer: RegisterWorker) -> None:
+async def _submit(agent: Agent, client: Client, offer: Action) -> None:
     chain_id, genesis = await client.chain()
     account = await client.account(agent.address)
     terms = choose_terms(chain_id, genesis.params, account.height, account.next_nonce, action=offer)

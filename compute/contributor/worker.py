@@ -35,7 +35,13 @@ from compute.contributor.data.origin import DataOrigin
 from compute.contributor.enrolment import holding_folder
 from compute.contributor.loading import await_data, load_granted
 from compute.contributor.orders import ChainSource, ProvenOrders
-from compute.contributor.registration import WorkerOffer, measure_speed, register, watch_place
+from compute.contributor.registration import (
+    WorkerOffer,
+    measure_speed,
+    register,
+    watch_place,
+    withdraw_studies,
+)
 from compute.contributor.requests import default_answers
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.sdk.client import Client
@@ -188,4 +194,5 @@ async def _register(
     ) as client:
         offer = replace(config.offer, speed=await trio.to_thread.run_sync(measure_speed))
         notices.registered(await register(agent, client, offer))
+        await withdraw_studies(agent, client)
         await watch_place(agent, client, offer.bases)

@@ -25,7 +25,7 @@ from compute.studies.protocol import steps_needed
 from compute.studies.rows import RowNeeds
 from compute.studies.sealing import box_key, open_reason, result_secret, seal_box
 from p2p_aios.codec import schema
-from p2p_aios.crypto.keys import KeyPair, parse_address
+from p2p_aios.crypto.keys import KeyPair, address_of, is_signed, parse_address
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.ledger.studies import queries
 from p2p_aios.ledger.studies.queries import StudyView
@@ -143,12 +143,10 @@ async def submit_study(
         blocks = math.ceil(deadline_s / interval_s)
     spec = _draft(order, sites, blocks, Amount(AIOS * len(sites)) if budget is None else budget)
     if order.attachment:
-        if client.trusted is None:
-            tell(StudyNews("note", "this trusts the node for the sites' keys; see --checkpoint"))
         keys = [await _offer_key(client, site) for site in sites]
-        box = seal_box(order.attachment, keys, secrets.token_bytes(32))
+        box = seal_box(key.address + order.attachment, keys, secrets.token_bytes(32))
         spec = replace(spec, attachment=await client.put_blob(box))
-    id = await client.send(key, replace(spec, result_key=box_key(result_secret(key, spec.salt))))
+    id = await client.send(key, replace(spec, result_key=box_key(result_secret(key, spec))))
     text = f"submitted study {id.hex()}, with a budget of {format_amount(spec.budget)} AIOS"
     tell(StudyNews("submitted", text, {"study": id.hex()}))
     require_success(await client.wait(id, FINAL_S_MAX))
@@ -242,7 +240,7 @@ def explain_ending(view: StudyView, key: KeyPair | None = None) -> Invalid | Non
     why = _CAUSES[record.stop.cause]
     if key is not None:
         with suppress(Invalid):
-            said, text = open_reason(record.stop.reason, result_secret(key, spec.salt))
+            said, text = open_reason(record.stop.reason, result_secret(key, spec))
             code, why = said if re.fullmatch("[a-z][a-z0-9_]{0,63}", said) else code, escape(text)
     return Invalid(code, f"{quoted(name)} has stopped the study: {why}", site=name)
 
@@ -262,7 +260,13 @@ def _draft(
 
 async def _offer_key(client: Client, site: StudySite) -> bytes:
     try:
-        return (await client.read(queries.get_site, queries.GetStudySite(site.address))).offer.key
+        offer = (await client.read(queries.get_site, queries.GetStudySite(site.address))).offer
     except Invalid as fault:
         fault.message = f"the site {quoted(site.name)}: {fault.message}"
         raise
+    digest = studies.offer_digest((await client.chain())[0], offer.key)
+    is_own = address_of(offer.signer) == site.address
+    if not is_own or not is_signed(offer.signer, digest, offer.signature):
+        why = f"the site {quoted(site.name)} has not signed the key that the node shows"
+        raise Invalid("order_unsigned", why)
+    return offer.key

@@ -68,7 +68,7 @@ async def save_study(
         owner = format_address(record.submitter)
         raise Invalid("study_unreadable", f"only the key of {owner} opens the result of this study")
     box = await client.get_blob(require(record.messages[0], "all have signed"), MESSAGE_BYTES_MAX)
-    salted = open_box(box, result_secret(key, proven.agreement.spec.salt))
+    salted = open_box(box, result_secret(key, proven.agreement.spec))
     proven.check_result(salted)
     shown = files.present_study(proven, salted[SALT_BYTES:])
     manifest = files.StudyManifest(files.VERSION, proven.chain_id, study, Hash(salted[:SALT_BYTES]))

@@ -5,6 +5,7 @@ same bytes of a result, and a key that serves twice shows only whether the messa
 """
 
 from collections.abc import Sequence
+from dataclasses import replace
 from typing import Final
 
 from cryptography.exceptions import InvalidTag
@@ -12,8 +13,10 @@ from cryptography.hazmat.primitives.asymmetric.x25519 import X25519PrivateKey
 from cryptography.hazmat.primitives.ciphers.aead import AESSIV
 
 from compute.privacy.masks import agree_secret, derive_key
+from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid, Trait
+from p2p_aios.types.studies import SubmitStudy
 
 ATTACHMENT_BYTES_MAX: Final = 64 << 20
 REASON_BYTES: Final = 1024
@@ -27,9 +30,13 @@ def box_key(secret: bytes) -> bytes:
     return X25519PrivateKey.from_private_bytes(secret).public_key().public_bytes_raw()
 
 
-def result_secret(submitter: KeyPair, salt: bytes) -> bytes:
-    """Behind `SubmitStudy.result_key`. So a submitter needs to keep nothing but its key."""
-    return derive_key(submitter.secret, salt, b"study result")
+def result_secret(submitter: KeyPair, spec: SubmitStudy) -> bytes:
+    """Behind `SubmitStudy.result_key`. So a submitter needs to keep nothing but its key.
+
+    It follows from the whole request, so a node cannot pass off a result of sites of its own.
+    """
+    request = schema.encode(replace(spec, result_key=bytes(_KEY_BYTES)))
+    return derive_key(submitter.secret, request, b"study result")
 
 
 def offer_secret(site: KeyPair, chain_id: bytes) -> bytes:

@@ -34,6 +34,8 @@ class KeptBlobs:
     paid for the space of every node."""
     fetched_bytes_max: int | None = None
     """They fetch no larger blob."""
+    may_idle: bool = False
+    """If so, the time of its blobs does not run until it is finished."""
 
 
 @dataclass(frozen=True, slots=True, eq=False)

@@ -29,7 +29,7 @@ ROUNDS_DAYS: Final = 30
 """Time to check a task. Its rounds are hundreds of times larger than its model: each has an update
 from every contributor."""
 RENEWALS: Final = 16
-"""So often in its period, the time of a model that is in use begins anew."""
+"""So often in its period, the time of a blob that is in use begins anew."""
 USED_PREFIX: Final = b"\x4e"
 """In the archive, it comes before the full key of a record that another one uses."""
 FINISHED_MAX: Final = 256
@@ -129,7 +129,8 @@ class Archivist:
                 return False
             used = {table.prefix + at: state.get(table, at) for table, at in kept.uses}
         new = set() if key in self._open[keeper.table.prefix] else {*cids_in((*used.values(),))}
-        if kept.is_finished or kept.steps != steps:
+        is_renewed = kept.may_idle and self._is_aging(id, self._store.periods.rounds_ms)
+        if kept.is_finished or kept.steps != steps or is_renewed:
             self._archive(id, kept)
             new.update(kept.results)
         for full_key, other in used.items():
@@ -140,10 +141,12 @@ class Archivist:
         return not kept.is_finished
 
     def _renew(self, id: bytes, record: object) -> None:
-        known = self._recorded.get(id)
-        now_ms, period_ms = self._chain.tip.timestamp_ms, self._store.periods.models_ms
-        if known is None or (period_ms and now_ms - known.since_ms > period_ms // RENEWALS):
+        if self._is_aging(id, self._store.periods.models_ms):
             self._archive(id, KeptBlobs(set(cids_in(record))))
+
+    def _is_aging(self, id: bytes, period_ms: Millis | None) -> bool:
+        known, now_ms = self._recorded.get(id), self._chain.tip.timestamp_ms
+        return known is None or bool(period_ms and now_ms - known.since_ms > period_ms // RENEWALS)
 
     def _archive(self, id: bytes, kept: KeptBlobs) -> None:
         progress = ArchivedTask(id, kept.steps, kept.is_finished, self._chain.tip.timestamp_ms)

@@ -57,6 +57,9 @@ class OfferStudies(Action, tag=170, since=3):
     """Beside its own account."""
     key: BoxKey
     """For attachments."""
+    signer: PublicKey
+    signature: Signature
+    """Of `key`. A submitter checks it, so that it need not trust its node."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -72,7 +75,7 @@ class SubmitStudy(Action, tag=171, since=3):
     attachment: Cid | None
     """What the sites need beside their rows, such as a model. It is encrypted to them."""
     salt: Hash
-    """The submitter derives the secret of `result_key` from this and its account's key."""
+    """The submitter derives the secret of `result_key` from the request and its account's key."""
     result_key: BoxKey
     steps_max: Annotated[int, Range(1, STEPS_MAX)]
     blocks: Annotated[int, Range(1, 2**32)]
@@ -214,3 +217,7 @@ class StudyEnded(Event, tag=173, since=3):
 def result_digest(chain_id: Hash, study: StudyId, transcript: Hash, commitment: Hash) -> Hash:
     """transcript: the hash of the request, the sites' agreements and all steps."""
     return signing_digest("study-result", chain_id, study + transcript + commitment)
+
+
+def offer_digest(chain_id: Hash, key: BoxKey) -> Hash:
+    return signing_digest("study-offer", chain_id, key)

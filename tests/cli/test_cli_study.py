@@ -18,8 +18,9 @@ from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.options import TableOptions
-from p2p_aios.types.studies import StopCause, StopStudy, StudySite, StudyStatus
+from p2p_aios.types.studies import StopCause, StopStudy, StudyStatus
 from testnet.study import name_sites, spell_reading
+from tests.ledger.studies.sites import request
 from tests.live.aios_here import AiosHere
 from tests.rpc.world import ALICE, BOB
 
@@ -138,14 +139,16 @@ def test_deadlines_have_units():
 
 
 def test_the_reason_of_a_site_stays_text():
-    salt = bytes(32)
-    reason = seal_reason(Invalid("\x1b[2J", "a\nb"), box_key(result_secret(ALICE, salt)), salt)
+    salt, spec = bytes(32), request([BOB, ALICE])
+    reason = seal_reason(Invalid("\x1b[2J", "a\nb"), box_key(result_secret(ALICE, spec)), salt)
     stop, site = StopStudy(salt, StopCause.DECLINED, reason), BOB.address
     view = SimpleNamespace(
         record=SimpleNamespace(
             status=StudyStatus.STOPPED, stop=stop, sites=[site], stopped_by=site
         ),
-        agreement=SimpleNamespace(spec=SimpleNamespace(sites=[StudySite(site, "b")], salt=salt)),
+        agreement=SimpleNamespace(spec=spec),
     )
-    assert str(explain_ending(view, ALICE)) == "study_stopped: 'b' has stopped the study: a\\nb"
+    assert (
+        str(explain_ending(view, ALICE)) == "study_stopped: 'site-0' has stopped the study: a\\nb"
+    )
     assert explain_ending(view, BOB).message.endswith("its owner does not allow it")

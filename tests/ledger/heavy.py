@@ -189,7 +189,7 @@ class HeavyChain:
         sender = self.senders[number]
         keys = [*(key(f"site {number} {place}") for place in range(63)), sender]
         kinds = tuple(replace(sites.KIND, version=version) for version in range(32, 0, -1))
-        offer = studies.OfferStudies(kinds, (*USERS[1:], sender.address), bytes(32))
+        offer = replace(sites.OFFER, kinds=kinds, submitters=(*USERS[1:], sender.address))
         spec, named = sites.request(keys, steps_max=1), tuple(site.address for site in keys)
         for site in named:
             state.put(studied.SITE_OFFERS, site, studied.SiteOffer(offer, (ZERO_HASH,) * 15))

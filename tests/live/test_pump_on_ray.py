@@ -84,6 +84,8 @@ def check_chunks_of_a_study(cluster: TwoMachines, path: Path) -> None:
     with closing(ClusterRunner(OwnCluster(cluster.address, cluster.token_file), "cpu")) as runner:
         with pytest.raises(Invalid, match="no such place"):
             list(snapshot.rows(runner).chunks.map(measure, count(-1)))
+        with pytest.raises(ValueError, match="unreadable"):
+            list(runner.map(abs, map(int, ["1", "unreadable"])))
         here, there = (
             dict(snapshot.rows(way).chunks.map(measure, count())) for way in (None, runner)
         )

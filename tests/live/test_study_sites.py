@@ -13,16 +13,19 @@ import trio
 
 from compute.sdk.studies import fetch_study, follow_study, order_study, submit_study
 from compute.sdk.study_folder import save_study
+from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import generate_key, save_keystore
 from p2p_aios.errors import Invalid
+from p2p_aios.ledger.studies.queries import ListStudySteps, list_steps
 from p2p_aios.params import PRESETS
 from p2p_aios.system.children import PYTHON
-from p2p_aios.types.studies import OfferStudies, StudySite
+from p2p_aios.types.studies import StudySite
 from p2p_aios.units import AIOS, Amount
 from testnet.faults import kept_down
 from testnet.folder.creation import Wish
 from tests.compute.contributor.test_study_site import rows_of
+from tests.ledger.studies.sites import OFFER
 from tests.live.aios_here import AiosHere
 from tests.live.standing_testnet import QUICK_BLOCKS, standing_testnet
 from tests.studies.local import frame_of
@@ -106,7 +109,7 @@ async def expect_end(client, id, code):
 async def refuse_strangers_and_pairs(client):
     with pytest.raises(Invalid, match="study_not_offered"):
         await submit_study(client, STRANGER, ORDER, SITES)
-    await client.send_and_wait(STRANGER, OfferStudies((ORDER.kind,), (ANALYST.address,), bytes(32)))
+    await client.send_and_wait(STRANGER, replace(OFFER, submitters=(ANALYST.address,)))
     for named, code in (
         ([*SITES, StudySite(STRANGER.address, "stranger")], "unknown_partner"),
         (SITES[:2], "two_sites_not_allowed"),
@@ -157,7 +160,13 @@ async def test_sites_keep_to_their_consent_and_outlive_crashes(testnet, sites, t
         with kept_down(testnet.layout, testnet.plan.nodes[1].name):
             sites[2].start()
             await follow_study(client, id, ANALYST)
-            saved = await save_study(client, id, ANALYST, tmp_path / "result")
+    # This node was off, so it has the result and the later messages only from its peers.
+    await testnet.catch_up()
+    async with testnet.client(1) as client:
+        cids = (await client.read(list_steps, ListStudySteps(id)))[-1].messages
+        assert not await client.has_blob(cids[0])
+        assert tuple(map(cid_of, await client.blobs.get_small(cids))) == cids
+        saved = await save_study(client, id, ANALYST, tmp_path / "result")
     pooled = pd.concat(map(rows_of, range(3))).query("x > 0")
     estimates = list(frame_of(saved.result, "coefficients").estimate)
     assert estimates == pytest.approx(np.polyfit(pooled.x, pooled.y, 1)[::-1], rel=1e-8)

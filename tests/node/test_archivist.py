@@ -21,12 +21,14 @@ from p2p_aios.types.learning import Reason, RoundResult, Score
 from p2p_aios.types.model_records import ImportModel
 from p2p_aios.types.proposals import RollBackModel
 from p2p_aios.types.retention import BlobRole
+from p2p_aios.types.studies import CancelStudy
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import layout_at
 from tests.compute.export.training import register_worker as register_any_worker
 from tests.ledger.fairness.test_standards import FAIR, MODEL, STANDARD
 from tests.ledger.governance.test_changes import OPEN, promote
 from tests.ledger.governance.voting import GAS, TERMS, editions
+from tests.ledger.studies import sites
 from tests.rpc.world import (
     ALICE,
     GENESIS,
@@ -194,3 +196,17 @@ async def test_a_promoted_model_and_its_standard_outlive_their_time(tmp_path):
         await live(20)
         assert set(store) == {rows}
         store.close()
+
+
+async def test_a_study_keeps_its_blobs_while_it_waits(backend, tmp_path):
+    store = BlobStore(tmp_path, blob_bytes_max=9, periods=RetentionPeriods(8000, 8000))
+    model, archivist = store.put(b"model", until=1), Archivist(backend.chain, store)
+    id = await sites.submit(backend, [ALICE, WORKER], attachment=model, blocks=100)
+    for is_open in (True, False):
+        if not is_open:
+            await backend.act((ALICE, CancelStudy(id)))
+        for _ in range(20):
+            await backend.finalize()
+            archivist.collect(LATE)
+        assert store.has(model) == is_open
+    store.close()

@@ -42,9 +42,10 @@ ROWS = [rows_of(frame, ALGORITHM.needs(SETTINGS)) for frame in FRAMES]
 
 def request(submitter=SUBMITTER, keys=KEYS):
     sites = tuple(StudySite(key.address, f"site-{n}") for n, key in enumerate(keys))
-    sealed = SALT, box_key(result_secret(submitter, SALT))
+    sealed = SALT, bytes(32)
     terms = steps_needed(ALGORITHM), 1000, 3000
-    return SubmitStudy(sites, ALGORITHM.kind, write_settings(SETTINGS), "", None, *sealed, *terms)
+    spec = SubmitStudy(sites, ALGORITHM.kind, write_settings(SETTINGS), "", None, *sealed, *terms)
+    return replace(spec, result_key=box_key(result_secret(submitter, spec)))
 
 
 def agree(spec, chain=CHAIN, study=STUDY, keys=KEYS):
@@ -97,11 +98,14 @@ def test_only_the_submitter_opens_the_result_that_plain_sums_give(members):
     while not isinstance((last := advance(members))[0][0], SignResult):
         pass
     (box,) = set(last[1])
-    salted = open_box(box, result_secret(SUBMITTER, SALT))
+    salted = open_box(box, result_secret(SUBMITTER, request()))
     assert sha256(salted) == last[0][0].commitment
     assert decode_result(salted[SALT_BYTES:]) == run(ALGORITHM, SETTINGS, FRAMES, rules=RULES)
     with pytest.raises(Invalid, match="study_unreadable"):
-        open_box(box, result_secret(KEYS[0], SALT))
+        open_box(box, result_secret(KEYS[0], request()))
+    forged = replace(request(), sites=request(keys=[SUBMITTER, *KEYS[1:]]).sites)
+    with pytest.raises(Invalid, match="study_unreadable"):
+        open_box(box, result_secret(SUBMITTER, forged))
 
 
 def masked_vectors(members):

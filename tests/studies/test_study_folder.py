@@ -16,8 +16,9 @@ from p2p_aios.errors import Invalid
 from p2p_aios.ledger.studies.records import STUDIES
 from p2p_aios.sdk import Client
 from p2p_aios.types.money import Transfer
-from p2p_aios.types.studies import OfferStudies, SignResult
+from p2p_aios.types.studies import SignResult
 from p2p_aios.units import AIOS
+from tests.ledger.studies.sites import OFFER
 from tests.rpc.serving import serving
 from tests.rpc.world import ALICE, BOB, PEER, WORKER
 from tests.studies.test_protocol import SALT, advance, agree, members_of, request
@@ -55,7 +56,8 @@ def saved(tmp_path_factory):
 
     async def run():
         async with serving() as served, Client(served.url) as client:
-            solo, offer = served.backend, OfferStudies((ALGORITHM.kind,), (ALICE.address,), SALT)
+            solo = served.backend
+            offer = replace(OFFER, kinds=(ALGORITHM.kind,), submitters=(ALICE.address,))
             await solo.act(*((ALICE, Transfer(site.address, AIOS)) for site in SITES))
             await solo.act(*((site, offer) for site in SITES))
             return {

@@ -71,8 +71,12 @@ class ClusterRunner:
     def _run(self, work: bytes, calls: Iterable[tuple[Any, ...]]) -> list[Any]:
         try:
             pipe = self.connect()
-            for message in chain([work], map(pickle.dumps, calls), [b""]):
-                pipe.send_bytes(message)
+            try:
+                for message in chain([work], map(pickle.dumps, calls), [b""]):
+                    pipe.send_bytes(message)
+            except BaseException:
+                self.close()  # The driver would take the next work for the rest of this one.
+                raise
             return _receive(pipe)
         except (OSError, EOFError, Unavailable) as error:
             # Ray ends the work of a driver that is gone.

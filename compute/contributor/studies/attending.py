@@ -1,6 +1,7 @@
 """Carries one study between a node and the site's part in it."""
 
 from collections.abc import Callable, Sequence
+from contextlib import suppress
 from functools import partial
 from typing import Final, TypeVar
 
@@ -13,7 +14,7 @@ from compute.contributor.studies.holdings import SiteHoldings
 from compute.contributor.studies.part import SitePart, StudyStopped
 from compute.studies.sealing import ATTACHMENT_BYTES_MAX
 from p2p_aios.codec.cid import cid_of
-from p2p_aios.errors import Unavailable
+from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.studies.records import (
     AGREEMENTS,
     STUDIES,
@@ -22,6 +23,8 @@ from p2p_aios.ledger.studies.records import (
     step_key,
 )
 from p2p_aios.ledger.table import Record, Table
+from p2p_aios.sdk.storage.node_store import NodeStore, find_key
+from p2p_aios.storage.objects.transfer import fetch_map
 from p2p_aios.types.action import Action
 from p2p_aios.types.studies import StudyId
 from p2p_aios.units import Cid
@@ -89,6 +92,8 @@ class AttendedStudy:
             self._serves_at_s = trio.current_time() + STALLED_S
         if has_answered:
             return None
+        if (stored := part.start and part.start.stored) and not await self._may_read(visit, stored):
+            part.decline("the grant of its data has ended")
         with visit.contact.patiently():
             is_trial = await visit.orders.is_own_testnet()
         answer = await self._call(part, partial(part.answer, is_trial=is_trial))
@@ -96,6 +101,17 @@ class AttendedStudy:
             await _upload(visit, answer.message)
             self._uploaded = answer.action
         return answer.action
+
+    async def _may_read(self, visit: NodeVisit, stored: Cid) -> bool:
+        with visit.contact.patiently(FINDING_S):
+            map_ = await fetch_map(NodeStore(visit.client), stored)
+            try:
+                await find_key(visit.client, stored, map_, self._holdings.key)
+            except Invalid as fault:
+                if not fault.has(Trait.EARLY):
+                    raise
+                return False
+        return True
 
     async def _serve(self, visit: NodeVisit, part: SitePart, steps: int) -> None:
         """A site that has restarted needs the messages of all steps."""
@@ -126,7 +142,8 @@ async def _fetch(visit: NodeVisit, cids: Sequence[Cid], bytes_max: int) -> list[
     blobs: dict[Cid, bytes] = {}
     # All sites fetch all messages at the same moment, perhaps from the same node.
     if len(cids) > FETCHES_MAX and len(cids) * bytes_max <= BATCH_BYTES_MAX:
-        with visit.contact.patiently(FINDING_S, len(cids) * bytes_max):
+        # A node may limit batches, or fetch from its peers only after a new sign-in.
+        with visit.contact.patiently(FINDING_S, BATCH_BYTES_MAX), suppress(Invalid, Unavailable):
             return await visit.client.blobs.get_small(cids)
     wanted, lanes = iter(cids), 1 if len(cids) > FETCHES_MAX else len(cids)
 

@@ -5,7 +5,8 @@
 | `open/ID/rows`, `open/ID/start` | before the site joins, or asks its owner |
 | `open/ID/request`, `open/ID/decision` | if the owner must agree |
 | `open/ID/join`, `open/ID/answer-N` | before any byte of them leaves |
-| `keys/ID` | from step 1 on. It alone remains after the end |
+| `keys/ID` | from step 1 on, and after the end |
+| `keys/ID.result` | before the site signs it, and after the end |
 """
 
 import shutil
@@ -75,6 +76,10 @@ class StudyJournal:
     def keep_key(self, key: bytes) -> None:
         if not self._key_file.exists():
             _write(self._key_file, KeptStudyKey(Hash(key)))
+
+    def keep_result(self, message: bytes) -> None:
+        """The owner can upload it again, if all nodes have lost it."""
+        replace_file(self._key_file.with_suffix(".result"), message)
 
     def decision_on(self, request: StudyRequest) -> bool | None:
         decision = self.read("decision", StudyDecision)

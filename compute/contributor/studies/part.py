@@ -12,6 +12,7 @@ from collections.abc import Callable, Iterator, Sequence
 from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import cached_property
+from pathlib import Path
 from typing import Annotated, Final, NoReturn, TypeVar
 
 from compute.contributor.studies.holdings import SiteHoldings
@@ -33,7 +34,7 @@ from p2p_aios.errors import AiosError, Invalid, Trait, require
 from p2p_aios.ledger.studies.records import StudyAgreement, StudyRecord
 from p2p_aios.tables.dataset import DataTexts
 from p2p_aios.types.action import Action
-from p2p_aios.types.studies import MESSAGE_BYTES_MAX, JoinStudy, StopCause, StopStudy
+from p2p_aios.types.studies import MESSAGE_BYTES_MAX, JoinStudy, SignResult, StopCause, StopStudy
 from p2p_aios.units import Cid, Hash
 
 ENVELOPE_BYTES_MAX: Final = 4096
@@ -55,6 +56,8 @@ class StudyStart:
     charge: PrivacyCharge
     left_out: DataTexts
     attachment: Annotated[bytes, Size(0, ATTACHMENT_BYTES_MAX)]
+    stored: Cid | None
+    """The dataset on the storage network. Each answer needs its grant."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -124,14 +127,14 @@ class SitePart:
             needs = algorithm.needs(read_settings(algorithm.settings, spec.settings))
             if spec.steps_max < steps_needed(algorithm):
                 raise Invalid("study_malformed", "the study allows too few steps")
-            opening = offer_secret(site.key, site.chain_id), self.place, len(spec.sites)
-            attachment = b"" if sealed is None else open_box(sealed, *opening)
+            attachment = b"" if sealed is None else self._open_attachment(sealed)
             # Before the snapshot, because its refusals tell something about the rows.
             self._check_exact(charge := site.charge_for_submitter())
             cohort = read_cohort(spec.cohort)
             rows = take_snapshot(folder, site.origin, site.key, needs, cohort, site.memory)
         secret, left_out = Hash(secrets.token_bytes(32)), site.origin.use.left_out
-        start = StudyStart(self._order, secret, rows.digest, charge, left_out, attachment)
+        stored = None if isinstance(site.origin.place, Path) else site.origin.place
+        start = StudyStart(self._order, secret, rows.digest, charge, left_out, attachment, stored)
         self._journal.write("start", start)
         self.start, self._snapshot = start, rows
 
@@ -164,6 +167,8 @@ class SitePart:
             rows = replace(rows, attachment=start.attachment, modules=modules, bases=bases)
             with self._stopping(StopCause.REFUSED):
                 kept = self._unwritten = self._unwritten or KeptAnswer(*member.answer(rows))
+            if isinstance(kept.action, SignResult):
+                self._journal.keep_result(kept.message)
             self._journal.write(name, kept)
         self._unwritten = None
         return kept
@@ -186,13 +191,24 @@ class SitePart:
             raise state_lost("the site's journal lacks an answer that the chain shows")
         return kept.message
 
+    def decline(self, why: str) -> NoReturn:
+        self._end(StopCause.DECLINED, Invalid("study_rejected", why))
+
+    def _open_attachment(self, sealed: bytes) -> bytes:
+        """It begins with its owner's address, because anybody can name its CID."""
+        secret = offer_secret(self._site.key, self._site.chain_id)
+        opened = open_box(sealed, secret, self.place, len(self.agreement.joins))
+        if not opened.startswith(self.submitter):
+            raise Invalid("study_malformed", "the attachment belongs to another submitter")
+        return opened.removeprefix(self.submitter)
+
     def _is_agreed(self, partners: Sequence[str]) -> bool:
         """After a decision it asks the memory again: another study may have joined meanwhile."""
         site, journal = self._site, self._journal
         request = journal.read("request", StudyRequest)
         decision = None if request is None else journal.decision_on(request)
         if decision is False:
-            self._end(StopCause.DECLINED, Invalid("study_rejected", "its owner has rejected it"))
+            self.decline("its owner has rejected it")
         if site.studies.approves_all:
             return True
         if request is not None and decision is None and self._has_asked:

@@ -26,6 +26,7 @@ from p2p_aios.types.studies import (
     StudyId,
     StudyStepOpened,
     StudySubmitted,
+    offer_digest,
 )
 
 HEARD: Final = tuple(kind.__name__ for kind in (StudySubmitted, StudyStepOpened, StudyEnded))
@@ -40,10 +41,13 @@ class OfferedSite:
         """offered: is called once, when the chain has the offer."""
         self.holdings, self._offered, self._is_offered = holdings, offered, False
         self._address = holdings.key.address
+        key = box_key(offer_secret(holdings.key, holdings.chain_id))
         self._offer = OfferStudies(
             holdings.studies.offered,
             tuple(sorted(holdings.consent.submitters)) if holdings.studies.kinds else (),
-            box_key(offer_secret(holdings.key, holdings.chain_id)),
+            key,
+            holdings.key.public_key,
+            holdings.key.sign_digest(offer_digest(holdings.chain_id, key)),
         )
         self._errand = Errand("the offer of studies", self._look, is_free=False)
         self._open: dict[StudyId, AttendedStudy] = {}

@@ -41,6 +41,7 @@ def _study_blobs(state: State, study: StudyRecord, recorded: int) -> KeptBlobs:
         not study.status.is_open,
         is_fetched=True,
         fetched_bytes_max=MESSAGE_BYTES_MAX,
+        may_idle=True,
     )
 
 

@@ -13,7 +13,7 @@ from p2p_aios.units import AIOS, ZERO_HASH, Hash
 from tests.ledger.world import ALICE, WORKERS, cid
 
 KIND = studies.StudyKind("regress", 1)
-OFFER = studies.OfferStudies((KIND,), (ALICE.address,), bytes(32))
+OFFER = studies.OfferStudies((KIND,), (ALICE.address,), bytes(32), bytes(33), bytes(64))
 BUDGET = 3 * AIOS + 2
 RESULT = sha256(b"result")
 
