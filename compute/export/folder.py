@@ -5,12 +5,12 @@ from pathlib import Path
 
 from compute.export import manifest as files
 from compute.export.card import write_card
+from compute.export.drafts import FILE_MODE
 from compute.export.evaluation import CardReport, format_report
 from compute.export.figures import draw_calibration, draw_curve
 from compute.export.graph import encode_onnx
 from compute.export.manifest import format_manifest
 from compute.export.model import TrainedModel
-from compute.export.place import FILE_MODE
 from compute.export.review import ModelReview
 from compute.export.weights import WeightsLayout
 from compute.fairness.plot import draw_report

@@ -5,7 +5,6 @@ from functools import partial
 from pathlib import Path
 
 from compute.export import manifest as files
-from compute.export.drafts import FILE_MODE as FILE_MODE
 from compute.export.drafts import list_place, open_draft
 from compute.export.manifest import read_manifest
 from compute.export.model import load_model

@@ -22,9 +22,7 @@ from compute.export.manifest import (
     plain_features,
     read_part,
 )
-from compute.export.record_proofs import PROOFS_BYTES_MAX as PROOFS_BYTES_MAX
-from compute.export.record_proofs import ModelProofs as ModelProofs
-from compute.export.record_proofs import check_records, prove_records
+from compute.export.record_proofs import PROOFS_BYTES_MAX, ModelProofs, check_records, prove_records
 from compute.fairness.words import Course, report_round
 from p2p_aios.codec import schema
 from p2p_aios.errors import Invalid

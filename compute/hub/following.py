@@ -12,7 +12,8 @@ import trio
 from compute.export import manifest as files
 from compute.export.manifest import ModelSource
 from compute.export.model import load_model
-from compute.export.proofs import PROOFS_BYTES_MAX, check_proofs, read_proofs
+from compute.export.proofs import check_proofs, read_proofs
+from compute.export.record_proofs import PROOFS_BYTES_MAX
 from compute.hub.agents import HubAgent, ServedModel
 from compute.hub.cashier import Cashier
 from compute.sdk.agents import listing_of

@@ -18,16 +18,8 @@ from compute.answers.skills import Json, canonical
 from compute.exact.parameters import write_parameters
 from compute.export.manifest import FEATURES_FILE, ModelSource, RecordName, plain_features
 from compute.export.model import TrainedModel
-from compute.export.proofs import (
-    PROOFS_BYTES_MAX,
-    ModelProofs,
-    ProvenModel,
-    check_proofs,
-    fetch_proofs,
-    name_of,
-    read_proofs,
-)
-from compute.export.record_proofs import find_anchor
+from compute.export.proofs import ProvenModel, check_proofs, fetch_proofs, name_of, read_proofs
+from compute.export.record_proofs import PROOFS_BYTES_MAX, ModelProofs, find_anchor
 from compute.features.cells import CellUnfit
 from compute.features.document import FeaturesDocument
 from compute.features.encoding import decode_features, read_features

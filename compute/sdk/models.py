@@ -20,7 +20,8 @@ from compute.export import manifest as files
 from compute.export.evaluation import count_rows, counted_shard, has_scored_start, score_start
 from compute.export.manifest import ModelManifest, ModelSource, plain_features
 from compute.export.model import AllowedFamily, TrainedModel, load_model, open_family
-from compute.export.proofs import ModelProofs, ProvenModel, check_proofs, fetch_proofs, manifest_of
+from compute.export.proofs import ProvenModel, check_proofs, fetch_proofs, manifest_of
+from compute.export.record_proofs import ModelProofs
 from compute.export.review import ModelReview
 from compute.export.scoring import score_table
 from compute.export.weights import WeightsLayout
@@ -128,8 +129,9 @@ async def export_model(
     """
     model = await prove_model(client, source, features, allow_modules, from_genesis=True)
     # Imported here: matplotlib and onnx take more than a second, and predictions need neither.
+    from compute.export.drafts import FILE_MODE
     from compute.export.folder import write_model
-    from compute.export.place import FILE_MODE, open_folder
+    from compute.export.place import open_folder
     from compute.verify.rounds import round_blobs
 
     with open_folder(Path(folder), may_replace=may_replace) as draft:

@@ -14,7 +14,6 @@ from compute.studies.protocol import SALT_BYTES
 from compute.studies.reports.blocks import StudyReport
 from compute.studies.result import StudyResult
 from compute.studies.sealing import open_box, result_secret
-from compute.verify.study import verify_study as verify_study
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import KeyPair, format_address

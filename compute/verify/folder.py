@@ -24,8 +24,8 @@ from compute.export.descriptions import (
 from compute.export.evaluation import count_rows, counted_shard, has_scored_start, score_start
 from compute.export.manifest import ModelManifest, ModelSource, RecordName, damaged, read_manifest
 from compute.export.model import TrainedModel, load_model, open_family
-from compute.export.proofs import ModelProofs, ProvenModel, check_proofs, manifest_of, read_proofs
-from compute.export.record_proofs import confirm_anchor
+from compute.export.proofs import ProvenModel, check_proofs, manifest_of, read_proofs
+from compute.export.record_proofs import ModelProofs, confirm_anchor
 from compute.export.review import ModelReview, read_counts
 from compute.verify.folder_files import FileFindings, compare_files
 from compute.verify.lineage import Texts, repeat_rounds

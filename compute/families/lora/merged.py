@@ -11,8 +11,9 @@ import numpy as np
 import safetensors.numpy
 
 from compute.exact.transformer.architecture import Architecture
+from compute.export.drafts import FILE_MODE
 from compute.export.model import TrainedModel
-from compute.export.place import FILE_MODE, open_folder
+from compute.export.place import open_folder
 from compute.features.document import ClassLabel, NumberLabel
 from compute.models.lora.recipe import HEAD, LoraRecipe
 from compute.pretrained.bases import find_base

@@ -103,7 +103,8 @@ def verify_model(
 
 def _verify_folder(folder: Path) -> None:
     from compute.export.manifest import ModelSource
-    from compute.export.proofs import ModelProofs, fetch_proofs
+    from compute.export.proofs import fetch_proofs
+    from compute.export.record_proofs import ModelProofs
     from compute.verify.folder import verify_folder
 
     trusted = current().read_trusted()
