@@ -27,6 +27,11 @@ class StudyResult:
     """Whole sentences."""
 
 
+def in_quotes(name: object) -> str:
+    """For a warning. `quoted` would depend on the Unicode tables of each site's Python."""
+    return f"'{name}'"
+
+
 def encode_result(result: StudyResult) -> bytes:
     return json.dumps(asdict(result), allow_nan=False, separators=(",", ":")).encode()
 

@@ -156,6 +156,7 @@ def test_an_integer_program_finds_no_small_or_hidden_count(seed):
         ("sex", lambda x: x.map({"m": 1, "f": 2}), "type"),
         ("age", lambda x: x.mask(x.index % 10 == 0, 999), "missing_code"),
         ("weight", lambda x: x.mask(x.index % 10 == 0, 0), "missing_code"),
+        ("days", lambda x: x.mask(x.index % 10 == 0, -99), "missing_code"),
         ("stage", lambda x: x.mask(x.index % 10 == 0, 9), "missing_code"),
         ("age", lambda x: x * np.nan, "empty"),
         ("age", lambda x: x.rename("years"), "absent"),
@@ -215,10 +216,48 @@ def test_no_mean_gives_away_a_single_value(usual):
     assert list(summary_of(describe(frame, by="g"))["mean"].notna()) == [True, True, False, False]
 
 
+def test_no_mean_gives_away_the_one_unusual_value_of_a_group():
+    values = [*np.arange(90) + 0.5, *[0] * 29, 1234.5]
+    frame = pd.DataFrame({"x": values, "g": ["a"] * 60 + ["b"] * 30 + ["c"] * 30})
+    assert list(summary_of(describe(frame, by="g"))["mean"].notna()) == [True, True, False, False]
+
+
+@pytest.mark.parametrize("by", [None, "g"])
+@pytest.mark.parametrize(
+    ("size", "rare", "is_named"), [(20, 1, True), (3, 1, False), (30, 2, False)]
+)
+def test_the_level_that_covers_rare_ones_is_named_unless_that_counts_them(by, size, rare, is_named):
+    frame = pd.DataFrame({"g": ["a"] * size + ["b"] * 30 + ["secret"] * rare})
+    warnings = " ".join(describe(frame, by=by).warnings)
+    assert ("is mostly 'a'" in warnings) == is_named
+    assert "secret" not in warnings
+
+
+def test_the_table_has_enough_digits_for_the_spread():
+    result = describe(pd.DataFrame({"ph": 7.4 + np.arange(21) / 2500}))
+    _, mean, median = present(make_settings(), result).blocks[0].rows
+    assert (mean[1], median[1]) == ("7.4040 (0.00248)", "7.4040 (7.4020 to 7.4060)")
+
+
+def test_groups_and_merged_bins_are_labelled():
+    options = {"by": "stage", "columns": ["days"]}
+    frame = patients(400).query("not 200 <= days < 400")
+    table, _, plot = present(make_settings(**options), describe(frame, **options)).blocks
+    assert table.head[2:] == [name for name, _ in plot.series] == ["stage = 1", "stage = 2"]
+    assert plot.y_axis == "Rows (bins differ in width)"
+
+
+def test_warnings_do_not_depend_on_the_version_of_unicode():
+    name = "x\U0001fae8\U0002ebf0\U0001fae9"  # New in Unicode 15, 15.1 and 16.
+    frames = [patients(20).assign(**{name: 1}), patients(20)]
+    assert name in describe(frames, columns=[name]).warnings[0]
+
+
 def test_figures_of_one_site_need_its_consent():
     frames, rules = [patients(60, n).assign(home=n) for n in range(3)], DisclosureRules()
     frames[0] = frames[0].assign(own=frames[0].age, stage=[1, 2, 3] * 20)
-    means = summary_of(describe(frames, rules, by="stage"))["mean"]
+    means = summary_of(result := describe(frames, rules, by="stage"))["mean"]
+    assert any("--allow-site-figures" in warning for warning in result.warnings)
     assert (means["own"].count(), means["age"].count()) == (0, 2)
     assert np.isnan(means["age", "3"])
     assert refusal(describe, frames, rules, by="home") == "study_column_unfit"

@@ -239,6 +239,26 @@ def test_a_cell_needs_three_rows(formula, family, named):
     assert not any(value in message for value in ("secret", "7777"))
 
 
+def test_the_report_names_the_reference_levels():
+    _, result = fit(people(), formula := "y ~ g + C(sex, Treatment(2))")
+    assert "reference: g = a, sex = 2." in present(make_settings(formula), result).blocks[0].note
+
+
+def test_a_refusal_names_the_levels_to_select():
+    frame = people().assign(g=lambda rows: rows.g.mask(rows.index == 0, "secret"))
+    with pytest.raises(Invalid, match=r"--where: 'a', 'b', 'c'$"):
+        fit(frame, "y ~ g")
+
+
+@pytest.mark.parametrize("term", ["home", "C(home)", "x:home"])
+def test_a_term_that_marks_a_site_needs_its_consent(term):
+    frame, rules = people(), DisclosureRules()
+    fit(frame.assign(home=1 * (frame.index < 50)), f"y ~ {term}", rules=rules)
+    fit(marked := frame.assign(home=1 * (frame.index < 100)), f"y ~ {term}")
+    with pytest.raises(Invalid, match="marks the rows of one site"):
+        fit(marked, f"y ~ {term}", rules=rules)
+
+
 @pytest.mark.parametrize(
     ("formula", "options", "message"),
     [

@@ -6,12 +6,14 @@ import numpy as np
 import pandas as pd
 import pytest
 from lifelines import KaplanMeierFitter
+from lifelines.datasets import load_waltons
 from lifelines.statistics import multivariate_logrank_test
 from statsmodels.duration.hazard_regression import PHReg
 
 from compute.studies.algorithms import survival
 from compute.studies.algorithms.survival import ALGORITHM, make_settings
 from compute.studies.reports.survival import present
+from compute.studies.rules import DisclosureRules
 from compute.studies.survival import cox
 from p2p_aios.errors import Invalid
 from tests.studies.local import OPEN, check_golden, frame_of, run, trace
@@ -51,8 +53,10 @@ def check_curves(result, frame, by="arm", error=1e-12, test_error=1e-10):
         ours, fit = curves[curves.group == group], KaplanMeierFitter().fit(rows.time, rows.status)
         theirs = fit.survival_function_.join(fit.confidence_interval_).asof(ours.time.to_numpy())
         assert len(ours)
-        np.testing.assert_allclose(ours.iloc[:, 5:], theirs, rtol=0, atol=error)
-        assert list(ours.at_risk) == [(rows.time > time).sum() for time in ours.time]
+        errors, counted = abs(ours.iloc[:, 5:] - theirs.to_numpy()), ours.dropna()
+        assert (errors.max(axis=1, skipna=False) <= error + 0.005 * ours.at_risk.isna()).all()
+        assert ours.survival.is_monotonic_decreasing
+        assert list(counted.at_risk) == [(rows.time > time).sum() for time in counted.time]
         after, median = groups.loc[group, ["median_after", "median"]]
         assert after <= fit.median_survival_time_ <= (np.inf if pd.isna(median) else median)
     test = multivariate_logrank_test(frame.time, frame[by], frame.status)
@@ -162,21 +166,38 @@ def test_no_small_count_or_last_time_follows_from_the_tables(seed):
     curves = frame_of(result, "curves")
     for group, rows, events, *median in result.tables["groups"].rows:
         curve, people = curves[curves.group == group], frame[frame.arm == int(group)]
+        times, curve = curve.time, curve.dropna()
         counts = [rows, *curve.at_risk, *curve.events, *curve.censored]
+        counts += [*np.diff([0, *(people.status[people.time <= time].sum() for time in times)])]
         if events is not None:
             counts += [events - curve.events.sum(), rows - events - curve.censored.sum()]
         assert all(count == 0 or count >= cell_min for count in counts)
         assert list(curve.at_risk) == list(rows - (curve.events + curve.censored).cumsum())
         ordered = sorted(people.time)
-        assert all(ordered[cell_min - 1] <= time <= ordered[-cell_min] for time in curve.time)
-        assert set(median) <= {0, None, *curve.time}
+        assert all(ordered[cell_min - 1] <= time <= ordered[-cell_min] for time in times)
+        assert set(median) <= {0, None, *times}
 
 
-def test_a_single_censored_row_ends_the_curve_and_hides_the_total():
+def test_a_single_censored_row_ends_the_counts_and_hides_the_total():
     frame = patients(60).assign(time=range(1, 61), status=lambda rows: 1 * (rows.time != 45))
     result = study(frame, times="0, 20,30,40,50")
     assert result.tables["groups"].rows == [["all", 60, None, 20, 30]]
-    assert "only 3 of the times" in result.warnings[-1]
+    assert result.tables["curves"].rows[-1] == ["all", 50, None, None, None, 0.18, 0.09, 0.29]
+    assert "rounded" in present(make_settings("time", "status"), result).blocks[2].note
+    assert "only 1 of the times" in study(frame, times="20,21").warnings[-1]
+
+
+def test_few_censored_rows_leave_a_whole_curve():
+    frame = load_waltons().set_axis(["time", "status", "arm"], axis=1).eval("site = index % 3")
+    check_curves(result := study(frame, by="arm"), frame)
+    assert result.tables["groups"].rows[0] == ["control", 129, 122, 55, 60]
+    assert (frame_of(result, "curves").group == "control").sum() >= 6
+
+
+def test_the_curve_of_a_site_needs_its_consent():
+    settings, rules = make_settings("time", "status", "site"), DisclosureRules()
+    with pytest.raises(Invalid, match="marks the rows of one site"):
+        run(ALGORITHM, settings, sites_of(patients()), rules=rules)
 
 
 def test_the_common_end_of_follow_up_can_be_shown():

@@ -27,7 +27,7 @@ from compute.studies.descriptive.summaries import (
     printed_name,
 )
 from compute.studies.descriptive.suppression import is_small, pool_small
-from compute.studies.result import ResultTable, StudyResult
+from compute.studies.result import ResultTable, StudyResult, in_quotes
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, RowNeeds, SiteRows
 from p2p_aios.codec.limits import Size
@@ -126,7 +126,10 @@ def conduct(settings: DescribeSettings, study: StudyFacts) -> Asking[StudyResult
         if name != "reference" or settings.reference
     }
     left_out = study.rows - groups.rows[ALL]
-    return StudyResult(tables, {"rows_without_group": left_out}, [*_warn(rows, groups, left_out)])
+    warnings = [*_warn(rows, groups, left_out)]
+    for name in names:
+        warnings += _name_cover(name, sorts[name][1], _shown_counts(name, by, rows), study)
+    return StudyResult(tables, {"rows_without_group": left_out}, warnings)
 
 
 def _distinct(names: Sequence[str]) -> tuple[str, ...]:
@@ -295,10 +298,7 @@ def _compare(
 ) -> FigureRow:
     """It uses only counts that the other tables show."""
     (column,) = find_columns(names, [share.column], "the cohort")
-    own = (row for row in rows["categories"] if (row["column"], row["group"]) == (column, ALL))
-    counts: dict[Any, Any] = {row["level"]: row["count"] for row in own}
-    if column == by:
-        counts = {row["group"]: row["rows"] for row in rows["groups"][1:]}
+    counts = _shown_counts(column, by, rows)
     alike = (level for level in counts if column_key(level) == column_key(share.level))
     spellings = (printed_name(share.level), *alike, share.level.removesuffix(".0"))
     level = next((level for level in spellings if level in counts), None)
@@ -308,6 +308,24 @@ def _compare(
     return dict(zip(TABLES["reference"].split(), figures, strict=True))
 
 
+def _shown_counts(column: str, by: str | None, rows: TableRows) -> dict[Any, Any]:
+    if column == by:
+        return {row["group"]: row["rows"] for row in rows["groups"][1:]}
+    own = (row for row in rows["categories"] if (row["column"], row["group"]) == (column, ALL))
+    return {row["level"]: row["count"] for row in own}
+
+
+def _name_cover(column: str, levels: Levels, shown: dict[str, int], study: StudyFacts) -> list[str]:
+    """The common level that has joined `OTHER`, if any small count of rare rows still fits."""
+    other, least = shown.get(OTHER, 0), study.rules.cell_min
+    return [
+        f"In column {in_quotes(column)}, {OTHER} is mostly {in_quotes(level)}."
+        for level, count in zip(levels.names, levels.counts, strict=True)
+        if least > 2 and printed_name(level) not in shown and other - count < least
+        if 2 * least <= other <= min(shown.values())
+    ]
+
+
 def _divide(part: float | None, whole: float | None) -> float | None:
     return part / whole if part is not None and whole else None
 
@@ -315,11 +333,16 @@ def _divide(part: float | None, whole: float | None) -> float | None:
 def _warn(rows: TableRows, groups: CohortGroups, left_out: int) -> Iterator[str]:
     for row in rows["differences"]:
         column, site, difference = (str(row[key]) for key in ("column", "site", "difference"))
-        yield f"At {quoted(site)}, column {quoted(column)} {DIFFERENCES[difference]}."
+        yield f"At {in_quotes(site)}, column {in_quotes(column)} {DIFFERENCES[difference]}."
     for row in rows["summary"]:
         if (row["group"], row["kind"]) == (ALL, "withheld"):
-            yield f"Too few sites or rows have values of {quoted(str(row['column']))} to show them."
-    by = quoted(groups.grouping.column)
+            yield f"Too few sites or rows have values of {in_quotes(row['column'])} to show them."
+    if any(row.get("count") is None and row["kind"] != "withheld" for row in rows["summary"]):
+        yield (
+            "Some groups are hidden: those with too few values, those from one site unless all "
+            "sites have --allow-site-figures, and one more to prevent subtraction."
+        )
+    by = in_quotes(groups.grouping.column)
     if left_out:
         yield f"All tables leave out the rows without a value of {by} ({left_out:,})."
     if OTHER in groups.rows:

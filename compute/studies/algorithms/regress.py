@@ -112,7 +112,7 @@ def conduct(settings: RegressSettings, study: StudyFacts) -> Asking[StudyResult]
     table, warnings = newton.tabulate(design, fit, residual, is_hidden * len(design.intercepts))
     if is_hidden:
         notes.append("The sites' intercepts are not shown: not all sites allow their own figures.")
-    facts |= {"parameters": fit.rank, "df_residual": df}
+    facts |= {"parameters": fit.rank, "df_residual": df, "references": design.references}
     return StudyResult({"coefficients": table}, facts, warnings + notes)
 
 

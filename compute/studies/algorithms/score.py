@@ -16,7 +16,7 @@ from compute.models.metrics import AUC_CLASSES_MAX
 from compute.studies.algorithm import Algorithm, Asking, StudyFacts, ask, in_slot, together
 from compute.studies.course import DECIMALS
 from compute.studies.descriptive.levels import LEVEL_STEPS_MAX, find_levels
-from compute.studies.result import ResultTable, StudyResult
+from compute.studies.result import ResultTable, StudyResult, in_quotes
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowNeeds, SiteRows, match_column
 from compute.studies.rules import DisclosureRules, strictest
@@ -254,8 +254,9 @@ def _fairness_tables(
             if sum(None in row for row in merged[1]) < sum(None in row for row in compared[1]):
                 compared = merged
                 warnings.append(
-                    f"The group {quoted(column.titles[largest])} of {quoted(column.name)} includes "
-                    "the rows with other or missing values, which are too few to be shown apart."
+                    f"The group {in_quotes(column.titles[largest])} of {in_quotes(column.name)} "
+                    "includes the rows with other or missing values, which are too few to be "
+                    "shown apart."
                 )
         groups, gaps = groups + compared[0], gaps + compared[1]
     return {

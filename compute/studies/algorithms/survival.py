@@ -27,6 +27,7 @@ from compute.studies.survival.follow_up import FollowUp, read_follow_up
 from compute.studies.survival.kaplan_meier import (
     CurvePoint,
     Exits,
+    fill_gap,
     log_rank,
     merge_intervals,
     trace_curve,
@@ -110,7 +111,7 @@ def conduct(settings: SurvivalSettings, study: StudyFacts) -> Asking[StudyResult
         _estimate_curves(settings, follow_up, groups, study.rules.cell_min),
         _fit_cox(follow_up, design, events),
     )
-    facts = {**curves.facts, "event_value": follow_up.event_value}
+    facts = {**curves.facts, "event_value": follow_up.event_value, "references": design.references}
     warnings = [*notes, *curves.warnings, *model.warnings]
     return StudyResult({**curves.tables, **model.tables}, facts, warnings)
 
@@ -187,12 +188,19 @@ def _tabulate(
     lines, groups, warnings = list[list[Figure]](), list[list[Figure]](), []
     for group, points in curves.items():
         censored, events = map(sum, zip(*exits[group].values(), strict=True))
-        rows, end = events + censored, CurvePoint(inf, events, censored)
+        rows, end = events + censored, CurvePoint(inf, events, censored, Decimal(0))
         shown, has_total = merge_intervals(points, end, cell_min, prefers_total=not wanted)
+        digits, counts = max(2, len(str(rows)) - 1), {}
+        for last, point in pairwise([*shown, end]):
+            counts[point] = rows - point.events - point.censored, *point.since(last)
+            if wanted or point.events - last.events > max(events // 4, 6 * cell_min):
+                shown += fill_gap(points, last, point, cell_min, digits)
+        shown.sort(key=lambda point: point.time)
         median: list[Figure] = [shown[-1].time, None]
         for last, point in pairwise(shown):
-            counts = rows - point.events - point.censored, *point.since(last)
-            lines.append([group, point.time, *counts, float(point.survival), *point.interval()])
+            figures = [float(point.survival), *point.interval()]
+            figures = figures if point in counts else [round(x, digits) for x in figures]
+            lines.append([group, point.time, *counts.get(point, [None] * 3), *figures])
             if float(point.survival) <= 0.5 < float(last.survival):
                 median = [last.time, point.time]
         groups.append([group, rows, events if has_total else None, *median])

@@ -66,7 +66,9 @@ def compare_values(column: str, levels: Levels, study: StudyFacts) -> Asking[dic
         len(study.sites),
         tuple(bisect_right(votes, rank) for rank in middle),
         tuple(
-            others * ((code - rest.mean) ** 2 > 7 * rest.variance and bool(code or not users))
+            others
+            * (code < -1 or (code - rest.mean) ** 2 > 7 * rest.variance)
+            * bool(code or not users)
             for code, others in zip(MISSING_CODES, lacking, strict=True)
         ),
         float(rest.deviation),
@@ -126,7 +128,7 @@ class FlagDifference:
     usual_sizes: tuple[int, ...]
     """The lower and the upper median of the sites' medians."""
     lacking: tuple[int, ...]
-    """For each of `MISSING_CODES` that is far from all other values: rows of sites without it."""
+    """For each of `MISSING_CODES` below -1 or far from other values: rows of sites without it."""
     deviation: float
     """Of those other values."""
     levels: tuple[tuple[int, int], ...]
@@ -152,10 +154,11 @@ class FlagDifference:
         return in_slot([flag], rows.site, self.sites)
 
     def _stands_alone(self, code: int, rows: SiteRows) -> bool:
-        """An age of 99 is no code if others are 97."""
+        """An age of 99 is no code if others are 97. But no positive value explains -999."""
 
         def has_neighbour(chunk: RowChunk) -> bool:
-            gaps = np.abs(chunk.numbers(self.poll.column) - code)
+            values = chunk.numbers(self.poll.column)
+            gaps = np.abs(values[(values < 0) | (code >= -1)] - code)
             return bool(((gaps > 0) & (gaps < max(self.deviation / 2, abs(code) / 8))).any())
 
         return not any(rows.chunks.map(has_neighbour))

@@ -124,9 +124,10 @@ class GroupedColumn:
         bins: list[FigureRow] = []
         exposed: list[GroupSet] = []
         if has_histogram:
+            medians = {groups: own["median"] for groups, own in figures.items() if own}
             bins, exposed = yield from together(
                 self._histograms(_round_edges(figures[everybody], pooled[everybody])),
-                self._exposed(values[everybody, middle]),
+                self._exposed(values[everybody, middle], medians),
             )
         for groups, own in pooled.items():
             if own.count and groups not in exposed:
@@ -135,11 +136,13 @@ class GroupedColumn:
                     figures[groups]["std"] = float(own.deviation)
         return {name: {**figures[groups]} for name, groups in self.shown.items()}, bins
 
-    def _exposed(self, usual: float) -> Asking[list[GroupSet]]:
-        """If all values but one or two are the usual one, mean and deviation show these."""
-        edges = (usual, math.nextafter(usual, math.inf))
-        _, below, _, above = yield from CountCells(self.column, self.grouping, (), edges).table()
-        unusual = [sum(below[g] + above[g] for g in part) for part in self.parts]
+    def _exposed(self, usual: float, medians: dict[GroupSet, float]) -> Asking[list[GroupSet]]:
+        """If all values but one or two equal the median, mean and deviation show these."""
+        middles = [medians.get(part, usual) for part in self.parts]
+        edges = tuple(sorted({e for x in middles for e in (x, math.nextafter(x, math.inf))}))
+        _, *table = yield from CountCells(self.column, self.grouping, (), edges).table()
+        bins = zip(middles, *self._by_part(table), strict=True)
+        unusual = [sum(counts) - counts[edges.index(middle) + 1] for middle, *counts in bins]
         parts = [self.parts[place] for place in pool_small(unusual, self.cell_min)]
         return parts + [self.shown[ALL]] * is_small(sum(unusual), self.cell_min)
 

@@ -32,7 +32,7 @@ from compute.studies.regression.terms import (
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import quoted
+from p2p_aios.tables.names import listed, quoted
 
 DESIGN_STEPS_MAX: Final = LEVEL_STEPS_MAX + 1
 _SCALE_BITS: Final = 400
@@ -55,6 +55,10 @@ class Design:
     @property
     def names(self) -> tuple[str, ...]:
         return (*self.intercepts, *(column.name for column in self.columns))
+
+    @property
+    def references(self) -> str:
+        return ", ".join(f"{f.column} = {f.reference or names[0]}" for f, names in self.levels)
 
     def matrix(self, chunk: RowChunk, intercept: int = 0) -> Float64s:
         """(rows, names), centred and scaled. intercept: which of them these rows have."""
@@ -131,7 +135,9 @@ def _find_split(factor: Factor, study: StudyFacts) -> Asking[Split | None]:
                 "model_disclosive",
                 f"column {quoted(factor.column)} has a level with fewer than "
                 f"{study.rules.cell_min} rows, or with too long a name; leave it out of the model, "
-                "merge its levels, or select the common ones with --where",
+                "merge its levels, or select the common ones with --where"
+                + f": {listed(levels.names)}"
+                * bool(levels.names),
             )
         return factor, levels.names
     study.require_numbers(factor.column)
@@ -177,23 +183,35 @@ def _check_cells(
     term: ModelTerm, splits: Mapping[Factor, tuple[str, ...] | int], study: StudyFacts
 ) -> Asking[None]:
     crossed = tuple((factor, splits[factor]) for factor in term if factor in splits)
-    if len(term) > 1:
-        counts = yield CountCrossing(crossed, tuple(f for f in term if f not in splits))
-        check_counts(counts, ":".join(factor.name for factor in term), study)
+    if len(term) == 1 and (not crossed or study.rules.allows_site_figures):
+        return
+    total = yield CountCrossing(crossed, tuple(f for f in term if f not in splits))
+    check_counts(total[::2], name := ":".join(factor.name for factor in term), study)
+    if 1 in total[1::2] and not study.rules.allows_site_figures:
+        raise Invalid(
+            "model_disclosive",
+            f"{quoted(name)} marks the rows of one site, and not all sites allow figures of their "
+            "own; leave it out (regress has --site-intercepts, and Cox is stratified by site)",
+        )
 
 
 @dataclass(frozen=True, slots=True)
 class CountCrossing:
+    """For each cell its rows, and a mark whose total is 1 only if the cell is one whole site."""
+
     splits: tuple[Split, ...]
     slopes: tuple[Factor, ...]
     """A row where one of these is 0 adds nothing to its cell, so it hides no other row."""
 
     @property
     def layout(self) -> SumLayout:
-        return ((prod(2 if isinstance(by, int) else len(by) for _, by in self.splits), COUNT_BITS),)
+        cells = prod(2 if isinstance(by, int) else len(by) for _, by in self.splits)
+        return ((2 * cells, COUNT_BITS),)
 
     def measure(self, rows: SiteRows) -> list[int]:
-        return rows.add(self._count)
+        counts = rows.add(self._count)
+        whole = sum(counts)
+        return [n for count in counts for n in (count, count and (1 if count == whole else 2))]
 
     def _count(self, chunk: RowChunk) -> list[int]:
         cells = np.zeros(len(chunk), np.int64)
@@ -205,7 +223,7 @@ class CountCrossing:
         counted = np.ones(len(chunk), bool)
         for factor in self.slopes:
             counted &= factor.numbers(chunk) != 0
-        return list(np.bincount(cells[counted], minlength=self.layout[0][0]))
+        return list(np.bincount(cells[counted], minlength=self.layout[0][0] // 2))
 
 
 @dataclass(frozen=True, slots=True)

@@ -19,7 +19,7 @@ from compute.exact.quantize import Float64s
 from compute.studies.algorithm import Asking, SumQuestion
 from compute.studies.distributions import Z_95, normal_p, t_95, t_p
 from compute.studies.regression.design import Design
-from compute.studies.result import Figure, ResultTable
+from compute.studies.result import Figure, ResultTable, in_quotes
 from compute.studies.ring import SumLayout
 from p2p_aios.errors import Invalid
 
@@ -237,15 +237,10 @@ def tabulate(
         ("Collinear terms are constant, or follow from earlier ones, and were left out", collinear),
         ("Separated terms predict some rows perfectly, and have no finite estimate", separated),
     )
-    warnings = [f"{note}: {', '.join(map(_spell, names))}." for note, names in notes if names]
+    warnings = [f"{note}: {', '.join(map(in_quotes, names))}." for note, names in notes if names]
     warnings += [
-        f"The column {_spell(factor.column)} has only one level in the rows used."
+        f"The column {in_quotes(factor.column)} has only one level in the rows used."
         for factor, levels in design.levels
         if len(levels) == 1
     ]
     return ResultTable(COEFFICIENT_COLUMNS, rows), warnings
-
-
-def _spell(name: str) -> str:
-    """Whole, and the same in every version of Python."""
-    return f"'{name}'"

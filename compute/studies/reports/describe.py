@@ -1,6 +1,8 @@
 """The table of a cohort as papers print it, with histograms."""
 
 from collections.abc import Iterator
+from decimal import Decimal
+from itertools import pairwise
 from typing import Any, Final
 
 from compute.studies.algorithms.describe import DescribeSettings
@@ -39,7 +41,7 @@ def present(settings: DescribeSettings, result: StudyResult) -> StudyReport:
     for column, summary in _split(tables["summary"], "column").items():
         lines += _lines(column, summary, categories.get(column, []))
     title = f"The cohort by {settings.by}" if settings.by else "The cohort"
-    head = ["", *(group["group"] for group in tables["groups"])]
+    head = ["", *(_titled(group["group"], settings) for group in tables["groups"])]
     blocks: list[ReportBlock] = [TextTable("Characteristics", head, lines, _NOTE)]
     if odd := tables["differences"]:
         lines = [[row["site"], row["column"], DIFFERENCES[row["difference"]]] for row in odd]
@@ -51,9 +53,13 @@ def present(settings: DescribeSettings, result: StudyResult) -> StudyReport:
     for column, bins in _split(tables["histograms"], "column").items():
         groups = _split(bins, "group")
         blocks.append(_histogram(column, {ALL: groups.pop(ALL)}))
-        if groups:
+        if groups := {_titled(name, settings): own for name, own in groups.items()}:
             blocks.append(_histogram(f"{column} by {settings.by}", groups))
     return StudyReport(title, blocks, METHODS)
+
+
+def _titled(group: str, settings: DescribeSettings) -> str:
+    return group if group in (ALL, OTHER) else f"{settings.by} = {group}"
 
 
 def _lines(column: str, summary: Records, categories: Records) -> Iterator[list[str]]:
@@ -63,7 +69,9 @@ def _lines(column: str, summary: Records, categories: Records) -> Iterator[list[
             yield [f"  {level}", *map(_counted, cells)]
     elif summary[0]["mean"] is not None or summary[0]["kind"] == "number":
         yield [f"{column}, mean (SD)", *map(_mean, summary)]
-        medians = (show_interval(row["median"], row["q1"], row["q3"]) for row in summary)
+        medians = (
+            show_interval(row["median"], row["q1"], row["q3"], _digits(row)) for row in summary
+        )
         yield ["  median (quartiles)", *medians]
     else:
         yield [f"{column} ({summary[0]['kind']}), n", *(show_figure(r["count"]) for r in summary)]
@@ -72,7 +80,15 @@ def _lines(column: str, summary: Records, categories: Records) -> Iterator[list[
 
 
 def _mean(row: dict[str, Any]) -> str:
-    return show_figure(row["mean"]) + f" ({show_figure(row['std'])})" * (row["std"] is not None)
+    deviation = f" ({show_figure(row['std'])})" * (row["std"] is not None)
+    return show_figure(row["mean"], _digits(row)) + deviation
+
+
+def _digits(row: dict[str, Any]) -> int:
+    """Down to the second digit of the deviation, as for a pH of 7.412 (0.031)."""
+    if not (row["mean"] and row["std"]):
+        return 3
+    return max(3, 2 + Decimal(row["mean"]).adjusted() - Decimal(row["std"]).adjusted())
 
 
 def _counted(row: dict[str, Any]) -> str:
@@ -88,7 +104,8 @@ def _histogram(title: str, groups: dict[str, Records]) -> BarPlot:
     edges = [spell_level(row["low"]) for row in next(iter(groups.values()))[1:]]
     labels = [f"< {edges[0]}", *map("{} to < {}".format, edges, edges[1:]), f"≥ {edges[-1]}"]
     series = [(name, [row["count"] for row in bins]) for name, bins in groups.items()]
-    return BarPlot(title, "Rows", labels, series)
+    widths = {high - low for low, high in pairwise(map(Decimal, edges))}
+    return BarPlot(title, "Rows" + " (bins differ in width)" * (len(widths) > 1), labels, series)
 
 
 def _split(rows: Records, key: str) -> dict[str, Records]:

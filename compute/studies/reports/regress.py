@@ -14,7 +14,7 @@ from compute.studies.reports.blocks import (
     show_interval,
     show_p,
 )
-from compute.studies.result import Figure, ResultTable, StudyResult
+from compute.studies.result import Figure, StudyResult
 
 _MEASURES: Final = {"linear": "Coefficient", "logistic": "Odds ratio", "poisson": "Rate ratio"}
 _FACTS: Final = {
@@ -46,20 +46,20 @@ def present(settings: RegressSettings, result: StudyResult) -> StudyReport:
         f"{test} tests, without adjustment for multiple comparisons."
     )
     fit = [(label, show_figure(facts[name], 4)) for name, label in _FACTS.items() if name in facts]
-    blocks = present_coefficients(result.tables["coefficients"], _MEASURES[settings.family])
+    blocks = present_coefficients(result, _MEASURES[settings.family])
     return StudyReport(title, [*blocks, TextTable("Fit", ("Measure", "Value"), fit)], methods)
 
 
-def present_coefficients(table: ResultTable, measure: str) -> list[ReportBlock]:
+def present_coefficients(result: StudyResult, measure: str) -> list[ReportBlock]:
     """measure: such as "Hazard ratio". A ratio is the exponential of a coefficient."""
     is_ratio, rows, plotted, notes = measure.endswith("ratio"), [], [], set()
-    for term, estimate, _, low, high, p in table.rows:
+    for term, estimate, _, low, high, p in result.tables["coefficients"].rows:
         value, *ends = (_ratio(figure) if is_ratio else figure for figure in (estimate, low, high))
         # A ratio for one dollar or one day lies so near 1 that three digits would hide it.
         digits = next((n for n in range(3, 9) if len({show_figure(e, n) for e in ends}) > 1), 9)
         rows.append((str(term), show_interval(value, ends[0], ends[1], digits), show_p(p)))
         if "[T." in str(term):
-            notes.add("[T.x] compares the level x with the reference, which is not listed.")
+            notes.add(f"[T.x] compares level x with the reference: {result.facts['references']}.")
         if str(term).partition("[")[0] == "Intercept":
             notes.add("An intercept is the baseline, where all other terms are 0.")
         elif estimate is not None and low is not None and high is not None:

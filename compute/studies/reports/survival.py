@@ -30,11 +30,15 @@ def present(settings: SurvivalSettings, result: StudyResult) -> StudyReport:
         for _, time, *counts, share, low, high in (r for r in tables["curves"] if r[0] == group):
             points.append((time, share))
             band.append((low, high))
+            if None in counts:  # These are rounded already.
+                share, low, high = map(spell_level, (share, low, high))
             cells = *map(show_figure, counts), show_interval(share, low, high)
             numbers.append((f"  {spell_level(time)}", *cells))
         lines.append(PlotLine(name, points, band))
     head = (settings.time, "At risk", "Events", "Censored", "Survival (95 % CI)")
-    note = "At risk after each time; events and censored rows since the time before."
+    note = "At risk after each time; events and censored rows since the last line with counts."
+    if any(None in line for line in tables["curves"]):
+        note += " Where too few rows were censored, counts are hidden and estimates are rounded."
     event = f"An event is {settings.event} = {result.facts['event_value']}."
     blocks: list[ReportBlock] = [
         TextTable("Groups", ("Group", "Rows", "Events", "Median survival"), groups, event),
@@ -51,7 +55,7 @@ def present(settings: SurvivalSettings, result: StudyResult) -> StudyReport:
         blocks.append(TextTable("Log-rank test", ("Hypothesis", "χ²", "df", "p"), test))
         methods += " Groups were compared by the log-rank test, without strata or adjustment."
     if "coefficients" in tables:
-        blocks += present_coefficients(result.tables["coefficients"], "Hazard ratio")
+        blocks += present_coefficients(result, "Hazard ratio")
         methods += (
             " Hazard ratios are from one Cox model with all listed terms, stratified by site, with "
             "Efron's method for ties and Wald intervals. Proportional hazards were not tested."

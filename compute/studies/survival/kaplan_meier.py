@@ -85,6 +85,19 @@ def merge_intervals(
     return best, is_safe(best[-1], end)
 
 
+def fill_gap(
+    points: Sequence[CurvePoint], start: CurvePoint, stop: CurvePoint, cell_min: int, digits: int
+) -> Iterator[CurvePoint]:
+    """Points between these two with enough events on each side, but perhaps few censored rows.
+
+    They get no counts, and only so many digits, since exact estimates would give the counts back.
+    """
+    for point in points:
+        has_events = start.events + cell_min <= point.events <= stop.events - cell_min
+        if has_events and start.survival > round(point.survival, digits) >= stop.survival:
+            yield (start := point)
+
+
 def log_rank(groups: Sequence[Exits]) -> ResultTable:
     deaths = [[died for _, died in exits.values()] for exits in groups]
     risks = [[*accumulate(Decimal(sum(n)) for n in [*e.values()][::-1])][::-1] for e in groups]

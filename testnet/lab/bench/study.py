@@ -112,6 +112,8 @@ class StudyBench:
             test = multivariate_logrank_test(pooled[times], pooled[by], pooled[event])
             pairs = [(saved.result.tables["log_rank"].rows[0][0], test.test_statistic)]
             for point in saved.result.tables["curves"].records():
+                if point["at_risk"] is None:  # A disclosure rule has rounded this estimate.
+                    continue
                 group = pooled[pooled[by].astype(str) == point["group"]]
                 curve = KaplanMeierFitter().fit(group[times], group[event])
                 pairs.append((point["survival"], curve.predict(point["time"])))
