@@ -7,11 +7,11 @@ from typing import Final, get_args
 
 from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts, in_slot
 from compute.studies.ring import SumLayout
-from compute.studies.rows import CellKind, RowNeeds, SiteRows
+from compute.studies.rows import CellKind, RowNeeds, SiteRows, distinct_columns
 from compute.studies.rules import DisclosureRules, strictest
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
-from p2p_aios.tables.names import column_key, listed, quoted
+from p2p_aios.tables.names import listed, quoted
 
 CENSUS_STEPS_MAX: Final = 3
 _KINDS: Final[tuple[CellKind, ...]] = get_args(CellKind)
@@ -67,10 +67,7 @@ def _find_columns(sites: int) -> Asking[tuple[str, ...]]:
     sizes = [size * (digests.index(digests[site]) == site) for site, size in enumerate(sizes)]
     spelled = yield SpellColumns(tuple(sizes))
     lists = (json.loads(n.to_bytes(size)) for n, size in zip(spelled, sizes, strict=True) if size)
-    spellings: dict[str, str] = {}
-    for name in (str(name) for names in lists for name in names):
-        spellings.setdefault(column_key(name), name)
-    return tuple(spellings.values())
+    return distinct_columns(str(name) for names in lists for name in names)
 
 
 @dataclass(frozen=True, slots=True)

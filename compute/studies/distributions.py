@@ -22,6 +22,12 @@ def to_decimal(value: ExactNumber) -> Decimal:
     return value if isinstance(value, Decimal) else Decimal(value.numerator) / value.denominator
 
 
+def round_step(least: Decimal) -> Decimal:
+    """The smallest of 1, 2, 5, 10, 20, … at any scale that reaches `least`, for a grid."""
+    steps = (Decimal(digits).scaleb(least.adjusted()) for digits in (1, 2, 5, 10))
+    return next(step for step in steps if step >= least)
+
+
 def normal_p(z: ExactNumber) -> Decimal:
     """The two-sided p-value of a standard normal statistic."""
     return chi2_p(to_decimal(z) ** 2, 1)

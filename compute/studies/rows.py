@@ -82,6 +82,14 @@ def match_column(column: str, names: Collection[str]) -> str:
     return alike[0] if len(alike) == 1 else column
 
 
+def distinct_columns(names: Iterable[str]) -> tuple[str, ...]:
+    """The first spelling of each column."""
+    spellings: dict[str, str] = {}
+    for name in names:
+        spellings.setdefault(column_key(name), name)
+    return tuple(spellings.values())
+
+
 def spell_level(value: str | float) -> str:
     """4.0 at one site and 4 at another are the same level."""
     return value if isinstance(value, str) else repr(value + 0.0).removesuffix(".0")

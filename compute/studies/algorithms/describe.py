@@ -29,7 +29,7 @@ from compute.studies.descriptive.summaries import (
 from compute.studies.descriptive.suppression import is_small, pool_small
 from compute.studies.result import ResultTable, StudyResult, in_quotes
 from compute.studies.ring import SumLayout
-from compute.studies.rows import RowChunk, RowNeeds, SiteRows
+from compute.studies.rows import RowChunk, RowNeeds, SiteRows, distinct_columns
 from p2p_aios.codec.limits import Size
 from p2p_aios.errors import Invalid
 from p2p_aios.tables.names import column_key, find_columns, listed, quoted
@@ -91,14 +91,14 @@ def make_settings(
 
 
 def needs(settings: DescribeSettings) -> RowNeeds:
-    names = _distinct([*settings.columns, *settings.counted])
+    names = distinct_columns([*settings.columns, *settings.counted])
     _check_size(len(names), 1)
     return RowNeeds(names) if settings.columns else RowNeeds(None, named=names)
 
 
 def conduct(settings: DescribeSettings, study: StudyFacts) -> Asking[StudyResult]:
     # One column under two spellings would show in one table what the other hides.
-    names = _distinct([*study.kinds])
+    names = distinct_columns([*study.kinds])
     _check_size(len(names), 1)
     counted = find_columns(names, settings.counted, "the cohort")
     by = counted[0] if settings.by else None
@@ -130,11 +130,6 @@ def conduct(settings: DescribeSettings, study: StudyFacts) -> Asking[StudyResult
     for name in names:
         warnings += _name_cover(name, sorts[name][1], _shown_counts(name, by, rows), study)
     return StudyResult(tables, {"rows_without_group": left_out}, warnings)
-
-
-def _distinct(names: Sequence[str]) -> tuple[str, ...]:
-    spellings: dict[str, str] = {}
-    return tuple(dict.fromkeys(spellings.setdefault(column_key(name), name) for name in names))
 
 
 def _check_size(columns: int, groups: int) -> None:

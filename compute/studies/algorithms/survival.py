@@ -8,6 +8,7 @@ from math import inf
 from typing import Annotated, Final
 
 from compute.studies.algorithm import Algorithm, Asking, StudyFacts, together
+from compute.studies.distributions import round_step
 from compute.studies.regression import newton
 from compute.studies.regression.design import DESIGN_STEPS_MAX, Design, plan_design
 from compute.studies.regression.formula import parse_terms
@@ -174,8 +175,7 @@ def _round_times(ranges: life_table.KeyRanges, cell_min: int) -> list[float]:
     """Up to 20 of them cover 95 % of the events. The very last events have no say."""
     later = list(accumulate(count for _, _, count in reversed(ranges)))
     skipped = sum(count < max(cell_min, later[-1] // 20) for count in later)
-    least = Decimal(repr(life_table.time_of(ranges[-1 - skipped][0]) or 20)) / 20
-    step = min(s for n in (1, 2, 5, 10) if (s := Decimal(n).scaleb(least.adjusted())) >= least)
+    step = round_step(Decimal(repr(life_table.time_of(ranges[-1 - skipped][0]) or 20)) / 20)
     return [float(step * n) for n in range(1, GRID_MAX + 1)]
 
 

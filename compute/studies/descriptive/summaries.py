@@ -19,6 +19,7 @@ from compute.studies.descriptive.quantiles import (
     search_ranks,
 )
 from compute.studies.descriptive.suppression import hide_cells, is_small, merge_sparse, pool_small
+from compute.studies.distributions import round_step
 from compute.studies.result import Figure
 from compute.studies.ring import SumLayout
 from compute.studies.rows import MISSING, UNLISTED, RowChunk, SiteRows
@@ -177,7 +178,6 @@ def _round_edges(quartiles: dict[str, float], moments: Moments) -> tuple[float, 
     middle, reach = (low + high) / 2, 2 * (high - low)
     if not reach:
         middle, reach = Decimal(float(moments.mean)), 3 * moments.deviation or Decimal(1)
-    least = 2 * reach / BINS_MAX
-    width = next(w for n in (1, 2, 5, 10) if (w := Decimal(n).scaleb(least.adjusted())) >= least)
+    width = round_step(2 * reach / BINS_MAX)
     steps = range(math.ceil((middle - reach) / width), math.ceil((middle + reach) / width))
     return tuple(filter(math.isfinite, (float(step * width) for step in steps)))

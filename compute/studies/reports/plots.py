@@ -8,6 +8,7 @@ from html import escape
 from math import ceil, floor
 from typing import Final
 
+from compute.studies.distributions import round_step
 from compute.studies.reports.blocks import BarPlot, ForestPlot, LinePlot
 
 COLOURS: Final = (
@@ -36,8 +37,7 @@ class PlotAxis:
         return round(self.start + min(1, max(0, share)) * (self.end - self.start), 1)
 
     def ticks(self) -> list[tuple[float, str]]:
-        least = Decimal(self.high - self.low or 1) / 7
-        step = next(s for n in (1, 2, 5, 10) if (s := Decimal(n).scaleb(least.adjusted())) >= least)
+        step = round_step(Decimal(self.high - self.low or 1) / 7)
         counts = range(ceil(Decimal(self.low) / step), floor(Decimal(self.high) / step) + 1)
         return [(self(float(n * step)), f"{float(n * step):,.8g}") for n in counts]
 
