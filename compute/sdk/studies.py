@@ -13,7 +13,6 @@ import secrets
 from collections.abc import Callable, Iterable, Mapping, Sequence
 from contextlib import suppress
 from dataclasses import dataclass, field, replace
-from importlib import import_module
 from typing import Any, Final
 
 import trio
@@ -78,17 +77,15 @@ StudyListener = Callable[[StudyNews], None]
 
 
 def order_study(name: str, where: str | None = None, **options: Any) -> StudyOrder:
-    """With the newest version of an algorithm. options: those of its `make_settings`.
+    """With the newest version of an algorithm. options: those of `Algorithm.make`.
 
     Raises Invalid for all that can be refused without rows or a node.
     """
     versions = (kind.version for kind in algorithms.MODULES if kind.name == name)
     algorithm = algorithms.find_algorithm(studies.StudyKind(name, max(versions, default=1)))
-    module = import_module(f"{algorithms.__name__}.{algorithms.MODULES[algorithm.kind]}")
-    make = getattr(module, "make_request", None) or module.make_settings
-    if unknown := sorted(options.keys() - inspect.signature(make).parameters.keys()):
+    if unknown := sorted(options.keys() - inspect.signature(algorithm.make).parameters.keys()):
         raise Invalid("wish_malformed", f"{name} has no option {listed(unknown)}")
-    made = make(**options)
+    made = algorithm.make(**options)
     settings, attachment = made if isinstance(made, tuple) else (made, b"")
     texts = write_settings(settings), write_settings(parse_where(where)) if where else ""
     order = StudyOrder(algorithm.kind, *texts, algorithm.needs(settings), attachment)

@@ -92,6 +92,8 @@ class Algorithm(Generic[Settings]):
     kind: StudyKind
     settings: type[Settings]
     """A dataclass for `codec.schema`, with limits. It is data, never code or a formula's text."""
+    make: Callable[..., Settings | tuple[Settings, bytes]]
+    """At the submitter, makes the settings from a user's options, and perhaps an attachment."""
     needs: Callable[[Settings], RowNeeds]
     """Raises Invalid for settings that cannot work. The submitter calls it before it pays."""
     conduct: Callable[[Settings, StudyFacts], Asking[StudyResult]]

@@ -350,6 +350,7 @@ def _warn(rows: TableRows, groups: CohortGroups, left_out: int) -> Iterator[str]
 ALGORITHM: Final = Algorithm(
     StudyKind("describe", 1),
     DescribeSettings,
+    make_settings,
     needs,
     conduct,
     LEVEL_STEPS_MAX + QUANTILE_STEPS_MAX + 3,

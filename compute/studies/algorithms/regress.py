@@ -350,6 +350,7 @@ def _likelihood_facts(likelihood: Decimal, parameters: int) -> dict[str, Figure]
 ALGORITHM: Final = Algorithm(
     StudyKind("regress", 1),
     RegressSettings,
+    make_settings,
     needs,
     conduct,
     steps_max=1 + DESIGN_STEPS_MAX + newton.NEWTON_STEPS_MAX,

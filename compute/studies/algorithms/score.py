@@ -292,6 +292,7 @@ def _site_table(
 ALGORITHM: Final = Algorithm(
     StudyKind("score", 1),
     ScoreSettings,
+    make_request,
     needs,
     conduct,
     steps_max=LEVEL_STEPS_MAX + ranking.RANKING_STEPS_MAX + 1,

@@ -218,6 +218,7 @@ def _tabulate(
 ALGORITHM: Final = Algorithm(
     StudyKind("survival", 1),
     SurvivalSettings,
+    make_settings,
     needs,
     conduct,
     steps_max=DESIGN_STEPS_MAX + max(newton.NEWTON_STEPS_MAX, life_table.SEARCH_STEPS_MAX + 1),
