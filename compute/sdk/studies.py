@@ -42,9 +42,9 @@ FINAL_S_MAX: Final = 120.0
 LOOK_S_MIN: Final = 0.15
 LOOK_S_MAX: Final = 3.0
 PATIENCE_S: Final = 1.5
-"""For each site. Every step waits for some site for a moment. That is no news."""
+"""A wait is reported only after this time for each site, since every step waits a moment."""
 PAGES_MAX: Final = 100
-"""Of the newest studies, in which the beginning of an id is searched."""
+"""The beginning of an id is searched in this many pages of the newest studies."""
 _UNITS_S: Final = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
 _CAUSES: Final = {
     StopCause.DECLINED: "its owner does not allow it",
@@ -77,7 +77,7 @@ StudyListener = Callable[[StudyNews], None]
 
 
 def order_study(name: str, where: str | None = None, **options: Any) -> StudyOrder:
-    """With the newest version of an algorithm. options: those of `Algorithm.make`.
+    """An order for the newest version of an algorithm. options: those of `Algorithm.make`.
 
     Raises Invalid for all that can be refused without rows or a node.
     """
@@ -189,7 +189,7 @@ async def fetch_study(client: Client, id: StudyId) -> StudyView:
 
 
 async def find_study(client: Client, text: str) -> StudyId:
-    """By its id, or the beginning of it. Raises Invalid: `id_malformed`, `unknown_study`."""
+    """Find a study by the beginning of its id. Raises Invalid: `id_malformed`, `unknown_study`."""
     prefix, before, ids = text.lower().removeprefix("0x"), None, list[StudyId]()
     if not re.fullmatch("[0-9a-f]{4,64}", prefix):
         raise Invalid("id_malformed", "give the first 4 to 64 hexadecimal digits of a study's id")
@@ -207,7 +207,7 @@ async def find_study(client: Client, text: str) -> StudyId:
 
 
 def describe_progress(view: StudyView, *, is_late: bool = True) -> StudyNews:
-    """Of an open study. is_late: also say for whom it waits."""
+    """Say how far an open study is. is_late: also say for whom it waits."""
     status, step = view.record.status, view.record.step
     figures = {"status": status.name.lower(), "step": step}
     text = f"step {step + 1}" if status is StudyStatus.RUNNING else status.name.lower()

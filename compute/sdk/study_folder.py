@@ -35,7 +35,7 @@ class SavedStudy:
     report: StudyReport
     summary: str
     steps: int
-    """With the joining and the signing."""
+    """Joining and signing count as one step each."""
     blocks: int
     has_steps: bool
     """Whether the folder has what a holder of the study's key needs to repeat it."""

@@ -31,7 +31,7 @@ def box_key(secret: bytes) -> bytes:
 
 
 def result_secret(submitter: KeyPair, spec: SubmitStudy) -> bytes:
-    """Behind `SubmitStudy.result_key`. So a submitter needs to keep nothing but its key.
+    """The secret of `SubmitStudy.result_key`. It is derived, so a submitter keeps only its key.
 
     It follows from the whole request, so a node cannot pass off a result of sites of its own.
     """
@@ -40,12 +40,12 @@ def result_secret(submitter: KeyPair, spec: SubmitStudy) -> bytes:
 
 
 def offer_secret(site: KeyPair, chain_id: bytes) -> bytes:
-    """Behind `OfferStudies.key`."""
+    """The secret of `OfferStudies.key`."""
     return derive_key(site.secret, chain_id, b"study attachments")
 
 
 def seal_box(data: bytes, receivers: Sequence[bytes], seed: bytes) -> bytes:
-    """seed: 32 secret bytes, which can open it, too."""
+    """Encrypt data to each receiver. seed: 32 secret bytes, which can open it, too."""
     own, key = (derive_key(seed, b"", name) for name in (b"box sender", b"box content"))
     sender = box_key(own)
     slots = (encipher(_slot_key(own, other, sender + other), key) for other in receivers)
@@ -61,7 +61,7 @@ def open_box(box: bytes, secret: bytes, place: int = 0, receivers: int = 1) -> b
 
 
 def seal_reason(fault: AiosError, result_key: bytes, seed: bytes) -> bytes:
-    """For `StopStudy.reason`."""
+    """Encrypt an error to the submitter, for `StopStudy.reason`."""
     text = f"{fault.code} {fault.message}".encode(errors="replace")
     return seal_box(text[:REASON_BYTES].ljust(REASON_BYTES), [result_key], seed)
 

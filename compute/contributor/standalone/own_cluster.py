@@ -32,7 +32,7 @@ from p2p_aios.types.gateway import error_of, failure_of
 POLL_S: Final = 0.2
 JOINING_S_MAX: Final = 90.0
 WINDOW_CALLS: Final = 16
-"""Of a `map`, so many are on the cluster at once."""
+"""The most calls of one `map` that are on the cluster at once."""
 
 T = TypeVar("T")
 

@@ -30,7 +30,7 @@ from p2p_aios.types.studies import StudyId
 from p2p_aios.units import Cid
 
 FETCHES_MAX: Final = 5
-"""At the same time, for one study. A node serves 32 transfers at once."""
+"""The most parallel downloads of one study. A node serves 32 transfers at once."""
 BATCH_BYTES_MAX: Final = 2 << 20
 STALLED_S: Final = 10.0
 """After so long without a step, the site checks that its node still has all its messages."""
@@ -39,7 +39,7 @@ T = TypeVar("T")
 
 
 class AttendedStudy:
-    """It can be cancelled anywhere, and goes on with the next node."""
+    """A site's work on one study. It can be cancelled anywhere, and goes on with the next node."""
 
     def __init__(self, holdings: SiteHoldings, id: StudyId) -> None:
         self._holdings, self._id = holdings, id
@@ -114,7 +114,7 @@ class AttendedStudy:
         return True
 
     async def _serve(self, visit: NodeVisit, part: SitePart, steps: int) -> None:
-        """A site that has restarted needs the messages of all steps."""
+        """Upload what the node lacks: a site that has restarted needs the messages of all steps."""
         for step in range(steps):
             message = await self._call(part, partial(part.recall, step))
             with visit.contact.patiently():

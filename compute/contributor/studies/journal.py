@@ -111,7 +111,7 @@ def list_journals(folder: Path) -> list[StudyJournal]:
 
 
 def read_study_key(folder: Path, study: StudyId) -> bytes:
-    """It opens all totals. Raises Invalid(`study_key_missing`), and as `StudyJournal`."""
+    """The key to all totals. Raises Invalid(`study_key_missing`), and as `StudyJournal`."""
     if (kept := _read(folder / KEYS / study.hex(), KeptStudyKey)) is None:
         raise Invalid("study_key_missing", f"the site in {folder} has no key of this study")
     return kept.key

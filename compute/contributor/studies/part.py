@@ -38,7 +38,7 @@ from p2p_aios.types.studies import MESSAGE_BYTES_MAX, JoinStudy, SignResult, Sto
 from p2p_aios.units import Cid, Hash
 
 ENVELOPE_BYTES_MAX: Final = 4096
-"""What a message has beside its vector. That of step 0 has nothing else."""
+"""The size of a message without its vector. A message of step 0 has no vector."""
 
 T = TypeVar("T")
 
@@ -50,7 +50,7 @@ class StudyStart:
     """What a site fixes before it joins."""
 
     order: Hash
-    """Of the submitter and its request, whose signature the site has checked."""
+    """The hash of the submitter and its request, whose signature the site has checked."""
     secret: Hash = field(repr=False)
     snapshot: Hash
     charge: PrivacyCharge
@@ -67,7 +67,7 @@ class KeptAnswer:
 
 
 class StudyStopped(Exception):
-    """`SitePart.stop` is due."""
+    """The site has given up the study, and must send `SitePart.stop`."""
 
 
 class SitePart:
@@ -82,7 +82,7 @@ class SitePart:
         self.step, self.message_bytes_max = 0, ENVELOPE_BYTES_MAX
         self._is_charged = self._has_asked = False
         self._unwritten: KeptAnswer | None = None
-        """While the disk is full."""
+        """An answer that could not be stored yet, because the disk is full."""
 
     def attempt(self, work: Callable[[], T]) -> T:
         """Raises StudyStopped and Corrupt. After Unavailable or OSError, try again."""
@@ -139,7 +139,7 @@ class SitePart:
         self.start, self._snapshot = start, rows
 
     def join(self) -> JoinStudy | None:
-        """None while the owner has to decide."""
+        """The action that joins the study, or None while the owner has to decide."""
         site, join = self._site, self._journal.read("join", JoinStudy)
         partners = [format_address(each.address) for each in self.agreement.spec.sites]
         del partners[self.place]
@@ -153,7 +153,7 @@ class SitePart:
         return join
 
     def answer(self, *, is_trial: bool) -> KeptAnswer:
-        """For the open step. is_trial: as of `PrivacyBudget`."""
+        """The answer to the open step. is_trial: as in `PrivacyBudget`."""
         site, start, name = self._site, self._started, f"answer-{self.step}"
         if self.step and not is_trial and not self._is_charged:
             with self._stopping(StopCause.DECLINED):

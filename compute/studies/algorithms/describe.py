@@ -177,7 +177,7 @@ class CountSites:
 def _sort_column(
     column: str, is_counted: bool, is_chosen: bool, study: StudyFacts
 ) -> Asking[tuple[str, Levels]]:
-    """Its kind, and its levels if it has categories."""
+    """A column's kind, and its levels if it has categories."""
     sites, repeats, expected = yield SurveyColumn(column)
     is_numeric = not study.sites_with(column, "text", "date")
     if sites < study.rules.sites_min:
@@ -291,7 +291,7 @@ def _find_differences(
 def _compare(
     share: PopulationShare, names: Sequence[str], by: str | None, rows: TableRows
 ) -> FigureRow:
-    """It uses only counts that the other tables show."""
+    """Compare a level with its population, using only counts that the other tables show."""
     (column,) = find_columns(names, [share.column], "the cohort")
     counts = _shown_counts(column, by, rows)
     alike = (level for level in counts if column_key(level) == column_key(share.level))

@@ -44,7 +44,7 @@ from p2p_aios.types.studies import StudyKind
 FAMILIES: Final = ("linear", "logistic", "poisson")
 _COLLINEAR_DIGITS: Final = 17
 _BLOCK_ROWS: Final = 2048
-"""Of one QR decomposition, which then stays in the processor's cache."""
+"""The rows of one QR decomposition, which then stays in the processor's cache."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -181,7 +181,7 @@ class MarkFilledSites:
 
 @dataclass(frozen=True, slots=True)
 class SumOutcome:
-    """Its scale, and how many of its values are no counts."""
+    """The outcome's scale, and how many of its values are no counts."""
 
     settings: RegressSettings
 
@@ -199,7 +199,7 @@ class SumOutcome:
 
 
 def _read_outcome(settings: RegressSettings, chunk: RowChunk) -> tuple[Float64s, Float64s]:
-    """With the offset, which a linear outcome has lost already."""
+    """The outcome and the offset. From a linear outcome, the offset is already subtracted."""
     model = settings.formula
     offset = sum((factor.numbers(chunk) for factor in model.offsets), np.zeros(len(chunk)))
     if settings.positive is not None:
@@ -216,10 +216,10 @@ class SumIrls:
     settings: RegressSettings
     design: Design
     places: tuple[int, ...]
-    """Of each site's intercept."""
+    """The column of each site's intercept."""
     mean: float = 0.0
     scale: float = 1.0
-    """Both of the outcome."""
+    """`mean` and `scale` are those of the outcome."""
     eta_max: float = 0.0
     """With an intercept, no fitted count exceeds the sum of all. A little beyond that, exp goes on
     as a parabola, which does not overflow, and from which Newton's method returns at once."""
@@ -294,7 +294,7 @@ def _cross_products(x: Float64s) -> list[int]:
 def _restore_units(
     fit: newton.NewtonFit, question: SumIrls, rows: int
 ) -> tuple[newton.NewtonFit, Decimal]:
-    """With the residual sum of squares, which is 0 if it is only rounding."""
+    """The fit in the outcome's units, and the residual sum of squares (0 if only rounding)."""
     scale, mean = Decimal(question.scale), Decimal(question.mean)
     squares = fit.last.extras[0] - newton.dot(fit.coefficients, fit.last.gradient)
     coefficients = [

@@ -53,7 +53,7 @@ class SurvivalSettings:
     event_value: _Text | None
     by: Factor | None
     terms: ModelTerms
-    """Of the Cox model, with `by`."""
+    """The terms of the Cox model, including `by`."""
     times: Annotated[tuple[_Text, ...], Size(0, GRID_MAX)]
 
 
@@ -172,7 +172,7 @@ def _estimate_curves(
 
 
 def _round_times(ranges: life_table.KeyRanges, cell_min: int) -> list[float]:
-    """Up to 20 of them cover 95 % of the events. The very last events have no say."""
+    """A grid whose first 20 times cover 95 % of the events. The last events do not affect it."""
     later = list(accumulate(count for _, _, count in reversed(ranges)))
     skipped = sum(count < max(cell_min, later[-1] // 20) for count in later)
     step = round_step(Decimal(repr(life_table.time_of(ranges[-1 - skipped][0]) or 20)) / 20)

@@ -28,7 +28,7 @@ DIFFERENCES: Final = {
 }
 MISSING_CODES: Final = (0, -1, 9, -9, 99, -99, 999, -999, 9999, -9999, 99999)
 _VALUES_MIN: Final = 10
-"""Of a site that is compared."""
+"""A site with fewer values is not compared."""
 _SURPRISE: Final = 5
 """Rows that must be expected before their absence counts."""
 _OCTAVE, _SIZES = 8, 768
@@ -130,7 +130,7 @@ class FlagDifference:
     lacking: tuple[int, ...]
     """For each of `MISSING_CODES` below -1 or far from other values: rows of sites without it."""
     deviation: float
-    """Of those other values."""
+    """The standard deviation of those other values."""
     levels: tuple[tuple[int, int], ...]
     """The rows of each, and the sites with it minus those without."""
 
@@ -178,7 +178,7 @@ class FlagDifference:
         )
 
     def _has_other_codes(self, own: list[int]) -> bool:
-        """It lacks a usual level, and has an unusual one.
+        """Whether the site lacks a usual level, and has an unusual one.
 
         That is no sign if it has only one class, or unless most other sites agree on two levels.
         """

@@ -173,7 +173,7 @@ def printed_name(level: str) -> str:
 
 
 def _round_edges(quartiles: dict[str, float], moments: Moments) -> tuple[float, ...]:
-    """They follow from figures that are shown, never from the smallest or largest value."""
+    """Edges of bins follow from shown figures, never from the smallest or largest value."""
     low, high = (Decimal(quartiles.get(name, 0)) for name in ("q1", "q3"))
     middle, reach = (low + high) / 2, 2 * (high - low)
     if not reach:

@@ -36,7 +36,7 @@ from p2p_aios.tables.names import listed, quoted
 
 DESIGN_STEPS_MAX: Final = LEVEL_STEPS_MAX + 1
 _SCALE_BITS: Final = 400
-"""On each side of the point."""
+"""The bits on each side of the point, in the fixed-point sums of `sum_scale`."""
 SCALE_LAYOUT: Final = ((2, 4 * _SCALE_BITS),)
 
 Split = tuple[Factor, tuple[str, ...] | int]
@@ -241,7 +241,7 @@ class SumColumns:
 
 
 def sum_scale(values: Float64s) -> list[int]:
-    """Their sum, and that of their squares. Beyond 10¹¹⁰, it overflows."""
+    """The sum of the values, and that of their squares. Beyond 10¹¹⁰, it overflows."""
     count = len(values)
     if not count or not np.abs(values).max() < 1e110:
         return [0, count << 4 * _SCALE_BITS]

@@ -46,7 +46,7 @@ def pack_derivatives(likelihood: float, gradient: Float64s, information: Float64
 
 
 def pack_floats(values: Sequence[float]) -> list[int]:
-    """In fixed point, behind a flag that says whether one is too large or not a number."""
+    """Fixed-point values, behind a flag that says whether one is too large or not a number."""
     if all(abs(value) < 1e50 for value in values):
         return [0, *(round(value * 2.0**FRACTION_BITS) for value in values)]
     return [1, *[0] * len(values)]
@@ -101,7 +101,7 @@ class SymmetricSolver:
 @dataclass(frozen=True, slots=True)
 class Derivatives:
     likelihood: Decimal
-    """Its logarithm; -∞ after an overflow."""
+    """The log-likelihood, or -∞ after an overflow."""
     gradient: list[Decimal]
     information: list[list[Decimal]]
     extras: list[Decimal]
@@ -135,7 +135,7 @@ class NewtonFit:
 
 
 def take_first_step(first: Derivatives, rows: int, digits: int) -> NewtonFit:
-    """From zero. digits: a column is collinear if others explain so many of its information."""
+    """Step from zero. A column is collinear if under 10^-digits of its information is its own."""
     size, share = Decimal(max(1, rows)), Decimal(10) ** -digits
     bounds = [max(size, row[-1] / 10**8) * share for row in first.information]
     solver = SymmetricSolver(first.information, bounds)

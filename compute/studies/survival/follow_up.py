@@ -34,7 +34,7 @@ def _code(label: str) -> str:
 def read_follow_up(
     time: str, event: str, value: str | None, study: StudyFacts
 ) -> Asking[tuple[FollowUp, int, list[str]]]:
-    """With the number of events, and warnings.
+    """Find how events are coded. Also returns the number of events, and warnings.
 
     Raises Invalid: `study_column_unfit`, `study_events_unclear`, `cohort_too_small`.
     """

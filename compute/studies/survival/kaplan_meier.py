@@ -21,7 +21,7 @@ class CurvePoint:
     time: float = 0.0
     events: int = 0
     censored: int = 0
-    """Both up to and including this time."""
+    """Events and censored rows are counted up to and including this time."""
     survival: Decimal = Decimal(1)
     greenwood: Decimal = Decimal(0)
     """The variance of the logarithm of `survival`."""
@@ -32,7 +32,7 @@ class CurvePoint:
         return self.events - start.events, self.censored - start.censored
 
     def interval(self) -> list[float]:
-        """95 %, on the scale of log(−log)."""
+        """The 95 % confidence interval, calculated on the scale of log(−log)."""
         if self.survival in (0, 1):
             return [float(self.survival)] * 2
         log = self.survival.ln()
@@ -43,7 +43,7 @@ class CurvePoint:
 def trace_curve(
     exits: Exits, exact: Set[int], grid: Sequence[float], cell_min: int
 ) -> Iterator[CurvePoint]:
-    """At the times of the grid that at least `cell_min` rows have reached.
+    """The curve at the times of the grid that at least `cell_min` rows have reached.
 
     exact: the keys whose events were not rounded down.
     """
