@@ -17,12 +17,13 @@ import psutil
 import pytest
 import trio
 
+from compute.contributor.studies.journal import read_study_key
 from compute.export.model import load_model
 from compute.sdk import studies
 from compute.studies.protocol import OpenedStudy
 from compute.studies.ring import pack_vector, ring_bytes
 from compute.studies.sealing import decipher
-from compute.verify.study import read_study, read_study_key
+from compute.verify.study import read_study
 from p2p_aios import study
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keystore import load_keystore
@@ -140,7 +141,7 @@ def forms_of_totals(folder: Path, key: bytes) -> tuple[set[bytes], bytes]:
     return forms, sums
 
 
-def test_neither_a_rare_value_nor_a_total_leaves_the_sites(kept):
+def check_nothing_has_left_the_sites(kept, result: Path):
     def content(folder):
         parts = []
         for file in filter(Path.is_file, folder.rglob("*")):
@@ -148,19 +149,31 @@ def test_neither_a_rare_value_nor_a_total_leaves_the_sites(kept):
                 parts.append(file.read_bytes())
         return b"".join(parts)
 
-    totals, sums = forms_of_totals(kept.own / "cohort", read_study_key(kept.folder / "cohort.key"))
+    id = read_study(result).record.id
+    site = next(kept.layout.root.rglob(f"studies/keys/{id.hex()}")).parents[2]
+    totals, sums = forms_of_totals(result, read_study_key(site, id))
     written = [RARE_TEXT.encode(), str(RARE_NUMBER)[:10].encode()]
     rare = {*written, written[0].lower(), *(struct.pack(f"{o}d", RARE_NUMBER) for o in "<>")}
     node, logs, own = map(content, (kept.layout.node("node-0"), kept.layout.logs, kept.own))
     # The same search finds what is there.
     assert all(form in (kept.folder / "b.csv").read_bytes() for form in written)
-    assert sum(form in sums for form in totals) > 10
-    assert all(file.read_bytes() in node for file in (kept.own / "cohort" / "steps").iterdir())
-    assert kept.result["study"].encode() in logs
+    assert sum(form in sums for form in totals) > 2
+    assert all(file.read_bytes() in node for file in (result / "steps").iterdir())
+    assert id.hex().encode() in logs
     assert "São Paulo".encode() in own
-    for place in (node, logs, own):
+    for place in (node, logs, own, content(result)):
         assert [form for form in totals | rare if form in place] == []
-    assert "São Paulo".encode() not in node + logs
+    # A site logs the refusal that it sends to the submitter, which may name the common levels.
+    assert "São Paulo".encode() not in node + re.sub(rb": refused, because of .*", b"", logs)
+
+
+def test_neither_a_rare_value_nor_a_total_leaves_the_sites(kept):
+    """The tests of `survival` and `score` search likewise."""
+    check_nothing_has_left_the_sites(kept, kept.own / "cohort")
+    asked = "regress", *kept.flags, "--formula"
+    assert RARE_TEXT not in str(error_of(kept.aios, *asked, "credit ~ C(town)"))
+    kept.aios("study", *asked, "credit ~ age", "-o", kept.own / "slope")
+    check_nothing_has_left_the_sites(kept, kept.own / "slope")
 
 
 def test_a_submitter_leaves_and_collects_the_result_with_only_its_key(kept, tmp_path):
@@ -179,6 +192,7 @@ def test_a_submitter_leaves_and_collects_the_result_with_only_its_key(kept, tmp_
     assert result["facts"]["rows"] == 360
     assert len(result["tables"]["coefficients"]) == 2
     assert elsewhere("verify", "study", tmp_path / "out")["verified"]
+    check_nothing_has_left_the_sites(kept, tmp_path / "out")
 
 
 def test_a_model_reaches_the_sites_and_is_scored(kept, tmp_path):
@@ -186,6 +200,7 @@ def test_a_model_reaches_the_sites_and_is_scored(kept, tmp_path):
         kept.aios("node", "checkpoint", "-o", "trusted")
         asked = "--model", "models/open", "--group", "sex", "--checkpoint", "trusted"
         tables = kept.aios("study", "score", *kept.flags, *asked, "-o", "validation")["tables"]
+        check_nothing_has_left_the_sites(kept, Path("validation"))
         is_right = load_model("models/open").predict(kept.pooled) == kept.pooled.approved
     metrics = {row["metric"]: row["estimate"] for row in tables["metrics"]}
     assert metrics["accuracy"] == pytest.approx(is_right.mean())

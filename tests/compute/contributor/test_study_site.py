@@ -12,6 +12,8 @@ import pandas as pd
 import pytest
 import trio
 
+from compute.contributor.agent import Agent, Policy
+from compute.contributor.registration import withdraw_studies
 from compute.contributor.standalone import errands, watch
 from compute.contributor.studies import attending, journal
 from compute.contributor.studies.journal import list_journals, read_study_key
@@ -20,22 +22,28 @@ from compute.privacy.budget import PrivacyBudget
 from compute.sdk.contributing import Consent, DisclosureRules, StudyConsent, contribute
 from compute.sdk.studies import order_study, submit_study
 from compute.sdk.study_folder import save_study
-from compute.studies.course import Course
+from compute.studies.course import StudyCourse
 from compute.studies.sealing import open_reason, result_secret
+from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import AiosError
+from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.ledger.compute.records import WORKERS
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.studies.records import AGREEMENTS, SITE_OFFERS, STUDIES, STUDY_STEPS, step_key
 from p2p_aios.sdk import Client
+from p2p_aios.sdk.blobs import Blobs
+from p2p_aios.sdk.datasets import DatasetClient
+from p2p_aios.sdk.storage import StorageClient, deals
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.money import Transfer
 from p2p_aios.types.privacy import UNBOUNDED
 from p2p_aios.types.studies import StopCause, StudySite, StudyStatus
 from p2p_aios.units import AIOS, ZERO_HASH, Amount
+from tests.cli.test_storage_deals import BLOCK_S, offer_storage, play_providers
 from tests.compute.contributor.test_standalone import open_rig
 from tests.live.aios_here import AiosHere
-from tests.rpc.world import ALICE
+from tests.rpc.world import ALICE, GENESIS
+from tests.sdk.test_learning import beside
 from tests.studies.local import frame_of
 
 KEYS = [KeyPair.from_secret(bytes([0x51 + site]) * 32) for site in range(2)]
@@ -101,10 +109,10 @@ class Consortium:
     async def ending(self, id):
         """The status, or else the cause, code and message of the stop."""
         await self.until(id, lambda study: not study.status.is_open)
-        study, salt = self.read(STUDIES, id), self.read(AGREEMENTS, id).spec.salt
+        study, spec = self.read(STUDIES, id), self.read(AGREEMENTS, id).spec
         if study.stop is None:
             return study.status
-        return study.stop.cause, *open_reason(study.stop.reason, result_secret(ALICE, salt))
+        return study.stop.cause, *open_reason(study.stop.reason, result_secret(ALICE, spec))
 
     async def halt(self, id, step):
         """Stop site 0 when both have answered this step."""
@@ -141,24 +149,26 @@ async def open_consortium(folder, **changes):
 
 @pytest.fixture
 async def sites(tmp_path):
-    async with open_consortium(tmp_path) as consortium:
+    # In short epochs, storage providers that answer no challenge would lose their deals.
+    params = replace(GENESIS.params, epoch_blocks=1200)
+    async with open_consortium(tmp_path, params=params) as consortium:
         yield consortium
 
 
 @pytest.fixture
 def measured(monkeypatch):
     """The site and the state of each vector."""
-    calls, measure = [], Course.measure
+    calls, measure = [], StudyCourse.measure
 
     def counting(course, rows):
         calls.append((rows.site, course.state))
         return measure(course, rows)
 
-    monkeypatch.setattr(Course, "measure", counting)
+    monkeypatch.setattr(StudyCourse, "measure", counting)
     return calls
 
 
-async def test_a_study_keeps_its_rows_over_a_restart_and_leaves_only_its_key(sites, measured):
+async def test_a_study_keeps_its_rows_over_a_restart_and_leaves_key_and_result(sites, measured):
     id, kept = await sites.submit(), sites.folders[0] / "studies"
     await sites.halt(id, 1)
     assert sites.cost() == UNBOUNDED
@@ -172,6 +182,8 @@ async def test_a_study_keeps_its_rows_over_a_restart_and_leaves_only_its_key(sit
     estimates = list(frame_of(saved.result, "coefficients").estimate)
     assert estimates == pytest.approx(np.polyfit(pooled.x, pooled.y, 1)[::-1], rel=1e-8)
     await sites.rig.until(lambda: not any((kept / "open").iterdir()))
+    result = (kept / "keys" / f"{id.hex()}.result").read_bytes()
+    assert cid_of(result) == sites.read(STUDIES, id).messages[0]
     key = read_study_key(sites.folders[1], id).hex()
     assert await sites.aios("study", "key", id.hex()) == {"key": key}
     await sites.aios("study", "key", id.hex(), "-o", file := sites.rig.folder / "key")
@@ -245,7 +257,7 @@ async def test_refusals_name_no_cell_and_no_path(sites, monkeypatch, caplog):
     for asked in ({"formula": "y ~ z"}, {"where": "z > 0"}):
         ending = await sites.ending(await sites.submit(**asked))
         assert ending[:2] == (StopCause.REFUSED, "unknown_column")
-    monkeypatch.setattr(Course, "measure", fail)
+    monkeypatch.setattr(StudyCourse, "measure", fail)
     failed = await sites.ending(await sites.submit())
     sites.files[0].write_text("x,y,z\n1,2,3\n1,2,3\n4,5,6,987654,8\n")
     unread = await sites.ending(await sites.submit())
@@ -292,6 +304,11 @@ async def test_a_node_that_hides_events_and_drops_transactions_only_delays(tmp_p
 
 
 async def test_messages_that_the_nodes_have_lost_are_uploaded_again(sites, monkeypatch):
+    async def refuse(*_):
+        raise Invalid("batch_too_large", "these nodes take no batches either")
+
+    monkeypatch.setattr(Blobs, "get_small", refuse)
+    monkeypatch.setattr(attending, "FETCHES_MAX", 1)
     monkeypatch.setattr(attending, "STALLED_S", 0.2)
     await sites.halt(id := await sites.submit(), 1)
     for step in range(2):
@@ -309,3 +326,51 @@ async def test_a_worker_can_be_a_site_too(sites):
     own = (sites.rig.urls, KEYS[0], sites.files[0], sites.folders[0])
     with pytest.raises(AiosError, match="unknown_column"):
         await contribute(*own, consent=CONSENT, studies=ALL, left_out=["nmae"])
+
+
+async def test_a_model_serves_only_its_submitter_and_goes_only_to_signed_keys(sites):
+    order, solo = replace(order_study("describe"), attachment=b"model"), sites.rig.solo
+    await sites.stop(1)
+    async with beside(solo.run):
+        spec = sites.read(AGREEMENTS, await submit_study(sites.client, ALICE, order, SITES)).spec
+    first, second = (sites.read(SITE_OFFERS, key.address).offer for key in KEYS)
+    await sites.start(0, consent=replace(CONSENT, submitters=CONSENT.partners))
+    (copy,) = await solo.act((KEYS[1], spec))
+    await sites.until(copy, lambda study: study.stop)
+    assert "belongs to another submitter" in (await sites.ending(copy))[2]
+    for forged in (first, replace(second, key=first.key)):
+        await solo.act((KEYS[1], forged))
+        with pytest.raises(Invalid, match="order_unsigned"):
+            await submit_study(sites.client, ALICE, order, SITES)
+
+
+async def test_a_contributor_in_a_cluster_withdraws_its_offer(sites, caplog):
+    await sites.stop(0)
+    policy = Policy(sites.rig.solo.chain.chain_id, AIOS, ())
+    async with beside(sites.rig.solo.run):
+        for key in (ALICE, KEYS[0]):
+            await withdraw_studies(Agent(key, policy, None, sites.folders[0], None), sites.client)
+    assert sites.read(SITE_OFFERS, KEYS[0].address).offer.kinds == ()
+    assert "cannot check" not in caplog.text
+
+
+@pytest.mark.slow
+async def test_a_study_ends_with_the_grant_of_its_data(sites, measured, monkeypatch):
+    monkeypatch.setattr(deals, "POLL_S", BLOCK_S)
+    solo, storage = sites.rig.solo, StorageClient(sites.client, ALICE)
+    dataset = sites.rig.folder / "dataset"
+    await DatasetClient(sites.client, ALICE).pump_in(str(sites.files[0]), dataset)
+    await offer_storage(solo)
+    async with beside(play_providers, solo, sites.client, lambda: False):
+        sites.files[0] = (await storage.put(dataset, days=1)).cid
+        await storage.grant(sites.files[0], [KEYS[0].public_key])
+    await sites.start(0)
+    await sites.stop(1)
+    id = await sites.submit()
+    await sites.rig.until(lambda: sites.read(AGREEMENTS, id).joins[0], pause_s=0.3)
+    async with beside(play_providers, solo, sites.client, lambda: False):
+        await storage.revoke(sites.files[0])
+    await sites.start(1)
+    assert (await sites.ending(id))[::2] == (StopCause.DECLINED, "the grant of its data has ended")
+    assert 0 not in dict(measured)
+    await sites.rig.until(lambda: not list_journals(sites.folders[0]))
