@@ -189,5 +189,6 @@ class _ProvenRecords:
 
     def get(self, key: bytes, /) -> bytes | None:
         if key not in self._nodes:
-            raise Invalid("proof_off_topic", "the proof of a record is missing")
+            why = "the proof of the task, a round, a model or a study is missing"
+            raise Invalid("proof_off_topic", why)
         return verify_record(self._header, key, self._nodes[key])
