@@ -16,12 +16,16 @@ from dataclasses import dataclass, field, fields
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from typing import Any, Final
+from warnings import warn
 
 import trio
 
 from compute.sdk import studies
 from compute.sdk.study_folder import SavedStudy, check_study_place, save_study
+from compute.studies.algorithm import read_settings
+from compute.studies.algorithms import find_algorithm
 from compute.studies.result import Figure
+from compute.studies.rows import spell_level
 from compute.studies.rules import DisclosureRules
 from compute.verify.study import StudyVerification, read_study_key, verify_study
 from p2p_aios.crypto.keys import KeyPair
@@ -31,6 +35,7 @@ from p2p_aios.sdk import Client
 from p2p_aios.sdk.checkpoint import read_checkpoint
 from p2p_aios.system.background import run_blocking
 from p2p_aios.system.terminal import join_lines, say
+from p2p_aios.tables.names import column_key
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.units import parse_amount
 
@@ -157,7 +162,30 @@ def _run(kind: str, tables: Any, options: dict[str, Any]) -> StudyFrames:
     result, folder = saved.result, out if wishes.out else None
     frames = {name: pd.DataFrame(t.rows, columns=t.columns) for name, t in result.tables.items()}
     title, id = saved.report.title, saved.id.hex()
-    return StudyFrames(title, frames, result.facts, result.warnings, id, folder)
+    ignored = _ignored_categories(tables or (), order, result.facts.get("references"))
+    for text in ignored:
+        warn(text, stacklevel=3)
+    return StudyFrames(title, frames, result.facts, [*result.warnings, *ignored], id, folder)
+
+
+def _ignored_categories(tables: Any, order: studies.StudyOrder, references: Figure) -> list[str]:
+    """A warning for each Categorical of a model whose first category is not its reference."""
+    settings = read_settings(find_algorithm(order.kind).settings, order.settings)
+    terms = getattr(getattr(settings, "formula", settings), "terms", ())
+    used = {column_key(f.column): f.column for term in terms for f in term if not f.reference}
+    firsts = {
+        used[key]: spell_level(first if isinstance(first, int | float) else str(first))
+        for table in (tables.values() if isinstance(tables, Mapping) else tables)
+        for name, cells in (table.items() if hasattr(table, "items") else ())
+        if (key := column_key(str(name))) in used and hasattr(cells, "cat")
+        for first in cells.cat.categories[:1]
+    }
+    return [
+        f"The sites get only the values of the Categorical {name!r}, not its categories. For "
+        f"{first!r} as the reference level, use the term C({name}, Treatment({first!r}))."
+        for name, first in firsts.items()
+        if references is not None and f", {name} = {first}, " not in f", {references}, "
+    ]
 
 
 def _ask_tables(

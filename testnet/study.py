@@ -15,6 +15,7 @@ from itertools import combinations
 from pathlib import Path
 from typing import Any, Final
 
+import pyarrow as pa
 import pyarrow.parquet as pq
 import trio
 
@@ -137,7 +138,9 @@ async def open_sites(
             for number, (name, table) in enumerate(tables.items())
         }
         for order in orders:
-            await trio.to_thread.run_sync(_check_files, files, order, abandon_on_cancel=True)  # type: ignore[call-arg]
+            notes = trio.to_thread.run_sync(_check_files, files, order, abandon_on_cancel=True)  # type: ignore[call-arg]
+            for note in await notes:
+                tell(StudyNews("note", note))
         tell(StudyNews("note", CONSENT_TEXT))
         layout = scratch if keep is None else layout_at(keep)
         plan = _create_network(layout, sites, list(files.values()), orders)
@@ -200,28 +203,45 @@ def _as_file(table: Any, reading: TableOptions, copy: Path) -> _SiteFile:
     """A contributor reads a file where it is. A data frame or a dataset needs a copy."""
     if _is_path(table) and os.path.isfile(table):
         return _SiteFile(Path(table), reading, False)
-    pq.write_table(read_table(Path(table), reading) if _is_path(table) else as_table(table), copy)
+    pq.write_table(read_table(Path(table), reading) if _is_path(table) else _flatten(table), copy)
     return _SiteFile(copy, TableOptions(text=reading.text, missing=reading.missing), True)
 
 
-def _check_files(files: Mapping[str, _SiteFile], order: StudyOrder) -> None:
+def _flatten(frame: Any) -> pa.Table:
+    """Intervals, periods and other objects become text, as they are printed."""
+    table = as_table(frame)
+    given = [cells for _, cells in frame.items()] if hasattr(frame, "items") else None
+    for place, (name, column) in enumerate(zip(table.column_names, table.columns, strict=True)):
+        kind = column.type.value_type if pa.types.is_dictionary(column.type) else column.type
+        if pa.types.is_nested(kind) or isinstance(kind, pa.BaseExtensionType):
+            cells = given[place] if given else column
+            if hasattr(cells, "cat"):  # With a missing value, (0, 50] would become (0.0, 50.0].
+                cells = cells.cat.rename_categories(str)
+            cells = pa.array([*map(str, cells)], pa.string(), mask=column.is_null().to_numpy())
+            table = table.set_column(place, name, cells)
+    return table
+
+
+def _check_files(files: Mapping[str, _SiteFile], order: StudyOrder) -> list[str]:
     """A site would not tell a submitter what is wrong in its file. These are the user's own."""
-    present, cohort = {}, read_cohort(order.cohort)
+    present, notes, cohort = {}, [], read_cohort(order.cohort)
     for name, file in files.items():
+        place = quoted(name) if file.is_copy else str(file.path)
         try:
-            kinds = check_table(file.path, file.reading, order.needs, cohort)
+            kinds, own = check_table(file.path, file.reading, order.needs, cohort)
         except Invalid as fault:
-            place = quoted(name) if file.is_copy else str(file.path)
             raise Invalid(fault.code, fault.message.replace(str(file.path), place)) from None
+        notes += [note.replace(str(file.path), place) for note in own]
         present[name] = {column_key(column) for column in kinds if kinds[column] != "absent"}
     for column in order.needs.columns or order.needs.named:
         lacking = [name for name in files if column_key(column) not in present[name]]
         if len(lacking) == len(files) or (lacking and column in order.needs.complete):
             file, why = files[lacking[0]], f"no column {quoted(column)} in {listed(lacking)}"
             with suppress(Invalid):
-                kinds = check_table(file.path, file.reading, RowNeeds(None), cohort)
+                kinds, _ = check_table(file.path, file.reading, RowNeeds(None), cohort)
                 why += f"; {quoted(lacking[0])} has {listed(list(kinds))}"
             raise Invalid("unknown_column", why)
+    return notes
 
 
 def _create_network(

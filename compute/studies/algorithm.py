@@ -73,6 +73,10 @@ class StudyFacts:
     incomplete: int
     kinds: Mapping[str, tuple[CellKind, ...]]
     """The kind of each column at each site."""
+    empty_sites: int = 0
+    """How many sites have no complete row in the cohort."""
+    warnings: list[str] = field(default_factory=list)
+    """The steps that algorithms share add to them. They come first in the result."""
 
     def sites_with(self, column: str, *kinds: CellKind) -> list[str]:
         pairs = zip(self.sites, self.kinds[column], strict=True)

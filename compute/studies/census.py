@@ -28,7 +28,7 @@ def take_census(
         name: tuple(_KINDS[code] for code in codes[place :: len(columns)])
         for place, name in enumerate(columns)
     }
-    study = StudyFacts(sites, site_rules, rules, salt, rows, incomplete, kinds)
+    study = StudyFacts(sites, site_rules, rules, salt, rows, incomplete, kinds, count - filled)
     for name in columns:
         lacking = study.sites_with(name, "absent")
         if len(lacking) == count or (lacking and name in needs.complete):
@@ -42,6 +42,11 @@ def take_census(
             f"the sites demand at least {rules.cohort_min} complete rows"
             + f", from {rules.sites_min} sites or more" * (rules.sites_min > 1)
             + "; choose a wider cohort, or columns with fewer gaps",
+        )
+    if filled < count:
+        study.warnings.append(
+            f"Only {filled} of the {count} sites gave rows. The rest have none in the cohort, or "
+            "none without missing values. Check that all sites use the same codes and units."
         )
     return study
 

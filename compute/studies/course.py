@@ -108,7 +108,9 @@ def _conduct(
     study = yield from take_census(algorithm.needs(settings), sites, rules, salt)
     result = yield from algorithm.conduct(settings, study)
     counts = {"rows": study.rows, "rows_incomplete": study.incomplete}
-    return replace(result, facts={**counts, **result.facts})
+    counts |= {"empty_sites": study.empty_sites} if study.empty_sites else {}
+    warnings = [*sorted(set(study.warnings)), *result.warnings]  # Their order depends on the salt.
+    return replace(result, facts={**counts, **result.facts}, warnings=warnings)
 
 
 def _plain(value: Any) -> object:

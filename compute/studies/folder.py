@@ -78,7 +78,9 @@ def _summary(proven: ProvenStudy, result: StudyResult) -> str:
     spec, left = proven.agreement.spec, result.facts["rows_incomplete"]
     where = spec.cohort and f", where {describe_cohort(read_cohort(spec.cohort))}"
     gaps = f" Left out for missing values: {left:,} more." if left else ""
-    return f"{result.facts['rows']:,} rows at {len(spec.sites)} sites{where}.{gaps}"
+    empty = int(result.facts.get("empty_sites") or 0)
+    some = f"{len(spec.sites) - empty} of " if empty else ""
+    return f"{result.facts['rows']:,} rows at {some}{len(spec.sites)} sites{where}.{gaps}"
 
 
 def _methods(proven: ProvenStudy) -> str:

@@ -8,6 +8,7 @@ from collections.abc import Callable, Iterator
 from contextlib import closing, contextmanager
 from dataclasses import dataclass, replace
 from functools import partial
+from itertools import islice
 from pathlib import Path
 from typing import Final
 
@@ -18,7 +19,7 @@ import pyarrow.compute as pc
 from p2p_aios.system.steady import watch_file
 from p2p_aios.tables.columns import bare_values, clean_texts, guess_types, read_column
 from p2p_aios.tables.csv_format import CsvFormat
-from p2p_aios.tables.faults import UNPACKED_BYTES_MAX, check_columns, malformed
+from p2p_aios.tables.faults import UNPACKED_BYTES_MAX, check_columns, malformed, place
 from p2p_aios.tables.json_format import JsonLines
 from p2p_aios.tables.layout import name_columns
 from p2p_aios.tables.lines import LineFile, open_csv, open_json
@@ -43,9 +44,24 @@ class UntypedTable:
     """Gives the parts. One may lack a column that has no value there."""
     options: TableOptions
     """With the separator that the file has."""
+    records: LineFile[CsvFormat] | None = None
 
     def locate(self, _row: int, column: str) -> str:
         return f"{self.path}, column {quoted(column)}"
+
+    def find(self, column: str, text: str) -> str:
+        """Name the first cell with this clean text: by its line in a CSV file, else by its row."""
+        records, before = self.records, 0
+        for number, part in enumerate(_csv_parts(records) if records else self.read()):
+            if column in part.column_names:
+                texts = clean_texts(cell_texts(part[column]).cast(pa.string()), self.options)
+                if (row := pc.index(texts, text).as_py()) >= 0:
+                    if records is None:
+                        return place(self.path, before + row + 1, column, "row")
+                    start, end = next(islice(records.ranges(), number, None))
+                    return records.locate(start, records.read(start, end), row, column)
+            before += part.num_rows
+        return self.locate(0, column)
 
 
 @contextmanager
@@ -55,7 +71,7 @@ def open_untyped(path: Path, options: TableOptions) -> Iterator[UntypedTable]:
         file, form = open_file(path, options, [], UNPACKED_BYTES_MAX, UNPACKED_BYTES_MAX)
         with closing(file):
             read: Callable[[], Iterator[pa.Table]]
-            separator, is_written = "", False
+            separator, is_written, records = "", False, None
             if form == "csv":
                 records = open_csv(file, options, [])
                 read = partial(_csv_parts, records)
@@ -67,7 +83,7 @@ def open_untyped(path: Path, options: TableOptions) -> Iterator[UntypedTable]:
             else:
                 cells = load_cells(file, form, options, [])
                 read, is_written = [cells.table].__iter__, cells.is_written
-            table = UntypedTable(path, read, replace(options, separator=separator))
+            table = UntypedTable(path, read, replace(options, separator=separator), records)
             yield replace(table, read=partial(_rows_of_values if is_written else _named, table))
 
 
@@ -96,7 +112,7 @@ class ScannedTable:
         self.options = replace(table.options, text=tuple(text))
         settled = {column_key(name) for name in types if not must_be_clear(name)}
         self.notes: list[str] = []
-        self.readings = guess_types(self._samples, self.options, table.locate, self.notes, settled)
+        self.readings = guess_types(self._samples, self.options, self._find, self.notes, settled)
         """For each column that the file has as text: its notation, and a sample of its values."""
         for name, reading in self.readings.items():
             types[name].add(reading.notation.kind)
@@ -107,6 +123,9 @@ class ScannedTable:
         for part in self._table.read():
             columns, gaps = self._columns(part), pa.chunked_array([pa.nulls(part.num_rows)])
             yield pa.table({name: self._typed(name, columns.get(name, gaps)) for name in names})
+
+    def _find(self, row: int, name: str) -> str:
+        return self._table.find(name, self._samples[name][row].as_py())
 
     def _columns(self, part: pa.Table) -> dict[str, pa.ChunkedArray]:
         return {

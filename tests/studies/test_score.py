@@ -447,3 +447,9 @@ def test_golden_vectors(classes, positive):
     settings, attachment = request_for(line(classes), positive, "g")
     frames = sites_of(people(240, classes).round(3))
     local.check_golden(f"score-{classes}", ALGORITHM, settings, frames, attachment=attachment)
+
+
+def test_spellings_of_a_group_are_one_group():
+    frame, request = people(900), request_for(line(), "b", "g")
+    mixed = frame.assign(g=frame.g.where(frame.site > 0, frame.g.str.upper()))
+    assert validate(request, mixed) == validate(request, frame)

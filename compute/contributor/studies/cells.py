@@ -12,7 +12,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.tables.columns import MISSING_WORDS, clean_texts
 from p2p_aios.tables.grammar import WHOLE
 from p2p_aios.tables.habits import Habit
-from p2p_aios.tables.names import quoted
+from p2p_aios.tables.names import column_key, quoted
 from p2p_aios.tables.notations import matches
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.tables.reader import is_number
@@ -126,6 +126,9 @@ class StudyCells:
         if kind == "empty":
             return column.cast(pa.bool_())
         values, days = self._values(name, term), column
+        if kind == "text" and name not in self._table.options.text:
+            column = days = map_distinct(column, _fold_texts)
+            values = [column_key(str(value)) for value in values]
         if kind == "date":
             # A date without a time stands for its whole day.
             days = pc.utf8_slice_codeunits(column, 0, len("2024-12-31"))
@@ -135,6 +138,10 @@ class StudyCells:
             return pc.call_function(ORDERINGS[term.operator], [cells, pa.scalar(values[0])])
         is_listed = pc.or_(*(pc.is_in(cells, pa.array(values)) for cells in (column, days)))
         return pc.if_else(column.is_valid(), is_listed, None)
+
+
+def _fold_texts(texts: pa.ChunkedArray) -> pa.ChunkedArray:
+    return pa.chunked_array([list(map(column_key, texts.to_pylist()))], pa.string())
 
 
 def _spell_dates(dates: pa.ChunkedArray) -> pa.ChunkedArray:

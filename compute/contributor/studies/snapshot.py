@@ -102,6 +102,8 @@ def take_snapshot(
         with _hiding_cause(origin, stamp):
             source = stack.enter_context(open_source(origin, reader, folder))
             selection = _RowSelection(source, origin, needs, cohort)
+        for note in selection.notes:
+            log.warning("%s", note)
         try:
             selection.cells.check(cohort)
         except Invalid:
@@ -128,15 +130,16 @@ def open_snapshot(folder: Path) -> RowSnapshot:
 
 def check_table(
     path: Path, options: TableOptions, needs: RowNeeds, cohort: Cohort
-) -> dict[str, CellKind]:
-    """What a site would find in the user's own file. Raises as `load_table`, `StudyCells.check`."""
+) -> tuple[dict[str, CellKind], list[str]]:
+    """The kinds and notes of the user's own file. Raises as `load_table`, `StudyCells.check`."""
     with open_untyped(path, options) as source:
         selection = _RowSelection(source, DataOrigin(path, TableUse(), ""), needs, cohort)
     try:
         selection.cells.check(cohort)
     except Invalid as fault:
-        raise Invalid(fault.code, f"{path}: {fault.message}") from None
-    return selection.kinds
+        why = "; ".join([f"{path}: {fault.message}", *selection.notes])
+        raise Invalid(fault.code, why) from None
+    return selection.kinds, selection.notes
 
 
 class _RowSelection:
@@ -154,6 +157,7 @@ class _RowSelection:
 
         self._needs, self._cohort = needs, cohort
         self._table = ScannedTable(source, must_be_clear)
+        self.notes = self._table.notes
         self._offered = list_offered(origin, self._table)
         self.cells = StudyCells(self._table, self._offered)
         self._names = _match_columns(needs, self._offered)
@@ -163,8 +167,6 @@ class _RowSelection:
         self._count = self._incomplete = 0
 
     def write(self, folder: Path, memory: UsedRows) -> SnapshotManifest:
-        for note in self._table.notes:
-            log.warning("%s", note)
         sketchers, needs, digests = memory.sketchers(self._offered), self._needs, []
         parts = self._parts(sketchers)
         if needs.descending and self.kinds.get(needs.descending) == "number":

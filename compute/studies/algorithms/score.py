@@ -3,7 +3,7 @@
 import os
 import re
 from collections.abc import Iterable, Sequence
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from decimal import localcontext
 from itertools import islice
 from typing import Any, Final
@@ -223,7 +223,8 @@ def _find_groups(
 ) -> Asking[SensitiveColumn]:
     if wish.values:
         return SensitiveColumn(wish.name, wish.values, wish.has_bands)
-    levels = yield from find_levels(wish.name, study)
+    # The spellings of a value are one group here, so they need no warning.
+    levels = yield from find_levels(wish.name, replace(study, warnings=[]))
     gaps = {"", REST, *map(value_key, settings.model.missing)}
     names = {value_key(name): tidy(name) for name in levels.names if value_key(name) not in gaps}
     if len(names) < 2:

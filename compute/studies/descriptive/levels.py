@@ -16,8 +16,10 @@ import numpy as np
 import pyarrow.compute as pc
 
 from compute.studies.algorithm import COUNT_BITS, Asking, StudyFacts
+from compute.studies.result import in_quotes
 from compute.studies.ring import SumLayout
 from compute.studies.rows import RowChunk, SiteRows
+from p2p_aios.tables.names import column_key
 
 LABEL_BYTES_MAX: Final = 200
 """A longer value is free text. Its rows count as rare."""
@@ -69,6 +71,11 @@ def find_levels(column: str, study: StudyFacts, most: int | None = None) -> Aski
         for letters, (_, size, count) in zip(spelled, pure, strict=True)
     }
     names = sorted(levels, key=lambda n: (0, float(n), n) if _NUMBER.fullmatch(n) else (1, 0, n))
+    if len(set(map(column_key, names))) < len(names):
+        study.warnings.append(
+            f"Column {in_quotes(column)} has levels that differ only in case or blanks, and that "
+            "are counted apart. If they mean the same, all sites must spell them alike."
+        )
     return Levels(tuple(names), tuple(levels[n] for n in names), sum(counts) - sum(levels.values()))
 
 

@@ -25,6 +25,12 @@ _TITLES: Final = LIMITS | {
     "f_raw": "F",
 }
 _DASH: Final = "A dash is a figure that is not defined, or that could show a small count."
+_BASELINES: Final = (
+    "The baseline predicts the mean. ",
+    "The baseline knows only the shares of the classes; for sensitivity, specificity, PPV and NPV "
+    "it selects as many rows as the model, at random. ",
+)
+_F: Final = "F is no F-score: it sums the errors (for classes, the wrong decisions), so 0 is best. "
 _CLASSIFIER: Final = (
     "The AUC is within 0.001 of that of the pooled rows, and has DeLong's interval; for more than "
     "two classes it is the mean of each against the rest, with a conservative interval. Shares "
@@ -59,6 +65,7 @@ def _blocks(settings: ScoreSettings, result: StudyResult) -> Iterator[ReportBloc
     rows: dict[str, Any] = {name: table.rows for name, table in result.tables.items()}
     rule = f"The positive class is {positive}. " if positive in model.classes else ""
     rule += f"Its threshold is {model.threshold}. " if model.threshold else ""
+    rule += _BASELINES[bool(model.classes)]
     metrics = [(_title(r[0]), show_interval(*r[1:4]), show_figure(r[4])) for r in rows["metrics"]]
     yield TextTable("Performance", ("", "model (95 % CI)", "baseline"), metrics, rule + _DASH)
     if model.classes:
@@ -81,7 +88,7 @@ def _blocks(settings: ScoreSettings, result: StudyResult) -> Iterator[ReportBloc
     for name, title, note in (
         ("classes", "Classes", _DASH),
         ("groups", "Groups", f"{selection} Groups under {GROUP_ROWS_MIN} rows have no rates."),
-        ("gaps", "Fairness", _DASH),
+        ("gaps", "Fairness", _F + _DASH),
         ("sites", "Sites", _DASH),
     ):
         if name in rows:

@@ -23,8 +23,9 @@ def present(settings: SurvivalSettings, result: StudyResult) -> StudyReport:
     groups, lines, numbers = [], [], list[tuple[str, ...]]()
     for group, rows, events, after, median in tables["groups"]:
         name = f"{settings.by.column} = {group}" if settings.by else "All rows"
-        reach = "or later" if median is None else f"to {spell_level(median)}"
-        groups.append((name, *map(show_figure, (rows, events)), f"{spell_level(after)} {reach}"))
+        span = spell_level(after)
+        span = f"{span} or later" if median is None else f"between {span} and {spell_level(median)}"
+        groups.append((name, *map(show_figure, (rows, events)), span))
         numbers.append((name, show_figure(rows), "", "", ""))
         points, band = [(0.0, 1.0)], [(1.0, 1.0)]
         for _, time, *counts, share, low, high in (r for r in tables["curves"] if r[0] == group):
@@ -40,6 +41,7 @@ def present(settings: SurvivalSettings, result: StudyResult) -> StudyReport:
     if any(None in line for line in tables["curves"]):
         note += " Where too few rows were censored, counts are hidden and estimates are rounded."
     event = f"An event is {settings.event} = {result.facts['event_value']}."
+    event += " The median is placed between times of the grid; this is no confidence interval."
     blocks: list[ReportBlock] = [
         TextTable("Groups", ("Group", "Rows", "Events", "Median survival"), groups, event),
         LinePlot("Kaplan–Meier estimates", settings.time, "Survival", lines),
