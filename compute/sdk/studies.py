@@ -22,12 +22,14 @@ from compute.studies.algorithm import write_settings
 from compute.studies.cohort import parse_where
 from compute.studies.protocol import steps_needed
 from compute.studies.rows import RowNeeds
-from compute.studies.sealing import box_key, open_reason, result_secret, seal_box
+from compute.studies.sealing import SHARED_REASON, box_key, open_reason, result_secret, seal_box
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair, address_of, is_signed, parse_address
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.ledger.studies import queries
 from p2p_aios.ledger.studies.queries import StudyView
+from p2p_aios.ledger.studies.records import NAME
+from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.sdk.client import Client, require_success
 from p2p_aios.system.terminal import escape
 from p2p_aios.tables.names import listed, quoted
@@ -133,6 +135,7 @@ async def submit_study(
 ) -> StudyId:
     """budget: by default 1 AIOS for each site. Raises Invalid, before anything is paid, if a site
     does not offer this study or a limit is passed; and as `Client.send_and_wait`."""
+    await require_chapter(client, NAME, 1, "a study")
     interval_s = (await client.params()).block_interval_ms / 1000
     if deadline_s is None:
         blocks = min(math.ceil(DEADLINE_S / interval_s), studies.StudyParameters().blocks_max)
@@ -189,19 +192,25 @@ async def fetch_study(client: Client, id: StudyId) -> StudyView:
 
 
 async def find_study(client: Client, text: str) -> StudyId:
-    """Find a study by the beginning of its id. Raises Invalid: `id_malformed`, `unknown_study`."""
-    prefix, before, ids = text.lower().removeprefix("0x"), None, list[StudyId]()
-    if not re.fullmatch("[0-9a-f]{4,64}", prefix):
-        raise Invalid("id_malformed", "give the first 4 to 64 hexadecimal digits of a study's id")
+    """Find a study by the beginning of its id. Raises as `complete_id` and `require_chapter`."""
+    prefix, before, ids = _parse_prefix(text), None, list[StudyId]()
+    await require_chapter(client, NAME, 1, "a study")
     if len(prefix) == 64:
         return Hash(bytes.fromhex(prefix))
     for _ in range(PAGES_MAX):
         if not (page := await client.read(queries.list_studies, queries.ListStudies(None, before))):
             break
-        ids += (entry.record.id for entry in page if entry.record.id.hex().startswith(prefix))
+        ids += (entry.record.id for entry in page)
         before = page[-1].number
-    if len(ids) != 1:
-        why = f"the ids of {len(ids) or 'no'} recent studies begin with {prefix}; give the whole id"
+    return complete_id(prefix, ids, "recent studies")
+
+
+def complete_id(text: str, known: Iterable[StudyId], what: str) -> StudyId:
+    """A whole id need not be known. Raises Invalid: `id_malformed`, `unknown_study`."""
+    if len(prefix := _parse_prefix(text)) == 64:
+        return Hash(bytes.fromhex(prefix))
+    if len(ids := [id for id in known if id.hex().startswith(prefix)]) != 1:
+        why = f"the ids of {len(ids) or 'no'} {what} begin with {prefix}; give the whole id"
         raise Invalid("unknown_study", why)
     return ids[0]
 
@@ -239,7 +248,17 @@ def explain_ending(view: StudyView, key: KeyPair | None = None) -> Invalid | Non
         with suppress(Invalid):
             said, text = open_reason(record.stop.reason, result_secret(key, spec))
             code, why = said if re.fullmatch("[a-z][a-z0-9_]{0,63}", said) else code, escape(text)
+    if why.startswith(SHARED_REASON):
+        return Invalid(code, why.removeprefix(SHARED_REASON), reported_by=name)
+    if why == _CAUSES[StopCause.REFUSED]:  # Only the sealed reason says whose refusal it is.
+        return Invalid(code, f"{why} (reported by {quoted(name)})", reported_by=name)
     return Invalid(code, f"{quoted(name)} has stopped the study: {why}", site=name)
+
+
+def _parse_prefix(text: str) -> str:
+    if not re.fullmatch("[0-9a-f]{4,64}", prefix := text.lower().removeprefix("0x")):
+        raise Invalid("id_malformed", "give the first 4 to 64 hexadecimal digits of a study's id")
+    return prefix
 
 
 def _draft(

@@ -6,5 +6,5 @@ Read in this order:
 - `course` (the pure step) with `census`;
 - `protocol` (who can read what) with `ring` and `sealing`;
 - `algorithms`, built of `descriptive`, `regression`, `survival`, `scoring` and `distributions`;
-- `evidence`, `folder` and `reports`: what the submitter gets.
+- `evidence`, `folder` and `reports`: what the submitter gets; `wording`: a request in words.
 """

@@ -21,6 +21,8 @@ from p2p_aios.types.studies import SubmitStudy
 ATTACHMENT_BYTES_MAX: Final = 64 << 20
 REASON_BYTES: Final = 1024
 """Each reason is padded to this, so that its length tells nothing."""
+SHARED_REASON: Final = "[all sites] "
+"""Begins the message of a refusal that every site derives from the totals."""
 _KEY_BYTES: Final = 32
 _SLOT_BYTES: Final = _KEY_BYTES + 16
 

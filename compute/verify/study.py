@@ -25,6 +25,7 @@ from p2p_aios.documents import (
     FileMalformed,
     FileMissing,
     FileUnreadable,
+    absence,
     decode_text,
     parse_json,
     read_file,
@@ -133,11 +134,13 @@ def read_study_key(path: Path) -> bytes:
     try:
         if len(key := bytes.fromhex(decode_text(read_file(path, NOTE_BYTES_MAX)))) == 32:
             return key
-    except (FileMissing, FileUnreadable, FileMalformed, ValueError):
+    except FileMissing:
+        raise Invalid("study_key_malformed", absence(path)) from None
+    except (FileUnreadable, FileMalformed, ValueError):
         pass
     raise Invalid(
         "study_key_malformed",
-        f"{shown(path, is_secret=True)} is no readable file with a key of 64 hexadecimal digits",
+        f"{shown(path)} is no readable file with a key of 64 hexadecimal digits",
     )
 
 

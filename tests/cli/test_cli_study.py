@@ -4,14 +4,16 @@ import json
 import shlex
 import sys
 import tempfile
+from dataclasses import replace
 from pathlib import Path
 from types import SimpleNamespace
 
 import pytest
 import typer
 
-from compute.sdk.studies import explain_ending, parse_deadline
+from compute.sdk.studies import explain_ending, order_study, parse_deadline
 from compute.studies.sealing import box_key, result_secret, seal_reason
+from compute.studies.wording import describe_request
 from p2p_aios import study
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.table_options import TableReading
@@ -152,3 +154,21 @@ def test_the_reason_of_a_site_stays_text():
         str(explain_ending(view, ALICE)) == "study_stopped: 'site-0' has stopped the study: a\\nb"
     )
     assert explain_ending(view, BOB).message.endswith("its owner does not allow it")
+    view.record.stop = replace(stop, cause=StopCause.REFUSED)
+    assert explain_ending(view).message.endswith("no result (reported by 'site-0')")
+
+
+@pytest.mark.parametrize(
+    ("kind", "options", "columns"),
+    [
+        ("describe", {"by": "a"}, "all on offer"),
+        ("regress", {"formula": "y ~ a + a:C(b) + offset(log(t)) - 1"}, "a, b, t, w, y"),
+        ("survival", {"time": "t", "event": "e"}, "e, t, w"),
+    ],
+)
+def test_a_request_is_shown_in_words(kind, options, columns):
+    order = order_study(kind, "w > 1", **options)
+    words = describe_request(order)
+    assert words.items() >= (options | {"cohort": "w > 1"}).items()
+    assert sorted(words["columns_read"].split(", ")) == columns.split(", ")
+    assert describe_request(replace(order, settings="{"))["settings"] == "{"

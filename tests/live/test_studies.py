@@ -220,13 +220,17 @@ def test_a_study_without_a_result_says_why(kept):
     asked = "describe", *kept.flags, "--columns", "age,sex"
     stopped = error_of(kept.aios, *asked, "--where", "age > 200")
     assert stopped["code"] == "cohort_too_small"
-    assert stopped["site"] in "abc"
+    assert stopped["reported_by"] in "abc"
+    assert not re.search(r"has stopped|\[all sites", stopped["message"])
     with kept_down(kept.layout, "worker-2"):
         expired = error_of(kept.aios, *asked, "--deadline", "0.5s")
         assert expired["code"] == "study_expired"
         assert "'c'" in expired["message"]
         id = kept.aios("study", *asked, "--detach")["study"]
-        kept.aios("study", "cancel", id[:12])
+        shown = kept.aios.run("study", "show", id[:12])[1]
+        assert re.search(r"(?s)columns read +age, sex\n.*in about \d+ (days|hours)", shown)
+        cancelled = kept.aios("study", "cancel", id[:12])
+        assert (cancelled["study"], cancelled["state"]) == (id, "cancelled")
     assert error_of(kept.aios, "follow", id)["code"] == "study_cancelled"
     assert error_of(kept.aios, "show", "0" * 40)["code"] == "unknown_study"
 

@@ -138,3 +138,5 @@ def test_a_key_is_read_as_editors_save_it_and_never_repeated(tmp_path):
     with pytest.raises(Invalid, match="study_key_malformed") as refusal:
         read_study_key(type(tmp_path)(SALT.hex()))
     assert SALT.hex() not in refusal.value.message
+    with pytest.raises(Invalid, match=r"there is no file .*s\.key"):
+        read_study_key(tmp_path / "s.key")

@@ -110,6 +110,11 @@ def list_journals(folder: Path) -> list[StudyJournal]:
     return [StudyJournal(folder, StudyId(bytes.fromhex(place.name))) for place in places]
 
 
+def list_known_studies(folder: Path) -> set[StudyId]:
+    places = (place for part in (OPEN, KEYS) for place in (folder / part).glob("[0-9a-f]" * 64))
+    return {StudyId(bytes.fromhex(place.name)) for place in places}
+
+
 def read_study_key(folder: Path, study: StudyId) -> bytes:
     """The key to all totals. Raises Invalid(`study_key_missing`), and as `StudyJournal`."""
     if (kept := _read(folder / KEYS / study.hex(), KeptStudyKey)) is None:

@@ -24,7 +24,13 @@ from compute.studies.algorithms import find_algorithm
 from compute.studies.cohort import read_cohort
 from compute.studies.protocol import StudyMember, join_study, steps_needed
 from compute.studies.rules import DisclosureRules, strictest
-from compute.studies.sealing import ATTACHMENT_BYTES_MAX, offer_secret, open_box, seal_reason
+from compute.studies.sealing import (
+    ATTACHMENT_BYTES_MAX,
+    SHARED_REASON,
+    offer_secret,
+    open_box,
+    seal_reason,
+)
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.codec.limits import Size
@@ -165,7 +171,8 @@ class SitePart:
                 self._journal.keep_key(member.opened.key)
             modules, bases = site.consent.modules, site.consent.bases
             rows = replace(rows, attachment=start.attachment, modules=modules, bases=bases)
-            with self._stopping(StopCause.REFUSED):
+            is_last = member.opened is not None and member.opened.course.result is not None
+            with self._stopping(StopCause.REFUSED, is_shared=is_last):
                 kept = self._unwritten = self._unwritten or KeptAnswer(*member.answer(rows))
             if isinstance(kept.action, SignResult):
                 self._journal.keep_result(kept.message)
@@ -176,7 +183,7 @@ class SitePart:
     def absorb(self, messages: Sequence[bytes]) -> None:
         member = self._member
         self.recall(self.step, cid_of(messages[self.place]))
-        with self._stopping(StopCause.REFUSED):
+        with self._stopping(StopCause.REFUSED, is_shared=True):
             member.absorb(messages)
         course = require(member.opened, "step 0 opens it").course
         self.step = member.step
@@ -259,11 +266,13 @@ class SitePart:
         return StudyMember(site.chain_id, self._id, self.agreement, site.key, self._started.secret)
 
     @contextmanager
-    def _stopping(self, cause: StopCause) -> Iterator[None]:
+    def _stopping(self, cause: StopCause, *, is_shared: bool = False) -> Iterator[None]:
         try:
             yield
         except Invalid as fault:
-            self._end(StopCause.FAILED if fault.has(Trait.GONE, Trait.MALFORMED) else cause, fault)
+            if fault.has(Trait.GONE, Trait.MALFORMED):
+                self._end(StopCause.FAILED, fault)
+            self._end(cause, Invalid(fault.code, SHARED_REASON * is_shared + fault.message))
 
     def _end(self, cause: StopCause, fault: Invalid) -> NoReturn:
         """It needs no disk: after a restart, the site finds the same cause again."""

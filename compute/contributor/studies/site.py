@@ -18,7 +18,8 @@ from compute.contributor.studies.journal import list_journals
 from compute.studies.sealing import box_key, offer_secret
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.ledger.studies.records import SITE_OFFERS, STUDIES
+from p2p_aios.ledger.studies.records import NAME, SITE_OFFERS, STUDIES
+from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.types.event import Event
 from p2p_aios.types.studies import (
     OfferStudies,
@@ -52,6 +53,11 @@ class OfferedSite:
         self._errand = Errand("the offer of studies", self._look, is_free=False)
         self._open: dict[StudyId, AttendedStudy] = {}
         self._looked = trio.Event()
+        others = set(holdings.consent.partners or ()) - {self._address}
+        if self._offer.kinds and len(others) + holdings.studies.rules.allows_two_sites < 2:
+            log.warning(
+                "this site can join no study without a second --partner or --allow-two-sites"
+            )
 
     async def attend(self, visit: NodeVisit) -> None:
         """Ends only by raising the reason to leave this node."""
@@ -76,6 +82,8 @@ class OfferedSite:
         self._looked.set()
         await self._close_ended(visit)
         if (listed.offer != self._offer) if listed else self._offer.kinds:
+            with visit.contact.patiently():
+                await require_chapter(visit.client, NAME, 1, "a site")
             return self._offer
         if not self._is_offered:
             self._is_offered = True

@@ -12,17 +12,17 @@ from p2p_aios.cli.shell.display import emit, emit_fields, emit_table, print_tabl
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, current
-from p2p_aios.cli.shell.signing import Signing, show_amount, submit
+from p2p_aios.cli.shell.signing import Signing, send, show_amount
 from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.study.running import StudyOptions, collect, option
-from p2p_aios.cli.worker.studies import DisclosureOptions, study_key
+from p2p_aios.cli.worker.studies import DisclosureOptions, StudyArgument, study_key
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.studies.queries import ListStudies, NumberedStudies, list_studies
+from p2p_aios.ledger.studies.records import NAME
 from p2p_aios.types.studies import CancelStudy, StudyId
 
 app = new_group("Calculate statistics of several sites, without moving their rows.")
 
-StudyArgument = Annotated[str, typer.Argument(metavar="ID", help="Its first digits are enough.")]
 ByOption = Annotated[str | None, option("COLUMN", "Compare the groups of this column.")]
 
 
@@ -138,9 +138,12 @@ def list_all(
     """List studies, the newest first, at most 100 at a time.
 
     \b
-    aios study list --account alice
+    aios study list --account aios1...
     """
+    from p2p_aios.sdk.chapters import require_chapter
+
     asked = ListStudies(parse_owner(account) if account else None, before)
+    ask(lambda client: require_chapter(client, NAME, 1, "a study"))
     columns = ("number", *(f"record.{name}" for name in ("id", "kind.name", "status", "step")))
     emit_table(ask(lambda client: client.read(list_studies, asked)), NumberedStudies, columns)
 
@@ -153,6 +156,7 @@ def show(id: StudyArgument) -> None:
     aios study show 3f9c
     """
     from compute.sdk.studies import describe_progress, explain_ending, fetch_study
+    from compute.studies.wording import describe_request
 
     study = _find(id)
     view = ask(lambda client: fetch_study(client, study))
@@ -160,14 +164,14 @@ def show(id: StudyArgument) -> None:
         return emit(view)
     record, spec, ending = view.record, view.agreement.spec, explain_ending(view)
     state = describe_progress(view).text if record.status.is_open else "done"
+    left = f", in about {_time_until(record.deadline)}" if record.status.is_open else ""
     fields = {
         "id": study.hex(),
         "kind": f"{spec.kind.name}, version {spec.kind.version}",
-        "settings": spec.settings,
-        "cohort": spec.cohort or "all rows",
+        **describe_request(spec),
         "submitter": format_address(record.submitter),
         "budget": show_amount(spec.budget),
-        "deadline": f"height {record.deadline}",
+        "deadline": f"height {record.deadline}{left}",
         "state": ending.message if ending else state,
     }
     emit_fields(fields | ({"reason": "`aios study follow` decrypts it"} if record.stop else {}))
@@ -204,7 +208,9 @@ def cancel(id: StudyArgument, signing: Signing) -> None:
     \b
     aios study cancel 3f9c
     """
-    submit(signing, CancelStudy(_find(id)))
+    sent, status = send(signing, CancelStudy(study := _find(id)))
+    state = "cancelled" if status else "cancellation sent"
+    emit_fields({"study": study.hex(), "state": state, "transaction": sent.hex()})
 
 
 app.command("key")(study_key)
@@ -214,6 +220,13 @@ def _find(text: str) -> StudyId:
     from compute.sdk.studies import find_study
 
     return ask(lambda client: find_study(client, text))
+
+
+def _time_until(height: int) -> str:
+    from p2p_aios.sdk.governance.client import describe_duration
+
+    blocks = max(0, height - ask(lambda client: client.status()).height)
+    return describe_duration(blocks * ask(lambda client: client.params()).block_interval_ms / 1000)
 
 
 def _split(lists: list[str] | None) -> list[str]:

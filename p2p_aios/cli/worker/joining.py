@@ -93,6 +93,7 @@ CapacityOption = Annotated[
 class RayOptions:
     """The values of these options."""
 
+    context: typer.Context
     ray: Annotated[
         str | None,
         _ray_option(
@@ -137,10 +138,14 @@ class RayOptions:
         Path | None, _ray_option(help="File for the output of Ray. Default: FOLDER/ray.log.")
     ] = None
 
-    def operators(self, nodes: int, is_trusted: bool) -> "tuple[str, Path] | None":
+    def operators(
+        self, nodes: int, consent: ConsentOptions, studies: StudyConsentOptions
+    ) -> "tuple[str, Path] | None":
         """Head and token of the operator's cluster, or None. Raises typer.BadParameter."""
-        if self.address is None or self.is_standalone or self.ray is not None:
-            if is_trusted or self.node_ip or self.ray_folder or self.log_file:
+        named_by = self.context.get_parameter_source("address")
+        is_ignored = studies.allow_study and named_by and named_by.name == "ENVIRONMENT"
+        if self.address is None or is_ignored or self.is_standalone or self.ray is not None:
+            if consent.is_cluster_trusted or self.node_ip or self.ray_folder or self.log_file:
                 raise typer.BadParameter(
                     "--trust-cluster, --node-ip, --ray-folder and --log-file are only for the "
                     "cluster of an operator: --address"
@@ -211,7 +216,7 @@ def join(
     from compute.contributor.worker import WorkerConfig
 
     urls, named = chain.open_nodes(as_json), chain.named()
-    operators, own = cluster.operators(len(urls), consent.is_cluster_trusted), cluster.own()
+    operators, own = cluster.operators(len(urls), consent, studies), cluster.own()
     allowed, limit = _choose_kinds(studies, kinds), checked(parse_amount)(fee_max)
     locked = None if bond is None else checked(parse_amount)(bond)
     given, validator = checked(consent.consent)(), checked(parse_address)(home) if home else None

@@ -11,10 +11,11 @@ from compute.contributor.studies.journal import (
     StudyJournal,
     StudyRequest,
     list_journals,
+    list_known_studies,
     read_study_key,
 )
 from compute.studies.rules import LEVELS_MAX, DisclosureRules
-from p2p_aios.cli.shell.arguments import IdArgument, KeyOption, checked
+from p2p_aios.cli.shell.arguments import KeyOption, checked
 from p2p_aios.cli.shell.display import emit_fields, emit_json
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
@@ -28,6 +29,7 @@ if TYPE_CHECKING:
     from compute.contributor.studies.consent import StudyConsent
     from compute.privacy.consent import Consent
 
+StudyArgument = Annotated[str, typer.Argument(metavar="ID", help="Its first digits are enough.")]
 _USUAL: Final = DisclosureRules()
 _option = partial(typer.Option, rich_help_panel="Which studies you allow")
 _rule = partial(typer.Option, min=1, rich_help_panel="Disclosure rules")
@@ -118,6 +120,11 @@ class SiteFolder:
             raise Invalid("site_folder_missing", why)
         return folder
 
+    def find_study(self, text: str) -> Hash:
+        from compute.sdk.studies import complete_id
+
+        return complete_id(text, list_known_studies(self.find()), "studies of this site")
+
 
 @spread
 def requests(site: SiteFolder) -> None:
@@ -138,30 +145,30 @@ def requests(site: SiteFolder) -> None:
 
 
 @spread
-def approve(id: IdArgument, site: SiteFolder) -> None:
+def approve(id: StudyArgument, site: SiteFolder) -> None:
     """Agree to a study that `aios worker requests` shows. Your site then joins it.
 
     \b
-    aios worker approve 3f9c... --key clinic
+    aios worker approve 3f9c --key clinic
     """
-    request = StudyJournal(site.find(), Hash(id)).decide(is_approved=True)
+    request = StudyJournal(site.find(), site.find_study(id)).decide(is_approved=True)
     emit_fields(_describe(request) | {"decision": "approved"})
 
 
 @spread
-def reject(id: IdArgument, site: SiteFolder) -> None:
+def reject(id: StudyArgument, site: SiteFolder) -> None:
     """Decline a study that `aios worker requests` shows. It then ends for all sites.
 
     \b
-    aios worker reject 3f9c... --key clinic
+    aios worker reject 3f9c --key clinic
     """
-    request = StudyJournal(site.find(), Hash(id)).decide(is_approved=False)
+    request = StudyJournal(site.find(), site.find_study(id)).decide(is_approved=False)
     emit_fields(_describe(request) | {"decision": "rejected"})
 
 
 @spread
 def study_key(
-    id: IdArgument,
+    id: StudyArgument,
     site: SiteFolder,
     out: Annotated[
         Path | None, typer.Option("--out", "-o", help="Write it to this file, only for you.")
@@ -172,9 +179,9 @@ def study_key(
     It opens the totals of all steps, which can show single people.
 
     \b
-    aios study key 3f9c... --key clinic -o study.key
+    aios study key 3f9c --key clinic -o study.key
     """
-    text = read_study_key(site.find(), Hash(id)).hex()
+    text = read_study_key(site.find(), site.find_study(id)).hex()
     if out is not None:
         with open_result(out, is_private=True) as file:
             file.write(f"{text}\n".encode())
@@ -186,15 +193,14 @@ def study_key(
 
 
 def _describe(request: StudyRequest) -> dict[str, str]:
-    from compute.studies.cohort import describe_cohort, read_cohort
+    from compute.studies.wording import describe_request
 
     spec = request.spec
     return {
         "study": request.study.hex(),
         "submitter": format_address(request.submitter),
         "kind": spec.kind.name,
-        "settings": spec.settings,
-        "rows": describe_cohort(read_cohort(spec.cohort)) if spec.cohort else "all",
-        "sites": ", ".join(format_address(site.address) for site in spec.sites),
+        **describe_request(spec),
+        "sites": ", ".join(f"{site.name!r} {format_address(site.address)}" for site in spec.sites),
         "reason": request.reason,
     }

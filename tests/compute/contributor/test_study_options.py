@@ -58,3 +58,15 @@ def test_the_owner_is_told_of_a_wrong_folder_or_id(tmp_path):
     (tmp_path / PIN).touch()
     assert "study_not_waiting" in errors_of("worker", "approve", "ab" * 32)
     assert "study_key_missing" in errors_of("study", "key", "ab" * 32)
+    for end in "01":
+        (tmp_path / "studies" / "open" / f"{'a' * 63}{end}").mkdir(parents=True)
+    assert "2 studies of this site" in errors_of("worker", "approve", "AAAA")
+    assert "no studies of this site" in errors_of("worker", "reject", "bbbb")
+    assert "id_malformed" in errors_of("study", "key", "a*")
+
+
+def test_a_site_ignores_the_cluster_of_the_environment(start, options, monkeypatch):  # noqa: F811
+    monkeypatch.setenv("AIOS_RAY_ADDRESS", options["--address"])
+    assert start(f"--allow-study all {PARTNER}") == 2
+    del options["--address"]
+    assert start(f"--allow-study all {PARTNER}").studies.offered

@@ -23,7 +23,7 @@ from compute.sdk.contributing import Consent, DisclosureRules, StudyConsent, con
 from compute.sdk.studies import order_study, submit_study
 from compute.sdk.study_folder import save_study
 from compute.studies.course import StudyCourse
-from compute.studies.sealing import open_reason, result_secret
+from compute.studies.sealing import SHARED_REASON, open_reason, result_secret
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid
@@ -185,7 +185,7 @@ async def test_a_study_keeps_its_rows_over_a_restart_and_leaves_key_and_result(s
     result = (kept / "keys" / f"{id.hex()}.result").read_bytes()
     assert cid_of(result) == sites.read(STUDIES, id).messages[0]
     key = read_study_key(sites.folders[1], id).hex()
-    assert await sites.aios("study", "key", id.hex()) == {"key": key}
+    assert await sites.aios("study", "key", id.hex()[:4]) == {"key": key}
     await sites.aios("study", "key", id.hex(), "-o", file := sites.rig.folder / "key")
     assert (file.read_text(), file.stat().st_mode & 0o077) == (f"{key}\n", 0)
     assert sites.read(WORKERS, KEYS[0].address) is None
@@ -257,6 +257,7 @@ async def test_refusals_name_no_cell_and_no_path(sites, monkeypatch, caplog):
     for asked in ({"formula": "y ~ z"}, {"where": "z > 0"}):
         ending = await sites.ending(await sites.submit(**asked))
         assert ending[:2] == (StopCause.REFUSED, "unknown_column")
+        assert ending[2].startswith(SHARED_REASON) == ("formula" in asked)
     monkeypatch.setattr(StudyCourse, "measure", fail)
     failed = await sites.ending(await sites.submit())
     sites.files[0].write_text("x,y,z\n1,2,3\n1,2,3\n4,5,6,987654,8\n")
@@ -280,13 +281,14 @@ async def test_studies_that_differ_by_a_row_wait_for_the_owner_also_if_concurren
     second, third = (bytes.fromhex(request["study"]) for request in shown)
     (first,) = set(ids) - {second, third}
     assert first.hex() in shown[0]["reason"]
+    assert (shown[0]["formula"], shown[0]["sites"][:14]) == ("y ~ x", "'site-0' aios1")
     assert sites.read(AGREEMENTS, second).joins[0] is None
-    await sites.aios("worker", "approve", second.hex())
+    await sites.aios("worker", "approve", second.hex()[:12])
     await sites.rig.until(lambda: sites.read(AGREEMENTS, second).joins[0])
     # What the owner has read about the third study does not name the second.
     await sites.aios("worker", "approve", third.hex())
     await sites.rig.until(lambda: waiting() == [third])
-    assert second.hex() in (await sites.aios("worker", "reject", third.hex()))["reason"]
+    assert second.hex() in (await sites.aios("worker", "reject", third.hex()[:12]))["reason"]
     assert (await sites.ending(third))[:2] == (StopCause.DECLINED, "study_rejected")
     await sites.start(1, studies=replace(ALL, approves_all=True))
     assert [await sites.ending(id) for id in (first, second)] == [StudyStatus.DONE] * 2
@@ -374,3 +376,15 @@ async def test_a_study_ends_with_the_grant_of_its_data(sites, measured, monkeypa
     assert (await sites.ending(id))[::2] == (StopCause.DECLINED, "the grant of its data has ended")
     assert 0 not in dict(measured)
     await sites.rig.until(lambda: not list_journals(sites.folders[0]))
+
+
+async def test_a_site_says_why_it_cannot_join(sites, monkeypatch, caplog):
+    assert "can join no study" not in caplog.text
+    await sites.start(0, studies=replace(ALL, rules=DisclosureRules()))
+    assert "can join no study" in caplog.text
+    monkeypatch.setattr("compute.contributor.studies.site.NAME", "absent")
+    sites.nursery.start_soon(partial(sites.start, 0, studies=replace(ALL, kinds={"score"})))
+    await sites.rig.until(lambda: "this chain has not adopted" in caplog.text)
+    monkeypatch.setattr("compute.sdk.studies.NAME", "absent")
+    with pytest.raises(Invalid, match="this chain has not adopted"):
+        await submit_study(sites.client, ALICE, order_study("describe"), SITES)

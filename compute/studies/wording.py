@@ -1,0 +1,46 @@
+"""What a study asks, in words, so that the owner of a site can judge it."""
+
+from dataclasses import fields
+
+from compute.studies.algorithm import read_settings
+from compute.studies.algorithms import find_algorithm
+from compute.studies.cohort import describe_cohort, read_cohort
+from compute.studies.descriptive.population import PopulationShare
+from compute.studies.regression.formula import ModelFormula
+from compute.studies.regression.terms import Factor
+from compute.studies.scoring.attachment import ModelOutline
+from compute.studies.scoring.questions import GroupWish
+from p2p_aios.codec.cid import format_cid
+from p2p_aios.errors import Invalid
+from p2p_aios.types.studies import SubmitStudy
+
+
+def describe_request(spec: SubmitStudy) -> dict[str, str]:
+    """The texts are not escaped. A request that this program cannot read stays as it is."""
+    try:
+        algorithm, cohort = find_algorithm(spec.kind), read_cohort(spec.cohort)
+        columns = algorithm.needs(asked := read_settings(algorithm.settings, spec.settings)).columns
+    except Invalid as fault:
+        return {"settings": spec.settings, "cohort": spec.cohort, "unreadable": fault.message}
+    words = {f.name: _spell(value) for f in fields(asked) if (value := getattr(asked, f.name))}
+    read = "all on offer" if columns is None else ", ".join(dict.fromkeys(columns + cohort.columns))
+    return words | {"columns_read": read, "cohort": describe_cohort(cohort)}
+
+
+def _spell(value: object) -> str:
+    match value:
+        case ModelFormula(outcome, terms, has_intercept, offsets):
+            parts = [*map(_spell, terms), *(f"offset({factor.name})" for factor in offsets)]
+            return f"{outcome.name} ~ {' + '.join(parts) or 1}{'' if has_intercept else ' - 1'}"
+        case tuple():
+            return (":" if isinstance(value[0], Factor) else ", ").join(map(_spell, value))
+        case Factor(name=name) | GroupWish(name, ()):
+            return name
+        case GroupWish(name, values, has_bands):
+            return f"{name} ({'cut at ' * has_bands}{_spell(values)})"
+        case PopulationShare(column, level):
+            return f"{column} = {level}"
+        case ModelOutline():
+            return f"weights {format_cid(value.weights)}, threshold {value.threshold or 'default'}"
+        case _:
+            return "yes" if value is True else str(value)
