@@ -215,8 +215,6 @@ def _flatten(frame: Any) -> pa.Table:
         kind = column.type.value_type if pa.types.is_dictionary(column.type) else column.type
         if pa.types.is_nested(kind) or isinstance(kind, pa.BaseExtensionType):
             cells = given[place] if given else column
-            if hasattr(cells, "cat"):  # With a missing value, (0, 50] would become (0.0, 50.0].
-                cells = cells.cat.rename_categories(str)
             cells = pa.array([*map(str, cells)], pa.string(), mask=column.is_null().to_numpy())
             table = table.set_column(place, name, cells)
     return table

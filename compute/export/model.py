@@ -383,6 +383,9 @@ def _as_array(cells: Any) -> pa.Array:
     if isinstance(cells, str | bytes):
         raise TypeError("a text is one cell, not a column")
     try:
+        if hasattr(cells, "cat") and str(cells.cat.categories.dtype).startswith("interval"):
+            # The bands of `pandas.cut`, as a CSV file would have them.
+            cells = cells.cat.rename_categories(str)
         return pa.array(cells, from_pandas=True)
     except (pa.ArrowInvalid, pa.ArrowTypeError, pa.ArrowNotImplementedError, OverflowError):
         # A column of Python objects may mix types, such as 3 and "?". As text they mean the same.

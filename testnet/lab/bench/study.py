@@ -8,6 +8,7 @@ import math
 import re
 import subprocess
 import time
+import warnings
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field
 from importlib.util import find_spec
@@ -21,6 +22,7 @@ import pyarrow as pa
 import trio
 from pyarrow import csv
 
+from compute.export.odd_values import OddValueWarning
 from compute.sdk.studies import StudyOrder, order_study
 from compute.sdk.study_folder import SavedStudy
 from compute.studies.rules import DisclosureRules
@@ -131,7 +133,9 @@ class StudyBench:
             metrics = self._run(f"{name}_score", LocalSites(sites), order).result.tables["metrics"]
             (auc,) = (row["estimate"] for row in metrics.records() if row["metric"] == "auc")
             place = [str(known) for known in model.classes].index(str(positive))
-            true = roc_auc_score(pooled[label] == positive, model.predict_proba(pooled)[:, place])
+            with warnings.catch_warnings(action="ignore", category=OddValueWarning):
+                risks = model.predict_proba(pooled)[:, place]
+            true = roc_auc_score(pooled[label] == positive, risks)
             self._note(f"{name}_auc", float(auc or math.nan))
             self.peers[f"sklearn_{name}_auc"] = true
             self._note(f"{name}_auc_error", abs(auc - true))

@@ -8,13 +8,14 @@ from hashlib import sha256
 import numpy as np
 import onnx
 import onnxruntime
+import pandas as pd
 import pyarrow as pa
 import pytest
 
 from compute.exact.shard import make_shard
 from compute.export import model as model_module
 from compute.export.graph import encode_onnx, input_names
-from compute.export.model import AllowedFamily, TrainedModel, write_predictions
+from compute.export.model import AllowedFamily, TrainedModel, as_table, write_predictions
 from compute.export.scoring import add_score, is_added_score, score_table
 from compute.features.document import CategoryFeature, NumberFeature, NumberLabel
 from compute.features.encoding import numbered_features
@@ -177,3 +178,8 @@ def test_onnx_runtime_agrees_on_published_tables(shared, name, least):
     for table in (rows, test):
         prediction, _ = run_onnx(model, raw_columns(features, table))
         assert (prediction == model.predict(table)).mean() >= 0.999
+
+
+def test_the_bands_of_pandas_are_text():
+    frame = pd.DataFrame({"band": pd.cut([30, None, 70], [0, 50, 100])})
+    assert as_table(frame)["band"].to_pylist() == ["(0, 50]", None, "(50, 100]"]
