@@ -39,7 +39,7 @@ LARGE = {
 }
 PATIENT = {
     *("test_bench_on_ray", "test_fine_tuning", "test_notebook", "test_pump_on_ray"),
-    *("test_recommendation", "test_scan_on_ray"),
+    *("test_recommendation", "test_scan_on_ray", "test_studies"),
 }
 """Live tests without close deadlines. They need no group. All other live tests are small."""
 CALCULATIONS = (
@@ -53,7 +53,7 @@ CALCULATION_NICENESS = 10
 QUICK = (
     *("codec", "crypto", "types", "trie", "vm", "ledger", "consensus", "mempool", "sync"),
     *("transcripts", "store", "storage", "tables", "sdk", "compute/exact", "compute/aggregation"),
-    "live/test_first_training.py",
+    *("studies/test_protocol.py", "studies/test_regress.py", "live/test_first_training.py"),
 )
 """The part `quick`: it needs nothing but a clone. All else is the part `rest`."""
 

@@ -181,5 +181,5 @@ def test_onnx_runtime_agrees_on_published_tables(shared, name, least):
 
 
 def test_the_bands_of_pandas_are_text():
-    frame = pd.DataFrame({"band": pd.cut([30, None, 70], [0, 50, 100])})
+    frame = pd.DataFrame({"band": pd.cut([30, np.nan, 70], [0, 50, 100])})
     assert as_table(frame)["band"].to_pylist() == ["(0, 50]", None, "(50, 100]"]
