@@ -17,6 +17,7 @@ from p2p_aios.cli.main import app
 from p2p_aios.cli.node.folder import NodeFolder, write_node_folder
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.pkcs8 import encode_pem
 from p2p_aios.node.backup.writing import write_backup
 from p2p_aios.node.chain.local_chain import open_chain
@@ -31,7 +32,7 @@ from tests.compute.pretrained.tiny import write_pretrained
 from tests.live.test_gateway_ray import BASE, SHARD, rows
 from tests.node.entries import entry_of
 from tests.pump.datasets import pump
-from tests.rpc.world import BOB, GENESIS
+from tests.rpc.world import ALICE, BOB, GENESIS
 
 ID: Final = "ab" * 32
 SAMPLES: Final[dict[str, str]] = {
@@ -62,6 +63,12 @@ SAMPLES: Final[dict[str, str]] = {
     "DATA": "data.npz",
     "TABLE": "table.csv",
     "TABLE...": "table.csv",
+    "[TABLE...]": " ".join(f"--site={format_address(key.address)}" for key in (ALICE, BOB)),
+    "--formula": "y ~ x",
+    **{f"study {kind} --out": "result" for kind in ("describe", "regress", "survival", "follow")},
+    "--time": "x",
+    "--event": "y",
+    "--model": "model",
     "--label": "y",
     "--like": "table.csv",
     "TASK": ID,
@@ -204,7 +211,7 @@ def _words(command: str, param: Any) -> list[str]:
     asked = option or param.metavar or param.name
     sample = SAMPLES.get(f"{command} {asked}", SAMPLES.get(asked))
     assert sample is not None, f"say in SAMPLES what `aios {command}` gets for {asked}"
-    return [sample] if option is None else [option, sample]
+    return sample.split() if option is None else [option, sample]
 
 
 def is_starter(command: str) -> bool:

@@ -24,7 +24,7 @@ ERROR = re.compile(r"^error \[([a-z0-9_]+)\]: .+", re.MULTILINE)
 WORKS = 36
 """At least so many commands do what they say where nothing is wrong."""
 HEAVY = ("job", "storage", "contract", "data", "pump", "db", "network", "node", "doctor", "testnet")
-HEAVY += ("worker", "learn", "fairness", "verify", "agent", "model")
+HEAVY += ("worker", "learn", "fairness", "verify", "agent", "study", "model")
 """Groups that load large libraries. They come last, in this order: see `troubled`."""
 
 

@@ -13,6 +13,7 @@ from p2p_aios.ledger.chapters import RULEBOOK
 CLAIMS: Final = {
     "Grant.reader": "a gift: it binds the reader to nothing",
     "JoinStudy.signer": "the other sites check that it is the key of the sender",
+    "OfferStudies.signer": "a submitter checks that it is the key of the site",
     "SignResult.signer": "it must be the key of the sender",
     "OfferStorage.node": "reserves nothing; readers try all addresses that are named for a peer",
     "RegisterAgent.public_key": "it must be the key of the sender",
