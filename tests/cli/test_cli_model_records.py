@@ -76,7 +76,7 @@ def test_a_changed_folder_becomes_the_next_version_and_a_parent(run, node, tmp_p
     assert "claimed protection" in run("verify", "model", "child").out
     with node.paused():
         node.call(make_blocks, node.backend, proofs.genesis.params.epoch_blocks)
-    monkeypatch.setattr("compute.verify.folder.is_quorum", lambda *_: False)
+    monkeypatch.setattr("compute.export.record_proofs.is_quorum", lambda *_: False)
     monkeypatch.setattr("p2p_aios.sdk.light.TRUSTING_MS", 2**62)  # the chain's time is years ago
     trusted = ask(lambda client: client.checkpoint())
     assert trusted.committee.epoch > proofs.first.epoch
