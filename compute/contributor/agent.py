@@ -73,6 +73,8 @@ class Policy:
     consent: Consent = field(default_factory=Consent)
     """Whom the data may serve, and how."""
     studies: StudyConsent = field(default_factory=StudyConsent)
+    needs_approval: bool = False
+    """Whether each task and study waits for the owner's approval, or for a standing rule."""
 
 
 class Agent:

@@ -1,7 +1,9 @@
 """The chapters of AIOS. Their order is part of the protocol: each block runs them in this order."""
 
+from dataclasses import replace
 from typing import Final
 
+from p2p_aios.codec import schema
 from p2p_aios.ledger.activation.chapter import ACTIVATION
 from p2p_aios.ledger.agents.chapter import AGENT_CHAPTER
 from p2p_aios.ledger.compute.chapter import COMPUTE, COMPUTE_2
@@ -13,6 +15,7 @@ from p2p_aios.ledger.learning.chapter import LEARNING
 from p2p_aios.ledger.learning.chapter_2 import LEARNING_2
 from p2p_aios.ledger.learning.chapter_3 import LEARNING_3
 from p2p_aios.ledger.membership.chapter import MEMBERSHIP
+from p2p_aios.ledger.membership.chapter_2 import MEMBERSHIP_2
 from p2p_aios.ledger.money.chapter import MONEY
 from p2p_aios.ledger.oracle.chapter import ORACLE_CHAPTER
 from p2p_aios.ledger.registry.chapter import REGISTRY, REGISTRY_2
@@ -20,6 +23,8 @@ from p2p_aios.ledger.rulebook import Rulebook
 from p2p_aios.ledger.scores.chapter import SCORES
 from p2p_aios.ledger.storage.chapter import STORAGE
 from p2p_aios.ledger.studies.chapter import STUDY_CHAPTER
+from p2p_aios.types.activation import Edition
+from p2p_aios.types.membership import MembershipParameters
 
 CHAPTERS: Final = (
     REGISTRY,
@@ -40,6 +45,7 @@ CHAPTERS: Final = (
     AGENT_CHAPTER,
     STUDY_CHAPTER,
     MEMBERSHIP,
+    MEMBERSHIP_2,
 )
 RULEBOOK: Final = Rulebook(ACTIVATION, CHAPTERS)
 FIRST_EDITIONS: Final = tuple(
@@ -56,3 +62,12 @@ CLOSED_EDITIONS: Final = tuple(
     if edition in FIRST_EDITIONS or edition.chapter == MEMBERSHIP.name
 )
 """What a new chain follows if only admitted accounts may validate and contribute."""
+
+
+def closed_editions(parameters: MembershipParameters) -> tuple[Edition, ...]:
+    """`CLOSED_EDITIONS` with these parameters, as for a private network."""
+    encoded = schema.encode(parameters)
+    return tuple(
+        replace(edition, parameters=encoded) if edition.chapter == MEMBERSHIP.name else edition
+        for edition in CLOSED_EDITIONS
+    )

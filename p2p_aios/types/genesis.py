@@ -4,11 +4,13 @@ from typing import Annotated, Any, Final
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.params import Params
 from p2p_aios.types.activation import CHAPTERS_MAX, FOUNDING, Edition
 from p2p_aios.types.committee import PeerIdBytes
+from p2p_aios.types.membership import MemberName
 from p2p_aios.types.vote import SEATS_MAX
 from p2p_aios.units import Address, Amount, Hash, Millis, PublicKey
 
@@ -27,6 +29,8 @@ class GenesisValidator:
     peer_id: PeerIdBytes
     """Identity on the peer-to-peer network."""
     beacon_anchor: Hash
+    name: Annotated[MemberName, Since(3)] = ""
+    """As a member of a closed network."""
 
 
 @dataclass(frozen=True, slots=True)

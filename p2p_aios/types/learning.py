@@ -24,6 +24,7 @@ from p2p_aios.types.masking import Masking
 from p2p_aios.types.model import ModelSpec, TrainingPlan, model_documents
 from p2p_aios.types.privacy import BudgetStatement, Guarantee
 from p2p_aios.types.protection import Protection
+from p2p_aios.types.sites import RequestPurpose, TableName
 from p2p_aios.units import FIXED_ONE, Address, Amount, Cid, Hash
 
 TaskId = Hash
@@ -112,6 +113,8 @@ class SubmitTask(Action, tag=32):
     guarantee: Annotated[Guarantee | None, Since(2)] = None
     """What all rounds together cost each contributor. The chain checks it against the noise of
     `protection`. In a masked task, that is the noise of a sum: see `types.shared_noise`."""
+    purpose: Annotated[RequestPurpose, Since(3)] = ""
+    table: Annotated[TableName, Since(3)] = ""
 
 
 @dataclass(frozen=True, slots=True)

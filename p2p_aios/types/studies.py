@@ -13,6 +13,7 @@ from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
 from p2p_aios.types.event import Event, Payment
+from p2p_aios.types.sites import RequestPurpose, TableName
 from p2p_aios.units import Address, Amount, Cid, Hash, PublicKey, Signature
 
 SITES_MAX: Final = 64
@@ -82,6 +83,8 @@ class SubmitStudy(Action, tag=171, since=3):
     """Until the deadline."""
     budget: Amount
     """In equal shares for the sites, if all sign a result. Otherwise it returns."""
+    purpose: RequestPurpose = ""
+    table: TableName = ""
 
 
 @dataclass(frozen=True, slots=True)

@@ -3,15 +3,24 @@
 from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.ledger.environment import epoch_of
-from p2p_aios.ledger.membership.records import MEMBERS, MEMBERS_MAX, OPEN_VOTES_MAX, votes_of
+from p2p_aios.ledger.membership.records import (
+    MEMBERS,
+    MEMBERS_MAX,
+    OPEN_VOTES_MAX,
+    is_private,
+    member_record,
+    votes_of,
+)
 from p2p_aios.ledger.query import NoParameters, query
 from p2p_aios.ledger.registry.records import CHAIN, COMMITTEES, epoch_key
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import Count
 from p2p_aios.params import Params
 from p2p_aios.types.committee import Member
+from p2p_aios.types.membership import MemberName, MemberRoles
 from p2p_aios.types.vote import SEATS_MAX
 from p2p_aios.units import Address
 
@@ -30,6 +39,14 @@ class MembershipMotion:
 
 
 @dataclass(frozen=True, slots=True)
+class NamedMember:
+    account: Address
+    name: MemberName
+    roles: MemberRoles
+    is_removed: bool = False
+
+
+@dataclass(frozen=True, slots=True)
 class MembersView:
     is_closed: bool
     """If not, everybody may validate and contribute, and the lists are empty."""
@@ -38,6 +55,10 @@ class MembersView:
     motions: Annotated[tuple[MembershipMotion, ...], Size(0, SEATS_MAX * OPEN_VOTES_MAX)]
     """Ascending by account."""
     committee_weight: Count
+    is_private: Annotated[bool, Since(3)] = False
+    """Whether only members may read."""
+    named: Annotated[tuple[NamedMember, ...], Size(0, 2 * MEMBERS_MAX), Since(3)] = ()
+    """The members that have a name, and those of them that were removed last."""
 
 
 @query("network.members", NoParameters, MembersView)
@@ -63,7 +84,9 @@ def list_members(state: State, params: Params, _: NoParameters) -> MembersView:
         )
         for account in sorted(voters)
     )
-    return MembersView(True, members.accounts, motions, total)
+    records = {account: member_record(state, account) for account in members.accounts}
+    named = tuple(NamedMember(at, it.name, it.roles) for at, it in records.items() if it.name)
+    return MembersView(True, members.accounts, motions, total, is_private(state), named)
 
 
 QUERIES: Final = (list_members,)

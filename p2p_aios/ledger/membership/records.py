@@ -7,8 +7,14 @@ from p2p_aios.codec.limits import Size
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import table
-from p2p_aios.units import Address, Epoch
+from p2p_aios.types.committee import PeerIdBytes
+from p2p_aios.types.membership import InviteMember, MemberName, MemberRole, MemberRoles
+from p2p_aios.types.vote import SEATS_MAX
+from p2p_aios.units import Address, Epoch, Height
 
+NAME: Final = "membership"
+NODES_MAX: Final = 8
+"""Nodes that one member has claimed. After that, its oldest claim ends."""
 MEMBERS_MAX: Final = 4096
 """More than all places for validators, workers and storage providers together."""
 OPEN_VOTES_MAX: Final = 256
@@ -41,6 +47,45 @@ class OpenVotes:
     """At most one on each account, the oldest first."""
 
 
+@dataclass(frozen=True, slots=True)
+class MemberRecord:
+    """It stays after a removal, so that old blocks keep their names. `MEMBERS` says who is one."""
+
+    name: MemberName = ""
+    roles: MemberRoles = tuple(MemberRole)
+    nodes: Annotated[tuple[PeerIdBytes, ...], Size(0, NODES_MAX)] = ()
+
+
+@dataclass(frozen=True, slots=True)
+class MemberLink:
+    account: Address
+
+
+@dataclass(frozen=True, slots=True)
+class InvitationRecord:
+    terms: InviteMember
+    inviters: Annotated[tuple[Address, ...], Size(1, SEATS_MAX)]
+    is_granted: bool
+    """Whether enough validators have supported it."""
+    is_revoked: bool = False
+    used_by: Address | None = None
+    used: Height | None = None
+
+
+@dataclass(frozen=True, slots=True)
+class PrivateSince:
+    height: Height
+
+
+def member_record(state: State, account: Address) -> MemberRecord:
+    """An account that was admitted by its address has all roles, and no name."""
+    return state.get(MEMBER_RECORDS, account) or MemberRecord()
+
+
+def is_private(state: State) -> bool:
+    return state.get(PRIVATE) is not None
+
+
 def votes_of(state: State, validator: Address, epoch: int) -> tuple[MembershipVote, ...]:
     """The votes of a validator that count in this epoch."""
     found = state.get(OPEN_VOTES, validator)
@@ -51,3 +96,11 @@ MEMBERS: Final = table(b"\x68", MemberIndex, remembered=4)
 """An open network does not have this record."""
 OPEN_VOTES: Final = table(b"\x69", OpenVotes, remembered=128)
 """By address of the validator. Each has its own, so that none can crowd out those of others."""
+MEMBER_RECORDS: Final = table(b"\x6a", MemberRecord, remembered=128)
+"""By address."""
+MEMBER_NODES: Final = table(b"\x6b", MemberLink)
+"""By peer id."""
+INVITATIONS: Final = table(b"\x6c", InvitationRecord)
+"""By ticket."""
+PRIVATE: Final = table(b"\x6d", PrivateSince, remembered=2)
+"""Only a private network has this record."""

@@ -10,6 +10,7 @@ from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import Count, table
+from p2p_aios.types.sites import DescribeSite
 from p2p_aios.types.studies import (
     SITES_MAX,
     JoinStudy,
@@ -21,7 +22,7 @@ from p2p_aios.types.studies import (
     StudyStatus,
     SubmitStudy,
 )
-from p2p_aios.units import Address, Amount, Cid, Hash, Height, PublicKey, Signature
+from p2p_aios.units import Address, Amount, Cid, Hash, Height, Millis, PublicKey, Signature
 
 NAME: Final = "studies"
 SITE_STUDIES_MAX: Final = 16
@@ -33,6 +34,19 @@ class SiteOffer:
     offer: OfferStudies
     open: Annotated[tuple[StudyId, ...], Size(0, SITE_STUDIES_MAX)]
     """If very many studies end at once, some leave this list in a later block."""
+
+
+@dataclass(frozen=True, slots=True)
+class SitePresence:
+    """Apart from its description, because tasks read it often."""
+
+    needs_approval: bool
+    seen_ms: Millis
+
+
+@dataclass(frozen=True, slots=True)
+class SiteDescription:
+    description: DescribeSite
 
 
 @dataclass(frozen=True, slots=True)
@@ -107,7 +121,19 @@ STUDY_COUNTS: Final = table(b"\x74", StudyCount)
 """By the name of a list: its length. By study and address: the late actions of a site."""
 LISTED_STUDIES: Final = table(b"\x75", ListedStudy)
 """By the name of a list, and the `number_key` of a place in it."""
-TABLES: Final = (SITE_OFFERS, STUDIES, AGREEMENTS, STUDY_STEPS, STUDY_COUNTS, LISTED_STUDIES)
+SITE_PRESENCES: Final = table(b"\x76", SitePresence)
+SITE_DESCRIPTIONS: Final = table(b"\x77", SiteDescription)
+"""Both by address."""
+TABLES: Final = (
+    SITE_OFFERS,
+    STUDIES,
+    AGREEMENTS,
+    STUDY_STEPS,
+    STUDY_COUNTS,
+    LISTED_STUDIES,
+    SITE_PRESENCES,
+    SITE_DESCRIPTIONS,
+)
 
 
 def require_study(state: State, id: StudyId) -> StudyRecord:

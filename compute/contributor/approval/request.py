@@ -1,0 +1,63 @@
+"""What a task or a study asks of a site. The site writes it, from proofs and from its own data."""
+
+from dataclasses import dataclass
+from typing import Annotated
+
+from p2p_aios.codec import schema
+from p2p_aios.codec.limits import Size
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.ledger.table import Count
+from p2p_aios.tables.dataset import DataTexts
+from p2p_aios.types.membership import MemberName
+from p2p_aios.types.privacy import Guarantee
+from p2p_aios.types.sites import RequestPurpose, TableName
+from p2p_aios.units import Address, Hash
+
+Sentences = Annotated[str, Size(0, 1 << 20)]
+
+
+@dataclass(frozen=True, slots=True)
+class RequestParty:
+    address: Address
+    name: MemberName
+    """As the chain has it, not as the submitter calls it."""
+
+
+@dataclass(frozen=True, slots=True)
+class UsedData:
+    table: TableName
+    version: Hash
+    """It changes with the content of the table, and with its mapping."""
+    columns: DataTexts
+    rows: Count
+
+
+@dataclass(frozen=True, slots=True)
+class SiteRequest:
+    chain_id: Hash
+    site: Address
+    work: Hash
+    """The id of the task or study. It is the hash of what the submitter has signed."""
+    kind: Annotated[str, Size(1, 32)]
+    """`train`, or the kind of study."""
+    submitter: RequestParty
+    purpose: RequestPurpose
+    sites: Annotated[tuple[RequestParty, ...], Size(0, 256)]
+    """All that it names, also this one."""
+    data: UsedData
+    question: Sentences
+    """What is calculated. This and the next two are for people."""
+    leaves: Sentences
+    readers: Sentences
+    is_masked: bool
+    guarantee: Guarantee | None
+    """Of all that leaves together. None: no ε holds."""
+    policies: Annotated[tuple[Address, ...], Size(0, 64)] = ()
+    """Contracts that have accepted it."""
+    concerns: Sentences = ""
+    """Why a person must decide, whatever the standing rules say."""
+
+    @property
+    def digest(self) -> Hash:
+        """What an approval binds."""
+        return sha256(schema.encode(self))
