@@ -108,6 +108,9 @@ class NetworkSection:
     discover: bool = True
     """Whether the node exchanges addresses. If not, it tells its own to nobody, and connects only
     to `peers` and to the members of its committee."""
+    private: bool = False
+    """For a new node of a network that became private after its genesis. The node then serves no
+    stranger while it replays the blocks from before."""
 
 
 @dataclass(frozen=True, slots=True)
