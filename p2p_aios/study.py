@@ -205,7 +205,7 @@ async def _ask_sites(
 ) -> SavedStudy | None:
     check_study_place(out)
     key, named, tell = wishes.key, wishes.sites, wishes.tell
-    sites = studies.parse_sites(map("=".join, named.items()) if isinstance(named, dict) else named)
+    texts = map("=".join, named.items()) if isinstance(named, dict) else named
     budget = None if wishes.budget is None else parse_amount(str(wishes.budget))
     deadline_s = None if wishes.deadline is None else studies.parse_deadline(str(wishes.deadline))
     trusted = read_checkpoint(Path(wishes.checkpoint)) if wishes.checkpoint else None
@@ -213,6 +213,7 @@ async def _ask_sites(
         key = load_keystore(Path(key), os.environ.get("AIOS_PASSPHRASE"))
     with interruption:
         async with Client(wishes.node, wishes.token, checked=trusted, signer=key) as client:
+            sites = await studies.find_sites(client, texts)
             id = await studies.submit_study(
                 client, key, order, sites, budget=budget, deadline_s=deadline_s, tell=tell
             )

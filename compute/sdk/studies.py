@@ -24,16 +24,18 @@ from compute.studies.protocol import steps_needed
 from compute.studies.rows import RowNeeds
 from compute.studies.sealing import SHARED_REASON, box_key, open_reason, result_secret, seal_box
 from p2p_aios.codec import schema
-from p2p_aios.crypto.keys import KeyPair, address_of, is_signed, parse_address
+from p2p_aios.crypto.keys import KeyPair, address_of, format_address, is_signed, parse_address
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.ledger.studies import queries
 from p2p_aios.ledger.studies.queries import StudyView
 from p2p_aios.ledger.studies.records import NAME
 from p2p_aios.sdk.chapters import require_chapter
 from p2p_aios.sdk.client import Client, require_success
+from p2p_aios.sdk.names import find_member, learn_names
 from p2p_aios.system.terminal import escape
 from p2p_aios.tables.names import listed, quoted
 from p2p_aios.types import studies
+from p2p_aios.types.membership import MemberRole
 from p2p_aios.types.studies import SITES_MAX, StopCause, StudyId, StudySite, StudyStatus
 from p2p_aios.units import AIOS, Address, Amount, Hash, format_amount
 
@@ -101,6 +103,22 @@ def parse_sites(texts: Iterable[str]) -> tuple[StudySite, ...]:
     sites = tuple(StudySite(parse_address(place), name or place[:12]) for name, _, place in parts)
     check_site_names([site.name for site in sites])
     return sites
+
+
+async def find_sites(client: Client, texts: Iterable[str]) -> tuple[StudySite, ...]:
+    """As `parse_sites`, or members by their names. Also raises as `find_member`."""
+    members = await learn_names(client)
+
+    def spell_out(text: str) -> str:
+        if not members or "=aios1" in text.lower():
+            return text
+        if text.lower().startswith("aios1"):
+            names = (each.name for each in members if each.account == parse_address(text))
+            return f"{next(names, '')}={text}"
+        member = find_member(members, text, MemberRole.SITE)
+        return f"{member.name}={format_address(member.account)}"
+
+    return parse_sites(map(spell_out, texts))
 
 
 def check_site_names(names: Sequence[str]) -> None:

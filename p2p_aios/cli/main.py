@@ -18,6 +18,7 @@ import typer
 
 from p2p_aios import __version__
 from p2p_aios.cli.shell import session
+from p2p_aios.cli.shell.names import named
 from p2p_aios.cli.shell.old_typer import mend_old_typer
 from p2p_aios.cli.shell.plugins import RootGroup
 from p2p_aios.cli.shell.repeats import refuse_repeats
@@ -261,7 +262,7 @@ def _report(code: str, message: str, exit_code: int, is_json: bool, details: dic
     else:
         with suppress(OSError):  # if stderr is closed, the exit code must do
             first, *below = join_lines(message).split("\n")
-            warn(f"error [{code}]: {first}", *below)
+            warn(*map(named, (f"error [{code}]: {first}", *below)))
     return exit_code
 
 

@@ -13,6 +13,9 @@ import trio
 
 from p2p_aios.codec import schema
 from p2p_aios.errors import Corrupt, Invalid, InvariantBroken, Unavailable, first_error
+from p2p_aios.ledger.membership.queries import list_members
+from p2p_aios.ledger.query import NoParameters
+from p2p_aios.ledger.state import State
 from p2p_aios.network.gossip import Topic
 from p2p_aios.node.assembly import open_parts
 from p2p_aios.node.chain.candidate import Candidate
@@ -24,6 +27,8 @@ from p2p_aios.node.metrics import Metrics
 from p2p_aios.node.parts import Parts
 from p2p_aios.node.program import PROGRAM, NodeProgram
 from p2p_aios.node.serving.process import open_rpc_process
+from p2p_aios.sdk.names import NAMES_S, label_members
+from p2p_aios.system.names import remember_names
 from p2p_aios.system.process import ending_signals, spare_collector
 from p2p_aios.system.support import require_linux
 from p2p_aios.types.block import FinalizedBlock
@@ -129,6 +134,7 @@ async def serve_node(
         if parts.announcements is not None:
             nursery.start_soon(parts.announcements.run)
         nursery.start_soon(_follow, parts)
+        nursery.start_soon(_keep_names, parts)
         if parts.key is not None:
             nursery.start_soon(_fetch_models, parts)
         if parts.voting is not None:
@@ -154,6 +160,15 @@ async def _follow(parts: Parts) -> None:
     if parts.voting is not None:
         await parts.voting.unseated.wait()
     await parts.catchup.follow()
+
+
+async def _keep_names(parts: Parts) -> None:
+    """Let the log and the diagnosis show members by their names."""
+    while True:
+        with parts.chain.state() as reader:
+            view = list_members.project(State(reader), parts.chain.params, NoParameters())
+        remember_names(label_members(view.named if view else ()))
+        await trio.sleep(NAMES_S)
 
 
 async def _fetch_models(parts: Parts) -> None:

@@ -16,6 +16,8 @@ import warnings
 from types import TracebackType
 from typing import Any, Final, Literal
 
+from p2p_aios.system.names import with_names
+
 _OBEYED: Final = re.compile(
     r"[\x00-\x1f\x7f-\x9f"  # control characters
     r"\u061c\u200e\u200f\u202a-\u202e\u2066-\u2069"  # the direction of text
@@ -89,7 +91,7 @@ class PlainFormatter(logging.Formatter):
     """Writes each record as one line. A traceback is indented, so that it cannot forge a record."""
 
     def formatMessage(self, record: logging.LogRecord) -> str:  # noqa: N802
-        return escape(super().formatMessage(record))
+        return escape(with_names(super().formatMessage(record)))
 
     def format(self, record: logging.LogRecord) -> str:
         return _indent_below(super().format(record))

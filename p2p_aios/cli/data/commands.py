@@ -9,7 +9,7 @@ from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
 import typer
 
-from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_id, parse_owner
+from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_owner, parse_short_id
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table
 from p2p_aios.cli.shell.files import picture_format, write_file
 from p2p_aios.cli.shell.optiongroup import spread
@@ -109,7 +109,7 @@ def register(
     source: Annotated[
         list[bytes] | None,
         typer.Option(
-            parser=checked(parse_id),
+            parser=checked(parse_short_id),
             metavar="ID",
             help="Dataset from which this one was made. Repeat it for more.",
         ),
@@ -117,7 +117,9 @@ def register(
     previous: Annotated[
         bytes | None,
         typer.Option(
-            parser=checked(parse_id), metavar="ID", help="Your former version of this dataset."
+            parser=checked(parse_short_id),
+            metavar="ID",
+            help="Your former version of this dataset.",
         ),
     ] = None,
     stored: Annotated[

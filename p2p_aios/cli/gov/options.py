@@ -10,7 +10,7 @@ import typer
 
 from p2p_aios.cli.contract.values import open_named, parse_arguments
 from p2p_aios.cli.fairness.options import find_number, parse_limit
-from p2p_aios.cli.shell.arguments import parse_id, parse_owner
+from p2p_aios.cli.shell.arguments import parse_owner, parse_short_id
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.fairness.queries import GetStandard, get_standard
 from p2p_aios.ledger.governance import queries
@@ -129,7 +129,7 @@ class ChangeOptions:
             number = await find_number(client, model)
             policies = await _policies(client, self.policies or ())
             changes.append(proposals.PromoteModel(_channel(channel), number, policies))
-        changes += (proposals.StopTask(parse_id(id)) for id in self.stopped or ())
+        changes += (proposals.StopTask(parse_short_id(id)) for id in self.stopped or ())
         for recipient, amount in _pairs(self.payments, "--spend ADDRESS=AMOUNT"):
             changes.append(proposals.SpendTreasury(parse_owner(recipient), parse_amount(amount)))
         value = parse_amount(self.value or "0")

@@ -10,7 +10,7 @@ from typing import Annotated
 
 import typer
 
-from p2p_aios.cli.shell.arguments import checked, parse_id
+from p2p_aios.cli.shell.arguments import checked, parse_short_id
 from p2p_aios.cli.shell.files import NamedBlob, name_blob
 from p2p_aios.cli.shell.model_options import (
     LayersOption,
@@ -80,7 +80,7 @@ def find_subject(shape: Shape) -> Subject:
         raise typer.BadParameter("--model and --activation also need --layers")
     task = None
     if shape.task is not None:
-        id = checked(parse_id)(shape.task)
+        id = checked(parse_short_id)(shape.task)
         task = ask(lambda client: client.task(id))
     if shape.layers is not None:
         kind, activation = shape.kind or "mlp", shape.activation or "relu"

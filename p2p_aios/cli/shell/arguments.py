@@ -1,14 +1,16 @@
 """Parsers of command-line values, and the options that several commands share."""
 
 import os
+import re
 import stat
 import sys
 from collections.abc import Callable
 from pathlib import Path
-from typing import Annotated, Final, ParamSpec, TypeVar
+from typing import TYPE_CHECKING, Annotated, Final, ParamSpec, TypeVar
 
 import typer
 
+from p2p_aios.cli.shell.names import ask_anywhere
 from p2p_aios.cli.shell.session import current
 from p2p_aios.crypto.keys import KeyPair, parse_address
 from p2p_aios.crypto.passphrase import read_passphrase_file
@@ -16,6 +18,9 @@ from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable
 from p2p_aios.errors import AiosError, Invalid
 from p2p_aios.system.terminal import escape, warn
 from p2p_aios.units import Address, Hash, parse_amount
+
+if TYPE_CHECKING:
+    from p2p_aios.types.membership import MemberRole
 
 KEY_DEFAULT: Final = "default"
 Given = ParamSpec("Given")
@@ -53,7 +58,35 @@ def parse_id(text: str) -> Hash:
     return Hash(value)
 
 
-def parse_owner(text: str) -> Address:
+def parse_short_id(text: str) -> Hash:
+    """An id, or at least its first four digits. Raises as `parse_id` and `complete_work_id`."""
+    if not re.fullmatch("[0-9a-f]{4,63}", prefix := text.lower().removeprefix("0x").rstrip("…")):
+        return parse_id(text)
+    from p2p_aios.sdk.names import complete_work_id
+
+    return ask_anywhere(lambda client: complete_work_id(client, prefix))
+
+
+def parse_owner(text: str, role: "MemberRole | None" = None) -> Address:
+    """As `parse_account`, or else the name of a member. Also raises as `find_member`."""
+    try:
+        return parse_account(text)
+    except Invalid as fault:
+        if text == KEY_DEFAULT or text.lower().startswith("aios1") or text.endswith(".pem"):
+            raise
+        from p2p_aios.sdk.names import find_member, learn_names
+
+        try:
+            members = ask_anywhere(learn_names)
+        except AiosError as failure:
+            # No key has a space in its name, so the user has meant a member.
+            raise (failure if " " in text and "/" not in text else fault) from None
+        if not members:
+            raise
+    return find_member(members, text, role).account
+
+
+def parse_account(text: str) -> Address:
     """An address, or the name of one of the user's keys.
 
     Raises Invalid: `address_malformed`, `key_ambiguous`, and as `key_address`.
@@ -91,11 +124,11 @@ AddressArgument = Annotated[
     bytes, typer.Argument(parser=checked(parse_owner), metavar="ADDRESS|KEY")
 ]
 AmountArgument = Annotated[int, typer.Argument(parser=checked(parse_amount), metavar="AMOUNT")]
-IdArgument = Annotated[bytes, typer.Argument(parser=checked(parse_id), metavar="ID")]
+IdArgument = Annotated[bytes, typer.Argument(parser=checked(parse_short_id), metavar="ID")]
 OwnerArgument = Annotated[
     str,
     typer.Argument(
-        metavar="ADDRESS|KEY", envvar="AIOS_KEY", help="An address, or one of your keys."
+        metavar="ADDRESS|KEY", envvar="AIOS_KEY", help="An address, one of your keys, or a member."
     ),
 ]
 OwnerOption = Annotated[

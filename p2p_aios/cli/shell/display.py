@@ -13,6 +13,7 @@ from itertools import takewhile
 from typing import Annotated, Any, Final, NewType, get_args, get_origin
 
 from p2p_aios.aliases import FORMER_SCHEMA
+from p2p_aios.cli.shell.names import named
 from p2p_aios.cli.shell.session import current
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
@@ -100,26 +101,31 @@ def emit_json(value: Any) -> None:
 
 
 def print_table(
-    columns: Sequence[str], rows: Sequence[Sequence[str]], *, has_fields: bool = True
+    columns: Sequence[str],
+    rows: Sequence[Sequence[str]],
+    *,
+    has_fields: bool = True,
+    shows_names: bool = True,
 ) -> None:
     """Print a table. If the terminal is too narrow, print each row as a list of fields.
 
     Ids and addresses are never cut or wrapped, because people copy them.
     has_fields: whether the columns are names of fields. Otherwise they are titles as they stand.
+    shows_names: whether members appear by their names. Otherwise, their addresses stay.
     """
     if not rows:
         say("none")
         return
     # Escaped before they are measured.
     titles = [escape(_label(name.rpartition(".")[2]) if has_fields else name) for name in columns]
-    rows = [list(map(escape, row)) for row in rows]
+    rows = [[escape(named(cell) if shows_names else cell) for cell in row] for row in rows]
     widths = [max(map(len, cells)) for cells in zip(titles, *rows, strict=True)]
     whole = sum(widths) + len(COLUMN_GAP) * (len(widths) - 1)
     if sys.stdout.isatty() and whole > shutil.get_terminal_size().columns:
         for number, row in enumerate(rows):
             if number:
                 say()
-            _print_fields(list(zip(titles, row, strict=True)))
+            _print_fields(list(zip(titles, row, strict=True)), shows_names=False)
         return
     say(*(COLUMN_GAP.join(map(str.ljust, cells, widths)).rstrip() for cells in (titles, *rows)))
 
@@ -235,12 +241,14 @@ def _is_long(items: tuple[Any, ...]) -> bool:
     return any(map(is_dataclass, items)) or (len(items) > 1 and isinstance(items[0], bytes))
 
 
-def _print_fields(pairs: Sequence[tuple[str, str]]) -> None:
+def _print_fields(pairs: Sequence[tuple[str, str]], *, shows_names: bool = True) -> None:
     """Print one field per line. A nested field such as `a.b` is indented below `a`."""
     rows: list[tuple[str, str]] = []
     above: list[str] = []
-    for name, text in pairs:
-        path = name.split(".")
+    for name, plain in pairs:
+        path, text = name.split("."), named(plain) if shows_names else plain
+        if text != plain and path[-1] == "address":
+            text = f"{plain} ({text})"
         shared = takewhile(lambda pair: pair[0] == pair[1], zip(above, path, strict=False))
         for depth in range(sum(1 for _ in shared), len(path)):
             label = INDENT * depth + escape(_label(path[depth]))

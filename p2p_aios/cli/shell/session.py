@@ -53,6 +53,8 @@ class Session:
     """What gives the keys of this command. The last one signs in, if a node demands a token."""
     unlocked: "dict[Path, KeyPair]" = field(default_factory=dict, repr=False, compare=False)
     """Keys by their files, so that nobody is asked twice for a passphrase."""
+    asked: set[str] = field(default_factory=set, repr=False, compare=False)
+    """Has "node" once the command has asked it, and "names" once it has read those of members."""
 
     @property
     def home(self) -> Path:
@@ -180,6 +182,7 @@ def ask(
     from p2p_aios.sdk.checkpoint import renew_checkpoint
 
     session = current()
+    session.asked.update(() if rpc else ("node",))
     file = session.checkpoint if checked is None else None
     checked = checked or session.read_trusted()
 

@@ -38,7 +38,7 @@ class StudyOptions:
     ] = None
     site: Annotated[
         list[str] | None,
-        option("[NAME=]ADDRESS", "A site of a real network, in place of a file. Repeat it."),
+        option("SITE", "In place of a file: a member's name, or [NAME=]ADDRESS. Repeat it."),
     ] = None
     where: Annotated[
         str | None, option("CONDITION", "Only such rows, e.g. \"age >= 50 and sex == 'f'\".")
@@ -87,15 +87,15 @@ class StudyOptions:
             return _print_saved(study_tables(sites, order, self.out, self.save_key, tell))
 
     def _submit(self, order: "StudyOrder") -> None:
-        from compute.sdk.studies import parse_deadline, parse_sites, submit_study
+        from compute.sdk.studies import find_sites, parse_deadline, submit_study
         from compute.sdk.study_folder import check_study_place
 
-        sites = checked(parse_sites)(self.site or ())
         budget = checked(parse_amount)(self.budget) if self.budget else None
         deadline_s = checked(parse_deadline)(self.deadline) if self.deadline else None
         if not self.detach:
             check_study_place(self.out)
         key = unlock(self.key, self.passphrase_file)
+        sites = ask(lambda client: find_sites(client, self.site or ()))
         submit = partial(submit_study, budget=budget, deadline_s=deadline_s, tell=tell)
         with _if_interrupted("`aios study list` shows whether the study was submitted"):
             id = ask(lambda client: submit(client, key, order, sites))

@@ -7,7 +7,7 @@ import typer
 
 from p2p_aios.cli.agent.receipts import verify_answer
 from p2p_aios.cli.fairness.options import RecordArgument, StandardOption, find_number
-from p2p_aios.cli.shell.arguments import checked, parse_id
+from p2p_aios.cli.shell.arguments import checked, parse_short_id
 from p2p_aios.cli.shell.display import warn
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.progress import open_progress
@@ -29,7 +29,8 @@ app.command("answer")(verify_answer)
 @app.command("round")
 def verify_round(
     task: Annotated[
-        bytes, typer.Option(parser=checked(parse_id), metavar="ID", help="Id of the learning task.")
+        bytes,
+        typer.Option(parser=checked(parse_short_id), metavar="ID", help="Id of the learning task."),
     ],
     number: Annotated[int, typer.Option("--round", min=0, help="Number of the round, from 0.")],
 ) -> None:
@@ -66,7 +67,7 @@ def verify_model(
     ] = None,
     task: Annotated[
         bytes | None,
-        typer.Option(parser=checked(parse_id), metavar="ID", help="Id of the learning task."),
+        typer.Option(parser=checked(parse_short_id), metavar="ID", help="Id of the learning task."),
     ] = None,
 ) -> None:
     """Follow a model back to its data: calculate all rounds again, and check each record.

@@ -10,7 +10,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import trio
 import typer
 
-from p2p_aios.cli.shell.arguments import checked, parse_owner
+from p2p_aios.cli.shell.arguments import checked, parse_account, parse_owner
 from p2p_aios.cli.shell.bases import allowed_bases
 from p2p_aios.cli.shell.session import current, reopen_session
 from p2p_aios.cli.shell.table_options import TableReading
@@ -245,7 +245,8 @@ class ConsentOptions:
             raise Invalid("submitters_malformed", f"name at most {SUBMITTERS_MAX} submitters")
         if self.partners and self.is_any_partner:
             raise typer.BadParameter("use either --partner or --any-partner")
-        partners = frozenset(checked(parse_owner)(each) for each in self.partners or ())
+        # Not by name: whoever gives the names could then pose as all partners.
+        partners = frozenset(checked(parse_account)(each) for each in self.partners or ())
         return Consent(
             submitters=submitters,
             is_any_task=self.is_any_task,

@@ -2,6 +2,7 @@
 
 import { DAO_ADDRESS } from "./dao.js";
 import { amount, moment, short, words } from "./format.js";
+import { memberName, memberRoles, useMembers } from "./names.js";
 import { Faults, Mark, Marked, Provenance } from "./provenance.js";
 import { to } from "./router.js";
 import { createContext, html, useContext, useEffect, useState } from "./view.js";
@@ -84,11 +85,13 @@ export const Table = ({ columns, rows, keyOf, empty = "There are none.", label, 
 );
 
 /** The id of something, as a link to its page. */
-export const Id = ({ page, id }) => (
-  id === null || id === undefined
-    ? "–"
-    : html`<a class="id" href=${to(page, id)} title=${id}>${id === DAO_ADDRESS ? "DAO" : short(id)}</a>`
-);
+export function Id({ page, id }) {
+  const member = useMembers().get(id);
+  if (id === null || id === undefined) return "–";
+  return member
+    ? html`<a href=${to(page, id)} title=${`${id}, ${memberRoles(member)}. The node reports the name.`}><bdi>${memberName(member)}</bdi></a>`
+    : html`<a class="id" href=${to(page, id)} title=${id}>${id === DAO_ADDRESS ? "DAO" : short(id)}</a>`;
+}
 
 /** An id that has no page. */
 export const Plain = ({ id }) => html`<span class="id" title=${id}>${short(id)}</span>`;

@@ -2,6 +2,7 @@
 
 import { DAO_ADDRESS } from "../frame/dao.js";
 import { amount, count, leaves } from "../frame/format.js";
+import { memberName, memberRoles, useMembers } from "../frame/names.js";
 import { Answer, Card, Command, Fields, Figure, Figures, Id, Page, Table } from "../frame/parts.js";
 import { guaranteeText, spentText } from "../frame/privacy.js";
 import { REPORTED } from "../frame/provenance.js";
@@ -23,8 +24,10 @@ export function AccountPage({ path: [address = ""] }) {
 }
 
 function Account({ account: { address, balance, nonce, next_nonce: next, height } }) {
+  const member = useMembers().get(address);
+  const kind = member ? `${memberName(member)}: ${memberRoles(member)}` : "Account";
   return html`
-    <${Page} kind=${address === DAO_ADDRESS ? "Account of the DAO" : "Account"} title=${html`${amount(balance)} <small>AIOS</small>`} id=${address}>
+    <${Page} kind=${address === DAO_ADDRESS ? "Account of the DAO" : kind} title=${html`${amount(balance)} <small>AIOS</small>`} id=${address}>
       <${Figures}>
         <${Figure} name="Final transactions" value=${count(nonce)} note="Sent by this account" />
         <${Figure} name="Waiting" mark=${REPORTED} value=${count(next - nonce)} note="In the mempool of this node" />

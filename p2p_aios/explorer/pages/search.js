@@ -1,8 +1,9 @@
 // Finds whatever has an id: a block, a transaction, an account, a task, a job, a dataset, a file, a contract,
-// a study, a dispute or a peer, models and agents by their names, and proposals and agents by their numbers.
+// a study, a dispute or a peer, members, models and agents by their names, and proposals and agents by their numbers.
 
 import { connection } from "../frame/connection.js";
 import { words } from "../frame/format.js";
+import { memberName, memberRoles, readMembers } from "../frame/names.js";
 import { Card, Page } from "../frame/parts.js";
 import { goInstead, to } from "../frame/router.js";
 import { html, useEffect, useState } from "../frame/view.js";
@@ -42,7 +43,7 @@ export function SearchPage({ path: [given = ""] }) {
 
 const Nothing = () => html`
   <p>This node knows nothing with this id. You can search for the height or hash of a block, the id of
-  a transaction, a task, a study, a job, a dataset, a dispute or a stored file, the address of an account or a contract, the id of a peer, the name of a model or an agent, a channel such as <code>dao/income</code>, and a number such as <code>proposal 3</code> or <code>agent 2</code>.</p>
+  a transaction, a task, a study, a job, a dataset, a dispute or a stored file, the address of an account or a contract, the id of a peer, the name of a member, a model or an agent, a channel such as <code>dao/income</code>, and a number such as <code>proposal 3</code> or <code>agent 2</code>.</p>
   <p>If this node does not keep all blocks, it does not find older blocks and transactions.</p>
 `;
 
@@ -55,7 +56,10 @@ async function find(text) {
   if (named?.groups.owner) return findNamed(named.groups);
   if (/^aios1/i.test(text)) return findAddress(text.toLowerCase());
   const hash = text.toLowerCase().replace(/^0x/, "");
-  if (!/^[0-9a-f]{64}$/.test(hash)) return [...numbered, ...await findPeer(text), ...(named ? await findNamed(named.groups) : [])];
+  if (!/^[0-9a-f]{64}$/.test(hash)) {
+    const lists = await Promise.all([findMember(text), findBegun(hash), findPeer(text), named ? findNamed(named.groups) : []]);
+    return [...numbered, ...lists.flat()];
+  }
   const hits = await Promise.all(BY_HASH.map(async ([method, parameter, page, name]) => {
     try {
       await connection.call(method, { [parameter]: hash });
@@ -64,6 +68,23 @@ async function find(text) {
       return [];  // it is none of these
     }
   }));
+  return hits.flat();
+}
+
+async function findMember(text) {
+  return (await readMembers())
+    .filter(({ name }) => name.toLowerCase().includes(text.toLowerCase()))
+    .map((member) => ({ name: `${memberName(member)}: ${memberRoles(member)}`, path: ["account", member.account] }));
+}
+
+/** Recent work whose id begins with these digits. */
+async function findBegun(digits) {
+  if (!/^[0-9a-f]{4,}$/.test(digits)) return [];
+  const lists = [["learn.list", "task"], ["study.list", "study"], ["job.list", "job"], ["data.list", "dataset"]];
+  const hits = await Promise.all(lists.map(async ([method, page]) => (await connection.call(method).catch(() => []))
+    .map((each) => each.id ?? each.record.id)
+    .filter((id) => id.startsWith(digits))
+    .map((id) => ({ name: `${words(page)} ${id}`, path: [page, id] }))));
   return hits.flat();
 }
 

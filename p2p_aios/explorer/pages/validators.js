@@ -3,10 +3,12 @@
 import { useBlocks } from "../frame/chain.js";
 import { useBlocksMark } from "../frame/checking.js";
 import { amount, count, percent, plural } from "../frame/format.js";
+import { memberRoles, useMembers } from "../frame/names.js";
 import { Answer, Card, Figure, Figures, Id, Page, Table } from "../frame/parts.js";
 import { onBlock, useRead } from "../frame/reading.js";
 import { to } from "../frame/router.js";
 import { html } from "../frame/view.js";
+import { REPORTED } from "../frame/provenance.js";
 
 export function ValidatorsPage() {
   const found = useRead("validator.list", {}, onBlock);
@@ -18,6 +20,17 @@ export function ValidatorsPage() {
           <${Table} label="Validators" rows=${bySeat(validators)} columns=${columnsFor(validators)} keyOf=${(each) => each.address} />
         <//>
       `}<//>
+      <${Members} />
+    <//>
+  `;
+}
+
+function Members() {
+  const members = [...useMembers().values()].sort((a, b) => a.name.localeCompare(b.name));
+  const columns = [["Member", ({ account }) => html`<${Id} page="account" id=${account} />`], ["Roles", memberRoles]];
+  return members.length > 0 && html`
+    <${Card} title="Named members" mark=${REPORTED} note=${count(members.length)}>
+      <${Table} label="Members" rows=${members} columns=${columns} keyOf=${(each) => each.account} />
     <//>
   `;
 }

@@ -6,6 +6,7 @@ from typing import Final
 
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.node.diagnosis.problems import name_some
+from p2p_aios.system.names import with_names
 from p2p_aios.types.committee import Member, is_quorum
 from p2p_aios.types.views import NodeProblem
 
@@ -117,7 +118,7 @@ def _explain_stall(seen: ChainProgress, since: str) -> tuple[str, bool, str]:
 def _tell_missing(seen: ChainProgress) -> str:
     heaviest = sorted(seen.missing, key=lambda member: -member.weight)
     percent = 100 * _weight(seen.missing) / _weight(seen.members)
-    names = name_some([format_address(member.address) for member in heaviest], ", ")
+    names = with_names(name_some([format_address(member.address) for member in heaviest], ", "))
     count = f"{len(seen.missing)} of {len(seen.members)} validators"
     return f"the node is not connected to {count}, with {percent:.0f} % of the weight: {names}"
 
