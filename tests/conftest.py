@@ -15,6 +15,7 @@ import hypothesis
 import pytest
 
 from p2p_aios.crypto import pkcs8
+from p2p_aios.system.names import remember_names
 from testnet.folder import ports
 from tests.examples import FAST, FULL
 from tests.journal import PromptFailures, Stopwatch
@@ -141,6 +142,12 @@ def own_ports(worker_id: str) -> Iterator[None]:
             patch.setattr(ports, "PORT_LEAST", least)
             patch.setattr(ports, "PORT_MOST", least + WORKER_PORTS.step)
         yield
+
+
+@pytest.fixture(autouse=True)
+def no_names() -> None:
+    """A process remembers the names of members, and many tests use the same keys."""
+    remember_names({})
 
 
 @pytest.fixture(autouse=True)

@@ -11,7 +11,7 @@ from typing import TYPE_CHECKING, Annotated, Final, ParamSpec, TypeVar
 import typer
 
 from p2p_aios.cli.shell.names import ask_anywhere
-from p2p_aios.cli.shell.session import current
+from p2p_aios.cli.shell.session import RPC_DEFAULT, current
 from p2p_aios.crypto.keys import KeyPair, parse_address
 from p2p_aios.crypto.passphrase import read_passphrase_file
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable
@@ -72,15 +72,17 @@ def parse_owner(text: str, role: "MemberRole | None" = None) -> Address:
     try:
         return parse_account(text)
     except Invalid as fault:
-        if text == KEY_DEFAULT or text.lower().startswith("aios1") or text.endswith(".pem"):
+        is_no_name = text == KEY_DEFAULT or text.lower().startswith("aios1") or ".pem" in text
+        is_no_key = " " in text and "/" not in text
+        has_network = current().rpc != RPC_DEFAULT or current().key is not None
+        if is_no_name or not (is_no_key or has_network):
             raise
         from p2p_aios.sdk.names import find_member, learn_names
 
         try:
             members = ask_anywhere(learn_names)
         except AiosError as failure:
-            # No key has a space in its name, so the user has meant a member.
-            raise (failure if " " in text and "/" not in text else fault) from None
+            raise (failure if is_no_key else fault) from None
         if not members:
             raise
     return find_member(members, text, role).account
