@@ -6,6 +6,7 @@ from typing import Annotated
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.hashing import sha256
+from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.table import Count
 from p2p_aios.tables.dataset import DataTexts
 from p2p_aios.types.membership import MemberName
@@ -21,6 +22,9 @@ class RequestParty:
     address: Address
     name: MemberName
     """As the chain has it, not as the submitter calls it."""
+
+    def __str__(self) -> str:
+        return self.name or format_address(self.address)
 
 
 @dataclass(frozen=True, slots=True)
@@ -56,6 +60,7 @@ class SiteRequest:
     """Contracts that have accepted it."""
     concerns: Sentences = ""
     """Why a person must decide, whatever the standing rules say."""
+    cohort: Sentences = "all rows"
 
     @property
     def digest(self) -> Hash:

@@ -1,0 +1,101 @@
+"""Who takes part in a request, and the fingerprint with which sites confirm each other.
+
+Names come from the chain, so its operators could give them to keys of their own. They would then
+hold all other masks, and see the sums of a single site.
+"""
+
+from collections.abc import Sequence
+from dataclasses import dataclass
+from functools import lru_cache
+from struct import unpack
+from typing import TYPE_CHECKING, Annotated
+
+from cryptography.hazmat.primitives.kdf.scrypt import Scrypt
+
+from compute.contributor.approval.request import RequestParty, SiteRequest
+from p2p_aios.codec import schema
+from p2p_aios.codec.limits import Size
+from p2p_aios.ledger.membership.records import MEMBER_RECORDS, PRIVATE
+from p2p_aios.ledger.registry.records import VALIDATOR_INDEX
+from p2p_aios.units import Address, Hash
+
+if TYPE_CHECKING:
+    from compute.contributor.orders import ProvenOrders
+    from compute.contributor.standalone.watch import DutyWatch
+
+Parties = Annotated[tuple[RequestParty, ...], Size(0, 1 << 16)]
+
+
+@dataclass(frozen=True, slots=True)
+class RequestCircle:
+    submitter: RequestParty
+    sites: Parties
+    audience: str
+    """Who reads the chain and its blobs."""
+    standing: str
+    """Sentences on what else the submitter is."""
+
+
+@dataclass(frozen=True, slots=True)
+class KnownParties:
+    given: Annotated[tuple[Address, ...], Size(0, 1 << 16)] = ()
+    """The partners that the owner has given by address."""
+    partners: Parties = ()
+    """Confirmed by a fingerprint."""
+    submitters: Parties = ()
+
+    def unconfirmed(self, request: SiteRequest) -> list[RequestParty]:
+        others = (site for site in request.sites if site.address not in (request.site, *self.given))
+        return [site for site in others if site not in self.partners]
+
+    def with_new_keys(self, request: SiteRequest) -> list[RequestParty]:
+        """Those whose name this site knows with another key."""
+        known = {*self.partners, *self.submitters}
+        names = {party.name for party in known} - {""}
+        parties = dict.fromkeys((request.submitter, *self.unconfirmed(request)))
+        return [party for party in parties if party.name in names and party not in known]
+
+    def after(self, approved: SiteRequest) -> "KnownParties":
+        partners = _pin(self.partners, self.unconfirmed(approved))
+        return KnownParties(self.given, partners, _pin(self.submitters, [approved.submitter]))
+
+
+async def prove_circle(
+    chain: "ProvenOrders | DutyWatch", submitter: Address, sites: Sequence[Address]
+) -> RequestCircle:
+    """Raises as `chain.prove`."""
+
+    async def prove_party(address: Address) -> RequestParty:
+        member = (await chain.prove(MEMBER_RECORDS, address)).record
+        return RequestParty(address, member.name if member else "")
+
+    asker, named = await prove_party(submitter), [await prove_party(site) for site in sites]
+    is_site = any(str(site) == str(asker) for site in named)
+    standing = f"The submitter is {'also' if is_site else 'not'} one of the sites."
+    index = (await chain.prove(VALIDATOR_INDEX)).record
+    for validator in index.addresses if index else ():
+        is_namesake = asker.name and asker.name == (await prove_party(validator)).name
+        if validator == submitter or is_namesake:
+            standing += " It also runs a validator."
+            break
+    is_private = (await chain.prove(PRIVATE)).record is not None
+    audience = "all members of the network" if is_private else "everybody who can reach a node"
+    return RequestCircle(asker, tuple(named), audience, standing)
+
+
+@lru_cache(maxsize=256)
+def fingerprint_of(chain_id: Hash, sites: Parties) -> str:
+    """128 bits as 8 groups of 5 digits, the same at each of these sites.
+
+    An operator could choose false keys for both ends of a call, and would find a collision in
+    2^64 attempts. scrypt makes each of them cost 32 MiB.
+    """
+    listed = b"".join(sorted(map(schema.encode, sites)))
+    digest = Scrypt(b"aios partners" + chain_id, 16, n=1 << 15, r=8, p=1).derive(listed)
+    return " ".join(f"{group:05}" for group in unpack(">8H", digest))
+
+
+def _pin(known: Parties, new: Sequence[RequestParty]) -> Parties:
+    """The earlier key of a name is forgotten, since it may have been stolen."""
+    names = set(map(str, new))
+    return (*(party for party in known if str(party) not in names), *new)

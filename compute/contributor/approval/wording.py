@@ -1,0 +1,51 @@
+"""A request in plain words, for the terminal and for the site's page."""
+
+import time
+
+from compute.contributor.approval.desk import ID_DIGITS, FiledRequest
+from compute.contributor.approval.parties import KnownParties, fingerprint_of
+from p2p_aios.system.terminal import escape
+from p2p_aios.types.privacy import DELTA_ONE
+from p2p_aios.units import FIXED_ONE
+
+
+def describe_filed(filed: FiledRequest, known: KnownParties) -> list[tuple[str, str]]:
+    """Labels and texts. Each text is one line, in which a terminal obeys nothing."""
+    request, data = filed.request, filed.request.data
+    privacy = "no ε is promised"
+    if bound := request.guarantee:
+        privacy = f"ε = {bound.epsilon / FIXED_ONE:g}, δ = {bound.delta / DELTA_ONE:g}"
+    changed = ", ".join(map(str, known.with_new_keys(request))) * filed.is_open
+    unconfirmed = ", ".join(map(str, known.unconfirmed(request))) * filed.is_open
+    said = f"in the submitter's words: {request.purpose!r}" if request.purpose else "not stated"
+    decisions = (
+        ("withdrawn" if place else made.state.name.lower(), f"{_when(made.time_ms)} by {made.by}")
+        for place, made in enumerate(filed.decisions)
+    )
+    rows = [
+        ("request", f"{filed.id} of {_when(filed.filed_ms)}"),
+        ("status", filed.status + ", and ended or replaced" * (not filed.is_open)),
+        ("WARNING", changed and f"NEW KEY for a name that you know: {changed}. Ask them why."),
+        ("who asks", str(request.submitter)),
+        ("purpose", said),
+        ("task" if request.kind == "train" else "study", request.work.hex()[:ID_DIGITS]),
+        ("question", request.question),
+        ("table", f"{data.table} (version {data.version.hex()[:ID_DIGITS]})"),
+        ("columns", ", ".join(data.columns) or "none"),
+        ("rows", f"{data.rows:,}"),
+        ("cohort", request.cohort),
+        ("sites", ", ".join(map(str, request.sites)) or "any that the chain draws"),
+        ("what leaves", request.leaves),
+        ("who sees it", request.readers),
+        ("privacy", privacy),
+        ("concerns", request.concerns),
+        ("fingerprint", fingerprint_of(request.chain_id, request.sites) if request.sites else ""),
+        ("unconfirmed", unconfirmed and f"{unconfirmed}: compare the fingerprint with each"),
+        *decisions,
+    ]
+    # With runs of spaces, a text could be wrapped so that it looks like a further row.
+    return [(label, " ".join(escape(text).split())) for label, text in rows if text]
+
+
+def _when(time_ms: int) -> str:
+    return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(time_ms // 1000))
