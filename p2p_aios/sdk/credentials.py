@@ -13,6 +13,7 @@ from p2p_aios.codec.url import check_token
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.types.sign_in import (
+    UNTOLD_CHAIN,
     SignInChallenge,
     SignInGrant,
     SignInRequest,
@@ -39,7 +40,7 @@ class ClientAccess:
 
     signer: Signer | None = field(default=None, repr=False)
     chain_id: Hash | None = None
-    """The only chain for which it signs in. None: that which the node names."""
+    """The only chain for which it signs in. None: any. A private network names no chain."""
     ca_file: Path | str | None = None
     """As for `read_authorities`."""
 
@@ -87,9 +88,14 @@ class Credentials:
             if self.token == refused and not (is_optional and is_resting):
                 await self._try()
             # Without its old token, a request that everybody may make still works.
-            if self._refusal is not None and not is_optional and self.token == refused:
-                raise self._refusal.again()
+            if not is_optional and self.token == refused:
+                self.raise_refusal()
             return self.token != refused
+
+    def raise_refusal(self) -> None:
+        """Raise why the last sign-in failed, if it did."""
+        if self._refusal is not None:
+            raise self._refusal.again()
 
     def doubt(self) -> None:
         """The node may have started again, and then it no longer knows its guests."""
@@ -112,10 +118,10 @@ class Credentials:
 
     async def _sign_in(self) -> SignInGrant | None:
         """None if the node needs no token, or there is no key."""
-        offer = await self._ask(SignInChallenge, None)
+        offer = await self._ask_challenge()
         if offer.challenge is None:
             return None
-        if self._chain_id not in (None, offer.chain_id):
+        if self._chain_id is not None and offer.chain_id not in (self._chain_id, UNTOLD_CHAIN):
             raise Unavailable(
                 "sign_in_chain_wrong", f"{self._url} is a node of another chain", Trait.ELSEWHERE
             )
@@ -129,6 +135,15 @@ class Credentials:
         signature = self._signer.sign_digest(said.digest(offer.chain_id))
         grant = await self._ask(SignInGrant, schema.to_json(SignInRequest(said, signature)))
         return SignInGrant(check_token(grant.token, "the node's token"), grant.lifetime_s)
+
+    async def _ask_challenge(self) -> SignInChallenge:
+        try:
+            return await self._ask(SignInChallenge, None)
+        except Invalid as fault:
+            if "challenge" not in fault.details:
+                raise
+            offer = {"chain_id": UNTOLD_CHAIN.hex(), "challenge": fault.details["challenge"]}
+            return schema.from_json(SignInChallenge, offer)
 
     async def _ask(self, kind: type[T], request: Any) -> T:
         answer = await self._exchange(request)

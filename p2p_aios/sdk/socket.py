@@ -162,9 +162,11 @@ async def open_socket(
     except ConnectionRejected as error:
         with suppress(ValueError, KeyError, TypeError, RecursionError):
             raise fault_of(json.loads(error.body)["error"]) from None
-        raise Unavailable(
-            "node_unreachable", f"{url} refused: {error.status_code}", Trait.AGAIN
-        ) from None
+        why = f"{url} refused the WebSocket with HTTP {error.status_code}"
+        if error.status_code < 500:
+            why += "; a proxy on the way, such as nginx, must pass on the headers Upgrade and "
+            why += "Connection over HTTP/1.1"
+        raise Unavailable("node_unreachable", why, Trait.AGAIN) from None
     except HandshakeError as error:
         reason = str(error.__cause__ or error) or type(error).__name__
         raise Unavailable(

@@ -102,7 +102,7 @@ async def _follow(
         try:
             node = nodes.transport
             await node.greet()
-            async with open_socket(url, token or await node.socket_token(), node.tls) as socket:
+            async with open_socket(url, await node.socket_token() or token, node.tls) as socket:
                 tip = await _subscribe(calls, socket, topic)
                 if progress is None:
                     progress = _Progress(tip)

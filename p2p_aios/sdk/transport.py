@@ -22,6 +22,7 @@ from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.sdk.authorities import read_authorities, tls_fault
 from p2p_aios.sdk.credentials import ClientAccess, Credentials, unsupported
+from p2p_aios.types.sign_in import members_only
 
 ANSWER_BYTES_MAX: Final = 64 << 20
 """Largest JSON answer that is accepted."""
@@ -156,7 +157,7 @@ class Transport:
         heads: list[Head] = []
         status, _ = await self._request("HEAD", f"/blob/{cid}", None, {}, 0, heads.append)
         if status not in (200, 404):
-            raise _malformed(f"HTTP {status}")
+            raise members_only() if status == 401 else _malformed(f"HTTP {status}")
         return int(heads[-1][1].get(b"content-length", 0)) if status == 200 else None
 
     async def copy_blob(self, cid: str, file: BinaryIO) -> None:
@@ -196,11 +197,18 @@ class Transport:
 
     async def _probe(self) -> None:
         """An older node has no such route. It counts as ready."""
+        token = self._credentials.token
+        status = await self._head("/ready")
+        if status == 401 and await self._credentials.renew(token, is_optional=True):
+            status = await self._head("/ready")
+        self._is_ready, self._probed_s = status not in (401, 503), trio.current_time()
+
+    async def _head(self, path: str) -> int:
         with self._failures():
-            async with self._stream("HEAD", "/ready", None, {}, GREETING_S_MAX) as response:
+            async with self._stream("HEAD", path, None, {}, GREETING_S_MAX) as response:
                 await response.aread()
-        self._is_met, self._is_ready = True, response.status != 503
-        self._probed_s = trio.current_time()
+        self._is_met = True
+        return response.status
 
     async def greet(self) -> None:
         """See whether the node is worth asking.
@@ -213,15 +221,31 @@ class Transport:
             if not self._is_ready and await self.has_ready_rival():
                 raise not_ready(self._url)
         elif not self._is_met:
-            with self._failures():
-                async with self._stream("HEAD", "/", None, {}, GREETING_S_MAX):
-                    self._is_met = True
+            await self._head("/")
+
+    async def is_refusing(self) -> bool:
+        """Whether the node refuses to be read with the token of this client, or without one."""
+        return await self._head("/") == 401
 
     async def socket_token(self) -> str | None:
         """The token for a new WebSocket. It cannot tell that a token is too old."""
         self._credentials.doubt()
         await self._credentials.prepare()
+        token = self._credentials.token
+        if await self.is_refusing():
+            await self._credentials.renew(token)
         return self._credentials.token
+
+    async def join(self, transaction: bytes) -> Any:
+        """The JoinProgress of a signed AcceptInvitation, in JSON."""
+        (status, _), answer = await self._send("POST", "/join", transaction, {}, SIGN_IN_BYTES_MAX)
+        if status in (401, 404):
+            raise Unavailable(
+                "unknown_invitation",
+                f"{self._url} does not know this invitation; it is behind, or of another network",
+                Trait.ELSEWHERE,
+            )
+        return _parse(answer) if status == 200 else _result(_parse(answer))
 
     async def _exchange_sign_in(self, request: Any) -> Any:
         verb, body = ("GET", None) if request is None else ("POST", json.dumps(request).encode())
@@ -257,6 +281,8 @@ class Transport:
             token, is_optional=not is_demanded
         ):
             (status, _), answer = await send()
+        if status == 401:
+            self._credentials.raise_refusal()
         return status, answer
 
     async def _send(

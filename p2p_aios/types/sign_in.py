@@ -1,7 +1,7 @@
 """How a client proves to a node that it has the key of an account: `GET` and `POST /sign-in`."""
 
 from dataclasses import field
-from typing import Annotated
+from typing import Annotated, Final
 from urllib.parse import urlsplit
 
 from p2p_aios.codec import schema
@@ -9,10 +9,13 @@ from p2p_aios.codec.hosts import parse_host
 from p2p_aios.codec.limits import Range, Size
 from p2p_aios.codec.url import format_url, parse_url
 from p2p_aios.crypto.hashing import signing_digest
+from p2p_aios.errors import Invalid
 from p2p_aios.lazy_dataclass import dataclass
-from p2p_aios.units import Hash, PublicKey, Signature
+from p2p_aios.units import ZERO_HASH, Hash, Height, PublicKey, Signature
 
 ChallengeBytes = Annotated[bytes, Size(16, 128)]
+UNTOLD_CHAIN: Final = ZERO_HASH
+"""A private network does not tell its chain id before the sign-in. This is signed in its place."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -46,6 +49,26 @@ class SignInGrant:
     token: Annotated[str, Size(1, 256)] = field(repr=False)
     """A bearer token for this node."""
     lifetime_s: Annotated[int, Range(1, 86_400)]
+
+
+@dataclass(frozen=True, slots=True)
+class JoinProgress:
+    """The answer of `POST /join`: all that the holder of a ticket learns."""
+
+    is_member: bool = False
+    nonce: int = 0
+    expires: Height = Height(0)  # noqa: RUF009
+    """Both are for the guest's next transaction."""
+
+
+def members_only(**details: str) -> Invalid:
+    """All that a private network says to a stranger."""
+    return Invalid(
+        "members_only",
+        "only members read this network. To see it in a browser, run `aios explorer`. Commands "
+        "sign in with a member's key: set AIOS_KEY, or join with `aios init --invite FILE`",
+        **details,
+    )
 
 
 def full_url(url: str) -> str:

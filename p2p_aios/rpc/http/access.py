@@ -9,7 +9,6 @@ import trio
 from starlette.datastructures import Headers
 from starlette.requests import HTTPConnection
 from starlette.types import ASGIApp, Receive, Scope, Send
-from starlette.websockets import WebSocket
 
 from p2p_aios.codec.url import is_loopback
 from p2p_aios.errors import Invalid
@@ -105,8 +104,6 @@ class SameSite:
             fault = Invalid("origin_wrong", "requests from pages of other sites are refused")
         if fault is None:
             await self._app(scope, receive, send)
-        elif scope["type"] == "websocket":
-            await WebSocket(scope, receive, send).close(1008)
         else:
             await refuse(fault)(scope, receive, send)
 

@@ -1,13 +1,14 @@
 """Bodies of HTTP requests and answers, with limits for time and memory."""
 
-from collections.abc import Iterator
+from collections.abc import Iterator, Mapping
 from contextlib import contextmanager
 from typing import Final
 
 import trio
+from starlette.datastructures import MutableHeaders
 from starlette.requests import ClientDisconnect, Request
 from starlette.responses import Response
-from starlette.types import Receive, Scope, Send
+from starlette.types import Message, Receive, Scope, Send
 
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.rpc.jsonrpc.dispatch import write_json
@@ -23,6 +24,10 @@ _STATUS: Final = {
     "content_type_wrong": 415,
     "unauthorized": 401,
     "sign_in_expired": 401,
+    "members_only": 401,
+    "not_a_member": 403,
+    "member_removed": 403,
+    "link_wrong": 403,
     "sign_in_off": 403,
     "sign_in_url_wrong": 403,
     "account_empty": 403,
@@ -69,6 +74,17 @@ def refuse(fault: Invalid | Unavailable) -> Response:
         # RFC 9110 §11.6.1: with a token, the answer might be another one.
         headers["www-authenticate"] = "Bearer"
     return Response(write_json(error_response(fault)), status, headers, media_type=JSON_TYPE)
+
+
+def with_headers(send: Send, headers: Mapping[str, str]) -> Send:
+    """These headers replace those of the answer."""
+
+    async def send_changed(message: Message) -> None:
+        if message["type"] == "http.response.start":
+            MutableHeaders(scope=message).update(headers)
+        await send(message)
+
+    return send_changed
 
 
 class Unsent:

@@ -143,6 +143,11 @@ class Frames:
                 await self._send_event(BytesMessage(message["bytes"]))
             case "websocket.close":
                 await self._close(message["code"], message.get("reason"))
+            case "websocket.http.response.start":
+                head = h11.Response(status_code=message["status"], headers=message["headers"])
+                await self._wire.write(self._http.send(head))
+            case "websocket.http.response.body":
+                await self._wire.write(self._http.send(h11.Data(data=message["body"])))
 
     async def _accept(self) -> None:
         headers = [
