@@ -21,12 +21,12 @@ _NO_TLS: Final = ("WRONG_VERSION_NUMBER", "RECORD_LAYER_FAILURE", "PACKET_LENGTH
 
 
 def read_authorities(ca_file: Path | str | None = None) -> ssl.SSLContext:
-    """The authorities of the system, and those in `ca_file`, by default in $AIOS_CA_FILE.
+    """The authorities of the system, those in `ca_file`, and those in $AIOS_CA_FILE.
 
-    The file may also have self-signed certificates of nodes. Raises Invalid(`ca_file_unusable`).
+    A file may also have self-signed certificates of nodes. Raises Invalid(`ca_file_unusable`).
     """
     context = ssl.create_default_context()
-    if file := ca_file or os.environ.get("AIOS_CA_FILE"):
+    for file in filter(None, (ca_file, os.environ.get("AIOS_CA_FILE"))):
         try:
             context.load_verify_locations(cadata=_read_certificates(Path(file)))
         except (FileMissing, FileUnreadable, FileMalformed) as fault:
@@ -70,5 +70,6 @@ def _describe(error: ssl.SSLCertVerificationError) -> str:
         return "is for another name; use a name that it contains"
     return (
         f"is not trusted ({error.verify_message}); get the certificate or its authority from the "
-        "node's operator, and name that file in AIOS_CA_FILE, or add it to the one that is named"
+        "node's operator, or from that of a proxy which inspects TLS, and name that file in "
+        "AIOS_CA_FILE, or add it to the one that is named"
     )
