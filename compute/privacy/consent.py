@@ -49,8 +49,6 @@ class Consent:
     """Shared noise must withstand at least so many of them."""
     delta: float = DELTA
     """Of the budget `epsilon_max`."""
-    partners_by_name: frozenset[Address] = frozenset()
-    """Those of `partners` whose address came from the chain. They still need a fingerprint."""
 
     @property
     def protection(self) -> Protection:
