@@ -107,6 +107,11 @@ class RequestDesk:
     def latest(self, work: Hash) -> FiledRequest | None:
         return next(reversed(self._read(work.hex(), WorkRequests).filed), None)
 
+    def may_release(self, work: Hash) -> bool:
+        """Whether a request of this work was approved, and none was rejected or withdrawn."""
+        states = {filed.state for filed in self._read(work.hex(), WorkRequests).filed}
+        return states - {RequestState.WAITING} == {RequestState.APPROVED}
+
     def close(self, work: Hash) -> None:
         """Note that a task or study has ended. Its requests are kept."""
         with self._locked():

@@ -10,6 +10,7 @@ from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.tables.dataset import DataTexts
+from p2p_aios.tables.names import column_key
 from p2p_aios.types.privacy import Guarantee
 from p2p_aios.units import FIXED_ONE, Address
 
@@ -32,8 +33,6 @@ class StandingRule:
         return sha256(schema.encode(self)).hex()[:8]
 
     def covers(self, request: SiteRequest) -> bool:
-        from p2p_aios.tables.names import column_key
-
         submitters, columns = {s.address for s in self.submitters}, {*map(column_key, self.columns)}
         most, given = self.weakest, request.guarantee
         if most and not (given and given.epsilon <= most.epsilon and given.delta <= most.delta):
