@@ -148,6 +148,15 @@ class DeclineSeat(Action, tag=42, since=2):
 
 
 @dataclass(frozen=True, slots=True)
+class DecideTask(Action, tag=180, since=3):
+    """A site approves a task, rejects it, or withdraws from it. That counts from the next round."""
+
+    task: TaskId
+    refusal: SeatRefusal | None
+    """None approves. After one that is not final, the site has yet to decide."""
+
+
+@dataclass(frozen=True, slots=True)
 class CommitUpdate(Action, tag=33):
     """Publish the hash of the sender's update, but not yet the update itself."""
 
@@ -222,6 +231,7 @@ Impact = Annotated[int, Range(-(2**62), 2**62)]
 is negative if the update made the model worse."""
 
 
+@members_since(3, SCREENED_OUT="NO_CHANGE")
 @members_since(2, SUM_HIDDEN="NO_CHANGE", SUM_GARBAGE="NO_CHANGE")
 class Reason(IntEnum):
     """Why an accepted update was paid, or not."""
@@ -231,8 +241,8 @@ class Reason(IntEnum):
     HARMFUL = 1
     """Without it, the model would be better."""
     NO_CHANGE = 2
-    """Nothing of it is in the model. It was zero, the aggregation left it out, or screening did
-    for a harm within the noise margin."""
+    """Nothing of it is in the model. It was zero, the aggregation left it out, or, before version 3
+    of `learning`, screening did."""
     REPEATS_EARLIER_WORK = 3
     """It can be made from published updates and models, without any data."""
     MODEL_NOT_BETTER = 4
@@ -245,6 +255,8 @@ class Reason(IntEnum):
     """Too few members of its group have stayed, so their sum was never seen."""
     SUM_GARBAGE = 8
     """The sum of its group was garbage, and was left out. Nobody knows who has caused that."""
+    SCREENED_OUT = 9
+    """Screening has left it out for a harm within the noise margin. Nobody is blamed."""
 
     @property
     def code(self) -> str:

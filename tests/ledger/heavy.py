@@ -140,6 +140,7 @@ class HeavyChain:
             make_task(),
             learning.CommitUpdate(task, 0, ZERO_HASH),
             learning.DeclineSeat(task, 0, REFUSAL),
+            learning.DecideTask(task, REFUSAL),
             learning.CancelTask(task),
             learning.RevealUpdate(task, 0, cid("update"), ZERO_HASH),
             rows.RevealRows(task, 0, cid("rows"), ()),

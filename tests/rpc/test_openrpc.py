@@ -82,6 +82,7 @@ WITHOUT_PARAMETERS = (
 )
 OWN_TESTS = (
     "learn.budget",
+    "learn.sites",
     "agent.",
     "study.",
     "gov.",
@@ -293,6 +294,7 @@ async def test_answers_about_masks_satisfy_their_schemas() -> None:
         for name, asked in {
             "learn.get": {"id": task},
             "learn.rounds": {"task": task},
+            "learn.sites": {"id": task},
             "learn.budget": {"worker": rounds[0]["seats"][0]["worker"]},
             "model.get": {"number": 1},
         }.items():

@@ -4,6 +4,7 @@ from collections.abc import Iterator
 from typing import Final
 
 from p2p_aios.ledger.blobs import Keeper, KeptBlobs, Uploader, cids_in
+from p2p_aios.ledger.learning.approvals import TASK_APPROVALS
 from p2p_aios.ledger.learning.models import MODELS
 from p2p_aios.ledger.learning.records import (
     ROUNDS,
@@ -48,7 +49,9 @@ def _task_blobs(state: State, task: LearningTask, recorded: int) -> KeptBlobs:
     if is_finished and rounds:
         documents = set(cids_in(task)) - {task.spec.base, task.spec.test_shard}
         results = documents | {task.model, task.best}
-    return KeptBlobs(results, inputs, rounds, is_finished, is_fetched=True)
+    if may_idle := state.get(TASK_APPROVALS, task.id) is not None:
+        inputs.update(cids_in(task.spec))
+    return KeptBlobs(results, inputs, rounds, is_finished, is_fetched=True, may_idle=may_idle)
 
 
 def _imported_blobs(_: State, model: ModelRecord, __: int) -> KeptBlobs | None:

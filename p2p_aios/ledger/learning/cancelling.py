@@ -13,7 +13,7 @@ from p2p_aios.ledger.learning.records import TASKS, Ending, LearningTask, RoundP
 from p2p_aios.ledger.learning.rounds import advance_commit, check_commit, with_seat
 from p2p_aios.ledger.learning.tasks import finish_task
 from p2p_aios.ledger.state import State
-from p2p_aios.types.learning import CancelTask, DeclineSeat, TaskId
+from p2p_aios.types.learning import CancelTask, DeclineSeat, SeatRefusal, TaskId
 from p2p_aios.types.learning_events import SeatDeclined
 from p2p_aios.units import Address
 
@@ -61,10 +61,14 @@ def end_cancelled(env: Environment, id: TaskId) -> None:
         void_round(env, task, learning_round, Cause.CANCELLED)
 
 
+def check_refusal(refusal: SeatRefusal | None) -> None:
+    if refusal is not None and not _CODE.fullmatch(refusal.code):
+        raise Invalid("refusal_malformed", "a code has lower-case letters, digits and `_`")
+
+
 def check_decline(state: State, sender: Address, action: DeclineSeat) -> int:
     """The index of the seat. Raises Invalid: `refusal_malformed`, and as `check_commit`."""
-    if not _CODE.fullmatch(action.refusal.code):
-        raise Invalid("refusal_malformed", "a code has lower-case letters, digits and `_`")
+    check_refusal(action.refusal)
     return check_commit(state, sender, action)
 
 

@@ -8,8 +8,8 @@ nobody can delay the rounds and bonds of others with many new tasks, whose budge
 from typing import Final, assert_never
 
 from p2p_aios.errors import invariant
-from p2p_aios.ledger.compute.workers import registered_workers
 from p2p_aios.ledger.environment import Environment
+from p2p_aios.ledger.learning.approvals import WorkerPool, note_absent
 from p2p_aios.ledger.learning.ending import void_round
 from p2p_aios.ledger.learning.inspection import close_inspect
 from p2p_aios.ledger.learning.masked import close_masked
@@ -41,16 +41,16 @@ def advance_tasks(env: Environment) -> None:
     due_now = overdue(env.state.require(TASK_INDEX).open, env.context.height)
     # If several have the same deadline, the one with the most locked coins goes first.
     ordered = sorted(due_now, key=lambda due: (due.height, -due.offer, due.id))
-    seats, offers = 0, None
+    seats, pool = 0, None
     for due in ordered[:TASKS_PER_BLOCK_MAX]:
         if seats >= SEATS_PER_BLOCK_MAX:
             return
         task = env.state.require(TASKS, due.id)
         if task.status is TaskStatus.WAITING:
             # Nothing in this loop changes the active workers, so read them only once.
-            offers = registered_workers(env.state) if offers is None else offers
+            pool = pool or WorkerPool(env.state)
             # If the round does not open, no seat has changed, so none counts towards the limit.
-            seats += task.spec.seats if try_round(env, task, offers) else 0
+            seats += task.spec.seats if try_round(env, task, pool) else 0
         else:
             seats += task.spec.seats
             _close_phase(env, task)
@@ -58,6 +58,9 @@ def advance_tasks(env: Environment) -> None:
 
 def _close_phase(env: Environment, task: LearningTask) -> None:
     learning_round = env.state.require(ROUNDS, round_key(task.id, task.round))
+    is_training = learning_round.step in (None, MaskStep.KEYS)
+    if task.version >= 3 and learning_round.phase is RoundPhase.COMMIT and is_training:
+        note_absent(env.state, learning_round)
     match learning_round.phase:
         case RoundPhase.COMMIT if learning_round.step is not None:
             close_masked(env, task, learning_round)

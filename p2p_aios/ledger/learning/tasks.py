@@ -15,6 +15,12 @@ from p2p_aios.ledger.compute.records import Worker
 from p2p_aios.ledger.compute.workers import change_duties
 from p2p_aios.ledger.draw import draw_seed, draw_weighted
 from p2p_aios.ledger.environment import Environment
+from p2p_aios.ledger.learning.approvals import (
+    APPROVAL_DAYS,
+    TASK_APPROVALS,
+    TaskApprovals,
+    WorkerPool,
+)
 from p2p_aios.ledger.learning.debts import DEBTS
 from p2p_aios.ledger.learning.groups import check_fairness
 from p2p_aios.ledger.learning.models import record_task
@@ -34,7 +40,7 @@ from p2p_aios.ledger.learning.records import (
     TaskStatus,
     round_key,
 )
-from p2p_aios.ledger.learning.rows import examined_by, release_rows, row_seats
+from p2p_aios.ledger.learning.rows import release_rows, row_seats
 from p2p_aios.ledger.learning.seating import Seating, check_contributors
 from p2p_aios.ledger.money.accounts import credit
 from p2p_aios.ledger.money.supply import add
@@ -110,15 +116,20 @@ def _check_additions(task: SubmitTask) -> None:
     check_fairness(task)
 
 
-def try_round(env: Environment, task: LearningTask, offers: Sequence[Worker]) -> bool:
+def try_round(env: Environment, task: LearningTask, pool: WorkerPool) -> bool:
     """Try to open the next round of a WAITING task. Returns whether it has opened.
 
-    offers: the active workers. If there are too few, the task waits longer, or ends.
+    If there are too few workers, the task waits longer, or ends.
     """
-    if _open_round(env, task, offers):
+    found, needed = pool.candidates(task), seats_needed(task.spec)
+    if found.is_held and _hold(env, task):
+        return False
+    if len(found.ready) >= needed:
+        _open_round(env, task, found.ready)
         return True
-    named = task.spec.contributors
-    is_hopeless = named and len(named) - len(task.declined) < seats_needed(task.spec)
+    named, left = task.spec.contributors, len(found.ready) + len(found.undecided)
+    is_deserted = left < needed <= left + len(found.declined)
+    is_hopeless = is_deserted or (named and len(named) - len(task.declined) < needed)
     if is_hopeless or env.context.height > task.waiting_until:
         env.events.append(RoundVoided(task.id, task.round, Ending.NO_WORKERS.value))
         finish_task(env, task, Ending.NO_WORKERS.value)
@@ -161,17 +172,24 @@ def leave_seats(env: Environment, learning_round: LearningRound) -> None:
         change_duties(env, seat.worker, seats=-1)
 
 
-def _open_round(env: Environment, task: LearningTask, offers: Sequence[Worker]) -> bool:
+def _hold(env: Environment, task: LearningTask) -> bool:
+    """Let the task wait for decisions. Returns False if their time is over.
+
+    A decision wakes it. The rare looks in between notice workers that have come or gone.
+    """
+    blocks = APPROVAL_DAYS * 86_400_000 // env.context.params.block_interval_ms
+    last = task.waiting_until - WAIT_BLOCKS_MAX + blocks
+    if env.context.height > last:
+        return False
+    if env.state.get(TASK_APPROVALS, task.id) is None:
+        env.state.put(TASK_APPROVALS, task.id, TaskApprovals())
+    set_due(env.state, task.id, Height(min(last, env.context.height + WAIT_BLOCKS_MAX)))
+    return True
+
+
+def _open_round(env: Environment, task: LearningTask, candidates: Sequence[Worker]) -> None:
     state, spec, height = env.state, task.spec, env.context.height
     seating = Seating(task.submitter, spec)
-    excluded = {*examined_by(task), *task.declined}
-    candidates = [
-        worker
-        for worker in offers
-        if seating.obstacle(worker) is None and worker.address not in excluded
-    ]
-    if len(candidates) < seats_needed(spec):
-        return False
     seed = draw_seed("seats", state.require(CHAIN).mix, round_key(task.id, task.round))
     drawn = draw_weighted(seed, candidates, [worker.chance for worker in candidates], spec.seats)
     workers = tuple(worker.address for worker in drawn)
@@ -219,7 +237,6 @@ def _open_round(env: Environment, task: LearningTask, offers: Sequence[Worker]) 
     env.events.append(
         RoundOpened(task.id, task.round, task.model, workers, deadline, task.round_price)
     )
-    return True
 
 
 def finish_task(env: Environment, task: LearningTask, ending: str | None = None) -> None:
@@ -235,6 +252,8 @@ def finish_task(env: Environment, task: LearningTask, ending: str | None = None)
     credit(state, task.submitter, task.escrow)
     state.put(TASKS, task.id, replace(task, status=TaskStatus.FINISHED, escrow=Amount(0)))
     state.put(DEBTS, task.id, None)
+    if task.version >= 3:
+        state.put(TASK_APPROVALS, task.id, None)
     index = state.require(TASK_INDEX)
     recent = (*index.recent, task.id)[-TASKS_RECENT_MAX:]
     state.put(TASK_INDEX, b"", TaskIndex(without_due(index.open, task.id), recent))
