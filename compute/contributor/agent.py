@@ -16,48 +16,45 @@ Work waits for its turn, but signing finished work does not. So the node may ask
 terms, and a reveal is in time while another round is trained.
 """
 
-import hashlib
-import logging
 from collections import OrderedDict
 from collections.abc import Callable, Sequence
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, TypeVar
 
 import trio
 
-from compute.contributor.data.own_rows import OwnRows
+from compute.contributor.approval.request import UsedData
+from compute.contributor.data.origin import DataOrigin, find_table
 from compute.contributor.orders import Orders
 from compute.contributor.outbox import storing
-from compute.contributor.refusals import NEUTRAL, refusal_for
 from compute.contributor.studies.consent import StudyConsent
+from compute.contributor.training_table import TrainingTable
 from compute.models.local_data import LocalData
 from compute.models.overtime import stopping_when
-from compute.privacy.accounts import ACCOUNTS, DataNames, find_accounts
-from compute.privacy.budget import PrivacyBudget, PrivacyCharge
+from compute.privacy.accounts import ACCOUNTS, find_accounts, name_place, open_account, sum_accounts
+from compute.privacy.budget import PrivacyCharge
 from compute.privacy.consent import Consent
-from compute.training.trainer import RowSource, Trainer
+from compute.training.trainer import RowSource
 from p2p_aios.codec.cid import format_cid, matches
 from p2p_aios.crypto.keys import KeyPair, format_address
-from p2p_aios.errors import Corrupt, Invalid, Unavailable
+from p2p_aios.errors import Invalid
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import JobKind, JobKinds, RegisterWorker, Submitters
 from p2p_aios.types.gateway import Answered, Signed, Terms, WorkRequest
 from p2p_aios.types.job_work import RunJob
 from p2p_aios.types.learning_work import TrainRound
-from p2p_aios.types.privacy import UNBOUNDED
+from p2p_aios.types.privacy import UNBOUNDED, BudgetStatement, add_costs
 from p2p_aios.types.protection import Protection
+from p2p_aios.types.sites import DEFAULT_TABLE
 from p2p_aios.types.transaction import TransactionBody, sign_transaction
 from p2p_aios.units import Address, Amount, Cid, Hash, Height
 
 REFUSED_MAX: Final = 1024
 """Refusals kept; those of rounds and jobs long over go first."""
-BUDGET: Final = "privacy.json"
-"""File in a worker's folder, in which earlier releases have counted its updates."""
 
 T = TypeVar("T")
-
-log = logging.getLogger(__name__)
 
 
 @dataclass(frozen=True, slots=True)
@@ -87,9 +84,11 @@ class Agent:
         data: LocalData | RowSource | None,
         folder: Path,
         orders: Orders | None,
+        origins: Sequence[DataOrigin] = (),
     ) -> None:
         """`data`: None if it comes later (`receive`). `orders`: finds who ordered the work;
         None believes whoever asks, and is only for a cluster that belongs to the owner.
+        `origins`: its tables, of which `data` is the first.
 
         Raises as `PrivacyBudget` and `receive`."""
         self._key = key
@@ -98,11 +97,12 @@ class Agent:
         self.folder = folder
         consent = policy.consent
         path = find_accounts(folder) if JobKind.TRAIN in policy.kinds else folder / ACCOUNTS.name
-        self.budget = PrivacyBudget(path, consent.epsilon_max, consent.delta)
-        self.trainer = Trainer(None, consent, self.budget)
+        self._accounts, self._origins = path, origins
+        names = [origin.name for origin in origins] or [DEFAULT_TABLE]
+        self.tables = {name: TrainingTable(name, consent, path, folder) for name in names}
+        self.budget, self.trainer = self.table().budget, self.table().trainer
+        """Of the first table. This budget pays the charges of all, which name their accounts."""
         self._settled_with_limit: bool | None = None
-        self._rows: OwnRows | None = None
-        self._last_work: Hash | None = None
         # One computation at a time: the machine's cores belong to its owner. It also makes a single
         # writer of each store, so that a round has one commitment.
         self._turn = trio.CapacityLimiter(1)
@@ -137,53 +137,31 @@ class Agent:
     def receive(self, data: LocalData | RowSource) -> None:
         """Raises as `PrivacyBudget.belong_to`."""
         if JobKind.TRAIN in self.kinds:
-            self.budget.belong_to(_names_of(data), self.folder / BUDGET)
-        self._rows = data if isinstance(data, OwnRows) else None
-        self.trainer.receive(data)
+            self.table().receive(data)
 
-    def use_rows(
-        self, id: Hash, work: Callable[[], T], stand_in: Callable[[], T] | None = None
-    ) -> tuple[T, PrivacyCharge | None]:
-        """Train on the data as it is now. The charge is due before the result leaves.
+    def table(self, name: str = "") -> TrainingTable:
+        """Raises as `find_table`."""
+        return find_table(self.tables, name)
 
-        That a training has failed tells something about its result. So a failure is charged here,
-        unless `stand_in` gives a result in its place. id: of the task or job.
+    async def open_table(self, name: str = "") -> TrainingTable:
+        """Ready for a training. Raises as `table`, `TrainingTable.read` and `settle_budget`."""
+        if (table := self.table(name)).unread is not None:
+            await self._in_thread(partial(table.read, self._key))
+        await self.settle_budget()
+        return table
 
-        Raises as `work`, `OwnRows.read_again`, `Consent.check_rows` and `storing`.
-        """
-        self._read_again(id)
-        with self.budget.deferring() as costs:
-            try:
-                result = work()
-            except (Unavailable, Corrupt):
-                raise
-            except Exception as fault:  # boundary: the code of a model may raise anything
-                if not costs or refusal_for(fault) != NEUTRAL:
-                    raise
-                if stand_in is None:
-                    with storing():
-                        self.budget.pay(self.budget.charge_of(*costs))
-                    if isinstance(fault, Invalid):
-                        raise
-                    # Only an Invalid gets no second try, which would be charged again.
-                    why = f"the training failed: {type(fault).__name__}"
-                    raise Invalid("job_failed", why) from fault
-                log.warning("task %s gets an update of zeros, because of %s", id.hex()[:16], fault)
-                result = stand_in()
-        return result, self.budget.charge_of(*costs) if costs else None
+    async def used_data(self, name: str, features: bytes | None) -> UsedData:
+        """What a task would use now. While the file stays the same, it is not read again.
 
-    def _read_again(self, id: Hash) -> None:
-        if self._rows is None:
-            return
-        rows = self._rows.read_again(is_thorough=id != self._last_work)
-        if rows is not self._rows:
-            self._policy.consent.check_rows(rows.count)
-            with storing():
-                self.budget.rename(rows.names)
-            log.info("the data has changed, and was read again: %d rows", rows.count)
-            self._rows = rows
-            self.trainer.receive(rows)
-        self._last_work = id
+        Raises as `open_table`, and as `used` and `use_rows` of the table."""
+        table = await self.open_table(name)
+        await self._in_thread(table.read_again)
+        return await trio.to_thread.run_sync(table.used, features)
+
+    def state_budget(self, charge: PrivacyCharge) -> BudgetStatement:
+        """The chain adds up the rounds of all tables, and no limit holds for that sum."""
+        stated = self.budget.statement_after(charge)
+        return stated if list(self.tables) == [DEFAULT_TABLE] else replace(stated, limit=None)
 
     async def settle_budget(self) -> None:
         """Before a training: what the chain means for the budget. It looks once for each start, and
@@ -191,15 +169,29 @@ class Agent:
 
         Its record survives the loss of files. Raises as `Orders`.
         """
-        orders, budget = self.orders, self.budget
-        has_limit = budget.limit is not None
+        orders, budgets = self.orders, [table.budget for table in self.tables.values()]
+        has_limit = any(budget.limit is not None for budget in budgets)
         if orders is None or self._settled_with_limit == has_limit:
             return
         recorded = await orders.spent_privacy(self.address) if has_limit else 0
         if recorded == UNBOUNDED or not self.protection.noise:
-            budget.is_trial = await orders.is_own_testnet()
-        budget.floor = 0 if budget.is_trial and recorded == UNBOUNDED else recorded
+            is_trial = await orders.is_own_testnet()
+            for budget in budgets:
+                budget.is_trial = is_trial
+        recorded = 0 if self.budget.is_trial and recorded == UNBOUNDED else recorded
+        if list(self.tables) == [DEFAULT_TABLE]:
+            self.budget.floor = recorded
+        else:
+            await self._in_thread(partial(self._restore_accounts, recorded))
         self._settled_with_limit = has_limit
+
+    @storing()
+    def _restore_accounts(self, recorded: int) -> None:
+        """What no account explains was lost with their file. Any table may have spent it."""
+        if (lost := recorded - sum_accounts(self._accounts)) > 0:
+            for names in {name_place(origin.place) for origin in self._origins}:
+                with open_account(self._accounts, names) as account:
+                    account.cost = add_costs(account.cost, lost)
 
     def admit(self, worker: Address, terms: Terms, kind: JobKind | None) -> None:
         """Whether its owner lets it do this, before any work. kind: None for revealing test rows,
@@ -237,11 +229,14 @@ class Agent:
             return self.orders is not None and await self.orders.is_over(asked)
 
         with stopping_when(is_over):
-            return await trio.to_thread.run_sync(
-                work,
-                limiter=self._turn,
-                abandon_on_cancel=True,  # type: ignore[call-arg]  # trio-typing's stubs lag behind
-            )
+            return await self._in_thread(work)
+
+    async def _in_thread(self, work: Callable[[], T]) -> T:
+        return await trio.to_thread.run_sync(
+            work,
+            limiter=self._turn,
+            abandon_on_cancel=True,  # type: ignore[call-arg]  # trio-typing's stubs lag behind
+        )
 
     def once(self, asked: WorkRequest, work: Callable[[], T]) -> T:
         """Do it, or refuse it as before."""
@@ -286,12 +281,6 @@ class Agent:
             raise Invalid(
                 "fee_over_limit", f"a fee of {terms.fee} units; the limit is {self._policy.fee_max}"
             )
-
-
-def _names_of(data: LocalData | RowSource) -> DataNames:
-    if not isinstance(data, LocalData):
-        return data.names
-    return frozenset({f"arrays:{hashlib.sha256(data.x.tobytes()).hexdigest()}"})
 
 
 def without_terms(asked: T) -> T:

@@ -58,7 +58,7 @@ class AssignedJobs:
         place = (asked.job, 0, cid_of(schema.encode(without_terms(asked))))
 
         def make() -> CommittedUpdate:
-            output, charge = agent.use_rows(
+            output, charge = agent.table().use_rows(
                 asked.job, partial(run_job, asked, blobs, agent.trainer)
             )
             blob = output.units.to_bytes(_UNITS_BYTES) + output.blob
@@ -69,7 +69,7 @@ class AssignedJobs:
         if stored is None:
             if agent.orders is not None:
                 agent.check_submitter(await agent.orders.submitter_of_job(asked), is_task=False)
-                await agent.settle_budget()
+                await agent.open_table()
             await trio.to_thread.run_sync(check_blobs, asked.inputs, blobs)
             made = await agent.in_turn(
                 asked, lambda: outbox.find(*place) or agent.once(asked, make)

@@ -31,7 +31,7 @@ async def load_granted(origin: DataOrigin, policy: Policy, key: KeyPair) -> OwnR
         if policy.consent.epsilon_max is not None or policy.consent.partners:
             await trio.to_thread.run_sync(data.warn_of_notation)
         if isinstance(fault_of_plain := data.without_features, Invalid):
-            log.info(
+            log.debug(
                 "its rows are ready. Only a task without a features document would need more: %s",
                 fault_of_plain.message,
             )

@@ -135,7 +135,7 @@ class MaskWork:
             values = weigh_update(values, weights[member.address], sum(weights.values()))
         blob, stated = write_parameters(member.mask(values, order.keys, weights)), trained.budget
         if stated is not None and trained.charge is not None:
-            stated = self._agent.budget.statement_after(trained.charge)
+            stated = self._agent.state_budget(trained.charge)
         return replace(trained, salt=ZERO_HASH, blob=blob, budget=stated)
 
 

@@ -33,6 +33,7 @@ PUBLIC: Final = {
     "recipe_too_new": "its program is too old for the recipe",
     "frozen_weights_differ": "its module has other frozen weights than the recipe names",
     "label_not_allowed": "its owner allows only another label",
+    "table_not_offered": "it offers no such table; see `aios worker list`",
     "column_missing": "it does not offer these columns",
     "column_ambiguous": "it has several columns for",
     "features_needed": "its data serves only tasks with features",

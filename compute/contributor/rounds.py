@@ -74,12 +74,12 @@ class RoundWork:
         await trio.to_thread.run_sync(check_blobs, trained_blobs(asked), blobs)
         demands = _demands_of(asked, blobs) if may_decline or asked.specification else None
         version = order.version if order else 1 if asked.specification is None else 2
-        await agent.settle_budget()
         # The same work with another proof gets no second try after a refusal.
         asked = replace(asked, proof=None)
         try:
             if order is not None:
                 agent.check_submitter(order.submitter, is_task=True)
+            await agent.open_table(_table_of(asked))
             prepare = partial(self._prepare, asked, blobs[0], demands, version)
             committed = await agent.in_turn(asked, prepare)
             # Not in that thread: it also goes on when nobody waits for its result any more.
@@ -134,27 +134,28 @@ class RoundWork:
         self, asked: TrainRound, base: Int32s, demands: TaskDemands | None, version: int
     ) -> CommittedUpdate:
         agent, task = self._agent, asked.specification
-        is_strict, zeros = agent.trainer.is_strict(demands), None
+        table = agent.table(_table_of(asked))
+        is_strict, zeros = table.trainer.is_strict(demands), None
         if is_strict and task is not None and _is_masked(asked) and not shares_noise(task):
             # Rows can make local steps diverge. Keys are free only if they come all the same.
             zeros = partial(write_parameters, np.zeros_like(base))
-        blob, charge = agent.use_rows(asked.task, partial(self._train, asked, base, demands), zeros)
+        blob, charge = table.use_rows(asked.task, partial(self._train, asked, base, demands), zeros)
         committed = replace(
             make_committed(asked.task, asked.round, asked.base, blob), charge=charge
         )
         if version == 1 or not is_strict:
             return committed
         if charge is None or (_is_masked(asked) and version >= 3):
-            return replace(committed, budget=agent.budget.statement)
-        return replace(committed, budget=agent.budget.statement_after(charge))
+            charge = table.budget.charge_of(0)
+        return replace(committed, budget=agent.state_budget(charge))
 
     def _train(self, asked: TrainRound, base: Int32s, demands: TaskDemands | None) -> bytes:
-        task = asked.specification
+        task, trainer = asked.specification, self._agent.table(_table_of(asked)).trainer
         if task is not None and shares_noise(task):
-            trainer, demands = self._agent.trainer, require(demands, "the task is specified")
+            demands = require(demands, "the task is specified")
             return write_parameters(trainer.sum_gradients(task, base, demands, asked.worker))
         plan = asked.plan if task is None else plan_of_round(asked.plan, asked.round, task.rounds)
-        update = self._agent.trainer.train(asked.model, plan, base, demands)
+        update = trainer.train(asked.model, plan, base, demands)
         blob = write_parameters(add_momentum(update, self._earlier(asked), asked.momentum))
         # Our own refusal costs nothing; the chain's would cost the bond.
         if isinstance(read_update(blob, asked.model, asked.update_limit), Verdict):
@@ -187,6 +188,10 @@ class RoundWork:
 def _work_of(asked: TrainRound) -> TrainRound:
     """A plain task is the same work with and without its specification."""
     return replace(asked, specification=None)
+
+
+def _table_of(asked: TrainRound) -> str:
+    return "" if asked.specification is None else asked.specification.table
 
 
 def _is_masked(asked: TrainRound) -> bool:

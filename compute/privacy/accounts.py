@@ -84,6 +84,11 @@ def read_account(path: Path, names: DataNames) -> DataAccount:
     return _join(_read(path), names)
 
 
+def sum_accounts(path: Path) -> int:
+    """What all data of this user has cost. Raises as `read_account`."""
+    return sum(account.cost for account in _read(path))
+
+
 @contextmanager
 def open_account(path: Path, names: DataNames) -> Iterator[DataAccount]:
     """Other processes wait meanwhile. If the block ends well, the account is on disk.

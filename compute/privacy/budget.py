@@ -216,7 +216,9 @@ class PrivacyBudget:
                 account.receipts += (receipt,) if receipt else ()
 
     def _limits(self, account: DataAccount) -> list[Guarantee]:
-        return [limit for limit in (self._first_limit, account.limit) if limit is not None]
+        # A limit that came with this data does not bind another table of its owner.
+        own = self._first_limit if self._is_stated or account.names & self._names else None
+        return [limit for limit in (own, account.limit) if limit is not None]
 
     def _check(self, account: DataAccount, charge: PrivacyCharge) -> None:
         if not all(limit.allows(_cost_after(account, charge)) for limit in self._limits(account)):

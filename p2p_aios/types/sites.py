@@ -8,6 +8,10 @@ from p2p_aios.types.action import Action
 
 TABLES_MAX: Final = 16
 COLUMNS_MAX: Final = 1024
+PRESENCE_MS: Final = 5 * 60_000
+"""The time between two signs of life."""
+DEFAULT_TABLE: Final = "main"
+"""Of a table that its owner has not named. Names of files differ, and may be private."""
 
 TableName = Annotated[str, Size(0, 64)]
 """Which of a site's tables a task or study uses. Empty: its first one."""

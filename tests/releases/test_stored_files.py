@@ -8,9 +8,10 @@ from pathlib import Path
 import numpy as np
 import pytest
 
-from compute.contributor.agent import BUDGET, Agent, Policy
+from compute.contributor.agent import Agent, Policy
 from compute.contributor.data.slices import OFFERED, SliceStore
 from compute.contributor.enrolment import default_folder, settle_chain
+from compute.contributor.training_table import BUDGET
 from compute.exact.shard import read_shard
 from compute.models.local_data import LocalData
 from compute.planning.taskfile import read_task

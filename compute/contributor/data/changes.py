@@ -1,5 +1,6 @@
 """Notices that the data of a running contributor is no longer what it has read."""
 
+import hashlib
 from dataclasses import dataclass, field
 from pathlib import Path
 
@@ -7,10 +8,11 @@ import trio
 
 from compute.contributor.data.origin import DataOrigin, order_reading
 from compute.privacy.accounts import DataNames, name_place
+from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.system.steady import stamp_of
 from p2p_aios.tables.dataset import MANIFEST
-from p2p_aios.units import Cid
+from p2p_aios.units import Cid, Hash
 
 
 @dataclass(frozen=True, slots=True)
@@ -42,3 +44,12 @@ def stamp_place(place: Path | Cid) -> tuple[int, ...] | None:
         return stamp_of((place / MANIFEST if place.is_dir() else place).stat())
     except OSError:
         return None
+
+
+def hash_version(origin: DataOrigin) -> Hash:
+    """SHA-256 of a file, or of a dataset's manifest or CID. Raises OSError."""
+    place = origin.place
+    if not isinstance(place, Path):
+        return sha256(place)
+    with (place / MANIFEST if place.is_dir() else place).open("rb") as file:
+        return Hash(hashlib.file_digest(file, "sha256").digest())

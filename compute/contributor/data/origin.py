@@ -2,12 +2,12 @@
 
 import logging
 import zipfile
-from collections.abc import Sequence
+from collections.abc import Mapping, Sequence
 from contextlib import aclosing
 from dataclasses import dataclass, field, replace
 from pathlib import Path
 from textwrap import shorten
-from typing import TYPE_CHECKING, Annotated, Final
+from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 
 import numpy as np
 import trio
@@ -42,6 +42,7 @@ from p2p_aios.tables.dataset import DataText, DataTexts
 from p2p_aios.tables.formats import zip_format
 from p2p_aios.tables.options import DEFAULT_OPTIONS, TableOptions
 from p2p_aios.types.fairness import columns_of
+from p2p_aios.types.sites import DEFAULT_TABLE
 from p2p_aios.units import Cid, Hash
 
 if TYPE_CHECKING:
@@ -50,6 +51,7 @@ if TYPE_CHECKING:
 READER: Final = "compute.contributor.data.dataset_reader"
 SHOWN_CHARS_MAX: Final = 300
 WordText = Annotated[str, Size(0, 1 << 16)]
+T = TypeVar("T")
 
 log = logging.getLogger(__name__)
 
@@ -72,6 +74,8 @@ class DataOrigin:
     """For a table in a file."""
     ca_file: Path | None = None
     """As for `Client`."""
+    name: str = DEFAULT_TABLE
+    """By which tasks and studies choose it."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -122,6 +126,13 @@ class RowsForm:
     """The owner's, as the table spells it."""
     counts: AppliedCounts | None = None
     first_chunks: Annotated[tuple[Cid, ...], Size(0, NAMING_CHUNKS_MAX)] = ()
+
+
+def find_table(tables: Mapping[str, T], name: str) -> T:
+    """name: empty for the first. Raises Invalid(`table_not_offered`)."""
+    if name and name not in tables:
+        raise Invalid("table_not_offered", f"the site offers no table {name!r}")
+    return tables[name or next(iter(tables))]
 
 
 async def order_reading(origin: DataOrigin, reader: KeyPair) -> ReadingOrder:

@@ -2,7 +2,8 @@
 
 import logging
 from collections import OrderedDict
-from collections.abc import Sequence
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager
 from dataclasses import dataclass, field, replace
 from functools import partial
 from pathlib import Path
@@ -10,7 +11,7 @@ from typing import TYPE_CHECKING, Final, Protocol
 
 import trio
 
-from compute.contributor.data.changes import DataReading, stamp_place
+from compute.contributor.data.changes import DataReading, hash_version, stamp_place
 from compute.contributor.data.origin import (
     DataOrigin,
     ReadingOrder,
@@ -33,7 +34,7 @@ from p2p_aios.system.refusal import reason
 from p2p_aios.tables.names import default_name, find_columns, listed
 from p2p_aios.types.fairness import FairnessTerms, columns_of
 from p2p_aios.types.model import ModelSpec, count_classes
-from p2p_aios.units import Cid
+from p2p_aios.units import ZERO_HASH, Cid
 
 if TYPE_CHECKING:
     from compute.contributor.data.file_rows import WrittenTable
@@ -83,6 +84,7 @@ class OwnRows:
         arrays. made_with: the document that has made the rows, if they are finished."""
         self.names = names
         self.reading: DataReading | None = None
+        self.version = ZERO_HASH
         self._outline = outline
         self.count = count
         """Number of its rows, with or without a label."""
@@ -96,25 +98,27 @@ class OwnRows:
     def read_again(self, *, is_thorough: bool) -> "OwnRows":
         """The data as it is now: these rows, if `DataReading.is_current`. Call it in a thread.
 
-        Raises Invalid(`data_unreadable`), and Unavailable(`data_awaited`) if a node or a grant may
-        still come. Only the log gets the cause, which may name a cell.
+        Raises as `reading_quietly`.
         """
         if (reading := self.reading) is None:
             return self
-        try:
+        with reading_quietly(reading.origin):
             if reading.is_current(self.names, is_thorough=is_thorough):
                 return self
             self._kept.clear()
             return trio.run(partial(open_rows, is_strict=True), reading.origin, reading.reader)
-        except OSError as error:
-            why = reason(error)
-        except AiosError as fault:
-            is_remote = not isinstance(reading.origin.place, Path)
-            if is_remote and (isinstance(fault, Unavailable) or fault.has(Trait.EARLY)):
-                raise Unavailable("data_awaited", fault.message) from None
-            why = fault.message
-        log.warning("the data has changed: %s", why)
-        raise Invalid("data_unreadable", "the contributor can no longer read its data")
+
+    def list_columns(self, features: bytes | None) -> Sequence[str]:
+        """Those that a task reads. Raises as `decode_features` and `choose_columns`."""
+        from compute.contributor.data.task_rows import choose_columns
+        from compute.features.encoding import decode_features
+
+        if (outline := self._outline) is None:
+            return "y", "x"
+        names = list(filter(None, (outline.label, *outline.features)))
+        if features is None:
+            return names
+        return choose_columns(names, outline.label, decode_features(features))
 
     def plain(self) -> LocalData:
         """Raises Invalid(`features_needed`)."""
@@ -224,6 +228,24 @@ class OwnRows:
             self._kept.popitem(last=False)
 
 
+@contextmanager
+def reading_quietly(origin: DataOrigin) -> Iterator[None]:
+    """Raises Invalid(`data_unreadable`), and Unavailable(`data_awaited`) if a node or a grant may
+    still come. Only the log gets the cause, which may name a cell."""
+    try:
+        yield
+        return
+    except OSError as error:
+        why = reason(error)
+    except AiosError as fault:
+        is_remote = not isinstance(origin.place, Path)
+        if is_remote and (isinstance(fault, Unavailable) or fault.has(Trait.EARLY)):
+            raise Unavailable("data_awaited", fault.message) from None
+        why = fault.message
+    log.warning("the table %s cannot be read: %s", origin.name, why)
+    raise Invalid("data_unreadable", "the contributor cannot read its data")
+
+
 async def open_rows(origin: DataOrigin, reader: KeyPair, *, is_strict: bool = False) -> OwnRows:
     """Read the data. That of a dataset is never written to a disk.
 
@@ -239,7 +261,7 @@ async def open_rows(origin: DataOrigin, reader: KeyPair, *, is_strict: bool = Fa
         rows = await trio.to_thread.run_sync(opener, place, origin)
     else:
         rows = await _open_dataset(origin, reader)
-    rows.reading = reading
+    rows.reading, rows.version = reading, await trio.to_thread.run_sync(hash_version, origin)
     return rows
 
 

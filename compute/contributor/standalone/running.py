@@ -24,6 +24,7 @@ from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.params import Params
 from p2p_aios.sdk.client import Client
+from p2p_aios.sdk.names import keep_names
 from p2p_aios.units import Amount
 
 
@@ -37,6 +38,8 @@ class StandaloneConfig:
     """None: it does not register."""
     cluster: OwnCluster | None = None
     """None: it calculates in this process."""
+    further: tuple[DataOrigin, ...] = ()
+    """Its tables after `data`."""
 
 
 async def run_standalone(
@@ -58,7 +61,8 @@ async def _run(
     config: StandaloneConfig, key: KeyPair, registered: Callable[[Amount], None]
 ) -> None:
     orders, contact = ProvenOrders(config.source), NodeContact(config.source, key)
-    agent = Agent(key, config.policy, None, config.source.folder, orders)
+    origins = (config.data, *config.further)
+    agent = Agent(key, config.policy, None, config.source.folder, orders, origins)
     place = PlaceKeeper(agent, contact, registered)
     is_worker = bool(config.policy.kinds)
     keep = place.keep if is_worker and config.offer is not None else None
@@ -67,7 +71,7 @@ async def _run(
         if not is_worker:
             registered(Amount(0))
 
-    site = SiteOpening(key, config.policy, config.data, agent.folder, config.cluster, offered)
+    site = SiteOpening(key, config.policy, origins, agent.folder, config.cluster, offered)
     async with open_tasks() as nursery, AsyncExitStack() as stack:
         # After a crash, a reveal may be due. It must not wait for the data.
         nursery.start_soon(follow_chain, agent, orders, contact, keep, site.attend)
@@ -75,10 +79,15 @@ async def _run(
         if not is_worker:
             await trio.sleep_forever()
         if config.cluster is not None:
-            runner = open_runner(config.cluster, config.policy.consent.device)
-            agent.trainer.runner = await stack.enter_async_context(runner)
-        data = await load_granted(config.data, config.policy, key)
-        if data is None:
+            opening = open_runner(config.cluster, config.policy.consent.device)
+            runner = await stack.enter_async_context(opening)
+            for table in agent.tables.values():
+                table.trainer.runner = runner
+        if config.further or config.policy.needs_approval:
+            # A table may be meant only for studies, and be too small or too large for training.
+            for origin in origins:
+                agent.table(origin.name).unread = origin
+        elif (data := await load_granted(config.data, config.policy, key)) is None:
             nursery.start_soon(await_data, config.data, config.policy, agent, key)
         else:
             await trio.to_thread.run_sync(agent.receive, data)
@@ -118,6 +127,7 @@ async def follow_chain(
                 if attend is not None:
                     visit = NodeVisit(client, params, contact, orders, watch, performer)
                     nursery.start_soon(attend, visit)
+                nursery.start_soon(keep_names, client)
                 nursery.start_soon(watch.listen, client)
                 await performer.run(client, params)
         except (Invalid, Unavailable) as fault:

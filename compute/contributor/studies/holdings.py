@@ -1,19 +1,20 @@
-"""What all studies of a site share: its key, its data with the privacy account, and one thread."""
+"""What all studies of a site share: its key, its tables with their accounts, and one thread."""
 
 import logging
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
 from pathlib import Path
 from typing import Final, TypeVar
 
 import trio
 
-from compute.contributor.agent import BUDGET, Policy
+from compute.contributor.agent import Policy
 from compute.contributor.data.changes import stamp_place
-from compute.contributor.data.origin import DataOrigin
+from compute.contributor.data.origin import DataOrigin, find_table
 from compute.contributor.standalone.own_cluster import ClusterRunner
 from compute.contributor.studies.journal import StudyJournal
 from compute.contributor.studies.source import list_offered, name_data, open_source
 from compute.contributor.studies.used_rows import UsedRows
+from compute.contributor.training_table import BUDGET
 from compute.privacy.accounts import find_accounts
 from compute.privacy.budget import PrivacyBudget, PrivacyCharge
 from p2p_aios.crypto.keys import KeyPair
@@ -32,16 +33,22 @@ log = logging.getLogger(__name__)
 class SiteHoldings:
     """Call its methods, and those of a `SitePart`, with `in_turn`."""
 
-    def __init__(self, key: KeyPair, policy: Policy, origin: DataOrigin, folder: Path) -> None:
-        self.key, self.origin, self.folder = key, origin, folder
+    def __init__(
+        self, key: KeyPair, policy: Policy, origins: Sequence[DataOrigin], folder: Path
+    ) -> None:
+        self.key, self.origin, self.folder = key, origins[0], folder
+        self._origins = {origin.name: origin for origin in origins}
         self.runner: ClusterRunner | None = None
         self.chain_id, self.consent, self.studies = policy.chain_id, policy.consent, policy.studies
         (folder / USED.parent).mkdir(mode=0o700, exist_ok=True)
         self.memory = UsedRows(folder / USED)
+        """One for all tables, since two of them may have the same people."""
         limit = self.consent.epsilon_max, self.consent.delta
-        self.budget = PrivacyBudget(find_accounts(folder), *limit)
-        self._is_named = False
-        self._stamp: object = None
+        accounts = find_accounts(folder)
+        self._budgets = {name: PrivacyBudget(accounts, *limit) for name in self._origins}
+        self.budget = find_table(self._budgets, "")
+        """It pays the charges of all tables, which name their accounts."""
+        self._stamps: dict[str, object] = {}
         self._turn = trio.CapacityLimiter(1)
 
     async def in_turn(self, work: Callable[[], T]) -> T:
@@ -53,35 +60,39 @@ class SiteHoldings:
             abandon_on_cancel=True,  # type: ignore[call-arg]  # trio-typing's stubs lag behind
         )
 
+    def origin_of(self, table: str) -> DataOrigin:
+        """Raises as `find_table`."""
+        return find_table(self._origins, table)
+
     def check_data(self) -> None:
         """Try to read the data. Raises as the reader and `find_charge`, unless a grant may come."""
-        try:
-            with open_source(self.origin, self.key, self.folder) as source:
-                list_offered(self.origin, ScannedTable(source, lambda _: False))
-            self.find_charge()
-        except Invalid as fault:
-            if not fault.has(Trait.EARLY):
-                raise
-            log.warning("nobody has granted the data to this site yet")
-        if self.budget.limit is not None:
-            log.warning("the data has a privacy budget, so every exact study will be declined")
+        for name, origin in self._origins.items():
+            try:
+                with open_source(origin, self.key, self.folder) as source:
+                    list_offered(origin, ScannedTable(source, lambda _: False))
+                self.find_charge(origin)
+            except Invalid as fault:
+                if not fault.has(Trait.EARLY):
+                    raise
+                log.warning("nobody has granted the data to this site yet: table %s", name)
+            if self._budgets[name].limit is not None:
+                log.warning("table %s has a privacy budget, so exact studies are declined", name)
 
-    def find_charge(self) -> PrivacyCharge:
+    def find_charge(self, origin: DataOrigin) -> PrivacyCharge:
         """What a study costs the privacy account. Raises as `name_data` and `belong_to`."""
-        stamp = stamp_place(self.origin.place)
-        if not self._is_named or stamp != self._stamp:
-            names = name_data(self.origin, self.key)
-            if self._is_named:
-                self.budget.rename(names)
-            else:
-                self.budget.belong_to(names, self.folder / BUDGET)
-            self._is_named, self._stamp = True, stamp
-        return self.budget.charge_of(UNBOUNDED)
+        budget, stamp = self._budgets[origin.name], stamp_place(origin.place)
+        if origin.name not in self._stamps:
+            budget.belong_to(name_data(origin, self.key), self.folder / BUDGET)
+        elif stamp != self._stamps[origin.name]:
+            budget.rename(name_data(origin, self.key))
+        self._stamps[origin.name] = stamp
+        return budget.charge_of(UNBOUNDED)
 
-    def charge_for_submitter(self) -> PrivacyCharge:
-        """As `find_charge`, with errors that name no cell, line or path."""
+    def charge_for_submitter(self, table: str = "") -> PrivacyCharge:
+        """As `origin_of` and `find_charge`, with errors that name no cell, line or path."""
+        origin = self.origin_of(table)
         try:
-            return self.find_charge()
+            return self.find_charge(origin)
         except (Invalid, Unavailable) as fault:
             if isinstance(fault, Unavailable) or fault.has(Trait.EARLY):
                 raise Unavailable("data_awaited", fault.message) from None

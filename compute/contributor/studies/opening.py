@@ -25,7 +25,7 @@ if TYPE_CHECKING:
 class SiteOpening:
     key: KeyPair = field(repr=False)
     policy: Policy
-    origin: DataOrigin
+    origins: tuple[DataOrigin, ...]
     folder: Path
     cluster: OwnCluster | None
     offered: Callable[[], None]
@@ -58,5 +58,5 @@ class SiteOpening:
         from compute.contributor.studies.holdings import SiteHoldings
         from compute.contributor.studies.site import OfferedSite
 
-        holdings = SiteHoldings(self.key, self.policy, self.origin, self.folder)
+        holdings = SiteHoldings(self.key, self.policy, self.origins, self.folder)
         return OfferedSite(holdings, self.offered)

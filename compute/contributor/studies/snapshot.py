@@ -13,7 +13,8 @@ from typing import Annotated, Final, cast
 
 import pyarrow as pa
 
-from compute.contributor.data.changes import stamp_place
+from compute.contributor.approval.request import UsedData
+from compute.contributor.data.changes import hash_version, stamp_place
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.tables import TableUse
 from compute.contributor.studies.cells import StudyCells
@@ -54,6 +55,8 @@ class SnapshotManifest:
     kinds: DataTexts
     incomplete: int
     use: RowUse
+    data: UsedData
+    """Its columns include those that only choose the rows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -155,7 +158,7 @@ class _RowSelection:
             key = column_key(name)
             return key not in settled and (needs.columns is None or key in used)
 
-        self._needs, self._cohort = needs, cohort
+        self._origin, self._needs, self._cohort = origin, needs, cohort
         self._table = ScannedTable(source, must_be_clear)
         self.notes = self._table.notes
         self._offered = list_offered(origin, self._table)
@@ -181,7 +184,11 @@ class _RowSelection:
         selection = sha256(schema.encode(self._cohort) + emptying.encode())
         use = RowUse(self._count, selection, tuple(sketcher.finish() for sketcher in sketchers))
         columns, kinds = tuple(self.kinds), tuple(self.kinds.values())
-        return SnapshotManifest(tuple(digests), columns, kinds, self._incomplete, use)
+        choosing = (*needs.complete, *self._cohort.columns)
+        read = {*self._names.values(), *(match_column(name, self._offered) for name in choosing)}
+        used = tuple(name for name in self._offered if name in read)
+        told = UsedData(self._origin.name, hash_version(self._origin), used, self._count)
+        return SnapshotManifest(tuple(digests), columns, kinds, self._incomplete, use, told)
 
     def _parts(self, sketchers: list[RowSketcher]) -> Iterator[pa.Table]:
         for typed in self._table.parts(self._offered):

@@ -10,7 +10,7 @@ from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import Count, table
-from p2p_aios.types.sites import DescribeSite
+from p2p_aios.types.sites import PRESENCE_MS, DescribeSite
 from p2p_aios.types.studies import (
     SITES_MAX,
     JoinStudy,
@@ -42,6 +42,11 @@ class SitePresence:
 
     needs_approval: bool
     seen_ms: Millis
+    is_missed: bool = False
+    """Whether a round has waited for it in vain since then."""
+
+    def is_off(self, now_ms: int) -> bool:
+        return self.is_missed or now_ms - self.seen_ms > 3 * PRESENCE_MS
 
 
 @dataclass(frozen=True, slots=True)
