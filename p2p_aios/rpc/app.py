@@ -25,6 +25,7 @@ from p2p_aios.rpc.guests.sign_in import SignIn
 from p2p_aios.rpc.http.access import AccessControl, SameSite, caller_of, host_of
 from p2p_aios.rpc.http.bodies import JSON_TYPE, CountedResponse, Unsent, read_body, refuse, take
 from p2p_aios.rpc.http.caller import Caller
+from p2p_aios.rpc.http.gate import MembersGate
 from p2p_aios.rpc.jsonrpc.dispatch import CallDispatcher, CallMeter
 from p2p_aios.rpc.jsonrpc.registry import Service, read_schema
 from p2p_aios.rpc.methods import make_methods
@@ -138,4 +139,5 @@ def make_app(
         Route("/ipfs/{cid}/{path:path}", gateway.get, methods=["GET", "OPTIONS"]),
         WebSocketRoute("/ws", rpc.open_session),
     ]
-    return SameSite(Starlette(routes=[*routes, *own]), is_loopback(config.host), config.urls)
+    app = SameSite(Starlette(routes=[*routes, *own]), is_loopback(config.host), config.urls)
+    return MembersGate(app, sign_in.readers)

@@ -65,3 +65,5 @@ class RpcConfig:
     """All URLs under which clients sign in. Empty: those that the node can tell by itself."""
     announced: Annotated[str, Size(1, 255)] | None = None
     """Name or IP address under which other nodes reach this machine."""
+    is_private: bool = False
+    """Whether the network is private, even if the state of this node is older than that."""

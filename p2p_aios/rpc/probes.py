@@ -1,4 +1,4 @@
-"""`GET /health` and `GET /ready`, for load balancers and supervisors. They need no token."""
+"""`GET /health` and `GET /ready`, for load balancers and supervisors."""
 
 import time
 from typing import Final
@@ -9,6 +9,7 @@ from starlette.responses import Response
 
 from p2p_aios.errors import Unavailable
 from p2p_aios.rpc.chain.backend import Backend
+from p2p_aios.rpc.http.access import caller_of
 from p2p_aios.rpc.http.bodies import JSON_TYPE
 from p2p_aios.rpc.jsonrpc.dispatch import write_json
 from p2p_aios.types.views import NodeProblem, NodeStatus
@@ -25,9 +26,12 @@ class Probes:
     def __init__(self, backend: Backend) -> None:
         self._backend = backend
 
-    async def health(self, _: Request) -> Response:
+    async def health(self, request: Request) -> Response:
         """200 if the process of the node answers. If it does not, a restart may help."""
         status = await self._status()
+        if caller_of(request).is_stranger:
+            is_ok = status is not None
+            return Response(write_json({"ok": is_ok}), 200 if is_ok else 503, None, JSON_TYPE)
         return _respond(status, [SILENT] if status is None else [])
 
     async def ready(self, _: Request) -> Response:

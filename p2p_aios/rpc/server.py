@@ -21,6 +21,7 @@ from p2p_aios.rpc.chain.feed import Feed
 from p2p_aios.rpc.chain.fetches import Fetches
 from p2p_aios.rpc.client_limits import ConnectionLimits
 from p2p_aios.rpc.config import RpcConfig
+from p2p_aios.rpc.guests.readers import Readership
 from p2p_aios.rpc.guests.sign_in import SignIn
 from p2p_aios.rpc.guests.standing import Standings
 from p2p_aios.rpc.guests.uploads import UploadQuotas
@@ -59,7 +60,8 @@ async def serve_rpc(
     and Corrupt (in a group).
     """
     certificate, standings = certificate_of(config), Standings(backend, rulebook)
-    sign_in = SignIn(config, backend.chain_id, standings, certificate)
+    readers = Readership(backend, config.is_private)
+    sign_in = SignIn(config, backend.chain_id, standings, certificate, readers)
     access = AccessControl(config, sign_in)
     service = Service(
         backend,
@@ -70,7 +72,11 @@ async def serve_rpc(
         quotas=UploadQuotas(backend, standings, config.limits),
     )
     app = make_app(service, config, access, meter or CallMeter(), sign_in, routes)
-    await serve_app(app, access, config, listeners, tls=certificate, task_status=task_status)
+    if listeners is None:
+        listeners = await open_listeners(config)
+    async with trio.open_nursery() as nursery:
+        await nursery.start(readers.run, feed)
+        await serve_app(app, access, config, listeners, tls=certificate, task_status=task_status)
 
 
 async def serve_app(

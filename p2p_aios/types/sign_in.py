@@ -57,7 +57,7 @@ class JoinProgress:
 
     is_member: bool = False
     nonce: int = 0
-    expires: Height = Height(0)  # noqa: RUF009
+    expires: Height = Height(0)
     """Both are for the guest's next transaction."""
 
 

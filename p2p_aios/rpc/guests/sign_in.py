@@ -2,6 +2,9 @@
 
 The node remembers neither. Each contains its end, and a code that only this process can make
 (HMAC). So strangers cannot fill its memory, and all tokens end with the process.
+
+In a private network, the challenge comes with the refusal that every stranger gets. The node looks
+at an account only after it has checked the signature.
 """
 
 import hmac
@@ -20,15 +23,25 @@ from p2p_aios.codec.url import is_loopback
 from p2p_aios.crypto.keys import address_of, format_address, is_signed
 from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.rpc.config import RpcConfig
+from p2p_aios.rpc.guests.readers import Readership
 from p2p_aios.rpc.guests.standing import GuestAccount, Standings
 from p2p_aios.rpc.http.bodies import JSON_TYPE, read_body
 from p2p_aios.rpc.http.tls import ServerCertificate
 from p2p_aios.rpc.jsonrpc.dispatch import parse_json, write_json
-from p2p_aios.types.sign_in import SignInChallenge, SignInGrant, SignInRequest, full_url
+from p2p_aios.types.sign_in import (
+    UNTOLD_CHAIN,
+    SignInChallenge,
+    SignInGrant,
+    SignInRequest,
+    full_url,
+    members_only,
+)
 from p2p_aios.units import Address, Hash
 
 CHALLENGE_S: Final = 60
 TOKEN_S: Final = 600
+MEMBER_TOKEN_S: Final = 3600
+"""A child process that reads a dataset cannot renew its token. A removal ends it at once."""
 TOKEN_PREFIX: Final = "aios-guest."
 REQUEST_BYTES_MAX: Final = 4096
 REQUEST_VALUES_MAX: Final = 16
@@ -63,7 +76,9 @@ class SignIn:
         chain_id: Hash,
         standings: Standings,
         certificate: ServerCertificate | None,
+        readers: Readership,
     ) -> None:
+        self.readers = readers
         self._config = config
         self._urls = [*map(full_url, config.urls)]
         self._chain_id = chain_id
@@ -71,18 +86,25 @@ class SignIn:
         self._certificate = certificate
         self._challenges = Stamps(CHALLENGE_S)
         self._tokens = Stamps(TOKEN_S)
+        self._member_tokens = Stamps(MEMBER_TOKEN_S)
 
     async def find_guest(self, token: str) -> GuestAccount | None:
-        """Whose token it is. None if it is no longer valid, or the account has become empty."""
-        address = None
+        """Whose token it is. None if it is no longer valid, or the account may not sign in."""
+        address, tokens = None, self._member_tokens if self.readers.is_private else self._tokens
         with suppress(ValueError):
-            address = self._tokens.read(bytes.fromhex(token.removeprefix(TOKEN_PREFIX)))
-        return None if address is None else await self._standings.find(Address(address))
+            address = tokens.read(bytes.fromhex(token.removeprefix(TOKEN_PREFIX)))
+        if address is None:
+            return None
+        account = Address(address)
+        if self.readers.is_private:
+            return GuestAccount(account, True) if await self.readers.includes(account) else None
+        return await self._standings.find(account)
 
     async def answer(self, request: Request) -> Response:
         """Raises Unavailable: `sign_in_off`, `sign_in_stale`, `sign_in_url_wrong`; Invalid:
         `account_empty`, `signature_invalid`; and as `read_body`, `parse_json` and `from_json`."""
-        is_needed = self._config.token is not None
+        is_private = self.readers.is_private
+        is_needed = is_private or self._config.token is not None
         if is_needed and not self._config.limits.sign_in:
             raise Unavailable(
                 "sign_in_off",
@@ -91,21 +113,43 @@ class SignIn:
             )
         answer: SignInChallenge | SignInGrant
         if request.method == "POST":
-            answer = await self._grant(request)
+            answer = await (self._grant_member if is_private else self._grant)(request)
         else:
             challenge = self._challenges.make(secrets.token_bytes(16)) if is_needed else None
+            if is_private and challenge:
+                raise members_only(challenge=challenge.hex())
             answer = SignInChallenge(self._chain_id, challenge)
         text = write_json(schema.to_json(answer))
         return Response(text, headers={"cache-control": "no-store"}, media_type=JSON_TYPE)
 
-    async def _grant(self, request: Request) -> SignInGrant:
+    async def _read(self, request: Request) -> SignInRequest:
         body = await read_body(request, REQUEST_BYTES_MAX, REQUEST_S_MAX)
         asked = schema.from_json(SignInRequest, parse_json(body, REQUEST_VALUES_MAX))
-        said, address = asked.statement, address_of(asked.statement.public_key)
-        if self._challenges.read(said.challenge) is None:
+        if self._challenges.read(asked.statement.challenge) is None:
             raise Unavailable(
                 "sign_in_stale", "the challenge is too old, or of another node", Trait.AGAIN
             )
+        return asked
+
+    async def _grant_member(self, request: Request) -> SignInGrant:
+        """Raises Invalid(`members_only`), and as `Readership.require`."""
+        host = request.scope["caller"].host
+        try:
+            asked = await self._read(request)
+            said, url = asked.statement, full_url(asked.statement.url)
+            if not is_signed(said.public_key, said.digest(UNTOLD_CHAIN), asked.signature):
+                raise members_only()
+        except Invalid:
+            self.readers.refusals.note(host, "POST /sign-in")
+            raise members_only() from None
+        self._require_own(url, request)
+        address = address_of(said.public_key)
+        await self.readers.require(address, host)
+        return SignInGrant(TOKEN_PREFIX + self._member_tokens.make(address).hex(), MEMBER_TOKEN_S)
+
+    async def _grant(self, request: Request) -> SignInGrant:
+        asked = await self._read(request)
+        said, address = asked.statement, address_of(asked.statement.public_key)
         self._require_own(full_url(said.url), request)
         if await self._standings.find(address) is None:
             raise Invalid(
@@ -123,7 +167,8 @@ class SignIn:
     def _require_own(self, url: str, request: Request) -> None:
         if url in self._urls if self._urls else self._is_own(url, request):
             return
-        known = f"use {', '.join(self._urls)}, or " if self._urls else ""
+        is_told = self._urls and not self.readers.is_private
+        known = f"use {', '.join(self._urls)}, or " if is_told else ""
         raise Unavailable(
             "sign_in_url_wrong",
             f"the node does not know {url} as its own URL, so it may be another node that passes "

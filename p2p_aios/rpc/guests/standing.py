@@ -20,7 +20,8 @@ from p2p_aios.units import Address, Height
 class GuestAccount:
     address: Address
     is_bonded: bool
-    """Whether it is a registered worker, or takes part in open work, as an examiner does."""
+    """Whether it is a registered worker, or takes part in open work, as an examiner does, or is a
+    member of a private network. Such accounts are scarce, so each has limits of its own."""
 
 
 @dataclass(frozen=True, slots=True)

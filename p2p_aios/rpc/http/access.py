@@ -33,7 +33,7 @@ class AccessControl:
 
     def __init__(self, config: RpcConfig, sign_in: SignIn | None = None) -> None:
         self._token = config.token
-        self._sign_in = sign_in if config.limits.sign_in else None
+        self._sign_in = sign_in
         self.limits = config.limits
         self._rates = Rates(config.limits.calls_per_s, config.limits.calls_burst)
         self.throttle = ByteThrottle(config.limits)
@@ -41,17 +41,20 @@ class AccessControl:
     async def identify(self, host: str, headers: Headers) -> Caller:
         """Who sends a request with these headers. A page of another site is a stranger."""
         is_own = self.is_own(host) and not is_cross_site(headers)
-        if self._token is None:
+        is_private = self._sign_in is not None and self._sign_in.readers.is_private
+        if self._token is None and not is_private:
             return Caller(host, is_operator=True, is_exempt=is_own)
         scheme, _, given = headers.get("authorization", "").partition(" ")
         token = given.strip() if scheme.lower() == "bearer" else ""
         # Headers are bytes. Starlette always decodes them as Latin-1.
-        if hmac.compare_digest(token.encode("latin-1"), self._token.encode()):
-            return Caller(host, is_operator=True, is_exempt=True)
-        if self._sign_in is None or not token.startswith(TOKEN_PREFIX):
-            return Caller(host, is_operator=False, is_exempt=is_own)
+        if self._token and hmac.compare_digest(token.encode("latin-1"), self._token.encode()):
+            return Caller(host, is_operator=True, is_exempt=True, has_token=True)
+        if self._sign_in is None or not (self.limits.sign_in and token.startswith(TOKEN_PREFIX)):
+            return Caller(host, is_operator=False, is_exempt=is_own, is_stranger=is_private)
         guest = await self._sign_in.find_guest(token)
-        return Caller(host, False, is_own, guest, is_lapsed=guest is None)
+        if guest is None:
+            return Caller(host, False, is_own, is_lapsed=not is_private, is_stranger=is_private)
+        return Caller(host, False, is_own, guest)
 
     def charge(self, caller: Caller, calls: int) -> None:
         """Raises Unavailable(`rate_limited`)."""

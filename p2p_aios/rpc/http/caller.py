@@ -17,6 +17,10 @@ class Caller:
     """The account with which it has signed in."""
     is_lapsed: bool = False
     """Whether it shows the token of a guest that is no longer valid."""
+    has_token: bool = False
+    """Whether it has shown the token of the operator."""
+    is_stranger: bool = False
+    """Whether the network is private, and it may not read."""
 
     @property
     def is_bonded(self) -> bool:
@@ -24,5 +28,5 @@ class Caller:
 
     @property
     def name(self) -> str:
-        """Whose calls and connections its own count as. Only a bond buys limits of one's own."""
+        """Whose calls and connections its own count as. See `GuestAccount.is_bonded`."""
         return self.guest.address.hex() if self.guest and self.guest.is_bonded else self.host
