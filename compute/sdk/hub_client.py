@@ -24,6 +24,7 @@ from compute.sdk.vouchers import (
 )
 from p2p_aios.codec.url import check_token, parse_url
 from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.sdk.outbound import blame_proxy, httpx_options
 from p2p_aios.types.answers import Skill
 
 CONNECT_S_MAX: Final = 10
@@ -45,15 +46,14 @@ class HubClient:
     """Its methods raise the errors of the hub, and Unavailable: `hub_unreachable`, `hub_faulty`."""
 
     def __init__(self, url: str, api_key: str | None = None) -> None:
-        """Raises Invalid: `url_malformed`, `token_malformed`."""
+        """Raises Invalid: `url_malformed`, `token_malformed`; and as `httpx_options`."""
         self.url = parse_url(url).removesuffix("/v1")
         bearer = api_key and f"Bearer {check_token(api_key, 'the API key')}".encode()
         self._http = httpx.AsyncClient(
             headers={b"accept-encoding": b"identity"}
             | ({b"authorization": bearer} if bearer else {}),
             timeout=httpx.Timeout(ANSWER_S_MAX, connect=CONNECT_S_MAX),
-            verify=self.url.startswith("https") and ssl.create_default_context(),
-            trust_env=False,
+            **httpx_options(httpx, self.url),
         )
 
     async def __aenter__(self) -> "HubClient":
@@ -166,7 +166,7 @@ class HubClient:
                     raise _fault_in(_parse(await _read(response)), response.status_code, required)
                 yield response
         except httpx.HTTPError as error:
-            why = f"no hub answers at {self.url} ({_describe(error)})"
+            why = f"no hub answers at {self.url} ({_describe(error)}){blame_proxy(self.url, error)}"
             raise Unavailable("hub_unreachable", why, Trait.AGAIN) from None
 
 
@@ -221,9 +221,11 @@ def _describe(error: BaseException) -> str:
     cause: BaseException | None = error
     while cause is not None and not isinstance(cause, ssl.SSLCertVerificationError):
         cause = cause.__cause__ or cause.__context__
+    if isinstance(error, httpx.ProxyError):
+        return "no tunnel"
     if cause is None:
         return str(error) or type(error).__name__
-    return f"its certificate is not trusted: {cause.verify_message}; see $SSL_CERT_FILE"
+    return f"its certificate is not trusted: {cause.verify_message}; see $AIOS_CA_FILE or $SSL_CERT_FILE"
 
 
 def _faulty(why: str) -> Unavailable:

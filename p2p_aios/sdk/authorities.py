@@ -8,6 +8,7 @@ from typing import Final
 
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, decode_text, read_file
 from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.system.proxies import find_proxy
 
 CA_FILE_BYTES_MAX: Final = 4 << 20
 _CERTIFICATE: Final = re.compile(
@@ -54,6 +55,8 @@ def tls_fault(url: str, error: BaseException) -> Unavailable | None:
         cause = cause.__cause__ or cause.__context__
     if isinstance(cause, ssl.SSLCertVerificationError):
         why = f"the certificate of {url} {_describe(cause)}"
+        if (proxy := find_proxy(url)) is not None and proxy.url != url:
+            why += f"; {proxy.describe('may inspect TLS: name its authority in AIOS_CA_FILE')}"
         return Unavailable("certificate_untrusted", why, Trait.ELSEWHERE)
     if getattr(cause, "reason", None) in _NO_TLS:
         why = f"{url} does not speak TLS; write http://, or use the port of its TLS"
@@ -70,6 +73,5 @@ def _describe(error: ssl.SSLCertVerificationError) -> str:
         return "is for another name; use a name that it contains"
     return (
         f"is not trusted ({error.verify_message}); get the certificate or its authority from the "
-        "node's operator, or from that of a proxy which inspects TLS, and name that file in "
-        "AIOS_CA_FILE, or add it to the one that is named"
+        "node's operator, and name that file in AIOS_CA_FILE, or add it to the one that is named"
     )

@@ -124,7 +124,7 @@ class Client:
         """The client sends the `token` to each node, and asks each one up to `tries` times.
 
         Without a token, it signs in with the key `signer` where a node demands one. For https, it
-        trusts the system's authorities, and those in `ca_file`, by default in $AIOS_CA_FILE.
+        trusts the system's authorities, and those in `ca_file` and in $AIOS_CA_FILE.
 
         Programs on one machine that send from the same account should use the same folder for
         `outboxes`. Then they take turns, and each knows what the others have sent, even if they use

@@ -7,20 +7,20 @@ from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager, suppress
 from math import inf
 from typing import Any, Final
+from urllib.parse import urlsplit
 
 import trio
 from trio_websocket import (
     ConnectionClosed,
     ConnectionRejected,
-    DisconnectionTimeout,
     HandshakeError,
-    open_websocket_url,
+    wrap_client_stream,
 )
 
 from p2p_aios.codec.url import bearer_header
 from p2p_aios.errors import Trait, Unavailable
-from p2p_aios.sdk.authorities import read_authorities
 from p2p_aios.sdk.failover import TRIES, hint_s
+from p2p_aios.sdk.outbound import open_stream
 from p2p_aios.sdk.transport import ANSWER_S_MAX, SCHEMA_QUERY, fault_of
 
 CONNECT_S_MAX: Final = 5
@@ -135,30 +135,13 @@ async def open_socket(
     """Connect to the node whose HTTP address is `url`. tls: by default as `read_authorities`.
 
     Raises Unavailable(`node_unreachable`), also if TLS fails: only a call says why. Raises
-    the error with which the node refuses.
+    the error with which the node refuses, and as `open_stream`.
     """
-    if tls is None and url.lower().startswith("https"):
-        tls = read_authorities()
-    headers = [(b"authorization", bearer_header(token))] if token else None
     try:
-        # We do not use the time-out of the library, because it only works after the server's first
-        # byte.
         with trio.move_on_after(CONNECT_S_MAX) as patience:
-            async with open_websocket_url(
-                _socket_url(url),
-                tls,
-                extra_headers=headers,
-                message_queue_size=QUEUE_MAX,
-                max_message_size=MESSAGE_BYTES_MAX,
-                connect_timeout=inf,
-                disconnect_timeout=DISCONNECT_S_MAX,
-            ) as socket:
+            async with _connect(url, token, tls) as socket:
                 patience.deadline = inf
                 yield NodeSocket(socket)
-    except DisconnectionTimeout:
-        raise Unavailable(
-            "subscription_lost", "the node stopped answering; subscribe again"
-        ) from None
     except ConnectionRejected as error:
         with suppress(ValueError, KeyError, TypeError, RecursionError):
             raise fault_of(json.loads(error.body)["error"]) from None
@@ -180,6 +163,40 @@ async def open_socket(
         )
 
 
+@asynccontextmanager
+async def _connect(url: str, token: str | None, tls: ssl.SSLContext | None) -> AsyncIterator[Any]:
+    """As `open_websocket` of the library, which cannot use a proxy."""
+    parts = urlsplit(url)
+    headers = [(b"authorization", bearer_header(token))] if token else None
+    try:
+        stream: Any = await open_stream(url, tls)
+    except OSError as error:
+        raise HandshakeError from error
+    try:
+        async with trio.open_nursery() as nursery:
+            socket = await wrap_client_stream(
+                nursery,
+                stream,
+                parts.netloc,
+                f"{parts.path}/ws{SCHEMA_QUERY}",
+                extra_headers=headers,
+                message_queue_size=QUEUE_MAX,
+                max_message_size=MESSAGE_BYTES_MAX,
+            )
+            try:
+                yield socket
+            finally:
+                with trio.move_on_after(DISCONNECT_S_MAX):
+                    await socket.aclose()
+            nursery.cancel_scope.cancel()
+    except BaseExceptionGroup as group:
+        first = min(group.exceptions, key=lambda each: isinstance(each, trio.Cancelled))
+        raise first from first.__cause__
+    finally:
+        with trio.CancelScope(shield=True):
+            await trio.aclose_forcefully(stream)
+
+
 def _lost(closed: Any) -> Unavailable:
     reason = getattr(closed.reason, "reason", None)
     if reason == "subscriber_slow":
@@ -196,7 +213,3 @@ def _malformed(text: str) -> Unavailable:
         Trait.ELSEWHERE,
         Trait.UNDECIDED,
     )
-
-
-def _socket_url(url: str) -> str:
-    return f"ws{url.removeprefix('http')}/ws{SCHEMA_QUERY}"

@@ -5,12 +5,15 @@ same one again for some time. Each notice belongs to a block. So the subscriber 
 that it has missed from the blocks of the new node, up to its latest block. It skips notices that
 the new subscription repeats. All this uses the same connection, because another node may be at
 another height.
+
+A proxy may block WebSockets, or cut them. So behind a proxy, a subscriber whose WebSocket has
+failed reads all further notices from the blocks, too, with plain calls.
 """
 
 import random
 from collections import deque
 from collections.abc import AsyncGenerator, AsyncIterator, Awaitable, Callable, Sequence
-from contextlib import asynccontextmanager
+from contextlib import asynccontextmanager, nullcontext
 from dataclasses import dataclass
 from typing import TYPE_CHECKING, Any, Final, Generic, TypeVar
 
@@ -33,6 +36,8 @@ QUIET_S_MAX: Final = 60
 """After this time without a notice, the subscriber asks for the node's height. Otherwise, a
 subscriber that waits for rare notices would have to read the blocks of days after a failure. No
 notice takes this long to arrive."""
+POLL_S: Final = 1.0
+"""Pause between two questions for new blocks, without a WebSocket."""
 ALL: Final = 1 << 62
 """More notices than a block has."""
 
@@ -96,24 +101,30 @@ async def _follow(
 
     nodes = calls.nodes
     progress: _Progress | None = None
-    failures = 0
+    failures, polls = 0, False
     while True:
         url, before = nodes.url, progress and progress.place
+        node = nodes.transport
         try:
-            node = nodes.transport
             await node.greet()
-            async with open_socket(url, await node.socket_token() or token, node.tls) as socket:
-                tip = await _subscribe(calls, socket, topic)
+            opening: Any = nullcontext(node)
+            if not polls:
+                opening = open_socket(url, await node.socket_token() or token, node.tls)
+            async with opening as socket:
+                tip = await (_height(calls, socket) if polls else _subscribe(calls, socket, topic))
                 if progress is None:
                     progress = _Progress(tip)
                     yield None
                 reader = _Reader(calls, socket, topic, progress, tip, node.greet)
                 while True:
-                    for notice in await reader.next_batch():
+                    for notice in await (reader.poll() if polls else reader.next_batch()):
                         yield notice
         except AiosError as fault:
             failures = failures + 1 if before == (progress and progress.place) else 1
             is_final = isinstance(fault, Invalid) or fault.has(Trait.BEHIND)
+            if node.proxy is not None and topic.past is not None and not (polls or is_final):
+                failures, polls = 0, True
+                continue
             is_lost = progress is not None and topic.past is None
             if is_final or is_lost or failures >= nodes.tries * nodes.count:
                 yield fault
@@ -217,6 +228,13 @@ class _Reader(Generic[T]):
         self._progress.complete(self._next)
         self._next = Height(self._next + 1)
         return notices
+
+    async def poll(self) -> list[T]:
+        """As `next_batch`, for a connection on which the node sends nothing by itself."""
+        while self._next > self._tip:
+            await trio.sleep(POLL_S)
+            self._tip = await _height(self._calls, self._socket)
+        return await self.next_batch()
 
     async def _next_summary(self) -> BlockSummary:
         if not self._summaries:

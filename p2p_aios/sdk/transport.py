@@ -22,6 +22,8 @@ from p2p_aios.crypto.leaves import Bytes
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.sdk.authorities import read_authorities, tls_fault
 from p2p_aios.sdk.credentials import ClientAccess, Credentials, unsupported
+from p2p_aios.sdk.outbound import open_pool
+from p2p_aios.system.proxies import find_proxy
 from p2p_aios.types.sign_in import members_only
 
 ANSWER_BYTES_MAX: Final = 64 << 20
@@ -60,13 +62,14 @@ class Transport:
     def __init__(
         self, url: str, token: str | None = None, access: ClientAccess | None = None
     ) -> None:
-        """Raises Invalid: `token_malformed`, `ca_file_unusable`."""
+        """Raises Invalid: `token_malformed`, `ca_file_unusable`, `proxy_malformed`."""
         access = access or ClientAccess()
         token = check_token(token, "the token of the node") if token else None
         self._credentials = Credentials(url, token, access, self._exchange_sign_in)
         self.tls = read_authorities(access.ca_file) if url.lower().startswith("https") else None
-        self._http = httpcore.AsyncConnectionPool(
-            ssl_context=self.tls, max_connections=CONNECTIONS_MAX, keepalive_expiry=IDLE_S_MAX
+        self.proxy = find_proxy(url)
+        self._http = open_pool(
+            url, self.tls, max_connections=CONNECTIONS_MAX, keepalive_expiry=IDLE_S_MAX
         )
         self._url = url
         self._is_met = False
@@ -305,6 +308,10 @@ class Transport:
                     await take(response.aiter_stream())
                     return head, b""
                 answer = await _read_all(response, bytes_max if is_success else ANSWER_BYTES_MAX)
+        is_page = head[1].get(b"content-type", b"").startswith(b"text/html")
+        if self.proxy is not None and is_page and (response.status == 403 or response.status > 500):
+            # A proxy that inspects TLS opens the tunnel first, and refuses inside of it.
+            raise self.proxy.refusal(response.status, Trait.UNDECIDED)
         if response.status == 503 and not answer:
             raise Unavailable("overloaded", f"{self._url} is too busy; try again", Trait.AGAIN)
         return head, answer
@@ -318,9 +325,10 @@ class Transport:
             self._credentials.doubt()
             if isinstance(error, httpcore.ConnectError) and (wrong := tls_fault(self._url, error)):
                 raise wrong from None
+            hint = self.proxy.describe("is on the way") if self.proxy else "is the node running?"
             fault = Unavailable(
                 "node_unreachable",
-                f"no answer from {self._url} ({_reason(error)}); is the node running?",
+                f"no answer from {self._url} ({_reason(error)}); {hint}",
                 Trait.AGAIN,
             )
             if not isinstance(error, httpcore.ConnectError | httpcore.ConnectTimeout):

@@ -35,19 +35,19 @@ class ProxyRoute:
     def describe(self, what: str) -> str:
         return f"the proxy {self.url} of {self.variable} {what}; {_BYPASS.format(self.host)}"
 
-    def refusal(self, status: int) -> Unavailable:
+    def refusal(self, status: int, *traits: Trait) -> Unavailable:
         """What an HTTP status of the proxy means. Its own words might repeat the password."""
         place = f"port {self.port} of {self.host} ({status})"
         if status >= 500:
             why = f"cannot reach {place}, or does not trust its certificate"
-            return Unavailable("node_unreachable", self.describe(why), Trait.AGAIN)
+            return Unavailable("node_unreachable", self.describe(why), Trait.AGAIN, *traits)
         if status == 407:
             why = "refuses the name or password" if self.login else "wants a name and a password"
             why += " (407): write them as NAME:PASSWORD@ before its host, percent-encoded"
         else:
             why = f"forbids {place}: ask its operator to allow CONNECT to it"
             why += "" if self.port == 443 else ", since most proxies allow only port 443"
-        return Unavailable("proxy_refused", self.describe(why), Trait.ELSEWHERE)
+        return Unavailable("proxy_refused", self.describe(why), Trait.ELSEWHERE, *traits)
 
 
 def find_proxy(url: str) -> ProxyRoute | None:

@@ -147,7 +147,9 @@ async def _run(order: CheckingOrder) -> CardReading:
     """Raises Unavailable(`check_ended`), and the errors of `checker.check_card`."""
     command, answer = python_command("p2p_aios.sdk.datasets.checker"), None
     with trio.move_on_after(CHECK_S_MAX):
-        answer = await ask_child(command, schema.to_json(order), ARROW_DEFAULT_MEMORY_POOL="system")
+        answer = await ask_child(
+            command, schema.to_json(order), ARROW_DEFAULT_MEMORY_POOL="system", no_proxy="*"
+        )
     if answer is None:
         raise Unavailable("check_ended", "the process that checks a data card was ended")
     return schema.from_json(CardReading, answer)
