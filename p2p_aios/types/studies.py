@@ -32,6 +32,8 @@ SiteAddresses = Annotated[tuple[Address, ...], Size(0, SITES_MAX)]
 class StudyParameters:
     blocks_max: Annotated[int, Range(1, 2**32)] = 5_184_000
     """Until a deadline: 30 days, for which nodes keep its messages by default."""
+    waiting_blocks: Annotated[int, Range(1, 2**32)] = 15_552_000
+    """Until all sites must have joined: 90 days, since their owners may have to approve."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -61,6 +63,8 @@ class OfferStudies(Action, tag=170, since=3):
     signer: PublicKey
     signature: Signature
     """Of `key`. A submitter checks it, so that it need not trust its node."""
+    takes_researchers: bool = False
+    """Whether every researcher may ask, too. It counts only on a private network."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +84,7 @@ class SubmitStudy(Action, tag=171, since=3):
     result_key: BoxKey
     steps_max: Annotated[int, Range(1, STEPS_MAX)]
     blocks: Annotated[int, Range(1, 2**32)]
-    """Until the deadline."""
+    """From the block in which the last site joins, until the deadline."""
     budget: Amount
     """In equal shares for the sites, if all sign a result. Otherwise it returns."""
     purpose: RequestPurpose = ""

@@ -47,6 +47,7 @@ STUDY_CHAPTER: Final = Chapter(
             stores=lambda _, spec: len(spec.sites) * (SITE_BYTES + spec.steps_max * ANSWER_BYTES),
             weight=lambda spec: weights.RECORD + len(spec.sites) * weights.RECORD // 4,
             members=submission.named_members,
+            is_lasting=True,
         ),
         _prepaid(studies.JoinStudy, weights.RECORD + weights.LARGE_RECORD),
         _prepaid(studies.AnswerStep, weights.RECORD // 2),

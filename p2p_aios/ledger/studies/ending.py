@@ -57,11 +57,13 @@ def close_due(env: Environment) -> None:
             height, work = height + 1, work + 1
             continue
         study = state.require(STUDIES, id)
+        work += len(study.sites)
         if study.status.is_open:
+            if study.deadline > height:  # This was the limit for joining, and all have joined.
+                continue
             end_study(env, study, StudyStatus.EXPIRED)
         for address in study.sites:
             site = state.require(SITE_OFFERS, address)
             others = tuple(other for other in site.open if other != id)
             state.put(SITE_OFFERS, address, replace(site, open=others))
-        work += len(study.sites)
     lists.put_count(state, _BACKLOG, env.context.height + 1 - height)

@@ -89,7 +89,8 @@ class StudyRecord:
     status: StudyStatus
     submitted: Height
     deadline: Height
-    """It expires at the end of this block, or later if very many studies end at once."""
+    """It expires at the end of this block, or later if very many studies end at once. Until all
+    sites have joined, this is the limit for joining."""
     locked: Amount
     step: StepNumber
     """So many steps are complete."""

@@ -14,11 +14,12 @@ from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.studies import records
 from p2p_aios.ledger.studies.ending import end_study
-from p2p_aios.ledger.studies.lists import count_of, put_count
+from p2p_aios.ledger.studies.lists import count_of, push, put_count
 from p2p_aios.ledger.studies.records import AGREEMENTS, STUDIES, StudyRecord
+from p2p_aios.ledger.table import number_key
 from p2p_aios.types import studies
 from p2p_aios.types.studies import AnswerStep, JoinStudy, SignResult, StopStudy, StudyStatus
-from p2p_aios.units import Address, Hash
+from p2p_aios.units import Address, Hash, Height
 
 LATE_ACTIONS_MAX: Final = 3
 """Of one site in one study."""
@@ -83,6 +84,8 @@ def _join(env: Environment, study: StudyRecord, place: int, join: JoinStudy) -> 
     agreement = replace(agreement, joins=_with(agreement.joins, place, join))
     env.state.put(AGREEMENTS, study.id, agreement)
     if all(agreement.joins):
+        study = replace(study, deadline=Height(env.context.height + agreement.spec.blocks))
+        push(env.state, number_key(study.deadline), study.id)
         _open_step(env, replace(study, transcript=records.first_transcript(agreement)))
 
 

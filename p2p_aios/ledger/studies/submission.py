@@ -8,11 +8,13 @@ from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.activation.records import read_parameters
 from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.membership.guards import not_admitted
+from p2p_aios.ledger.membership.records import MEMBERS, is_private, member_record
 from p2p_aios.ledger.money.accounts import debit
 from p2p_aios.ledger.state import State
 from p2p_aios.ledger.studies import lists, records
 from p2p_aios.ledger.studies.records import SITE_OFFERS, SITE_STUDIES_MAX, SiteOffer
 from p2p_aios.ledger.table import number_key
+from p2p_aios.types.membership import MemberRole
 from p2p_aios.types.studies import (
     OfferStudies,
     StudyParameters,
@@ -44,17 +46,27 @@ def check_submission(state: State, sender: Address, spec: SubmitStudy) -> None:
         try:
             if site.address in named or site.name in named:
                 raise Invalid("site_repeated", "has the name or the address of another site")
-            _check_site(state.get(SITE_OFFERS, site.address), site.address, sender, spec)
+            _check_site(state, site.address, sender, spec)
         except Invalid as fault:
             message = f"the site {site.name!r} ({format_address(site.address)}) {fault.message}"
             raise Invalid(fault.code, message, *fault.traits) from None
         named |= {site.address, site.name}
 
 
-def _check_site(site: SiteOffer | None, own: Address, sender: Address, spec: SubmitStudy) -> None:
+def _may_ask(state: State, sender: Address, offer: OfferStudies) -> bool:
+    return sender in offer.submitters or (
+        offer.takes_researchers
+        and is_private(state)
+        and state.require(MEMBERS).has(sender)
+        and MemberRole.RESEARCHER in member_record(state, sender).roles
+    )
+
+
+def _check_site(state: State, own: Address, sender: Address, spec: SubmitStudy) -> None:
+    site = state.get(SITE_OFFERS, own)
     if site is None or spec.kind not in site.offer.kinds:
         wish = f"{spec.kind.name!r} in version {spec.kind.version}"
-    elif sender != own and sender not in site.offer.submitters:
+    elif sender != own and not _may_ask(state, sender, site.offer):
         wish = f"studies from {format_address(sender)}"
     elif len(site.open) == SITE_STUDIES_MAX:
         why = f"has {SITE_STUDIES_MAX} open studies; wait for one to end, or cancel one"
@@ -71,6 +83,7 @@ def submit_study(env: Environment, sender: Address, spec: SubmitStudy) -> None:
     check_submission(state, sender, spec)
     debit(state, sender, spec.budget)
     sites, nothing = tuple(site.address for site in spec.sites), (None,) * len(spec.sites)
+    waiting = read_parameters(state, records.NAME, StudyParameters).waiting_blocks
     study = records.StudyRecord(
         id=id,
         submitter=sender,
@@ -79,7 +92,7 @@ def submit_study(env: Environment, sender: Address, spec: SubmitStudy) -> None:
         steps_max=spec.steps_max,
         status=StudyStatus.JOINING,
         submitted=env.context.height,
-        deadline=Height(env.context.height + spec.blocks),
+        deadline=Height(env.context.height + waiting),
         locked=spec.budget,
         step=0,
         transcript=ZERO_HASH,

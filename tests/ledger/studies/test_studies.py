@@ -8,6 +8,7 @@ from typing import Any
 
 import pytest
 
+from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import AiosError, Invalid, Trait
 from p2p_aios.ledger.admission import check_admission
@@ -27,8 +28,13 @@ A, B, C = WORKERS
 
 
 class Consortium(World):
-    def __init__(self, **changes: Any) -> None:
-        super().__init__(chapters=FIRST_EDITIONS)
+    def __init__(self, waiting: int = 40, **changes: Any) -> None:
+        limits = schema.encode(studies.StudyParameters(waiting_blocks=waiting))
+        editions = (
+            replace(e, parameters=limits) if e.chapter == records.NAME else e
+            for e in FIRST_EDITIONS
+        )
+        super().__init__(chapters=tuple(editions))
         self.do(*((site, OFFER) for site in WORKERS))
         self.id = self.last_id(ALICE, request(**changes))
 
@@ -193,20 +199,34 @@ def test_a_difference_ends_it_without_blame(case: int) -> None:
     assert world.study.stopped_by is None
 
 
-@pytest.mark.parametrize(("blocks", "status"), [(3, StudyStatus.EXPIRED), (4, StudyStatus.DONE)])
+@pytest.mark.parametrize(("blocks", "status"), [(2, StudyStatus.EXPIRED), (3, StudyStatus.DONE)])
 def test_the_block_of_the_deadline_is_the_last(blocks: int, status: StudyStatus) -> None:
-    world = Consortium(blocks=blocks)
+    """It is counted from the last join, and may lie beyond the limit for joining."""
+    world = Consortium(waiting=6, blocks=blocks)
+    world.blocks(5)
+    world.advance(1)
+    assert world.open_at(A) == (world.id,)
     world.advance(blocks)
     assert (world.study.status, world.study.ended) == (status, world.study.deadline)
 
 
 def test_a_block_expires_only_a_few_and_forgets_none(monkeypatch: pytest.MonkeyPatch) -> None:
     monkeypatch.setattr(ending, "CLOSED_SITES", 6)
-    world = Consortium(blocks=3)
-    world.block(*(world.transaction(ALICE, request(blocks=1), nonce=n) for n in range(1, 7)))
+    world = Consortium(waiting=2)
+    world.block(*(world.transaction(ALICE, request(), nonce=n) for n in range(1, 7)))
     ended = [sum(isinstance(e, studies.StudyEnded) for e in world.blocks(1)) for _ in range(6)]
-    assert (ended, world.open_at(A), world.escrow) == ([2, 2, 2, 1, 0, 0], (), 0)
+    assert (ended, world.open_at(A), world.escrow) == ([1, 2, 2, 2, 0, 0], (), 0)
     assert not [key for key in world.block().writes if key[:1] == records.STUDY_COUNTS.prefix]
+
+
+def test_an_offer_to_all_researchers_counts_for_nothing_on_an_open_network() -> None:
+    world = Consortium()
+    world.do(*((site, replace(OFFER, takes_researchers=True)) for site in WORKERS))
+    assert world.refusal(BOB, request()).code == "study_not_offered"
+
+
+def test_a_node_that_drops_blocks_keeps_the_signed_request_for_a_late_site() -> None:
+    assert RULEBOOK.is_lasting(request())
 
 
 def test_lists_have_pages_and_accounts() -> None:
@@ -261,7 +281,7 @@ def test_the_submitter_pays_for_the_space_of_all_free_actions() -> None:
 def test_any_actions_end_a_study_once_and_pay_only_for_all_signatures() -> None:
     ends = set()
     for seed in range(30):
-        draw, world = random.Random(seed), Consortium(blocks=14)
+        draw, world = random.Random(seed), Consortium(waiting=5, blocks=10)
         events, free = [], Counter()
         for _ in range(15):
             candidates = []
