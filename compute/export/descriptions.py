@@ -41,8 +41,6 @@ REASONS: Final = {
     "no_gain": "The update neither helped nor harmed.",
     "no_change": "Nothing of the update is in the model: it was zero, the aggregation left it "
     "out, or it did a little harm that may be chance.",
-    "screened_out": "Screening left the update out, because the model is a little better without "
-    "it. That may be chance, and often happens to honest updates. It costs nothing.",
     "repeats_earlier_work": "The update can be made from published updates and models, without any "
     "data.",
     "model_not_better": "The new model is not better than the best earlier one, so nobody earned "

@@ -40,7 +40,6 @@ NAMED_MAX: Final = 5
 _LEFT_OUT: Final[dict[str | None, str]] = {
     "left_out": "the model was better without it",
     "no_change": "the aggregation or the screening dropped it",
-    "screened_out": "screening dropped it for a little harm that may be chance",
     "sum_hidden": "too few of its masked group stayed",
     "sum_garbage": "the sum of its masked group was garbage",
 }

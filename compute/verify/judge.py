@@ -174,11 +174,10 @@ def _value(
         margin=margin,
         rivals=[base, models[asked.best]] if pretrained_of(task.model) else (),
     )
-    dropped = set(range(len(updates))) - set(screened.kept) if asked.version >= 3 else set()
-    why = dict.fromkeys(dropped, Reason.SCREENED_OUT) | dict.fromkeys(
-        screened.blamed, Reason.LEFT_OUT
+    reasons = tuple(
+        Reason.LEFT_OUT if seat in screened.blamed else reason_of(value, seat)
+        for seat in range(len(updates))
     )
-    reasons = tuple(why.get(seat) or reason_of(value, seat) for seat in range(len(updates)))
     return ValuedUpdates(screened.model, value.impacts, value.reference, reasons)
 
 

@@ -5,6 +5,7 @@ Models, updates and test shards are blobs. `compute` reads their content. Parame
 int32 with 24 fractional bits.
 """
 
+from dataclasses import replace
 from enum import IntEnum
 from typing import Annotated, Final
 
@@ -114,7 +115,9 @@ class SubmitTask(Action, tag=32):
     """What all rounds together cost each contributor. The chain checks it against the noise of
     `protection`. In a masked task, that is the noise of a sum: see `types.shared_noise`."""
     purpose: Annotated[RequestPurpose, Since(3)] = ""
+    """Only the transaction has it: see `as_recorded`."""
     table: Annotated[TableName, Since(3)] = ""
+    """If it names one, only sites that have described their tables get seats."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -231,7 +234,6 @@ Impact = Annotated[int, Range(-(2**62), 2**62)]
 is negative if the update made the model worse."""
 
 
-@members_since(3, SCREENED_OUT="NO_CHANGE")
 @members_since(2, SUM_HIDDEN="NO_CHANGE", SUM_GARBAGE="NO_CHANGE")
 class Reason(IntEnum):
     """Why an accepted update was paid, or not."""
@@ -241,8 +243,8 @@ class Reason(IntEnum):
     HARMFUL = 1
     """Without it, the model would be better."""
     NO_CHANGE = 2
-    """Nothing of it is in the model. It was zero, the aggregation left it out, or, before version 3
-    of `learning`, screening did."""
+    """Nothing of it is in the model. It was zero, the aggregation left it out, or screening did
+    for a harm within the noise margin."""
     REPEATS_EARLIER_WORK = 3
     """It can be made from published updates and models, without any data."""
     MODEL_NOT_BETTER = 4
@@ -255,8 +257,6 @@ class Reason(IntEnum):
     """Too few members of its group have stayed, so their sum was never seen."""
     SUM_GARBAGE = 8
     """The sum of its group was garbage, and was left out. Nobody knows who has caused that."""
-    SCREENED_OUT = 9
-    """Screening has left it out for a harm within the noise margin. Nobody is blamed."""
 
     @property
     def code(self) -> str:
@@ -329,10 +329,16 @@ def task_documents(task: SubmitTask) -> tuple[Cid, ...]:
     return (*model_documents(task.model), *features)
 
 
+def as_recorded(action: Action) -> Action:
+    """The state keeps a task without its purpose, so that contributors of schema 2 can read it."""
+    return replace(action, purpose="") if isinstance(action, SubmitTask) else action
+
+
 def is_plain_training(task: SubmitTask) -> bool:
     """Whether contributors train for the task as under version 1 of `learning`."""
     is_old = max(version_of(task.model), version_of(task.plan)) == FIRST_SCHEMA
-    return is_old and (task.features, task.protection, task.masking) == (None, None, None)
+    additions = (task.features, task.protection, task.masking, task.table)
+    return is_old and additions == (None, None, None, "")
 
 
 def refusal_code(verdict: Verdict) -> str:

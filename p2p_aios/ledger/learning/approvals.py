@@ -91,7 +91,8 @@ class WorkerPool:
 
     def willing(self, task: LearningTask) -> list[Worker]:
         seating, examiners = Seating(task.submitter, task.spec), examined_by(task)
-        return [w for w in self._workers if not seating.obstacle(w) and w.address not in examiners]
+        fit = (w for w in self._workers if not seating.obstacle(w) and w.address not in examiners)
+        return [w for w in fit if not task.spec.table or self.presence(w.address)]
 
     def candidates(self, task: LearningTask) -> RoundCandidates:
         """The first round waits for all named sites, and in a private network for all sites.

@@ -47,7 +47,7 @@ def submit_task(env: Environment, sender: Address, spec: SubmitTask) -> None:
         id,
         sender,
         submitted=height,
-        spec=spec,
+        spec=replace(spec, purpose=""),  # See `as_recorded`.
         status=TaskStatus.WAITING,
         round=0,
         model=spec.base,

@@ -10,7 +10,6 @@ const REASONS = {
   harmful: ["Made the model worse", "bad"],
   left_out: ["Left out, because it did harm", "bad"],
   no_gain: ["No effect on the loss", ""],
-  screened_out: ["Screened out, perhaps by chance", ""],
   no_change: ["Not part of the model", ""],
   repeats_earlier_work: ["Copied earlier work", "bad"],
   model_not_better: ["New model is not better", ""],
