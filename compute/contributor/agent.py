@@ -27,6 +27,7 @@ import trio
 
 from compute.contributor.approval.request import UsedData
 from compute.contributor.data.origin import DataOrigin, find_table
+from compute.contributor.log.store import SiteLog
 from compute.contributor.orders import Orders
 from compute.contributor.outbox import storing
 from compute.contributor.studies.consent import StudyConsent
@@ -95,6 +96,7 @@ class Agent:
         self._policy = policy
         self.orders = orders
         self.folder = folder
+        self.log = SiteLog(folder, key.address)
         consent = policy.consent
         path = find_accounts(folder) if JobKind.TRAIN in policy.kinds else folder / ACCOUNTS.name
         self._accounts, self._origins = path, origins
@@ -252,7 +254,10 @@ class Agent:
             raise
 
     def sign(self, terms: Terms, action: Action, *blobs: bytes) -> Answered[Signed]:
-        """The transaction with `action`, on terms that were admitted, and the blobs it names."""
+        """The transaction with `action`, on terms that were admitted, and the blobs it names.
+
+        They are in the log when this returns. Raises as `SiteLog`.
+        """
         body = TransactionBody(
             chain_id=self.chain_id,
             sender=self._key.public_key,
@@ -261,7 +266,8 @@ class Agent:
             expires=terms.expires,
             action=action,
         )
-        return Answered(Signed(sign_transaction(self._key, body).raw), blobs)
+        self.log.record_signed(signed := sign_transaction(self._key, body), blobs)
+        return Answered(Signed(signed.raw), blobs)
 
     def offer(self, home: Address, capacity: int, bond: Amount, speed: int = 0) -> RegisterWorker:
         """What it offers within its owner's limits."""

@@ -1,0 +1,162 @@
+"""Compares the log with the chain, in both directions.
+
+The proven nonce of an account counts its transactions. Once a transaction is proven for each lower
+nonce, no node can hide another one. A light client proves only recent blocks. So a contributor
+proves its transactions while it runs, and a later check relies on that where it has to.
+"""
+
+import logging
+from collections import Counter
+from collections.abc import Awaitable, Callable
+from contextlib import aclosing, suppress
+from dataclasses import dataclass, field
+from typing import Final
+
+import trio
+
+from compute.contributor.log.kinds import LABELS, UNSIGNED, SentMessage, read_message
+from compute.contributor.log.listing import format_time, read_beginning
+from compute.contributor.log.store import SiteLog
+from p2p_aios.crypto.keys import address_of, parse_address
+from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.ledger.money.queries import GetAccount, get_account
+from p2p_aios.sdk.client import Client
+from p2p_aios.sdk.histories import walk_history
+from p2p_aios.types.views import TransactionState
+from p2p_aios.units import Address, Hash
+
+PAUSE_S: Final = 30.0
+
+logger = logging.getLogger(__name__)
+
+
+@dataclass(slots=True)
+class LogCheck:
+    block: int
+    block_time: str
+    transactions: int
+    """Of the key, up to this block. The next three add up to it."""
+    proven_now: int = 0
+    proven_earlier: int = 0
+    unproven: int = 0
+    before_the_log: int = 0
+    owner_commands: Counter[str] = field(default_factory=Counter)
+    entries_in_no_block: list[int] = field(default_factory=list)
+    entries_unchecked: list[int] = field(default_factory=list)
+    mismatches: list[str] = field(default_factory=list)
+
+    @property
+    def is_complete(self) -> bool:
+        return not (self.mismatches or self.unproven or self.before_the_log)
+
+
+async def check_log(log: SiteLog, client: Client) -> LogCheck:
+    """Raises Unavailable(`answer_stale`), and as `SiteLog` and `Client.prove`."""
+    owner, _, first_nonce = read_beginning(log)
+    address, earlier = parse_address(owner), _read_included(log)
+    account, header = await client.prove(get_account, GetAccount(address))
+    if any(block > header.height for block, _, _ in earlier.values()):
+        raise Unavailable("answer_stale", "the node is behind the log; ask another one")
+    proven = await _prove(log, client, address, set(range(account.nonce)))
+    check = LogCheck(header.height, format_time(header.timestamp_ms // 1000), account.nonce)
+    included, signed = _read_included(log), dict(log.run("SELECT * FROM signed"))
+    entries = {row[1]: row for row in log.run("SELECT * FROM entries")}
+    check.proven_now, check.proven_earlier = len(proven), len(earlier.keys() - proven)
+    for nonce in range(account.nonce):
+        is_before = first_nonce is None or nonce < first_nonce
+        if nonce not in included:
+            check.unproven += 1
+            if nonce not in signed and not is_before:
+                check.mismatches.append(f"neither log nor node shows the key's transaction {nonce}")
+            continue
+        block, digest, kind = included[nonce]
+        if kind not in LABELS:
+            check.owner_commands[kind] += 1
+        elif digest not in entries and is_before:
+            check.before_the_log += 1
+        elif digest not in entries:
+            check.mismatches.append(f"the log lacks what block {block} has: {LABELS[kind]}")
+        elif nonce in proven and (
+            entries[digest][1:7] != proven[nonce] or earlier.get(nonce, [block])[0] != block
+        ):
+            check.mismatches.append(f"entry {entries[digest][0]} differs from block {block}")
+    if max(earlier, default=-1) >= account.nonce:
+        check.mismatches.append("the log names more transactions than the chain has")
+    ((removed,),) = log.run("SELECT (SELECT max(seq) FROM sqlite_sequence) - count(*) FROM entries")
+    if removed:
+        check.mismatches.append(f"the numbers of the entries have gaps: {removed} removed")
+    shown = {digest for _, digest, _ in included.values()}
+    for number, digest, kind, *_ in entries.values():
+        if digest not in shown:
+            is_open = check.unproven and kind not in UNSIGNED
+            (check.entries_unchecked if is_open else check.entries_in_no_block).append(number)
+    return check
+
+
+async def keep_blocks(
+    log: SiteLog, address: Address, connect: Callable[[], Awaitable[Client]]
+) -> None:
+    """Note the block of each new transaction, until cancelled. Raises Corrupt."""
+    tried = 0
+    while True:
+        try:
+            known = {
+                row[0] for row in log.run("SELECT nonce FROM included WHERE nonce >= ?", tried)
+            }
+            await trio.sleep(PAUSE_S)
+            client = await connect()
+            count = (await client.read(get_account, GetAccount(address))).nonce
+            await _prove(log, client, address, set(range(tried, count)) - known)
+            tried = count
+        except (Invalid, Unavailable) as fault:
+            logger.debug("the log's blocks are not proven yet: %s", fault)
+            await trio.sleep(PAUSE_S)
+
+
+async def _prove(
+    log: SiteLog, client: Client, address: Address, nonces: set[int]
+) -> dict[int, SentMessage]:
+    """Log and history only suggest ids. What a proof shows is stored and returned."""
+    proven: dict[int, SentMessage] = {}
+    tried: set[Hash] = set()
+
+    async def prove(id: Hash) -> None:
+        tried.add(id)
+        try:
+            status = await client.transaction(id)
+        except (Invalid, Unavailable) as fault:
+            if isinstance(fault, Unavailable) and not fault.has(Trait.GONE):
+                raise
+            return
+        body, kind = status.transaction.body, type(status.transaction.body.action).__name__
+        is_final = status.state is TransactionState.FINALIZED
+        if is_final and address_of(body.sender) == address and body.nonce in nonces:
+            message = read_message(body.action) if kind in LABELS else SentMessage("", kind)
+            proven[body.nonce] = message
+            values = (body.nonce, id.hex(), status.height, message.digest, kind)
+            log.run("REPLACE INTO included VALUES (?, ?, ?, ?, ?)", *values)
+
+    unknown = set()
+    for nonce in sorted(nonces, reverse=True):
+        stored = log.run("SELECT id FROM included WHERE nonce = ?", nonce)
+        for (id,) in dict.fromkeys(
+            stored + log.run("SELECT id FROM signed WHERE nonce = ?", nonce)
+        ):
+            if nonce not in proven:
+                await prove(Hash(bytes.fromhex(id)))
+        if nonce not in proven and not stored:
+            unknown.add(nonce)
+    if unknown:
+        tried.update(Hash(bytes.fromhex(id)) for (id,) in log.run("SELECT id FROM included"))
+        with suppress(Unavailable):
+            async with aclosing(walk_history(client, address)) as history:
+                async for entry in history:
+                    if entry.transaction and entry.transaction not in tried:
+                        await prove(entry.transaction)
+                    if unknown <= proven.keys():
+                        break
+    return proven
+
+
+def _read_included(log: SiteLog) -> dict[int, tuple[int, str, str]]:
+    return {row[0]: row[1:] for row in log.run("SELECT nonce, block, digest, kind FROM included")}

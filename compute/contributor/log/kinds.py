@@ -1,0 +1,84 @@
+"""What a contributor sends, by the name of the action. All other actions are its owner's."""
+
+from typing import Any, Final, NamedTuple
+
+from p2p_aios.codec import schema
+from p2p_aios.codec.cid import format_cid
+from p2p_aios.crypto.hashing import sha256
+from p2p_aios.types.action import Action
+from p2p_aios.types.learning import DecideTask, DeclineSeat, RevealUpdate
+from p2p_aios.types.sites import DescribeSite
+from p2p_aios.types.studies import StopStudy
+from p2p_aios.units import ZERO_HASH
+
+UNSIGNED: Final = ("Blob", "Failure")
+"""These are no actions, so the chain does not know them."""
+FROM_ROWS: Final = {
+    "CommitUpdate": "hash of an update",
+    "RevealUpdate": "update",
+    "RevealRows": "test rows",
+    "SubmitReceipt": "result of a job",
+    "AnswerStep": "masked answer",
+    "SignResult": "encrypted result",
+    "Blob": "earlier file, sent again",
+}
+REASONS: Final = {
+    "DeclineSeat": "refusal",
+    "DecideTask": "decision on a task",
+    "StopStudy": "refusal with encrypted reason",
+    "Failure": "refusal to the cluster",
+}
+WITHOUT_ROWS: Final = {
+    "AdvertiseKeys": "public keys for masks",
+    "ShareSeeds": "encrypted shares of masks",
+    "UnmaskSum": "shares that unmask the sum",
+    "JoinStudy": "agreement to a study",
+    "OfferStudies": "offer of studies",
+    "RegisterWorker": "registration",
+    "DescribeSite": "description of tables",
+    "ReportPresence": "sign of life",
+}
+LABELS: Final = FROM_ROWS | REASONS | WITHOUT_ROWS
+
+
+class SentMessage(NamedTuple):
+    """The part of an entry that the chain can confirm."""
+
+    digest: str
+    """Of its content. So a message that is sent again gets no second entry."""
+    kind: str
+    request: str = ""
+    """The id of the task, study or job."""
+    step: int | None = None
+    cid: str = ""
+    detail: str = ""
+
+
+def read_message(action: Action) -> SentMessage:
+    body = getattr(action, "receipt", action)
+
+    def first(*names: str) -> Any:
+        return next((getattr(body, name) for name in names if hasattr(body, name)), None)
+
+    work, cid = first("task", "study", "job"), first("update", "rows", "message", "output")
+    return SentMessage(
+        sha256(schema.encode_as(Action, action)).hex(),
+        type(action).__name__,
+        work.hex() if isinstance(work, bytes) else "",
+        first("round", "step"),
+        format_cid(cid) if cid else "",
+        _detail_of(action),
+    )
+
+
+def _detail_of(action: Action) -> str:
+    match action:
+        case RevealUpdate():
+            return "masked" if action.salt == ZERO_HASH else "not masked"
+        case DeclineSeat() | DecideTask():
+            return action.refusal.code if action.refusal else "approved"
+        case StopStudy():
+            return action.cause.name.lower()
+        case DescribeSite():
+            return "; ".join(f"{it.name} ({', '.join(it.columns)})" for it in action.tables)
+    return ""

@@ -1,0 +1,145 @@
+"""The log for people: its entries, their summary by request, and a CSV file. It needs no node."""
+
+import json
+import math
+import time
+from collections.abc import Sequence
+from dataclasses import dataclass, field, fields
+from functools import lru_cache
+from typing import IO, Any, Final
+
+from compute.contributor.log.kinds import LABELS, REASONS, WITHOUT_ROWS
+from compute.contributor.log.store import SiteLog
+from compute.privacy.budget import DELTA, epsilon_of, qualify_epsilon
+from p2p_aios.errors import Unavailable
+from p2p_aios.types.privacy import UNBOUNDED
+
+NO_ROWS: Final = "no rows in it"
+REASON_ONLY: Final = "only a decision"
+SUMMARY_TITLES: Final = ("request", "last sent", "submitter", "table", "entries", "bytes", "ε")
+ENTRY_TITLES: Final = ("entry", "time", "what", "step", "version", "rows", "bytes", "ε", "block")
+
+
+@dataclass(slots=True, kw_only=True)
+class SiteEntry:
+    """docs/how-to/site-log.md explains the fields."""
+
+    entry: int
+    time: str
+    what: str
+    request: str
+    step: int | None
+    approval: str = ""
+    submitter: str = ""
+    submitter_name: str = ""
+    table: str = ""
+    version: str = ""
+    columns: Sequence[str] = ()
+    rows: int | None = None
+    bytes: int
+    cid: str
+    epsilon: str = ""
+    block: int | None = None
+    transaction: str = ""
+    cost: int = field(default=UNBOUNDED, repr=False)
+    """Of its round. Where none was noted, no ε is claimed."""
+
+    def values(self) -> dict[str, Any]:
+        return {name: getattr(self, name) for name in _FIELDS}
+
+    def cells(self) -> list[str]:
+        """Below `ENTRY_TITLES`."""
+        sent = (self.entry, self.time, self.what, self.step, self.version[:8])
+        return _texts(*sent, self.rows, self.bytes, self.epsilon, self.block)
+
+
+_FIELDS: Final = tuple(each.name for each in fields(SiteEntry) if each.repr)
+
+
+def read_beginning(log: SiteLog) -> tuple[str, str, int | None]:
+    """The address, the time since which all is logged, and the first nonce that was signed."""
+    sites = log.run("SELECT * FROM site ORDER BY rowid") if log.path.exists() else []
+    if not sites:
+        why = f"there is no log in {log.path.parent}; one begins when the contributor starts"
+        raise Unavailable("site_log_unusable", why)
+    address, began_s, first_nonce = sites[-1]
+    return address, format_time(began_s), first_nonce
+
+
+def read_entries(log: SiteLog, request: str | None = None) -> list[SiteEntry]:
+    """The oldest first. request: only those with this id; empty for those of no request."""
+    where = "WHERE request = coalesce(?, request)"
+    rows = log.run(f"SELECT * FROM entries {where}", request)
+    parse = lru_cache(json.loads)
+    notes = dict(log.run(f"SELECT note, facts FROM notes {where}", request))
+    included = log.run("SELECT digest, block, id FROM included ORDER BY nonce DESC")
+    places = {digest: (block, id) for digest, block, id in included}
+    entries = []
+    for number, digest, kind, work, step, cid, detail, time_s, size, note in rows:
+        what = LABELS.get(kind, kind) + f": {detail}" * bool(detail)
+        sent = {"request": work, "step": step, "bytes": size, "cid": cid}
+        facts = parse(notes.get(note, "{}"))
+        entry = SiteEntry(entry=number, time=format_time(time_s), what=what, **sent, **facts)
+        entry.block, entry.transaction = places.get(digest, (None, ""))
+        if kind in WITHOUT_ROWS or (kind in REASONS and entry.cost == UNBOUNDED):
+            entry.cost = 0
+        entry.epsilon = _epsilon_or(entry.cost, is_reason=kind in REASONS)
+        entries.append(entry)
+    return entries
+
+
+def summarize(entries: Sequence[SiteEntry]) -> dict[str, list[str]]:
+    """The cells below `SUMMARY_TITLES`, by request, the latest first."""
+    groups: dict[str, list[SiteEntry]] = {}
+    for entry in reversed(entries):
+        groups.setdefault(entry.request, []).append(entry)
+    summary = {}
+    for request, group in groups.items():
+        last, size = group[0], sum(entry.bytes for entry in group)
+        # An update and its hash cost once.
+        cost = sum(cost for _, cost in {(entry.step, entry.cost) for entry in group})
+        epsilon = _epsilon_or(cost, is_reason=any(it.epsilon == REASON_ONLY for it in group))
+        who, table = last.submitter_name or last.submitter, max(it.table for it in group)
+        name = request[:12] or "site"
+        summary[request] = _texts(name, last.time, who, table, len(group), size, epsilon)
+    return summary
+
+
+def describe_entries(entries: Sequence[SiteEntry]) -> dict[str, str]:
+    """What the entries of one request have in common, or else each value that occurs."""
+    names = ("request", "approval", "submitter", "submitter_name", "table", "version")
+    values = {name: [getattr(entry, name) for entry in entries] for name in names}
+    values["columns"] = [column for entry in entries for column in entry.columns]
+    texts = {name: ", ".join(filter(None, dict.fromkeys(values[name]))) for name in values}
+    return {name.replace("_", " "): text for name, text in texts.items() if text}
+
+
+def write_csv(entries: Sequence[SiteEntry], file: IO[bytes]) -> None:
+    import pyarrow as pa
+
+    from p2p_aios.tables.writer import CsvWriter
+
+    columns = {name: [getattr(entry, name) for entry in entries] for name in _FIELDS}
+    columns["columns"] = [", ".join(names) for names in columns["columns"]]
+    file.write("".encode("utf-8-sig"))  # Without this mark, Excel misreads ε and names.
+    CsvWriter(file, _FIELDS, escapes_formulas=True).write(pa.table(columns))
+
+
+@lru_cache(4096)
+def format_epsilon(cost: int, delta: float = DELTA) -> str:
+    if cost >= UNBOUNDED:
+        return "no ε holds"
+    epsilon = math.ceil(epsilon_of(cost, delta) * 10**4) / 10**4
+    return f"{epsilon} at δ = {delta:g}{qualify_epsilon(epsilon)}"
+
+
+def format_time(seconds: int) -> str:
+    return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(seconds))
+
+
+def _epsilon_or(cost: int, *, is_reason: bool) -> str:
+    return format_epsilon(cost) if cost else REASON_ONLY if is_reason else NO_ROWS
+
+
+def _texts(*values: object) -> list[str]:
+    return ["-" if value in (None, "") else str(value) for value in values]

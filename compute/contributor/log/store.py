@@ -1,0 +1,170 @@
+"""The log on disk. An entry is durable before its message leaves, and is never changed.
+
+`Agent.sign` is the only place that signs, and `DutyPerformer.upload` the only one that uploads.
+Both write here first. SQLite makes each write whole or absent, also after a crash.
+"""
+
+import json
+import os
+import sqlite3
+import threading
+import time
+from collections.abc import Iterator, Sequence
+from contextlib import contextmanager, suppress
+from pathlib import Path
+from typing import Any, Final
+
+from compute.contributor.approval.desk import RequestDesk, RequestState
+from compute.contributor.approval.request import UsedData
+from compute.contributor.log.kinds import SentMessage, read_message
+from p2p_aios.codec import schema
+from p2p_aios.codec.cid import cid_of, format_cid
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import Corrupt, Unavailable
+from p2p_aios.system.names import with_names
+from p2p_aios.system.refusal import reason
+from p2p_aios.types.action import Action
+from p2p_aios.types.privacy import UNBOUNDED
+from p2p_aios.types.transaction import CheckedTransaction
+from p2p_aios.units import Address, Hash
+
+LOG: Final = "log.sqlite"
+SPARE_BYTES: Final = 1 << 19
+"""Room that is given up when the disk is full, so that a reveal or a refusal can still leave."""
+_SCHEMA: Final = """
+PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL; PRAGMA fullfsync = ON;
+PRAGMA wal_autocheckpoint = 64;
+BEGIN;
+CREATE TABLE IF NOT EXISTS site (address PRIMARY KEY, began_s, first_nonce);
+CREATE TABLE IF NOT EXISTS notes (note INTEGER PRIMARY KEY, request, step, facts);
+CREATE TABLE IF NOT EXISTS entries (
+    entry INTEGER PRIMARY KEY AUTOINCREMENT,
+    digest UNIQUE, kind, request, step, cid, detail, time_s, bytes, note);
+CREATE TABLE IF NOT EXISTS signed (nonce, id, PRIMARY KEY (nonce, id)) WITHOUT ROWID;
+CREATE TABLE IF NOT EXISTS included (nonce INTEGER PRIMARY KEY, id, block, digest, kind);
+CREATE INDEX IF NOT EXISTS notes_by_request ON notes (request, step);
+CREATE INDEX IF NOT EXISTS entries_by_cid ON entries (cid);
+COMMIT;
+"""
+"""`signed` has each attempt to send an entry, and `included` what proofs have shown of the key."""
+
+
+class SiteLog:
+    """Any thread or process may use it.
+
+    All methods raise Unavailable(`site_log_unusable`) and Corrupt(`site_log_corrupt`).
+    """
+
+    def __init__(self, folder: Path, address: Address | None = None) -> None:
+        """address: of the contributor. Without it, no new log is begun."""
+        self.path, self._address = folder / LOG, address
+        self._spare = self.path.with_suffix(".spare")
+        self._database: sqlite3.Connection | None = None
+        self._turn = threading.RLock()
+
+    def note(self, work: Hash, step: int | None = None, **facts: Any) -> None:
+        """Add to what the later entries of a request say, or those of one of its rounds."""
+        with self._turn:
+            if (known := self.facts(work, step)) | facts != known:
+                text = json.dumps(known | facts)
+                self.run("INSERT INTO notes VALUES (NULL, ?, ?, ?)", work.hex(), step, text)
+
+    def note_submitter(self, work: Hash, submitter: Address, **facts: Any) -> None:
+        address = format_address(submitter)
+        if (name := with_names(address)) != address:
+            facts["submitter_name"] = name
+        self.note(work, submitter=address, **facts)
+
+    def note_data(
+        self, work: Hash, step: int | None, data: UsedData, cost: int = UNBOUNDED
+    ) -> None:
+        """With the approval of exactly this data, if there is one. Also raises as `RequestDesk`."""
+        filed, approval = RequestDesk(self.path.parent).latest(work), ""
+        if filed and filed.state is RequestState.APPROVED and filed.request.data == data:
+            approval = filed.request.digest.hex()
+        used = {"table": data.table, "version": data.version.hex(), "columns": list(data.columns)}
+        self.note(work, step, **used, rows=data.rows, cost=cost, approval=approval)
+
+    def facts(self, work: Hash, step: int | None = None) -> dict[str, Any]:
+        return dict(json.loads(self._find_note(work.hex(), step)[1]))
+
+    def record(self, message: SentMessage, size_bytes: int) -> None:
+        with self._using():
+            self._enter(message, size_bytes)
+
+    def record_action(self, action: Action, *blobs: bytes) -> None:
+        self.record(read_message(action), _size_of(action, blobs))
+
+    def record_signed(self, signed: CheckedTransaction, blobs: Sequence[bytes]) -> None:
+        action, nonce = signed.body.action, signed.body.nonce
+        with self._using() as database:
+            self._enter(read_message(action), _size_of(action, blobs))
+            database.execute("INSERT OR IGNORE INTO signed VALUES (?, ?)", (nonce, signed.id.hex()))
+            first = "UPDATE site SET first_nonce = :n WHERE first_nonce IS NULL OR first_nonce > :n"
+            database.execute(first, {"n": nonce})
+
+    def record_blob(self, blob: bytes) -> None:
+        """Usually the entry of an action names it already."""
+        cid = format_cid(cid_of(blob))
+        if not self.run("SELECT 1 FROM entries WHERE cid = ?", cid):
+            self.record(SentMessage(cid, "Blob", cid=cid), len(blob))
+
+    def run(self, statement: str, *values: Any) -> list[Any]:
+        with self._using() as database:
+            return database.execute(statement, values).fetchall()
+
+    def close(self) -> None:
+        if self._database is not None:
+            self._database.close()
+        self._database = None
+
+    __del__ = close
+
+    def _enter(self, message: SentMessage, size_bytes: int) -> None:
+        if not self.run("SELECT 1 FROM entries WHERE digest = ?", message.digest):
+            note, _ = self._find_note(message.request, message.step)
+            values = (*message, int(time.time()), size_bytes, note)
+            self._open().execute(f"INSERT OR IGNORE INTO entries VALUES (NULL{', ?' * 9})", values)
+
+    def _find_note(self, request: str, step: int | None) -> Any:
+        latest = "SELECT note, facts FROM notes WHERE request = ? AND step IS ? ORDER BY note DESC"
+        notes = self.run(latest, request, step) or self.run(latest, request, None)
+        return notes[0] if notes else (None, "{}")
+
+    @contextmanager
+    def _using(self) -> Iterator[sqlite3.Connection]:
+        """What the block writes is on disk at its end."""
+        try:
+            with self._turn, self._open() as database:
+                yield database
+        except (OSError, sqlite3.OperationalError) as error:
+            with suppress(OSError):
+                self._spare.unlink()
+            why = reason(error) if isinstance(error, OSError) else error
+            raise Unavailable("site_log_unusable", f"cannot use {self.path}: {why}") from None
+        except sqlite3.DatabaseError as error:
+            why = f"{self.path} is damaged ({error}); restore it, or move it away to begin anew"
+            raise Corrupt("site_log_corrupt", why) from None
+
+    def _open(self) -> sqlite3.Connection:
+        # SQLite would go on writing to a file that somebody has deleted.
+        if self._address is not None and not self.path.exists():
+            self.close()
+            self.path.parent.mkdir(parents=True, exist_ok=True, mode=0o700)
+            self.path.touch(0o600)
+        if self._database is None:
+            place = f"{self.path.absolute().as_uri()}?mode=rw"
+            database = sqlite3.connect(place, uri=True, check_same_thread=False)
+            if self._address is not None:
+                site = format_address(self._address), int(time.time())
+                database.executescript(_SCHEMA)
+                database.execute("INSERT OR IGNORE INTO site VALUES (?, ?, NULL)", site)
+                database.commit()
+                with suppress(OSError), self._spare.open("xb") as file:
+                    file.write(os.urandom(SPARE_BYTES))  # Some disks compress zeros.
+            self._database = database
+        return self._database
+
+
+def _size_of(action: Action, blobs: Sequence[bytes]) -> int:
+    return len(schema.encode(action)) + sum(map(len, blobs))
