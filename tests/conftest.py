@@ -31,10 +31,8 @@ os.environ.setdefault("OMP_NUM_THREADS", "1")
 os.environ.setdefault("OPENBLAS_NUM_THREADS", "1")
 
 # A proxy of the machine would get the requests for the names that tests make up.
-MACHINE_PROXIES = {
-    name: os.environ.pop(name) for name in list(os.environ) if name.lower().endswith("_proxy")
-}
-"""For a test that installs packages."""
+for variable in [name for name in os.environ if name.lower().endswith("_proxy")]:
+    del os.environ[variable]
 
 # The tests start hundreds of processes. Only the first that imports a module should compile it.
 os.environ.pop("PYTHONDONTWRITEBYTECODE", None)

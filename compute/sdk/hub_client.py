@@ -225,7 +225,7 @@ def _describe(error: BaseException) -> str:
         return "no tunnel"
     if cause is None:
         return str(error) or type(error).__name__
-    return f"its certificate is not trusted: {cause.verify_message}; see $AIOS_CA_FILE or $SSL_CERT_FILE"
+    return f"its certificate is not trusted: {cause.verify_message}; see $AIOS_CA_FILE"
 
 
 def _faulty(why: str) -> Unavailable:
