@@ -29,6 +29,7 @@ from p2p_aios.params import Params
 from p2p_aios.types.action import Action
 from p2p_aios.types.contracts import Preload, weigh_preloads
 from p2p_aios.types.event import Event
+from p2p_aios.types.genesis import Genesis
 from p2p_aios.units import Address, Hash
 
 A = TypeVar("A", bound=Action)
@@ -224,17 +225,22 @@ class Chapter:
     """Which blobs nodes keep beyond the challenge window."""
     uploaders: Callable[[State], Iterable[Uploader]] = lambda _: ()
     """Each has the upload quota of an account with a bond, and one more blob for each seat."""
+    permits: Callable[[State, Address, Any], None] | None = None
+    """A `Guard.check` for every action of every chapter. It runs first."""
+    at_genesis: Callable[[State, Genesis], None] = lambda _, __: None
+    """Called after `first_records`, if the chain begins with this chapter."""
 
     def guards_of(self, rule: Rule[A]) -> list[Guard[A]]:
         """The conditions that this chapter sets for a rule."""
         guards = [guard for guard in self.guards if guard.action is rule.action]
         admits, members = self.admits, rule.members
+        outermost = [Guard(rule.action, self.permits)] if self.permits else []
         if admits is None or members is None:
-            return guards
+            return guards + outermost
 
         def check(state: State, sender: Address, action: A) -> None:
             for account, refusal in members(state, sender, action):
                 if not admits(state, account):
                     raise refusal
 
-        return [*guards, Guard(rule.action, check)]
+        return [*guards, Guard(rule.action, check), *outermost]

@@ -73,6 +73,7 @@ def genesis_state(genesis: Genesis, rulebook: Rulebook) -> dict[bytes, bytes]:
         if not rulebook.is_sound(edition, genesis.params):
             raise Invalid("genesis_parameters", f"chapter {edition.chapter} has invalid parameters")
         rulebook.chapter(edition).first_records(state)
+        rulebook.chapter(edition).at_genesis(state, genesis)
     return {key: value for key, value in state.writes().items() if value is not None}
 
 

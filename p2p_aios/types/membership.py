@@ -11,7 +11,7 @@ from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.types.action import Action
 from p2p_aios.types.committee import PeerIdBytes
-from p2p_aios.types.event import Event
+from p2p_aios.types.event import Event, Payment
 from p2p_aios.units import AIOS, Address, Amount, Hash, Millis, PublicKey, Signature
 
 ACCOUNTS_PER_VOTE_MAX: Final = 64
@@ -123,6 +123,45 @@ class ClaimNode(Action, tag=165, since=3):
     peer_id: PeerIdBytes
     peer_proof: Signature
     """As that of `RegisterValidator`."""
+
+
+@dataclass(frozen=True, slots=True)
+class MemberInvited(Event, tag=163, since=3):
+    """A validator has issued or supported an invitation."""
+
+    validator: Address
+    name: MemberName
+    roles: MemberRoles
+    is_granted: bool
+
+
+@dataclass(frozen=True, slots=True)
+class InvitationEnded(Event, tag=164, since=3):
+    """It was used or revoked, or else it has expired."""
+
+    name: MemberName
+    used_by: Address | None
+    is_revoked: bool
+
+
+@dataclass(frozen=True, slots=True)
+class MemberNamed(Event, tag=165, since=3):
+    """A member has got its name, or a further role."""
+
+    account: Address
+    name: MemberName
+    roles: MemberRoles
+
+
+@dataclass(frozen=True, slots=True)
+class AllowancePaid(Event, tag=166, since=3):
+    """A private network has filled a member's account from the reserve."""
+
+    account: Address
+    amount: Amount
+
+    def payments(self) -> tuple[Payment]:
+        return ((self.account, self.amount),)
 
 
 def acceptance_digest(chain_id: Hash, guest: Address) -> Hash:

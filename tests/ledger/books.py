@@ -39,6 +39,7 @@ from p2p_aios.types.learning_events import (
     UpdateRefused,
 )
 from p2p_aios.types.masking import MaskStep, MaskStepOpened, ShareSeeds
+from p2p_aios.types.membership import AllowancePaid
 from p2p_aios.types.money import Transferred
 from p2p_aios.types.oracle import SupplyFollowed
 from p2p_aios.types.proposals import DAO_ADDRESS, TreasurySpent
@@ -194,6 +195,9 @@ class Books:
             case Transferred(sender, recipient, amount):
                 self.balances[sender] -= amount
                 self.balances[recipient] += amount
+            case AllowancePaid(account, amount):
+                self.reserve -= amount
+                self.balances[account] += amount
             case TreasurySpent(recipient, amount):
                 self.treasury -= amount
                 self.balances[recipient] += amount

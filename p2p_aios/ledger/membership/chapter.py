@@ -92,7 +92,7 @@ def decide_membership(env: Environment, sender: Address, action: DecideMembershi
         return
     for voter in seated:
         _replace_votes(env, voter.address, decided, ())
-    (_admit if action.is_admitted else _remove)(env, decided)
+    (admit_members if action.is_admitted else _remove)(env, decided)
 
 
 def _replace_votes(
@@ -106,12 +106,16 @@ def _replace_votes(
         env.state.put(OPEN_VOTES, voter, OpenVotes(votes) if votes else None)
 
 
-def _admit(env: Environment, accounts: Sequence[Address]) -> None:
-    members = sorted((*env.state.require(MEMBERS).accounts, *accounts))
-    if len(members) > MEMBERS_MAX:
+def check_room(state: State, count: int) -> None:
+    if len(state.require(MEMBERS).accounts) + count > MEMBERS_MAX:
         raise Invalid(
             "too_many_members", f"a network has at most {MEMBERS_MAX} members; remove others first"
         )
+
+
+def admit_members(env: Environment, accounts: Sequence[Address]) -> None:
+    check_room(env.state, len(accounts))
+    members = sorted((*env.state.require(MEMBERS).accounts, *accounts))
     env.state.put(MEMBERS, b"", MemberIndex(tuple(members)))
     env.events.extend(map(MemberAdmitted, accounts))
 
@@ -151,7 +155,7 @@ def _first_members(state: State) -> None:
     state.put(MEMBERS, b"", MemberIndex(tuple(sorted(accounts))))
 
 
-def _check_vote(here: Situation, sender: Address, _: DecideMembership) -> None:
+def check_seat(here: Situation, sender: Address, _: object) -> None:
     check_voter(here.state, epoch_of(here.next_height, here.params), sender)
 
 
@@ -165,7 +169,7 @@ MEMBERSHIP: Final = Chapter(
     "membership",
     version=1,
     schema=2,
-    rules=(Rule(DecideMembership, decide_membership, check=_check_vote, weight=_weight),),
+    rules=(Rule(DecideMembership, decide_membership, check=check_seat, weight=_weight),),
     admits=lambda state, account: state.require(MEMBERS).has(account),
     events=(MembershipSupported, MemberAdmitted, MemberRemoved),
     tables=(MEMBERS, OPEN_VOTES),

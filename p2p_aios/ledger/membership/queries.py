@@ -7,11 +7,15 @@ from p2p_aios.codec.versions import Since
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.ledger.environment import epoch_of
 from p2p_aios.ledger.membership.records import (
+    INVITATIONS,
+    INVITATIONS_MAX,
     MEMBERS,
     MEMBERS_MAX,
     OPEN_VOTES_MAX,
+    InvitationRecord,
     is_private,
     member_record,
+    roster_of,
     votes_of,
 )
 from p2p_aios.ledger.query import NoParameters, query
@@ -84,9 +88,23 @@ def list_members(state: State, params: Params, _: NoParameters) -> MembersView:
         )
         for account in sorted(voters)
     )
-    records = {account: member_record(state, account) for account in members.accounts}
-    named = tuple(NamedMember(at, it.name, it.roles) for at, it in records.items() if it.name)
+    named = tuple(
+        NamedMember(account, record.name, record.roles, not members.has(account))
+        for account in dict.fromkeys((*members.accounts, *roster_of(state).removed))
+        if (record := member_record(state, account)).name
+    )
     return MembersView(True, members.accounts, motions, total, is_private(state), named)
+
+
+Invitations = Annotated[tuple[InvitationRecord, ...], Size(0, 2 * INVITATIONS_MAX)]
+
+
+@query("network.invitations", NoParameters, Invitations)
+def list_invitations(state: State, _: Params, __: NoParameters) -> tuple[InvitationRecord, ...]:
+    """The invitations that ended last, then the open ones: who invited, and which key joined."""
+    roster = roster_of(state)
+    tickets = (*roster.ended, *(entry.ticket for entry in roster.open))
+    return tuple(state.require(INVITATIONS, ticket) for ticket in tickets)
 
 
 QUERIES: Final = (list_members,)

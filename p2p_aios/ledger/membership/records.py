@@ -5,16 +5,27 @@ from typing import Annotated, Final
 
 from p2p_aios.codec.limits import Size
 from p2p_aios.lazy_dataclass import dataclass
+from p2p_aios.ledger.activation.records import read_parameters
+from p2p_aios.ledger.registry.committees import registered_validators
 from p2p_aios.ledger.state import State
-from p2p_aios.ledger.table import table
+from p2p_aios.ledger.table import Count, table
 from p2p_aios.types.committee import PeerIdBytes
-from p2p_aios.types.membership import InviteMember, MemberName, MemberRole, MemberRoles
+from p2p_aios.types.membership import (
+    InviteMember,
+    MemberName,
+    MemberRole,
+    MemberRoles,
+    MembershipParameters,
+)
 from p2p_aios.types.vote import SEATS_MAX
-from p2p_aios.units import Address, Epoch, Height
+from p2p_aios.units import Address, Epoch, Hash, Height, Millis, PublicKey
 
 NAME: Final = "membership"
 NODES_MAX: Final = 8
 """Nodes that one member has claimed. After that, its oldest claim ends."""
+INVITATIONS_MAX: Final = 128
+"""So many can be open, and so many of the ended ones are listed."""
+REMOVED_MAX: Final = 256
 MEMBERS_MAX: Final = 4096
 """More than all places for validators, workers and storage providers together."""
 OPEN_VOTES_MAX: Final = 256
@@ -70,6 +81,29 @@ class InvitationRecord:
     is_revoked: bool = False
     used_by: Address | None = None
     used: Height | None = None
+    is_expired: bool = False
+
+    @property
+    def is_open(self) -> bool:
+        return not (self.used_by or self.is_revoked or self.is_expired)
+
+
+@dataclass(frozen=True, slots=True)
+class OpenInvitation:
+    ticket: PublicKey
+    name_key: Hash
+    expires_ms: Millis
+
+
+@dataclass(frozen=True, slots=True)
+class Roster:
+    """The latest invitations and removals, each with the oldest first."""
+
+    open: Annotated[tuple[OpenInvitation, ...], Size(0, INVITATIONS_MAX)] = ()
+    ended: Annotated[tuple[PublicKey, ...], Size(0, INVITATIONS_MAX)] = ()
+    removed: Annotated[tuple[Address, ...], Size(0, REMOVED_MAX)] = ()
+    void_proposals: Count = 0
+    """Proposals up to this number counted the power of a key that has been removed."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,6 +114,24 @@ class PrivateSince:
 def member_record(state: State, account: Address) -> MemberRecord:
     """An account that was admitted by its address has all roles, and no name."""
     return state.get(MEMBER_RECORDS, account) or MemberRecord()
+
+
+def is_removed(state: State, account: Address) -> bool:
+    return not state.require(MEMBERS).has(account) and bool(state.get(MEMBER_RECORDS, account))
+
+
+def is_owner(state: State, account: Address) -> bool:
+    """Whether it gets the rewards of an active validator, and has not been removed itself."""
+    owners = (validator.owner for validator in registered_validators(state))
+    return account in owners and not is_removed(state, account)
+
+
+def roster_of(state: State) -> Roster:
+    return state.get(ROSTER) or Roster()
+
+
+def membership_terms(state: State) -> MembershipParameters:
+    return read_parameters(state, NAME, MembershipParameters)
 
 
 def is_private(state: State) -> bool:
@@ -104,3 +156,6 @@ INVITATIONS: Final = table(b"\x6c", InvitationRecord)
 """By ticket."""
 PRIVATE: Final = table(b"\x6d", PrivateSince, remembered=2)
 """Only a private network has this record."""
+MEMBER_NAMES: Final = table(b"\x6e", MemberLink)
+"""By `name_key`: who took the name last."""
+ROSTER: Final = table(b"\x6f", Roster, remembered=4)

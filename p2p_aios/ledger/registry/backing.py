@@ -52,6 +52,12 @@ def forfeit_influence(state: State, address: Address) -> None:
     _set_influence(state, address, Sum(0))
 
 
+def raise_influence(state: State, address: Address, least: int) -> None:
+    """least: in the units of `Validator.influence`."""
+    if influence_of(state, address) < least:
+        _set_influence(state, address, Sum(least // comparable(state, address, Sum(1))))
+
+
 def represented_by(state: State, address: Address) -> Validator | None:
     """The active validator for which the influence of an address counts."""
     own = state.get(VALIDATORS, address)

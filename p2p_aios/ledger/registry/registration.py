@@ -66,11 +66,9 @@ def check_registration(
             "this key is or was a validator; make a new key to register again",
             Trait.PAST,
         )
-    if len(action.peer_id) != PEER_ID_BYTES or not action.peer_id.startswith(PEER_ID_HEAD):
-        raise Invalid("validator_peer_malformed", "this is not the peer id of a secp256k1 key")
+    peer_key = key_of_peer(action.peer_id)
     if state.get(PEER_CLAIMS, action.peer_id) is not None:
         raise Invalid("peer_id_taken", "another validator has this peer id; make a new peer key")
-    peer_key = PublicKey(action.peer_id.removeprefix(PEER_ID_HEAD))
     if not is_signed(peer_key, peer_claim(chain_id, sender), action.peer_proof):
         raise Invalid("peer_proof_wrong", "the key of this peer id has not signed for the sender")
     if action.bond < params.validator_bond_min:
@@ -80,6 +78,12 @@ def check_registration(
             "owner gets them back after it has left",
         )
     _place_to_take(state, action.bond)
+
+
+def key_of_peer(peer_id: bytes) -> PublicKey:
+    if len(peer_id) != PEER_ID_BYTES or not peer_id.startswith(PEER_ID_HEAD):
+        raise Invalid("validator_peer_malformed", "this is not the peer id of a secp256k1 key")
+    return PublicKey(peer_id.removeprefix(PEER_ID_HEAD))
 
 
 def register_validator(env: Environment, sender: Address, action: RegisterValidator) -> None:
