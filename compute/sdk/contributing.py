@@ -56,6 +56,7 @@ async def contribute(
     ca_file: Path | None = None,
     registered: Callable[[Amount], None] = lambda _: None,
     studies: StudyConsent | None = None,
+    needs_approval: bool = False,
 ) -> None:
     """Register the account of `key` as a worker, and do its work with `data`.
 
@@ -63,6 +64,7 @@ async def contribute(
     default, the data trains only for this account. checked: by default, the first contact is
     trusted. ca_file: as for `Client`. registered: is called with the locked bond. studies: makes
     it a site. kinds: by default all, or none with `studies`; without any, it is no worker.
+    needs_approval: each task and study waits at the `RequestDesk` of the folder.
 
     Raises Invalid or Unavailable if it cannot start. After that, no node can end it.
     """
@@ -71,7 +73,9 @@ async def contribute(
     if kinds is None:
         kinds = tuple(JobKind) if studies is None else ()
     allowed = tuple(sorted(set(kinds)))
-    policy = Policy(source.chain_id, fee_max, allowed, given, studies or StudyConsent())
+    policy = Policy(
+        source.chain_id, fee_max, allowed, given, studies or StudyConsent(), needs_approval
+    )
     bases = None
     if given.bases.names:
         check_trainable(given.device)

@@ -141,7 +141,7 @@ async def expire_then_approve(client, sites):
     assert after.balance - before.balance == 3 * AIOS
     id = await submit_study(client, ANALYST, nearly, SITES)
     for site in sites:
-        await until(lambda site=site: id.hex() in site.aios.run("worker", "requests")[1])
+        await until(lambda site=site: id.hex()[:12] in site.aios.run("worker", "requests")[1])
     sites[2].process.send_signal(signal.SIGSTOP)
     for site in sites:
         await trio.to_thread.run_sync(site.aios, "worker", "approve", id.hex())

@@ -30,10 +30,14 @@ Parties = Annotated[tuple[RequestParty, ...], Size(0, 1 << 16)]
 class RequestCircle:
     submitter: RequestParty
     sites: Parties
-    audience: str
-    """Who reads the chain and its blobs."""
+    is_private: bool
     standing: str
     """Sentences on what else the submitter is."""
+
+    @property
+    def audience(self) -> str:
+        """Who reads the chain and its blobs."""
+        return "all members of the network" if self.is_private else "everybody who can reach a node"
 
 
 @dataclass(frozen=True, slots=True)
@@ -79,8 +83,7 @@ async def prove_circle(
             standing += " It also runs a validator."
             break
     is_private = (await chain.prove(PRIVATE)).record is not None
-    audience = "all members of the network" if is_private else "everybody who can reach a node"
-    return RequestCircle(asker, tuple(named), audience, standing)
+    return RequestCircle(asker, tuple(named), is_private, standing)
 
 
 @lru_cache(maxsize=256)

@@ -7,6 +7,7 @@ from dataclasses import dataclass, replace
 import trio
 
 from compute.contributor.agent import Agent, Policy
+from compute.contributor.approval.desk import RequestDesk
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.enrolment import holding_folder
 from compute.contributor.loading import await_data, load_granted
@@ -52,8 +53,10 @@ async def run_standalone(
     Raises as `holding_folder`, `load_granted`, `Agent.receive`, `open_runner`, `follow_chain`,
     `StudyConsent.validate` and `SiteOpening.open`.
     """
-    config.policy.studies.validate(config.policy.consent)
+    policy = config.policy
+    policy.studies.validate(policy.consent, needs_approval=policy.needs_approval)
     with holding_folder(config.source.folder):
+        RequestDesk(config.source.folder).give_partners(policy.consent.partners or ())
         await _run(config, key, registered)
 
 

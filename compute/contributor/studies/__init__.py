@@ -2,5 +2,6 @@
 
 Read in this order: `consent` (what the owner allows), `opening` and `site` (its offer, and which
 studies are open), `attending` (one study, through a node), `part` (what it answers) with `journal`
-and `holdings`. Its rows: `snapshot` with `source`, `cells` and `chunks`, and `used_rows`.
+and `holdings`, and `asking` (what its owner reads). Its rows: `snapshot` with `source`, `cells` and
+`chunks`, and `used_rows`.
 """

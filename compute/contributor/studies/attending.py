@@ -7,6 +7,7 @@ from typing import Final, TypeVar
 
 import trio
 
+from compute.contributor.approval.parties import prove_circle
 from compute.contributor.signatures import check_order_signed
 from compute.contributor.standalone.errands import Errand, NodeVisit, open_tasks
 from compute.contributor.standalone.performing import FINDING_S
@@ -34,6 +35,8 @@ FETCHES_MAX: Final = 5
 BATCH_BYTES_MAX: Final = 2 << 20
 STALLED_S: Final = 10.0
 """After so long without a step, the site checks that its node still has all its messages."""
+IDLE_S_MAX: Final = 60.0
+"""While sites are joining, proofs come ever more rarely, down to this. An event ends the wait."""
 
 T = TypeVar("T")
 
@@ -46,40 +49,59 @@ class AttendedStudy:
         self.errand = Errand(f"study {id.hex()[:16]}", self._find_due, is_free=True)
         self._part: SitePart | None = None
         self._uploaded: Action | None = None
-        self._serves_at_s = 0.0
+        self._serves_at_s = self._woken_s = self._proven_s = 0.0
+        self._record: StudyRecord | None = None
+
+    def wake(self) -> None:
+        self._woken_s = trio.current_time()
+        self.errand.wake()
 
     async def attend(self, visit: NodeVisit) -> None:
         self._uploaded, self._serves_at_s = None, 0.0
+        self.wake()
         await self.errand.run(visit)
 
     async def _find_due(self, visit: NodeVisit) -> Action | None:
-        record = await _prove(visit, STUDIES, self._id)
+        part, record = await self._look(visit)
         if not record.status.is_open:
             return None
-        if self._part is None or None in self._part.agreement.joins:
-            agreement = await _prove(visit, AGREEMENTS, self._id)
-            self._part = self._part or SitePart(self._holdings, record, agreement)
-            self._part.agreement = agreement
-        part = self._part
+        if part.needs_circle and part.circle is None:
+            part.circle = await prove_circle(visit.watch, record.submitter, record.sites)
         try:
             await self._call(part, partial(part.review, record))
+            if part.attachment is None:
+                await self._begin(visit, part)
+            if not await self._call(part, partial(part.agree, record.step)):
+                return None
             if part.agreement.joins[part.place] is None:
-                return await self._join(visit, part)
+                self._woken_s = trio.current_time()
+                return await self._call(part, part.join)
             if None in part.agreement.joins:
                 return None
             return await self._answer(visit, part, record)
         except StudyStopped:
             return part.stop
 
-    async def _join(self, visit: NodeVisit, part: SitePart) -> Action | None:
-        if part.start is None:
-            spec, chain_id = part.agreement.spec, self._holdings.chain_id
-            with visit.contact.patiently():
-                await check_order_signed(visit.client, chain_id, self._id, spec, part.submitter)
-            cids = [] if spec.attachment is None else [spec.attachment]
-            sealed = await _fetch(visit, cids, ATTACHMENT_BYTES_MAX)
-            await self._call(part, partial(part.begin, *sealed))
-        return await self._call(part, part.join)
+    async def _look(self, visit: NodeVisit) -> tuple[SitePart, StudyRecord]:
+        part, now_s = self._part, trio.current_time()
+        is_idle = now_s - self._proven_s < min(IDLE_S_MAX, (now_s - self._woken_s) / 10)
+        if is_idle and part and self._record and None in part.agreement.joins:
+            return part, self._record
+        record = await _prove(visit, STUDIES, self._id)
+        if part is None or None in part.agreement.joins:
+            agreement = await _prove(visit, AGREEMENTS, self._id)
+            part = self._part = part or SitePart(self._holdings, record, agreement)
+            part.agreement = agreement
+        self._record, self._proven_s = record, now_s
+        return part, record
+
+    async def _begin(self, visit: NodeVisit, part: SitePart) -> None:
+        spec, chain_id = part.agreement.spec, self._holdings.chain_id
+        with visit.contact.patiently():
+            await check_order_signed(visit.client, chain_id, self._id, spec, part.submitter)
+        cids = [] if spec.attachment is None else [spec.attachment]
+        sealed = await _fetch(visit, cids, ATTACHMENT_BYTES_MAX)
+        await self._call(part, partial(part.begin, *sealed))
 
     async def _answer(self, visit: NodeVisit, part: SitePart, record: StudyRecord) -> Action | None:
         has_answered = record.messages[part.place] is not None

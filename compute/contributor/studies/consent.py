@@ -26,14 +26,15 @@ class StudyConsent:
     def offered(self) -> tuple[StudyKind, ...]:
         return tuple(kind for kind in MODULES if {kind.name, "all"} & set(self.kinds))
 
-    def validate(self, consent: Consent) -> None:
+    def validate(self, consent: Consent, *, needs_approval: bool = False) -> None:
         """Raises Invalid: `kinds_malformed`, `unknown_partner`, and for rules out of range."""
         names = ["all", *dict.fromkeys(kind.name for kind in MODULES)]
         if unknown := set(self.kinds).difference(names):
             why = f"{min(unknown)!r} is no kind of study; choose from {', '.join(names)}"
             raise Invalid("kinds_malformed", why)
-        if self.kinds and not consent.partners:
-            why = "the other sites of a study see its totals: name each of them with --partner"
+        if self.kinds and not consent.partners and not needs_approval:
+            why = "the other sites of a study see its totals: name each of them with --partner, "
+            why += "or decide on each study with --require-approval"
             raise Invalid("unknown_partner", why)
         schema.from_json(DisclosureRules, schema.to_json(self.rules))
 

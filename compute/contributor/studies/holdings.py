@@ -8,6 +8,7 @@ from typing import Final, TypeVar
 import trio
 
 from compute.contributor.agent import Policy
+from compute.contributor.approval.desk import RequestDesk
 from compute.contributor.data.changes import stamp_place
 from compute.contributor.data.origin import DataOrigin, find_table
 from compute.contributor.standalone.own_cluster import ClusterRunner
@@ -36,7 +37,8 @@ class SiteHoldings:
     def __init__(
         self, key: KeyPair, policy: Policy, origins: Sequence[DataOrigin], folder: Path
     ) -> None:
-        self.key, self.origin, self.folder = key, origins[0], folder
+        self.key, self.folder = key, folder
+        self.desk, self.needs_approval = RequestDesk(folder), policy.needs_approval
         self._origins = {origin.name: origin for origin in origins}
         self.runner: ClusterRunner | None = None
         self.chain_id, self.consent, self.studies = policy.chain_id, policy.consent, policy.studies
@@ -103,4 +105,5 @@ class SiteHoldings:
         """Erase an ended study. If it has ended in step 0, it has used no rows."""
         if record.step == 0:
             self.memory.forget(record.id.hex())
+        self.desk.close(record.id)
         journal.erase()

@@ -3,7 +3,6 @@
 | file | is on disk |
 |---|---|
 | `open/ID/rows`, `open/ID/start` | before the site joins, or asks its owner |
-| `open/ID/request`, `open/ID/decision` | if the owner must agree |
 | `open/ID/join`, `open/ID/answer-N` | before any byte of them leaves |
 | `keys/ID` | from step 1 on, and after the end |
 | `keys/ID.result` | before the site signs it, and after the end |
@@ -12,38 +11,19 @@
 import shutil
 from dataclasses import dataclass, field
 from pathlib import Path
-from typing import Annotated, Final, TypeVar
+from typing import Final, TypeVar
 
 from p2p_aios.codec import schema
-from p2p_aios.codec.limits import Size
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import replace_file, sync_folder
-from p2p_aios.types.studies import StudyId, SubmitStudy
-from p2p_aios.units import Address, Hash
+from p2p_aios.types.studies import StudyId
+from p2p_aios.units import Hash
 
 OPEN: Final = Path("studies", "open")
 KEYS: Final = Path("studies", "keys")
 
 T = TypeVar("T")
-
-
-@dataclass(frozen=True, slots=True)
-class StudyRequest:
-    """A study that waits for the owner's agreement."""
-
-    study: StudyId
-    submitter: Address
-    spec: SubmitStudy
-    snapshot: Hash
-    reason: Annotated[str, Size(1, 1 << 20)]
-
-
-@dataclass(frozen=True, slots=True)
-class StudyDecision:
-    request: Hash
-    """It holds only for the `StudyRequest` with this hash."""
-    is_approved: bool
 
 
 @dataclass(frozen=True, slots=True)
@@ -67,6 +47,9 @@ class StudyJournal:
             folder.mkdir(mode=0o700, exist_ok=True)
             sync_folder(folder.parent)
 
+    def has(self, name: str) -> bool:
+        return (self.place / name).exists()
+
     def read(self, name: str, kind: type[T]) -> T | None:
         return _read(self.place / name, kind)
 
@@ -80,26 +63,6 @@ class StudyJournal:
     def keep_result(self, message: bytes) -> None:
         """The owner can upload it again, if all nodes have lost it."""
         replace_file(self._key_file.with_suffix(".result"), message)
-
-    def decision_on(self, request: StudyRequest) -> bool | None:
-        decision = self.read("decision", StudyDecision)
-        if decision is None or decision.request != sha256(schema.encode(request)):
-            return None
-        return decision.is_approved
-
-    def find_waiting(self) -> StudyRequest | None:
-        request = self.read("request", StudyRequest)
-        if request is None or (self.place / "join").exists():
-            return None
-        return request if self.decision_on(request) is None else None
-
-    def decide(self, *, is_approved: bool) -> StudyRequest:
-        """Also raises Invalid(`study_not_waiting`)."""
-        if (request := self.find_waiting()) is None:
-            why = "no such study waits for your decision; see `aios worker requests`"
-            raise Invalid("study_not_waiting", why)
-        self.write("decision", StudyDecision(sha256(schema.encode(request)), is_approved))
-        return request
 
     def erase(self) -> None:
         shutil.rmtree(self.place)

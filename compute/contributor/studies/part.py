@@ -15,8 +15,14 @@ from functools import cached_property
 from pathlib import Path
 from typing import Annotated, Final, NoReturn, TypeVar
 
+from compute.contributor.approval.desk import RequestState
+from compute.contributor.approval.parties import RequestCircle
+from compute.contributor.approval.request import SiteRequest, UsedData
+from compute.contributor.data.changes import hash_version, stamp_place
+from compute.contributor.data.origin import DataOrigin
+from compute.contributor.studies.asking import word_study
 from compute.contributor.studies.holdings import SiteHoldings
-from compute.contributor.studies.journal import StudyJournal, StudyRequest, state_lost
+from compute.contributor.studies.journal import StudyJournal, state_lost
 from compute.contributor.studies.snapshot import RowSnapshot, open_snapshot, take_snapshot
 from compute.privacy.budget import PrivacyCharge
 from compute.studies.algorithm import read_settings
@@ -41,7 +47,7 @@ from p2p_aios.ledger.studies.records import StudyAgreement, StudyRecord
 from p2p_aios.tables.dataset import DataTexts
 from p2p_aios.types.action import Action
 from p2p_aios.types.studies import MESSAGE_BYTES_MAX, JoinStudy, SignResult, StopCause, StopStudy
-from p2p_aios.units import Cid, Hash
+from p2p_aios.units import ZERO_HASH, Cid, Hash
 
 ENVELOPE_BYTES_MAX: Final = 4096
 """The size of a message without its vector. A message of step 0 has no vector."""
@@ -64,6 +70,9 @@ class StudyStart:
     attachment: Annotated[bytes, Size(0, ATTACHMENT_BYTES_MAX)]
     stored: Cid | None
     """The dataset on the storage network. Each answer needs its grant."""
+    data: UsedData
+    is_agreed: bool = False
+    """Whether these rows may be used, and are in the memory of used rows."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -86,7 +95,17 @@ class SitePart:
         self.start: StudyStart | None = None
         self.stop: StopStudy | None = None
         self.step, self.message_bytes_max = 0, ENVELOPE_BYTES_MAX
-        self._is_charged = self._has_asked = False
+        self.attachment: bytes | None = None
+        """None until `begin` has accepted the order."""
+        self.circle: RequestCircle | None = None
+        self.needs_circle = site.needs_approval
+        """Its proofs are fetched only if the owner is asked."""
+        self._is_charged = False
+        self._request: SiteRequest | None = None
+        self._refusal: tuple[UsedData, Invalid] | None = None
+        """It tells something about the rows, so it waits for the approval, too."""
+        self._version: tuple[object, Hash] = (None, ZERO_HASH)
+        """Of the table, with its stamp."""
         self._unwritten: KeptAnswer | None = None
         """An answer that could not be stored yet, because the disk is full."""
 
@@ -108,13 +127,13 @@ class SitePart:
 
     def review(self, record: StudyRecord) -> None:
         """Compare the chain with the owner's consent, and with the journal."""
-        site = self._site
         start = self.start = self.start or self._journal.read("start", StudyStart)
         join = self._journal.read("join", JoinStudy)
         with self._stopping(StopCause.DECLINED):
-            site.studies.check(site.consent, site.key.address, self.submitter, self.agreement.spec)
+            self._check_consent()
             if start is not None:
                 self._check_still_allowed(start, join)
+                self.attachment = start.attachment
         if start is not None and start.order != self._order:
             raise Invalid("order_differs", "the chain shows another request than at first")
         if self.agreement.joins[self.place] not in (None, join) or (join and not start):
@@ -123,34 +142,48 @@ class SitePart:
             self.recall(record.step, message)
 
     def begin(self, sealed: bytes | None = None) -> None:
-        """Fix the rows and the secret. sealed: the attachment."""
-        site, spec, folder = self._site, self.agreement.spec, self._journal.place / "rows"
+        """Check all that needs no rows. sealed: the attachment."""
+        spec = self.agreement.spec
         self._journal.create()
-        if folder.exists():  # The owner may have left out further columns since the crash.
-            shutil.rmtree(folder)
         with self._stopping(StopCause.REFUSED):
-            algorithm = find_algorithm(spec.kind)
-            needs = algorithm.needs(read_settings(algorithm.settings, spec.settings))
+            algorithm, _ = find_algorithm(spec.kind), read_cohort(spec.cohort)
+            algorithm.needs(read_settings(algorithm.settings, spec.settings))
             if spec.steps_max < steps_needed(algorithm):
                 raise Invalid("study_malformed", "the study allows too few steps")
-            attachment = b"" if sealed is None else self._open_attachment(sealed)
-            # Before the snapshot, because its refusals tell something about the rows.
-            self._check_exact(charge := site.charge_for_submitter())
-            cohort = read_cohort(spec.cohort)
-            rows = take_snapshot(folder, site.origin, site.key, needs, cohort, site.memory)
-        secret, left_out = Hash(secrets.token_bytes(32)), site.origin.use.left_out
-        stored = None if isinstance(site.origin.place, Path) else site.origin.place
-        start = StudyStart(self._order, secret, rows.digest, charge, left_out, attachment, stored)
-        self._journal.write("start", start)
-        self.start, self._snapshot = start, rows
+            self.attachment = b"" if sealed is None else self._open_attachment(sealed)
 
-    def join(self) -> JoinStudy | None:
-        """The action that joins the study, or None while the owner has to decide."""
+    def agree(self, step: int) -> bool:
+        """Whether the study may go on. step: as the chain has it.
+
+        The rows follow the table until step 1 opens, which is the first to use them. Later, a site
+        that was set back to a backup could send two vectors under the same masks.
+        """
+        site = self._site
+        # The journal counts too, because a node may show an old state.
+        if not self._journal.has("answer-1") and not self._is_current():
+            if step == 0:
+                self._fix_rows()
+            elif site.needs_approval or not self._started.is_agreed:
+                self.decline("its table has changed as the study began; submit it again")
+        is_agreed = not self._refusal and self._started.is_agreed
+        if is_agreed and (not site.needs_approval or site.desk.may_release(self._id)):
+            return True
+        if not self._is_approved():
+            return False
+        if self._refusal:
+            with self._stopping(StopCause.REFUSED):
+                raise self._refusal[1]
+        site.memory.remember(self._id.hex(), self._snapshot.use, self._partners)
+        self._keep(replace(self._started, is_agreed=True))
+        return True
+
+    @property
+    def data(self) -> UsedData:
+        return self._refusal[0] if self._refusal else self._started.data
+
+    def join(self) -> JoinStudy:
         site, join = self._site, self._journal.read("join", JoinStudy)
-        partners = [format_address(each.address) for each in self.agreement.spec.sites]
-        del partners[self.place]
-        if join is None and self._is_agreed(partners):
-            site.memory.remember(self._id.hex(), self._snapshot.use, partners)
+        if join is None:
             secret = self._started.secret
             join = join_study(site.chain_id, self._id, site.key, secret, site.studies.rules)
             self._journal.write("join", join)
@@ -178,6 +211,7 @@ class SitePart:
                 self._journal.keep_result(kept.message)
             self._journal.write(name, kept)
         self._unwritten = None
+        self._check_not_withdrawn()
         return kept
 
     def absorb(self, messages: Sequence[bytes]) -> None:
@@ -209,34 +243,89 @@ class SitePart:
             raise Invalid("study_malformed", "the attachment belongs to another submitter")
         return opened.removeprefix(self.submitter)
 
-    def _is_agreed(self, partners: Sequence[str]) -> bool:
+    def _is_current(self) -> bool:
+        """Whether the rows, or the refusal, are from the table as it is now."""
+        if (stamp := (stamp_place(self._origin.place),)) != self._version[0]:
+            try:
+                self._version = stamp, hash_version(self._origin)
+            except (OSError, Invalid):
+                self._version = stamp, ZERO_HASH
+        return bool(self._refusal or self.start) and self.data.version == self._version[1]
+
+    def _fix_rows(self) -> None:
+        site, spec, origin = self._site, self.agreement.spec, self._origin
+        if self.start is not None:  # Its rows are about to go, also if the old table comes back.
+            gone = replace(self.start.data, version=sha256(b"no table"))
+            self._keep(replace(self.start, data=gone, is_agreed=False))
+        if (folder := self._journal.place / "rows").exists():
+            shutil.rmtree(folder)
+        self._request = self._refusal = None
+        algorithm, cohort = find_algorithm(spec.kind), read_cohort(spec.cohort)
+        needs = algorithm.needs(read_settings(algorithm.settings, spec.settings))
+        try:
+            # Before the snapshot, because its refusals tell something about the rows.
+            self._check_exact(charge := site.charge_for_submitter(spec.table))
+            rows = self._snapshot = take_snapshot(
+                folder, origin, site.key, needs, cohort, site.memory
+            )
+        except Invalid as fault:
+            self._refusal = UsedData(origin.name, self._version[1], (), 0), fault
+            return
+        secret = self.start.secret if self.start else Hash(secrets.token_bytes(32))
+        stored = None if isinstance(origin.place, Path) else origin.place
+        used = origin.use.left_out, self.attachment or b"", stored, rows.manifest.data
+        self._keep(StudyStart(self._order, secret, rows.digest, charge, *used))
+
+    def _keep(self, start: StudyStart) -> None:
+        self._journal.write("start", start)
+        self.start = start
+
+    def _is_approved(self) -> bool:
         """After a decision it asks the memory again: another study may have joined meanwhile."""
-        site, journal = self._site, self._journal
-        request = journal.read("request", StudyRequest)
-        decision = None if request is None else journal.decision_on(request)
-        if decision is False:
-            self.decline("its owner has rejected it")
-        if site.studies.approves_all:
+        site, spec = self._site, self.agreement.spec
+        if site.studies.approves_all and not site.needs_approval:
             return True
-        if request is not None and decision is None and self._has_asked:
+        if self._request and site.desk.consider(self._request) is not RequestState.APPROVED:
             return False
-        least = strictest([site.studies.rules]).cohort_min
-        if not (concerns := site.memory.concerns(self._snapshot.use, partners, least)):
-            return True
-        spec, reason = self.agreement.spec, "; ".join(concerns)
-        request = StudyRequest(self._id, self.submitter, spec, self._snapshot.digest, reason)
-        if journal.decision_on(request):
-            return True
-        journal.write("request", request)
-        log.warning("study %s waits; see `aios worker requests`: %s", self._id.hex(), reason)
-        self._has_asked = True
-        return False
+        if self._refusal:
+            concerns = [f"the site cannot answer. An approval sends only why: {self._refusal[1]}"]
+        else:
+            use, least = self._snapshot.use, strictest([site.studies.rules]).cohort_min
+            concerns = site.memory.concerns(use, self._partners, least, self._id.hex())
+        self.needs_circle |= bool(site.desk.latest(self._id) or (concerns and not self._refusal))
+        if self.circle is None:
+            return not self.needs_circle
+        self._request = word_study(
+            site, self._id, spec, self.circle, self.data, "; ".join(concerns)
+        )
+        return site.desk.consider(self._request) is RequestState.APPROVED
+
+    def _check_consent(self) -> None:
+        site, consent, spec = self._site, self._site.consent, self.agreement.spec
+        # An approval stands in for what the owner has not named.
+        if site.needs_approval and not consent.partners:
+            consent = replace(consent, partners=frozenset(other.address for other in spec.sites))
+        if (
+            site.needs_approval
+            and not consent.submitters
+            and self.circle
+            and self.circle.is_private
+        ):
+            consent = replace(consent, submitters=frozenset({self.submitter}))
+        site.studies.check(consent, site.key.address, self.submitter, spec)
+        site.origin_of(spec.table)
+        self._check_not_withdrawn()
+
+    def _check_not_withdrawn(self) -> None:
+        if (filed := self._site.desk.latest(self._id)) and filed.state is RequestState.REJECTED:
+            is_late = filed.status == "withdrawn"
+            self.decline(f"its owner has {'withdrawn the approval' if is_late else 'rejected it'}")
 
     def _check_still_allowed(self, start: StudyStart, join: JoinStudy | None) -> None:
         self._check_exact(start.charge)
         rules = self._site.studies.rules
         agreed = rules if join is None else read_settings(DisclosureRules, join.rules)
-        hides_more = not set(self._site.origin.use.left_out) <= set(start.left_out)
+        hides_more = not set(self._origin.use.left_out) <= set(start.left_out)
         if hides_more or strictest([agreed, rules]) != strictest([agreed]):
             raise Invalid("study_rejected", "its owner has set stricter rules since it began")
 
@@ -244,6 +333,15 @@ class SitePart:
         if self._site.budget.statement_after(charge).limit is not None:
             why = "its data has a privacy budget, which allows no exact study"
             self._end(StopCause.DECLINED, Invalid("privacy_budget_spent", why))
+
+    @property
+    def _origin(self) -> DataOrigin:
+        return self._site.origin_of(self.agreement.spec.table)
+
+    @property
+    def _partners(self) -> list[str]:
+        others = {site.address for site in self.agreement.spec.sites} - {self._site.key.address}
+        return sorted(map(format_address, others))
 
     @property
     def _order(self) -> Hash:

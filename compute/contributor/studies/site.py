@@ -49,12 +49,14 @@ class OfferedSite:
             key,
             holdings.key.public_key,
             holdings.key.sign_digest(offer_digest(holdings.chain_id, key)),
+            holdings.needs_approval and not holdings.consent.submitters,
         )
         self._errand = Errand("the offer of studies", self._look, is_free=False)
         self._open: dict[StudyId, AttendedStudy] = {}
         self._looked = trio.Event()
         others = set(holdings.consent.partners or ()) - {self._address}
-        if self._offer.kinds and len(others) + holdings.studies.rules.allows_two_sites < 2:
+        is_limited = holdings.consent.partners and self._offer.kinds
+        if is_limited and len(others) + holdings.studies.rules.allows_two_sites < 2:
             log.warning(
                 "this site can join no study without a second --partner or --allow-two-sites"
             )
@@ -108,7 +110,7 @@ class OfferedSite:
                 async with visit.client.subscribe_events(
                     HEARD, format_address(self._address)
                 ) as notices:
-                    for errand in (self._errand, *(each.errand for each in self._open.values())):
+                    for errand in (self._errand, *self._open.values()):
                         errand.wake()
                     async for notice in notices:
                         self._hear(notice.event)
@@ -118,6 +120,6 @@ class OfferedSite:
 
     def _hear(self, event: Event) -> None:
         if isinstance(event, StudyStepOpened) and event.study in self._open:
-            self._open[event.study].errand.wake()
+            self._open[event.study].wake()
         else:
             self._errand.wake()

@@ -135,9 +135,12 @@ class UsedRows:
         layouts = dict.fromkeys([tuple(sorted(keys)), *filter(keys.issuperset, earlier)])
         return [RowSketcher(columns) for columns in list(layouts)[:LAYOUTS_MAX]]
 
-    def concerns(self, use: RowUse, partners: Iterable[str], cohort_min: int) -> list[str]:
+    def concerns(
+        self, use: RowUse, partners: Iterable[str], cohort_min: int, study: str = ""
+    ) -> list[str]:
         """Why the owner must agree to this study, if at all. Only the owner may read it."""
         (earlier, concerns), partners = self._load(), tuple(sorted(partners))
+        earlier = [past for past in earlier if past.study != study]
         twins = [past for past in earlier if past.partners == partners and _is_same(use, past.use)]
         is_repeated = any(twin.use.selection == use.selection for twin in twins)
         for past in earlier:

@@ -14,10 +14,10 @@ from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import PluginGroup, new_group
 from p2p_aios.cli.shell.session import ask, current, reopen_session
 from p2p_aios.cli.shell.signing import Signing, submit
+from p2p_aios.cli.worker.approvals import allow, approve, reject, requests, rules, withdraw
 from p2p_aios.cli.worker.budget import budget
 from p2p_aios.cli.worker.joining import RayFolder, check_host, join, protection_text, say_event
 from p2p_aios.cli.worker.rows import examine, offer_rows, withdraw_rows
-from p2p_aios.cli.worker.studies import approve, reject, requests
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.compute.queries import Workers, WorkerView
 from p2p_aios.system.terminal import log_to_stderr, warn
@@ -99,6 +99,9 @@ app.command()(budget)
 app.command()(requests)
 app.command()(approve)
 app.command()(reject)
+app.command()(withdraw)
+app.command()(allow)
+app.command()(rules)
 app.command()(offer_rows)
 app.command()(examine)
 app.command()(withdraw_rows)

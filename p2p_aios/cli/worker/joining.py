@@ -227,7 +227,7 @@ def join(
     log_to_stderr()
     if operators is None:
         source = chain.source(urls, kept)
-        policy = Policy(source.chain_id, limit, allowed, given, site)
+        policy = Policy(source.chain_id, limit, allowed, given, site, studies.needs_approval)
         alone = StandaloneConfig(source, origin, policy, offer if is_registered else None, own)
         return _work_alone(alone, keys)
     place, url = cluster.place(operators[0], keys), current().rpc if is_registered else None

@@ -1,4 +1,4 @@
-"""For the owner of a site: the options that allow studies, decisions, and `aios study key`."""
+"""For the owner of a site: the options that allow studies, and `aios study key`."""
 
 from dataclasses import dataclass, replace
 from functools import partial
@@ -8,9 +8,6 @@ from typing import TYPE_CHECKING, Annotated, Final
 import typer
 
 from compute.contributor.studies.journal import (
-    StudyJournal,
-    StudyRequest,
-    list_journals,
     list_known_studies,
     read_study_key,
 )
@@ -19,7 +16,6 @@ from p2p_aios.cli.shell.arguments import KeyOption, checked
 from p2p_aios.cli.shell.display import emit_fields, emit_json
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
-from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid
 from p2p_aios.system.files import open_result
 from p2p_aios.system.terminal import say
@@ -76,6 +72,14 @@ class StudyConsentOptions:
             "show single rows.",
         ),
     ] = False
+    needs_approval: Annotated[
+        bool,
+        _option(
+            "--require-approval",
+            help="Hold each task and study until you approve it; see `aios worker requests`. An "
+            "invited site always does.",
+        ),
+    ] = False
 
     def consent(
         self, given: "Consent", rules: DisclosureRules, *, is_standalone: bool
@@ -83,7 +87,10 @@ class StudyConsentOptions:
         """Raises typer.BadParameter."""
         from compute.contributor.studies.consent import StudyConsent
 
-        if not self.allow_study and (self != StudyConsentOptions() or rules != _USUAL):
+        if self.needs_approval and (self.approves_all or not is_standalone):
+            raise typer.BadParameter("with approvals, a site takes no --approve-all or --address")
+        usual = StudyConsentOptions(needs_approval=self.needs_approval)
+        if not self.allow_study and (self != usual or rules != _USUAL):
             raise typer.BadParameter("disclosure rules and options for studies need --allow-study")
         if self.allow_study and not is_standalone:
             raise typer.BadParameter(
@@ -96,7 +103,7 @@ class StudyConsentOptions:
         two, figures = self.allows_two_sites, self.allows_site_figures
         rules = replace(rules, allows_two_sites=two, allows_site_figures=figures)
         site = StudyConsent(frozenset() if kinds == {"none"} else kinds, rules, self.approves_all)
-        checked(site.validate)(given)
+        checked(site.validate)(given, needs_approval=self.needs_approval)
         return site
 
 
@@ -127,46 +134,6 @@ class SiteFolder:
 
 
 @spread
-def requests(site: SiteFolder) -> None:
-    """Show the studies that wait for your agreement, and why.
-
-    \b
-    aios worker requests --key clinic
-    """
-    found = (journal.find_waiting() for journal in list_journals(site.find()))
-    waiting = [_describe(request) for request in found if request is not None]
-    if current().is_json:
-        emit_json(waiting)
-        return
-    for fields in waiting:
-        emit_fields(fields)
-        say("")
-    say("decide with `aios worker approve ID` or `reject ID`" if waiting else "no study waits")
-
-
-@spread
-def approve(id: StudyArgument, site: SiteFolder) -> None:
-    """Agree to a study that `aios worker requests` shows. Your site then joins it.
-
-    \b
-    aios worker approve 3f9c --key clinic
-    """
-    request = StudyJournal(site.find(), site.find_study(id)).decide(is_approved=True)
-    emit_fields(_describe(request) | {"decision": "approved"})
-
-
-@spread
-def reject(id: StudyArgument, site: SiteFolder) -> None:
-    """Decline a study that `aios worker requests` shows. It then ends for all sites.
-
-    \b
-    aios worker reject 3f9c --key clinic
-    """
-    request = StudyJournal(site.find(), site.find_study(id)).decide(is_approved=False)
-    emit_fields(_describe(request) | {"decision": "rejected"})
-
-
-@spread
 def study_key(
     id: StudyArgument,
     site: SiteFolder,
@@ -190,17 +157,3 @@ def study_key(
         emit_json({"key": text})
     else:
         say(text)
-
-
-def _describe(request: StudyRequest) -> dict[str, str]:
-    from compute.studies.wording import describe_request
-
-    spec = request.spec
-    return {
-        "study": request.study.hex(),
-        "submitter": format_address(request.submitter),
-        "kind": spec.kind.name,
-        **describe_request(spec),
-        "sites": ", ".join(f"{site.name!r} {format_address(site.address)}" for site in spec.sites),
-        "reason": request.reason,
-    }

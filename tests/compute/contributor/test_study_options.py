@@ -56,12 +56,12 @@ def test_the_owner_is_told_of_a_wrong_folder_or_id(tmp_path):
 
     assert "site_folder_missing" in errors_of("worker", "requests")
     (tmp_path / PIN).touch()
-    assert "study_not_waiting" in errors_of("worker", "approve", "ab" * 32)
+    assert "unknown_request" in errors_of("worker", "approve", "ab" * 32)
     assert "study_key_missing" in errors_of("study", "key", "ab" * 32)
     for end in "01":
         (tmp_path / "studies" / "open" / f"{'a' * 63}{end}").mkdir(parents=True)
-    assert "2 studies of this site" in errors_of("worker", "approve", "AAAA")
-    assert "no studies of this site" in errors_of("worker", "reject", "bbbb")
+    assert "2 studies of this site" in errors_of("study", "key", "AAAA")
+    assert "no studies of this site" in errors_of("study", "key", "bbbb")
     assert "id_malformed" in errors_of("study", "key", "a*")
 
 

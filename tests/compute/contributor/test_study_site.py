@@ -13,6 +13,7 @@ import pytest
 import trio
 
 from compute.contributor.agent import Agent, Policy
+from compute.contributor.approval.desk import RequestDesk
 from compute.contributor.registration import withdraw_studies
 from compute.contributor.standalone import errands, watch
 from compute.contributor.studies import attending, journal
@@ -269,8 +270,8 @@ async def test_refusals_name_no_cell_and_no_path(sites, monkeypatch, caplog):
 
 async def test_studies_that_differ_by_a_row_wait_for_the_owner_also_if_concurrent(sites):
     def waiting():
-        requests = (each.find_waiting() for each in list_journals(sites.folders[0]))
-        return [request.study for request in requests if request]
+        kept = RequestDesk(sites.folders[0]).list_requests()
+        return [filed.request.work for filed in kept if filed.status == "waiting"]
 
     await sites.stop(0)
     await sites.stop(1)
@@ -278,17 +279,17 @@ async def test_studies_that_differ_by_a_row_wait_for_the_owner_also_if_concurren
     await sites.start(0)
     await sites.rig.until(lambda: len(waiting()) == 2)
     shown = await sites.aios("worker", "requests")
-    second, third = (bytes.fromhex(request["study"]) for request in shown)
+    second, third = (bytes.fromhex(request["work"]) for request in shown)
     (first,) = set(ids) - {second, third}
-    assert first.hex() in shown[0]["reason"]
-    assert (shown[0]["formula"], shown[0]["sites"][:14]) == ("y ~ x", "'site-0' aios1")
+    assert first.hex() in shown[0]["concerns"]
+    assert "formula: y ~ x" in shown[0]["question"]
     assert sites.read(AGREEMENTS, second).joins[0] is None
     await sites.aios("worker", "approve", second.hex()[:12])
     await sites.rig.until(lambda: sites.read(AGREEMENTS, second).joins[0])
     # What the owner has read about the third study does not name the second.
     await sites.aios("worker", "approve", third.hex())
     await sites.rig.until(lambda: waiting() == [third])
-    assert second.hex() in (await sites.aios("worker", "reject", third.hex()[:12]))["reason"]
+    assert second.hex() in (await sites.aios("worker", "reject", third.hex()[:12]))["concerns"]
     assert (await sites.ending(third))[:2] == (StopCause.DECLINED, "study_rejected")
     await sites.start(1, studies=replace(ALL, approves_all=True))
     assert [await sites.ending(id) for id in (first, second)] == [StudyStatus.DONE] * 2

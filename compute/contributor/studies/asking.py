@@ -1,0 +1,53 @@
+"""A study as a request to the owner of a site."""
+
+from typing import Final
+
+from compute.contributor.approval.parties import RequestCircle
+from compute.contributor.approval.request import SiteRequest, UsedData
+from compute.contributor.studies.holdings import SiteHoldings
+from compute.studies.wording import describe_request
+from p2p_aios.types.studies import StudyId, SubmitStudy
+
+QUESTIONS: Final = {
+    "describe": "descriptive statistics",
+    "regress": "a regression",
+    "survival": "a survival analysis",
+    "score": "how well the submitter's model predicts",
+}
+
+
+def word_study(
+    site: SiteHoldings,
+    id: StudyId,
+    spec: SubmitStudy,
+    circle: RequestCircle,
+    data: UsedData,
+    concerns: str,
+) -> SiteRequest:
+    words, rules = describe_request(spec), site.studies.rules
+    cohort, _ = words.pop("cohort"), words.pop("columns_read")
+    settings = (f"{name.replace('_', ' ')}: {text}" for name, text in words.items())
+    totals = "The sites see all totals, where a small group can show a person"
+    if len(spec.sites) == 2:
+        totals = "The other site sees your own sums, where a small group can show a person"
+    alone = ", and perhaps with figures of your site alone" * rules.allows_site_figures
+    return SiteRequest(
+        chain_id=site.chain_id,
+        site=site.key.address,
+        work=id,
+        kind=spec.kind.name,
+        submitter=circle.submitter,
+        purpose=spec.purpose,
+        sites=circle.sites,
+        data=data,
+        question="; ".join([QUESTIONS.get(spec.kind.name, spec.kind.name), *settings]),
+        leaves="No rows. Exact counts and sums over your rows, masked so that only the total of "
+        "all sites can be read, and the names, types and categories of the columns.",
+        readers=f"{totals}. {circle.submitter} sees the result, with a least cell size of "
+        f"{rules.cell_min}{alone}. {circle.standing} Question, purpose, cohort and who takes part "
+        f"are open to {circle.audience}.",
+        is_masked=len(spec.sites) > 2,
+        guarantee=None,
+        concerns=concerns,
+        cohort=cohort,
+    )
