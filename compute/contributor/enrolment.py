@@ -20,6 +20,7 @@ from p2p_aios.documents import (
 )
 from p2p_aios.errors import AiosError, Invalid, Unavailable
 from p2p_aios.sdk.client import Client
+from p2p_aios.sdk.credentials import Signer
 from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.system.files import try_lock
 from p2p_aios.system.refusal import reason
@@ -79,6 +80,7 @@ async def settle_chain(
     rpc: str | None,
     token: str | None,
     ca_file: Path | None = None,
+    signer: Signer | None = None,
 ) -> Hash:
     """Find the id of the chain: from `named`, or else from `folder`, or else from the node.
 
@@ -90,7 +92,7 @@ async def settle_chain(
     """
     pinned = _read_pin(folder)
     known = named or pinned
-    told = await _ask_chain(rpc, token, ca_file, is_needed=known is None)
+    told = await _ask_chain(rpc, token, ca_file, signer, is_needed=known is None)
     for other, owner in ((pinned, f"{folder} belongs to"), (told, f"the node at {rpc} follows")):
         if known is not None and other is not None and other != known:
             raise Invalid(
@@ -112,6 +114,7 @@ async def settle_source(
     named: Hash | None,
     checkpoint: Trusted | None,
     ca_file: Path | None,
+    signer: Signer | None = None,
 ) -> ChainSource:
     """The nodes and the chain of a standalone contributor. token: of the first node.
 
@@ -125,7 +128,7 @@ async def settle_source(
     if known is None and _read_pin(folder) is None:
         for url in urls:
             own = token if url == urls[0] else None
-            known = await _ask_chain(url, own, ca_file, is_needed=url == urls[-1])
+            known = await _ask_chain(url, own, ca_file, signer, is_needed=url == urls[-1])
             if known is not None:
                 log.warning(
                     "first contact: %s says that the chain is %s. This is trusted and remembered "
@@ -155,12 +158,17 @@ def address_towards(head: str, contributor: Address) -> str:
 
 
 async def _ask_chain(
-    rpc: str | None, token: str | None, ca_file: Path | None, *, is_needed: bool
+    rpc: str | None,
+    token: str | None,
+    ca_file: Path | None,
+    signer: Signer | None,
+    *,
+    is_needed: bool,
 ) -> Hash | None:
     if rpc is None:
         return None
     try:
-        async with Client(rpc, token, ca_file=ca_file) as client:
+        async with Client(rpc, token, signer=signer, ca_file=ca_file) as client:
             return (await client.status()).chain_id
     except AiosError:
         if is_needed:

@@ -68,7 +68,7 @@ async def contribute(
 
     Raises Invalid or Unavailable if it cannot start. After that, no node can end it.
     """
-    source, given = await _open_source(nodes, folder, checked, ca_file), consent or Consent()
+    source, given = await _open_source(nodes, key, folder, checked, ca_file), consent or Consent()
     origin = DataOrigin(data, TableUse("", label, tuple(left_out), ()), source.url, ca_file=ca_file)
     if kinds is None:
         kinds = tuple(JobKind) if studies is None else ()
@@ -97,11 +97,12 @@ async def examine(
 
     Raises as `contribute`.
     """
-    await run_examiner(key, await _open_source(nodes, folder, checked, ca_file), fee_max)
+    await run_examiner(key, await _open_source(nodes, key, folder, checked, ca_file), fee_max)
 
 
 async def _open_source(
     nodes: str | Sequence[str],
+    key: KeyPair,
     folder: Path,
     checked: Genesis | Trusted | None,
     ca_file: Path | None,
@@ -109,4 +110,4 @@ async def _open_source(
     urls = [parse_url(url) for url in ([nodes] if isinstance(nodes, str) else nodes)]
     if isinstance(checked, Genesis):
         return await settle_source(folder, urls, None, chain_id(checked), None, ca_file)
-    return await settle_source(folder, urls, None, None, checked, ca_file)
+    return await settle_source(folder, urls, None, None, checked, ca_file, key)

@@ -260,7 +260,9 @@ def _settle_chain(folder: Path, named: Hash | None, url: str | None) -> Hash:
     from compute.contributor.enrolment import settle_chain
 
     folder.mkdir(parents=True, exist_ok=True, mode=0o700)
-    return trio.run(settle_chain, folder, named, url, current().token, current().ca_file)
+    return trio.run(
+        settle_chain, folder, named, url, current().token, current().ca_file, current().find_signer
+    )
 
 
 def _open_bases(consent: "Consent") -> AcceptedBases | None:

@@ -97,7 +97,9 @@ class ChainOptions:
 
         session = current()
         known = (self.named(), session.read_trusted())
-        return trio.run(settle_source, folder, urls, session.token, *known, session.ca_file)
+        return trio.run(
+            settle_source, folder, urls, session.token, *known, session.ca_file, session.find_signer
+        )
 
 
 class LeastProtection(StrEnum):

@@ -4,7 +4,8 @@ It counts the rows, and seals what it has found. Later it publishes this.
 """
 
 from collections.abc import Iterator
-from dataclasses import dataclass, field
+from contextlib import aclosing
+from dataclasses import dataclass, field, replace
 from typing import ClassVar, Final
 
 import trio
@@ -13,6 +14,7 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.leaves import LEAF_BYTES
 from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.ledger.datasets.checks import CHECK_INDEX, CHECKS, CardCheck, CheckPhase
+from p2p_aios.ledger.membership.records import is_private
 from p2p_aios.ledger.state import State, StateReader
 from p2p_aios.ledger.storage.grants import GRANTS
 from p2p_aios.ledger.storage.records import DEALS, Deal
@@ -121,9 +123,10 @@ class CardWork:
     async def _make_report(self, tools: Tools, id: DatasetId) -> ReportCard:
         with tools.chain.state() as reader:
             order, deal = self._order(tools, State(reader), id)
+            needs_token = order.token is None and is_private(State(reader))
         work = BYTE_WORK * LEAF_BYTES * deal.leaves * deal.needed
         async with self.slots.take(deal.owner, work):
-            found = await _run(order)
+            found = await _run(await _sign_in(order, tools) if needs_token else order)
         salt = seal_salt(tools.key, tools.chain.chain_id, id + order.seed)
         return ReportCard(id, found.finding, found.trail, salt)
 
@@ -141,6 +144,16 @@ class CardWork:
         host, port = self.rpc.address
         url = f"http://{'127.0.0.1' if host in ('0.0.0.0', '::') else host}:{port}"
         return CheckingOrder(id, deal.map, key, salt, check.seed, url, self.rpc.token), deal
+
+
+async def _sign_in(order: CheckingOrder, tools: Tools) -> CheckingOrder:
+    """The child reads files of others, so it gets a token, and not the validator's key."""
+    # Imported here, because few nodes need a client.
+    from p2p_aios.sdk.credentials import ClientAccess
+    from p2p_aios.sdk.transport import Transport
+
+    async with aclosing(Transport(order.node, access=ClientAccess(tools.key))) as node:
+        return replace(order, token=await node.socket_token())
 
 
 async def _run(order: CheckingOrder) -> CardReading:
