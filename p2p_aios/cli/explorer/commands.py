@@ -4,6 +4,7 @@ import json
 import webbrowser
 from base64 import urlsafe_b64encode
 from typing import TYPE_CHECKING, Annotated, Final
+from urllib.parse import urlsplit
 
 import typer
 
@@ -35,6 +36,9 @@ def explorer(
     answers. This command serves the page from your own installation. With --checkpoint, the page
     starts from this committee.
 
+    A private network is read with the key of your profile, or of $AIOS_KEY. The link then has a
+    secret, which keeps other users of this machine out.
+
     \b
     aios explorer --open
     aios explorer --rpc https://node.example --checkpoint checkpoint.json
@@ -42,18 +46,21 @@ def explorer(
     import trio
 
     from p2p_aios.cli.explorer.remote import serve_explorer
+    from p2p_aios.rpc.http.local import open_in_browser
 
-    url, ca_file = current().rpc, current().ca_file
+    url, access = current().rpc, (current().ca_file, current().find_signer, current().token)
     trusted = current().read_trusted()
     chain_id, genesis = ask(lambda client: client.chain())
 
     async def serve() -> None:
         async with trio.open_nursery() as nursery:
-            page = await nursery.start(serve_explorer, url, port, ca_file) + page_path(trusted)
+            page = await nursery.start(serve_explorer, url, port, *access) + page_path(trusted)
             emit_fields(
                 {"page": page, "node": url, "network": genesis.network, "chain_id": chain_id.hex()}
             )
-            if is_opened:
+            if is_opened and urlsplit(page).path != "/":
+                await open_in_browser(page)
+            elif is_opened:
                 await trio.to_thread.run_sync(webbrowser.open, page)
 
     trio.run(serve)

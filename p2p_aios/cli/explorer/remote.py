@@ -3,58 +3,90 @@
 Then the page's code does not come from the node that it checks. So the node cannot hide a wrong
 answer by changing the page.
 
-Only the page's WebSocket is forwarded. The page only reads, so the node needs no token, and gets
-none: whoever reaches this port can do no more than at the node itself.
+An open network gets no token, so whoever reaches this port can do no more than at the node itself.
+For a private network, the command signs in, and so the page is guarded: see `rpc.http.local`.
 """
 
+from contextlib import aclosing
+from functools import lru_cache
 from pathlib import Path
 from typing import Any
 
 import trio
 from starlette.applications import Starlette
-from starlette.routing import WebSocketRoute
+from starlette.requests import Request
+from starlette.responses import Response
+from starlette.routing import Route, WebSocketRoute
 from starlette.websockets import WebSocket
 
+from p2p_aios.codec.cid import format_cid, parse_cid
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.explorer.files import explorer_routes
+from p2p_aios.explorer.files import HEADERS, explorer_routes
 from p2p_aios.rpc.config import RpcConfig
 from p2p_aios.rpc.http.access import AccessControl, SameSite
+from p2p_aios.rpc.http.bodies import refuse
+from p2p_aios.rpc.http.local import serve_guarded
 from p2p_aios.rpc.server import serve_app
-from p2p_aios.sdk.authorities import read_authorities
+from p2p_aios.sdk.blobs import BLOB_BYTES_MAX
+from p2p_aios.sdk.credentials import ClientAccess, Signer
 from p2p_aios.sdk.socket import NodeSocket, open_socket
+from p2p_aios.sdk.transport import Transport
+from p2p_aios.system.terminal import warn
 
 
 async def serve_explorer(
     node: str,
     port: int,
     ca_file: Path | None = None,
+    signer: Signer | None = None,
+    token: str | None = None,
     *,
     task_status: Any = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serve until cancelled. The start value is the URL of the page, without a slash at the end.
 
     node: URL of the node's RPC. port: on the loopback interface; 0 selects a free one.
+    signer, token: used only if the network is private.
 
-    Raises as `open_listeners` and `read_authorities`.
+    Raises as `open_listeners` and `Transport.greet`.
     """
-    tls = read_authorities(ca_file) if node.lower().startswith("https") else None
+    async with aclosing(Transport(node, access=ClientAccess(ca_file=ca_file))) as stranger:
+        is_private = await stranger.is_refusing()
+    member = Transport(node, token, ClientAccess(signer, ca_file=ca_file))
 
     async def forward(page: WebSocket) -> None:
         try:
-            async with open_socket(node, None, tls) as remote:
+            shown = await member.socket_token() if is_private else None
+            async with open_socket(node, shown, member.tls) as remote:
                 await page.accept()
                 async with trio.open_nursery() as ways:
                     ways.start_soon(_send_questions, page, remote, ways.cancel_scope)
                     ways.start_soon(_send_answers, remote, page, ways.cancel_scope)
-        except (Invalid, Unavailable):
+        except (Invalid, Unavailable) as fault:
             # The page sees the end of its connection, and tries again.
-            return
+            _warn_once(fault.message)
 
-    app = Starlette(routes=[*explorer_routes(node), WebSocketRoute("/ws", forward)])
-    config = RpcConfig(port=port)
-    await serve_app(
-        SameSite(app, is_loopback=True), AccessControl(config), config, task_status=task_status
-    )
+    async def fetch(request: Request) -> Response:
+        try:
+            cid = format_cid(parse_cid(request.path_params["cid"]))
+            blob = await member.get_blob(cid, BLOB_BYTES_MAX)
+        except (Invalid, Unavailable) as fault:
+            return refuse(fault)
+        return Response(blob, headers=HEADERS, media_type="application/octet-stream")
+
+    routes = [*explorer_routes(node), WebSocketRoute("/ws", forward)]
+    async with aclosing(member):
+        if is_private:
+            app = Starlette(routes=[*routes, Route("/blob/{cid}", fetch)])
+            await serve_guarded(app, port, task_status=task_status)
+        else:
+            own, config = SameSite(Starlette(routes=routes), is_loopback=True), RpcConfig(port=port)
+            await serve_app(own, AccessControl(config), config, task_status=task_status)
+
+
+@lru_cache(maxsize=1)
+def _warn_once(message: str) -> None:
+    warn(f"the page has no connection: {message}")
 
 
 async def _send_questions(page: WebSocket, node: NodeSocket, both: trio.CancelScope) -> None:

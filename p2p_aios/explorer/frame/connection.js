@@ -74,8 +74,7 @@ class Connection {
   }
 
   #open() {
-    const scheme = location.protocol === "https:" ? "wss" : "ws";
-    const socket = new WebSocket(`${scheme}://${location.host}/ws?schema=latest`);
+    const socket = new WebSocket(new URL("ws?schema=latest", location).href.replace("http", "ws"));
     this.#socket = socket;
     socket.onopen = () => {
       this.#retryMs = RETRY_MS_MIN;

@@ -137,7 +137,7 @@ function Side({ entry }) {
   const { value: status } = useRead("node.status");
   return html`
     <header class="side">
-      <a class="brand" href=${to()}><img src="/explorer/icon.svg" alt="" width="28" height="28" /> AIOS</a>
+      <a class="brand" href=${to()}><img src="explorer/icon.svg" alt="" width="28" height="28" /> AIOS</a>
       <nav aria-label="Pages">
         ${NAVIGATION.map(([name, title]) => html`
           <a key=${name} href=${to(name)} aria-current=${entry === name ? "page" : null}>${title}</a>

@@ -57,7 +57,7 @@ const Opened = ({ opened: { checker: { light }, served, former, forget } }) => h
     ${served.local
       ? html`<p>Your own installation. The node <code>${served.node}</code> cannot change the page.</p>`
       : html`<p>The node that it checks, so its signs prove little. This command serves it from your own installation:</p>
-        <${Command} text=${`aios explorer --rpc ${location.origin}`} />`}
+        <${Command} text=${`aios explorer --rpc ${new URL(".", location).href.slice(0, -1)}`} />`}
   <//>
 `;
 

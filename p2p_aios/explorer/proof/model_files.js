@@ -90,12 +90,12 @@ export async function makeWeights(cid, layers) {
   return concatBytes(new Uint8Array(length.buffer), padded, new Uint8Array(real.buffer));
 }
 
-/** Large blobs come only by HTTP, which `aios explorer` does not forward. */
+/** Large blobs come only by HTTP, which `aios explorer` forwards only for a private network. */
 async function fetchBlob(cid) {
   const blob = await connection.call("blob.get", { cid }).then(
     (text) => Uint8Array.from(atob(text), (letter) => letter.charCodeAt(0)),
     async (refusal) => {
-      const answer = refusal.code === "blob_too_large" && await fetch(`/blob/${cid}`);
+      const answer = refusal.code === "blob_too_large" && await fetch(`blob/${cid}`);
       if (!answer?.ok) throw refusal;
       return new Uint8Array(await answer.arrayBuffer());
     },

@@ -5,7 +5,7 @@ import { isTooOld, LightClient } from "./light.js";
 import { Shapes } from "./shapes.js";
 import { findTrusted, forgetTrusted, keepTrusted, readLink, recallTrusted } from "./trust.js";
 
-const read = async (name) => (await fetch(`/explorer/${name}`)).json();
+const read = async (name) => (await fetch(`explorer/${name}`)).json();
 
 /**
  * {checker, served, former}. `served` says whether another program than the node serves this page, and
@@ -14,7 +14,7 @@ const read = async (name) => (await fetch(`/explorer/${name}`)).json();
 export async function openChecker(call) {
   const [described, served] = await Promise.all([read("proof/shapes.json"), read("served.json")]);
   const shapes = new Shapes(described);
-  const place = served.node ?? "";
+  const place = served.node ?? location.pathname.slice(1);
   const linked = readLink(location.hash);
   let trusted = linked ?? recallTrusted(shapes, place);
   let former = null;
