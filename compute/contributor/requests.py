@@ -1,6 +1,7 @@
 """What a contributor's agent is asked: the handler of each request."""
 
 from collections.abc import Awaitable, Callable, Sequence
+from functools import partial
 from typing import Any
 
 import trio
@@ -8,8 +9,10 @@ import trio
 from compute.contributor.agent import Agent
 from compute.contributor.assigned_jobs import AssignedJobs
 from compute.contributor.examiner import Examiner
+from compute.contributor.log.kinds import read_failure
 from compute.contributor.masked_rounds import MaskWork
 from compute.contributor.rounds import RoundWork
+from p2p_aios.errors import Corrupt, Unavailable
 from p2p_aios.types.gateway import Answered, Contributor, Describe, Handlers, WorkRequest
 from p2p_aios.types.job_work import RunJob
 from p2p_aios.types.learning_work import MaskRound, RevealRound, RevealSlice, TrainRound
@@ -38,4 +41,15 @@ def default_handlers(agent: Agent) -> dict[type[WorkRequest], AgentHandler]:
 
 
 def default_answers(agent: Agent) -> Handlers[AgentHandler]:
-    return Handlers(default_handlers(agent))
+    """For a cluster. It also gets the errors, so these are logged, except for "try later"."""
+
+    async def answer(handler: AgentHandler, asked: Any, blobs: Sequence[bytes]) -> Answered[Any]:
+        try:
+            return await handler(asked, blobs)
+        except (Unavailable, Corrupt):
+            raise
+        except Exception as fault:  # boundary: it is raised again
+            agent.log.record(read_failure(asked, fault), len(str(fault).encode()))
+            raise
+
+    return Handlers({kind: partial(answer, it) for kind, it in default_handlers(agent).items()})

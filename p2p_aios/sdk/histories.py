@@ -1,7 +1,7 @@
 """Walks through the history of an account, page by page."""
 
 import sys
-from collections.abc import AsyncIterator
+from collections.abc import AsyncGenerator
 
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.history import HistoryEntry
@@ -11,7 +11,7 @@ from p2p_aios.units import Address
 
 async def walk_history(
     client: Client, address: Address, entries_max: int = sys.maxsize
-) -> AsyncIterator[HistoryEntry]:
+) -> AsyncGenerator[HistoryEntry, None]:
     """Its entries, newest first. Raises as `Client.history`."""
     before = None
     while entries_max > 0:

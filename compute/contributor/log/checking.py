@@ -6,7 +6,6 @@ proves its transactions while it runs, and a later check relies on that where it
 """
 
 import logging
-from collections import Counter
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
@@ -40,7 +39,7 @@ class LogCheck:
     proven_earlier: int = 0
     unproven: int = 0
     before_the_log: int = 0
-    owner_commands: Counter[str] = field(default_factory=Counter)
+    owner_commands: dict[str, int] = field(default_factory=dict)
     entries_in_no_block: list[int] = field(default_factory=list)
     entries_unchecked: list[int] = field(default_factory=list)
     mismatches: list[str] = field(default_factory=list)
@@ -71,7 +70,7 @@ async def check_log(log: SiteLog, client: Client) -> LogCheck:
             continue
         block, digest, kind = included[nonce]
         if kind not in LABELS:
-            check.owner_commands[kind] += 1
+            check.owner_commands[kind] = check.owner_commands.get(kind, 0) + 1
         elif digest not in entries and is_before:
             check.before_the_log += 1
         elif digest not in entries:
@@ -148,10 +147,11 @@ async def _prove(
             unknown.add(nonce)
     if unknown:
         tried.update(Hash(bytes.fromhex(id)) for (id,) in log.run("SELECT id FROM included"))
-        with suppress(Unavailable):
+        with suppress(Unavailable):  # A node need not keep histories.
             async with aclosing(walk_history(client, address)) as history:
                 async for entry in history:
-                    if entry.transaction and entry.transaction not in tried:
+                    may_be_own = entry.fee or entry.received or entry.spent or not entry.other
+                    if may_be_own and entry.transaction and entry.transaction not in tried:
                         await prove(entry.transaction)
                     if unknown <= proven.keys():
                         break

@@ -5,6 +5,7 @@ from typing import Any, Final, NamedTuple
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.hashing import sha256
+from p2p_aios.errors import Invalid
 from p2p_aios.types.action import Action
 from p2p_aios.types.learning import DecideTask, DeclineSeat, RevealUpdate
 from p2p_aios.types.sites import DescribeSite
@@ -69,6 +70,13 @@ def read_message(action: Action) -> SentMessage:
         format_cid(cid) if cid else "",
         _detail_of(action),
     )
+
+
+def read_failure(asked: object, fault: Exception) -> SentMessage:
+    """Only its code, because its text may tell something about the rows."""
+    work, step = getattr(asked, "task", getattr(asked, "job", b"")), getattr(asked, "round", None)
+    code = fault.code if isinstance(fault, Invalid) else "job_failed"
+    return SentMessage(f"{work.hex()} {step} {code}", "Failure", work.hex(), step, "", code)
 
 
 def _detail_of(action: Action) -> str:

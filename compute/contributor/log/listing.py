@@ -11,12 +11,20 @@ from typing import IO, Any, Final
 from compute.contributor.log.kinds import LABELS, REASONS, WITHOUT_ROWS
 from compute.contributor.log.store import SiteLog
 from compute.privacy.budget import DELTA, epsilon_of, qualify_epsilon
-from p2p_aios.errors import Unavailable
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.privacy import UNBOUNDED
 
 NO_ROWS: Final = "no rows in it"
 REASON_ONLY: Final = "only a decision"
-SUMMARY_TITLES: Final = ("request", "last sent", "submitter", "table", "entries", "bytes", "ε")
+SUMMARY_TITLES: Final[Sequence[str]] = (
+    "request",
+    "last sent",
+    "submitter",
+    "table",
+    "entries",
+    "bytes",
+    "ε",
+)
 ENTRY_TITLES: Final = ("entry", "time", "what", "step", "version", "rows", "bytes", "ε", "block")
 
 
@@ -64,6 +72,18 @@ def read_beginning(log: SiteLog) -> tuple[str, str, int | None]:
         raise Unavailable("site_log_unusable", why)
     address, began_s, first_nonce = sites[-1]
     return address, format_time(began_s), first_nonce
+
+
+def find_request(log: SiteLog, text: str) -> str:
+    """text: `site`, or the beginning of an id or approval. Raises Invalid(`unknown_request`)."""
+    if text == "site":
+        return ""
+    start, notes = text.lower(), log.run("SELECT request, facts FROM notes")
+    ids = {id for (id,) in log.run("SELECT DISTINCT request FROM entries") if id.startswith(start)}
+    ids |= {id for id, facts in notes if json.loads(facts).get("approval", "").startswith(start)}
+    if len(ids) != 1:
+        raise Invalid("unknown_request", f"{len(ids) or 'no'} requests of the log have this ID")
+    return str(ids.pop())
 
 
 def read_entries(log: SiteLog, request: str | None = None) -> list[SiteEntry]:

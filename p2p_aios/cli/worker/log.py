@@ -1,0 +1,160 @@
+"""`aios worker log` and `aios worker page`: what has left a site."""
+
+import sys
+from contextlib import suppress
+from dataclasses import asdict
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated, Any
+
+import trio
+import typer
+from typer.core import TyperCommand
+
+from p2p_aios.cli.shell.arguments import JsonOption, unlock
+from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table
+from p2p_aios.cli.shell.optiongroup import spread
+from p2p_aios.cli.shell.session import ask, current, reopen_session
+from p2p_aios.cli.worker.studies import SiteFolder
+from p2p_aios.errors import Invalid
+from p2p_aios.system.files import open_result
+from p2p_aios.system.terminal import say
+
+if TYPE_CHECKING:
+    from compute.contributor.log.checking import LogCheck
+    from p2p_aios.sdk.proofs import Trusted
+
+PageOption = Annotated[
+    int | None,
+    typer.Option(
+        min=0,
+        max=65535,
+        metavar="[PORT]",
+        help="Serve a page with requests, log and budget, only for you on this machine. `aios "
+        "worker page` opens it. Without PORT, it takes a free one.",
+    ),
+]
+
+
+class OptionalPort(TyperCommand):
+    """Lets `--page` stand without a value, which typer does not offer."""
+
+    def parse_args(self, ctx: Any, args: list[str]) -> list[str]:
+        pairs = zip(args, [*args[1:], "-"], strict=False)
+        words = [word + "=0" * (word == "--page" and then[:1] == "-") for word, then in pairs]
+        return super().parse_args(ctx, words)
+
+
+@spread
+def log(
+    site: SiteFolder,
+    id: Annotated[
+        str | None,
+        typer.Argument(help="The first digits of a task, study or approved request, or `site`."),
+    ] = None,
+    csv: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Write the entries to this file.")
+    ] = None,
+    is_checked: Annotated[
+        bool, typer.Option("--check", help="Compare the whole log with the chain, with proofs.")
+    ] = False,
+    as_json: JsonOption = False,
+) -> None:
+    """Show what has left this contributor: by request, or the entries of one request.
+
+    Only --check needs a node. It fails if the log and the chain differ.
+
+    \b
+    aios worker log
+    aios worker log 3f9c
+    aios worker log --check --csv log.csv
+    """
+    from compute.contributor.log import listing
+    from compute.contributor.log.checking import check_log
+    from compute.contributor.log.store import SiteLog
+
+    reopen_session(None, as_json)
+    store, check = SiteLog(folder := site.find()), None
+    _, since, _ = listing.read_beginning(store)
+    if is_checked:
+        current().signers.append(lambda: unlock(site.key, None))
+        check = ask(lambda client: check_log(store, client), checked=_choose_trust(folder))
+    entries = listing.read_entries(store, None if id is None else listing.find_request(store, id))
+    if csv is not None:
+        if csv.resolve().is_relative_to(folder.resolve()) and csv.suffix != ".csv":
+            raise typer.BadParameter("in the contributor's folder, the file must end in .csv")
+        with open_result(csv, is_private=True) as file:
+            listing.write_csv(entries, file)
+    if current().is_json:
+        report = check and asdict(check) | {"is_complete": check.is_complete}
+        emit_json({"since": since, "entries": [it.values() for it in entries], "check": report})
+    else:
+        say(f"This log has what the contributor has sent since {since}.", "")
+        titles, rows = listing.SUMMARY_TITLES, list(listing.summarize(entries).values())
+        if id is not None:
+            emit_fields(listing.describe_entries(entries))
+            say()
+            titles, rows = listing.ENTRY_TITLES, [entry.cells() for entry in entries]
+        print_table(titles, rows, has_fields=False)
+        say("", *(_explain(check) if check else ["--check compares it with the chain."]))
+    if check and check.mismatches:
+        why = "the log differs from the chain; was it edited, or restored from a backup?"
+        raise Invalid("site_log_differs", why)
+
+
+@spread
+def page(site: SiteFolder) -> None:
+    """Print the secret link of the page that `aios worker join --page` serves.
+
+    In a terminal, it also opens the page in your browser.
+
+    \b
+    aios worker page
+    """
+    from compute.contributor.log.page import find_link
+    from p2p_aios.rpc.http.local import open_in_browser
+
+    emit_fields({"link": (link := find_link(site.find()))})
+    if sys.stdout.isatty() and not current().is_json:
+        say("Whoever has this link can approve requests. Press Ctrl-C once the page is open.")
+        trio.run(open_in_browser, link)
+
+
+def _choose_trust(folder: Path) -> "Trusted":
+    """The oldest committee that is still trusted, because it proves the most blocks."""
+    from compute.contributor.enrolment import settle_chain
+    from compute.contributor.orders import read_trusted
+    from p2p_aios.sdk.light import require_recent
+    from p2p_aios.sdk.proofs import trust_genesis
+
+    founders = trust_genesis(ask(lambda client: client.chain())[1])
+    trio.run(settle_chain, folder, founders.chain_id, None, None)
+    for trusted in filter(None, (founders, current().read_trusted(), read_trusted(folder))):
+        with suppress(Invalid):
+            require_recent(trusted)
+            return trusted
+    return founders
+
+
+def _explain(check: "LogCheck") -> list[str]:
+    counts = {
+        "proven now": check.proven_now,
+        "proven earlier, by the site's own record": check.proven_earlier,
+        "not proven, because their blocks are dropped or too old": check.unproven,
+        "sent before this log began, and not in it": check.before_the_log,
+        "of the owner's own commands, which are not logged": ", ".join(
+            f"{count} {kind}" for kind, count in check.owner_commands.items()
+        ),
+        "entries in no block, whose content may have left anyway": len(check.entries_in_no_block),
+        "entries that can no longer be checked": len(check.entries_unchecked),
+    }
+    verdict = "? No difference was found, but it is not proven that the log is complete."
+    if check.is_complete:
+        verdict = "✓ The log has every message of this contributor that the chain has."
+    return [
+        f"Transactions of this key up to block {check.block} of {check.block_time}: "
+        f"{check.transactions}",
+        *(f"  {label}: {count}" for label, count in counts.items() if count),
+        *([f"✗ {mismatch}" for mismatch in check.mismatches] or [verdict]),
+        "A proof confirms of an entry: what it is, its request, step, CID and block.",
+        "The site's own record: time, submitter, approval, table, version, columns, rows, bytes, ε.",
+    ]
