@@ -88,10 +88,9 @@ def find_request(log: SiteLog, text: str) -> str:
 
 def read_entries(log: SiteLog, request: str | None = None) -> list[SiteEntry]:
     """The oldest first. request: only those with this id; empty for those of no request."""
-    where = "WHERE request = coalesce(?, request)"
-    rows = log.run(f"SELECT * FROM entries {where}", request)
+    rows = log.run("SELECT * FROM entries WHERE request = coalesce(?, request)", request)
     parse = lru_cache(json.loads)
-    notes = dict(log.run(f"SELECT note, facts FROM notes {where}", request))
+    notes = dict(log.run("SELECT note, facts FROM notes"))
     included = log.run("SELECT digest, block, id FROM included ORDER BY nonce DESC")
     places = {digest: (block, id) for digest, block, id in included}
     entries = []

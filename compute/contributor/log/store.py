@@ -69,11 +69,10 @@ class SiteLog:
                 text = json.dumps(known | facts)
                 self.run("INSERT INTO notes VALUES (NULL, ?, ?, ?)", work.hex(), step, text)
 
-    def note_submitter(self, work: Hash, submitter: Address, **facts: Any) -> None:
+    def note_submitter(self, work: Hash, submitter: Address) -> None:
         address = format_address(submitter)
-        if (name := with_names(address)) != address:
-            facts["submitter_name"] = name
-        self.note(work, submitter=address, **facts)
+        name = with_names(address).replace(address, "")
+        self.note(work, submitter=address, submitter_name=name)
 
     def note_data(
         self, work: Hash, step: int | None, data: UsedData, cost: int = UNBOUNDED
@@ -92,8 +91,10 @@ class SiteLog:
         with self._using():
             self._enter(message, size_bytes)
 
-    def record_action(self, action: Action, *blobs: bytes) -> None:
-        self.record(read_message(action), _size_of(action, blobs))
+    def record_action(self, action: Action, blob: bytes, noted_as: bytes = b"") -> None:
+        """Before it is signed. noted_as: the id of its notes, if not that of its request."""
+        with self._using():
+            self._enter(read_message(action), _size_of(action, [blob]), noted_as.hex())
 
     def record_signed(self, signed: CheckedTransaction, blobs: Sequence[bytes]) -> None:
         action, nonce = signed.body.action, signed.body.nonce
@@ -120,14 +121,15 @@ class SiteLog:
 
     __del__ = close
 
-    def _enter(self, message: SentMessage, size_bytes: int) -> None:
+    def _enter(self, message: SentMessage, size_bytes: int, noted_as: str = "") -> None:
         if not self.run("SELECT 1 FROM entries WHERE digest = ?", message.digest):
-            note, _ = self._find_note(message.request, message.step)
+            note, _ = self._find_note(noted_as or message.request, message.step)
             values = (*message, int(time.time()), size_bytes, note)
             self._open().execute(f"INSERT OR IGNORE INTO entries VALUES (NULL{', ?' * 9})", values)
 
     def _find_note(self, request: str, step: int | None) -> Any:
-        latest = "SELECT note, facts FROM notes WHERE request = ? AND step IS ? ORDER BY note DESC"
+        latest = "SELECT note, facts FROM notes WHERE request = ? AND step IS ? "
+        latest += "ORDER BY note DESC LIMIT 1"
         notes = self.run(latest, request, step) or self.run(latest, request, None)
         return notes[0] if notes else (None, "{}")
 

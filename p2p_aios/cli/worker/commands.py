@@ -17,6 +17,7 @@ from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.worker.approvals import allow, approve, reject, requests, rules, withdraw
 from p2p_aios.cli.worker.budget import budget
 from p2p_aios.cli.worker.joining import RayFolder, check_host, join, protection_text, say_event
+from p2p_aios.cli.worker.log import OptionalPort, log, page
 from p2p_aios.cli.worker.rows import examine, offer_rows, withdraw_rows
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.compute.queries import Workers, WorkerView
@@ -94,7 +95,7 @@ def _drain(signing: Signing) -> None:
     emit_fields({"left_at": f"height {height}", "bond": text_of(bond, Amount)})
 
 
-app.command()(join)
+app.command(cls=OptionalPort)(join)
 app.command()(budget)
 app.command()(requests)
 app.command()(approve)
@@ -102,6 +103,8 @@ app.command()(reject)
 app.command()(withdraw)
 app.command()(allow)
 app.command()(rules)
+app.command()(log)
+app.command()(page)
 app.command()(offer_rows)
 app.command()(examine)
 app.command()(withdraw_rows)

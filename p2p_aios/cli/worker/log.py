@@ -156,5 +156,6 @@ def _explain(check: "LogCheck") -> list[str]:
         *(f"  {label}: {count}" for label, count in counts.items() if count),
         *([f"✗ {mismatch}" for mismatch in check.mismatches] or [verdict]),
         "A proof confirms of an entry: what it is, its request, step, CID and block.",
-        "The site's own record: time, submitter, approval, table, version, columns, rows, bytes, ε.",
+        "The rest is the site's own record: time, submitter, approval, table, version, columns, "
+        "rows, bytes and ε.",
     ]

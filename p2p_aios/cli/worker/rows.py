@@ -28,6 +28,7 @@ from p2p_aios.types.rows import SLICES_MAX, OfferRows, RowShape, WithdrawRows
 from p2p_aios.units import Hash, parse_amount
 
 if TYPE_CHECKING:
+    from compute.contributor.approval.request import UsedData
     from compute.contributor.data.origin import DataOrigin
     from compute.models.local_data import LocalData
 
@@ -91,28 +92,35 @@ def offer_rows(
     """
     from compute.contributor.data.slices import OFFERED, SliceStore, divide_rows
     from compute.contributor.enrolment import default_folder
+    from compute.contributor.log.store import SiteLog
 
     paid, locked = checked(parse_amount)(price), checked(parse_amount)(bond)
     key = signing.unlock()
-    known, shape = _read_rows(use.origin(data, reading), key, features, rows)
+    known, shape, used = _read_rows(use.origin(data, reading), key, features, rows)
     blobs = divide_rows(known, rows, slices)
     # The rows must be safe before the chain expects them.
-    store = SliceStore((folder or default_folder(current().home, key.address)) / OFFERED)
-    action = OfferRows(store.save(blobs), len(blobs), shape, paid, locked)
+    kept = folder or default_folder(current().home, key.address)
+    action = OfferRows(SliceStore(kept / OFFERED).save(blobs), len(blobs), shape, paid, locked)
+    SiteLog(kept, key.address).note_data(action.root, None, used)
     submit(signing, action, key=key)
 
 
 def _read_rows(
     origin: "DataOrigin", key: KeyPair, features: Path | None, rows: int
-) -> tuple["LocalData", RowShape]:
-    """All rows, and the shape of a slice with `rows` of them."""
-    from compute.contributor.data.own_rows import load_data, open_rows
+) -> tuple["LocalData", RowShape, "UsedData"]:
+    """All rows, and the shape and origin of a slice with `rows` of them."""
+    from compute.contributor.approval.request import UsedData
+    from compute.contributor.data.own_rows import OwnRows, load_data, open_rows
+
+    def describe(own: OwnRows, document: bytes | None) -> UsedData:
+        return UsedData(origin.name, own.version, tuple(own.list_columns(document)), rows)
 
     if features is None:
         known = trio.run(load_data, origin, key)
-        return known, RowShape(rows, known.x.shape[1], max(2, int(known.y.max()) + 1))
+        shape = RowShape(rows, known.x.shape[1], max(2, int(known.y.max()) + 1))
+        return known, shape, describe(trio.run(open_rows, origin, key), None)
     from compute.features.document import outputs_of
-    from compute.features.encoding import read_features
+    from compute.features.encoding import encode_features, read_features
     from compute.features.transform import inputs_of
 
     document = read_features(features)
@@ -120,10 +128,11 @@ def _read_rows(
         why = "the rows of a user reveal each other, so a recommendation has no secret test rows"
         raise Invalid("recommender_misfit", why)
     fetch_base_of(document)
-    known = trio.run(open_rows, origin, key).for_document(document, is_protected=False)
+    own = trio.run(open_rows, origin, key)
+    known = own.for_document(document, is_protected=False)
     (outputs, objective), sensitive = outputs_of(document), columns_of(document.fairness)
     shape = RowShape(rows, document.width, max(2, outputs), objective, document.cid, sensitive)
-    return known, shape
+    return known, shape, describe(own, encode_features(document))
 
 
 @spread

@@ -63,7 +63,7 @@ async def test_the_least_protection_reaches_the_chain(tmp_path, tiny_data, monke
 def test_an_offer_of_rows_names_its_features(tmp_path, document, objective, classes):
     (tmp_path / "f.json").write_bytes(format_features(document))
     origin = DataOrigin(write_clinic(tmp_path), TableUse(), "")
-    known, shape = _read_rows(origin, ALICE, tmp_path / "f.json", 12)
+    known, shape, _ = _read_rows(origin, ALICE, tmp_path / "f.json", 12)
     assert (shape.features, shape.objective) == (document.cid, objective)
     (blob,) = divide_rows(known, 12, 1)
     assert len(read_shard(blob, shape.columns, classes).labels) == 12
