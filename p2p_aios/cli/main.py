@@ -158,12 +158,26 @@ def root(
     session.open_session(rpc, is_json, profile or "", checkpoint, _unlock)
 
 
-def _unlock(name: str) -> "KeyPair":
+def _unlock(name: str) -> "KeyPair | None":
+    """The key that signs in: that of --key, of $AIOS_KEY, or `name`. None if the user has none."""
     # Imported here, so that commands without a key start faster.
-    from p2p_aios.cli.shell.arguments import unlock
+    from p2p_aios.cli.shell.arguments import KEY_DEFAULT, signing_name, unlock
+    from p2p_aios.cli.shell.keyring import key_path
 
-    file = os.environ.get("AIOS_PASSPHRASE_FILE")
+    name, file = signing_name(_given("AIOS_KEY") or name), _given("AIOS_PASSPHRASE_FILE")
+    if name == KEY_DEFAULT and not (session.current().folder and key_path(name).exists()):
+        return None
     return unlock(name, Path(file) if file else None)
+
+
+def _given(variable: str) -> Any:
+    """The running command's option for this environment variable, or else the variable."""
+    click: Any = getattr(typer.main, "click", typer.main)  # newer versions of Typer contain it
+    context = click.get_current_context(silent=True)
+    for option in context.command.params if context else ():
+        if option.envvar == variable and option.param_type_name == "option":
+            return context.params.get(option.name) or os.environ.get(variable)
+    return os.environ.get(variable)
 
 
 def main(arguments: Sequence[str] | None = None) -> int:

@@ -21,6 +21,7 @@ from starlette.websockets import WebSocket
 from p2p_aios.codec.url import is_loopback
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.rpc.config import RpcConfig
+from p2p_aios.rpc.guests.joining import answer_join
 from p2p_aios.rpc.guests.sign_in import SignIn
 from p2p_aios.rpc.http.access import AccessControl, SameSite, caller_of, host_of
 from p2p_aios.rpc.http.bodies import JSON_TYPE, CountedResponse, Unsent, read_body, refuse, take
@@ -127,10 +128,19 @@ def make_app(
         except (Invalid, Unavailable) as fault:
             return refuse(fault)
 
+    async def join(request: Request) -> Response:
+        try:
+            access.charge(caller_of(request), 3 * SIGN_IN_CALLS)
+            return await answer_join(service, request)
+        except (Invalid, Unavailable) as fault:
+            sign_in.readers.refusals.note(host_of(request), f"POST /join, {fault.code}")
+            return refuse(fault)
+
     own = [
         Route("/health", probes.health, methods=["GET"]),
         Route("/ready", probes.ready, methods=["GET"]),
         Route("/sign-in", admit, methods=["GET", "POST"]),
+        Route("/join", join, methods=["POST"]),
         Route("/", rpc.call, methods=["POST"]),
         Route("/blob", blobs.put, methods=["PUT"]),
         Route("/blob/{cid}", blobs.put, methods=["PUT"]),

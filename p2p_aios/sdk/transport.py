@@ -239,6 +239,11 @@ class Transport:
             await self._credentials.renew(token)
         return self._credentials.token
 
+    async def get_metrics(self, bytes_max: int) -> bytes:
+        """Empty if the node does not tell them."""
+        status, body = await self._request("GET", "/metrics", None, {}, bytes_max)
+        return body if status == 200 else b""
+
     async def join(self, transaction: bytes) -> Any:
         """The JoinProgress of a signed AcceptInvitation, in JSON."""
         (status, _), answer = await self._send("POST", "/join", transaction, {}, SIGN_IN_BYTES_MAX)

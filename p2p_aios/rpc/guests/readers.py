@@ -50,9 +50,7 @@ class Readership:
         who = format_address(account)
         self.refusals.note(f"{who} at {host}", "sign-in")
         if self._is_state_private and await self._backend.read(_was_member, account):
-            raise Invalid(
-                "member_removed", f"{who} has been removed from this network, and cannot read it"
-            )
+            raise member_removed(account)
         raise Unavailable(
             "not_a_member",
             f"{who} is not a member of this private network, or this node is behind; use a "
@@ -87,6 +85,11 @@ class Readership:
             for request, account in self._requests.items():
                 if account in refused:
                     request.cancel()
+
+
+def member_removed(account: Address) -> Invalid:
+    why = f"{format_address(account)} has been removed from this network by its validators"
+    return Invalid("member_removed", why)
 
 
 @query("guest.was_member", Address, bool)
