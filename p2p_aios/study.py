@@ -5,9 +5,9 @@
     odds = study.regress([north, south, west], "disease ~ age + sex", family="logistic")
     odds.coefficients
 
-`tables` is a list of data frames or paths, or a dict that names them. In its place, `sites`, `node`
-and `key` run the study on a real network. All functions take the fields of `StudyWishes`, and raise
-AiosError. They also work under a running event loop.
+`tables` is a list of data frames or paths, or a dict that names them. In its place, `sites` runs the
+study on a real network: that of your profile, or of `node` and `key`. All functions take the fields
+of `StudyWishes`, and raise AiosError. They also work under a running event loop.
 """
 
 import os
@@ -33,6 +33,7 @@ from p2p_aios.crypto.keystore import load_keystore
 from p2p_aios.errors import Invalid
 from p2p_aios.sdk import Client
 from p2p_aios.sdk.checkpoint import read_checkpoint
+from p2p_aios.sdk.profiles import open_profile
 from p2p_aios.system.background import run_blocking
 from p2p_aios.system.terminal import join_lines, say
 from p2p_aios.tables.names import column_key
@@ -43,7 +44,7 @@ __all__ = ["StudyFrames", "describe", "regress", "score", "survival", "verify"]
 
 GivenPath = str | os.PathLike[str]
 _USUAL: Final = DisclosureRules()
-_FOR_SITES: Final = {"sites", "node", "key", "token", "checkpoint", "budget", "deadline"}
+_FOR_SITES: Final = {"sites", "node", "key", "token", "checkpoint", "profile", "budget", "deadline"}
 _FOR_BOTH: Final = {"where", "out", "quiet"}
 
 
@@ -72,6 +73,8 @@ class StudyWishes:
     budget: str | float | None = None
     """In AIOS."""
     deadline: str | None = None
+    profile: str | None = None
+    """In place of `node`, `key`, `token` and `checkpoint`. Default: as for the commands."""
 
     def tell(self, news: studies.StudyNews) -> None:
         if not self.quiet and news.event != "step":
@@ -145,8 +148,11 @@ def _run(kind: str, tables: Any, options: dict[str, Any]) -> StudyFrames:
         raise Invalid("pandas_missing", "results are data frames: `pip install pandas`") from None
     given = {f.name: options.pop(f.name) for f in fields(StudyWishes) if f.name in options}
     wishes, is_local = StudyWishes(**given), tables is not None
-    if not is_local and not (wishes.sites and wishes.node and wishes.key):
-        raise Invalid("wish_malformed", "give either tables, or `sites`, `node` and `key`")
+    is_named = wishes.node and wishes.key and not wishes.profile
+    is_saved = not (wishes.node or wishes.key or wishes.token or wishes.checkpoint)
+    if not is_local and not (wishes.sites and (is_named or is_saved)):
+        why = "give either tables, or `sites` with a profile or with `node` and `key`"
+        raise Invalid("wish_malformed", why)
     for name in sorted(given.keys() - _FOR_BOTH):
         if (name in _FOR_SITES) == is_local:
             raise Invalid(
@@ -204,15 +210,13 @@ async def _ask_sites(
     order: studies.StudyOrder, wishes: StudyWishes, out: Path, interruption: trio.CancelScope
 ) -> SavedStudy | None:
     check_study_place(out)
-    key, named, tell = wishes.key, wishes.sites, wishes.tell
+    named, tell = wishes.sites, wishes.tell
     texts = map("=".join, named.items()) if isinstance(named, dict) else named
     budget = None if wishes.budget is None else parse_amount(str(wishes.budget))
     deadline_s = None if wishes.deadline is None else studies.parse_deadline(str(wishes.deadline))
-    trusted = read_checkpoint(Path(wishes.checkpoint)) if wishes.checkpoint else None
-    if not isinstance(key, KeyPair):
-        key = load_keystore(Path(key), os.environ.get("AIOS_PASSPHRASE"))
+    client, key = _open_node(wishes) if wishes.node else open_profile(wishes.profile)
     with interruption:
-        async with Client(wishes.node, wishes.token, checked=trusted, signer=key) as client:
+        async with client:
             sites = await studies.find_sites(client, texts)
             id = await studies.submit_study(
                 client, key, order, sites, budget=budget, deadline_s=deadline_s, tell=tell
@@ -221,3 +225,10 @@ async def _ask_sites(
             return await save_study(client, id, key, out)
     say("a submitted study goes on: see `aios study list`, and then `follow` or `cancel`")
     return None
+
+
+def _open_node(wishes: StudyWishes) -> tuple[Client, KeyPair]:
+    trusted = read_checkpoint(Path(wishes.checkpoint)) if wishes.checkpoint else None
+    if not isinstance(key := wishes.key, KeyPair):
+        key = load_keystore(Path(key), os.environ.get("AIOS_PASSPHRASE"))
+    return Client(wishes.node, wishes.token, checked=trusted, signer=key), key

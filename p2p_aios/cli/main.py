@@ -122,6 +122,7 @@ def _print_version(is_wanted: bool) -> None:
 
 @app.callback()
 def root(
+    context: typer.Context,
     rpc: Annotated[
         str | None,
         typer.Option(
@@ -155,7 +156,25 @@ def root(
 ) -> None:
     """AIOS: federated learning across organisations, on a blockchain that anyone can check."""
     invariant(not is_version, "the callback of --version ends the command")
-    session.open_session(rpc, is_json, profile or "", checkpoint, _unlock)
+    session.open_session(rpc, is_json, profile or "", checkpoint, _unlock, _role(context))
+
+
+def _role(context: typer.Context) -> str | None:
+    """What a member must be for this command. None if that does not decide on the profile."""
+    words, group = context.obj or [], context.invoked_subcommand
+    options = {word.partition("=")[0] for word in words}
+    if group not in words or options & {"--invite", "--key", "-k", "--help"}:
+        return None
+    match words[words.index(group) :]:
+        case ["worker" | "validator", "list", *_] | ["network", "found" | "join" | "members", *_]:
+            return None
+        case ["worker", *_] | ["study", "key", *_]:
+            return "site"
+        case ["study" | "learn", *_]:
+            return "researcher"
+        case ["network" | "chapter", *_] | ["validator", "retire", *_]:
+            return "validator"
+    return None
 
 
 def _unlock(name: str) -> "KeyPair | None":
@@ -204,7 +223,7 @@ def _run(given: list[str], is_json: bool) -> int:
     """Returns the exit code. Raises OSError if no command has handled it."""
     try:
         command = refuse_repeats(typer.main.get_command(app))
-        result = command.main(given, prog_name="aios", standalone_mode=False)
+        result = command.main(given, prog_name="aios", standalone_mode=False, obj=given)
     except AiosError as fault:
         return _report(fault.code, fault.message, _exit_code(fault), is_json, fault.details)
     except PARSER_ERROR as error:

@@ -8,22 +8,26 @@ set itself: founders notice another one by its chain id.
 import json
 import time
 from collections.abc import Iterable, Iterator, Sequence
-from dataclasses import fields
+from dataclasses import fields, replace
 from pathlib import Path
-from typing import Final
+from typing import Final, TypeVar
 
 from p2p_aios.codec import schema
+from p2p_aios.codec.durations import format_duration
+from p2p_aios.codec.versions import version_of
 from p2p_aios.crypto.beacon import beacon_chain, beacon_seed
 from p2p_aios.crypto.keys import address_of, is_signed
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, read_json
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.chapters import CLOSED_EDITIONS, FIRST_EDITIONS, RULEBOOK
 from p2p_aios.ledger.genesis import genesis_state
+from p2p_aios.ledger.governance.records import NAME as GOVERNANCE
 from p2p_aios.ledger.membership.chapter import MEMBERSHIP
 from p2p_aios.network import identity
 from p2p_aios.node.addresses import expand_address
 from p2p_aios.node.genesis import DORMANT_SAT, WORKING_BALANCE, ValidatorKeys, params_of
 from p2p_aios.params import PRESETS
+from p2p_aios.sdk.invitation import KnownNode
 from p2p_aios.store.formats import GENESIS_BYTES_MAX
 from p2p_aios.system.terminal import join_lines
 from p2p_aios.types.founding import (
@@ -35,10 +39,14 @@ from p2p_aios.types.founding import (
     claim_digest,
 )
 from p2p_aios.types.genesis import Genesis, GenesisAccount, GenesisValidator
+from p2p_aios.types.governance import GovernanceParameters
+from p2p_aios.types.membership import MembershipParameters
 from p2p_aios.units import Amount, Millis, format_amount
 
 CLOCK_AHEAD_MS_MAX: Final = 60_000
 """How far in the future an entry may be dated. The first block is later than every entry."""
+_CHAPTERS: Final = {MembershipParameters: MEMBERSHIP.name, GovernanceParameters: GOVERNANCE}
+Terms = TypeVar("Terms", MembershipParameters, GovernanceParameters)
 
 
 def make_charter(network: str, preset: str, balance: Amount, *, is_closed: bool) -> Charter:
@@ -47,7 +55,44 @@ def make_charter(network: str, preset: str, balance: Amount, *, is_closed: bool)
     return Charter(network, balance, WORKING_BALANCE, DORMANT_SAT, chapters, params_of(preset))
 
 
-def make_entry(keys: ValidatorKeys, charter: Charter, name: str, address: str) -> FounderEntry:
+def with_terms(charter: Charter, terms: Terms) -> Charter:
+    """With these parameters of a chapter."""
+    encoded = b"" if terms == type(terms)() else schema.encode(terms)
+    chapters = tuple(
+        replace(edition, parameters=encoded)
+        if edition.chapter == _CHAPTERS[type(terms)]
+        else edition
+        for edition in charter.chapters
+    )
+    return replace(charter, chapters=chapters)
+
+
+def terms_of(charter: Charter, kind: type[Terms]) -> Terms:
+    given = {edition.chapter: edition.parameters for edition in charter.chapters}
+    return schema.decode(kind, encoded) if (encoded := given.get(_CHAPTERS[kind])) else kind()
+
+
+def describe_terms(charter: Charter) -> dict[str, str]:
+    """Who takes part, who invites, and the periods of the DAO, in words."""
+    members, dao = terms_of(charter, MembershipParameters), terms_of(charter, GovernanceParameters)
+    words = {"membership": "open"}
+    if is_closed(charter):
+        words["membership"] = "private" if members.is_private else "closed"
+        words["invitations"] = "by one validator" if members.one_invites else "by more than 2/3"
+    for period in ("delay", "voting", "extension", "timelock", "grace"):
+        blocks = getattr(dao, f"{period}_blocks")
+        words[f"dao_{period}"] = format_duration(blocks * charter.params.block_interval_ms)
+    return words
+
+
+def make_entry(
+    keys: ValidatorKeys,
+    charter: Charter,
+    name: str,
+    address: str,
+    rpc_url: str = "",
+    certificate: str = "",
+) -> FounderEntry:
     """An entry with the current time."""
     seed = beacon_seed(keys.validator.secret, charter.network)
     claim = FounderClaim(
@@ -59,6 +104,8 @@ def make_entry(keys: ValidatorKeys, charter: Charter, name: str, address: str) -
         keys.peer.public_key,
         beacon_chain(seed, charter.params.beacon_chain_length).anchor,
         charter,
+        rpc_url,
+        certificate,
     )
     return sign_claim(keys, claim)
 
@@ -94,7 +141,7 @@ def assemble(entries: Iterable[FounderEntry]) -> Founding:
 
 
 def check_entry(entry: FounderEntry) -> FounderEntry:
-    """Raises Invalid: `entry_forged`, `address_malformed`."""
+    """Raises Invalid: `entry_forged`, `address_malformed`; and as `KnownNode.check`."""
     claim, digest = entry.claim, claim_digest(entry.claim)
     for role, key, signature in zip(ROLES, claim.keys, entry.signatures, strict=True):
         if not is_signed(key, digest, signature):
@@ -105,6 +152,8 @@ def check_entry(entry: FounderEntry) -> FounderEntry:
             )
     if expand_address(claim.address, 0) != claim.address:
         raise Invalid("address_malformed", f"{claim.address!r} is not written in the usual way")
+    if claim.rpc_url:
+        known_node(claim).check()
     return entry
 
 
@@ -188,12 +237,18 @@ def is_founding(file: Path) -> bool:
 
 def encode_document(document: FounderEntry | Founding | Genesis) -> bytes:
     """The content of a file that `read_document` reads."""
-    return json.dumps(schema.to_json(document), indent=1).encode() + b"\n"
+    # Without newer fields where it can, so that older programs still read it.
+    plain = schema.to_json(document, version=max(2, version_of(document)))
+    return json.dumps(plain, indent=1).encode() + b"\n"
 
 
 def peer_address(claim: FounderClaim) -> str:
     """The multiaddress of a founder's node, with its peer id."""
     return identity.address_of(claim.address, identity.PEER_PREFIX + claim.peer_key)
+
+
+def known_node(claim: FounderClaim) -> KnownNode:
+    return KnownNode(claim.rpc_url, claim.certificate, peer_address(claim))
 
 
 def called(claim: FounderClaim) -> str:
@@ -211,8 +266,10 @@ def preset_of(charter: Charter) -> str | None:
 
 def _validator(claim: FounderClaim) -> GenesisValidator:
     peer = identity.PEER_PREFIX + claim.peer_key
+    versions = {edition.chapter: edition.version for edition in claim.charter.chapters}
+    name = claim.name if versions.get(MEMBERSHIP.name, 0) > MEMBERSHIP.version else ""
     return GenesisValidator(
-        address_of(claim.owner_key), claim.validator_key, peer, claim.beacon_anchor
+        address_of(claim.owner_key), claim.validator_key, peer, claim.beacon_anchor, name
     )
 
 
@@ -240,6 +297,8 @@ def _check_agreement(claims: Sequence[FounderClaim]) -> None:
     disputed = [topic for topic in topics if len({each.get(topic) for each in wishes}) > 1]
     if "preset" in disputed:
         disputed = [topic for topic in disputed if not topic.startswith("params.")]
+    # Encoded parameters are shown only if nothing else explains the difference.
+    disputed = [topic for topic in disputed if not topic.startswith("parameters")] or disputed
     lines = [
         f"  {called(claim)} wants "
         + ", ".join(f"{topic} {each.get(topic, 'none')}" for topic in disputed)
@@ -258,7 +317,8 @@ def _check_agreement(claims: Sequence[FounderClaim]) -> None:
 def _wishes(charter: Charter) -> Iterator[tuple[str, str]]:
     """All of a charter in words, by topic."""
     yield "network", repr(charter.network)
-    yield "membership", "closed" if is_closed(charter) else "open"
+    for topic, words in describe_terms(charter).items():
+        yield topic.replace("dao_", "DAO "), words
     yield "balance", f"{format_amount(charter.balance)} AIOS"
     yield "working balance", f"{format_amount(charter.working_balance)} AIOS"
     yield "dormant satoshis", str(charter.dormant_sat)
@@ -266,11 +326,8 @@ def _wishes(charter: Charter) -> Iterator[tuple[str, str]]:
     for name, value in schema.to_json(charter.params).items():
         yield f"params.{name}", json.dumps(value)
     for edition in charter.chapters:
-        if edition not in CLOSED_EDITIONS or edition.chapter != MEMBERSHIP.name:
-            yield (
-                f"chapter {edition.chapter}",
-                f"{edition.version} {edition.parameters.hex()}".strip(),
-            )
+        yield f"chapter {edition.chapter}", str(edition.version)
+        yield f"parameters of {edition.chapter}", edition.parameters.hex() or "none"
 
 
 def _differing(given: Genesis, expected: Genesis) -> list[str]:

@@ -29,7 +29,7 @@ def read_authorities(ca_file: Path | str | None = None) -> ssl.SSLContext:
     context = ssl.create_default_context()
     for file in filter(None, (ca_file, os.environ.get("AIOS_CA_FILE"))):
         try:
-            context.load_verify_locations(cadata=_read_certificates(Path(file)))
+            context.load_verify_locations(cadata=read_certificates(Path(file)))
         except (FileMissing, FileUnreadable, FileMalformed) as fault:
             raise Invalid("ca_file_unusable", f"the file of authorities: {fault}") from None
         except (ssl.SSLError, ValueError):
@@ -41,7 +41,7 @@ def read_authorities(ca_file: Path | str | None = None) -> ssl.SSLContext:
     return context
 
 
-def _read_certificates(file: Path) -> str | bytes:
+def read_certificates(file: Path) -> str | bytes:
     data = read_file(file, CA_FILE_BYTES_MAX)
     if data.startswith(_DER_SEQUENCE):
         return data

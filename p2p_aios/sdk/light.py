@@ -8,11 +8,12 @@
 Each committee finalizes blocks that contain a hash of the next committee. So a client that was
 offline can follow the committees from the last known one to the current one. It has to store only a
 few hundred bytes, and needs about 10 KB of proofs per epoch. Nodes keep these proofs for the last
-4,096 epochs.
+4,096 epochs. From a lasting checkpoint, it skips to any epoch for which known validators vouch.
 """
 
 import time
 from collections.abc import Awaitable, Callable, Sequence
+from dataclasses import replace
 from typing import Any, Final, Protocol, TypeVar
 
 import trio
@@ -22,7 +23,14 @@ from p2p_aios.consensus.committee import last_height
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.state import StateReader
 from p2p_aios.sdk.failover import Nodes
-from p2p_aios.sdk.proofs import TRUSTING_MS, Trusted, check_finality, check_succession, check_value
+from p2p_aios.sdk.proofs import (
+    TRUSTING_MS,
+    Trusted,
+    check_finality,
+    check_succession,
+    check_value,
+    is_vouched,
+)
 from p2p_aios.types.block import Header
 from p2p_aios.types.committee import Committee
 from p2p_aios.types.proof import FinalityProof, StateProof
@@ -141,6 +149,8 @@ class LightClient:
     async def _check(self, proof: FinalityProof) -> Header:
         """Check that the first header is final, and return it."""
         if self._checked is None or self._checked[0] != proof:
+            if self._first.is_lasting:
+                await self._skip_to(proof)
             committee = await self._committee(proof.certificate.ballot.epoch)
             header = check_finality(committee, self._first.chain_id, proof)
             self._checked = proof, header
@@ -157,9 +167,21 @@ class LightClient:
             )
         self.seen = max(self.seen, header.height)
 
+    async def _skip_to(self, proof: FinalityProof) -> None:
+        """Learn the committee of a distant epoch in one step, if known validators have signed."""
+        epoch, newest = proof.certificate.ballot.epoch, self.trusted
+        if any(0 <= epoch - known <= HANDOVERS_MAX for known in self._known):
+            return
+        claimed, following = await self._source.request_all(
+            [(Committee, "committee.get", {"epoch": epoch + n}) for n in range(2)]
+        )
+        proven = check_succession(replace(newest, committee=claimed), claimed, following, proof)
+        if is_vouched(newest.committee, claimed, proof):
+            self._remember(replace(proven, committee=claimed))
+
     async def _committee(self, epoch: Epoch) -> Committee:
         async with self._turn:
-            first = self._first.committee.epoch
+            first = min(self._known)
             if epoch < first:
                 raise Invalid(
                     "committee_unproven",
@@ -248,7 +270,7 @@ class _ProvenState:
 def require_recent(trusted: Trusted) -> None:
     """Raises Invalid(`checkpoint_needed`)."""
     age_ms = int(time.time() * 1000) - trusted.timestamp_ms
-    if age_ms > TRUSTING_MS:
+    if age_ms > TRUSTING_MS and not trusted.is_lasting:
         raise Invalid(
             "checkpoint_needed",
             f"the committee of epoch {trusted.committee.epoch} is "

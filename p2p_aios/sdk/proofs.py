@@ -13,6 +13,7 @@ from typing import Annotated, Final
 from p2p_aios import aliases
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range
+from p2p_aios.codec.versions import Since
 from p2p_aios.consensus.committee import verify_certificate
 from p2p_aios.errors import Invalid, Trait, marking
 from p2p_aios.ledger.genesis import check_genesis, founding_committee
@@ -46,6 +47,9 @@ class Trusted:
     timestamp_ms: Millis
     """Timestamp of the block that proves this committee, or of the genesis. The committee is
     trusted for TRUSTING_MS after this time."""
+    is_lasting: Annotated[bool, Since(3)] = False
+    """Whether it is trusted without this limit. The members of a private network rely on who its
+    validators are, and not on bonds that they could lose."""
 
 
 def trust_genesis(genesis: Genesis) -> Trusted:
@@ -151,6 +155,16 @@ def check_succession(
             "committee_unproven", f"block {header.height} has the hash of other committees"
         )
     return replace(trusted, committee=following, timestamp_ms=header.timestamp_ms)
+
+
+def is_vouched(trusted: Committee, claimed: Committee, proof: FinalityProof) -> bool:
+    """Whether the signers of a checked proof have more than 1/3 of the trusted weight.
+
+    Then one of them is honest. This is the skipping verification of Tendermint's light client.
+    """
+    signers = {claimed.members[seat].public_key for seat in proof.certificate.seats}
+    weight = sum(member.weight for member in trusted.members if member.public_key in signers)
+    return 3 * weight > sum(member.weight for member in trusted.members)
 
 
 aliases.attach(globals())

@@ -4,6 +4,7 @@ from typing import Annotated, Final
 
 from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Range, Size
+from p2p_aios.codec.versions import Since
 from p2p_aios.crypto.hashing import signing_digest
 from p2p_aios.lazy_dataclass import dataclass
 from p2p_aios.params import Params
@@ -16,6 +17,9 @@ ROLES: Final = ("owner", "validator", "peer")
 """The three keys of a founder, in the order of `FounderClaim.keys`."""
 NETWORK_BYTES_MAX: Final = 32
 FOUNDER_BYTES_MAX: Final = 64
+
+NodePlace = Annotated[str, Size(0, 1024)]
+PemCertificates = Annotated[str, Size(0, 1 << 14)]
 
 
 @dataclass(frozen=True, slots=True)
@@ -50,6 +54,10 @@ class FounderClaim:
     peer_key: PublicKey
     beacon_anchor: Hash
     charter: Charter
+    rpc_url: Annotated[NodePlace, Since(3)] = ""
+    """Where members reach its node."""
+    certificate: Annotated[PemCertificates, Since(3)] = ""
+    """What they trust there, besides the authorities of their systems."""
 
     @property
     def keys(self) -> tuple[PublicKey, ...]:

@@ -10,10 +10,10 @@ import pytest
 
 from p2p_aios.cli.doctor.diagnosis import Finding, check_keys
 from p2p_aios.cli.main import hoist
-from p2p_aios.cli.shell.settings import Profile, write_profile
 from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.crypto.keystore import generate_key, load_keystore, save_keystore
 from p2p_aios.crypto.pkcs8 import encode_pem
+from p2p_aios.system.settings import Profile, write_profile
 from tests.cli.conftest import Node, Run
 
 PASSPHRASE = "pass phrase"

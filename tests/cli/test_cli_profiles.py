@@ -9,9 +9,9 @@ import pytest
 
 from p2p_aios.cli.main import hoist
 from p2p_aios.cli.shell.session import RPC_DEFAULT, open_session
-from p2p_aios.cli.shell.settings import Profile, Settings, read_settings, write_profile
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.errors import AiosError
+from p2p_aios.system.settings import Profile, Settings, read_settings, write_profile
 from p2p_aios.units import AIOS
 from tests.cli.conftest import Node, Run
 

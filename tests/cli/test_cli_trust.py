@@ -8,10 +8,10 @@ from typing import Any
 import pytest
 
 from p2p_aios.cli.shell.session import open_session
-from p2p_aios.cli.shell.settings import read_settings
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.sdk.checkpoint import read_checkpoint, renew_checkpoint
 from p2p_aios.sdk.reading import PlainReader
+from p2p_aios.system.settings import read_settings
 from p2p_aios.types.views import TransactionStatus
 from p2p_aios.units import Hash, Height, Millis
 from tests.cli.conftest import Node, Run

@@ -12,7 +12,7 @@ from unittest.mock import Mock
 import pytest
 
 from p2p_aios.cli.shell import session
-from p2p_aios.cli.shell.settings import Profile, write_profile
+from p2p_aios.system.settings import Profile, write_profile
 from tests.cli.command_lines import DISKLESS, command_lines, fill, is_starter
 from tests.cli.conftest import Node, Run
 from tests.cli.test_error_catalogue import documented_codes

@@ -17,7 +17,6 @@ from compute.models.local_data import LocalData
 from compute.planning.taskfile import read_task
 from compute.privacy.budget import PrivacyBudget
 from p2p_aios.cli.main import main
-from p2p_aios.cli.shell.settings import read_settings
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, parse_cid
 from p2p_aios.consensus.records import position_of
@@ -31,6 +30,7 @@ from p2p_aios.sdk.checkpoint import read_checkpoint
 from p2p_aios.storage.blobs import BlobStore
 from p2p_aios.storage.columns import ColumnStore
 from p2p_aios.store.journal import open_journal
+from p2p_aios.system.settings import read_settings
 from p2p_aios.types.block import BLOCK_BYTES_MAX, Block
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.genesis import chain_id

@@ -10,11 +10,11 @@ from p2p_aios.cli.shell.arguments import NoPassphraseOption, PassphraseOption, n
 from p2p_aios.cli.shell.display import emit_fields
 from p2p_aios.cli.shell.keyring import add_key, key_address, key_path
 from p2p_aios.cli.shell.session import Session, current
-from p2p_aios.cli.shell.settings import Profile, write_profile
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.keystore import generate_key
 from p2p_aios.errors import AiosError, Unavailable
 from p2p_aios.system.refusal import reason
+from p2p_aios.system.settings import Profile, write_profile
 
 app = typer.Typer(add_completion=False)
 
@@ -35,6 +35,10 @@ def init(
             metavar="FILE", help="For https: the node's certificate, or its private authority."
         ),
     ] = None,
+    invite: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="Join a private network as a researcher or auditor."),
+    ] = None,
 ) -> None:
     """Create a key and a profile. You can run this command again.
 
@@ -43,9 +47,20 @@ def init(
 
     \b
     aios init
+    aios init --invite uni.invite
     aios init testnet --rpc http://127.0.0.1:26782 --key alice
     """
     session = current()
+    if invite is not None:
+        if profile != "local" or ca_file:
+            raise typer.BadParameter("an invitation brings the profile's name and certificates")
+        return _join(invite, key, passphrase_file, no_passphrase)
+    if (
+        session.saved.ticket
+        and session.is_rpc_named
+        and str(session.checkpoint) == session.saved.checkpoint
+    ):
+        session = replace(session, checkpoint=None)  # It is of the network that has invited.
     ca_file = ca_file or session.ca_file
     if ca_file is not None:
         from p2p_aios.sdk.authorities import read_authorities
@@ -68,7 +83,7 @@ def init(
         None if ca_file is None else str(ca_file.absolute()),
     )
     file = write_profile(session.home, profile, chosen, is_default=True)
-    emit_fields(
+    return emit_fields(
         {
             "profile": profile,
             "settings": str(file),
@@ -79,6 +94,18 @@ def init(
             "address": format_address(key_address(key)),
         }
     )
+
+
+def _join(file: Path, key: str, passphrase_file: Path | None, no_passphrase: bool) -> None:
+    from p2p_aios.cli.network.guests import accept_invitation, require_role
+    from p2p_aios.sdk.invitation import read_invitation
+    from p2p_aios.types.membership import MemberRole
+
+    invitation = read_invitation(file)
+    require_role(invitation, MemberRole.RESEARCHER, MemberRole.AUDITOR)
+    accept_invitation(invitation, key, passphrase_file, no_passphrase)
+    told = {"network": invitation.network, "member": invitation.name}
+    emit_fields({**told, "roles": current().saved.roles, "profile": current().saved_name})
 
 
 def _network(session: Session) -> str | None:

@@ -8,7 +8,16 @@ from typing import Final
 
 import tomlkit
 
-from p2p_aios.cli.node.folder import CONFIG_FILE, NodeFolder, new_node_folder, save_key, writing
+from p2p_aios.cli.network.profiles import save_member
+from p2p_aios.cli.node.folder import (
+    CONFIG_FILE,
+    NodeFolder,
+    local_url,
+    new_node_folder,
+    public_certificate,
+    save_key,
+    writing,
+)
 from p2p_aios.cli.shell.files import write_file
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.crypto.publichalf import read_public_half
@@ -19,6 +28,7 @@ from p2p_aios.node.founding import (
     assemble,
     check_clock,
     encode_document,
+    known_node,
     make_entry,
     peer_address,
     read_document,
@@ -26,7 +36,9 @@ from p2p_aios.node.founding import (
 )
 from p2p_aios.node.genesis import make_validator_keys
 from p2p_aios.node.identity import ENTRY_FILE, load_genesis
+from p2p_aios.sdk.failover import NODES_MAX
 from p2p_aios.system.files import replace_file
+from p2p_aios.system.settings import Profile
 from p2p_aios.types.founding import ROLES, Charter, FounderEntry, Founding
 from p2p_aios.types.genesis import chain_id
 from p2p_aios.units import Hash
@@ -43,9 +55,8 @@ def write_founder_folder(
     """
     with new_node_folder(wanted) as told:
         keys = make_validator_keys()
-        entry = make_entry(
-            keys, charter, name, require(wanted.announce, "a founder has an address")
-        )
+        address = require(wanted.announce, "a founder has an address")
+        entry = make_entry(keys, charter, name, address, wanted.rpc_url, public_certificate(wanted))
         assemble([entry])  # before the others wait for rules that make no chain
         for role in ROLES:
             save_key(wanted, role, getattr(keys, role))
@@ -58,6 +69,7 @@ def write_founder_folder(
         "owner": format_address(keys.owner.address),
         "owner_key": str(wanted.folder / "owner.pem"),
         **told,
+        **({"rpc": wanted.rpc_url} if wanted.rpc_url else {}),
         "entry": str(copy or wanted.folder / ENTRY_FILE),
     }
 
@@ -97,9 +109,27 @@ def join_founders(folder: Path, files: Sequence[Path], expected: Hash | None) ->
     kept = [peer for peer in config.network.peers if peer not in former]
     with writing(folder):
         replace_file(folder / FOUNDING_FILE, encode_document(founding), 0o644)
-        _set_peers(folder / CONFIG_FILE, list(dict.fromkeys((*others, *kept))))
+        set_peers(folder / CONFIG_FILE, list(dict.fromkeys((*others, *kept))))
         replace_file(config.node.genesis, encode_document(founding.genesis), 0o644)
     return founding
+
+
+def save_founder(folder: Path, founding: Founding) -> str:
+    """Write a profile with the founder's node and validator key. Returns its name."""
+    config = load_config(folder.absolute() / CONFIG_FILE)
+    own = _own_entry(folder / ENTRY_FILE, config).claim
+    profile = Profile(
+        local_url(config.rpc.listen),
+        str(config.node.validator_key),
+        config.rpc.token,
+        chain=chain_id(founding.genesis).hex(),
+        member=own.name,
+        roles="validator",
+    )
+    claims = dict.fromkeys((own, *(entry.claim for entry in founding.entries)))
+    return save_member(
+        profile, [known_node(claim) for claim in claims if claim.rpc_url][:NODES_MAX]
+    )
 
 
 def _former_founders(folder: Path) -> list[str]:
@@ -124,7 +154,7 @@ def _own_entry(file: Path, config: NodeConfig) -> FounderEntry:
     return entry
 
 
-def _set_peers(config: Path, peers: Sequence[str]) -> None:
+def set_peers(config: Path, peers: Sequence[str]) -> None:
     """Comments and all other settings stay."""
     document = tomlkit.parse(decode_text(config.read_bytes()))
     listed = tomlkit.array().multiline(True)

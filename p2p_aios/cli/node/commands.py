@@ -1,11 +1,12 @@
 """`aios node`: runs a node and shows its status."""
 
 import json
+from dataclasses import replace
 from pathlib import Path
 
 from p2p_aios.cli.node.backup import backup, restore, resume
 from p2p_aios.cli.node.certificate import certificate
-from p2p_aios.cli.node.creating import init
+from p2p_aios.cli.node.creating import claim, init
 from p2p_aios.cli.node.service import service
 from p2p_aios.cli.node.snapshot import snapshot
 from p2p_aios.cli.node.status import peers, status
@@ -48,6 +49,7 @@ def run(config: ConfigOption = Path("node.toml")) -> None:
 
 
 app.command()(init)
+app.command()(claim)
 app.command()(certificate)
 
 
@@ -85,7 +87,8 @@ def checkpoint(
     aios node checkpoint --rpc http://192.0.2.1:8645 --out checkpoint.json
     """
     trusted = ask(lambda client: client.checkpoint())
-    write_file(out, encode_checkpoint(trusted))
+    is_member = current().saved.chain == trusted.chain_id.hex()
+    write_file(out, encode_checkpoint(replace(trusted, is_lasting=is_member)))
     emit_fields(
         {
             "file": str(out),

@@ -6,15 +6,23 @@ from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from p2p_aios.cli.shell.arguments import new_passphrase
+from p2p_aios.cli.shell.arguments import (
+    ConfigOption,
+    KeyOption,
+    PassphraseOption,
+    new_passphrase,
+    unlock,
+)
 from p2p_aios.cli.shell.display import emit_fields, warn
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
+from p2p_aios.codec.url import format_url, is_loopback, parse_listen, parse_url
 from p2p_aios.errors import Invalid
 
 if TYPE_CHECKING:
     from p2p_aios.cli.node.folder import NodeFolder
 
+RPC_PORT: Final = 8645
 LISTEN_DEFAULT: Final = "/ip4/0.0.0.0/tcp/9645"
 ANNOUNCE_HELP: Final = "Where other nodes reach this one: HOST, HOST:PORT, or a multiaddress."
 
@@ -29,9 +37,20 @@ class NodeOptions:
 
     listen: Annotated[str, typer.Option(help="Multiaddress for other nodes.")] = LISTEN_DEFAULT
     rpc_listen: Annotated[
-        str,
-        typer.Option(help="host:port for clients. For other machines, a random token is written."),
-    ] = "127.0.0.1:8645"
+        str | None,
+        typer.Option(
+            help="host:port for clients. For other machines, a random token is written. Default: "
+            "127.0.0.1:8645; in a private network with --announce, all interfaces."
+        ),
+    ] = None
+    rpc_url: Annotated[
+        str | None,
+        typer.Option(metavar="URL", help="Where clients reach it behind a proxy such as nginx."),
+    ] = None
+    rpc_certificate: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="What members are to trust, such as your own authority."),
+    ] = None
     tls_certificate: Annotated[
         Path | None,
         typer.Option(metavar="FILE", help="PEM file: other machines must then speak TLS."),
@@ -58,7 +77,9 @@ class NodeOptions:
         ),
     ] = None
 
-    def plan(self, folder: Path, genesis: Path, announce: str | None) -> "NodeFolder":
+    def plan(
+        self, folder: Path, genesis: Path, announce: str | None, *, is_private: bool = False
+    ) -> "NodeFolder":
         """The folder of a validator without peers. Asks for the passphrase if one is wanted.
 
         Raises as `expand_address` and `new_passphrase`.
@@ -81,11 +102,11 @@ class NodeOptions:
             passphrase = new_passphrase(f"the keys in {folder}", file, no_passphrase=False)
         # A pipe or a descriptor, such as /dev/stdin, is gone when the node starts.
         is_lasting = file is not None and file.is_file() and not file.is_relative_to("/dev")
-        return NodeFolder(
+        wanted = NodeFolder(
             folder,
             genesis,
             self.listen,
-            self.rpc_listen,
+            self.rpc_listen or f"127.0.0.1:{RPC_PORT}",
             peers=(),
             is_validator=True,
             announce=reached,
@@ -95,20 +116,45 @@ class NodeOptions:
             passphrase=passphrase,
             passphrase_file=file if is_lasting else None,
             self_signed=certified.host if certified else None,
+            is_private=is_private,
+            rpc_url=parse_url(self.rpc_url) if self.rpc_url else "",
+            is_proxied=bool(self.rpc_url),
+            rpc_certificate=self.rpc_certificate or self.tls_certificate,
         )
+        public = split_address(reached) if reached and is_private and not self.rpc_url else None
+        return wanted if public is None else self._serve_members(wanted, public.host)
+
+    def _serve_members(self, wanted: "NodeFolder", host: str) -> "NodeFolder":
+        """With an RPC under the announced host, over TLS."""
+        own = host if is_loopback(host) else "::" if ":" in host else "0.0.0.0"
+        listen = self.rpc_listen or format_url(own, RPC_PORT).removeprefix("http://")
+        bound, port = parse_listen(listen)
+        if is_loopback(bound) and not is_loopback(host):
+            raise typer.BadParameter(
+                f"members cannot reach {listen}; behind a proxy, add --rpc-url"
+            )
+        url, made = (
+            format_url(host, port, is_secure=True),
+            None if self.tls_certificate or self.tls_key else host,
+        )
+        return replace(wanted, rpc_listen=listen, rpc_url=url, self_signed=made)
 
 
 @spread
 def init(
     folder: NewFolderArgument,
+    options: NodeOptions,
     genesis: Annotated[
-        Path,
+        Path | None,
         typer.Option(
             help="Genesis file of the chain. It is copied. With the file of `aios network "
             "assemble`, the founders become peers, too."
         ),
-    ],
-    options: NodeOptions,
+    ] = None,
+    invite: Annotated[
+        Path | None,
+        typer.Option(metavar="FILE", help="In place of --genesis: join a private network."),
+    ] = None,
     peers: Annotated[
         list[str] | None,
         typer.Option("--peer", help="Multiaddress of another node. Repeat it for more nodes."),
@@ -130,15 +176,45 @@ def init(
     \b
     aios node init mynode --genesis genesis.json --peer /ip4/192.0.2.1/tcp/9645/p2p/16Uiu2...
     aios node init mynode --genesis genesis.json --validator --encrypt --announce node.example.org
+    aios node init mynode --invite west.invite --announce west.example.org
     """
-    from p2p_aios.cli.node.folder import write_node_folder
+    from p2p_aios.cli.node.folder import GENESIS_FILE, write_node_folder
+    from p2p_aios.cli.node.invited import write_invited_folder
+    from p2p_aios.sdk.invitation import read_invitation
 
+    if (genesis is None) == (invite is None):
+        raise typer.BadParameter("give either --genesis or --invite")
     wanted = replace(
-        options.plan(folder, genesis, announce),
+        options.plan(folder, genesis or folder / GENESIS_FILE, announce, is_private=bool(invite)),
         peers=tuple(peers or ()),
         is_validator=is_validator,
         checkpoint=checkpoint_file,
     )
+    if invite is not None:
+        emit_fields(made := write_invited_folder(wanted, read_invitation(invite)))
+        warn(f"start it with `aios node run --config {made['config']}`")
+        if current().saved.has_role("validator"):
+            warn(f"while it runs: `aios validator register --config {made['config']}`")
+        return
     emit_fields(write_node_folder(wanted))
     if checkpoint_file is None and current().checkpoint is not None:
         warn("the node will execute all blocks; with --checkpoint-file it begins with a snapshot")
+
+
+def claim(
+    config: ConfigOption = Path("node.toml"),
+    key: KeyOption = "default",
+    passphrase_file: PassphraseOption = None,
+) -> None:
+    """As a member of a private network: let your node read in your name.
+
+    \b
+    aios node claim --config mynode/node.toml
+    """
+    from p2p_aios.cli.node.invited import claim_node
+    from p2p_aios.node.config import load_config
+    from p2p_aios.node.identity import load_identity
+
+    peer = load_identity(load_config(config), passphrase_file).peer
+    claim_node(unlock(key, passphrase_file), peer)
+    emit_fields({"claimed": str(config)})

@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Final
 
 from p2p_aios.cli.node.certificate import CLOCK_SKEW
-from p2p_aios.codec.url import is_loopback
+from p2p_aios.codec.url import format_url, is_loopback
 from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.crypto.keystore import generate_key, save_keystore
 from p2p_aios.crypto.publichalf import write_public_half
@@ -22,6 +22,7 @@ from p2p_aios.node.founding import encode_document, is_founding, peer_address, r
 from p2p_aios.node.identity import load_checkpoint, load_genesis
 from p2p_aios.rpc.http.tls import read_certificate
 from p2p_aios.sdk.checkpoint import encode_checkpoint
+from p2p_aios.sdk.invitation import read_public_pem
 from p2p_aios.system.files import replace_file
 from p2p_aios.system.refusal import reason
 from p2p_aios.types.genesis import chain_id
@@ -41,6 +42,8 @@ _EXAMPLES: Final = {
     "tls_certificate": "fullchain.pem",
     "tls_key": "privkey.pem",
     "keep_history_days": 7,
+    "private": False,
+    "urls": [],
 }
 """What the comments show for the settings that a node does without."""
 _CONFIG: Final = """\
@@ -58,6 +61,7 @@ peer_key = "peer.pem"       # key of this node on the peer-to-peer network
 listen = {listen}
 peers = {peers}             # multiaddresses of other nodes
 {announce}    # where others reach this node
+{private}    # whether only members get answers, also before it has caught up
 # discover = true                   # whether the node exchanges addresses with its peers
 
 [rpc]
@@ -65,7 +69,7 @@ listen = {rpc_listen}
 {token}      # needed if other machines can connect
 {tls_certificate}    # with it, other machines must speak TLS
 {tls_key}    # key of the certificate
-# urls = []                         # under which clients sign in, if a proxy stands in front
+{urls}    # under which clients sign in, if a proxy stands in front
 # history = true                    # whether the node keeps the histories of accounts
 # niceness = 10                     # how far the RPC gives way to the node, from 0 to 19
 # default_schema = 1                # 0 adds the fields of release 0.1.0a1 to its answers
@@ -141,6 +145,13 @@ class NodeFolder:
     """Where the node finds the passphrase."""
     self_signed: str | None = None
     """Host name or IP address for which a new certificate is made."""
+    is_private: bool = False
+    rpc_url: str = ""
+    """Where clients on other machines reach it."""
+    is_proxied: bool = False
+    """Whether the node cannot tell `rpc_url` by itself."""
+    rpc_certificate: Path | None = None
+    """What clients trust at `rpc_url`."""
 
 
 def write_node_folder(wanted: NodeFolder) -> dict[str, str | None]:
@@ -185,7 +196,11 @@ def new_node_folder(wanted: NodeFolder) -> Iterator[dict[str, str]]:
     Unavailable(`folder_unwritable`); and as `load_config`.
     """
     host, _ = RpcSection(wanted.rpc_listen).address
-    token = None if is_loopback(host) else secrets.token_urlsafe(32)
+    token = (
+        None
+        if is_loopback(host) and not (wanted.is_private or wanted.is_proxied)
+        else secrets.token_urlsafe(32)
+    )
     config = wanted.folder / CONFIG_FILE
     told = {"config": str(config)} | ({"rpc_token": f"see {config}"} if token else {})
     if wanted.self_signed is not None:
@@ -235,6 +250,8 @@ def render_config(wanted: NodeFolder, token: str | None = None) -> str:
         "tls_certificate": wanted.tls_certificate,
         "tls_key": wanted.tls_key,
         "keep_history_days": wanted.keep_history_days,
+        "private": wanted.is_private or None,
+        "urls": [wanted.rpc_url, local_url(wanted.rpc_listen)] if wanted.is_proxied else None,
     }
     if wanted.self_signed is not None:
         chosen |= {"tls_certificate": CERTIFICATE_FILE, "tls_key": CERTIFICATE_KEY_FILE}
@@ -251,6 +268,18 @@ def render_config(wanted: NodeFolder, token: str | None = None) -> str:
         peers=_toml(wanted.peers),
         rpc_listen=_toml(wanted.rpc_listen),
     )
+
+
+def public_certificate(wanted: NodeFolder) -> str:
+    """What members must trust to reach the new node. Raises as `read_public_pem`."""
+    made = wanted.folder / CERTIFICATE_FILE if wanted.self_signed else None
+    return read_public_pem(wanted.rpc_certificate or made) if wanted.rpc_url else ""
+
+
+def local_url(listen: str) -> str:
+    """Where programs on its own machine reach an RPC. They need no TLS."""
+    host, port = RpcSection(listen).address
+    return format_url({"0.0.0.0": "127.0.0.1", "::": "::1"}.get(host, host), port)
 
 
 def _toml(value: object) -> str:

@@ -7,7 +7,7 @@ import typer
 from p2p_aios.cli.shell.display import emit_fields, emit_json, plain_text, print_table
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import current
-from p2p_aios.cli.shell.settings import choose_profile, read_settings, remove_profile
+from p2p_aios.system.settings import choose_profile, read_settings, remove_profile
 
 app = new_group("Saved settings: a node, its token, and a key. `aios init NAME` creates a profile.")
 ProfileArgument = Annotated[str, typer.Argument(metavar="PROFILE", help="Name of the profile.")]

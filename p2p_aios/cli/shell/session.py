@@ -16,10 +16,11 @@ from typing import TYPE_CHECKING, Any, Final, TypeVar
 
 import typer
 
-from p2p_aios.cli.shell.settings import Settings, read_settings
 from p2p_aios.codec.url import parse_url
 from p2p_aios.errors import Invalid
 from p2p_aios.system.paths import find_home
+from p2p_aios.system.settings import Profile, Settings, read_settings
+from p2p_aios.system.terminal import warn
 
 if TYPE_CHECKING:
     from p2p_aios.crypto.keys import KeyPair
@@ -55,6 +56,16 @@ class Session:
     """Keys by their files, so that nobody is asked twice for a passphrase."""
     asked: set[str] = field(default_factory=set, repr=False, compare=False)
     """Has "node" once the command has asked it, and "names" once it has read those of members."""
+    saved: Profile = field(default_factory=Profile)
+    """The profile in use."""
+    saved_name: str | None = None
+    is_rpc_named: bool = False
+    """Whether the command line or the environment names the node. Then no other one is asked."""
+
+    @property
+    def urls(self) -> list[str]:
+        """The nodes to ask, one after the other."""
+        return [self.rpc, *([] if self.is_rpc_named or self.token else self.saved.spare_urls)]
 
     @property
     def home(self) -> Path:
@@ -88,7 +99,7 @@ class Session:
 
         signer = None if self.token else self.find_signer
         return Client(
-            self.rpc,
+            self.urls,
             self.token,
             checked=checked,
             outboxes=self.outboxes,
@@ -113,26 +124,32 @@ def open_session(
     profile: str | None = None,
     checkpoint: Path | None = None,
     unlock: "Callable[[str], KeyPair] | None" = None,
+    role: str | None = None,
 ) -> Session:
     """Create the session. The command line goes first, then the environment, then the profile.
 
     profile: its name, empty for none, or None to keep the one of the previous session. Plugins open
-    the session a second time.
+    the session a second time. role: what the command needs of a member, if no profile is named.
 
-    Raises Invalid: `unknown_profile`, `settings_malformed`; Unavailable(`settings_unreadable`);
-    typer.BadParameter for a malformed URL.
+    Raises Invalid: `unknown_profile`, `profile_ambiguous`, `settings_malformed`;
+    Unavailable(`settings_unreadable`); typer.BadParameter for a malformed URL.
     """
     home, before = find_home("AIOS_HOME", ".aios"), _CURRENT.get(None)
     if profile is None and before is not None:
         profile, checkpoint = before.profile, checkpoint or before.checkpoint
         unlock = before.unlock
     settings = Settings(None, {}) if home is None else read_settings(home)
-    chosen = settings.find(profile or os.environ.get("AIOS_PROFILE") or None)
+    name = profile or os.environ.get("AIOS_PROFILE") or None
+    if name is None and role is not None:
+        name = profile = settings.choose(role)
+        if len(fitting := settings.fitting(role)) > 1:
+            warn(f"this uses the profile {name}; --profile chooses among {', '.join(fitting)}")
+    chosen = settings.find(name)
     given = rpc or os.environ.get("AIOS_RPC")
     # The token belongs to one node. Do not send it to another one.
     token = None if given and _url(given) != _url(chosen.rpc or RPC_DEFAULT) else chosen.token
     trusted = checkpoint or os.environ.get("AIOS_CHECKPOINT") or chosen.checkpoint
-    authorities = os.environ.get("AIOS_CA_FILE") or chosen.ca_file
+    authorities = chosen.ca_file or os.environ.get("AIOS_CA_FILE")
     session = Session(
         _url(given or chosen.rpc or RPC_DEFAULT),
         is_json,
@@ -143,6 +160,9 @@ def open_session(
         Path(trusted) if trusted else None,
         Path(authorities) if authorities else None,
         unlock,
+        saved=chosen,
+        saved_name=name or settings.default,
+        is_rpc_named=bool(given),
     )
     _CURRENT.set(session)
     return session
@@ -158,7 +178,14 @@ def _url(place: str) -> str:
 
 def reopen_session(rpc: str | None, as_json: bool) -> None:
     """Add options that a command has parsed itself, as those of other packages do."""
-    open_session(rpc or current().rpc, as_json or current().is_json)
+    before = current()
+    named = before.rpc if before.is_rpc_named else None
+    open_session(rpc or named, as_json or before.is_json).unlocked.update(before.unlocked)
+
+
+def change_session(**changes: Any) -> None:
+    """For a command that finds its node by itself."""
+    _CURRENT.set(replace(current(), **changes))
 
 
 def current() -> Session:
@@ -187,7 +214,7 @@ def ask(
     checked = checked or session.read_trusted()
 
     async def run() -> T:
-        asked = replace(session, rpc=rpc, token=None) if rpc else session
+        asked = replace(session, rpc=rpc, token=None, is_rpc_named=True) if rpc else session
         async with asked.client(checked) as client:
             answer = await question(client)
             if file is not None and client.trusted not in (None, checked):

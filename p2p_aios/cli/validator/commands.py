@@ -15,13 +15,14 @@ from p2p_aios.cli.shell.arguments import (
     parse_owner,
 )
 from p2p_aios.cli.shell.display import emit_table
+from p2p_aios.cli.shell.keyring import key_address
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import new_group
-from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.cli.shell.session import ask, change_session, current
 from p2p_aios.cli.shell.signing import NoWaitOption, Signing, submit
 from p2p_aios.crypto.beacon import beacon_chain, beacon_seed
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.registry.queries import Validators
 from p2p_aios.types.registry import BackValidator, RegisterValidator, RetireValidator, peer_claim
 from p2p_aios.units import Address, Amount, format_amount, parse_amount
@@ -44,13 +45,13 @@ def show_list() -> None:
 @app.command()
 def register(
     owner: Annotated[
-        bytes,
+        bytes | None,
         typer.Option(
             parser=checked(parse_owner),
             metavar="ADDRESS|KEY",
-            help="Account that gets the rewards, and later the bond.",
+            help="Account that gets the rewards, and later the bond. Default: its owner.pem.",
         ),
-    ],
+    ] = None,
     config: ConfigOption = Path("node.toml"),
     bond: Annotated[
         int | None,
@@ -69,7 +70,8 @@ def register(
 
     The key of the validator pays bond and fee, so send it some coins first. The node should already
     run. It gets a seat when it has enough influence: its own, and that of its backers. A closed
-    network must admit the key first: see `aios network admit`.
+    network must admit the key first: see `aios network admit`. In a private network, this asks the
+    node itself, which must have caught up.
 
     \b
     aios node init mynode --genesis genesis.json --validator
@@ -81,7 +83,9 @@ def register(
     from p2p_aios.node.config import load_config
     from p2p_aios.node.identity import load_identity
 
-    identity = load_identity(load_config(config), passphrase_file)
+    if owner is None and not config.with_name("owner.pem").exists():
+        raise typer.BadParameter("name the account that gets the rewards with --owner")
+    identity = load_identity(loaded := load_config(config), passphrase_file)
     key = identity.validator
     if key is None:
         raise Invalid(
@@ -89,6 +93,8 @@ def register(
             f"{config} names no validator_key; `aios node init --validator` makes one",
         )
     current().signers.append(lambda: key)
+    if loaded.network.private:
+        _use_own_node(loaded.rpc.listen, loaded.rpc.token)
     chain_id, genesis = ask(lambda client: client.chain())
     locked = Amount(genesis.params.validator_bond_min if bond is None else bond)
     account = ask(lambda client: client.account(key.address))
@@ -104,13 +110,23 @@ def register(
     proof = identity.peer.sign_digest(peer_claim(chain_id, key.address))
     action = RegisterValidator(
         key.public_key,
-        Address(owner),
+        Address(owner or key_address(str(config.with_name("owner.pem")))),
         peer_id_of(identity.peer.secret),
         proof,
         chain.anchor,
         locked,
     )
     submit(Signing(fee=fee, no_wait=no_wait, timeout_s=timeout_s), action, key=key)
+
+
+def _use_own_node(listen: str, token: str | None) -> None:
+    """A small committee would stop if a node that cannot vote got a seat."""
+    from p2p_aios.cli.node.folder import local_url
+
+    change_session(rpc=local_url(listen), token=token, checkpoint=None, is_rpc_named=True)
+    status = ask(lambda client: client.status())
+    if status.is_syncing or not status.peers or not status.height:
+        raise Unavailable("node_not_ready", "your node has not caught up yet; try again later")
 
 
 @app.command()

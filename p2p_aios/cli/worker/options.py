@@ -70,8 +70,9 @@ class ChainOptions:
 
     def open_nodes(self, as_json: bool) -> list[str]:
         """The URLs of the nodes. The first one becomes that of the session."""
-        urls: list[str] = []
-        for given in reversed(self.rpc or [current().rpc]):
+        reopen_session(None, as_json)
+        urls = [] if self.rpc else current().urls
+        for given in reversed(self.rpc or ()):
             reopen_session(given, as_json)
             urls.insert(0, current().rpc)
         return list(dict.fromkeys(urls))

@@ -44,6 +44,22 @@ class Profile:
     """File with a committee. With it, commands check the answers of the node."""
     ca_file: str | None = None
     """File with further authorities for https, or with the node's own certificate."""
+    others: str | None = None
+    """URLs of further nodes, separated by spaces. They are used only without a token."""
+    chain: str | None = None
+    """This and the rest are of a member of a private network. In hex."""
+    member: str | None = None
+    roles: str | None = None
+    """Separated by spaces."""
+    ticket: str | None = None
+    """Public key of the invitation with which it has joined, in hex."""
+
+    def has_role(self, role: str) -> bool:
+        return role in (self.roles or "").split()
+
+    @property
+    def spare_urls(self) -> list[str]:
+        return [] if self.token else (self.others or "").split()
 
 
 @dataclass(frozen=True, slots=True)
@@ -63,6 +79,28 @@ class Settings:
                 "unknown_profile", f"there is no profile {name!r}; your profiles: {known}"
             )
         return self.profiles[name]
+
+    def choose(self, role: str) -> str | None:
+        """The default profile; if it lacks the role, the one of its network that has it.
+
+        Raises Invalid(`profile_ambiguous`), and as `find`.
+        """
+        fitting = self.fitting(role)
+        if self.default in fitting or not fitting:
+            return self.default
+        if len(fitting) > 1:
+            why = f"several profiles are of a {role}; choose with --profile: {', '.join(fitting)}"
+            raise Invalid("profile_ambiguous", why)
+        return fitting[0]
+
+    def fitting(self, role: str) -> list[str]:
+        """The profiles with this role in the network of the default one."""
+        chain = self.find(None).chain
+        return [
+            name
+            for name, profile in self.profiles.items()
+            if profile.chain == chain and profile.has_role(role)
+        ]
 
 
 def read_settings(home: Path) -> Settings:

@@ -1,0 +1,143 @@
+"""`aios network invite` and `nodes`."""
+
+import shlex
+import time
+from dataclasses import replace
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2p_aios.cli.network.founding import name_parser
+from p2p_aios.cli.shell.arguments import KeyOption, OutOption, PassphraseOption, checked, unlock
+from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, text_of, warn
+from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.codec import schema
+from p2p_aios.codec.durations import parse_duration
+from p2p_aios.codec.url import parse_url
+from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.ledger.membership.queries import list_invitations
+from p2p_aios.ledger.query import NoParameters
+from p2p_aios.system.files import make_parents, write_new
+from p2p_aios.system.refusal import reason
+from p2p_aios.types.membership import NAME_BYTES_MAX, InviteMember, MemberRole
+from p2p_aios.units import Millis
+
+if TYPE_CHECKING:
+    from p2p_aios.sdk import Client
+
+
+def invite(
+    name: Annotated[
+        str,
+        typer.Argument(metavar="NAME", parser=name_parser(NAME_BYTES_MAX), help="Of the guest."),
+    ],
+    roles: Annotated[
+        list[str],
+        typer.Option("--role", help="site, researcher, auditor or validator. Repeat it for more."),
+    ],
+    out: OutOption,
+    expires: Annotated[str, typer.Option(metavar="TIME", help="For how long it works.")] = "7d",
+    key: KeyOption = "default",
+    passphrase_file: PassphraseOption = None,
+) -> None:
+    """As a validator: write a file with which an organisation joins, once.
+
+    Whoever uses the file first becomes the member, so send it on a confidential channel.
+
+    \b
+    aios network invite "East Clinic" --role site -o east.invite
+    """
+    from p2p_aios.crypto.keystore import generate_key
+
+    if not {role.upper() for role in roles} <= MemberRole.__members__.keys():
+        raise typer.BadParameter("--role must be site, researcher, auditor or validator")
+    chosen = tuple(sorted({MemberRole[role.upper()] for role in roles}))
+    end_ms = Millis(time.time_ns() // 10**6 + checked(parse_duration)(expires))
+    ticket, signer = generate_key(), unlock(key, passphrase_file)
+    terms = InviteMember(ticket.public_key, name, chosen, end_ms)
+    is_granted = ask(lambda client: _issue(client, signer, terms, ticket, out))
+    end = {"expires_ms": end_ms} if current().is_json else {"expires": text_of(end_ms, Millis)}
+    emit_fields({"name": name, "file": str(out), **end, "is_granted": is_granted})
+    if not is_granted:
+        warn(
+            "it works when validators with more than 2/3 of the weight agree; ask the others to "
+            f"run `aios network admit {shlex.quote(name)}`"
+        )
+
+
+async def _issue(
+    client: "Client", key: KeyPair, terms: InviteMember, ticket: KeyPair, out: Path
+) -> bool:
+    """The file comes first, so that no ticket is lost. Returns whether it has enough votes."""
+    from p2p_aios.cli.network.profiles import read_nodes
+    from p2p_aios.sdk.invitation import Invitation, encode_invitation
+
+    if not (known := tuple(read_nodes())):
+        why = "your profile lists no node for guests; use `aios network nodes --add URL`"
+        raise Invalid("nodes_malformed", why)
+    _, genesis = await client.chain()
+    trusted = replace(await client.checkpoint(), is_lasting=True)
+    invitation = Invitation(genesis.network, trusted, known, terms.name, terms.roles, ticket.secret)
+    try:
+        make_parents(out)
+        write_new(out, encode_invitation(invitation))
+    except FileExistsError:
+        raise Invalid("file_exists", f"{out} exists already; choose another file") from None
+    except OSError as error:
+        raise Unavailable("file_unwritable", f"cannot write {out}: {reason(error)}") from None
+    try:
+        await client.send_and_wait(key, terms)
+    except Invalid:
+        out.unlink()
+        raise
+    except Unavailable:
+        warn(f"{out} may still become valid: see `aios network members`")
+        raise
+    listed = await client.read(list_invitations, NoParameters())
+    return any(record.terms == terms and record.is_granted for record in listed)
+
+
+def nodes(
+    add: Annotated[
+        str | None, typer.Option(metavar="URL", help="Add this node, or renew its certificate.")
+    ] = None,
+    certificate: Annotated[
+        Path | None, typer.Option(metavar="FILE", help="Its certificate, or its own authority.")
+    ] = None,
+    peer: Annotated[str, typer.Option(metavar="ADDRESS", help="From `aios node address`.")] = "",
+    remove: Annotated[str | None, typer.Option(metavar="URL", help="Forget this node.")] = None,
+) -> None:
+    """Show or change the nodes that you know. Guests use them, and invitations pass them on.
+
+    \b
+    aios network nodes
+    aios network nodes --add https://west.example.org:8645 --certificate west.crt
+    """
+    from p2p_aios.cli.network.profiles import read_nodes, save_nodes
+    from p2p_aios.network.identity import parse_address
+    from p2p_aios.sdk.failover import NODES_MAX
+    from p2p_aios.sdk.invitation import KnownNode, read_public_pem
+
+    if (profile := current().saved_name) is None:
+        raise Invalid("unknown_profile", "you have no profile; `aios init` makes one")
+    known = {node.url: node for node in read_nodes()}
+    if add is None and (certificate or peer):
+        raise typer.BadParameter("--certificate and --peer need --add")
+    if remove is not None and known.pop(parse_url(remove), None) is None:
+        raise typer.BadParameter(f"{remove} is not in the list of `aios network nodes`")
+    if peer:
+        parse_address(peer)
+    if add is not None:
+        old = known.get(url := parse_url(add), KnownNode(url))
+        pem = read_public_pem(certificate) or old.certificate
+        known[url] = KnownNode(url, pem, peer or old.peer).check()
+    if add or remove:
+        if not 1 <= len(known) <= NODES_MAX:
+            raise Invalid("nodes_malformed", f"the list must have 1 to {NODES_MAX} nodes")
+        save_nodes(profile, current().saved, list(known.values()))
+    if current().is_json:
+        emit_json([*map(schema.to_json, known.values())])
+    else:
+        print_table(("url", "peer"), [[node.url, node.peer or "-"] for node in known.values()])
