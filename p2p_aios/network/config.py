@@ -1,5 +1,6 @@
 """Configuration of the network."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Final
@@ -34,6 +35,10 @@ class NetworkConfig:
     """Whether the node exchanges addresses with its peers, and connects to nodes that it finds."""
     book: Path | None = None
     """File of the address book. Without one, the book ends with the process."""
+    is_private: bool = False
+    """Whether the network is known to be private, whatever an old state says."""
+    admits: Callable[[bytes], bool] = lambda _: True
+    """The gate: whether there may be a connection with this peer, in either direction."""
 
     @property
     def chain_tag(self) -> str:

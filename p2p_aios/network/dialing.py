@@ -59,6 +59,15 @@ def explain(address: PeerAddress, error: BaseException) -> Unavailable:
     return _failed(address, "no answer in time" if is_silent else "the handshake failed")
 
 
+def barred(address: PeerAddress) -> Unavailable:
+    return _failed(address, "by the blocks of this node, it is no member of the private network")
+
+
+def turned_away(address: PeerAddress) -> Unavailable:
+    why = f"{address.address}: it closes the connection after the handshake"
+    return Unavailable("dial_failed", why, found=None, is_turned_away=True)
+
+
 async def _look_up(name: str, family: int) -> list[str]:
     """Not with the function of Trio: slow name servers would use up the threads of the node."""
     limiter = _RESOLVING.get(trio.CapacityLimiter(RESOLVING_MAX))

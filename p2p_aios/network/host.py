@@ -3,7 +3,8 @@
 In py-libp2p 0.8.1, an exception in a stream handler ends the whole process, and misbehaving peers
 are not recorded. Here `_serve_stream` catches the exceptions of all inbound streams. `admission`
 decides about each connection. A peer that sends invalid data is disconnected and refused for a
-limited time.
+limited time. The gate of a private network (`NetworkConfig.admits`) is asked right after the
+handshake, before the first stream of any protocol. Its refusal is no penalty.
 """
 
 import logging
@@ -27,13 +28,14 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.network.admission import Admission, ConnectionInfo, StrangersShare
 from p2p_aios.network.config import NetworkConfig
-from p2p_aios.network.dialing import explain, resolve
+from p2p_aios.network.dialing import barred, explain, resolve
 from p2p_aios.network.identity import PeerAddress, address_of, announced_address, format_peer
 from p2p_aios.network.lifetime import open_shielded
 from p2p_aios.network.overrides import install_overrides
 from p2p_aios.network.penalties import CROWDING, GARBAGE, NUISANCE, Penalties
 from p2p_aios.network.swarm import UPGRADE_S_MAX, GuardedSwarm, require_free
 from p2p_aios.network.wire import Stream
+from p2p_aios.system.refusal_log import RefusalLog
 
 INBOUND_STREAMS_MAX: Final = 64
 """Largest number of open inbound streams of one peer."""
@@ -77,6 +79,7 @@ class Host:
         self._announced = None if announce is None else announced_address(announce, self.peer)
         self._admission = Admission(self.peer, config.connections_max, config.known_reserved)
         self.penalties = Penalties()
+        self._refusals = RefusalLog(log)
         self._swarm = GuardedSwarm(key_pair, peer_id, config.connections_max, self._admit)
         self.lib = BasicHost(self._swarm, disable_identify_address_discovery=True)
         """The host of libp2p. Only this package may use it."""
@@ -148,6 +151,8 @@ class Host:
         """
         if self.is_connected(address.peer):
             return
+        if not self.config.admits(address.peer):
+            raise barred(address)
         failures = []
         for place in await resolve(address):
             try:
@@ -227,6 +232,20 @@ class Host:
         if peer == self.peer or not self.penalties.penalize(peer, points, trio.current_time()):
             return
         log.warning("peer=%s banned why=%s", format_peer(peer), why)
+        self._drop(peer)
+
+    def enforce_gate(self) -> None:
+        """Close the connections that the gate would refuse now."""
+        for connection in self._swarm.get_connections():
+            if not self._passes_gate(link := _link(connection.muxed_conn)):
+                self._drop(link.peer)
+
+    def _passes_gate(self, link: ConnectionInfo) -> bool:
+        if not (passes := self.config.admits(link.peer)):
+            self._refusals.note(f"peer={format_peer(link.peer)} at {link.host}", "no member's node")
+        return passes
+
+    def _drop(self, peer: bytes) -> None:
         try:
             # Do this in another task: the caller may belong to the connection that is closed.
             self._swarm.manager.run_task(self.disconnect, peer)
@@ -242,6 +261,8 @@ class Host:
         return address_group(links[0].host) if links else ""
 
     def _admit(self, connection: Any) -> str | None:
+        if not self._passes_gate(_link(connection)):
+            return "the peer is no member"
         if self.is_banned(connection.peer_id.to_bytes()):
             return "the peer is banned"
         held = [_link(c.muxed_conn) for c in self._swarm.get_connections() if not c.is_closed]

@@ -13,6 +13,7 @@ from typing import Final
 import trio
 
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.network.dialing import turned_away
 from p2p_aios.network.host import Host, PeerConnection
 from p2p_aios.network.identity import PeerAddress, format_peer, parse_address
 
@@ -138,7 +139,8 @@ class ConfiguredPeers:
                 failures = 0
                 while not self._host.is_connected(peer):
                     await self._dial_any(peer, failures)
-                    failures += 1
+                    # Our own gate may open with any block, and to ask it costs little.
+                    failures = failures + 1 if self._host.config.admits(peer) else 2
                     if not self._host.is_connected(peer):
                         await self._await_arrival(peer, _delay_s(failures))
                 self._failures.pop(peer, None)
@@ -159,6 +161,8 @@ class ConfiguredPeers:
         address = addresses[attempt % len(addresses)]
         try:
             await self._host.dial(address)
+            if await self._host.wait_chain(peer) is None and not self._host.is_connected(peer):
+                raise turned_away(address)
             log.info("peer=%s connected address=%s", format_peer(peer), address.address)
         except Unavailable as error:
             log.debug("peer=%s %s", format_peer(peer), error.message)

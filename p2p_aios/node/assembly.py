@@ -26,6 +26,7 @@ from p2p_aios.node.parts import Parts
 from p2p_aios.node.peers.answering import Answering
 from p2p_aios.node.peers.blobs import BlobService
 from p2p_aios.node.peers.catchup import SyncDriver
+from p2p_aios.node.peers.gate import guarded
 from p2p_aios.node.peers.introductions import Introductions
 from p2p_aios.node.peers.ipfs import Announcements, PublicBlocks
 from p2p_aios.node.pool.transactions import TransactionPool
@@ -74,9 +75,10 @@ async def open_parts(
         chain = await open_chain(genesis, store, SerialWriter(), program.rulebook)
         blob_store, columns = _open_files(stack, config, chain)
         network = await stack.enter_async_context(
-            open_network(network_config(config, chain.chain_id, identity))
+            open_network(guarded(network_config(config, chain.chain_id, identity), chain))
         )
         finality = Finality(chain)
+        finality.listen(lambda _final, _certificate: network.host.enforce_gate())
         follow_checkpoint(chain, finality, checkpoint)
         transactions = TransactionPool(chain, network.gossip)
         committee = CommitteeMap(chain, network)
@@ -245,6 +247,7 @@ def network_config(config: NodeConfig, chain: Hash, identity: NodeKeys) -> Netwo
         announce=config.network.announce,
         discovers=config.network.discover,
         book=config.node.data / "peers.json",
+        is_private=config.network.private,
     )
 
 

@@ -25,6 +25,7 @@ from p2p_aios.node.identity import NodeKeys, load_genesis, load_identity
 from p2p_aios.node.logs import configure_logging
 from p2p_aios.node.metrics import Metrics
 from p2p_aios.node.parts import Parts
+from p2p_aios.node.peers.gate import run_scout
 from p2p_aios.node.program import PROGRAM, NodeProgram
 from p2p_aios.node.serving.process import open_rpc_process
 from p2p_aios.sdk.names import NAMES_S, label_members
@@ -129,6 +130,7 @@ async def serve_node(
         _wire(parts, rpc, spreader, metrics)
         nursery.start_soon(parts.transactions.run)
         nursery.start_soon(parts.catchup.run)
+        nursery.start_soon(run_scout, parts)
         nursery.start_soon(spreader.run)
         nursery.start_soon(Checkup(parts, config, program.rulebook).run)
         if parts.announcements is not None:

@@ -26,7 +26,7 @@ def check_peers(config: NodeConfig, chain_id: Hash | None) -> Iterator[Finding]:
         yield Finding("peers", "warning", "network.peers is empty", remedy)
     own = None if chain_id is None else chain_id[:CHAIN_TAG_BYTES].hex()
     for handshake in trio.run(connections.shake_hands, peers[:PEERS_DIALLED_MAX]):
-        yield _judge(handshake, own)
+        yield _judge(handshake, own, is_private=config.network.private)
 
 
 def check_announced(config: NodeConfig) -> Iterator[Finding]:
@@ -40,7 +40,7 @@ def check_announced(config: NodeConfig) -> Iterator[Finding]:
         yield Finding("peers", "fault", f"network.announce is {announce!r}", remedy)
 
 
-def _judge(handshake: Handshake, own: str | None) -> Finding:
+def _judge(handshake: Handshake, own: str | None, *, is_private: bool) -> Finding:
     address, failure, tag = handshake.address, handshake.failure, handshake.chain_tag
     if isinstance(failure, Invalid):
         return Finding("peers", "fault", failure.message, ASK_ADDRESS)
@@ -51,7 +51,10 @@ def _judge(handshake: Handshake, own: str | None) -> Finding:
         return Finding("peers", "warning", f"cannot reach {failure.message}", remedy)
     if tag is None:
         detail = f"{address} answers, but does not name its chain"
-        return Finding("peers", "warning", detail, "try again: it may have no room for more peers")
+        if is_private:
+            return Finding("peers", "ok", f"{detail} to this check, whose key is no member's")
+        remedy = "try again: it may have no room for more peers, or its network is private"
+        return Finding("peers", "warning", detail, remedy)
     if tag and own is not None and tag != own:
         return finding_of(connections.wrong_chain(own, {address: tag}, is_fatal=True), "peers")
     kind = f"follows chain {tag}…" if tag else "is no node of AIOS, but perhaps one of IPFS"

@@ -44,6 +44,15 @@ def check_connections(network: Network, *, is_stuck: bool) -> Iterator[NodeProbl
         yield wrong_chain(host.config.chain_tag, foreign, is_fatal=is_alone)
     if impostors := [each for each in network.peers.failures() if each.details["found"]]:
         yield wrong_peer_id(impostors, is_fatal=is_alone)
+    closed = [each.message for each in network.peers.failures() if "is_turned_away" in each.details]
+    if closed and is_alone:
+        yield NodeProblem(
+            "peers_refuse",
+            f"this node is probably no member of a private network: {name_some(closed)}",
+            True,
+            "a member must claim it with `aios network claim`; in a network that is not private,"
+            " these peers have no room, or have banned it for a while",
+        )
 
 
 def count_peers(network: Network) -> int:

@@ -24,6 +24,7 @@ from p2p_aios.node.diagnosis.problems import Problems
 from p2p_aios.node.joining.download import DownloadProgress, StateDownload
 from p2p_aios.node.joining.pivot import CommitteeWalk, PivotSearch
 from p2p_aios.node.joining.sources import SnapshotSources
+from p2p_aios.node.peers.gate import is_known_private, scouting
 from p2p_aios.sdk.light import require_recent
 from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.store.chain import ChainStore
@@ -77,6 +78,8 @@ async def join_chain(
         ChainStore.open(draft, chain_id(genesis)) as store,
     ):
         before = Height(0) if (tip := old.tip()) is None else tip.height
+        if network.is_private or is_known_private(genesis, old):
+            network = scouting(network)
         try:
             async with unwrapped(), open_network(network) as opened, trio.open_nursery() as nursery:
                 nursery.start_soon(watch_connections, opened, Problems())

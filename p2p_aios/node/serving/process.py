@@ -61,6 +61,7 @@ def rpc_config_of(config: NodeConfig) -> RpcConfig:
         key,
         section.urls,
         announced=next(filter(None, announced), None),
+        is_private=config.network.private,
     )
 
 
