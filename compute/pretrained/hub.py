@@ -12,6 +12,7 @@ import time
 from collections.abc import Callable, Iterator, Mapping
 from contextlib import contextmanager, suppress
 from email.utils import parsedate_to_datetime
+from functools import cache
 from http import HTTPStatus
 from pathlib import Path
 from typing import BinaryIO, Final
@@ -22,9 +23,11 @@ import huggingface_hub
 from huggingface_hub import constants
 from huggingface_hub.errors import HfHubHTTPError, OfflineModeIsEnabled
 from huggingface_hub.utils import build_hf_headers, parse_ratelimit_headers  # type: ignore[attr-defined]
+from huggingface_hub.utils._http import hf_request_event_hook
 
 from compute.pretrained.config import malformed
 from p2p_aios.errors import Invalid, Unavailable
+from p2p_aios.sdk.authorities import read_authorities
 from p2p_aios.system.files import replace_file, try_lock
 from p2p_aios.types.pretrained import HUB_PART
 
@@ -185,7 +188,8 @@ class HubSnapshot:
         except (httpx2.HTTPError, httpx2.InvalidURL, UnicodeError) as fault:
             # Their texts can hold the token, or the password of a proxy.
             raise _unavailable(
-                f"it cannot be reached ({type(fault).__name__}); check the network and HF_ENDPOINT"
+                f"it cannot be reached ({type(fault).__name__}); check the network, HTTPS_PROXY "
+                "and HF_ENDPOINT"
             ) from None
 
     @contextmanager
@@ -279,6 +283,8 @@ def _asked_wait_s(headers: Mapping[str, str]) -> float:
 
 def _check_proxy() -> None:
     """The client reads the proxies when it is made. Its errors can repeat their passwords."""
+    if os.environ.get("AIOS_CA_FILE"):
+        _trust_own_authorities()
     try:
         huggingface_hub.get_session()
     except ImportError:
@@ -288,6 +294,15 @@ def _check_proxy() -> None:
             "ALL_PROXY, HTTPS_PROXY and HTTP_PROXY take addresses that begin with http://, "
             "https://, socks5:// or socks5h://; check them, and NO_PROXY"
         ) from None
+
+
+@cache
+def _trust_own_authorities() -> None:
+    """The library's own client knows only $SSL_CERT_FILE. Raises as `read_authorities`."""
+    hooks, tls = {"request": [hf_request_event_hook]}, read_authorities()
+    huggingface_hub.set_client_factory(
+        lambda: httpx2.Client(event_hooks=hooks, follow_redirects=True, timeout=None, verify=tls)
+    )
 
 
 def _keep(draft: Path, blob: Path, file: str) -> None:

@@ -53,7 +53,7 @@ class HubClient:
             headers={b"accept-encoding": b"identity"}
             | ({b"authorization": bearer} if bearer else {}),
             timeout=httpx.Timeout(ANSWER_S_MAX, connect=CONNECT_S_MAX),
-            **httpx_options(httpx, self.url),
+            **httpx_options(self.url),
         )
 
     async def __aenter__(self) -> "HubClient":

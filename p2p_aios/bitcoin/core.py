@@ -12,6 +12,7 @@ gives its other reasons as text. The RPC answers 401 to a wrong password, and gi
 
 import base64
 import re
+import ssl
 from dataclasses import dataclass
 from pathlib import Path
 from time import monotonic, sleep
@@ -27,6 +28,7 @@ from p2p_aios.bitcoin.integers import Data, compact_at
 from p2p_aios.bitcoin.scripts import RAW_FORM, Scripts, find_raw
 from p2p_aios.documents import FileMalformed, FileMissing, FileUnreadable, parse_json, read_file
 from p2p_aios.errors import Invalid, Trait, Unavailable
+from p2p_aios.system.proxies import find_proxy
 from p2p_aios.system.terminal import warn
 
 HEADERS_MAX: Final = 2000
@@ -59,7 +61,11 @@ class Core:
     @classmethod
     def open(cls, url: str, cookie: Path | None = None, wait_s: float | None = WAIT_S) -> "Core":
         # Loading the certificates takes long.
-        client = httpx.Client(timeout=wait_s, trust_env=False, verify=url.startswith("https"))
+        tls = url.startswith("https") and ssl.create_default_context()
+        # Without TLS, a proxy would read the password of the cookie.
+        route = find_proxy(url) if tls else None
+        proxy = None if route is None else httpx.Proxy(route.url, headers=route.login)
+        client = httpx.Client(timeout=wait_s, trust_env=False, verify=tls, proxy=proxy)
         return cls(f"{url.rstrip('/')}/", cookie, client)
 
     def headers(self) -> Blocks:
@@ -182,7 +188,7 @@ def send(http: httpx.Client, method: str, url: str, **content: Any) -> httpx.Res
                 "bitcoin_core_silent",
                 f"Bitcoin Core does not answer ({type(error).__name__}): check that it runs, and "
                 "that --core is its address, such as http://127.0.0.1:8332. On another machine, it "
-                "needs -rpcbind and -rpcallowip",
+                "needs -rpcbind and -rpcallowip, and with https perhaps a place in NO_PROXY",
                 Trait.AGAIN,
             ) from None
         is_busy = response.status_code == httpx.codes.SERVICE_UNAVAILABLE

@@ -32,11 +32,13 @@ def open_pool(url: str, tls: ssl.SSLContext | None, **limits: Any) -> httpcore.A
     return httpcore.AsyncConnectionPool(ssl_context=tls, network_backend=backend, **limits)
 
 
-def httpx_options(library: Any, url: str, tls: ssl.SSLContext | None = None) -> dict[str, Any]:
-    """Gives a client of httpx or httpx2 the same proxy and authorities. Raises as `find_proxy`."""
+def httpx_options(url: str, tls: ssl.SSLContext | None = None) -> dict[str, Any]:
+    """Gives a client of httpx the same proxy and authorities. Raises as `find_proxy`."""
+    import httpx  # most commands do not need it
+
     proxy = None
     if (route := find_proxy(url)) is not None:
-        proxy = library.Proxy(route.url, ssl_context=_context(route.url, tls), headers=route.login)
+        proxy = httpx.Proxy(route.url, ssl_context=_context(route.url, tls), headers=route.login)
     return {"proxy": proxy, "verify": _context(url, tls) or False, "trust_env": False}
 
 

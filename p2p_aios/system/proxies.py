@@ -52,9 +52,12 @@ class ProxyRoute:
 
 def find_proxy(url: str) -> ProxyRoute | None:
     """None if the server is reached directly. Raises Invalid(`proxy_malformed`)."""
-    variable, value = _read_variable(f"{urlsplit(url).scheme}_proxy")
-    if not value or _is_direct(*(place := host_and_port(url))):
-        return None
+    variable, value = _read_variable(f"{url.partition(':')[0].lower()}_proxy")
+    try:
+        if not value or _is_direct(*(place := host_and_port(url))):
+            return None
+    except ValueError:
+        return None  # the caller's own request says that its URL is malformed
     with suppress(ValueError, Invalid):
         parts = urlsplit(value if "://" in value else f"http://{value}")
         user, _, address = parts.netloc.rpartition("@")

@@ -66,10 +66,11 @@ def read_metrics(url: str, ca_file: Path | None = None) -> str:
     import httpx
 
     from p2p_aios.sdk.authorities import read_authorities
+    from p2p_aios.sdk.outbound import httpx_options
 
     trusted = read_authorities(ca_file)
     asking = httpx.stream(
-        "GET", f"{url}/metrics", timeout=METRICS_S_MAX, trust_env=False, verify=trusted
+        "GET", f"{url}/metrics", timeout=METRICS_S_MAX, **httpx_options(url, trusted)
     )
     with suppress(httpx.HTTPError), asking as response:
         return next(response.iter_bytes(METRICS_BYTES_MAX), b"").decode(errors="replace")
