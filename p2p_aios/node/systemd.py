@@ -1,4 +1,4 @@
-"""The systemd unit that runs a node with this installation of AIOS."""
+"""The systemd units that run a node or a contributor with this installation of AIOS."""
 
 import os
 import pwd
@@ -22,12 +22,16 @@ PRIVATE_VARIABLES: Final = ("HF_TOKEN", "HF_ENDPOINT", "HTTP_PROXY", "HTTPS_PROX
 """They may hold a secret, also within a URL, and every user can read a unit."""
 CACHE_VARIABLES: Final = ("HF_HUB_CACHE", "HF_HOME", "XDG_CACHE_HOME")
 """The first that is set says where pretrained models are kept."""
+WORKER_VARIABLES: Final = (
+    *("AIOS_HOME", "AIOS_PROFILE", "AIOS_RPC", "AIOS_KEY", "AIOS_CHECKPOINT", "AIOS_CA_FILE"),
+    *("SSL_CERT_FILE", "NO_PROXY", "no_proxy", *PUBLIC_VARIABLES, *CACHE_VARIABLES),
+)
 
 _UNIT: Final = """\
-# Written by `aios node service`. After you have changed the node's paths or ports, run it again.
+# Written by `aios {kind} service`. After you have changed paths or ports, run it again.
 
 [Unit]
-Description=AIOS node
+Description=AIOS {kind}
 Wants=network-online.target
 After=network-online.target time-sync.target
 RequiresMountsFor={mounts}
@@ -44,7 +48,7 @@ SyslogIdentifier=aios
 Restart=always
 RestartSec=5
 RestartPreventExitStatus=2 4
-# The node gets SIGTERM, and ends its children itself. It also replaces one that was killed.
+# It gets SIGTERM, and ends its children itself. It also replaces one that was killed.
 KillMode=mixed
 OOMPolicy=continue
 TimeoutStopSec=60
@@ -69,7 +73,7 @@ RestrictNamespaces=yes
 RestrictRealtime=yes
 RestrictSUIDSGID=yes
 LockPersonality=yes
-# The node's sandbox needs seccomp. MemoryDenyWriteExecute would stop the compiler of contracts.
+# The sandbox needs seccomp. MemoryDenyWriteExecute would stop the compiler of contracts.
 SystemCallArchitectures=native
 SystemCallFilter=@system-service seccomp
 SystemCallErrorNumber=EPERM
@@ -100,12 +104,44 @@ def render_unit(config_file: Path, user: str | None, passphrase_file: Path | Non
     return _UNIT.format(
         mounts=f"{_quoted(config_file.parent)} {_quoted(config.node.data.resolve())}",
         user=_escaped(account.pw_name),
-        # systemd puts variables into the arguments, but not into the name of the program.
-        command=" ".join(
-            [_quoted(command[0]), *(_quoted(word.replace("$", "$$")) for word in command[1:])]
-        ),
+        kind="node",
+        command=_command_line(command),
         settings="\n".join(settings),
     )
+
+
+def render_worker_unit(words: list[str], folders: list[Path], passphrase_file: Path | None) -> str:
+    """words: after `aios`. folders: where it may write. Raises as `render_unit`."""
+    command = _command_line(python_command("p2p_aios.cli.main", *words))
+    given = [(name, os.environ[name]) for name in WORKER_VARIABLES if os.environ.get(name)]
+    places = " ".join(_quoted(each.resolve()) for each in folders)
+    settings = [
+        f"WorkingDirectory={_escaped(os.getcwd())}",
+        *(f"Environment={_quoted(f'{name}={value}')}" for name, value in (*_variables(), *given)),
+        "# For secrets, such as HTTPS_PROXY with its password.",
+        f"EnvironmentFile=-{ENVIRONMENT_FILE}",
+        f"ReadWritePaths={places} /tmp",
+        "CapabilityBoundingSet=",
+    ]
+    if passphrase_file is not None:
+        settings.append(_load_credential(passphrase_file))
+        command += f" --passphrase-file ${{CREDENTIALS_DIRECTORY}}/{CREDENTIAL}"
+    return _UNIT.format(
+        kind="worker",
+        mounts=places,
+        user=os.getuid(),
+        command=command,
+        settings="\n".join(settings),
+    )
+
+
+def _command_line(command: tuple[str, ...]) -> str:
+    """systemd puts variables into the arguments, but not into the name of the program."""
+    return " ".join(map(_quoted, (command[0], *(word.replace("$", "$$") for word in command[1:]))))
+
+
+def _load_credential(file: Path) -> str:
+    return f"LoadCredential={CREDENTIAL}:{_escaped(os.path.abspath(file))}"
 
 
 def _find_account(user: str | None, config_file: Path) -> pwd.struct_passwd:
@@ -124,7 +160,7 @@ def _variables() -> list[tuple[str, str]]:
 
 def _credential(config: NodeConfig, passphrase_file: Path | None) -> Iterator[str]:
     if passphrase_file is not None:
-        yield f"LoadCredential={CREDENTIAL}:{_escaped(os.path.abspath(passphrase_file))}"
+        yield _load_credential(passphrase_file)
         return
     keys = filter(None, (config.node.peer_key, config.node.validator_key))
     if config.node.passphrase_file is None and any(read_keystore(k).is_encrypted for k in keys):

@@ -11,6 +11,14 @@ from p2p_aios.cli.shell.files import write_file
 from p2p_aios.cli.shell.session import current
 from p2p_aios.system.terminal import say
 
+CredentialOption = Annotated[
+    Path | None,
+    typer.Option(
+        metavar="FILE",
+        help="File with the passphrase of the keys. Only root must be able to read it.",
+    ),
+]
+
 
 def service(
     config: ConfigOption = Path("node.toml"),
@@ -19,13 +27,7 @@ def service(
         str | None,
         typer.Option(metavar="NAME", help="Who runs the node. Default: the owner of --config."),
     ] = None,
-    passphrase_file: Annotated[
-        Path | None,
-        typer.Option(
-            metavar="FILE",
-            help="File with the passphrase of the keys. Only root must be able to read it.",
-        ),
-    ] = None,
+    passphrase_file: CredentialOption = None,
 ) -> None:
     """Write a systemd unit that runs a node with this installation of AIOS.
 
@@ -35,7 +37,10 @@ def service(
     """
     from p2p_aios.node.systemd import render_unit
 
-    unit = render_unit(config, user, passphrase_file)
+    emit_unit(render_unit(config, user, passphrase_file), out)
+
+
+def emit_unit(unit: str, out: Path | None) -> None:
     if out is not None:
         write_file(out, unit.encode())
         emit_fields({"file": str(out)})

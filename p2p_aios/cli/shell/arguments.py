@@ -241,8 +241,9 @@ def read_first_line(file: Path) -> str:
     """
 
     def check(status: os.stat_result) -> None:
-        # Nobody else can read a pipe.
-        if stat.S_ISREG(status.st_mode) and status.st_mode & 0o077:
+        # Nobody else can read a pipe. The ACL of systemd's credential looks like a group's right.
+        is_credential = str(file.parent) == os.environ.get("CREDENTIALS_DIRECTORY")
+        if stat.S_ISREG(status.st_mode) and status.st_mode & 0o077 and not is_credential:
             raise Invalid(
                 "passphrase_file_mode",
                 f"other users can read {file} (mode {stat.S_IMODE(status.st_mode):04o}); "

@@ -1,0 +1,36 @@
+"""`aios worker service`."""
+
+from pathlib import Path
+from typing import Annotated, Any
+
+import typer
+
+from p2p_aios.cli.node.service import CredentialOption, emit_unit
+from p2p_aios.cli.shell.arguments import StdoutOption
+from p2p_aios.cli.shell.session import current
+
+
+def service(
+    context: typer.Context,
+    options: Annotated[
+        list[str] | None, typer.Argument(help="After --: the options of `aios worker join`.")
+    ] = None,
+    out: StdoutOption = None,
+    passphrase_file: CredentialOption = None,
+) -> None:
+    """Write a systemd unit that runs `aios worker join` as this user, in this folder.
+
+    Join once by hand first. The service reads its proxy from /etc/aios/environment.
+
+    \b
+    aios worker service --out aios-worker.service -- --invite east.invite --data patients.csv
+    """
+    from p2p_aios.node.systemd import render_worker_unit
+
+    group: Any = context.parent
+    words = options or []
+    given = group.command.get_command(group, "join").make_context("join", [*words], group).params
+    folders = [Path(each) for each in (current().home, given["folder"]) if each]
+    root = context.find_root().params
+    first = [f"--{name}={root[name]}" for name in ("rpc", "profile", "checkpoint") if root[name]]
+    emit_unit(render_worker_unit([*first, "worker", "join", *words], folders, passphrase_file), out)
