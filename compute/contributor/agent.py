@@ -26,6 +26,7 @@ from typing import Any, Final, TypeVar
 import trio
 
 from compute.contributor.approval.request import UsedData
+from compute.contributor.approval.task_gate import TaskGate
 from compute.contributor.data.origin import DataOrigin, find_table
 from compute.contributor.log.store import SiteLog
 from compute.contributor.orders import Orders
@@ -98,6 +99,11 @@ class Agent:
         self.folder = folder
         self.log = SiteLog(folder, key.address)
         consent = policy.consent
+        self.gate = TaskGate(folder) if policy.needs_approval else None
+        if policy.needs_approval and not consent.partners:
+            # An approval confirms all the sites that its task names.
+            consent = replace(consent, partners=None)
+        self.consent = consent
         path = find_accounts(folder) if JobKind.TRAIN in policy.kinds else folder / ACCOUNTS.name
         self._accounts, self._origins = path, origins
         names = [origin.name for origin in origins] or [DEFAULT_TABLE]
@@ -129,7 +135,8 @@ class Agent:
     def submitters(self) -> Submitters:
         """Whom its owner lets the data serve, as the chain is told."""
         consent = self._policy.consent
-        return None if consent.is_any_task else tuple(sorted(consent.submitters))
+        asks_owner = self.gate is not None and self.gate.is_private and not consent.submitters
+        return None if consent.is_any_task or asks_owner else tuple(sorted(consent.submitters))
 
     @property
     def protection(self) -> Protection:
@@ -218,7 +225,16 @@ class Agent:
 
     def check_submitter(self, submitter: Address, *, is_task: bool) -> None:
         """Whether the data may serve this account. Raises Invalid(`submitter_not_allowed`)."""
-        self._policy.consent.check_submitter(self.address, submitter, is_task=is_task)
+        if not is_task or self.submitters is not None:
+            self.consent.check_submitter(self.address, submitter, is_task=is_task)
+
+    def may_release(self, work: Hash) -> bool:
+        return self.gate is None or self.gate.desk.may_release(work)
+
+    def check_release(self, work: Hash) -> None:
+        """Before anything of a task leaves. Raises Invalid(`task_not_approved`)."""
+        if not self.may_release(work):
+            raise Invalid("task_not_approved", "it is not approved, or the approval was withdrawn")
 
     async def in_turn(self, asked: TrainRound | RunJob, work: Callable[[], T]) -> T:
         """Do it in a thread, once no other work runs.

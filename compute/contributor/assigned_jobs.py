@@ -15,6 +15,7 @@ from compute.jobs import JobOutput, run_job
 from compute.receipts import make_receipt
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of
+from p2p_aios.errors import Invalid
 from p2p_aios.types.compute import JobKind, SubmitReceipt
 from p2p_aios.types.gateway import Answered, Signed
 from p2p_aios.types.job_work import RunJob
@@ -55,6 +56,8 @@ class AssignedJobs:
 
     async def _train(self, asked: RunJob, blobs: Sequence[bytes]) -> JobOutput:
         agent, outbox = self._agent, self._outbox
+        if agent.gate is not None:
+            raise Invalid("task_not_approved", "a TRAIN job cannot wait for an approval")
         place = (asked.job, 0, cid_of(schema.encode(without_terms(asked))))
 
         def make() -> CommittedUpdate:

@@ -71,7 +71,9 @@ class MaskWork:
         `Orders` and `ResultOutbox.release`."""
         agent = self._agent
         agent.admit(asked.worker, asked.terms, JobKind.TRAIN)
-        found = await self._answer_once(asked, await agent.proven_orders().order_of_step(asked))
+        order = await agent.proven_orders().order_of_step(asked)
+        agent.check_release(asked.task)
+        found = await self._answer_once(asked, order)
         if asked.step is MaskStep.INPUT:
             reveal = RevealUpdate(asked.task, asked.round, found.update, ZERO_HASH, found.budget)
             return agent.sign(asked.terms, reveal, found.blob)

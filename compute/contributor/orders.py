@@ -9,7 +9,7 @@ the last one in its folder.
 
 import logging
 from collections import OrderedDict
-from dataclasses import dataclass, field
+from dataclasses import dataclass, field, replace
 from pathlib import Path
 from typing import Any, Final, Generic, Protocol
 from urllib.parse import urlsplit
@@ -20,12 +20,14 @@ from compute.contributor.signatures import check_keys_signed, check_task_signed
 from p2p_aios.codec.url import is_loopback
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable, require
 from p2p_aios.ledger.compute.records import JOBS, JobStatus
+from p2p_aios.ledger.learning.approvals import TASK_TABLES
 from p2p_aios.ledger.learning.budgets import BUDGETS
 from p2p_aios.ledger.learning.mask_groups import SHARES, members_of, shares_key
 from p2p_aios.ledger.learning.records import (
     ROUNDS,
     ROW_OFFERS,
     TASKS,
+    LearningTask,
     RoundPhase,
     RoundSeat,
     round_key,
@@ -76,6 +78,7 @@ class OrderedRound:
     submitter: Address
     version: Version
     """Of the chapter `learning`, whose rules the task follows."""
+    task: SubmitTask | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -220,7 +223,7 @@ class ProvenOrders:
             raise _differs()
         if spec.masking is not None:
             await check_task_signed(await self._connect(), self._source.chain_id, asked.task, task)
-        return OrderedRound(task.submitter, task.version)
+        return OrderedRound(task.submitter, task.version, spec)
 
     async def order_of_step(self, asked: MaskRound) -> OrderedStep:
         """A round waits for nobody whose group is below its threshold."""
@@ -324,9 +327,12 @@ class ProvenOrders:
         """A proven record, where only what never changes is needed: what somebody has ordered."""
         place = (table.prefix, key)
         if place not in self._read:
-            record = await self._record(table, key)
+            record: Any = await self._record(table, key)
             if record is None:
                 return None
+            is_new = isinstance(record, LearningTask) and record.version >= 3
+            if is_new and (named := await self._record(TASK_TABLES, key)):
+                record = replace(record, spec=replace(record.spec, table=named.name))
             self._read[place] = record
             if len(self._read) > READ_ONCE_MAX:
                 self._read.popitem(last=False)

@@ -17,6 +17,7 @@ LOGGED: Final = "declined a seat, because of "
 NEUTRAL: Final = SeatRefusal("not_trained", "", is_final=False)
 PUBLIC: Final = {
     "submitter_not_allowed": "it does not train for this account",
+    "task_not_approved": "its owner has rejected the task, or has withdrawn from it",
     "protection_too_weak": "it needs more protection; see `aios worker list`",
     "privacy_budget_spent": "its privacy budget does not allow another update with this noise",
     "unknown_partner": "it shares its noise only with contributors that its owner has named",

@@ -65,7 +65,7 @@ class RoundWork:
         """
         agent = self._agent
         agent.admit(asked.worker, asked.terms, JobKind.TRAIN)
-        if (found := await self._find(asked)) is not None:
+        if (found := await self._find(asked)) is not None and agent.may_release(asked.task):
             return agent.sign(asked.terms, self._commitment(asked, found))
         orders = agent.proven_orders() if _is_masked(asked) else agent.orders
         order = None if orders is None else await orders.order_of_round(asked)
@@ -77,11 +77,14 @@ class RoundWork:
         # The same work with another proof gets no second try after a refusal.
         asked = replace(asked, proof=None)
         try:
+            if agent.gate is not None:
+                agent.gate.check_order(asked, order)
             if order is not None:
                 agent.check_submitter(order.submitter, is_task=True)
             await agent.open_table(_table_of(asked))
             prepare = partial(self._prepare, asked, blobs[0], demands, version)
             committed = await agent.in_turn(asked, prepare)
+            agent.check_release(asked.task)
             # Not in that thread: it also goes on when nobody waits for its result any more.
             if not _is_masked(asked):
                 release = partial(self._outbox.release, committed)
@@ -100,6 +103,7 @@ class RoundWork:
         found = await self._find(asked)
         if found is None:
             raise Invalid("not_committed", f"nothing committed in round {asked.round}")
+        self._agent.check_release(asked.task)
         reveal = RevealUpdate(found.task, found.round, found.update, found.salt)
         return self._agent.sign(asked.terms, reveal, found.blob)
 
@@ -150,7 +154,10 @@ class RoundWork:
         return replace(committed, budget=agent.state_budget(charge))
 
     def _train(self, asked: TrainRound, base: Int32s, demands: TaskDemands | None) -> bytes:
-        task, trainer = asked.specification, self._agent.table(_table_of(asked)).trainer
+        task, table = asked.specification, self._agent.table(_table_of(asked))
+        if (gate := self._agent.gate) is not None:
+            gate.check_training(asked, table.used(demands.features if demands else None))
+        trainer = table.trainer
         if task is not None and shares_noise(task):
             demands = require(demands, "the task is specified")
             return write_parameters(trainer.sum_gradients(task, base, demands, asked.worker))

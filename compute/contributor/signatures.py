@@ -6,6 +6,7 @@ transactions are fetched without proofs: each is believed only for its own signa
 
 from collections.abc import Iterable, Mapping
 from contextlib import suppress
+from dataclasses import replace
 from typing import Final
 
 from p2p_aios.crypto.keys import address_of, format_address, is_signed
@@ -14,7 +15,7 @@ from p2p_aios.ledger.learning.records import LearningTask
 from p2p_aios.sdk.client import Client
 from p2p_aios.types.action import Action
 from p2p_aios.types.history import AccountHistory, HistoryEntry
-from p2p_aios.types.learning import Round, TaskId
+from p2p_aios.types.learning import Round, SubmitTask, TaskId
 from p2p_aios.types.masking import AdvertiseKeys, RoundKeys
 from p2p_aios.types.transaction import Transaction, transaction_id
 from p2p_aios.types.views import BlockView, TransactionStatus
@@ -25,20 +26,26 @@ ENTRIES_MAX: Final = 8
 BLOCKS_AT_ONCE: Final = 16
 
 
-async def check_task_signed(client: Client, chain: Hash, id: TaskId, task: LearningTask) -> None:
+async def check_task_signed(client: Client, chain: Hash, id: TaskId, task: LearningTask) -> str:
     """The id of a task is the hash of its transaction. So all who sign keys for this id agree on
-    the threshold and the noise. Raises Invalid(`order_unsigned`), and as `Client.transaction`."""
-    await check_order_signed(client, chain, id, task.spec, task.submitter)
+    the threshold and the noise. Returns its purpose, which the state does not have.
+
+    Raises Invalid(`order_unsigned`), and as `Client.transaction`."""
+    return await check_order_signed(client, chain, id, task.spec, task.submitter)
 
 
 async def check_order_signed(
     client: Client, chain: Hash, id: Hash, spec: Action, submitter: Address
-) -> None:
+) -> str:
     """Of a task or a study. Raises as `check_task_signed`."""
     signed = (await client.request("tx.get", TransactionStatus, id=id.hex())).transaction
-    found = (transaction_id(signed.body), signed.body.action, _signer_of(signed, chain))
+    action, purpose = signed.body.action, ""
+    if isinstance(action, SubmitTask):
+        action, purpose = replace(action, purpose=""), action.purpose
+    found = (transaction_id(signed.body), action, _signer_of(signed, chain))
     if found != (id, spec, submitter):
         raise Invalid("order_unsigned", "the submitter has not signed what the state shows")
+    return purpose
 
 
 async def check_keys_signed(

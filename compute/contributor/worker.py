@@ -44,6 +44,7 @@ from compute.contributor.registration import (
 )
 from compute.contributor.requests import default_answers
 from p2p_aios.crypto.keys import KeyPair, format_address
+from p2p_aios.errors import Invalid
 from p2p_aios.sdk.client import Client
 from p2p_aios.system.children import python_command
 from p2p_aios.system.support import require_linux
@@ -95,6 +96,9 @@ async def run_worker(config: WorkerConfig, key: KeyPair, notices: WorkerCallback
     `open_rows`, `Consent.check_rows`, `check_token`, `claim_folder`,
     `ProvenOrders.wait_proven`, `register`, `holding_folder`.
     """
+    if config.policy.needs_approval:
+        why = "only a standalone contributor asks for approvals; join with --rpc, without --address"
+        raise Invalid("task_not_approved", why)
     require_linux("a Ray cluster", "join with --rpc, and without --address")
     with holding_folder(config.folder):
         await _run(config, key, notices)

@@ -32,7 +32,7 @@ from p2p_aios.sdk import Client
 from p2p_aios.sdk.datasets.documents import name_in, read_document
 from p2p_aios.system.terminal import escape
 from p2p_aios.types.datasets import DatasetId, dataset_id
-from p2p_aios.types.learning import TaskId
+from p2p_aios.types.learning import SubmitTask, TaskId, as_recorded
 from p2p_aios.types.model_records import ModelRecord
 from p2p_aios.types.transaction import transaction_id
 from p2p_aios.types.views import TransactionStatus
@@ -82,7 +82,8 @@ async def trace_model(
     # Its block may be dropped. The id is proof enough.
     sent = (await client.request("tx.get", TransactionStatus, id=task.hex())).transaction.body
     differences = []
-    if transaction_id(sent) != task or sent.action != view.specification:
+    spec = as_recorded(sent.action) if isinstance(sent.action, SubmitTask) else None
+    if transaction_id(sent) != task or spec != view.specification:
         differences.append("the task is not the one that its submitter has signed")
     rounds, found = await repeat_rounds(client, view, on_progress)
     data = view.specification.data

@@ -115,7 +115,7 @@ class SubmitTask(Action, tag=32):
     """What all rounds together cost each contributor. The chain checks it against the noise of
     `protection`. In a masked task, that is the noise of a sum: see `types.shared_noise`."""
     purpose: Annotated[RequestPurpose, Since(3)] = ""
-    """Only the transaction has it: see `as_recorded`."""
+    """This and `table` are empty in the view of a task. Its transaction has them."""
     table: Annotated[TableName, Since(3)] = ""
     """If it names one, only sites that have described their tables get seats."""
 
@@ -329,9 +329,9 @@ def task_documents(task: SubmitTask) -> tuple[Cid, ...]:
     return (*model_documents(task.model), *features)
 
 
-def as_recorded(action: Action) -> Action:
-    """The state keeps a task without its purpose, so that contributors of schema 2 can read it."""
-    return replace(action, purpose="") if isinstance(action, SubmitTask) else action
+def as_recorded(task: SubmitTask) -> SubmitTask:
+    """The task as its record has it. A contributor of schema 2 stops at a newer record."""
+    return replace(task, purpose="", table="")
 
 
 def is_plain_training(task: SubmitTask) -> bool:

@@ -328,6 +328,7 @@ class DutyPerformer:
                 root = require(offer, "an open task uses it").terms.root
                 find = SliceStore(folder / OFFERED).find
                 return (await trio.to_thread.run_sync(find, root, seat.slice))[0]
+        self._agent.check_release(duty.task)
         store = CommitmentStore(folder / COMMITMENTS)
         committed = await trio.to_thread.run_sync(store.find, duty.task, duty.round, round_.base)
         if committed is None:

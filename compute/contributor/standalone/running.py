@@ -8,6 +8,7 @@ import trio
 
 from compute.contributor.agent import Agent, Policy
 from compute.contributor.approval.desk import RequestDesk
+from compute.contributor.approval.tasks import TaskRequests
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.enrolment import holding_folder
 from compute.contributor.loading import await_data, load_granted
@@ -26,6 +27,7 @@ from p2p_aios.ledger.registry.records import CHAIN
 from p2p_aios.params import Params
 from p2p_aios.sdk.client import Client
 from p2p_aios.sdk.names import keep_names
+from p2p_aios.types.compute import JobKind
 from p2p_aios.units import Amount
 
 
@@ -75,9 +77,17 @@ async def _run(
             registered(Amount(0))
 
     site = SiteOpening(key, config.policy, origins, agent.folder, config.cluster, offered)
+    tasks = TaskRequests(agent, agent.gate) if agent.gate and JobKind.TRAIN in agent.kinds else None
+
+    async def attend(visit: NodeVisit) -> None:
+        async with open_tasks() as errands:
+            if tasks is not None:
+                errands.start_soon(tasks.attend, visit)
+            await site.attend(visit)
+
     async with open_tasks() as nursery, AsyncExitStack() as stack:
         # After a crash, a reveal may be due. It must not wait for the data.
-        nursery.start_soon(follow_chain, agent, orders, contact, keep, site.attend)
+        nursery.start_soon(follow_chain, agent, orders, contact, keep, attend)
         await stack.enter_async_context(site.open())
         if not is_worker:
             await trio.sleep_forever()
@@ -94,6 +104,8 @@ async def _run(
             nursery.start_soon(await_data, config.data, config.policy, agent, key)
         else:
             await trio.to_thread.run_sync(agent.receive, data)
+        if tasks is not None:
+            await tasks.ready.wait()
         if config.offer is not None:
             place.begin(replace(config.offer, speed=await trio.to_thread.run_sync(measure_speed)))
         await trio.sleep_forever()

@@ -32,6 +32,7 @@ from p2p_aios.ledger.studies.records import SITE_PRESENCES, SitePresence
 from p2p_aios.ledger.table import table
 from p2p_aios.params import Params
 from p2p_aios.types.learning import SeatRefusal
+from p2p_aios.types.sites import TableName
 from p2p_aios.units import Address
 
 APPROVAL_DAYS: Final = 30
@@ -46,6 +47,11 @@ class TaskApprovals:
 @dataclass(frozen=True, slots=True)
 class TaskDecision:
     refusal: SeatRefusal | None
+
+
+@dataclass(frozen=True, slots=True)
+class TaskTable:
+    name: TableName
 
 
 @dataclass(frozen=True, slots=True)
@@ -64,6 +70,8 @@ TASK_APPROVALS: Final = table(b"\x78", TaskApprovals)
 """By the id of an open task that has waited for a decision, or has got one."""
 TASK_DECISIONS: Final = table(b"\x79", TaskDecision)
 """By task and site: its latest one."""
+TASK_TABLES: Final = table(b"\x7a", TaskTable)
+"""By the id of a task that names a table: see `as_recorded`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -92,7 +100,8 @@ class WorkerPool:
     def willing(self, task: LearningTask) -> list[Worker]:
         seating, examiners = Seating(task.submitter, task.spec), examined_by(task)
         fit = (w for w in self._workers if not seating.obstacle(w) and w.address not in examiners)
-        return [w for w in fit if not task.spec.table or self.presence(w.address)]
+        named = self._state.get(TASK_TABLES, task.id) if task.version >= 3 else None
+        return [w for w in fit if named is None or self.presence(w.address)]
 
     def candidates(self, task: LearningTask) -> RoundCandidates:
         """The first round waits for all named sites, and in a private network for all sites.

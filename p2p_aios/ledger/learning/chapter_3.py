@@ -17,6 +17,7 @@ from p2p_aios.ledger.environment import Environment
 from p2p_aios.ledger.learning.approvals import (
     TASK_APPROVALS,
     TASK_DECISIONS,
+    TASK_TABLES,
     TaskApprovals,
     TaskDecision,
     list_task_sites,
@@ -77,6 +78,6 @@ LEARNING_3: Final = replace(
     version=3,
     schema=3,
     rules=(*LEARNING_2.rules, _DECISION),
-    tables=(*LEARNING_2.tables, TASK_APPROVALS, TASK_DECISIONS),
+    tables=(*LEARNING_2.tables, TASK_APPROVALS, TASK_DECISIONS, TASK_TABLES),
     queries=(*LEARNING_2.queries, list_task_sites),
 )

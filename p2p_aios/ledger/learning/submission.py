@@ -7,6 +7,7 @@ from p2p_aios.ledger.activation.records import active_version
 from p2p_aios.ledger.contracts.policies import ask_policies
 from p2p_aios.ledger.datasets.registration import check_use, count_use
 from p2p_aios.ledger.environment import Environment
+from p2p_aios.ledger.learning.approvals import TASK_TABLES, TaskTable
 from p2p_aios.ledger.learning.ending import find_round, void_round
 from p2p_aios.ledger.learning.models import check_parent
 from p2p_aios.ledger.learning.phases import Cause
@@ -23,7 +24,7 @@ from p2p_aios.ledger.learning.tasks import WAIT_BLOCKS_MAX, check_task, finish_t
 from p2p_aios.ledger.money.accounts import debit
 from p2p_aios.ledger.schedule import Due, least_offer, with_due
 from p2p_aios.types.contracts import ALLOW_TASK
-from p2p_aios.types.learning import SubmitTask
+from p2p_aios.types.learning import SubmitTask, as_recorded
 from p2p_aios.types.learning_events import TaskOpened
 from p2p_aios.units import Address, Amount, Height, format_amount
 
@@ -47,7 +48,7 @@ def submit_task(env: Environment, sender: Address, spec: SubmitTask) -> None:
         id,
         sender,
         submitted=height,
-        spec=replace(spec, purpose=""),  # See `as_recorded`.
+        spec=as_recorded(spec),
         status=TaskStatus.WAITING,
         round=0,
         model=spec.base,
@@ -62,6 +63,8 @@ def submit_task(env: Environment, sender: Address, spec: SubmitTask) -> None:
         version=active_version(state, "learning") or 1,
     )
     state.put(TASKS, id, task)
+    if spec.table:
+        state.put(TASK_TABLES, id, TaskTable(spec.table))
     if spec.policies is not None:
         ask_policies(env, sender, spec.policies, ALLOW_TASK, id)
     index = state.require(TASK_INDEX)
