@@ -45,6 +45,9 @@ class AssignedJobs:
         if asked.kind is JobKind.TRAIN:
             output = await self._train(asked, blobs)
         elif output is None:
+            # Anybody in a cluster can claim the id of a training for another job.
+            if "version" not in self._agent.log.facts(asked.job):
+                self._agent.log.note(asked.job, cost=0)
             run = partial(self._run, asked, blobs)
             if asked.kind is JobKind.STANDING:
                 # It takes milliseconds, and must not be late because of a long training.
@@ -60,9 +63,12 @@ class AssignedJobs:
             raise Invalid("task_not_approved", "a TRAIN job cannot wait for an approval")
         place = (asked.job, 0, cid_of(schema.encode(without_terms(asked))))
 
+        def note(cost: int) -> None:
+            agent.log.note_data(asked.job, None, agent.table().used(None), cost)
+
         def make() -> CommittedUpdate:
             output, charge = agent.table().use_rows(
-                asked.job, partial(run_job, asked, blobs, agent.trainer)
+                asked.job, partial(run_job, asked, blobs, agent.trainer), note
             )
             blob = output.units.to_bytes(_UNITS_BYTES) + output.blob
             outbox.save(made := replace(make_committed(*place, blob), charge=charge))
@@ -71,7 +77,9 @@ class AssignedJobs:
         stored = await trio.to_thread.run_sync(outbox.released.find, *place)
         if stored is None:
             if agent.orders is not None:
-                agent.check_submitter(await agent.orders.submitter_of_job(asked), is_task=False)
+                submitter = await agent.orders.submitter_of_job(asked)
+                agent.log.note_submitter(asked.job, submitter)
+                agent.check_submitter(submitter, is_task=False)
                 await agent.open_table()
             await trio.to_thread.run_sync(check_blobs, asked.inputs, blobs)
             made = await agent.in_turn(

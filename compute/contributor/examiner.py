@@ -35,4 +35,8 @@ class Examiner:
         find = partial(self._store.find, due.root, due.number)
         blob, path = await trio.to_thread.run_sync(find)
         action = RevealRows(asked.task, asked.round, cid_of(blob), path)
+        # `aios worker offer-rows` has noted under their root where the rows are from.
+        if due.submitter is not None:
+            self._agent.log.note_submitter(due.root, due.submitter)
+        self._agent.log.record_action(action, blob, noted_as=due.root)
         return self._agent.sign(asked.terms, action, blob)

@@ -69,6 +69,7 @@ class DueSlice:
     """Root of the offer."""
     number: int
     """Of the slice in the offer."""
+    submitter: Address | None = field(default=None, compare=False)
 
 
 @dataclass(frozen=True, slots=True)
@@ -222,7 +223,7 @@ class ProvenOrders:
         if asked.worker not in [seat.worker for seat in round_.seats]:
             raise _differs()
         if spec.masking is not None:
-            await check_task_signed(await self._connect(), self._source.chain_id, asked.task, task)
+            await check_task_signed(await self.connect(), self._source.chain_id, asked.task, task)
         return OrderedRound(task.submitter, task.version, spec)
 
     async def order_of_step(self, asked: MaskRound) -> OrderedStep:
@@ -243,7 +244,7 @@ class ProvenOrders:
         return OrderedStep(task.spec, round_.base, members, posted, task.version, round_.opened)
 
     async def check_signed(self, asked: MaskRound, order: OrderedStep) -> None:
-        client, chain = await self._connect(), self._source.chain_id
+        client, chain = await self.connect(), self._source.chain_id
         task = await self.read_once(TASKS, asked.task)
         if task is None or task.spec != order.task:
             raise _differs()
@@ -260,7 +261,7 @@ class ProvenOrders:
             is_loopback(urlsplit(url).hostname or "") for url in (source.url, *source.others)
         ):
             return False
-        found, genesis = await (await self._connect()).chain()
+        found, genesis = await (await self.connect()).chain()
         return found == source.chain_id and genesis.network.startswith(TESTNET_PREFIX)
 
     async def submitter_of_job(self, asked: RunJob) -> Address:
@@ -285,7 +286,8 @@ class ProvenOrders:
         offer = await self.read_once(ROW_OFFERS, seat.offer)
         if offer is None:
             raise _differs()
-        return DueSlice(offer.terms.root, seat.slice)
+        task = await self.read_once(TASKS, asked.task)
+        return DueSlice(offer.terms.root, seat.slice, task.submitter if task else None)
 
     async def is_over(self, asked: TrainRound | RunJob) -> bool:
         if isinstance(asked, TrainRound):
@@ -339,7 +341,7 @@ class ProvenOrders:
         found: Record = self._read[place]
         return found
 
-    async def _connect(self) -> Client:
+    async def connect(self) -> Client:
         async with self._turn:
             self._client = self._client or await _open(self._source)
             return self._client

@@ -69,6 +69,8 @@ class RoundWork:
             return agent.sign(asked.terms, self._commitment(asked, found))
         orders = agent.proven_orders() if _is_masked(asked) else agent.orders
         order = None if orders is None else await orders.order_of_round(asked)
+        if order is not None:
+            agent.log.note_submitter(asked.task, order.submitter)
         may_decline = order is not None and order.version > 1
         # Anybody in the cluster can send wrong blobs. That must not cost the seat.
         await trio.to_thread.run_sync(check_blobs, trained_blobs(asked), blobs)
@@ -143,7 +145,13 @@ class RoundWork:
         if is_strict and task is not None and _is_masked(asked) and not shares_noise(task):
             # Rows can make local steps diverge. Keys are free only if they come all the same.
             zeros = partial(write_parameters, np.zeros_like(base))
-        blob, charge = table.use_rows(asked.task, partial(self._train, asked, base, demands), zeros)
+
+        def note(cost: int) -> None:
+            data = table.used(demands.features if demands else None)
+            agent.log.note_data(asked.task, asked.round, data, cost)
+
+        train = partial(self._train, asked, base, demands)
+        blob, charge = table.use_rows(asked.task, train, note, zeros)
         committed = replace(
             make_committed(asked.task, asked.round, asked.base, blob), charge=charge
         )

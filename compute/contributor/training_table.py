@@ -22,6 +22,7 @@ from compute.training.trainer import RowSource, Trainer
 from p2p_aios.crypto.hashing import sha256
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Corrupt, Invalid, Unavailable
+from p2p_aios.types.privacy import UNBOUNDED
 from p2p_aios.units import Hash
 
 BUDGET: Final = "privacy.json"
@@ -72,12 +73,17 @@ class TrainingTable:
         return UsedData(self.name, sha256(x.tobytes()), ("y", "x"), len(x))
 
     def use_rows(
-        self, id: Hash, work: Callable[[], T], stand_in: Callable[[], T] | None = None
+        self,
+        id: Hash,
+        work: Callable[[], T],
+        note: Callable[[int], None],
+        stand_in: Callable[[], T] | None = None,
     ) -> tuple[T, PrivacyCharge | None]:
         """Train on the data as it is now. The charge is due before the result leaves.
 
         That a training has failed tells something about its result. So a failure is charged here,
-        unless `stand_in` gives a result in its place. id: of the task or job.
+        unless `stand_in` gives a result in its place. id: of the task or job. note: writes the cost
+        to the site's log.
 
         Raises as `work`, `OwnRows.read_again`, `Consent.check_rows` and `storing`.
         """
@@ -91,6 +97,7 @@ class TrainingTable:
                 if not costs or refusal_for(fault) != NEUTRAL:
                     raise
                 if stand_in is None:
+                    note(sum(costs))
                     with storing():
                         self.budget.pay(self.budget.charge_of(*costs))
                     if isinstance(fault, Invalid):
@@ -100,6 +107,7 @@ class TrainingTable:
                     raise Invalid("job_failed", why) from fault
                 log.warning("task %s gets an update of zeros, because of %s", id.hex()[:16], fault)
                 result = stand_in()
+        note(sum(costs) or UNBOUNDED)
         return result, self.budget.charge_of(*costs) if costs else None
 
     def read_again(self, id: Hash | None = None) -> None:

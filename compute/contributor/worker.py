@@ -34,6 +34,7 @@ from compute.contributor.agent_socket import open_agent_socket
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.enrolment import holding_folder
 from compute.contributor.loading import await_data, load_granted
+from compute.contributor.log.checking import keep_blocks
 from compute.contributor.orders import ChainSource, ProvenOrders
 from compute.contributor.registration import (
     WorkerOffer,
@@ -78,6 +79,8 @@ class WorkerConfig:
     offer: WorkerOffer
     ca_file: Path | None = None
     """As for `Client`."""
+    page: int | None = None
+    """The port of its page on loopback; 0 takes a free one."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -141,6 +144,12 @@ async def _run(config: WorkerConfig, key: KeyPair, notices: WorkerCallbacks) -> 
                 nursery.start_soon(await_data, config.data, config.policy, agent, key)
             if config.rpc_url is not None:
                 nursery.start_soon(_register, config, key, agent, orders, has_joined, notices)
+            if orders is not None:
+                nursery.start_soon(keep_blocks, agent.log, agent.address, orders.connect)
+            if config.page is not None:
+                from compute.contributor.log.page import serve_page
+
+                nursery.start_soon(serve_page, agent.folder, [config.data], config.page)
             await supervise_raylet(raylet, wait_for_head, join)
 
     try:

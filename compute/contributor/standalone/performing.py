@@ -87,6 +87,7 @@ class DutyPerformer:
         self, agent: Agent, orders: ProvenOrders, contact: NodeContact, watch: DutyWatch
     ) -> None:
         self._agent = agent
+        self.log = agent.log
         self._orders = orders
         self._contact = contact
         self._watch = watch
@@ -185,6 +186,7 @@ class DutyPerformer:
                 order = partial(RevealSlice, duty.worker, task=duty.task, round=duty.round)
             case JobDuty():
                 job = self._job_of(duty)
+                self.log.note_submitter(duty.job, job.submitter)
                 order = partial(order_job, duty, job.order)
                 for cid in job.order.inputs:
                     room = INPUT_BYTES_MAX - sum(map(len, self._progress[duty].inputs.values()))
@@ -247,6 +249,12 @@ class DutyPerformer:
 
         await self._send_signed(client, params, sign, action)
 
+    async def upload(self, client: Client, blob: bytes) -> None:
+        """Raises as `SiteLog` and `Client.put_blob`."""
+        self.log.record_blob(blob)
+        with self._contact.patiently(size_bytes=len(blob)):
+            await client.put_blob(blob)
+
     def forget_nonce(self) -> None:
         """Read the nonce from the chain next time, because a transaction may have been lost."""
         self._nonce = None
@@ -293,8 +301,7 @@ class DutyPerformer:
 
     async def _upload(self, client: Client, blob: bytes) -> None:
         if (cid := cid_of(blob)) not in self._uploaded:
-            with self._contact.patiently(size_bytes=len(blob)):
-                await client.put_blob(blob)
+            await self.upload(client, blob)
             self._uploaded.add(cid)
 
     async def _await_proof(self, duty: OwnDuty) -> None:

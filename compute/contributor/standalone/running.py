@@ -12,6 +12,7 @@ from compute.contributor.approval.tasks import TaskRequests
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.enrolment import holding_folder
 from compute.contributor.loading import await_data, load_granted
+from compute.contributor.log.checking import keep_blocks
 from compute.contributor.orders import ChainSource, ProvenOrders
 from compute.contributor.registration import WorkerOffer, measure_speed
 from compute.contributor.standalone.contact import PATIENCE_S_MAX, NodeContact
@@ -43,6 +44,8 @@ class StandaloneConfig:
     """None: it calculates in this process."""
     further: tuple[DataOrigin, ...] = ()
     """Its tables after `data`."""
+    page: int | None = None
+    """The port of its page on loopback; 0 takes a free one."""
 
 
 async def run_standalone(
@@ -88,6 +91,10 @@ async def _run(
     async with open_tasks() as nursery, AsyncExitStack() as stack:
         # After a crash, a reveal may be due. It must not wait for the data.
         nursery.start_soon(follow_chain, agent, orders, contact, keep, attend)
+        if config.page is not None:
+            from compute.contributor.log.page import serve_page
+
+            nursery.start_soon(serve_page, agent.folder, origins, config.page)
         await stack.enter_async_context(site.open())
         if not is_worker:
             await trio.sleep_forever()
@@ -144,6 +151,7 @@ async def follow_chain(
                     nursery.start_soon(attend, visit)
                 nursery.start_soon(keep_names, client)
                 nursery.start_soon(watch.listen, client)
+                nursery.start_soon(keep_blocks, agent.log, agent.address, orders.connect)
                 await performer.run(client, params)
         except (Invalid, Unavailable) as fault:
             await contact.leave(fault)

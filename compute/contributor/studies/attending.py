@@ -65,6 +65,7 @@ class AttendedStudy:
         part, record = await self._look(visit)
         if not record.status.is_open:
             return None
+        visit.performer.log.note_submitter(self._id, record.submitter)
         if part.needs_circle and part.circle is None:
             part.circle = await prove_circle(visit.watch, record.submitter, record.sites)
         try:
@@ -75,6 +76,7 @@ class AttendedStudy:
                 return None
             if part.agreement.joins[part.place] is None:
                 self._woken_s = trio.current_time()
+                visit.performer.log.note_data(self._id, None, part.data)
                 return await self._call(part, part.join)
             if None in part.agreement.joins:
                 return None
@@ -120,7 +122,9 @@ class AttendedStudy:
             is_trial = await visit.orders.is_own_testnet()
         answer = await self._call(part, partial(part.answer, is_trial=is_trial))
         if self._uploaded != answer.action:
-            await _upload(visit, answer.message)
+            visit.performer.log.note_data(self._id, None, part.data)
+            visit.performer.log.record_action(answer.action, answer.message)
+            await visit.performer.upload(visit.client, answer.message)
             self._uploaded = answer.action
         return answer.action
 
@@ -142,7 +146,7 @@ class AttendedStudy:
             with visit.contact.patiently():
                 is_held = await visit.client.has_blob(cid_of(message))
             if not is_held:
-                await _upload(visit, message)
+                await visit.performer.upload(visit.client, message)
         self._serves_at_s = trio.current_time() + STALLED_S
 
     async def _call(self, part: SitePart, work: Callable[[], T]) -> T:
@@ -153,11 +157,6 @@ async def _prove(visit: NodeVisit, table: Table[Record], key: bytes) -> Record:
     if (record := (await visit.watch.prove(table, key)).record) is None:
         raise Unavailable("answer_stale", "the node lacks a record of the study")
     return record
-
-
-async def _upload(visit: NodeVisit, message: bytes) -> None:
-    with visit.contact.patiently(size_bytes=len(message)):
-        await visit.client.put_blob(message)
 
 
 async def _fetch(visit: NodeVisit, cids: Sequence[Cid], bytes_max: int) -> list[bytes]:
