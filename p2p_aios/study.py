@@ -7,7 +7,8 @@
 
 `tables` is a list of data frames or paths, or a dict that names them. In its place, `sites` runs the
 study on a real network: that of your profile, or of `node` and `key`. All functions take the fields
-of `StudyWishes`, and raise AiosError. They also work under a running event loop.
+of `StudyWishes`, and raise AiosError. They also work under a running
+event loop.
 """
 
 import os

@@ -1,7 +1,8 @@
 """`aios worker join`: runs a contributor by itself, or in the Ray cluster of an operator."""
 
 import os
-from dataclasses import dataclass
+from collections.abc import Sequence
+from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
@@ -10,7 +11,14 @@ import trio
 import typer
 
 from compute.cluster.environment import check_token, parse_host_port, short_folder
-from p2p_aios.cli.shell.arguments import JsonOption, KeyOption, PassphraseOption, checked, unlock
+from p2p_aios.cli.shell.arguments import (
+    JsonOption,
+    KeyOption,
+    PassphraseOption,
+    checked,
+    signing_name,
+    unlock,
+)
 from p2p_aios.cli.shell.bases import fetch_allowed
 from p2p_aios.cli.shell.clusters import RayTokenOption, require_token
 from p2p_aios.cli.shell.display import emit_json
@@ -26,16 +34,20 @@ from p2p_aios.cli.worker.options import (
 )
 from p2p_aios.cli.worker.studies import DisclosureOptions, StudyConsentOptions
 from p2p_aios.crypto.keys import format_address, parse_address
+from p2p_aios.documents import absence
 from p2p_aios.errors import Invalid
 from p2p_aios.system.process import ONE_THREAD
+from p2p_aios.system.settings import read_settings
 from p2p_aios.system.terminal import join_lines, log_to_stderr, say
 from p2p_aios.types.compute import JobKind
+from p2p_aios.types.membership import MemberRole
 from p2p_aios.types.pretrained import AcceptedBases
 from p2p_aios.types.protection import Protection
 from p2p_aios.units import FIXED_ONE, Amount, Hash, format_amount, parse_amount
 
 if TYPE_CHECKING:
     from compute.contributor.agent import Policy
+    from compute.contributor.data.origin import DataOrigin
     from compute.contributor.standalone.own_cluster import OwnCluster
     from compute.contributor.standalone.running import StandaloneConfig
     from compute.contributor.worker import WorkerConfig
@@ -82,6 +94,13 @@ BondOption = Annotated[
         metavar="AIOS",
         help="Coins to lock for the place as a worker. `aios worker retire` returns them. Default: "
         "the minimum. If all places are taken, a higher bond gets one.",
+    ),
+]
+InviteOption = Annotated[
+    Path | None,
+    typer.Option(
+        metavar="FILE",
+        help="Join a private network as a site. Each study and task then waits for your approval.",
     ),
 ]
 CapacityOption = Annotated[
@@ -187,6 +206,7 @@ def join(
     reading: TableReading,
     chain: ChainOptions,
     cluster: RayOptions,
+    invite: InviteOption = None,
     key: KeyOption = "default",
     is_registered: RegisterOption = True,
     folder: FolderOption = None,
@@ -201,11 +221,12 @@ def join(
     """Contribute data and computing power, until you press Ctrl-C.
 
     It needs only a connection to a node, and checks all orders with proofs. The key and the data
-    stay in this process. It accepts only the kinds of job and the accounts that you allow. Send the
-    account some AIOS first, for small fees and for bonds. Updates are public, or in a masked task
-    their sum. Both can reveal something about your data: see docs/concepts/privacy.md.
+    stay in this process. It accepts only the kinds of job and the accounts that you allow. Unless
+    invited, the account needs some AIOS, for fees and bonds. Updates are public, or in a masked
+    task their sum. Both can reveal something about your data: see docs/concepts/privacy.md.
 
     \b
+    aios worker join --invite east.invite --data patients.csv
     aios worker join --rpc https://a.example.org --data mine.csv --allow-submitter aios1...
     aios worker join --address 192.168.1.5:6379 --token-file ray.token --data mine.csv
     """
@@ -215,11 +236,16 @@ def join(
     from compute.contributor.standalone.running import StandaloneConfig
     from compute.contributor.worker import WorkerConfig
 
+    studies, kinds = _widen(studies, kinds) if invite or _is_invited(key) else (studies, kinds)
     urls, named = chain.open_nodes(as_json), chain.named()
     operators, own = cluster.operators(len(urls), consent, studies), cluster.own()
     allowed, limit = _choose_kinds(studies, kinds), checked(parse_amount)(fee_max)
     locked = None if bond is None else checked(parse_amount)(bond)
-    given, validator = checked(consent.consent)(), checked(parse_address)(home) if home else None
+    validator = checked(parse_address)(home) if home else None
+    if invite is not None:
+        _check_early(consent, studies, rules, [use.origin(checked(parse_data)(data), reading)])
+        urls = _accept(invite, chain, key, passphrase_file)
+    given = checked(consent.consent)()
     site = studies.consent(given, rules.rules(), is_standalone=operators is None)
     offer = WorkerOffer(validator, capacity, locked, bases=_open_bases(given))
     keys, origin = unlock(key, passphrase_file), use.origin(checked(parse_data)(data), reading)
@@ -248,6 +274,47 @@ def join(
         ca_file=current().ca_file,
     )
     return _work_in_cluster(config, keys)
+
+
+def _is_invited(key: str = "default") -> bool:
+    name, home = signing_name(key), current().folder
+    profiles = read_settings(home).profiles.values() if home else ()
+    return any(saved.key == name and saved.has_role("site") for saved in profiles)
+
+
+def _widen(
+    studies: StudyConsentOptions, kinds: str | None
+) -> tuple[StudyConsentOptions, str | None]:
+    """An invited site considers all studies and training, unless its owner names fewer."""
+    wide = replace(studies, needs_approval=True, allow_study=studies.allow_study or ["all"])
+    return wide, "train" if kinds is None and not studies.allow_study else kinds
+
+
+def _check_early(
+    consent: ConsentOptions,
+    studies: StudyConsentOptions,
+    rules: DisclosureOptions,
+    origins: "Sequence[DataOrigin]",
+) -> None:
+    """Before the invitation is spent. Only a member can look up the names of submitters."""
+    given = checked(replace(consent, submitters=None).consent)()
+    studies.consent(given, rules.rules(), is_standalone=True)
+    for origin in origins:
+        if isinstance(origin.place, Path) and not origin.place.exists():
+            raise Invalid("data_unreadable", absence(origin.place))
+
+
+def _accept(file: Path, chain: ChainOptions, key: str, passphrase_file: Path | None) -> list[str]:
+    """Become a site. Returns the URLs of its nodes."""
+    from p2p_aios.cli.network.guests import accept_invitation, require_role
+    from p2p_aios.sdk.invitation import read_invitation
+
+    invitation = read_invitation(file)
+    require_role(invitation, MemberRole.SITE)
+    if chain.named() not in (None, invitation.checkpoint.chain_id):
+        raise Invalid("chain_differs", f"{file} is an invitation to another chain")
+    accept_invitation(invitation, key, passphrase_file)
+    return chain.open_nodes(False)
 
 
 def _default_folder(keys: "KeyPair") -> Path:
@@ -280,6 +347,7 @@ def _work_alone(config: "StandaloneConfig", keys: "KeyPair") -> None:
 
     _introduce(keys, config.policy, config.source.folder, is_checking=True)
     tell = _tell_registered if config.policy.kinds else _tell_offered
+    tell = _tell_ready if _is_invited() else tell
     work = partial(run_standalone, config, keys, partial(tell, keys))
     trio.run(run_until_signalled, work)
 
@@ -300,12 +368,17 @@ def _introduce(keys: "KeyPair", policy: "Policy", folder: Path, *, is_checking: 
     name, chain = format_address(keys.address), policy.chain_id.hex()
     consent, epsilon = policy.consent, policy.consent.epsilon_max
     studies = ", ".join(kind.name for kind in policy.studies.offered)
-    text = join_lines(
+    heading = [
         f"contributor {name}",
         f"chain {chain}",
         f"folder {folder}",
         f"fees up to {format_amount(policy.fee_max)} AIOS",
         f"trains for {_served(policy, is_checking)}",
+    ]
+    if _is_invited():
+        heading = [f"site {current().saved.member}", f"profile {current().saved_name}"]
+    text = join_lines(
+        *heading,
         *([f"least protection {protection_text(consent.protection)}"] if policy.kinds else []),
         *([f"answers studies: {studies}"] if studies else []),
         *([] if epsilon is None else [f"privacy budget ε = {epsilon:g}, δ = {consent.delta:g}"]),
@@ -319,6 +392,11 @@ def _tell_registered(keys: "KeyPair", bond: Amount) -> None:
         f"{format_amount(bond)} AIOS are locked; `aios worker retire` with this key returns them",
     )
     say_event(text, event="registered", address=format_address(keys.address), bond=str(bond))
+
+
+def _tell_ready(keys: "KeyPair", _: Amount) -> None:
+    text = "ready: `aios worker requests` shows what waits for your approval"
+    say_event(text, event="registered", address=format_address(keys.address))
 
 
 def _tell_offered(keys: "KeyPair", bond: Amount) -> None:
