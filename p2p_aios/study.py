@@ -5,10 +5,9 @@
     odds = study.regress([north, south, west], "disease ~ age + sex", family="logistic")
     odds.coefficients
 
-`tables` is a list of data frames or paths, or a dict that names them. In its place, `sites` runs the
-study on a real network: that of your profile, or of `node` and `key`. All functions take the fields
-of `StudyWishes`, and raise AiosError. They also work under a running
-event loop.
+`tables` is a list of data frames or paths, or a dict that names them. In its place, `sites` runs
+the study on a real network: that of your profile, or of `node` and `key`. All functions take the
+fields of `StudyWishes`, and raise AiosError. They also work under a running event loop.
 """
 
 import os

@@ -48,8 +48,10 @@ class Session:
     """File with a committee that the user trusts. Then nodes must prove what they say."""
     ca_file: Path | None = None
     """File with further authorities for https."""
-    unlock: "Callable[[str], KeyPair] | None" = field(default=None, repr=False, compare=False)
-    """Opens a key by its name."""
+    unlock: "Callable[[str], KeyPair | None] | None" = field(
+        default=None, repr=False, compare=False
+    )
+    """Opens the key that the command line names, or else the one with this name."""
     signers: "list[Callable[[], KeyPair]]" = field(default_factory=list, repr=False, compare=False)
     """What gives the keys of this command. The last one signs in, if a node demands a token."""
     unlocked: "dict[Path, KeyPair]" = field(default_factory=dict, repr=False, compare=False)
@@ -91,7 +93,7 @@ class Session:
             return self.signers[-1]()
         if self.unlocked:
             return next(iter(self.unlocked.values()))
-        return None if self.key is None or self.unlock is None else self.unlock(self.key)
+        return None if self.unlock is None else self.unlock(self.key or "default")
 
     def client(self, checked: "Trusted | None" = None, **options: Any) -> "Client":
         """A client of the node. Without a token, it signs in when it has to."""
@@ -123,7 +125,7 @@ def open_session(
     is_json: bool,
     profile: str | None = None,
     checkpoint: Path | None = None,
-    unlock: "Callable[[str], KeyPair] | None" = None,
+    unlock: "Callable[[str], KeyPair | None] | None" = None,
     role: str | None = None,
 ) -> Session:
     """Create the session. The command line goes first, then the environment, then the profile.
@@ -197,8 +199,9 @@ def ask(
     question: Callable[["Client"], Awaitable[T]],
     rpc: str | None = None,
     checked: "Trusted | None" = None,
+    token: str | None = None,
 ) -> T:
-    """Run `question` with a client of the session's node, or, without token, of the node `rpc`.
+    """Run `question` with a client of the session's node, or, with `token`, of the node `rpc`.
 
     checked: the committee with which the answers of the node are checked. Default: that of the
     session, if there is one. Its file then gets the newest committee, so that it stays usable.
@@ -214,7 +217,7 @@ def ask(
     checked = checked or session.read_trusted()
 
     async def run() -> T:
-        asked = replace(session, rpc=rpc, token=None, is_rpc_named=True) if rpc else session
+        asked = replace(session, rpc=rpc, token=token, is_rpc_named=True) if rpc else session
         async with asked.client(checked) as client:
             answer = await question(client)
             if file is not None and client.trusted not in (None, checked):
