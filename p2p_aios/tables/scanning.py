@@ -45,6 +45,8 @@ class UntypedTable:
     options: TableOptions
     """With the separator that the file has."""
     records: LineFile[CsvFormat] | None = None
+    is_written: bool = False
+    """As in `TableCells`. Such a file may lack its header."""
 
     def locate(self, _row: int, column: str) -> str:
         return f"{self.path}, column {quoted(column)}"
@@ -83,7 +85,8 @@ def open_untyped(path: Path, options: TableOptions) -> Iterator[UntypedTable]:
             else:
                 cells = load_cells(file, form, options, [])
                 read, is_written = [cells.table].__iter__, cells.is_written
-            table = UntypedTable(path, read, replace(options, separator=separator), records)
+            options = replace(options, separator=separator)
+            table = UntypedTable(path, read, options, records, is_written)
             yield replace(table, read=partial(_rows_of_values if is_written else _named, table))
 
 

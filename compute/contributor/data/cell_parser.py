@@ -27,7 +27,9 @@ def spell_rows(pipe: BinaryIO, read: ReadPiece) -> None:
     offered = {*list_usable(order.table, order.use), order.use.label}
     names = [column.name for column in order.table.columns if column.name in offered]
     rows_max = min(BATCH_ROWS, LINE_CELLS_MAX // len(offered))
-    for batch in read_batches(order.table, names, lambda _: BytesIO(read()), rows_max):
+    for batch in read_batches(
+        order.table, names, lambda _: BytesIO(read()), order.use.mapping, rows_max
+    ):
         cells = {name: _spell(pa.chunked_array([batch[name]])) for name in names}
         pipe.write(json.dumps(cells).encode() + b"\n")
     pipe.flush()

@@ -8,7 +8,7 @@ import trio
 
 from compute.contributor.data.origin import DataOrigin, order_reading
 from compute.privacy.accounts import DataNames, name_place
-from p2p_aios.crypto.hashing import sha256
+from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.system.steady import stamp_of
 from p2p_aios.tables.dataset import MANIFEST
@@ -47,9 +47,13 @@ def stamp_place(place: Path | Cid) -> tuple[int, ...] | None:
 
 
 def hash_version(origin: DataOrigin) -> Hash:
-    """SHA-256 of a file, or of a dataset's manifest or CID. Raises OSError."""
-    place = origin.place
-    if not isinstance(place, Path):
-        return sha256(place)
-    with (place / MANIFEST if place.is_dir() else place).open("rb") as file:
-        return Hash(hashlib.file_digest(file, "sha256").digest())
+    """SHA-256 of a file, or of a dataset's manifest or CID. A mapping is hashed after them.
+
+    Raises OSError."""
+    if isinstance(place := origin.place, Path):
+        with (place / MANIFEST if place.is_dir() else place).open("rb") as file:
+            digest = hashlib.file_digest(file, "sha256")
+    else:
+        digest = hashlib.sha256(place)
+    digest.update(b"".join(map(schema.encode, origin.use.mapping.columns)))
+    return Hash(digest.digest())

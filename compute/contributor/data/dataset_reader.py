@@ -25,6 +25,7 @@ from compute.contributor.data.tables import (
     choose_table,
     first_chunks,
     list_usable,
+    map_manifest,
     spell_as,
 )
 from p2p_aios.codec import schema
@@ -67,7 +68,7 @@ async def read_dataset(order: ReadingOrder, file: int) -> RowsForm:
 
 
 async def _parse(order: ReadingOrder, dataset: Dataset, read: ReadChunk, file: int) -> RowsForm:
-    table = choose_table(dataset, order.use.table)
+    table = map_manifest(choose_table(dataset, order.use.table), order.use.mapping)
     use = spell_as(table, order.use)
     if not order.is_parsed:
         usable = tuple(list_usable(table, use))

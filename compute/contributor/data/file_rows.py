@@ -31,7 +31,8 @@ from p2p_aios.tables.names import column_key, default_name, listed
 from p2p_aios.tables.notations import grouped_number, matches, plain_numbers
 from p2p_aios.tables.opening import open_file
 from p2p_aios.tables.options import TableOptions
-from p2p_aios.tables.reader import PANDAS_INDEX, LoadedTable, load_table
+from p2p_aios.tables.reader import PANDAS_INDEX, LoadedTable, type_cells
+from p2p_aios.tables.rows import only_values
 
 
 @dataclass(frozen=True, slots=True)
@@ -130,12 +131,8 @@ def holds_dates(kind: pa.DataType) -> bool:
 def load_strictly(path: Path, use: TableUse, options: TableOptions) -> WrittenTable:
     """Raises as `load_usually`, but never for what a cell contains."""
     options = options_for(use, options)
-    notes: list[str] = []
-    with watch_file(path):
-        file, form = open_file(path, options, notes, LOADED_BYTES_MAX, LOADED_BYTES_MAX)
-        with closing(file):
-            cells = load_cells(file, form, options, notes, is_strict=True)
-    return as_written(path, cells, use, options, notes)
+    cells, notes = _load_mapped(path, use, options, is_strict=True)
+    return as_written(path, cells, use, replace(options, names=()), notes)
 
 
 def load_usually(path: Path, use: TableUse, options: TableOptions) -> tuple[LoadedTable, list[str]]:
@@ -143,8 +140,31 @@ def load_usually(path: Path, use: TableUse, options: TableOptions) -> tuple[Load
 
     Raises Invalid(`data_malformed`), and as `load_table`.
     """
-    loaded = load_table(path, options_for(use, options))
+    options = options_for(use, options)
+    cells, notes = _load_mapped(path, use, options, is_strict=False)
+    loaded = type_cells(path, cells, replace(options, names=()), notes)
     return loaded, _find_features(loaded, use)
+
+
+def _load_mapped(
+    path: Path, use: TableUse, options: TableOptions, *, is_strict: bool
+) -> tuple[TableCells, list[str]]:
+    """The cells under their final names, and the reader's notes."""
+    notes: list[str] = []
+    with watch_file(path):
+        file, form = open_file(path, options, notes, LOADED_BYTES_MAX, LOADED_BYTES_MAX)
+        with closing(file):
+            cells = load_cells(file, form, options, notes, is_strict=is_strict)
+    table, lines, unquoted = cells.table, cells.lines, cells.unquoted
+    if not cells.is_written:
+        table = table.rename_columns(name_columns(path, table.column_names, options.names))
+    elif use.mapping and not is_strict and lines is not None:
+        table, is_kept = only_values(table)  # A repeated header has the site's own names.
+        table, lines = table.filter(is_kept), lines[is_kept]
+    use.mapping.check(table.column_names, path)
+    if unquoted is not None:
+        unquoted = use.mapping.rename(unquoted.rename_columns(table.column_names))
+    return replace(cells, table=use.mapping.apply(table), lines=lines, unquoted=unquoted), notes
 
 
 def name_ambiguous(path: Path, use: TableUse, options: TableOptions) -> DataNames:

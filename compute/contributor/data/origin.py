@@ -12,6 +12,7 @@ from typing import TYPE_CHECKING, Annotated, Final, TypeVar
 import numpy as np
 import trio
 
+from compute.contributor.data.mapping import NO_MAPPING
 from compute.contributor.data.row_memory import default_limit, map_rows
 from compute.contributor.data.tables import (
     NAMING_CHUNKS_MAX,
@@ -76,6 +77,14 @@ class DataOrigin:
     """As for `Client`."""
     name: str = DEFAULT_TABLE
     """By which tasks and studies choose it."""
+
+    def unmapped(self) -> "DataOrigin":
+        """Its privacy account is found by the rows as they are stored, whatever the mapping is."""
+        own = self.use.mapping.own
+        label, *left_out = own(self.use.label, *self.use.left_out)
+        use = replace(self.use, label=label, left_out=tuple(left_out), mapping=NO_MAPPING)
+        reading = replace(self.reading, text=own(*self.reading.text))
+        return replace(self, use=use, reading=reading)
 
 
 @dataclass(frozen=True, slots=True)

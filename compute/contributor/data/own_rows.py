@@ -345,6 +345,10 @@ def _open_table(path: Path, origin: DataOrigin, *, is_strict: bool) -> OwnRows:
             plain = file_rows.plain_rows(loaded, features, use, origin.bytes_max)
         except Invalid as fault:
             plain = fault.again() if is_strict else _unless_fatal(fault)
+    if use.mapping.columns:
+        from compute.contributor.studies.source import name_file
+
+        names |= name_file(path, origin.unmapped())
     for note in notes:
         log.warning("%s", note)
     outline = _Outline(written.loaded.table.num_rows, written.features, label, use.classes)

@@ -14,6 +14,7 @@ from typing import Any, Final
 
 import numpy as np
 
+import p2p_aios.tables.texts  # noqa: F401  # A mapping needs it, and the sandbox allows no import.
 from compute.contributor.data.row_memory import bytes_of, map_rows
 from compute.contributor.data.tables import (
     BATCH_ROWS,
@@ -55,10 +56,12 @@ def parse_rows(data: LocalData, read: ReadPiece) -> Any:
 
     if order.features is None:
         return read_rows(order.table, order.use, fetch, data)
-    return schema.to_json(_apply(order.table, order.features, fetch, data))
+    return schema.to_json(_apply(order, order.features, fetch, data))
 
 
-def _apply(table: DataTable, use: FeaturesUse, fetch: FetchChunk, data: LocalData) -> AppliedCounts:
+def _apply(
+    order: ParsingOrder, use: FeaturesUse, fetch: FetchChunk, data: LocalData
+) -> AppliedCounts:
     """The labels of a regression are written as float64, in the place of class numbers. The
     groups follow the inputs as further columns."""
     import pyarrow as pa
@@ -73,7 +76,7 @@ def _apply(table: DataTable, use: FeaturesUse, fetch: FetchChunk, data: LocalDat
     kept = labelled = unknown = 0
     notes: dict[str, None] = {}
     rows_max = min(BATCH_ROWS, BATCH_CELLS_MAX // use.width)
-    batches = read_batches(table, use.columns, fetch, rows_max)
+    batches = read_batches(order.table, use.columns, fetch, order.use.mapping, rows_max)
     # The rows of a user may be anywhere in the table.
     for together in ([own] for own in batches) if inputs_of(document).is_by_row else [[*batches]]:
         part = pa.Table.from_batches(together)

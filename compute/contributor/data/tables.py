@@ -6,6 +6,7 @@ says nothing about it.
 
 import re
 from collections.abc import Callable, Iterator, Sequence
+from contextlib import suppress
 from dataclasses import dataclass, field, replace
 from io import BytesIO
 from pathlib import Path
@@ -14,6 +15,7 @@ from typing import TYPE_CHECKING, Annotated, Final
 import numpy as np
 import numpy.typing as npt
 
+from compute.contributor.data.mapping import NO_MAPPING, TableMapping
 from compute.exact.quantize import Float32s
 from compute.exact.shard import LABEL_MAX
 from compute.models.local_data import LocalData
@@ -52,6 +54,8 @@ class TableUse:
     """Columns that are no features."""
     classes: Annotated[tuple[DataText, ...], Size(0, LABEL_MAX)] = ()
     """All values of the label, in the order of their class numbers. Empty: see `number_classes`."""
+    mapping: TableMapping = NO_MAPPING
+    """The other fields have the common names and codes."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -89,15 +93,23 @@ def read_rows(table: DataTable, use: TableUse, fetch: FetchChunk, data: LocalDat
     texts = _number_texts(table)
     labels: list[pa.Array] = []
     done = 0
-    for batch in read_batches(table, [*names, use.label], fetch):
+    for batch in read_batches(table, [*names, use.label], fetch, use.mapping):
         _fill(data.x[done : done + len(batch)], batch, names, texts)
         labels.append(batch.column(use.label))
         done += len(batch)
-    data.y[:] = number_classes(pa.chunked_array(labels), use)
+    classes = pa.chunked_array(labels)
+    if any(column.codes and column.common == use.label for column in use.mapping.columns):
+        with suppress(pa.ArrowException):
+            classes = classes.cast(pa.float64())
+    data.y[:] = number_classes(classes, use)
 
 
 def read_batches(
-    table: DataTable, names: Sequence[str], fetch: FetchChunk, rows_max: int = BATCH_ROWS
+    table: DataTable,
+    names: Sequence[str],
+    fetch: FetchChunk,
+    mapping: TableMapping,
+    rows_max: int = BATCH_ROWS,
 ) -> Iterator["pa.RecordBatch"]:
     """These columns, in as many rows as the manifest says. Raises Corrupt(`dataset_damaged`)."""
     import pyarrow as pa
@@ -107,10 +119,14 @@ def read_batches(
     try:
         for chunk in table.chunks:
             with pq.ParquetFile(fetch(chunk)) as file:
-                for batch in file.iter_batches(rows_max, columns=names):
+                own = file.schema_arrow.names
+                spelled = dict(zip(mapping.common(*own), own, strict=True))
+                for batch in file.iter_batches(rows_max, columns=[spelled[n] for n in names]):
                     done += len(batch)
                     if done <= table.rows:
-                        yield batch.select(names)
+                        yield from (
+                            mapping.apply(pa.Table.from_batches([batch])).select(names).to_batches()
+                        )
     except (pa.ArrowException, KeyError, ValueError):
         done = -1
     if done != table.rows:
@@ -132,6 +148,18 @@ def choose_table(dataset: Dataset, name: str) -> DataTable:
     if found[0].rows < 1:
         raise _unfit(f"the table {found[0].title!r} has no rows")
     return found[0]
+
+
+def map_manifest(table: DataTable, mapping: TableMapping) -> DataTable:
+    """The table as `read_batches` gives it. Raises as `TableMapping.check`."""
+    mapping.check(own := [column.name for column in table.columns], table.title)
+    recoded = {column.common for column in mapping.columns if column.codes}
+    columns = tuple(
+        replace(column, name=name, origin=NUMBER_TEXT if name in recoded else column.origin)
+        for column, name in zip(table.columns, mapping.common(*own), strict=True)
+        if column_key(name) not in mapping.dropped
+    )
+    return replace(table, columns=columns, key=mapping.common(*table.key))
 
 
 def first_chunks(table: DataTable) -> tuple[Cid, ...]:

@@ -182,7 +182,8 @@ class _RowSelection:
         # A site may also have no rows because it never fills a column.
         emptying = "" if self._count else "\0".join(needs.complete)
         selection = sha256(schema.encode(self._cohort) + emptying.encode())
-        use = RowUse(self._count, selection, tuple(sketcher.finish() for sketcher in sketchers))
+        view = sha256(schema.encode(self._origin.use.mapping) + self._origin.name.encode())
+        use = RowUse(self._count, selection, tuple(each.finish() for each in sketchers), view)
         columns, kinds = tuple(self.kinds), tuple(self.kinds.values())
         choosing = (*needs.complete, *self._cohort.columns)
         read = {*self._names.values(), *(match_column(name, self._offered) for name in choosing)}

@@ -14,7 +14,14 @@ import pyarrow as pa
 import trio
 
 from compute.contributor.data.file_rows import find_numbering, options_for, other_readings
-from compute.contributor.data.origin import DataOrigin, describe_dataset, order_reading, run_reader
+from compute.contributor.data.mapping import TableMapping
+from compute.contributor.data.origin import (
+    DataOrigin,
+    ReadingOrder,
+    describe_dataset,
+    order_reading,
+    run_reader,
+)
 from compute.contributor.data.row_names import name_parts
 from compute.privacy.accounts import DataNames, name_cids, name_place
 from p2p_aios.crypto.keys import KeyPair
@@ -33,7 +40,7 @@ def open_source(origin: DataOrigin, reader: KeyPair, scratch: Path) -> Iterator[
     options = origin.reading
     if path := _file_of(origin):
         with open_untyped(path, replace(options, sheet=origin.use.table or options.sheet)) as table:
-            yield table
+            yield _mapped(table, origin.use.mapping)
     else:
         with TemporaryFile(dir=scratch) as spool:
             trio.run(_spool_dataset, origin, reader, spool)
@@ -57,21 +64,43 @@ def name_data(origin: DataOrigin, reader: KeyPair) -> DataNames:
     """
     names = name_place(origin.place)
     if (path := _file_of(origin)) is None:
-        order = trio.run(order_reading, origin, reader)
+        order = trio.run(order_cells, origin, reader)
         return names | name_cids(trio.run(describe_dataset, order, reader).first_chunks)
-    options = options_for(origin.use, origin.reading)
+    return names.union(*(name_file(path, each) for each in {origin, origin.unmapped()}))
+
+
+def name_file(path: Path, origin: DataOrigin) -> DataNames:
+    """The names of its rows alone."""
+    options, mapping = options_for(origin.use, origin.reading), origin.use.mapping
     with suppress(Invalid):
-        return names | _name_file(path, options)
+        return _name_reading(path, options, mapping)
+    names: DataNames = frozenset()
     for other in other_readings(options):
         with suppress(Invalid):
-            names |= _name_file(path, other)
+            names |= _name_reading(path, other, mapping)
     return names
 
 
-def _name_file(path: Path, options: TableOptions) -> DataNames:
+def _name_reading(path: Path, options: TableOptions, mapping: TableMapping) -> DataNames:
     with open_untyped(path, options) as untyped:
-        table = ScannedTable(untyped, lambda _: True)
+        table = ScannedTable(_mapped(untyped, mapping), lambda _: True)
         return name_parts(table.parts(list(table.types)))
+
+
+def _mapped(table: UntypedTable, mapping: TableMapping) -> UntypedTable:
+    def read() -> Iterator[pa.Table]:
+        names: dict[str, None] = {}
+        for part in table.read():
+            names |= dict.fromkeys(part.column_names)
+            yield mapping.apply(part)
+        mapping.check(list(names), table.path)
+
+    return replace(table, read=read, records=None) if mapping else table
+
+
+async def order_cells(origin: DataOrigin, reader: KeyPair) -> ReadingOrder:
+    """A label means nothing to a study, and may be that of another table."""
+    return await order_reading(replace(origin, use=replace(origin.use, label="")), reader)
 
 
 def _file_of(origin: DataOrigin) -> Path | None:
@@ -79,7 +108,7 @@ def _file_of(origin: DataOrigin) -> Path | None:
 
 
 async def _spool_dataset(origin: DataOrigin, reader: KeyPair, spool: IO[bytes]) -> None:
-    order = replace(await order_reading(origin, reader), is_spelled=True)
+    order = replace(await order_cells(origin, reader), is_spelled=True)
     ours, theirs = os.pipe()
 
     async def drain() -> None:

@@ -26,7 +26,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.system.files import replace_file, sync_folder
 from p2p_aios.tables.dataset import DataText, DataTexts
 from p2p_aios.tables.names import column_key
-from p2p_aios.units import Hash
+from p2p_aios.units import ZERO_HASH, Hash
 
 BUCKETS: Final = 1024
 LISTED_MAX: Final = 4096
@@ -61,6 +61,8 @@ class RowUse:
     """The hash of the conditions that chose the rows."""
     sketches: Annotated[tuple[RowSketch, ...], Size(1, LAYOUTS_MAX)]
     """The first is over all offered columns."""
+    view: Hash = ZERO_HASH
+    """The hash of the table's name and mapping. In another view, a row can have another hash."""
 
     def like(self, other: RowSketch) -> RowSketch | None:
         return next((own for own in self.sketches if own.columns == other.columns), None)
@@ -219,16 +221,18 @@ def _may_share(use: RowUse, past: RowUse) -> bool:
 def _find_pairs(use: RowUse, earlier: Sequence[PastStudy], least: int) -> Iterator[str]:
     for later, older in combinations(earlier, 2):
         then = older.use.sketches[0]
-        if (now := use.like(then)) is None or (other := later.use.like(then)) is None:
-            continue
+        now, other = use.like(then), later.use.like(then)
         for a, b in ((1, 1), (1, -1), (-1, 1)):
-            if (
-                abs(use.count - a * older.use.count - b * later.use.count) < least
+            if abs(use.count - a * older.use.count - b * later.use.count) >= least:
+                continue
+            if not use.view == older.use.view == later.use.view or (
+                now is not None
+                and other is not None
                 and (now.used - a * then.used - b * other.used) % 2**64
                 and np.abs(now.buckets - a * then.buckets - b * other.buckets).sum() < least
             ):
                 yield (
-                    f"its rows differ by fewer than {least} from the "
+                    f"its rows may differ by fewer than {least} from the "
                     f"{'union' if a == b else 'difference'} of studies {older.study} and "
                     f"{later.study}, so the three results may show single people"
                 )
