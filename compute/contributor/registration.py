@@ -26,11 +26,13 @@ from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.signing import choose_terms
 from p2p_aios.ledger.studies.chapter import STUDY_CHAPTER
 from p2p_aios.ledger.studies.queries import GetStudySite, get_site
+from p2p_aios.ledger.studies.records import SITE_PRESENCES
 from p2p_aios.sdk.client import Client, require_success
 from p2p_aios.types.action import Action
 from p2p_aios.types.compute import RegisterWorker
 from p2p_aios.types.model import Activation, ModelKind, ModelSpec
 from p2p_aios.types.pretrained import AcceptedBases
+from p2p_aios.types.sites import DescribeSite
 from p2p_aios.types.views import GatewayState
 from p2p_aios.types.workload import evaluation_work
 from p2p_aios.units import AIOS, Address, Amount, format_amount
@@ -163,6 +165,8 @@ async def withdraw_studies(agent: Agent, client: Client) -> None:
     """For a contributor that cannot be a site. Its account may have been one."""
     try:
         if await _follows(client, STUDY_CHAPTER):
+            if (await client.prove_state(SITE_PRESENCES.prefix + agent.address)).value is not None:
+                await _submit(agent, client, DescribeSite((), needs_approval=False))
             offer = (await client.read(get_site, GetStudySite(agent.address))).offer
             if offer.kinds:
                 await _submit(agent, client, replace(offer, kinds=(), submitters=()))

@@ -6,13 +6,15 @@
 Both need only the RPC of a node, and run until they are cancelled.
 """
 
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from pathlib import Path
 from typing import Final
 
 import trio
 
 from compute.contributor.agent import Policy
+from compute.contributor.data.mapping_file import MappingDraft
+from compute.contributor.data.named_tables import arrange_tables
 from compute.contributor.data.origin import DataOrigin
 from compute.contributor.data.tables import TableUse
 from compute.contributor.enrolment import settle_source
@@ -31,6 +33,7 @@ from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.types.compute import JobKind
 from p2p_aios.types.genesis import Genesis, chain_id
+from p2p_aios.types.sites import DEFAULT_TABLE
 from p2p_aios.units import AIOS, Amount, Cid
 
 __all__ = ["Consent", "DisclosureRules", "OwnCluster", "StudyConsent", "contribute", "examine"]
@@ -41,7 +44,7 @@ FEE_MAX: Final = Amount(AIOS // 10)
 async def contribute(
     nodes: str | Sequence[str],
     key: KeyPair,
-    data: Path | Cid,
+    data: Path | Cid | Mapping[str, Path | Cid],
     folder: Path,
     *,
     consent: Consent | None = None,
@@ -57,6 +60,7 @@ async def contribute(
     registered: Callable[[Amount], None] = lambda _: None,
     studies: StudyConsent | None = None,
     needs_approval: bool = False,
+    mappings: Mapping[str, Path] | None = None,
 ) -> None:
     """Register the account of `key` as a worker, and do its work with `data`.
 
@@ -65,11 +69,16 @@ async def contribute(
     trusted. ca_file: as for `Client`. registered: is called with the locked bond. studies: makes
     it a site. kinds: by default all, or none with `studies`; without any, it is no worker.
     needs_approval: each task and study waits at the `RequestDesk` of the folder.
+    data: one table, called `main`, or several by their names. mappings: files by these names.
 
     Raises Invalid or Unavailable if it cannot start. After that, no node can end it.
     """
     source, given = await _open_source(nodes, key, folder, checked, ca_file), consent or Consent()
-    origin = DataOrigin(data, TableUse("", label, tuple(left_out), ()), source.url, ca_file=ca_file)
+    places = data if isinstance(data, Mapping) else {DEFAULT_TABLE: data}
+    drafts = {name: MappingDraft().read(file) for name, file in (mappings or {}).items()}
+    given_use = TableUse("", label, tuple(left_out), ())
+    options = DataOrigin(folder, given_use, source.url, ca_file=ca_file)
+    origin, *further = await trio.to_thread.run_sync(arrange_tables, options, places, drafts)
     if kinds is None:
         kinds = tuple(JobKind) if studies is None else ()
     allowed = tuple(sorted(set(kinds)))
@@ -81,7 +90,8 @@ async def contribute(
         check_trainable(given.device)
         bases = await trio.to_thread.run_sync(accept_bases, given.bases)
     offer = WorkerOffer(None, capacity, bond, bases=bases)
-    await run_standalone(StandaloneConfig(source, origin, policy, offer, cluster), key, registered)
+    config = StandaloneConfig(source, origin, policy, offer, cluster, tuple(further))
+    await run_standalone(config, key, registered)
 
 
 async def examine(

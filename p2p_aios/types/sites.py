@@ -8,6 +8,7 @@ from p2p_aios.types.action import Action
 
 TABLES_MAX: Final = 16
 COLUMNS_MAX: Final = 1024
+DESCRIPTION_BYTES_MAX: Final = 32 << 10
 PRESENCE_MS: Final = 5 * 60_000
 """The time between two signs of life."""
 DEFAULT_TABLE: Final = "main"
@@ -23,12 +24,13 @@ RequestPurpose = Annotated[str, Size(0, 1024)]
 class OfferedTable:
     name: TableName
     columns: Annotated[tuple[Annotated[str, Size(0, 256)], ...], Size(0, COLUMNS_MAX)]
-    """By their common names."""
+    """By their common names. Empty if the site does not list them."""
 
 
 @dataclass(frozen=True, slots=True)
 class DescribeSite(Action, tag=177, since=3):
     tables: Annotated[tuple[OfferedTable, ...], Size(0, TABLES_MAX)]
+    """Without any, and without `needs_approval`, the site withdraws its description."""
     needs_approval: bool
     """Whether it gets seats only in the tasks that it has approved."""
 

@@ -2,25 +2,25 @@
 
 import sys
 from pathlib import Path
-from typing import TYPE_CHECKING, Annotated, get_type_hints
+from typing import TYPE_CHECKING, Annotated
 
 import trio
 import typer
 
 from compute.cluster.environment import parse_host_port, short_folder
 from p2p_aios.cli.shell.arguments import JsonOption, checked
-from p2p_aios.cli.shell.display import emit, emit_fields, print_table, text_of
+from p2p_aios.cli.shell.display import emit_fields, text_of
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import PluginGroup, new_group
-from p2p_aios.cli.shell.session import ask, current, reopen_session
+from p2p_aios.cli.shell.session import ask, reopen_session
 from p2p_aios.cli.shell.signing import Signing, submit
 from p2p_aios.cli.worker.approvals import allow, approve, reject, requests, rules, withdraw
 from p2p_aios.cli.worker.budget import budget
-from p2p_aios.cli.worker.joining import RayFolder, check_host, join, protection_text, say_event
+from p2p_aios.cli.worker.joining import RayFolder, check_host, join, say_event
+from p2p_aios.cli.worker.listing import list_all
 from p2p_aios.cli.worker.log import OptionalPort, log, page
 from p2p_aios.cli.worker.rows import examine, offer_rows, withdraw_rows
 from p2p_aios.crypto.keys import format_address
-from p2p_aios.ledger.compute.queries import Workers, WorkerView
 from p2p_aios.system.terminal import log_to_stderr, warn
 from p2p_aios.types.compute import RetireWorker, WorkerLeft
 from p2p_aios.units import Amount
@@ -31,27 +31,7 @@ if TYPE_CHECKING:
 app = new_group("Contribute data and computing power.", PluginGroup)
 
 
-@app.command("list")
-def list_all() -> None:
-    """List all workers: their homes, kinds of job, bonds, and the least protection they accept.
-
-    \b
-    aios worker list
-    """
-    workers = ask(lambda client: client.workers())
-    columns = ("address", "home", "kinds", "submitters", "held", "capacity", "speed", "bond")
-    if current().is_json:
-        emit(workers, Workers)
-        return
-    hints = get_type_hints(WorkerView, include_extras=True)
-    rows = [
-        [
-            *(text_of(getattr(worker, column), hints[column]) for column in columns),
-            protection_text(worker.protection),
-        ]
-        for worker in workers
-    ]
-    print_table((*columns, "protection"), rows)
+app.command("list")(list_all)
 
 
 @app.command()

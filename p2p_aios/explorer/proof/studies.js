@@ -18,6 +18,10 @@ export const STUDY_VIEWS = {
     }));
   },
   "study.site": (state, { address }) => state.get("SiteOffer", parseAddress(address)),
+  "study.tables": async (state, { address }) => {
+    const [site, presence] = await Promise.all(["SiteDescription", "SitePresence"].map((name) => state.get(name, parseAddress(address))));
+    return site && { ...site, presence };
+  },
   "study.steps": async (state, { id, first = 0 }) => {
     const record = await getStudy(state, id);
     const getStep = (step) => state.get("StudyStep", concatBytes(hexToBytes(id), eightBytes(step).slice(-2)));

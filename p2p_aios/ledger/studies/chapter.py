@@ -2,12 +2,14 @@
 
 from typing import Any, Final
 
+from p2p_aios.codec import schema
 from p2p_aios.ledger import weights
 from p2p_aios.ledger.chapter import Chapter, Rule, free_if, on_chain, on_state
 from p2p_aios.ledger.membership.guards import only_members
-from p2p_aios.ledger.studies import blobs, ending, records, steps, submission
+from p2p_aios.ledger.studies import blobs, ending, records, sites, steps, submission
 from p2p_aios.ledger.studies.queries import QUERIES
 from p2p_aios.types import studies
+from p2p_aios.types.sites import DescribeSite, ReportPresence
 
 ANSWER_BYTES: Final = 1024
 """What the submitter pays for each site and step: the size and weight of an answer."""
@@ -58,6 +60,20 @@ STUDY_CHAPTER: Final = Chapter(
             ending.cancel_study,
             check=on_state(ending.check_cancel),
             weight=weights.always(weights.RECORD),
+        ),
+        Rule(
+            DescribeSite,
+            sites.describe_site,
+            check=on_state(sites.check_description),
+            stores=lambda _, action: len(schema.encode(action)),
+            weight=weights.always(weights.RECORD + weights.LARGE_RECORD),
+            members=only_members("be sites"),
+        ),
+        Rule(
+            ReportPresence,
+            sites.report_presence,
+            weight=weights.always(weights.RECORD),
+            members=only_members("be sites"),
         ),
     ),
     events=(

@@ -11,6 +11,7 @@ from p2p_aios.ledger.studies import lists, records
 from p2p_aios.ledger.studies.records import STUDIES, SiteOffer, StudyRecord, StudyStep, step_key
 from p2p_aios.ledger.table import Count
 from p2p_aios.params import Params
+from p2p_aios.types.sites import DescribeSite
 from p2p_aios.types.studies import STEPS_MAX, SiteAddresses, StepNumber, StudyId, StudyStatus
 from p2p_aios.types.views import PAGE_MAX
 from p2p_aios.units import Address
@@ -22,6 +23,12 @@ class StudyView:
     agreement: records.StudyAgreement
     awaited: SiteAddresses
     """The sites that must join, answer or sign now. Empty after the end."""
+
+
+@dataclass(frozen=True, slots=True)
+class DescribedSite:
+    description: DescribeSite
+    presence: records.SitePresence
 
 
 @dataclass(frozen=True, slots=True)
@@ -65,7 +72,7 @@ def _no_study(_: object) -> Invalid:
 
 
 def _no_offer(_: GetStudySite) -> Invalid:
-    return Invalid("unknown_site", "no offer of studies from this account")
+    return Invalid("unknown_site", "this account has made no such offer")
 
 
 @query("study.get", GetStudy, StudyView, absent=_no_study)
@@ -95,6 +102,14 @@ def get_site(state: State, _: Params, asked: GetStudySite) -> SiteOffer | None:
     return state.get(records.SITE_OFFERS, asked.address)
 
 
+@query("study.tables", GetStudySite, DescribedSite, absent=_no_offer)
+def get_tables(state: State, _: Params, asked: GetStudySite) -> DescribedSite | None:
+    """The tables and columns that a site offers, and when it was last seen."""
+    if (site := state.get(records.SITE_DESCRIPTIONS, asked.address)) is None:
+        return None
+    return DescribedSite(site.description, state.require(records.SITE_PRESENCES, asked.address))
+
+
 @query("study.steps", ListStudySteps, StudySteps, absent=_no_study)
 def list_steps(state: State, _: Params, asked: ListStudySteps) -> StudySteps | None:
     """The complete steps of a study, from `first` on."""
@@ -104,4 +119,4 @@ def list_steps(state: State, _: Params, asked: ListStudySteps) -> StudySteps | N
     return tuple(state.require(records.STUDY_STEPS, step_key(study.id, step)) for step in steps)
 
 
-QUERIES: Final = (get_study, list_studies, get_site, list_steps)
+QUERIES: Final = (get_study, list_studies, get_site, get_tables, list_steps)

@@ -1,0 +1,60 @@
+"""What sites have said about their tables, so that nobody pays for a request that must fail."""
+
+from collections.abc import Iterable, Sequence
+
+from p2p_aios.crypto.keys import format_address
+from p2p_aios.errors import Invalid, Trait
+from p2p_aios.ledger.studies.queries import DescribedSite, GetStudySite, get_tables
+from p2p_aios.ledger.studies.records import NAME
+from p2p_aios.sdk.chapters import follows_chapter
+from p2p_aios.sdk.client import Client
+from p2p_aios.tables.names import column_key, listed, quoted
+from p2p_aios.units import Address
+
+
+async def read_sites(client: Client, addresses: Iterable[Address]) -> dict[Address, DescribedSite]:
+    """Those of them that have described themselves."""
+    sites = {}
+    for address in addresses if await follows_chapter(client, NAME, 1) else ():
+        try:
+            sites[address] = await client.read(get_tables, GetStudySite(address))
+        except Invalid as fault:
+            if not fault.has(Trait.ABSENT):
+                raise
+    return sites
+
+
+async def check_offered(
+    client: Client,
+    sites: Sequence[Address],
+    table: str,
+    needed: Sequence[str],
+    wanted: Sequence[str] = (),
+) -> None:
+    """needed: columns that each of the sites must have. wanted: those that one must have.
+
+    Raises Invalid: `table_not_offered`, `unknown_column`.
+    """
+    headers = []
+    for address, site in (await read_sites(client, sites)).items():
+        tables = {each.name: each.columns for each in site.description.tables}
+        who = format_address(address)
+        if table and table not in tables:
+            why = f"{who} offers no table {quoted(table)}; it has {listed([*tables])}"
+            raise Invalid("table_not_offered", why)
+        if columns := tables.get(table or next(iter(tables), "")):
+            _require(needed, columns, who)
+            headers.append(columns)
+    if sites and len(headers) == len(sites):
+        _require(wanted, sorted({name for names in headers for name in names}), "any of the sites")
+
+
+def _require(names: Sequence[str], columns: Sequence[str], who: str) -> None:
+    def fold(name: str) -> str:
+        """A model also finds `first name` as `FirstName`. In doubt, the site decides."""
+        return "".join(filter(str.isalnum, column_key(name)))
+
+    known = set(map(fold, columns))
+    if absent := [name for name in names if fold(name) not in known]:
+        why = f"column {listed(absent)} is not offered at {who}; on offer: {listed(columns)}"
+        raise Invalid("unknown_column", why)

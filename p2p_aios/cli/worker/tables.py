@@ -1,0 +1,79 @@
+"""The options that name a contributor's tables, and map their columns and codes."""
+
+import os
+from collections import defaultdict
+from dataclasses import dataclass
+from functools import partial
+from pathlib import Path
+from typing import TYPE_CHECKING, Annotated
+
+import typer
+
+from p2p_aios.cli.shell.arguments import checked
+from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.cli.worker.options import DataOptions, parse_data
+from p2p_aios.types.sites import DEFAULT_TABLE
+
+if TYPE_CHECKING:
+    from compute.contributor.data.origin import DataOrigin
+
+_option = partial(typer.Option, rich_help_panel="If your columns or codes are not the common ones")
+
+
+@dataclass(frozen=True, slots=True)
+class SiteTableOptions:
+    data: Annotated[
+        list[str],
+        typer.Option(
+            metavar="[NAME=]FILE|DATASET|CID",
+            help="Your data: a table such as CSV, Excel or Parquet, an .npz file with x (rows × "
+            "columns) and y (class numbers), the folder of a dataset, or a dataset on the storage "
+            "network. Repeat it with names for more tables; that publishes their columns' names.",
+        ),
+    ]
+    mapping: Annotated[
+        list[str] | None,
+        _option(metavar="[NAME=]FILE", help="A TOML file for the first table, or the named one."),
+    ] = None
+    rename: Annotated[
+        list[str] | None,
+        _option(metavar="OWN=COMMON", help="A column of the first table. Repeat it for more."),
+    ] = None
+    recode: Annotated[
+        list[str] | None,
+        _option(metavar="COLUMN:OWN=COMMON", help="A code in the first table. Repeat it for more."),
+    ] = None
+
+    def origins(
+        self, use: DataOptions, reading: TableReading, *, is_standalone: bool
+    ) -> "tuple[DataOrigin, ...]":
+        """Raises typer.BadParameter, and as `arrange_tables`."""
+        from compute.contributor.data.mapping_file import MappingDraft
+        from compute.contributor.data.named_tables import arrange_tables
+
+        named = [_split_name(text, DEFAULT_TABLE) for text in self.data]
+        places, first = {name: checked(parse_data)(text) for name, text in named}, named[0][0]
+        if len(places) < len(named):
+            raise typer.BadParameter("each table needs a name of its own: --data labs=lab.csv")
+        if not is_standalone and list(places) != [DEFAULT_TABLE]:
+            raise typer.BadParameter("named tables need --standalone in place of --address")
+        drafts: dict[str, MappingDraft] = defaultdict(MappingDraft)
+        for name, file in (_split_name(text, first) for text in self.mapping or ()):
+            drafts[name].read(Path(file))
+        for own, sign, common in (text.rpartition("=") for text in self.rename or ()):
+            if not sign:
+                raise typer.BadParameter("write --rename OWN=COMMON, such as Alter=age")
+            drafts[first].columns.append((own, common))
+        for column, _, codes in (text.partition(":") for text in self.recode or ()):
+            if codes.count("=") != 1:
+                raise typer.BadParameter("write --recode sex:w=female, or use --mapping FILE")
+            own, common = codes.split("=")
+            drafts[first].codes.append((column, own, common))
+        return arrange_tables(use.origin(places[first], reading), places, drafts)
+
+
+def _split_name(text: str, default: str) -> tuple[str, str]:
+    """A path that exists stays one, such as `year=2024/rows.parquet`."""
+    name, _, rest = text.partition("=")
+    is_path = not rest or "/" in name or os.path.exists(text)  # noqa: PTH110
+    return (default, text) if is_path else (name, os.path.expanduser(rest))  # noqa: PTH111
