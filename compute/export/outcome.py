@@ -9,11 +9,11 @@ from p2p_aios.crypto.keys import format_address
 from p2p_aios.units import AIOS
 
 
-def describe_outcome(review: ModelReview, names: Names = None) -> list[str]:
+def describe_outcome(review: ModelReview, names: Names = None, shows_pay: bool = True) -> list[str]:
     """names: different for all contributors. The lines are not escaped."""
     paid, lines = _payments(review, names), ["who is in the best model:"]
     for name, part in review.contributors(names).items():
-        lines.append(f"  {name}: {part.text}; paid {paid[name] / AIOS:,.2f} AIOS")
+        lines.append(f"  {name}: {part.text}" + f"; paid {paid[name] / AIOS:,.2f} AIOS" * shows_pay)
     if scores := review.score_lines():
         lines += ["its scores on the test rows:", *(f"  {line}" for line in scores)]
     return lines

@@ -94,6 +94,13 @@ def read_task(
     return TaskDraft(make_task(plan, addresses), plan.uploads)
 
 
+def with_request(task: SubmitTask, purpose: str, table: str) -> SubmitTask:
+    """Empty ones change nothing. Raises Invalid(`task_malformed`)."""
+    hints = get_type_hints(SubmitTask, include_extras=True)
+    given = {name: text for name, text in (("purpose", purpose), ("table", table)) if text}
+    return replace(task, **{n: _convert(hints[n], text, f"--{n}: ") for n, text in given.items()})
+
+
 def read_plan(
     document: dict[str, Any],
     folder: Path,

@@ -57,6 +57,8 @@ test_shard_file = "test.bin"  # test shard, from `aios learn shard`; or: test_sh
 # mitigation = "reweighing"   # or "penalty", if the features name groups: see --group
 # policies = ["aios1..."]     # contracts that must accept the task: see `aios contract`
 # start_from = "digits"       # an earlier model, in place of base_file, features and [model]
+# purpose = "Read postcodes"  # for sites that approve tasks; this and table need version 3
+# table = "letters"           # which of their tables the sites use; default: the first
 
 # Instead of a public test shard: offers of secret test rows, from at least three examiners. Then
 # test_rows is the sum of their rows in a round. `aios learn offer ID` shows an offer.
@@ -140,6 +142,8 @@ def format_task(
     tables: dict[str, list[_Setting]] = {
         "": [
             ("name", task.name, "of the task and its model"),
+            ("purpose", task.purpose or None, "the sites read it before they approve"),
+            ("table", task.table or None, "which of their tables the sites use"),
             ("features", features, "how columns become inputs; it becomes public"),
             ("test_file", test, "these rows become public"),
             ("start_share", start_share, "of them, for a first fit; the others test the rounds"),

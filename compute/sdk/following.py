@@ -6,7 +6,8 @@ from typing import Any, Final
 
 import trio
 
-from p2p_aios.ledger.learning.queries import RoundView, TaskView
+from p2p_aios.ledger.learning.approvals import TaskSites, list_task_sites
+from p2p_aios.ledger.learning.queries import GetTask, RoundView, TaskView
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.sdk import Client
 from p2p_aios.types.learning import TaskId
@@ -31,15 +32,23 @@ async def list_rounds(client: Client, id: TaskId, first: int = 0) -> list[RoundV
             return rounds
 
 
+async def list_sites(client: Client, task: TaskView) -> TaskSites:
+    """Who could take part, who has decided, and for whom the task waits. Empty before version 3."""
+    return await client.read(list_task_sites, GetTask(task.id)) if task.version >= 3 else ()
+
+
 @asynccontextmanager
 async def closed_rounds(
-    client: Client, id: TaskId, on_wait: Callable[[TaskView], None] = lambda _: None
+    client: Client,
+    id: TaskId,
+    on_wait: Callable[[TaskView], None] = lambda _: None,
+    on_sites: Callable[[TaskSites], None] = lambda _: None,
 ) -> AsyncIterator[AsyncIterator[RoundView]]:
     """All rounds of a task, each when it is settled or voided, until the task has ended."""
     kinds = [kind.__name__ for kind in (RoundSettled, RoundVoided, TaskFinished)]
     # Subscribe before the first request, so that the end of a round is never missed.
     async with client.subscribe_events(kinds, id.hex()) as events:
-        rounds = _watch(client, id, events, on_wait)
+        rounds = _watch(client, id, events, on_wait, on_sites)
         try:
             yield rounds
         finally:
@@ -47,7 +56,11 @@ async def closed_rounds(
 
 
 async def _watch(
-    client: Client, id: TaskId, events: AsyncIterator[Any], on_wait: Callable[[TaskView], None]
+    client: Client,
+    id: TaskId,
+    events: AsyncIterator[Any],
+    on_wait: Callable[[TaskView], None],
+    on_sites: Callable[[TaskSites], None],
 ) -> AsyncGenerator[RoundView, None]:
     first, announced, quiet_round = 0, None, None
     while True:
@@ -55,10 +68,14 @@ async def _watch(
         for round in await list_rounds(client, id, first):
             yield round
             first = round.round + 1
+        # Every round is open for a moment. That is no news.
+        is_waiting = task.phase is RoundPhase.OPEN and task.round == quiet_round
+        if is_waiting or task.is_finished or not task.round:
+            on_sites(sites := await list_sites(client, task))
+            is_waiting &= not any(site.is_awaited for site in sites)
         if task.is_finished:
             return
-        # Every round is open for a moment. That is no news.
-        if task.phase is RoundPhase.OPEN and task.round == quiet_round != announced:
+        if is_waiting and task.round != announced:
             announced = task.round
             on_wait(task)
         with trio.move_on_after(LOOK_S) as look:

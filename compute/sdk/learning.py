@@ -18,7 +18,7 @@ from compute.planning import tables
 from compute.planning.request import TaskRequest
 from compute.planning.tables import OnWarning, log
 from compute.planning.task import TaskPlan, make_task
-from compute.planning.taskfile import ParentModel, TaskDraft, read_task
+from compute.planning.taskfile import ParentModel, TaskDraft, read_task, with_request
 from compute.planning.tasktext import format_task
 from compute.planning.wishes import TaskWishes, wrong_wish
 from compute.sdk.adopted import adapt_features, require_features, warn_of_old_rules
@@ -27,6 +27,7 @@ from p2p_aios.codec.versions import FIRST_SCHEMA, version_of
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.compute.queries import WorkerView
+from p2p_aios.ledger.learning.approvals import TaskSites
 from p2p_aios.ledger.learning.bases import list_bases
 from p2p_aios.ledger.learning.budgets import BudgetRecord, GetBudget, get_budget
 from p2p_aios.ledger.learning.income import RoundIncome, income_of_round, unseated
@@ -114,15 +115,18 @@ def draft_task(
     contributors: Sequence[Address] = (),
     reading: TableOptions = DEFAULT_OPTIONS,
     on_warning: OnWarning = log.warning,
+    purpose: str = "",
+    table: str = "",
 ) -> TaskDraft:
     """Plan a task that learns the column `label`. Raises Invalid as `plan_request`.
 
     sample: rows like those of the contributors. test: the rows that become public. rows: about how
     many a contributor has; by default as the sample. contributors: the only ones that take part.
+    purpose: for the people who approve the task. table: which one of each site's tables.
     """
     request = TaskRequest((sample,), label, wishes, test, reading=reading, rows=rows)
     plan, task, _ = _plan(request, contributors, on_warning)
-    return TaskDraft(task, plan.uploads, plan.choices)
+    return TaskDraft(with_request(task, purpose, table), plan.uploads, plan.choices)
 
 
 def write_task(
@@ -137,6 +141,8 @@ def write_task(
     reading: TableOptions = DEFAULT_OPTIONS,
     may_replace: bool = False,
     on_warning: OnWarning = log.warning,
+    purpose: str = "",
+    table: str = "",
 ) -> TaskFiles:
     """As `draft_task`, but write a task file, with its features beside it.
 
@@ -151,6 +157,7 @@ def write_task(
     on_warning("the test rows and the features become public when you submit this task")
     request = TaskRequest((sample,), label, wishes, test, reading=reading, rows=rows)
     planned, task, divided = _plan(request, contributors, on_warning)
+    task = with_request(task, purpose, table)
     (loaded,), held = divided.parts, divided.test
     choices, source = planned.choices, (HELD_FILE, DEFAULT_OPTIONS)
     files = {file.with_name(FEATURES_FILE): format_features(planned.features)}
@@ -165,7 +172,7 @@ def write_task(
             f"{REST_FILE}, which has the others (--test)",
         )
     files[file] = format_task(planned, task, wishes, FEATURES_FILE, *source).encode()
-    inputs = [Path(table) for table in (sample, test) if isinstance(table, str | os.PathLike)]
+    inputs = [Path(given) for given in (sample, test) if isinstance(given, str | os.PathLike)]
     for path, content in files.items():
         tables.refuse_overwriting(path, *inputs)
         if not may_replace:
@@ -282,12 +289,14 @@ async def follow_task(
     on_round: Callable[[RoundView], None] = lambda _: None,
     *,
     on_wait: Callable[[TaskView], None] = lambda _: None,
+    on_sites: Callable[[TaskSites], None] = lambda _: None,
 ) -> TaskView:
     """Wait until a task has ended. on_round: gets each round when it is closed, from the first.
 
     on_wait: gets the task once for each round that keeps waiting for contributors.
+    on_sites: gets their approvals at the start, while the task waits, and at its end.
     """
-    async with closed_rounds(client, id, on_wait) as rounds:
+    async with closed_rounds(client, id, on_wait, on_sites) as rounds:
         async for round in rounds:
             on_round(round)
     return await client.task(id)
@@ -332,6 +341,8 @@ async def check_draft(
     """
     draft = await adapt_features(client, draft, on_warning)
     task = await count_test_rows(client.blobs, draft.task)
+    if task.purpose or task.table:
+        await require_chapter(client, "learning", 3, "a task with a purpose or a table")
     if version_of(task) > FIRST_SCHEMA:
         await require_chapter(client, "learning", 2, "this task")
     await require_features(client, task.features, draft.uploads)

@@ -1,16 +1,28 @@
 """`aios learn`: the group, and the commands that show tasks."""
 
+from contextlib import suppress
+from dataclasses import replace
+from typing import TYPE_CHECKING
+
 from compute.export.descriptions import ending_text, metrics_text
 from compute.fairness.words import describe_groups, describe_mitigation
 from p2p_aios.cli.learn import files, rounds, submitting
+from p2p_aios.cli.learn.sites import ask_private, describe_sites
 from p2p_aios.cli.shell.arguments import AfterOption, IdArgument, checked, parse_id
 from p2p_aios.cli.shell.display import emit, emit_fields, print_table, warn
 from p2p_aios.cli.shell.plugins import PluginGroup, new_group
 from p2p_aios.cli.shell.session import ask, current
+from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.learning.queries import GetRowOffer, Tasks, TaskView, get_row_offer
 from p2p_aios.system.terminal import say
+from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.model import Objective
+from p2p_aios.types.transaction import transaction_id
+from p2p_aios.types.views import TransactionStatus
 from p2p_aios.units import Hash, format_amount
+
+if TYPE_CHECKING:
+    from p2p_aios.sdk.client import Client
 
 app = new_group("Train a model together with others.", PluginGroup)
 
@@ -30,13 +42,15 @@ def show(id: IdArgument) -> None:
     """
     from compute.planning.masking import describe_masking
     from compute.planning.protection import describe_protection
+    from compute.sdk.following import list_sites
 
-    task = ask(lambda client: client.task(Hash(id)))
+    task, is_private = ask(lambda client: _read_signed(client, Hash(id))), ask(ask_private)
     is_regression = task.specification.model.objective is Objective.REGRESSION
     apart = ("best_metrics", "ending", "specification.fairness", "specification.plan.mitigation")
     # The score counts the likeliest class, not the threshold's.
     has_threshold = any(metric.name == "decided_accuracy" for metric in task.best_metrics)
-    emit(task, apart=(*apart, *(("score",) if is_regression or has_threshold else ())))
+    coins = ("remaining", "specification.budget", "specification.bond") * is_private
+    emit(task, apart=(*apart, *coins, *(("score",) if is_regression or has_threshold else ())))
     if current().is_json:
         return
     model = ask(lambda client: rounds.find_described(client, task.specification))
@@ -48,9 +62,21 @@ def show(id: IdArgument) -> None:
     emit_fields({name: text for name, text in more.items() if text})
     for line in describe_masking(task.specification):
         say(line)
-    submitting.tell_trust(task.specification)
+    for line in describe_sites(ask(lambda client: list_sites(client, task))):
+        say(line)
+    submitting.tell_trust(task.specification, is_private)
     if task.score is None:
         warn("no round is settled yet: this is still the base model")
+
+
+async def _read_signed(client: "Client", id: Hash) -> TaskView:
+    """With purpose and table, if the node has the transaction. The id is their proof."""
+    task = await client.task(id)
+    with suppress(Invalid, Unavailable):
+        body = (await client.request("tx.get", TransactionStatus, id=id.hex())).transaction.body
+        if transaction_id(body) == id and isinstance(body.action, SubmitTask):
+            return replace(task, specification=body.action)
+    return task
 
 
 @app.command()

@@ -11,7 +11,13 @@ import typer
 
 from compute.fairness.words import describe_groups
 from compute.planning import tables
-from p2p_aios.cli.learn.options import FeatureOptions, TaskOptions, parse_wishes
+from p2p_aios.cli.learn.options import (
+    FeatureOptions,
+    PurposeOption,
+    SiteTableOption,
+    TaskOptions,
+    parse_wishes,
+)
 from p2p_aios.cli.shell.arguments import OutOption, StdoutOption, checked, parse_owner
 from p2p_aios.cli.shell.bases import LABEL_HELP, choose_label, fetch_base_of
 from p2p_aios.cli.shell.display import emit_fields, emit_json, print_table, warn
@@ -23,6 +29,7 @@ from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import cid_of, format_cid
 from p2p_aios.system.terminal import say
+from p2p_aios.types.membership import MemberRole
 
 if TYPE_CHECKING:
     from compute.features.fit import FittedFeatures
@@ -53,7 +60,12 @@ def new(
     ] = None,
     named: Annotated[
         list[str] | None,
-        typer.Option("--contributor", metavar="ADDRESS", help="Only these take part. Repeat it."),
+        typer.Option(
+            "--contributor",
+            "--site",
+            metavar="NAME|ADDRESS",
+            help="Only these take part. Repeat it.",
+        ),
     ] = None,
     out: Annotated[
         Path, typer.Option("--out", "-o", help="Task file. The other files are written beside it.")
@@ -61,6 +73,8 @@ def new(
     may_replace: Annotated[
         bool, typer.Option("--force", help="Replace files with other content.")
     ] = False,
+    purpose: PurposeOption = "",
+    site_table: SiteTableOption = "",
 ) -> None:
     """Write a task file that learns a column of a table, with its features and test rows.
 
@@ -77,8 +91,8 @@ def new(
     label = choose_label(label, wishes.base)
     written = write_task(
         out, like, label, wishes, test=test, rows=rows, reading=reading.options(),
-        contributors=[checked(parse_owner)(address) for address in named or ()],
-        may_replace=may_replace, on_warning=warn,
+        contributors=[checked(parse_owner)(site, MemberRole.SITE) for site in named or ()],
+        may_replace=may_replace, on_warning=warn, purpose=purpose, table=site_table,
     )  # fmt: skip
     files = list(map(str, written.paths))
     if current().is_json:

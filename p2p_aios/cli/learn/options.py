@@ -36,6 +36,8 @@ def _options(*names: str) -> Any:
 
 
 GoalOption = Annotated[str | None, _option("goal", *FLAGS["goal"][:2])]
+PurposeOption = Annotated[str, _option("purpose", "TEXT", "Why you ask, for those who approve.")]
+SiteTableOption = Annotated[str, _option("table", "NAME", "Of each site. Default: its first.")]
 _ALL: Any = _options(*FLAGS)
 _OF_FEATURES: Any = _options(
     "goal", "kinds", "category_rows", "groups", "positive", "per", "person", "threshold"

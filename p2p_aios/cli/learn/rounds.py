@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import suppress
+from functools import partial
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Any, Final
 
@@ -14,12 +15,13 @@ from compute.export.descriptions import (
     mean_loss,
     metrics_text,
     refusal_text,
-    short_address,
 )
 from compute.fairness.words import describe_gaps, report_round
+from p2p_aios.cli.learn.sites import ask_private, describe_sites, site_name
 from p2p_aios.cli.shell.arguments import IdArgument, checked, parse_owner
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table, score_text
 from p2p_aios.cli.shell.files import picture_format, write_file
+from p2p_aios.cli.shell.names import named
 from p2p_aios.cli.shell.session import ask, current
 from p2p_aios.cli.shell.streams import ends_with_reader
 from p2p_aios.cli.shell.verdicts import tell_verdict
@@ -27,6 +29,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import AiosError, Invalid
+from p2p_aios.ledger.learning.approvals import TaskSites
 from p2p_aios.ledger.learning.private import seats_needed
 from p2p_aios.ledger.learning.queries import Rounds, RoundView, TaskView
 from p2p_aios.ledger.learning.reasons import BondState
@@ -34,8 +37,11 @@ from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.ledger.learning.tasks import WAIT_BLOCKS_MAX
 from p2p_aios.scales import PARAMETER_ONE, format_scaled
 from p2p_aios.system.terminal import join_lines, say, warn
-from p2p_aios.types.learning import SubmitTask
+from p2p_aios.types.aggregation import MEANS, AggregationRule
+from p2p_aios.types.learning import Reason, SubmitTask
+from p2p_aios.types.membership import MemberRole
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, Objective
+from p2p_aios.types.workload import is_screened
 from p2p_aios.units import AIOS, Address, Amount, Hash, format_amount
 
 if TYPE_CHECKING:
@@ -142,7 +148,7 @@ def why(
     """
     from compute.sdk.learning import explain_round
 
-    owner = None if worker is None else checked(parse_owner)(worker)
+    owner = None if worker is None else checked(parse_owner)(worker, MemberRole.SITE)
     task = Hash(id)
     # Both questions start from the same committee: a newer one cannot prove earlier blocks.
     trusted = current().read_trusted()
@@ -172,15 +178,22 @@ async def tell_rounds(client: "Client", id: Hash) -> TaskView:
     from compute.sdk.learning import follow_task
 
     spec, told = (await client.task(id)).specification, []
-    model = await find_described(client, spec)
+    model, shows_pay = await find_described(client, spec), not await ask_private(client)
+    shown: list[str] = []
 
     def tell(round: RoundView) -> None:
-        _tell_round(round, spec, model)
+        _tell_round(round, spec, model, shows_pay)
         told.append(round.round)
 
-    task = await follow_task(client, id, tell, on_wait=_tell_wait)
+    def tell_sites(sites: TaskSites) -> None:
+        for line in (lines := list(describe_sites(sites))):
+            if line not in shown:
+                warn(line)
+        shown[:] = lines
+
+    task = await follow_task(client, id, tell, on_wait=_tell_wait, on_sites=tell_sites)
     if task.score is not None:
-        await _tell_review(client, id)
+        await _tell_review(client, id, shows_pay)
     if not current().is_json:
         _tell_end(task, len(told), model)
     if task.score is None:
@@ -206,7 +219,7 @@ async def find_described(client: "Client", spec: SubmitTask) -> "Described":
     return spec.model
 
 
-async def _tell_review(client: "Client", id: Hash) -> None:
+async def _tell_review(client: "Client", id: Hash, shows_pay: bool) -> None:
     """With --json, each line of the output is a round. So only the warnings are told, aside."""
     from compute.export.outcome import describe_outcome
     from compute.sdk.models import prove_model
@@ -217,9 +230,9 @@ async def _tell_review(client: "Client", id: Hash) -> None:
         warn(f"the model cannot be reviewed: {fault.message}")
         return
     if not current().is_json:
-        say(*describe_outcome(review))
+        say(*map(named, describe_outcome(review, shows_pay=shows_pay)))
     for text in review.warnings():
-        warn(f"warning: {text}")
+        warn(f"warning: {named(text)}")
 
 
 def _result_text(round: RoundView, spec: SubmitTask, model: "Described") -> str:
@@ -254,7 +267,7 @@ def _sums_text(round: RoundView) -> str:
 def _refusal_lines(round: RoundView) -> Iterator[str]:
     for seat in round.seats:
         if seat.refusal is not None:
-            yield f"{short_address(seat.worker)} declined: {refusal_text(seat.refusal)}"
+            yield f"{site_name(seat.worker)} declined: {refusal_text(seat.refusal)}"
 
 
 def some_of(entries: list[str]) -> str:
@@ -274,7 +287,7 @@ def _round_row(round: RoundView, spec: SubmitTask, model: "Described") -> tuple[
     )
 
 
-def _tell_round(round: RoundView, spec: SubmitTask, model: "Described") -> None:
+def _tell_round(round: RoundView, spec: SubmitTask, model: "Described", shows_pay: bool) -> None:
     if current().is_json:
         emit(round)
         return
@@ -287,22 +300,23 @@ def _tell_round(round: RoundView, spec: SubmitTask, model: "Described") -> None:
     if round.step is not None:
         result += f", {_sums_text(round)} masked sums seen"
     if spec.masking is not None and round.phase is RoundPhase.VOIDED:
-        result += f" ({spec.masking.threshold} of a group must stay); what is not paid comes back"
+        result += f" ({spec.masking.threshold} of a group must stay)"
+        result += "; what is not paid comes back" * shows_pay
     paid = [seat.paid for seat in round.seats if seat.paid]
-    if paid:
+    if paid and shows_pay:
         total = format_amount(Amount(sum(paid)))
         result += f", {total} AIOS for {len(paid)} of {len(round.seats)} contributors"
-    below = (" " * 10 + line for line in (*_incomes(round), *_refusal_lines(round)))
+    below = (" " * 10 + line for line in (*_incomes(round, shows_pay), *_refusal_lines(round)))
     say(f"{round.closed:>8}  round {round.round}: {result}", *below)
 
 
-def _incomes(round: RoundView) -> list[str]:
+def _incomes(round: RoundView, shows_pay: bool) -> list[str]:
     """A line for each reason, with the contributors and their payments."""
     groups: dict[str, list[str]] = {}
     for seat in sorted(round.seats, key=lambda seat: -seat.paid):
         if seat.refusal is None:
-            paid = f" {seat.paid / AIOS:,.2f}" if seat.paid else ""
-            groups.setdefault(seat.reason or "", []).append(short_address(seat.worker) + paid)
+            paid = f" {seat.paid / AIOS:,.2f}" if seat.paid and shows_pay else ""
+            groups.setdefault(seat.reason or "", []).append(site_name(seat.worker) + paid)
     return [f"{code}: {some_of(entries)}" for code, entries in groups.items()]
 
 
@@ -321,7 +335,7 @@ def _tell_end(task: TaskView, told: int, model: "Described") -> None:
 
 def _named_rows(told: "RoundExplanation") -> dict[Address, int] | None:
     """The rows that weigh each update. None if the task names no numbers of rows."""
-    if not any(named.rows for named in told.task.specification.contributors):
+    if not any(site.rows for site in told.task.specification.contributors):
         return None
     return {seat.worker: seat.weight // AIOS for seat in told.round.seats}
 
@@ -369,8 +383,35 @@ def _tell_incomes(told: "RoundExplanation", model: "Described") -> None:
     for code in codes:
         say(f"{code}: {REASONS.get(code, 'See docs/reference/errors.md.')}")
     for seat in seats:
+        name = named(format_address(seat.worker))
         if seat.worker in refusals:
-            say(f"{format_address(seat.worker)} declined: {refusal_text(refusals[seat.worker])}")
+            say(f"{name} declined: {refusal_text(refusals[seat.worker])}")
+        elif seat.reason == Reason.NO_CHANGE.code:
+            say(f"{name}: {ask(partial(_explain_no_change, told, seat.worker))}")
+
+
+async def _explain_no_change(told: "RoundExplanation", worker: Address, client: "Client") -> str:
+    """The chain has one code for all causes. The update and the task's terms tell them apart."""
+    from compute.exact.parameters import read_model
+
+    spec, round_, doubt = told.task.specification, told.round, " (unless it was zero)"
+    update = next(seat.update for seat in round_.seats if seat.worker == worker)
+    if update is not None and spec.masking is None:
+        with suppress(AiosError):
+            if not read_model(await client.get_blob(update), spec.model).any():
+                return "its update was zero"
+            doubt = ""
+    if spec.guarantee and round_.previous is None and round_.aggregate == round_.base:
+        return "the round kept the start of the task, because its result was no better"
+    by_rule = f"the rule {spec.aggregation.rule.name.lower()} gave its update no part"
+    if not is_screened(spec.aggregation, spec.model):
+        return by_rule + doubt
+    may_select = spec.aggregation.rule not in (*MEANS, AggregationRule.CENTERED_CLIPPING)
+    has_majority = any(2 * s.weight >= sum(o.weight for o in round_.seats) for s in round_.seats)
+    return f"{by_rule}, or " * (may_select or (has_majority and told.task.version < 3)) + (
+        f"screening left its update out{doubt}: the model was better without it, but by so little "
+        "that it may be chance. That often happens to honest updates, and costs nothing"
+    )
 
 
 def _heading(task: TaskView, round_: RoundView, model: "Described") -> str:

@@ -1,15 +1,17 @@
 """`aios learn submit`, `cancel` and `bases`, and what a submitter is told before paying."""
 
 from collections import Counter, defaultdict
+from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated, Final
 
 import typer
 
-from compute.export.descriptions import short_address
 from compute.planning.masking import describe_masking
 from compute.planning.protection import describe_protection
+from p2p_aios.cli.learn.options import PurposeOption, SiteTableOption
 from p2p_aios.cli.learn.rounds import some_of, tell_rounds
+from p2p_aios.cli.learn.sites import ask_private, describe_sites, site_name
 from p2p_aios.cli.model.owners import own_keys
 from p2p_aios.cli.shell.arguments import IdArgument
 from p2p_aios.cli.shell.display import emit_json, print_table
@@ -33,6 +35,7 @@ if TYPE_CHECKING:
 ROWS_FEW: Final = 100
 """With fewer test rows in a round, many honest updates of a typical task seem to do harm."""
 PUBLIC_ROWS: Final = "public test rows: everybody can read them, and contributors can train on them"
+MEMBERS_ROWS: Final = "all members of the network can read the test rows, the updates and the model"
 _OBSTACLES: Final = {
     "not_named": "the task does not name them",
     "kind_not_allowed": "they do not train",
@@ -61,6 +64,8 @@ def submit_task(
             help="Follow the task, and save its model here. Default: beside the task file.",
         ),
     ] = None,
+    purpose: PurposeOption = "",
+    site_table: SiteTableOption = "",
 ) -> None:
     """Submit a learning task from a file. Its id is the id of the transaction.
 
@@ -72,8 +77,9 @@ def submit_task(
     aios learn example > digits.toml
     aios learn submit digits.toml --key alice --follow
     """
-    from compute.planning.taskfile import ParentModel, read_task
+    from compute.planning.taskfile import ParentModel, read_task, with_request
     from compute.sdk.adopted import warn_of_old_rules
+    from compute.sdk.following import list_sites
     from compute.sdk.learning import (
         check_accepted,
         check_draft,
@@ -86,6 +92,7 @@ def submit_task(
         return ask(lambda client: find_parent(client, name, own_keys(signing.address), warn))
 
     written = read_task(file, find, warn)
+    written = replace(written, task=with_request(written.task, purpose, site_table))
     if save is not None:
         from compute.export.place import check_place
 
@@ -93,19 +100,26 @@ def submit_task(
     draft = ask(lambda client: check_draft(client, written, warn))
     check_accepted(draft.task, ask(lambda client: share_accepting(client, draft.task)))
     ask(lambda client: warn_of_old_rules(client, draft.task, warn))
+    is_private = ask(ask_private)
     if not current().is_json:
         submitter = signing.address
         if not draft.task.examiners:
-            tell_trust(draft.task)
-        _tell_terms(draft.task, ask(lambda client: preview_task(client, submitter, draft)))
+            tell_trust(draft.task, is_private)
+        _tell_terms(
+            draft.task, ask(lambda client: preview_task(client, submitter, draft)), is_private
+        )
     elif draft.task.test_shard is not None:
-        warn(PUBLIC_ROWS)
+        warn(MEMBERS_ROWS if is_private else PUBLIC_ROWS)
     id = submit(signing, draft.task, draft.uploads)
     if is_followed or save is not None:
         ask(lambda client: tell_rounds(client, id))
         # There is no place beside a pipe, or beside a link such as /dev/stdin.
         beside = file.parent if file.is_file() and not file.is_symlink() else Path()
         _save(id, save or beside / f"model-{id.hex()[:8]}", save is not None)
+    elif not signing.no_wait:
+        task = ask(lambda client: client.task(id))
+        for line in describe_sites(ask(lambda client: list_sites(client, task))):
+            warn(line)
 
 
 @spread
@@ -121,10 +135,15 @@ def cancel(id: IdArgument, signing: Signing) -> None:
     from p2p_aios.sdk.chapters import require_chapter
 
     ask(lambda client: require_chapter(client, "learning", 2, "cancelling"))
+    is_private = ask(ask_private)
     sent = submit(signing, CancelTask(Hash(id)))
     if signing.no_wait or current().is_json:
         return
-    if (refund := refund_of(ask(lambda client: client.transaction(sent)))) is not None:
+    refund = refund_of(ask(lambda client: client.transaction(sent)))
+    if is_private:
+        say("the task ends with its current round" if refund is None else "the task has ended")
+        return
+    if refund is not None:
         say(f"the task has ended, and {format_amount(refund)} AIOS are back")
         return
     locked = format_amount(ask(lambda client: client.task(Hash(id))).remaining)
@@ -163,13 +182,13 @@ def _bases_in(accepted: AcceptedBases) -> set[str]:
     return {*(id.hex() for id in accepted.ids), *owners}
 
 
-def tell_trust(task: SubmitTask) -> None:
+def tell_trust(task: SubmitTask, is_private: bool = False) -> None:
     """Print what the scores of a task are worth."""
     count = len(task.examiners)
     warn(
         f"examined by {count}: the test rows of a round are secret until the updates are fixed"
         if count
-        else PUBLIC_ROWS
+        else (MEMBERS_ROWS if is_private else PUBLIC_ROWS)
     )
     if task.test_rows < ROWS_FEW:
         warn(f"only {task.test_rows} test rows in a round: chance decides which updates are paid")
@@ -177,14 +196,16 @@ def tell_trust(task: SubmitTask) -> None:
         warn("not replayable: a PyTorch module has no exact scores")
 
 
-def _tell_terms(task: SubmitTask, preview: "TaskPreview") -> None:
+def _tell_terms(task: SubmitTask, preview: "TaskPreview", is_private: bool) -> None:
     """Print what a task locks, and who can take part."""
     for_rows = f", {format_amount(preview.examiners_price)} for examiners" * bool(task.examiners)
-    warn(
+    cost = (
         f"this locks {format_amount(preview.locked)} AIOS: {format_amount(task.budget)} for "
         f"contributors{for_rows} and {format_amount(preview.validators_price)} for validators in "
         f"each of {task.rounds} rounds; the rest comes back at the end"
     )
+    if not is_private:
+        warn(cost)
     if task.examiners:
         tell_trust(task)
     warn(f"protection: {describe_protection(task)}")
@@ -193,8 +214,8 @@ def _tell_terms(task: SubmitTask, preview: "TaskPreview") -> None:
     if (base := pretrained_of(task.model)) is not None:
         warn(f"validators with {float(preview.accepting):.0%} of the weight accept {base.title}")
     partly = {address: rounds for address, rounds in preview.budget_rounds.items() if rounds}
-    able = [*map(short_address, preview.willing)] + [
-        f"{short_address(address)} (its privacy budget lasts for {rounds} of {task.rounds} rounds)"
+    able = [*map(site_name, preview.willing)] + [
+        f"{site_name(address)} (its privacy budget lasts for {rounds} of {task.rounds} rounds)"
         for address, rounds in partly.items()
     ]
     warn(f"can take part: {some_of(able) or 'nobody'}")
@@ -207,7 +228,7 @@ def _tell_terms(task: SubmitTask, preview: "TaskPreview") -> None:
         why, worker = _OBSTACLES.get(code, code), preview.workers.get(address)
         if worker is not None and (least := worker.protection) is not None:
             why = why.format(least.clip / FIXED_ONE, least.noise / FIXED_ONE)
-        by_obstacle[why].append(short_address(address))
+        by_obstacle[why].append(site_name(address))
     for why, addresses in by_obstacle.items():
         warn(f"cannot, because {why}: {some_of(addresses)}")
 

@@ -24,6 +24,7 @@ from compute.features.transform import inputs_of
 from compute.features.words import describe_column
 from p2p_aios.cli.model.owners import key_names
 from p2p_aios.cli.shell.display import emit, emit_fields, emit_json, print_table, warn
+from p2p_aios.cli.shell.names import named
 from p2p_aios.cli.shell.session import current
 from p2p_aios.codec import schema
 from p2p_aios.codec.cid import format_cid
@@ -74,9 +75,9 @@ def tell_model(
     }
     emit_fields({name: text for name, text in fields.items() if text})
     if review and task:
-        say("", *review.lines(key_names()))
+        say("", *map(named, review.lines(key_names())))
     for warning in warnings:
-        warn(warning)
+        warn(named(warning))
     if not manifest.is_finished:
         warn("this model is from a task that was not finished: later rounds may be better")
     if not manifest.has_proven_features:
