@@ -14,6 +14,7 @@ const channel = (event) => `dao/${event.channel}`;
 const moved = (event) => `${channel(event)} has ${event.after === null ? "no model" : `model ${event.after}`}`;
 const agent = (event) => `Agent ${event.agent}`;
 const paidFor = (event) => `${agent(event)}: ${coins(event.amount)}`;
+const member = ({ name, roles }) => `${name}, as ${roles.join(" and ")}`;
 const gas = ({ gas_used: used }) => `${count(used)} gas`;
 
 /** Why a contract has failed: `CAUSES` in `types/contracts.py`. */
@@ -51,6 +52,10 @@ const HAPPENINGS = {
   MembershipSupported: ["A validator voted on a member of the network"],
   MemberAdmitted: ["An account was admitted to the network"],
   MemberRemoved: ["A member was removed from the network"],
+  MemberInvited: ["A validator invites a member", (event) => `${member(event)}${event.is_granted ? "" : ": it needs more votes"}`],
+  InvitationEnded: ["An invitation has ended", (event) => `${event.name}: ${event.used_by ? "used" : event.is_revoked ? "revoked" : "expired"}`],
+  MemberNamed: ["A member got its name and roles", member],
+  AllowancePaid: ["The network filled the account of a member", (event) => coins(event.amount)],
   OracleOpened: ["Validators are asked how much bitcoin is dormant"],
   OracleUnsealed: ["Validators publish how much bitcoin is dormant"],
   OracleClosed: ["Validators did not agree how much bitcoin is dormant"],
