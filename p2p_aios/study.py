@@ -44,8 +44,18 @@ __all__ = ["StudyFrames", "describe", "regress", "score", "survival", "verify"]
 
 GivenPath = str | os.PathLike[str]
 _USUAL: Final = DisclosureRules()
-_FOR_SITES: Final = {"sites", "node", "key", "token", "checkpoint", "profile", "budget", "deadline"}
-_FOR_BOTH: Final = {"where", "out", "quiet"}
+_FOR_SITES: Final = {
+    "sites",
+    "node",
+    "key",
+    "token",
+    "checkpoint",
+    "profile",
+    "budget",
+    "deadline",
+    "table",
+}
+_FOR_BOTH: Final = {"where", "out", "quiet", "purpose"}
 
 
 @dataclass(frozen=True, slots=True)
@@ -73,6 +83,8 @@ class StudyWishes:
     budget: str | float | None = None
     """In AIOS."""
     deadline: str | None = None
+    purpose: str = ""
+    table: str = ""
     profile: str | None = None
     """In place of `node`, `key`, `token` and `checkpoint`. Default: as for the commands."""
 
@@ -158,7 +170,13 @@ def _run(kind: str, tables: Any, options: dict[str, Any]) -> StudyFrames:
             raise Invalid(
                 "wish_malformed", f"`{name}` is {'not' if is_local else 'only'} for tables"
             )
-    order = studies.order_study(kind, wishes.where, **options)
+    order = studies.order_study(
+        kind,
+        wishes.where,
+        purpose=str(wishes.purpose or ""),
+        table=str(wishes.table or ""),
+        **options,
+    )
     with TemporaryDirectory(prefix="aios-result-") as spare:
         out = Path(wishes.out or Path(spare, "result"))
         if is_local:

@@ -26,6 +26,8 @@ from compute.studies.sealing import SHARED_REASON, box_key, open_reason, result_
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair, address_of, format_address, is_signed, parse_address
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
+from p2p_aios.ledger.membership.queries import list_members
+from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.studies import queries
 from p2p_aios.ledger.studies.queries import StudyView
 from p2p_aios.ledger.studies.records import NAME
@@ -41,7 +43,7 @@ from p2p_aios.units import AIOS, Address, Amount, Hash, format_amount
 
 NAME_BYTES_MAX: Final = 64
 DEADLINE_S: Final = 7 * 86_400
-"""An owner may have to approve the study, so a weekend must not end it."""
+"""It begins when all sites have joined. One that is off for a weekend must not end the study."""
 FINAL_S_MAX: Final = 120.0
 LOOK_S_MIN: Final = 0.15
 LOOK_S_MAX: Final = 3.0
@@ -66,6 +68,8 @@ class StudyOrder:
     cohort: str
     needs: RowNeeds
     attachment: bytes = field(repr=False)
+    purpose: str = ""
+    table: str = ""
 
 
 @dataclass(frozen=True, slots=True)
@@ -80,7 +84,9 @@ class StudyNews:
 StudyListener = Callable[[StudyNews], None]
 
 
-def order_study(name: str, where: str | None = None, **options: Any) -> StudyOrder:
+def order_study(
+    name: str, where: str | None = None, *, purpose: str = "", table: str = "", **options: Any
+) -> StudyOrder:
     """An order for the newest version of an algorithm. options: those of `Algorithm.make`.
 
     Raises Invalid for all that can be refused without rows or a node.
@@ -92,7 +98,9 @@ def order_study(name: str, where: str | None = None, **options: Any) -> StudyOrd
     made = algorithm.make(**options)
     settings, attachment = made if isinstance(made, tuple) else (made, b"")
     texts = write_settings(settings), write_settings(parse_where(where)) if where else ""
-    order = StudyOrder(algorithm.kind, *texts, algorithm.needs(settings), attachment)
+    order = StudyOrder(
+        algorithm.kind, *texts, algorithm.needs(settings), attachment, purpose, table
+    )
     _draft(order, [StudySite(Address(bytes(20)), "any")] * 2, 1, Amount(0))
     return order
 
@@ -151,21 +159,28 @@ async def submit_study(
     deadline_s: float | None = None,
     tell: StudyListener = lambda _: None,
 ) -> StudyId:
-    """budget: by default 1 AIOS for each site. Raises Invalid, before anything is paid, if a site
-    does not offer this study or a limit is passed; and as `Client.send_and_wait`."""
+    """budget: by default 1 AIOS for each site, and none on a private network.
+
+    Raises Invalid, before anything is paid, if a site does not offer this study or a limit is
+    passed; and as `Client.send_and_wait`.
+    """
     await require_chapter(client, NAME, 1, "a study")
     interval_s = (await client.params()).block_interval_ms / 1000
     if deadline_s is None:
         blocks = min(math.ceil(DEADLINE_S / interval_s), studies.StudyParameters().blocks_max)
     else:
         blocks = math.ceil(deadline_s / interval_s)
-    spec = _draft(order, sites, blocks, Amount(AIOS * len(sites)) if budget is None else budget)
+    if budget is None:
+        is_private = (await client.read(list_members, NoParameters())).is_private
+        budget = Amount(0 if is_private else AIOS * len(sites))
+    spec = _draft(order, sites, blocks, budget)
     if order.attachment:
         keys = [await _offer_key(client, site) for site in sites]
         box = seal_box(key.address + order.attachment, keys, secrets.token_bytes(32))
         spec = replace(spec, attachment=await client.put_blob(box))
     id = await client.send(key, replace(spec, result_key=box_key(result_secret(key, spec))))
-    text = f"submitted study {id.hex()}, with a budget of {format_amount(spec.budget)} AIOS"
+    text = f"submitted study {id.hex()}"
+    text += f", with a budget of {format_amount(budget)} AIOS" * bool(budget)
     tell(StudyNews("submitted", text, {"study": id.hex()}))
     require_success(await client.wait(id, FINAL_S_MAX))
     return id
@@ -241,8 +256,12 @@ def describe_progress(view: StudyView, *, is_late: bool = True) -> StudyNews:
     if not is_late:
         return StudyNews("step", text, figures)
     names = [site.name for site in view.agreement.spec.sites if site.address in view.awaited]
-    text += f": waiting for {listed(names)}; such a site is off, or is still at work"
-    text += ", or waits for its owner's `aios worker approve`" * (status is StudyStatus.JOINING)
+    if status is StudyStatus.JOINING:
+        text += f": waiting for {listed(names)} to approve (`aios worker approve`), unless such a "
+        text += "site is off, or still reads its table"
+    else:
+        text += f": waiting for {listed(names)}; such a site is off, or is still at work"
+        text += ", or must approve again because its table has changed" * (step <= 1)
     return StudyNews("waiting", text, {**figures, "awaited": names})
 
 
@@ -286,6 +305,7 @@ def _draft(
     asked = tuple(sites), order.kind, order.settings, order.cohort
     salt, steps = Hash(secrets.token_bytes(32)), steps_needed(algorithms.find_algorithm(order.kind))
     spec = studies.SubmitStudy(*asked, None, salt, bytes(32), steps, blocks, budget)
+    spec = replace(spec, purpose=order.purpose, table=order.table)
     try:
         return schema.decode(studies.SubmitStudy, schema.encode(spec))
     except Invalid as fault:

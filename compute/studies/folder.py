@@ -80,7 +80,9 @@ def _summary(proven: ProvenStudy, result: StudyResult) -> str:
     gaps = f" Left out for missing values: {left:,} more." if left else ""
     empty = int(result.facts.get("empty_sites") or 0)
     some = f"{len(spec.sites) - empty} of " if empty else ""
-    return f"{result.facts['rows']:,} rows at {some}{len(spec.sites)} sites{where}.{gaps}"
+    rows = f"{result.facts['rows']:,} rows" + (spec.table and f" of the table “{spec.table}”")
+    purpose = spec.purpose and f" Purpose, in the submitter's words: “{spec.purpose}”"
+    return f"{rows} at {some}{len(spec.sites)} sites{where}.{gaps}{purpose}"
 
 
 def _methods(proven: ProvenStudy) -> str:

@@ -271,6 +271,7 @@ class SitePart:
         except Invalid as fault:
             self._refusal = UsedData(origin.name, self._version[1], (), 0), fault
             return
+        self._version = self._version[0], rows.manifest.data.version
         secret = self.start.secret if self.start else Hash(secrets.token_bytes(32))
         stored = None if isinstance(origin.place, Path) else origin.place
         used = origin.use.left_out, self.attachment or b"", stored, rows.manifest.data

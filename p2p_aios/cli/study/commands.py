@@ -168,16 +168,19 @@ def show(id: StudyArgument) -> None:
     fields = {
         "id": study.hex(),
         "kind": f"{spec.kind.name}, version {spec.kind.version}",
+        "purpose": spec.purpose,
+        "table": spec.table,
         **describe_request(spec),
         "submitter": format_address(record.submitter),
-        "budget": show_amount(spec.budget),
+        "budget": show_amount(spec.budget) if spec.budget else "",
         "deadline": f"height {record.deadline}{left}",
         "state": ending.message if ending else state,
     }
+    fields = {name: text for name, text in fields.items() if text}
     emit_fields(fields | ({"reason": "`aios study follow` decrypts it"} if record.stop else {}))
     joined = zip(spec.sites, view.agreement.joins, strict=True)
     rows = [(s.name, format_address(s.address), "yes" if join else "no") for s, join in joined]
-    return print_table(("site", "address", "joined"), rows)
+    return print_table(("site", "account", "joined"), rows)
 
 
 @app.command()

@@ -40,6 +40,8 @@ class StudyOptions:
         list[str] | None,
         option("SITE", "In place of a file: a member's name, or [NAME=]ADDRESS. Repeat it."),
     ] = None
+    purpose: Annotated[str, option("TEXT", "Why you ask, for the sites and for the report.")] = ""
+    table: Annotated[str, option("NAME", "With --site: which table. Default: their first.")] = ""
     where: Annotated[
         str | None, option("CONDITION", "Only such rows, e.g. \"age >= 50 and sex == 'f'\".")
     ] = None
@@ -47,10 +49,12 @@ class StudyOptions:
         Path, option("FOLDER", "New folder for the result. Default: study.", "--out", "-o")
     ] = Path("study")
     budget: Annotated[
-        str | None, option("AIOS", "With --site: the pay of all sites. Default: 1 for each.")
+        str | None,
+        option("AIOS", "With --site: the pay of all sites. Default: 1 for each; 0 if private."),
     ] = None
     deadline: Annotated[
-        str | None, option("TIME", "With --site: give up after 30m, 12h or, by default, 7d.")
+        str | None,
+        option("TIME", "With --site: give up 30m, 12h or (default) 7d after all have joined."),
     ] = None
     detach: Annotated[bool, option("", "With --site: only submit.", "--detach")] = False
     key: KeyOption = "default"
@@ -66,8 +70,8 @@ class StudyOptions:
         """asked: the options of the algorithm."""
         if bool(self.tables) == bool(self.site):
             raise typer.BadParameter("give either a file for each site, or --site for each")
-        if self.tables and (self.budget or self.deadline or self.detach):
-            raise typer.BadParameter("--budget, --deadline and --detach need --site")
+        if self.tables and (self.table or self.budget or self.deadline or self.detach):
+            raise typer.BadParameter("--table, --budget, --deadline and --detach need --site")
         is_usual = (rules, reading) == (DisclosureOptions(), TableReading())
         if self.site and (self.save_key or self.keep or not is_usual):
             raise typer.BadParameter(
@@ -76,7 +80,7 @@ class StudyOptions:
             )
         from compute.sdk.studies import order_study
 
-        order = order_study(kind, self.where, **asked)
+        order = order_study(kind, self.where, purpose=self.purpose, table=self.table, **asked)
         if not self.tables:
             return self._submit(order)
         from testnet.study import LocalSites, study_tables
@@ -110,8 +114,16 @@ def collect(id: Hash, key: KeyPair, out: Path | None) -> None:
     from compute.sdk.studies import StudyNews, follow_study
     from compute.sdk.study_folder import save_study
 
-    with _if_interrupted(_how_to_go_on(id, out or Path("study"))):
-        ask(lambda client: follow_study(client, id, key, tell))
+    how = _how_to_go_on(id, out or Path("study"))
+    hints = [StudyNews("note", f"you may leave with Ctrl-C: {how}")]
+
+    def tell_with_hint(news: StudyNews) -> None:
+        tell(news)
+        if news.event == "waiting" and hints:
+            tell(hints.pop())
+
+    with _if_interrupted(how):
+        ask(lambda client: follow_study(client, id, key, tell_with_hint))
         if out is None:
             tell(StudyNews("done", "the study is done; add -o FOLDER to save its result"))
         else:
