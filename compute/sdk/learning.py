@@ -23,6 +23,7 @@ from compute.planning.tasktext import format_task
 from compute.planning.wishes import TaskWishes, wrong_wish
 from compute.sdk.adopted import adapt_features, require_features, warn_of_old_rules
 from compute.sdk.following import CLOSED, closed_rounds, list_rounds
+from compute.sdk.sites import check_task_offered
 from p2p_aios.codec.versions import FIRST_SCHEMA, version_of
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Trait
@@ -337,7 +338,7 @@ async def check_draft(
 ) -> TaskDraft:
     """The draft with its number of test rows, and the preloads of its policies.
 
-    Raises as `check_shard`, `require_chapter` and `name_policies`.
+    Raises as `check_shard`, `require_chapter`, `check_task_offered` and `name_policies`.
     """
     draft = await adapt_features(client, draft, on_warning)
     task = await count_test_rows(client.blobs, draft.task)
@@ -346,6 +347,7 @@ async def check_draft(
     if version_of(task) > FIRST_SCHEMA:
         await require_chapter(client, "learning", 2, "this task")
     await require_features(client, task.features, draft.uploads)
+    await check_task_offered(client, task, draft.uploads)
     if task.policies is not None and not task.policies.preloads:
         named = await name_policies(client, task.policies.contracts, task.policies.gas)
         task = replace(task, policies=named)

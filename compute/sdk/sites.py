@@ -2,6 +2,7 @@
 
 from collections.abc import Iterable, Sequence
 
+from p2p_aios.codec.cid import matches
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Trait
 from p2p_aios.ledger.studies.queries import DescribedSite, GetStudySite, get_tables
@@ -9,6 +10,7 @@ from p2p_aios.ledger.studies.records import NAME
 from p2p_aios.sdk.chapters import follows_chapter
 from p2p_aios.sdk.client import Client
 from p2p_aios.tables.names import column_key, listed, quoted
+from p2p_aios.types.learning import SubmitTask
 from p2p_aios.units import Address
 
 
@@ -47,6 +49,24 @@ async def check_offered(
             headers.append(columns)
     if sites and len(headers) == len(sites):
         _require(wanted, sorted({name for names in headers for name in names}), "any of the sites")
+
+
+async def check_task_offered(client: Client, task: SubmitTask, uploads: Iterable[bytes]) -> None:
+    """Each named contributor must fit, or else some worker. Raises as `check_offered`."""
+    from compute.features.chats import chat_columns_of
+    from compute.features.encoding import decode_features
+
+    own = (blob for blob in uploads if task.features and matches(task.features, blob))
+    document = next(map(decode_features, own), None)
+    columns = () if document is None or chat_columns_of(document) else document.column_names
+    named, faults = [each.address for each in task.contributors], []
+    for sites in [named] if named else [[each.address] for each in await client.workers()]:
+        try:
+            return await check_offered(client, sites, task.table, columns)
+        except Invalid as fault:
+            faults.append(fault)
+    if faults:
+        raise faults[0]
 
 
 def _require(names: Sequence[str], columns: Sequence[str], who: str) -> None:

@@ -17,9 +17,10 @@ from typing import Any, Final
 
 import trio
 
+from compute.sdk.sites import check_offered
 from compute.studies import algorithms
 from compute.studies.algorithm import write_settings
-from compute.studies.cohort import parse_where
+from compute.studies.cohort import parse_where, read_cohort
 from compute.studies.protocol import steps_needed
 from compute.studies.rows import RowNeeds
 from compute.studies.sealing import SHARED_REASON, box_key, open_reason, result_secret, seal_box
@@ -174,6 +175,9 @@ async def submit_study(
         is_private = (await client.read(list_members, NoParameters())).is_private
         budget = Amount(0 if is_private else AIOS * len(sites))
     spec = _draft(order, sites, blocks, budget)
+    needed = (*order.needs.complete, *read_cohort(order.cohort).columns)
+    wanted = order.needs.columns or order.needs.named
+    await check_offered(client, [site.address for site in sites], spec.table, needed, wanted)
     if order.attachment:
         keys = [await _offer_key(client, site) for site in sites]
         box = seal_box(key.address + order.attachment, keys, secrets.token_bytes(32))

@@ -8,7 +8,7 @@ from pathlib import Path
 import pyarrow as pa
 import trio
 
-from compute.contributor.data.origin import DataOrigin, describe_dataset
+from compute.contributor.data.origin import DataOrigin, describe_dataset, is_arrays
 from compute.contributor.studies.source import list_offered, open_source, order_cells
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.tables.columns import MISSING_WORDS
@@ -21,6 +21,8 @@ def list_columns(origin: DataOrigin, reader: KeyPair, scratch: Path) -> tuple[st
     """Call it in a thread. Raises as `open_source` and `describe_dataset`."""
     if not isinstance(origin.place, Path) or origin.place.is_dir():
         return trio.run(describe_dataset, trio.run(order_cells, origin, reader), reader).features
+    if is_arrays(origin.place):
+        return ()
     with open_source(origin, reader, scratch) as source:
         head = replace(source, read=lambda: islice(source.read(), 1 if source.is_written else None))
         table = ScannedTable(head, lambda _: False)

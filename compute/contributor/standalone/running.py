@@ -20,6 +20,7 @@ from compute.contributor.standalone.errands import NodeVisit, open_tasks
 from compute.contributor.standalone.own_cluster import OwnCluster, open_runner
 from compute.contributor.standalone.performing import DutyPerformer
 from compute.contributor.standalone.place import PlaceKeeper
+from compute.contributor.standalone.presence import PresenceKeeper
 from compute.contributor.standalone.watch import DutyWatch
 from compute.contributor.studies.opening import SiteOpening
 from p2p_aios.crypto.keys import KeyPair
@@ -81,9 +82,11 @@ async def _run(
 
     site = SiteOpening(key, config.policy, origins, agent.folder, config.cluster, offered)
     tasks = TaskRequests(agent, agent.gate) if agent.gate and JobKind.TRAIN in agent.kinds else None
+    presence = PresenceKeeper(key, origins, agent.folder, config.policy.needs_approval)
 
     async def attend(visit: NodeVisit) -> None:
         async with open_tasks() as errands:
+            errands.start_soon(presence.errand.run, visit)
             if tasks is not None:
                 errands.start_soon(tasks.attend, visit)
             await site.attend(visit)
@@ -113,6 +116,7 @@ async def _run(
             await trio.to_thread.run_sync(agent.receive, data)
         if tasks is not None:
             await tasks.ready.wait()
+        await presence.wait_described()
         if config.offer is not None:
             place.begin(replace(config.offer, speed=await trio.to_thread.run_sync(measure_speed)))
         await trio.sleep_forever()

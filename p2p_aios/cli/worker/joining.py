@@ -1,7 +1,7 @@
 """`aios worker join`: runs a contributor by itself, or in the Ray cluster of an operator."""
 
 import os
-from collections.abc import Sequence
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -28,13 +28,11 @@ from p2p_aios.cli.shell.table_options import TableReading
 from p2p_aios.cli.worker.options import (
     ChainOptions,
     ConsentOptions,
-    DataOption,
     DataOptions,
-    parse_data,
 )
 from p2p_aios.cli.worker.studies import DisclosureOptions, StudyConsentOptions
+from p2p_aios.cli.worker.tables import SiteTableOptions
 from p2p_aios.crypto.keys import format_address, parse_address
-from p2p_aios.documents import absence
 from p2p_aios.errors import Invalid
 from p2p_aios.system.process import ONE_THREAD
 from p2p_aios.system.settings import read_settings
@@ -47,7 +45,6 @@ from p2p_aios.units import FIXED_ONE, Amount, Hash, format_amount, parse_amount
 
 if TYPE_CHECKING:
     from compute.contributor.agent import Policy
-    from compute.contributor.data.origin import DataOrigin
     from compute.contributor.standalone.own_cluster import OwnCluster
     from compute.contributor.standalone.running import StandaloneConfig
     from compute.contributor.worker import WorkerConfig
@@ -201,7 +198,7 @@ def join(
     consent: ConsentOptions,
     studies: StudyConsentOptions,
     rules: DisclosureOptions,
-    data: DataOption,
+    tables: SiteTableOptions,
     use: DataOptions,
     reading: TableReading,
     chain: ChainOptions,
@@ -243,19 +240,20 @@ def join(
     locked = None if bond is None else checked(parse_amount)(bond)
     validator = checked(parse_address)(home) if home else None
     if invite is not None:
-        _check_early(consent, studies, rules, [use.origin(checked(parse_data)(data), reading)])
+        _check_early(consent, studies, rules, partial(tables.origins, use, reading))
         urls = _accept(invite, chain, key, passphrase_file)
     given = checked(consent.consent)()
     site = studies.consent(given, rules.rules(), is_standalone=operators is None)
     offer = WorkerOffer(validator, capacity, locked, bases=_open_bases(given))
-    keys, origin = unlock(key, passphrase_file), use.origin(checked(parse_data)(data), reading)
+    keys = unlock(key, passphrase_file)
+    origin, *further = tables.origins(use, reading, is_standalone=operators is None)
     kept = folder or _default_folder(keys)
     log_to_stderr()
     if operators is None:
         source = chain.source(urls, kept)
         policy = Policy(source.chain_id, limit, allowed, given, site, studies.needs_approval)
         alone = StandaloneConfig(source, origin, policy, offer if is_registered else None, own)
-        return _work_alone(alone, keys)
+        return _work_alone(replace(alone, further=tuple(further)), keys)
     place, url = cluster.place(operators[0], keys), current().rpc if is_registered else None
     chain_id = _settle_chain(kept, named, url)
     config = WorkerConfig(
@@ -294,14 +292,12 @@ def _check_early(
     consent: ConsentOptions,
     studies: StudyConsentOptions,
     rules: DisclosureOptions,
-    origins: "Sequence[DataOrigin]",
+    check_tables: Callable[[], object],
 ) -> None:
     """Before the invitation is spent. Only a member can look up the names of submitters."""
     given = checked(replace(consent, submitters=None).consent)()
     studies.consent(given, rules.rules(), is_standalone=True)
-    for origin in origins:
-        if isinstance(origin.place, Path) and not origin.place.exists():
-            raise Invalid("data_unreadable", absence(origin.place))
+    check_tables()
 
 
 def _accept(file: Path, chain: ChainOptions, key: str, passphrase_file: Path | None) -> list[str]:

@@ -30,15 +30,6 @@ if TYPE_CHECKING:
 _consent_option = partial(typer.Option, rich_help_panel="What your data may be used for")
 _DEVICE: Final = re.compile(r"[a-z]+(:[0-9]{1,3})?")
 _table_option = partial(typer.Option, rich_help_panel="If your data is a table or a dataset")
-DataOption = Annotated[
-    str,
-    typer.Option(
-        metavar="FILE|DATASET|CID",
-        help="Your data: a table such as CSV, Excel or Parquet, an .npz file with x (rows × "
-        "columns) and y (class numbers), the folder of a dataset, or a dataset on the storage "
-        "network.",
-    ),
-]
 NodesOption = Annotated[
     list[str] | None,
     typer.Option(
@@ -322,7 +313,7 @@ class DataOptions:
             help="The only column that tasks may predict. Tasks without features need it.",
         ),
     ] = ""
-    table: Annotated[str, _table_option(help="Table to train with, if there are several.")] = ""
+    table: Annotated[str, _table_option(help="Which table, if the dataset has several.")] = ""
     left_out: Annotated[
         list[str] | None,
         _table_option(

@@ -45,7 +45,7 @@ class SiteTableOptions:
     ] = None
 
     def origins(
-        self, use: DataOptions, reading: TableReading, *, is_standalone: bool
+        self, use: DataOptions, reading: TableReading, *, is_standalone: bool = True
     ) -> "tuple[DataOrigin, ...]":
         """Raises typer.BadParameter, and as `arrange_tables`."""
         from compute.contributor.data.mapping_file import MappingDraft
@@ -75,5 +75,5 @@ class SiteTableOptions:
 def _split_name(text: str, default: str) -> tuple[str, str]:
     """A path that exists stays one, such as `year=2024/rows.parquet`."""
     name, _, rest = text.partition("=")
-    is_path = not rest or "/" in name or os.path.exists(text)  # noqa: PTH110
-    return (default, text) if is_path else (name, os.path.expanduser(rest))  # noqa: PTH111
+    is_path = not rest or "/" in name or os.path.exists(text)
+    return (default, text) if is_path else (name, os.path.expanduser(rest))

@@ -63,6 +63,7 @@ function Roles({ address }) {
   const { value: provider, mark: providerMark } = useRead("storage.provider", { address });
   const { value: contract, mark: contractMark } = useRead("contract.get", { address });
   const { value: budget, mark: budgetMark } = useRead("learn.budget", { worker: address });
+  const { value: site, mark: siteMark } = useRead("study.tables", { address });
   const tasks = learning.filter((each) => each.submitter === address);
   const validator = validators.find((each) => each.address === address);
   const owned = validators.filter((each) => each.owner === address);
@@ -81,6 +82,15 @@ function Roles({ address }) {
       `}
       ${validator && html`<${Card} title="Validator" mark=${mark}><${Value} value=${withoutShare(validator)} /><//>`}
       ${worker && html`<${Card} title="Worker" mark=${workersMark}><${Value} value=${worker} /><//>`}
+      ${site && html`
+        <${Card} title="Site" mark=${siteMark}>
+          <${Fields} rows=${[
+            ["Approval", site.presence.needs_approval ? "Needed" : "Not needed"],
+            ["Last seen", new Date(Number(site.presence.seen_ms)).toLocaleString()],
+            ...site.description.tables.map((each) => [`Table ${each.name}`, each.columns.join(", ") || "Columns not listed"]),
+          ]} />
+        <//>
+      `}
       ${budget && html`
         <${Card} title="Privacy budget" mark=${budgetMark}>
           <${Fields} rows=${[["Spent", spentText(budget)], ["Limit", budget.limit ? guaranteeText(budget.limit) : "None"]]} />
