@@ -2,11 +2,13 @@
 
 import re
 from collections.abc import Iterator
-from contextlib import suppress
+from contextlib import aclosing, suppress
 from pathlib import Path
 from typing import TYPE_CHECKING, Final
 
 from p2p_aios.cli.doctor.diagnosis import Finding
+from p2p_aios.cli.shell.session import current
+from p2p_aios.errors import AiosError
 from p2p_aios.node.diagnosis.abilities import UNSCORED, check_packages
 from p2p_aios.types.views import GatewayState, NodeStatus
 
@@ -61,17 +63,18 @@ def check_modules(config: "NodeConfig") -> Iterator[Finding]:
         yield Finding("judging", "fault", problem.message, problem.remedy)
 
 
-def read_metrics(url: str, ca_file: Path | None = None) -> str:
+def read_metrics(url: str, ca_file: Path | None = None, token: str | None = None) -> str:
     """The metrics of a node. Empty if it does not tell them."""
-    import httpx
+    import trio
 
-    from p2p_aios.sdk.authorities import read_authorities
-    from p2p_aios.sdk.outbound import httpx_options
+    from p2p_aios.sdk.credentials import ClientAccess
+    from p2p_aios.sdk.transport import Transport
 
-    trusted = read_authorities(ca_file)
-    asking = httpx.stream(
-        "GET", f"{url}/metrics", timeout=METRICS_S_MAX, **httpx_options(url, trusted)
-    )
-    with suppress(httpx.HTTPError), asking as response:
-        return next(response.iter_bytes(METRICS_BYTES_MAX), b"").decode(errors="replace")
-    return ""
+    async def read() -> bytes:
+        access = ClientAccess(current().find_signer, ca_file=ca_file)
+        async with aclosing(Transport(url, token, access)) as node:
+            with trio.move_on_after(METRICS_S_MAX), suppress(AiosError):
+                return await node.get_metrics(METRICS_BYTES_MAX)
+        return b""
+
+    return trio.run(read).decode(errors="replace")

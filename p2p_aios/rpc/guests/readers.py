@@ -44,7 +44,7 @@ class Readership:
         )
 
     async def require(self, account: Address, host: str) -> None:
-        """Raises Invalid(`member_removed`), Unavailable(`not_a_member`)."""
+        """Raises Invalid(`member_removed`), Unavailable(`sign_in_not_member`)."""
         if await self.includes(account):
             return
         who = format_address(account)
@@ -52,7 +52,7 @@ class Readership:
         if self._is_state_private and await self._backend.read(_was_member, account):
             raise member_removed(account)
         raise Unavailable(
-            "not_a_member",
+            "sign_in_not_member",
             f"{who} is not a member of this private network, or this node is behind; use a "
             "member's key, or ask a founder for an invitation",
             Trait.ELSEWHERE,

@@ -25,7 +25,7 @@ _STATUS: Final = {
     "unauthorized": 401,
     "sign_in_expired": 401,
     "members_only": 401,
-    "not_a_member": 403,
+    "sign_in_not_member": 403,
     "member_removed": 403,
     "link_wrong": 403,
     "sign_in_off": 403,
