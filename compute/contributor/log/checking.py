@@ -5,7 +5,9 @@ nonce, no node can hide another one. A light client proves only recent blocks. S
 proves its transactions while it runs, and a later check relies on that where it has to.
 """
 
+import json
 import logging
+import sys
 from collections.abc import Awaitable, Callable
 from contextlib import aclosing, suppress
 from dataclasses import dataclass, field
@@ -25,6 +27,8 @@ from p2p_aios.types.views import TransactionState
 from p2p_aios.units import Address, Hash
 
 PAUSE_S: Final = 30.0
+RECENT_MAX: Final = 1024
+"""How many transactions a running contributor looks back."""
 
 logger = logging.getLogger(__name__)
 
@@ -54,9 +58,9 @@ async def check_log(log: SiteLog, client: Client) -> LogCheck:
     owner, _, first_nonce = read_beginning(log)
     address, earlier = parse_address(owner), _read_included(log)
     account, header = await client.prove(get_account, GetAccount(address))
-    if any(block > header.height for block, _, _ in earlier.values()):
+    if any(block > header.height for block, _ in earlier.values()):
         raise Unavailable("answer_stale", "the node is behind the log; ask another one")
-    proven = await _prove(log, client, address, set(range(account.nonce)))
+    proven = await _prove(log, client, address, set(range(account.nonce)), sys.maxsize)
     check = LogCheck(header.height, format_time(header.timestamp_ms // 1000), account.nonce)
     included, signed = _read_included(log), dict(log.run("SELECT * FROM signed"))
     entries = {row[1]: row for row in log.run("SELECT * FROM entries")}
@@ -68,23 +72,22 @@ async def check_log(log: SiteLog, client: Client) -> LogCheck:
             if nonce not in signed and not is_before:
                 check.mismatches.append(f"neither log nor node shows the key's transaction {nonce}")
             continue
-        block, digest, kind = included[nonce]
+        block, message = included[nonce]
+        digest, kind = message.digest, message.kind
         if kind not in LABELS:
             check.owner_commands[kind] = check.owner_commands.get(kind, 0) + 1
         elif digest not in entries and is_before:
             check.before_the_log += 1
         elif digest not in entries:
             check.mismatches.append(f"the log lacks what block {block} has: {LABELS[kind]}")
-        elif nonce in proven and (
-            entries[digest][1:7] != proven[nonce] or earlier.get(nonce, [block])[0] != block
-        ):
+        elif entries[digest][1:7] != message or (nonce in earlier and earlier[nonce][0] != block):
             check.mismatches.append(f"entry {entries[digest][0]} differs from block {block}")
     if max(earlier, default=-1) >= account.nonce:
         check.mismatches.append("the log names more transactions than the chain has")
     ((removed,),) = log.run("SELECT (SELECT max(seq) FROM sqlite_sequence) - count(*) FROM entries")
     if removed:
         check.mismatches.append(f"the numbers of the entries have gaps: {removed} removed")
-    shown = {digest for _, digest, _ in included.values()}
+    shown = {message.digest for _, message in included.values()}
     for number, digest, kind, *_ in entries.values():
         if digest not in shown:
             is_open = check.unproven and kind not in UNSIGNED
@@ -105,7 +108,9 @@ async def keep_blocks(
             await trio.sleep(PAUSE_S)
             client = await connect()
             count = (await client.read(get_account, GetAccount(address))).nonce
-            await _prove(log, client, address, set(range(tried, count)) - known)
+            await _prove(
+                log, client, address, set(range(tried, count)[-RECENT_MAX:]) - known, RECENT_MAX
+            )
             tried = count
         except (Invalid, Unavailable) as fault:
             logger.debug("the log's blocks are not proven yet: %s", fault)
@@ -113,10 +118,10 @@ async def keep_blocks(
 
 
 async def _prove(
-    log: SiteLog, client: Client, address: Address, nonces: set[int]
-) -> dict[int, SentMessage]:
-    """Log and history only suggest ids. What a proof shows is stored and returned."""
-    proven: dict[int, SentMessage] = {}
+    log: SiteLog, client: Client, address: Address, nonces: set[int], history_max: int
+) -> set[int]:
+    """Store what proofs show, and return those nonces. Log and history only suggest ids."""
+    proven: set[int] = set()
     tried: set[Hash] = set()
 
     async def prove(id: Hash) -> None:
@@ -131,8 +136,8 @@ async def _prove(
         is_final = status.state is TransactionState.FINALIZED
         if is_final and address_of(body.sender) == address and body.nonce in nonces:
             message = read_message(body.action) if kind in LABELS else SentMessage("", kind)
-            proven[body.nonce] = message
-            values = (body.nonce, id.hex(), status.height, message.digest, kind)
+            proven.add(body.nonce)
+            values = (body.nonce, id.hex(), status.height, message.digest, json.dumps(message))
             log.run("REPLACE INTO included VALUES (?, ?, ?, ?, ?)", *values)
 
     unknown = set()
@@ -148,15 +153,16 @@ async def _prove(
     if unknown:
         tried.update(Hash(bytes.fromhex(id)) for (id,) in log.run("SELECT id FROM included"))
         with suppress(Unavailable):  # A node need not keep histories.
-            async with aclosing(walk_history(client, address)) as history:
+            async with aclosing(walk_history(client, address, history_max)) as history:
                 async for entry in history:
                     may_be_own = entry.fee or entry.received or entry.spent or not entry.other
                     if may_be_own and entry.transaction and entry.transaction not in tried:
                         await prove(entry.transaction)
-                    if unknown <= proven.keys():
+                    if unknown <= proven:
                         break
     return proven
 
 
-def _read_included(log: SiteLog) -> dict[int, tuple[int, str, str]]:
-    return {row[0]: row[1:] for row in log.run("SELECT nonce, block, digest, kind FROM included")}
+def _read_included(log: SiteLog) -> dict[int, tuple[int, SentMessage]]:
+    rows = log.run("SELECT nonce, block, message FROM included")
+    return {nonce: (block, SentMessage(*json.loads(message))) for nonce, block, message in rows}

@@ -41,7 +41,7 @@ CREATE TABLE IF NOT EXISTS entries (
     entry INTEGER PRIMARY KEY AUTOINCREMENT,
     digest UNIQUE, kind, request, step, cid, detail, time_s, bytes, note);
 CREATE TABLE IF NOT EXISTS signed (nonce, id, PRIMARY KEY (nonce, id)) WITHOUT ROWID;
-CREATE TABLE IF NOT EXISTS included (nonce INTEGER PRIMARY KEY, id, block, digest, kind);
+CREATE TABLE IF NOT EXISTS included (nonce INTEGER PRIMARY KEY, id, block, digest, message);
 CREATE INDEX IF NOT EXISTS notes_by_request ON notes (request, step);
 CREATE INDEX IF NOT EXISTS entries_by_cid ON entries (cid);
 COMMIT;
@@ -85,7 +85,8 @@ class SiteLog:
         self.note(work, step, **used, rows=data.rows, cost=cost, approval=approval)
 
     def facts(self, work: Hash, step: int | None = None) -> dict[str, Any]:
-        return dict(json.loads(self._find_note(work.hex(), step)[1]))
+        with self.understanding():
+            return dict(json.loads(self._find_note(work.hex(), step)[1]))
 
     def record(self, message: SentMessage, size_bytes: int) -> None:
         with self._using():
@@ -113,6 +114,14 @@ class SiteLog:
     def run(self, statement: str, *values: Any) -> list[Any]:
         with self._using() as database:
             return database.execute(statement, values).fetchall()
+
+    @contextmanager
+    def understanding(self) -> Iterator[None]:
+        """For a block that reads cells. SQLite does not notice damage within one."""
+        try:
+            yield
+        except (ValueError, TypeError, OverflowError) as error:
+            raise self._damaged() from error
 
     def close(self) -> None:
         if self._database is not None:
@@ -145,8 +154,11 @@ class SiteLog:
             why = reason(error) if isinstance(error, OSError) else error
             raise Unavailable("site_log_unusable", f"cannot use {self.path}: {why}") from None
         except sqlite3.DatabaseError as error:
-            why = f"{self.path} is damaged ({error}); restore it, or move it away to begin anew"
-            raise Corrupt("site_log_corrupt", why) from None
+            raise self._damaged() from error
+
+    def _damaged(self) -> Corrupt:
+        why = f"{self.path} is damaged; restore it, or move it away to begin anew"
+        return Corrupt("site_log_corrupt", why)
 
     def _open(self) -> sqlite3.Connection:
         # SQLite would go on writing to a file that somebody has deleted.

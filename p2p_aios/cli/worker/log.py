@@ -74,11 +74,14 @@ def log(
 
     reopen_session(None, as_json)
     store, check = SiteLog(folder := site.find()), None
-    _, since, _ = listing.read_beginning(store)
-    if is_checked:
-        current().signers.append(lambda: unlock(site.key, None))
-        check = ask(lambda client: check_log(store, client), checked=_choose_trust(folder))
-    entries = listing.read_entries(store, None if id is None else listing.find_request(store, id))
+    with store.understanding():
+        _, since, _ = listing.read_beginning(store)
+        if is_checked:
+            current().signers.append(lambda: unlock(site.key, None))
+            check = ask(lambda client: check_log(store, client), checked=_choose_trust(folder))
+        entries = listing.read_entries(
+            store, None if id is None else listing.find_request(store, id)
+        )
     if csv is not None:
         if csv.resolve().is_relative_to(folder.resolve()) and csv.suffix != ".csv":
             raise typer.BadParameter("in the contributor's folder, the file must end in .csv")
@@ -139,7 +142,7 @@ def _explain(check: "LogCheck") -> list[str]:
     counts = {
         "proven now": check.proven_now,
         "proven earlier, by the site's own record": check.proven_earlier,
-        "not proven, because their blocks are dropped or too old": check.unproven,
+        "not proven by this node; their blocks may be dropped or too old": check.unproven,
         "sent before this log began, and not in it": check.before_the_log,
         "of the owner's own commands, which are not logged": ", ".join(
             f"{count} {kind}" for kind, count in check.owner_commands.items()
