@@ -297,6 +297,10 @@ def _check_agreement(claims: Sequence[FounderClaim]) -> None:
     disputed = [topic for topic in topics if len({each.get(topic) for each in wishes}) > 1]
     if "preset" in disputed:
         disputed = [topic for topic in disputed if not topic.startswith("params.")]
+    if not all(is_closed(claim.charter) for claim in claims):
+        disputed = [
+            it for it in disputed if it not in ("invitations", "chapter membership")
+        ] or disputed
     # Encoded parameters are shown only if nothing else explains the difference.
     disputed = [topic for topic in disputed if not topic.startswith("parameters")] or disputed
     lines = [

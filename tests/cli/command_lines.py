@@ -99,6 +99,8 @@ SAMPLES: Final[dict[str, str]] = {
     "--token-file": "ray.token",
     "--data": "data.npz",
     "--genesis": "genesis.json",
+    "node init --genesis": "genesis.json",
+    "validator register --owner": "bob",
     "--task": ID,
     "--round": "0",
     "--version": "2",
@@ -132,6 +134,8 @@ SAMPLES: Final[dict[str, str]] = {
     "--mnist": "mnist",
     "network found --announce": "127.0.0.1",
     "ENTRY...": "north.json",
+    "[ENTRY...]": "north.json",
+    "--role": "site",
     "ADDRESS|KEY...": "bob",
     "node certificate NAME...": "localhost",
     "BACKUP": "backup.zip",
@@ -206,7 +210,7 @@ def _words(command: str, param: Any) -> list[str]:
     if option is not None and option in OPTIONAL:
         value = SAMPLES.get(f"{command} {option}", OPTIONAL[option])
         return [option, value] if value else [option]
-    if option is not None and not param.required:
+    if option is not None and not param.required and f"{command} {option}" not in SAMPLES:
         return []
     asked = option or param.metavar or param.name
     sample = SAMPLES.get(f"{command} {asked}", SAMPLES.get(asked))

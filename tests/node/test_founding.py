@@ -91,7 +91,7 @@ def test_an_entry_has_what_its_node_will_use_and_no_secret():
 
 @pytest.mark.parametrize("name", [field.name for field in fields(FounderClaim)])
 def test_every_part_of_a_claim_is_signed(name):
-    other = entry_of(7, charter=replace(CHARTER, balance=1)).claim
+    other = entry_of(7, charter=replace(CHARTER, balance=1), rpc_url="a", certificate="b").claim
     changed = replace(ENTRIES[0].claim, **{name: getattr(other, name)})
     with pytest.raises(Invalid, match="entry_forged"):
         assemble([replace(ENTRIES[0], claim=changed)])

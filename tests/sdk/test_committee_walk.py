@@ -206,3 +206,24 @@ async def test_a_false_committee_amid_the_walk_is_noticed(archive: Chain) -> Non
         assert client.trusted.committee.epoch == 6
     async with checking([Liar(archive), ChainBackend(archive)]) as client:
         assert (await client.account(BOB.address)).balance == FUNDS + TIP
+
+
+@pytest.mark.parametrize("has_left", [False, True])
+async def test_a_lasting_checkpoint_skips_epochs_only_with_its_validators(
+    pruned: Chain, monkeypatch: pytest.MonkeyPatch, has_left: bool
+) -> None:
+    monkeypatch.setattr(light, "HANDOVERS_MAX", 2)
+    old = replace(trust_genesis(FOUNDERS.genesis), timestamp_ms=Millis(0), is_lasting=True)
+    members = old.committee.members
+    # Those who still sign have at most a third, or more than that.
+    weight = 2 * sum(member.weight for member in members) if has_left else members[0].weight
+    gone = replace(members[0], public_key=BOB.public_key, weight=weight)
+    old = replace(old, committee=replace(old.committee, members=(*members, gone)))
+    async with checking([ChainBackend(pruned)], old) as client:
+        if has_left:
+            with pytest.raises(Unavailable, match="height_pruned"):
+                await client.account(BOB.address)
+        else:
+            assert (await client.account(BOB.address)).balance == FUNDS + TIP
+            assert client.trusted is not None
+            assert (client.trusted.committee.epoch, client.trusted.is_lasting) == (EPOCHS, True)
