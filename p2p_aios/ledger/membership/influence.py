@@ -21,6 +21,7 @@ from p2p_aios.ledger.state import State
 from p2p_aios.ledger.table import number_key
 from p2p_aios.types.contribution import Kind
 from p2p_aios.types.governance import ProposalCancelled
+from p2p_aios.types.membership import MemberRole
 from p2p_aios.units import FIXED_ONE, Address
 
 CANCELLING_SHARE: Final = FIXED_ONE // 100
@@ -80,8 +81,8 @@ def _cancel_proposals(env: Environment) -> None:
 
 
 def _give_equal_share(state: State, account: Address) -> None:
-    """On a network that is not private, a key that was admitted by address earns its influence."""
-    active = state.require(VALIDATOR_INDEX).addresses
-    if account in active and (is_private(state) or records.member_record(state, account).name):
+    """Only if it was invited as a validator. Any key that was admitted by address may register."""
+    active, record = state.require(VALIDATOR_INDEX).addresses, records.member_record(state, account)
+    if account in active and record.name and MemberRole.VALIDATOR in record.roles:
         shares = [backing.influence_of(state, it) for it in active if state.before(VALIDATORS, it)]
         backing.raise_influence(state, account, sum(shares) // max(1, len(shares)))

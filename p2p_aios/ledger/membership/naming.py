@@ -85,7 +85,7 @@ def named(state: State, account: Address, name: str) -> MemberRecord:
     """
     record = member_record(state, account)
     if not record.name:
-        dropped = None if state.get(VALIDATORS, account) else MemberRole.VALIDATOR
+        dropped = None if state.before(VALIDATORS, account) else MemberRole.VALIDATOR
         return replace(record, name=name, roles=tuple(it for it in record.roles if it != dropped))
     if fold_name(record.name) != fold_name(name):
         why = f"this key is the member {record.name!r}; another name needs another key"
