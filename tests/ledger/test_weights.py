@@ -28,6 +28,7 @@ UNMEASURED: Final = {
     *("SealDormant", "ReportDormant", "ProveStorage", "ReportReads"),
     *("OfferRows", "WithdrawRows", "ImportModel", "AcceptBases"),
     *("CastVote", "DelegateVotes", "CancelProposal", "DecideMembership"),
+    *("InviteMember", "AcceptInvitation", "RevokeInvitation", "NameMember", "ClaimNode"),
 }
 """With these, a stranger reaches only small records, or the same one in the whole block."""
 METERED: Final = {"DeployContract", "CallContract", "SubmitProposal", "ExecuteProposal"}
