@@ -72,6 +72,7 @@ WITHOUT_PARAMETERS = (
     "chapter.list",
     "learn.list",
     "model.bases",
+    "network.invitations",
     "network.members",
     "node.peers",
     "node.status",
