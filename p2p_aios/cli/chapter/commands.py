@@ -154,7 +154,7 @@ def upgrade(
 
     Every validator runs this with the same epoch. The chain keeps one vote of each, so the command
     waits until a chapter is adopted, and then votes for the next one. You can repeat it. It never
-    votes for a chapter that is a choice of its own, such as `membership` or `oracle`.
+    adds a chapter that is a choice of its own, such as `membership` or `oracle`.
 
     \b
     aios chapter upgrade --epoch 40 --key validator.pem
