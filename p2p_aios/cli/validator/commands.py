@@ -1,5 +1,6 @@
 """`aios validator`: validators register, retire, and find backers."""
 
+from operator import methodcaller
 from pathlib import Path
 from typing import Annotated
 
@@ -16,6 +17,7 @@ from p2p_aios.cli.shell.arguments import (
 )
 from p2p_aios.cli.shell.display import emit_table
 from p2p_aios.cli.shell.keyring import key_address
+from p2p_aios.cli.shell.names import named
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, change_session, current
@@ -23,7 +25,9 @@ from p2p_aios.cli.shell.signing import NoWaitOption, Signing, submit
 from p2p_aios.crypto.beacon import beacon_chain, beacon_seed
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable
-from p2p_aios.ledger.registry.queries import Validators
+from p2p_aios.ledger.registry.queries import Validators, view_validator
+from p2p_aios.ledger.registry.records import VALIDATORS
+from p2p_aios.system.terminal import warn
 from p2p_aios.types.registry import BackValidator, RegisterValidator, RetireValidator, peer_claim
 from p2p_aios.units import Address, Amount, format_amount, parse_amount
 
@@ -32,12 +36,16 @@ app = new_group("Vote on blocks, or choose who does.")
 
 @app.command("list")
 def show_list() -> None:
-    """List the validators that can get seats, with their blocks in this epoch.
+    """List the validators that have or can get seats, with their blocks in this epoch.
 
     \b
     aios validator list
     """
-    found = ask(lambda client: client.validators())
+    found, committee = ask(lambda client: client.validators()), ask(lambda it: it.committee())
+    for address in sorted({it.address for it in committee.members} - {it.address for it in found}):
+        if leaving := ask(methodcaller("record", VALIDATORS, address)):
+            found += (view_validator(leaving, committee, 0),)
+            warn(named(f"{format_address(address)} is leaving, but still has its seat"))
     columns = ("address", "seat", "weight", "bond", "blocks", "wrong_attestations", "owner")
     emit_table(found, Validators, columns)
 
