@@ -1,7 +1,6 @@
 """`aios network invite` and `nodes`."""
 
 import shlex
-import time
 from dataclasses import replace
 from pathlib import Path
 from typing import TYPE_CHECKING, Annotated
@@ -50,12 +49,15 @@ def invite(
     aios network invite "East Clinic" --role site -o east.invite
     """
     from p2p_aios.crypto.keystore import generate_key
+    from p2p_aios.ledger.membership.invitations import INVITATION_DAYS_MAX
 
     if not {role.upper() for role in roles} <= MemberRole.__members__.keys():
         raise typer.BadParameter("--role must be site, researcher, auditor or validator")
     chosen = tuple(sorted({MemberRole[role.upper()] for role in roles}))
-    end_ms = Millis(time.time_ns() // 10**6 + checked(parse_duration)(expires))
+    if not 0 < (span_ms := checked(parse_duration)(expires)) <= INVITATION_DAYS_MAX * 86_400_000:
+        raise typer.BadParameter(f"--expires must be above 0, and at most {INVITATION_DAYS_MAX}d")
     ticket, signer = generate_key(), unlock(key, passphrase_file)
+    end_ms = Millis(ask(lambda client: client.status()).timestamp_ms + span_ms)
     terms = InviteMember(ticket.public_key, name, chosen, end_ms)
     is_granted = ask(lambda client: _issue(client, signer, terms, ticket, out))
     end = {"expires_ms": end_ms} if current().is_json else {"expires": text_of(end_ms, Millis)}
