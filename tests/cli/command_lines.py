@@ -46,6 +46,7 @@ SAMPLES: Final[dict[str, str]] = {
     "[ADDRESS|KEY]": "bob",
     "AMOUNT": "1",
     "ID": ID,
+    "[ID]": ID,
     "RAW": "00",
     "tx wait --timeout": "0.05",  # it waits in vain
     "tx batch FILE": "transfers.csv",

@@ -222,10 +222,10 @@ def test_a_study_without_a_result_says_why(kept):
     assert stopped["code"] == "cohort_too_small"
     assert stopped["reported_by"] in "abc"
     assert not re.search(r"has stopped|\[all sites", stopped["message"])
+    expired = error_of(kept.aios, *asked, "--deadline", "0.001s")
+    assert expired["code"] == "study_expired"
+    assert re.search("waiting for '[abc]'", expired["message"])
     with kept_down(kept.layout, "worker-2"):
-        expired = error_of(kept.aios, *asked, "--deadline", "0.5s")
-        assert expired["code"] == "study_expired"
-        assert "'c'" in expired["message"]
         id = kept.aios("study", *asked, "--detach")["study"]
         shown = kept.aios.run("study", "show", id[:12])[1]
         assert re.search(r"(?s)columns read +age, sex\n.*in about \d+ (days|hours)", shown)

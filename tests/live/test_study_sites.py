@@ -134,7 +134,7 @@ async def set_back(client, sites):
 async def expire_then_approve(client, sites):
     """The approved study is held in step 1."""
     nearly = order_study("regress", "x > 0", formula="y ~ x")
-    id = await submit_study(client, ANALYST, nearly, SITES, deadline_s=1)
+    id = await submit_study(client, ANALYST, ORDER, SITES, deadline_s=0.001)
     await expect_end(client, id, "study_expired")
     record = (await fetch_study(client, id)).record
     before, after = [await client.account(ANALYST.address, record.ended - n) for n in (1, 0)]

@@ -91,9 +91,11 @@ class StudyOptions:
             return _print_saved(study_tables(sites, order, self.out, self.save_key, tell))
 
     def _submit(self, order: "StudyOrder") -> None:
-        from compute.sdk.studies import find_sites, parse_deadline, submit_study
+        from compute.sdk.studies import find_sites, parse_deadline, parse_sites, submit_study
         from compute.sdk.study_folder import check_study_place
 
+        if all("aios1" in text.lower() for text in self.site or ()):  # That needs no node.
+            checked(parse_sites)(self.site or ())
         budget = checked(parse_amount)(self.budget) if self.budget else None
         deadline_s = checked(parse_deadline)(self.deadline) if self.deadline else None
         if not self.detach:
