@@ -19,11 +19,11 @@ _ACTIONS: Final = {
     "anybody": "AcceptInvitation",
     "validator site researcher auditor": "NameMember ClaimNode",
     "validator": """DecideMembership InviteMember RevokeInvitation AdoptChapter RegisterValidator
-        RetireValidator ReturnValidator BackValidator ReportEvidence OfferStorage""",
+        RetireValidator ReturnValidator BackValidator ReportEvidence OfferStorage AcceptBases""",
     "seat": """SetBeaconAnchor SealDormant ReportDormant SealOutput ReportOutput SealCard ReportCard
         InspectUpdates SealResult AttestRound SealAudit ReportAudit SealDispute ReportDispute""",
     "validator owner": "Transfer",
-    "site": """RegisterWorker RetireWorker SubmitReceipt AcceptBases CommitUpdate RevealUpdate
+    "site": """RegisterWorker RetireWorker SubmitReceipt CommitUpdate RevealUpdate
         DeclineSeat AdvertiseKeys ShareSeeds UnmaskSum OfferRows WithdrawRows RevealRows
         OfferStudies JoinStudy AnswerStep SignResult StopStudy DescribeSite ReportPresence
         DecideTask""",
