@@ -148,7 +148,7 @@ class SitePage:
         account = read_account(find_accounts(self._folder), name_place(origin.place))
         limit = account.limit
         spent = listing.format_epsilon(account.cost, limit.delta / DELTA_ONE if limit else DELTA)
-        return [origin.name, spent, f"{limit.epsilon / FIXED_ONE:g}" if limit else "no limit"]
+        return [origin.name, spent, f"{limit.epsilon / FIXED_ONE:g}" if limit else "none recorded"]
 
 
 def _show_log(site_log: SiteLog, request: str | None) -> Iterable[str]:

@@ -25,6 +25,7 @@ from p2p_aios.cli.shell.display import emit_json
 from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.shell.table_options import TableReading
+from p2p_aios.cli.worker.log import PageOption
 from p2p_aios.cli.worker.options import (
     ChainOptions,
     ConsentOptions,
@@ -207,6 +208,7 @@ def join(
     key: KeyOption = "default",
     is_registered: RegisterOption = True,
     folder: FolderOption = None,
+    page: PageOption = None,
     home: HomeOption = None,
     capacity: CapacityOption = 2,
     kinds: JobKindsOption = None,
@@ -253,7 +255,7 @@ def join(
         source = chain.source(urls, kept)
         policy = Policy(source.chain_id, limit, allowed, given, site, studies.needs_approval)
         alone = StandaloneConfig(source, origin, policy, offer if is_registered else None, own)
-        return _work_alone(replace(alone, further=tuple(further)), keys)
+        return _work_alone(replace(alone, further=tuple(further), page=page), keys)
     place, url = cluster.place(operators[0], keys), current().rpc if is_registered else None
     chain_id = _settle_chain(kept, named, url)
     config = WorkerConfig(
@@ -271,7 +273,7 @@ def join(
         offer=offer,
         ca_file=current().ca_file,
     )
-    return _work_in_cluster(config, keys)
+    return _work_in_cluster(replace(config, page=page), keys)
 
 
 def _is_invited(key: str = "default") -> bool:
