@@ -53,8 +53,8 @@ def holding_folder(folder: Path) -> Iterator[None]:
         if not try_lock(lock, folder):
             raise Unavailable(
                 "worker_running",
-                f"another contributor uses {folder}; stop it first, or use another key and folder "
-                "for other data",
+                f"another contributor uses {folder}; stop it first, and give one contributor all "
+                "tables: --data NAME=FILE",
             )
         yield
     finally:

@@ -7,6 +7,7 @@ import pytest
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.ledger.studies.queries import GetStudy, get_study
 from p2p_aios.solo.chain import open_solo
+from p2p_aios.types.sites import DescribeSite, OfferedTable
 from p2p_aios.types.studies import StudySite
 from tests.explorer.proving import proving, verdicts
 from tests.explorer.test_agent_pages import COLUMN
@@ -29,6 +30,7 @@ def study_reads(id):
         ("study.get", {"id": id.hex()}),
         ("study.list", {}),
         ("study.list", {"account": site, "before": 3, "limit": 1}),
+        ("study.tables", {"address": site}),
         ("study.site", {"address": site}),
         *(("study.steps", {"id": id.hex(), "first": first}) for first in (0, 1)),
     ]
@@ -36,6 +38,7 @@ def study_reads(id):
 
 async def test_a_study_is_followed_found_and_proven(tmp_path):
     async with open_solo(GENESIS, VALIDATOR) as solo:
+        await solo.act((WORKER, DescribeSite((OfferedTable("labs", (MARKUP,)),), True)))
         expired = await submit(solo, BOTH, blocks=2, settings="12345")
         await solo.act(*((site, join(expired)) for site in BOTH))
         stopped = await submit(solo, BOTH)
@@ -48,6 +51,8 @@ async def test_a_study_is_followed_found_and_proven(tmp_path):
                 await solo.act((site, action))
                 await browser.until(f"{COLUMN.format('State')}.join(' ') === '{states}'")
 
+            await visit(browser, f"account/{format_address(WORKER.address)}")
+            await see(browser, "Table labs", MARKUP, "Last seen")
             await visit(browser, f"study/{id.hex()}")
             await see(browser, "waiting for 2 sites", "Deadline", MARKUP)
             await act(ALICE, join(id, RULES), "Agreed Awaited")

@@ -257,6 +257,7 @@ def test_what_does_not_exist_is_refused_with_a_reason() -> None:
         agents.get_dispute: (agents.GetDispute(none), "unknown_dispute"),
         studies.get_study: (studies.GetStudy(none), "unknown_study"),
         studies.list_steps: (studies.ListStudySteps(none), "unknown_study"),
+        studies.get_tables: (studies.GetStudySite(ALICE.address), "unknown_site"),
         studies.get_site: (studies.GetStudySite(ALICE.address), "unknown_site"),
         get_oracle: (NoParameters(), "oracle_absent"),
         get_rewards: (GetRewards(Epoch(99)), "unknown_rewards"),

@@ -31,6 +31,7 @@ from p2p_aios.types.contracts import contract_address
 from p2p_aios.types.governance import CastVote, ExecuteProposal, SubmitProposal, Support
 from p2p_aios.types.grants import WRAPPED_BYTES, Grant, GrantFile
 from p2p_aios.types.model_records import ImportModel
+from p2p_aios.types.sites import DescribeSite, OfferedTable
 from p2p_aios.types.storage import OfferStorage, OrderStorage
 from p2p_aios.types.views import BlockSummary, EventNotice, NodeStatus, PeerView, ReceiptNotice
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Hash, Height, Millis
@@ -360,6 +361,7 @@ async def test_answers_about_agents_satisfy_their_schemas() -> None:
 async def test_answers_about_studies_satisfy_their_schemas() -> None:
     async with serving() as served:
         solo, both = served.backend, (ALICE, WORKER)
+        await solo.act((ALICE, DescribeSite((OfferedTable("labs", ("age",)),), True)))
         id = await sites.submit(solo, both)
         await solo.act(*((site, sites.join(id)) for site in both))
         await solo.act(*((site, sites.answer(id, 0, site)) for site in both))
@@ -367,6 +369,7 @@ async def test_answers_about_studies_satisfy_their_schemas() -> None:
             "study.get": {"id": id.hex()},
             "study.list": {},
             "study.site": {"address": format_address(ALICE.address)},
+            "study.tables": {"address": format_address(ALICE.address)},
             "study.steps": {"id": id.hex()},
         }.items():
             check(name, asked, (await served.call(name, asked))["result"])

@@ -12,6 +12,7 @@ from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.system.steady import stamp_of
 from p2p_aios.tables.dataset import MANIFEST
+from p2p_aios.tables.options import DEFAULT_OPTIONS
 from p2p_aios.units import Cid, Hash
 
 
@@ -47,13 +48,14 @@ def stamp_place(place: Path | Cid) -> tuple[int, ...] | None:
 
 
 def hash_version(origin: DataOrigin) -> Hash:
-    """SHA-256 of a file, or of a dataset's manifest or CID. A mapping is hashed after them.
-
-    Raises OSError."""
+    """SHA-256 of a file, or of a dataset's manifest or CID. A mapping and options for reading
+    are hashed after them. Raises OSError."""
     if isinstance(place := origin.place, Path):
         with (place / MANIFEST if place.is_dir() else place).open("rb") as file:
             digest = hashlib.file_digest(file, "sha256")
     else:
         digest = hashlib.sha256(place)
     digest.update(b"".join(map(schema.encode, origin.use.mapping.columns)))
+    if origin.reading != DEFAULT_OPTIONS:
+        digest.update(ascii(origin.reading).encode())
     return Hash(digest.digest())

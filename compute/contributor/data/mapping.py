@@ -87,11 +87,13 @@ def _recode(cells: "pa.ChunkedArray", column: MappedColumn) -> "pa.ChunkedArray"
 
     from p2p_aios.tables.texts import cell_texts
 
+    if cells.type in (pa.float32(), pa.float64()):
+        cells = pc.if_else(pc.is_nan(cells), None, cells)
     texts = cell_texts(cells).cast(pa.string())
     distinct = pc.unique(texts).drop_null()
     places = {code: place for place, code in enumerate(column.codes)}
     keys = map(code_key, distinct.to_pylist())
-    chosen = [places.get(key, None if key in ("", "nan") else places.get(OTHERS)) for key in keys]
+    chosen = [places.get(key, places.get(OTHERS) if key else None) for key in keys]
     rows = pc.take(pa.array(chosen, pa.int64()), pc.index_in(texts, value_set=distinct))
     meanings = pa.array([meaning or None for meaning in column.meanings], pa.string())
     if pa.types.is_primitive(cells.type) or pa.types.is_decimal(cells.type):
