@@ -51,6 +51,8 @@ def explain(address: PeerAddress, error: BaseException) -> Unavailable:
     for cause in _causes(error):
         if proven := _PROVEN_PEER.search(str(cause)):
             return _failed(address, f"the node there has peer id {proven[1]}", found=proven[1])
+        if str(cause) == "Connection closed while starting":
+            return turned_away(address)
         if isinstance(cause, ConnectionRefusedError):
             return _failed(address, "nothing listens there")
         if type(cause) is OSError and cause.errno is not None:

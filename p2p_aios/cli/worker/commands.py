@@ -20,6 +20,7 @@ from p2p_aios.cli.worker.joining import RayFolder, check_host, join, say_event
 from p2p_aios.cli.worker.listing import list_all
 from p2p_aios.cli.worker.log import OptionalPort, log, page
 from p2p_aios.cli.worker.rows import examine, offer_rows, withdraw_rows
+from p2p_aios.cli.worker.service import service
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.system.terminal import log_to_stderr, warn
 from p2p_aios.types.compute import RetireWorker, WorkerLeft
@@ -76,6 +77,7 @@ def _drain(signing: Signing) -> None:
 
 
 app.command(cls=OptionalPort)(join)
+app.command()(service)
 app.command()(budget)
 app.command()(requests)
 app.command()(approve)

@@ -50,7 +50,7 @@ def check_connections(network: Network, *, is_stuck: bool) -> Iterator[NodeProbl
             "peers_refuse",
             f"this node is probably no member of a private network: {name_some(closed)}",
             True,
-            "a member must claim it with `aios network claim`; in a network that is not private,"
+            "a member must claim it with `aios node claim`; in a network that is not private,"
             " these peers have no room, or have banned it for a while",
         )
 
