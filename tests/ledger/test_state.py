@@ -33,6 +33,7 @@ from tests.ledger.datasets.test_checks import order as order_check
 from tests.ledger.datasets.test_datasets import register
 from tests.ledger.fairness import test_standards
 from tests.ledger.governance import test_changes
+from tests.ledger.learning import test_approvals
 from tests.ledger.learning.masked_round import MaskedRound
 from tests.ledger.learning.test_examiners import offer
 from tests.ledger.membership import test_membership
@@ -174,6 +175,9 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     test_membership.vote(closed, [BOB], True, (0,))
     masked = MaskedRound(3, has_guarantee=True).play(until=MaskStep.INPUT).world
     found |= check_records(governed) | check_records(closed) | check_records(masked)
+    asking = test_approvals.with_sites(*test_approvals.WORKERS)
+    test_approvals.decide(asking, test_approvals.start(asking, table="labs"), test_approvals.FIRST)
+    found |= check_records(asking)
     studied = Consortium()
     studied.advance(4)
     found |= check_records(studied)

@@ -21,6 +21,7 @@ from p2p_aios.types.learning import Reason, RoundResult, Score
 from p2p_aios.types.model_records import ImportModel
 from p2p_aios.types.proposals import RollBackModel
 from p2p_aios.types.retention import BlobRole
+from p2p_aios.types.sites import DescribeSite
 from p2p_aios.types.studies import CancelStudy
 from testnet.folder.creation import Wish, create
 from testnet.folder.layout import layout_at
@@ -141,6 +142,16 @@ async def test_what_was_settled_before_the_start_is_found_before_anything_is_del
     await backend.finalize()
     Archivist(backend.chain, backend.blobs).collect(LATE)
     assert backend.blobs.archived_tasks() == recorded, "a restart does not begin the time anew"
+
+
+async def test_a_task_that_waits_for_an_approval_keeps_its_blobs(backend):
+    await register_worker(backend)
+    await backend.act((WORKER, DescribeSite((), needs_approval=True)), (ALICE, TASK))
+    await backend.finalize()
+    for blob in ROLES:
+        backend.blobs.put(blob, until=1)
+    Archivist(backend.chain, backend.blobs).collect(LATE)
+    assert set(backend.blobs) == {TASK.base, TASK.test_shard}
 
 
 async def test_readers_do_not_keep_archived_blobs_from_giving_way(backend, task):

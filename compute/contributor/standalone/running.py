@@ -23,6 +23,8 @@ from compute.contributor.standalone.place import PlaceKeeper
 from compute.contributor.standalone.presence import PresenceKeeper
 from compute.contributor.standalone.watch import DutyWatch
 from compute.contributor.studies.opening import SiteOpening
+from compute.contributor.training_table import BUDGET
+from compute.privacy.accounts import name_place
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.registry.records import CHAIN
@@ -110,6 +112,10 @@ async def _run(
             # A table may be meant only for studies, and be too small or too large for training.
             for origin in origins:
                 agent.table(origin.name).unread = origin
+                if JobKind.TRAIN in agent.kinds and not config.policy.studies.kinds:
+                    # It says now if the budget is used up. A site of studies has done so.
+                    budget = agent.table(origin.name).budget
+                    budget.belong_to(name_place(origin.place), agent.folder / BUDGET)
         elif (data := await load_granted(config.data, config.policy, key)) is None:
             nursery.start_soon(await_data, config.data, config.policy, agent, key)
         else:
