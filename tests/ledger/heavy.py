@@ -48,6 +48,7 @@ from p2p_aios.types.datasets import SOURCES_MAX
 from p2p_aios.types.fairness import FairnessTerms, SensitiveColumn
 from p2p_aios.types.genesis import GenesisAccount
 from p2p_aios.types.money import Transfer
+from p2p_aios.types.sites import DescribeSite, OfferedTable, ReportPresence
 from p2p_aios.units import AIOS, ZERO_HASH, Amount, Epoch, Hash, PublicKey
 from tests.ledger.agents.entries import LISTING, collection, disputing, entry
 from tests.ledger.datasets.test_datasets import OPEN, record, register
@@ -205,7 +206,10 @@ class HeavyChain:
             joins = (*[sites.join(id)] * 63, None)
             state.put(studied.AGREEMENTS, id, studied.StudyAgreement(spec, joins))
         joining, running, signing = made
+        state.put(studied.SITE_PRESENCES, sender.address, studied.SitePresence(False, 0))
         return [
+            DescribeSite(tuple(OfferedTable(str(n), ("",) * 256) for n in range(16)), False),
+            ReportPresence(),
             offer,
             spec,
             sites.join(joining.id),

@@ -1,7 +1,7 @@
 // One account: its money, and what else its address stands for.
 
 import { DAO_ADDRESS } from "../frame/dao.js";
-import { amount, count, leaves } from "../frame/format.js";
+import { amount, count, leaves, moment } from "../frame/format.js";
 import { memberName, memberRoles, useMembers } from "../frame/names.js";
 import { Answer, Card, Command, Fields, Figure, Figures, Id, Page, Table } from "../frame/parts.js";
 import { guaranteeText, spentText } from "../frame/privacy.js";
@@ -86,7 +86,7 @@ function Roles({ address }) {
         <${Card} title="Site" mark=${siteMark}>
           <${Fields} rows=${[
             ["Approval", site.presence.needs_approval ? "Needed" : "Not needed"],
-            ["Last seen", new Date(Number(site.presence.seen_ms)).toLocaleString()],
+            ["Last seen", moment(site.presence.seen_ms)],
             ...site.description.tables.map((each) => [`Table ${each.name}`, each.columns.join(", ") || "Columns not listed"]),
           ]} />
         <//>

@@ -45,6 +45,11 @@ def restart(stage, folder, epsilon=None):
 
 async def test_each_table_has_its_own_account(tmp_path):
     async def answer(table):
+        def with_table(asked, blobs):
+            """As a standalone contributor reads the task."""
+            return replace(asked, specification=replace(asked.specification, table=table)), blobs
+
+        stage.tamper = with_table
         seat = await stage.seat(protection=NOISY, table=table)
         return seat.refusal.code if seat.refusal else "trained"
 
@@ -92,8 +97,8 @@ async def test_sites_describe_their_tables_and_studies_choose_one(sites, tmp_pat
     for table, why in {"lab": "table_not_offered", "labs": "'z' is not offered", "": "'y'"}.items():
         with pytest.raises(Invalid, match=why):
             await submit(table, "y ~ z")
+    task = replace(TASK, features=DOCUMENT.cid)
     with pytest.raises(Invalid, match="'state'"):
-        task = replace(TASK, features=DOCUMENT.cid)
         await check_task_offered(sites.client, task, [encode_features(DOCUMENT)])
 
     aios = AiosHere({"AIOS_RPC": sites.rig.urls[0]})

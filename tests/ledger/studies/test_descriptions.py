@@ -2,6 +2,7 @@
 
 from p2p_aios.ledger.studies.queries import get_tables
 from p2p_aios.types.sites import DescribeSite, OfferedTable, ReportPresence
+from p2p_aios.units import AIOS
 from tests.ledger.studies.test_studies import A, Consortium
 
 LABS = OfferedTable("labs", ("age",))
@@ -10,7 +11,8 @@ LABS = OfferedTable("labs", ("age",))
 def test_a_description_is_bounded_and_comes_before_signs_of_life():
     world = Consortium()
     for tables in ((LABS, LABS), (OfferedTable("wide", ("x" * 256,) * 128),)):
-        assert world.refusal(A, DescribeSite(tables, False)).code == "tables_malformed"
+        refused = world.transaction(A, DescribeSite(tables, False), fee=AIOS // 10)
+        assert world.execute([refused]).receipts[0].code == "tables_malformed"
     early = world.execute([world.transaction(A, ReportPresence())])
     assert early.receipts[0].code == "unknown_site"
     world.do((A, DescribeSite((LABS,), True)))
