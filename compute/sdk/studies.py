@@ -25,6 +25,7 @@ from compute.studies.protocol import steps_needed
 from compute.studies.rows import RowNeeds
 from compute.studies.sealing import SHARED_REASON, box_key, open_reason, result_secret, seal_box
 from p2p_aios.codec import schema
+from p2p_aios.codec.durations import parse_duration
 from p2p_aios.crypto.keys import KeyPair, address_of, format_address, is_signed, parse_address
 from p2p_aios.errors import AiosError, Invalid, Trait, Unavailable
 from p2p_aios.ledger.membership.queries import list_members
@@ -52,7 +53,6 @@ PATIENCE_S: Final = 1.5
 """A wait is reported only after this time for each site, since every step waits a moment."""
 PAGES_MAX: Final = 100
 """The beginning of an id is searched in this many pages of the newest studies."""
-_UNITS_S: Final = {"s": 1, "m": 60, "h": 3600, "d": 86_400}
 _CAUSES: Final = {
     StopCause.DECLINED: "its owner does not allow it",
     StopCause.REFUSED: "the data, a disclosure rule or a limit allows no result",
@@ -144,10 +144,10 @@ def check_site_names(names: Sequence[str]) -> None:
 
 def parse_deadline(text: str) -> float:
     """In seconds. Raises Invalid(`study_malformed`)."""
-    parts = re.fullmatch(r"([0-9]{1,9}(?:\.[0-9]+)?) ?([smhd])", text)
-    if parts is None or not float(parts[1]):
-        raise Invalid("study_malformed", "the deadline must be a time such as 30m, 12h or 7d")
-    return float(parts[1]) * _UNITS_S[parts[2]]
+    with suppress(Invalid):
+        if span_ms := parse_duration(text):
+            return span_ms / 1000
+    raise Invalid("study_malformed", "the deadline must be a time such as 30m, 12h or 7d")
 
 
 async def submit_study(

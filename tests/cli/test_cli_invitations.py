@@ -8,10 +8,11 @@ from pathlib import Path
 import pytest
 import trio
 
+from p2p_aios.cli.network import guests
 from p2p_aios.cli.shell.keyring import add_key
 from p2p_aios.cli.shell.session import current, open_session
 from p2p_aios.cli.worker import joining
-from p2p_aios.errors import Invalid
+from p2p_aios.errors import Invalid, Trait, Unavailable
 from p2p_aios.ledger.chapters import closed_editions
 from p2p_aios.node.config import load_config
 from p2p_aios.node.founding import peer_address, read_document
@@ -134,7 +135,7 @@ def test_a_guest_joins_once_despite_a_crash_and_a_node_that_is_off(aios, url, ho
     assert not Path("again").exists()
     aios("worker join --invite uni --data t.csv", "role_missing")
     (blocker := home / "members" / "uni-researcher").touch()
-    assert "not encrypted" in aios("init --invite uni", "system_error").err
+    assert "not encrypted" in aios("init --invite uni", "path_wrong").err
     blocker.unlink()
     for _ in range(2):
         assert "aios1" not in aios("init --invite uni").out
@@ -157,7 +158,7 @@ def test_sites_share_a_home_and_always_need_approval(aios, home, monkeypatch):
     monkeypatch.setattr(joining, "_work_alone", lambda *given: started.append(given))
     monkeypatch.setattr(joining, "log_to_stderr", lambda: None)
     aios("network invite East --role site -o east")
-    aios("worker join --invite east --data none.csv", "data_unreadable")
+    aios("worker join --invite east --data none.csv", "data_missing")
     aios("worker join --invite east --data t.csv --allow-study all,x", "kinds_malformed")
     aios("init --invite east", "role_missing")
     assert [*read_settings(home).profiles] == ["north"]
@@ -190,3 +191,16 @@ def test_a_member_gets_a_node(aios, role):
         aios("validator register --config node/node.toml", "node_unreachable")
     else:
         aios("node claim --config node/node.toml --profile west-auditor")
+
+
+def test_a_guest_waits_for_votes_also_while_its_node_is_off(aios, monkeypatch):
+    pending = Invalid("invitation_pending", "", Trait.LATER)
+    faults = [pending, Unavailable("node_unreachable", ""), pending]
+
+    async def redeem(*_):
+        raise faults.pop() if faults else Invalid("invitation_expired", "")
+
+    monkeypatch.setattr(guests, "redeem", redeem)
+    monkeypatch.setattr(guests, "VOTES_PAUSE_S", 0)
+    Path("i").write_bytes(encode_invitation(replace(SAMPLE, roles=(MemberRole.AUDITOR,))))
+    assert aios("init --invite i", "invitation_expired").err.count("waiting until") == 1
