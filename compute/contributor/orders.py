@@ -10,6 +10,7 @@ the last one in its folder.
 import logging
 from collections import OrderedDict
 from dataclasses import dataclass, field, replace
+from functools import partial
 from pathlib import Path
 from typing import Any, Final, Generic, Protocol
 from urllib.parse import urlsplit
@@ -37,6 +38,7 @@ from p2p_aios.ledger.table import Record, Table
 from p2p_aios.node.work.worker_duties import MaskDuty, find_mask_steps
 from p2p_aios.sdk.checkpoint import encode_checkpoint, read_checkpoint
 from p2p_aios.sdk.client import Client
+from p2p_aios.sdk.credentials import Signer
 from p2p_aios.sdk.proofs import Trusted
 from p2p_aios.system.files import replace_file
 from p2p_aios.system.refusal import reason
@@ -152,7 +154,8 @@ class ChainSource:
     """Whether a standalone contributor may take its first committee from a node without proof, if
     the chain is too old to be checked from its genesis."""
     ca_file: Path | None = None
-    """As for `Client`."""
+    signer: Signer | None = field(default=None, repr=False)
+    """Both as for `Client`."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -380,13 +383,14 @@ class ProvenOrders:
 async def _open(source: ChainSource) -> Client:
     """Raises Invalid: `chain_differs`, `checkpoint_malformed`; and as `Client.chain`."""
     trusted: Trusted | Genesis | None = choose_start(source)
+    reach = partial(Client, source.url, source.token, signer=source.signer, ca_file=source.ca_file)
     if trusted is None:
-        async with Client(source.url, source.token, ca_file=source.ca_file) as client:
+        async with reach() as client:
             trusted = (await client.chain())[1]
     found = trusted.chain_id if isinstance(trusted, Trusted) else chain_id(trusted)
     if found != source.chain_id:
         raise Invalid("chain_differs", f"{source.url} or the checkpoint has chain {found.hex()}")
-    return Client(source.url, source.token, checked=trusted, ca_file=source.ca_file)
+    return reach(checked=trusted)
 
 
 def choose_start(source: ChainSource) -> Trusted | None:

@@ -111,7 +111,7 @@ async def _run(config: WorkerConfig, key: KeyPair, notices: WorkerCallbacks) -> 
     check_token(config.token_file)
     claim_folder(config.ray_folder)
     data = await load_granted(config.data, config.policy, key)
-    orders = None if config.source is None else ProvenOrders(config.source)
+    orders = None if config.source is None else ProvenOrders(replace(config.source, signer=key))
     agent = Agent(key, config.policy, data, config.folder, orders)
     socket_path = config.ray_folder / "agent.sock"
     raylet_config = RayletConfig(

@@ -88,7 +88,8 @@ class RpcApp:
 
         async def renew() -> CallDispatcher:
             caller = await self._access.identify(host_of(socket), socket.headers)
-            return self._dispatcher(socket, caller)
+            # The socket of a member outlasts its token. The gate ends it with the membership.
+            return dispatcher if caller.is_stranger else self._dispatcher(socket, caller)
 
         await WebSocketSession(socket, dispatcher, self._unsent, renew).run()
 

@@ -252,7 +252,7 @@ def test_a_node_at_an_ipv6_address_is_asked_there(
     run: Run, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
     asked: list[str] = []
-    monkeypatch.setattr(doctor, "_check_node", lambda place, _: asked.append(place) or ())
+    monkeypatch.setattr(doctor, "_check_node", lambda place, *_: asked.append(place) or ())
     file = tmp_path / "node.toml"
     file.write_text(NODE.format(network=0, rpc=8645).replace("127.0.0.1:8645", "[::1]:8645"))
     run("doctor", "--config", str(file))

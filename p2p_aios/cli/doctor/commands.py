@@ -132,7 +132,7 @@ def _check_here() -> Iterator[Finding]:
         yield from diagnosis.check_ray_head(head, None if token is None else Path(token))
     place = current().rpc
     try:
-        yield from _check_node(place)
+        yield from _check_node(place, None, current().token)
     except AiosError as fault:
         told = fault.message if place in fault.message else f"{place}: {fault.message}"
         yield Finding("node", "warning", told, _MUTE if fault.details.get("is_mute") else _START)
@@ -175,7 +175,7 @@ def _check_config(file: Path) -> Iterator[Finding]:
         yield from diagnosis.check_ray_head(section.ray_address, section.ray_token_file)
     host, port = config.rpc.address
     try:
-        yield from _check_node(format_url(host, port), chain)
+        yield from _check_node(format_url(host, port), chain, config.rpc.token)
     except AiosError as fault:
         if fault.details.get("is_mute"):
             yield Finding("node", "warning", fault.message, _MUTE)
@@ -190,9 +190,13 @@ def _migration_due(place: Path) -> Finding:
     return Finding("migration", "fault", detail, remedy)
 
 
-def _check_node(place: str, chain_id: Hash | None = None) -> Iterator[Finding]:
+def _check_node(place: str, chain_id: Hash | None, token: str | None) -> Iterator[Finding]:
     """Check a running node. Raises as the client if the node does not answer."""
-    status, now_s = _status(place), time.time()
+    try:
+        status, now_s = _status(place, token), time.time()
+    except Invalid as fault:
+        yield Finding("node", "warning", f"you cannot read {place}", fault.message)
+        return
     if chain_id not in (None, status.chain_id):
         detail = f"{place} follows chain {status.chain_id.hex()}, not that of this genesis"
         remedy = "if this is the node, restart it; otherwise choose another rpc port in node.toml"
@@ -200,12 +204,12 @@ def _check_node(place: str, chain_id: Hash | None = None) -> Iterator[Finding]:
     age_s, is_growing = now_s - status.timestamp_ms / 1000, False
     if age_s > CLOCK_BEHIND_S_MAX and not status.is_syncing:
         time.sleep(SECOND_LOOK_S)
-        again = _status(place)
+        again = _status(place, token)
         is_growing = again.height > status.height and not again.is_syncing
-    metrics = read_metrics(place, current().ca_file) if status.work else ""
+    metrics = read_metrics(place, current().ca_file, token) if status.work else ""
     yield from judge(status, place, now_s, is_growing=is_growing, metrics=metrics)
     try:
-        yield judge_store(_ask_briefly(place, lambda client: client.blobs.retention()))
+        yield judge_store(_ask_briefly(place, token, lambda client: client.blobs.retention()))
     except Invalid:  # it has just told its status, but does not know this method
         detail = "the node deletes a model within an hour after its task"
         yield Finding("models", "warning", detail, "upgrade the node, and start it again")
@@ -225,11 +229,11 @@ def judge_store(retention: Retention) -> Finding:
     return Finding("models", "warning", detail, remedy)
 
 
-def _status(place: str) -> NodeStatus:
-    return _ask_briefly(place, lambda client: client.status())
+def _status(place: str, token: str | None) -> NodeStatus:
+    return _ask_briefly(place, token, lambda client: client.status())
 
 
-def _ask_briefly(place: str, question: Callable[["Client"], Awaitable[T]]) -> T:
+def _ask_briefly(place: str, token: str | None, question: Callable[["Client"], Awaitable[T]]) -> T:
     """Ask with a short time-out: the program at this address may be no node."""
     import trio
 
@@ -239,7 +243,7 @@ def _ask_briefly(place: str, question: Callable[["Client"], Awaitable[T]]) -> T:
         why = f"{place} accepts connections, but does not answer"
         raise Unavailable("node_unreachable", why, Trait.AGAIN, is_mute=True)
 
-    return ask(look, place)
+    return ask(look, place, token=token)
 
 
 def judge(
