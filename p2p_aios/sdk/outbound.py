@@ -32,14 +32,14 @@ def open_pool(url: str, tls: ssl.SSLContext | None, **limits: Any) -> httpcore.A
     return httpcore.AsyncConnectionPool(ssl_context=tls, network_backend=backend, **limits)
 
 
-def httpx_options(url: str, tls: ssl.SSLContext | None = None) -> dict[str, Any]:
+def httpx_options(url: str) -> dict[str, Any]:
     """Gives a client of httpx the same proxy and authorities. Raises as `find_proxy`."""
     import httpx  # most commands do not need it
 
     proxy = None
     if (route := find_proxy(url)) is not None:
-        proxy = httpx.Proxy(route.url, ssl_context=_context(route.url, tls), headers=route.login)
-    return {"proxy": proxy, "verify": _context(url, tls) or False, "trust_env": False}
+        proxy = httpx.Proxy(route.url, ssl_context=_context(route.url, None), headers=route.login)
+    return {"proxy": proxy, "verify": _context(url, None) or False, "trust_env": False}
 
 
 def blame_proxy(url: str, error: Exception) -> str:

@@ -126,6 +126,7 @@ SAMPLES: Final[dict[str, str]] = {
     "[AMOUNT]": "1",
     "[SCENARIO]...": "partition",
     "ITEM...": "tea",
+    "OPTION...": "-- --data data.npz",
     "gov delegate ADDRESS|KEY": "none",  # another one would succeed only once
     "TITLE": "Title",
     "yes|no|abstain": "yes",

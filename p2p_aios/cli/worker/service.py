@@ -12,11 +12,13 @@ from p2p_aios.cli.shell.session import current
 
 def service(
     context: typer.Context,
-    options: Annotated[
-        list[str] | None, typer.Argument(help="After --: the options of `aios worker join`.")
-    ] = None,
     out: StdoutOption = None,
     passphrase_file: CredentialOption = None,
+    *,
+    options: Annotated[
+        list[str],
+        typer.Argument(metavar="OPTION...", help="After --: the options of `aios worker join`."),
+    ],
 ) -> None:
     """Write a systemd unit that runs `aios worker join` as this user, in this folder.
 
@@ -28,9 +30,10 @@ def service(
     from p2p_aios.node.systemd import render_worker_unit
 
     group: Any = context.parent
-    words = options or []
-    given = group.command.get_command(group, "join").make_context("join", [*words], group).params
+    given = group.command.get_command(group, "join").make_context("join", [*options], group).params
     folders = [Path(each) for each in (current().home, given["folder"]) if each]
     root = context.find_root().params
     first = [f"--{name}={root[name]}" for name in ("rpc", "profile", "checkpoint") if root[name]]
-    emit_unit(render_worker_unit([*first, "worker", "join", *words], folders, passphrase_file), out)
+    emit_unit(
+        render_worker_unit([*first, "worker", "join", *options], folders, passphrase_file), out
+    )
