@@ -16,15 +16,7 @@ from p2p_aios.types.privacy import UNBOUNDED
 
 NO_ROWS: Final = "no rows in it"
 REASON_ONLY: Final = "only a decision"
-SUMMARY_TITLES: Final[Sequence[str]] = (
-    "request",
-    "last sent",
-    "submitter",
-    "table",
-    "entries",
-    "bytes",
-    "ε",
-)
+SUMMARY_TITLES: Final = ("id", "approval", "last", "submitter", "table", "entries", "bytes", "ε")
 ENTRY_TITLES: Final = ("entry", "time", "what", "step", "version", "rows", "bytes", "ε", "block")
 
 
@@ -119,8 +111,8 @@ def summarize(entries: Sequence[SiteEntry]) -> dict[str, list[str]]:
         cost = sum(cost for _, cost in {(entry.step, entry.cost) for entry in group})
         epsilon = _epsilon_or(cost, is_reason=any(it.epsilon == REASON_ONLY for it in group))
         who, table = last.submitter_name or last.submitter, max(it.table for it in group)
-        name = request[:12] or "site"
-        summary[request] = _texts(name, last.time, who, table, len(group), size, epsilon)
+        ids = request[:12] or "site", next((it.approval[:12] for it in group if it.approval), "")
+        summary[request] = _texts(*ids, last.time, who, table, len(group), size, epsilon)
     return summary
 
 

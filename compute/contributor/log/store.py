@@ -58,6 +58,7 @@ class SiteLog:
     def __init__(self, folder: Path, address: Address | None = None) -> None:
         """address: of the contributor. Without it, no new log is begun."""
         self.path, self._address = folder / LOG, address
+        self._desk = RequestDesk(folder)
         self._spare = self.path.with_suffix(".spare")
         self._database: sqlite3.Connection | None = None
         self._turn = threading.RLock()
@@ -70,16 +71,18 @@ class SiteLog:
                 self.run("INSERT INTO notes VALUES (NULL, ?, ?, ?)", work.hex(), step, text)
 
     def note_submitter(self, work: Hash, submitter: Address) -> None:
-        address = format_address(submitter)
-        name = with_names(address).replace(address, "")
+        """Also raises as `RequestDesk`, which learns the name of a new member first."""
+        address, filed = format_address(submitter), self._desk.latest(work)
+        name = filed.request.submitter.name if filed else with_names(address).replace(address, "")
         self.note(work, submitter=address, submitter_name=name)
 
     def note_data(
         self, work: Hash, step: int | None, data: UsedData, cost: int = UNBOUNDED
     ) -> None:
         """With the approval of exactly this data, if there is one. Also raises as `RequestDesk`."""
-        filed, approval = RequestDesk(self.path.parent).latest(work), ""
+        filed, approval = self._desk.latest(work), ""
         if filed and filed.state is RequestState.APPROVED and filed.request.data == data:
+            self.note_submitter(work, filed.request.submitter.address)
             approval = filed.request.digest.hex()
         used = {"table": data.table, "version": data.version.hex(), "columns": list(data.columns)}
         self.note(work, step, **used, rows=data.rows, cost=cost, approval=approval)

@@ -92,12 +92,12 @@ def log(
         emit_json({"since": since, "entries": [it.values() for it in entries], "check": report})
     else:
         say(f"This log has what the contributor has sent since {since}.", "")
-        titles, rows = listing.SUMMARY_TITLES, list(listing.summarize(entries).values())
-        if id is not None:
+        if id is None:
+            print_table(listing.SUMMARY_TITLES, list(listing.summarize(entries).values()))
+        else:
             emit_fields(listing.describe_entries(entries))
             say()
-            titles, rows = listing.ENTRY_TITLES, [entry.cells() for entry in entries]
-        print_table(titles, rows, has_fields=False)
+            print_table(listing.ENTRY_TITLES, [entry.cells() for entry in entries])
         say("", *(_explain(check) if check else ["--check compares it with the chain."]))
     if check and check.mismatches:
         why = "the log differs from the chain; was it edited, or restored from a backup?"

@@ -204,7 +204,7 @@ async def test_the_chain_shows_what_the_log_lacks(tmp_path):
         assert "✗ the log lacks what block" in await check(*RESTORED)
         assert "differs from block" in await check("UPDATE included SET block = 1")
         assert "1 removed" in await check("UPDATE sqlite_sequence SET seq = seq + 1")
-        unsent = "INSERT INTO entries VALUES (NULL, '', 'AnswerStep', '', 0, '', '', 0, 1, NULL)"
+        unsent = "INSERT INTO entries VALUES (NULL, 'a', 'AnswerStep', '', 0, '', '', 0, 1, NULL)"
         assert "may have left anyway: 1\n✓" in await check(unsent)
         # As in a folder of a release that kept no log.
         late = await check(*RESTORED, "UPDATE site SET first_nonce = NULL")
