@@ -119,6 +119,9 @@ class SubmitTask(Action, tag=32):
     table: Annotated[TableName, Since(3)] = ""
     """If it names one, only sites that have described their tables get seats."""
 
+    def named_sites(self) -> tuple[Address, ...]:
+        return tuple(named.address for named in self.contributors)
+
 
 @dataclass(frozen=True, slots=True)
 class CancelTask(Action, tag=41, since=2):

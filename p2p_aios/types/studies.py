@@ -90,6 +90,9 @@ class SubmitStudy(Action, tag=171, since=3):
     purpose: RequestPurpose = ""
     table: TableName = ""
 
+    def named_sites(self) -> tuple[Address, ...]:
+        return tuple(site.address for site in self.sites)
+
 
 @dataclass(frozen=True, slots=True)
 class JoinStudy(Action, tag=172, since=3):

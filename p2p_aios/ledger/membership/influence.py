@@ -26,7 +26,7 @@ from p2p_aios.units import FIXED_ONE, Address
 
 CANCELLING_SHARE: Final = FIXED_ONE // 100
 MARKED_PROPOSALS_MAX: Final = 256
-"""So many of the newest are marked as cancelled. `Roster.void_proposals` stops older ones, too."""
+"""So many of the newest are marked as cancelled. `void_proposals` stops older ones, too."""
 _OPEN: Final = (
     ProposalState.PENDING,
     ProposalState.ACTIVE,

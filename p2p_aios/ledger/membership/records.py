@@ -96,7 +96,7 @@ class OpenInvitation:
 
 
 @dataclass(frozen=True, slots=True)
-class Roster:
+class MemberRoster:
     """The latest invitations and removals, each with the oldest first."""
 
     open: Annotated[tuple[OpenInvitation, ...], Size(0, INVITATIONS_MAX)] = ()
@@ -126,8 +126,8 @@ def is_owner(state: State, account: Address) -> bool:
     return account in owners and not is_removed(state, account)
 
 
-def roster_of(state: State) -> Roster:
-    return state.get(ROSTER) or Roster()
+def roster_of(state: State) -> MemberRoster:
+    return state.get(ROSTER) or MemberRoster()
 
 
 def membership_terms(state: State) -> MembershipParameters:
@@ -158,4 +158,4 @@ PRIVATE: Final = table(b"\x6d", PrivateSince, remembered=2)
 """Only a private network has this record."""
 MEMBER_NAMES: Final = table(b"\x6e", MemberLink)
 """By `name_key`: who took the name last."""
-ROSTER: Final = table(b"\x6f", Roster, remembered=4)
+ROSTER: Final = table(b"\x6f", MemberRoster, remembered=4)

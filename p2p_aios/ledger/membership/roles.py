@@ -9,10 +9,8 @@ from p2p_aios.ledger.registry.records import VALIDATORS
 from p2p_aios.ledger.state import State
 from p2p_aios.types.action import Action
 from p2p_aios.types.governance import CastVote, DelegateVotes, ExecuteProposal, SubmitProposal
-from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.membership import MemberRole
 from p2p_aios.types.registry import RegisterValidator
-from p2p_aios.types.studies import SubmitStudy
 from p2p_aios.units import Address
 
 _ACTIONS: Final = {
@@ -56,9 +54,8 @@ def check_permission(state: State, sender: Address, action: Action) -> None:
     name = type(action).__name__
     if records.is_private(state):
         _require(state, sender, SENDERS.get(name, []), f"send {name}")
-        if isinstance(action, SubmitStudy | SubmitTask):
-            for site in action.sites if isinstance(action, SubmitStudy) else action.contributors:
-                _require(state, site.address, ["site"], "be named as a site")
+        for site in action.named_sites():
+            _require(state, site, ["site"], "be named as a site")
     elif isinstance(action, RegisterValidator) and state.require(records.MEMBERS).has(sender):
         # Or one validator could add further ones, by inviting them as sites.
         _require(state, sender, SENDERS[name], "validate")
