@@ -36,7 +36,7 @@ from tests.ledger.governance import test_changes
 from tests.ledger.learning import test_approvals
 from tests.ledger.learning.masked_round import MaskedRound
 from tests.ledger.learning.test_examiners import offer
-from tests.ledger.membership import test_membership
+from tests.ledger.membership import test_membership, test_private
 from tests.ledger.oracle.test_oracle import open_oracle
 from tests.ledger.storage.columns import PROVIDERS_HERE, Cloud
 from tests.ledger.studies.test_studies import Consortium
@@ -171,7 +171,9 @@ def test_every_record_is_written_as_the_schema_writes_it(monkeypatch: pytest.Mon
     governed.enact(test_changes.promote(2))
     governed.last_id(ALICE, entry(ALICE, model=None, channel="loans"))
     governed.do((BOB, FundDeposit(1, 1)), (ALICE, disputing(governed.chain_id, ALICE, model=2)))
-    closed = test_membership.new_world()
+    closed = test_private.Clinics()
+    closed.join(ALICE, "Lake", test_private.SITE)
+    closed.last_id(ALICE, closed.claim(ALICE, BOB))
     test_membership.vote(closed, [BOB], True, (0,))
     masked = MaskedRound(3, has_guarantee=True).play(until=MaskStep.INPUT).world
     found |= check_records(governed) | check_records(closed) | check_records(masked)
