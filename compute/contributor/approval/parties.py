@@ -17,6 +17,7 @@ from p2p_aios.codec import schema
 from p2p_aios.codec.limits import Size
 from p2p_aios.ledger.membership.records import MEMBER_RECORDS, PRIVATE
 from p2p_aios.ledger.registry.records import VALIDATOR_INDEX
+from p2p_aios.tables.names import fold_letters
 from p2p_aios.units import Address, Hash
 
 if TYPE_CHECKING:
@@ -55,9 +56,9 @@ class KnownParties:
     def with_new_keys(self, request: SiteRequest) -> list[RequestParty]:
         """Those whose name this site knows with another key."""
         known = {*self.partners, *self.submitters}
-        names = {party.name for party in known} - {""}
+        names = set(map(_fold, known))
         parties = dict.fromkeys((request.submitter, *self.unconfirmed(request)))
-        return [party for party in parties if party.name in names and party not in known]
+        return [party for party in parties if _fold(party) in names and party not in known]
 
     def after(self, approved: SiteRequest) -> "KnownParties":
         partners = _pin(self.partners, self.unconfirmed(approved))
@@ -74,11 +75,11 @@ async def prove_circle(
         return RequestParty(address, member.name if member else "")
 
     asker, named = await prove_party(submitter), [await prove_party(site) for site in sites]
-    is_site = any(str(site) == str(asker) for site in named)
+    is_site = _fold(asker) in map(_fold, named)
     standing = f"The submitter is {'also' if is_site else 'not'} one of the sites."
     index = (await chain.prove(VALIDATOR_INDEX)).record
     for validator in index.addresses if index else ():
-        is_namesake = asker.name and asker.name == (await prove_party(validator)).name
+        is_namesake = asker.name and _fold(asker) == _fold(await prove_party(validator))
         if validator == submitter or is_namesake:
             standing += " It also runs a validator."
             break
@@ -98,7 +99,11 @@ def fingerprint_of(chain_id: Hash, sites: Parties) -> str:
     return " ".join(f"{group:05}" for group in unpack(">8H", digest))
 
 
+def _fold(party: RequestParty) -> str:
+    return fold_letters(str(party))
+
+
 def _pin(known: Parties, new: Sequence[RequestParty]) -> Parties:
     """The earlier key of a name is forgotten, since it may have been stolen."""
-    names = set(map(str, new))
-    return (*(party for party in known if str(party) not in names), *new)
+    names = set(map(_fold, new))
+    return (*(party for party in known if _fold(party) not in names), *new)

@@ -187,7 +187,8 @@ class SitePart:
             secret = self._started.secret
             join = join_study(site.chain_id, self._id, site.key, secret, site.studies.rules)
             self._journal.write("join", join)
-            kind, submitter = self.agreement.spec.kind.name, format_address(self.submitter)
+            kind = self.agreement.spec.kind.name
+            submitter = self.circle.submitter if self.circle else format_address(self.submitter)
             log.info("study %s: joining (%s, for %s)", self._id.hex(), kind, submitter)
         return join
 

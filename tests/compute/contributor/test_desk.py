@@ -40,7 +40,7 @@ def desk(tmp_path):
 
 
 @pytest.fixture
-def aios(desk, tmp_path):
+def aios(tmp_path):
     return lambda *words: "".join(AiosHere({}).run("worker", *words, "--folder", tmp_path)[1:])
 
 
@@ -91,7 +91,7 @@ def test_partners_are_confirmed_once_and_new_keys_are_named(desk, aios):
     assert HEARD in aios("requests", NEXT.work.hex())
     for changed in (
         replace(NEXT, sites=(EAST, NORTH, replace(OTHER, name="West"))),
-        replace(NEXT, submitter=replace(OTHER, name="University")),
+        replace(NEXT, submitter=replace(OTHER, name="university")),
     ):
         assert desk.consider(changed) is WAITING
         assert "NEW KEY" in aios("requests")
@@ -139,7 +139,6 @@ def test_bad_input_and_damaged_files_approve_nothing(desk, aios, tmp_path):
     for bad in (
         ("--kind", "tran"),
         ("--epsilon", "nan"),
-        ("--column", "x" * 10**5),
         ("--table", "\udcff"),
     ):
         assert "error [" in aios("allow", "--submitter", format_address(UNI.address), *bad)

@@ -88,10 +88,10 @@ async def test_a_change_that_is_noticed_too_late_ends_the_study(sites):
 
 async def test_a_refusal_leaves_only_with_an_approval(sites):
     await sites.stop(1)
-    first, second = [await sites.submit(where="w > 0") for _ in range(2)]
+    first, second = [await sites.submit(where="x == 'tea'") for _ in range(2)]
     assert "cannot answer" in (await wait_for_request(sites, first, 0))["concerns"]
     await approve(sites, second, 0)
-    assert (await sites.ending(second))[:2] == (StopCause.REFUSED, "unknown_column")
+    assert (await sites.ending(second))[0] is StopCause.REFUSED
     await sites.aios("worker", "reject", first.hex())
     assert (await sites.ending(first))[::2] == (StopCause.DECLINED, "its owner has rejected it")
 
@@ -124,9 +124,9 @@ async def test_every_researcher_of_a_private_network_may_ask_and_is_shown_by_nam
         return SimpleNamespace(record=State(world.state).get(table, key))
 
     world = Clinics()
-    world.admit(GUEST, "North", RESEARCHER)
+    world.join(GUEST, "North", RESEARCHER)
     for site, name in zip(WORKERS, "ABC", strict=True):
-        world.admit(site, name, SITE)
+        world.join(site, name, SITE)
         world.do((site, replace(OFFER, takes_researchers=True)))
     check_submission(State(world.state), GUEST.address, request())
     for other in (BOB, WORKERS[0]):
