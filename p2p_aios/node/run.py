@@ -153,7 +153,8 @@ async def serve_node(
             nursery.start_soon(parts.bases.run)
         url = await rpc.begin(parts, metrics)
         log.info("rpc=%s", url)
-        log.info("open %s/ in a browser to see the network", url)
+        way = "run `aios explorer`" if config.network.private else f"open {url}/ in a browser"
+        log.info("%s to see the network", way)
         task_status.started(Serving(parts, url))
 
 

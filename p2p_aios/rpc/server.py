@@ -75,7 +75,7 @@ async def serve_rpc(
     if listeners is None:
         listeners = await open_listeners(config)
     async with trio.open_nursery() as nursery:
-        await nursery.start(readers.run, feed)
+        nursery.start_soon(readers.run, feed)
         await serve_app(app, access, config, listeners, tls=certificate, task_status=task_status)
 
 

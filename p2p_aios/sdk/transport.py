@@ -200,11 +200,15 @@ class Transport:
 
     async def _probe(self) -> None:
         """An older node has no such route. It counts as ready."""
-        token = self._credentials.token
-        status = await self._head("/ready")
-        if status == 401 and await self._credentials.renew(token, is_optional=True):
-            status = await self._head("/ready")
+        status = await self._knock("/ready")
         self._is_ready, self._probed_s = status not in (401, 503), trio.current_time()
+
+    async def _knock(self, path: str) -> int:
+        """As `_head`, but this signs in if a private network demands it."""
+        token, status = self._credentials.token, await self._head(path)
+        if status == 401 and await self._credentials.renew(token, is_optional=True):
+            return await self._head(path)
+        return status
 
     async def _head(self, path: str) -> int:
         with self._failures():
@@ -224,7 +228,7 @@ class Transport:
             if not self._is_ready and await self.has_ready_rival():
                 raise not_ready(self._url)
         elif not self._is_met:
-            await self._head("/")
+            await self._knock("/")
 
     async def is_refusing(self) -> bool:
         """Whether the node refuses to be read with the token of this client, or without one."""

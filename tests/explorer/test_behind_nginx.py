@@ -80,7 +80,8 @@ async def test_a_member_signs_in_subscribes_and_moves_blobs(tmp_path: Path) -> N
     ):
         final = await solo.finalize()
         assert (await anext(blocks)).header == final.block.header
-        assert await member.get_blob(cid := await member.put_blob(large)) == large
+        cid = await member.put_blob(large)
+        assert await member.get_blob(cid) == large
         with pytest.raises(Invalid, match="members_only"):
             await stranger.blobs.size(cid)
         with pytest.raises(Invalid, match="members_only"):

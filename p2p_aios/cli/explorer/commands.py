@@ -48,9 +48,13 @@ def explorer(
     from p2p_aios.cli.explorer.remote import serve_explorer
     from p2p_aios.rpc.http.local import open_in_browser
 
-    url, access = current().rpc, (current().ca_file, current().find_signer, current().token)
+    url, *others = current().urls
+    access = current().ca_file, current().find_signer, current().token, others
     trusted = current().read_trusted()
     chain_id, genesis = ask(lambda client: client.chain())
+    if trusted is not None and trusted.is_lasting:
+        # The page needs a recent committee. This client proves one.
+        trusted = ask(lambda client: client.checkpoint())
 
     async def serve() -> None:
         async with trio.open_nursery() as nursery:

@@ -7,6 +7,7 @@ An open network gets no token, so whoever reaches this port can do no more than 
 For a private network, the command signs in, and so the page is guarded: see `rpc.http.local`.
 """
 
+from collections.abc import Sequence
 from contextlib import aclosing
 from functools import lru_cache
 from pathlib import Path
@@ -29,6 +30,7 @@ from p2p_aios.rpc.http.local import serve_guarded
 from p2p_aios.rpc.server import serve_app
 from p2p_aios.sdk.blobs import BLOB_BYTES_MAX
 from p2p_aios.sdk.credentials import ClientAccess, Signer
+from p2p_aios.sdk.failover import NODES_MAX, Nodes
 from p2p_aios.sdk.socket import NodeSocket, open_socket
 from p2p_aios.sdk.transport import Transport
 from p2p_aios.system.terminal import warn
@@ -40,24 +42,27 @@ async def serve_explorer(
     ca_file: Path | None = None,
     signer: Signer | None = None,
     token: str | None = None,
+    others: Sequence[str] = (),
     *,
     task_status: Any = trio.TASK_STATUS_IGNORED,
 ) -> None:
     """Serve until cancelled. The start value is the URL of the page, without a slash at the end.
 
     node: URL of the node's RPC. port: on the loopback interface; 0 selects a free one.
-    signer, token: used only if the network is private.
+    signer, token: used only if the network is private. others: nodes for when this one fails.
 
     Raises as `open_listeners` and `Transport.greet`.
     """
-    async with aclosing(Transport(node, access=ClientAccess(ca_file=ca_file))) as stranger:
-        is_private = await stranger.is_refusing()
-    member = Transport(node, token, ClientAccess(signer, ca_file=ca_file))
+    urls = [node, *others]
+    async with aclosing(Nodes(urls, None, access=ClientAccess(ca_file=ca_file))) as stranger:
+        is_private = await stranger.ask(Transport.is_refusing)
+    member = Nodes(urls, token, 1, ClientAccess(signer, ca_file=ca_file))
 
     async def forward(page: WebSocket) -> None:
+        url, transport = member.url, member.transport
         try:
-            shown = await member.socket_token() if is_private else None
-            async with open_socket(node, shown, member.tls) as remote:
+            shown = await transport.socket_token() if is_private else None
+            async with open_socket(url, shown, transport.tls) as remote:
                 await page.accept()
                 async with trio.open_nursery() as ways:
                     ways.start_soon(_send_questions, page, remote, ways.cancel_scope)
@@ -65,6 +70,7 @@ async def serve_explorer(
         except (Invalid, Unavailable) as fault:
             # The page sees the end of its connection, and tries again.
             _warn_once(fault.message)
+            member.leave()
 
     async def fetch(request: Request) -> Response:
         try:
@@ -84,7 +90,7 @@ async def serve_explorer(
             await serve_app(own, AccessControl(config), config, task_status=task_status)
 
 
-@lru_cache(maxsize=1)
+@lru_cache(maxsize=NODES_MAX)
 def _warn_once(message: str) -> None:
     warn(f"the page has no connection: {message}")
 

@@ -94,6 +94,10 @@ class Backend(Protocol):
         """
         ...
 
+    def may_read(self, account: Address | None) -> bool:
+        """As `may_read` of the latest state. It does not wait, so no answer leaves meanwhile."""
+        ...
+
     def next_nonce(self, account: Address, nonce: int) -> int:
         """Nonce for the account's next transaction: the finalized `nonce` plus the number of its
         waiting transactions in the mempool."""

@@ -15,9 +15,11 @@ from p2p_aios.errors import Corrupt, Trait, Unavailable
 from p2p_aios.ledger.chapters import RULEBOOK
 from p2p_aios.ledger.compute.queries import JobView, view_job
 from p2p_aios.ledger.compute.records import JOBS, JobStatus
+from p2p_aios.ledger.membership.reading import ReaderIdentity, may_read
 from p2p_aios.ledger.query import Query
 from p2p_aios.ledger.registry.queries import GetCommittee
 from p2p_aios.ledger.rulebook import Rulebook
+from p2p_aios.ledger.state import State
 from p2p_aios.rpc.accounts.histories import AccountHistories
 from p2p_aios.rpc.chain.handovers import kept_committee, prove_block
 from p2p_aios.rpc.chain.history import prove_state, read_range
@@ -178,6 +180,10 @@ class StoredBackend:
     def _read_past(self, query: Query[P, V], asked: P, height: Height) -> V | None:
         with self._snapshot() as snapshot:
             return query.answer(HistoricalState(snapshot, height), self._params, asked)
+
+    def may_read(self, account: Address | None) -> bool:
+        with self._snapshot() as snapshot:
+            return may_read(State(FinalizedState(snapshot)), self._params, ReaderIdentity(account))
 
     def next_nonce(self, account: Address, nonce: int) -> int:
         return self._node.next_nonce(account, nonce)

@@ -3,13 +3,11 @@
 import logging
 from collections.abc import Iterator
 from contextlib import contextmanager
-from typing import Any
 
 import trio
 
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Trait, Unavailable
-from p2p_aios.ledger.membership.reading import ReaderIdentity, may_read
 from p2p_aios.ledger.membership.records import MEMBER_RECORDS
 from p2p_aios.ledger.query import query
 from p2p_aios.ledger.state import State
@@ -21,31 +19,26 @@ from p2p_aios.units import Address
 
 log = logging.getLogger(__name__)
 
-_may_read = query("guest.may_read", ReaderIdentity, bool)(may_read)
-
 
 class Readership:
     def __init__(self, backend: Backend, is_declared_private: bool) -> None:
         self._backend = backend
         self._is_declared_private = is_declared_private
-        self._is_state_private: bool | None = None
+        self._is_state_private = not backend.may_read(None)
         self._requests: dict[trio.CancelScope, Address | None] = {}
         self.refusals = RefusalLog(log)
 
     @property
     def is_private(self) -> bool:
-        """Also before the state has been read."""
-        return self._is_declared_private or self._is_state_private is not False
+        return self._is_declared_private or self._is_state_private
 
-    async def includes(self, account: Address | None) -> bool:
+    def includes(self, account: Address | None) -> bool:
         """For a private network. A state from before that time lets nobody in."""
-        return bool(
-            self._is_state_private and await self._backend.read(_may_read, ReaderIdentity(account))
-        )
+        return self._is_state_private and self._backend.may_read(account)
 
     async def require(self, account: Address, host: str) -> None:
         """Raises Invalid(`member_removed`), Unavailable(`sign_in_not_member`)."""
-        if await self.includes(account):
+        if self.includes(account):
             return
         who = format_address(account)
         self.refusals.note(f"{who} at {host}", "sign-in")
@@ -68,23 +61,16 @@ class Readership:
             finally:
                 del self._requests[request]
 
-    async def run(self, feed: Feed, *, task_status: Any = trio.TASK_STATUS_IGNORED) -> None:
-        published = feed.next_published()
-        await self._review()
-        task_status.started()
+    async def run(self, feed: Feed) -> None:
+        """Judge the running requests again after each block."""
         while True:
-            await published.wait()
-            published = feed.next_published()
-            await self._review()
-
-    async def _review(self) -> None:
-        self._is_state_private = not await self._backend.read(_may_read, ReaderIdentity())
-        if self.is_private:
-            accounts = set(self._requests.values())
-            refused = {account for account in accounts if not await self.includes(account)}
-            for request, account in self._requests.items():
-                if account in refused:
-                    request.cancel()
+            self._is_state_private = not self._backend.may_read(None)
+            if self.is_private:
+                allowed = set(filter(self.includes, set(self._requests.values())))
+                for request, account in self._requests.items():
+                    if account not in allowed:
+                        request.cancel()
+            await feed.next_published().wait()
 
 
 def member_removed(account: Address) -> Invalid:

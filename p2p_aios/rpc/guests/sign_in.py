@@ -97,7 +97,7 @@ class SignIn:
             return None
         account = Address(address)
         if self.readers.is_private:
-            return GuestAccount(account, True) if await self.readers.includes(account) else None
+            return GuestAccount(account, True) if self.readers.includes(account) else None
         return await self._standings.find(account)
 
     async def answer(self, request: Request) -> Response:

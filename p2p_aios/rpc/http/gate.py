@@ -28,7 +28,7 @@ class MembersGate:
             await self._app(scope, receive, send)
         elif caller.is_stranger or not await self._serve(caller, scope, receive, send):
             # Members, too, greet a node in this way before they sign in.
-            if (method, path) != ("HEAD", "/"):
+            if method != "HEAD" or path not in ("/", "/ready"):
                 self._readers.refusals.note(caller.host, f"{method} {path}")
             await refuse(members_only())(scope, receive, send)
 
