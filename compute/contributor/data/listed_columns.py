@@ -4,6 +4,7 @@ import logging
 from dataclasses import replace
 from itertools import islice
 from pathlib import Path
+from typing import Final
 
 import pyarrow as pa
 import trio
@@ -13,6 +14,9 @@ from compute.contributor.studies.source import list_offered, open_source, order_
 from p2p_aios.crypto.keys import KeyPair
 from p2p_aios.tables.columns import MISSING_WORDS
 from p2p_aios.tables.scanning import ScannedTable
+
+CATEGORY_ROWS: Final = 10
+"""A column of text holds categories if it has so many rows for each of its values."""
 
 log = logging.getLogger(__name__)
 
@@ -26,7 +30,8 @@ def list_columns(origin: DataOrigin, reader: KeyPair, scratch: Path) -> tuple[st
     with open_source(origin, reader, scratch) as source:
         head = replace(source, read=lambda: islice(source.read(), 1 if source.is_written else None))
         table = ScannedTable(head, lambda _: False)
-    if source.is_written and not _has_sure_header(origin, table):
+        is_sure = not source.is_written or _has_sure_header(origin, table)
+    if not is_sure:
         log.warning(
             "the columns of table %s are not listed, because its first row may be no header; say "
             "--header, or name them with --names",
@@ -38,10 +43,14 @@ def list_columns(origin: DataOrigin, reader: KeyPair, scratch: Path) -> tuple[st
 
 def _has_sure_header(origin: DataOrigin, table: ScannedTable) -> bool:
     """The reader takes a row for the header if all cells are words, or if one of them is odd. Here
-    the owner must say so, or words must stand above all numbers and dates."""
+    the owner must say so, or two columns must speak for it, and none against it."""
     reading = origin.reading
     if reading.header is not None or reading.names:
         return True
-    typed = [name for name, kind in table.types.items() if kind not in (pa.string(), pa.null())]
-    values = {*MISSING_WORDS, *reading.missing}
-    return len(typed) > 1 and all(name[0].isalpha() and name not in values for name in typed)
+    rows, signs = next(table.parts(list(table.types))), []
+    for name, kind in table.types.items():
+        if kind not in (pa.string(), pa.null()):
+            signs.append(name[0].isalpha() and name not in (*MISSING_WORDS, *reading.missing))
+        elif 0 < len(values := rows[name].drop_null().unique()) * CATEGORY_ROWS <= len(rows):
+            signs.append(name not in values.to_pylist())
+    return len(signs) > 1 and all(signs)

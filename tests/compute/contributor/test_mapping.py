@@ -146,6 +146,7 @@ def test_a_mapping_escapes_neither_the_account_nor_the_memory(tmp_path):
     [
         "case A,flu\ncase B,gout\ncase C,cold\n",
         "case A,unknown\ncase B,44\ncase C,51\n",
+        "case A,unknown,f\n" + "case B,44,f\n" * 20,
         "case A,unknown,170\ncase B,44,181\ncase C,51,165\n",
     ],
 )
@@ -153,3 +154,8 @@ def test_a_row_that_passes_for_a_header_is_not_published(tmp_path, text):
     (path := tmp_path / "rows.csv").write_text(text)
     assert not list_columns(*arrange(path), KEY, tmp_path)
     assert list_columns(*arrange(path, "reading.header = false"), KEY, tmp_path)[0] == "column_1"
+
+
+def test_a_header_above_numbers_and_categories_is_published(tmp_path):
+    path = save(CLEAN[["age", "sex"]], tmp_path / "rows.csv")
+    assert list_columns(*arrange(path), KEY, tmp_path) == ("age", "sex")
