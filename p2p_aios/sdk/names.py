@@ -1,7 +1,5 @@
 """The members of a closed network by their names, and work by the beginning of its id."""
 
-import re
-import unicodedata
 from collections import Counter
 from collections.abc import Awaitable, Callable, Iterable, Sequence
 from contextlib import suppress
@@ -15,6 +13,7 @@ from p2p_aios.crypto.keys import format_address, parse_address
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.datasets.queries import ListDatasets, list_datasets
 from p2p_aios.ledger.learning.models import ListModels, list_models
+from p2p_aios.ledger.membership.naming import fold_name
 from p2p_aios.ledger.membership.queries import NamedMember, list_members
 from p2p_aios.ledger.query import NoParameters
 from p2p_aios.ledger.studies.queries import ListStudies, list_studies
@@ -31,12 +30,12 @@ PAGES_MAX: Final = 20
 
 def label_members(members: Sequence[NamedMember]) -> dict[str, str]:
     """By address. Members that share a name are told apart in brackets."""
-    counts = Counter(_fold(member.name) for member in members if not member.is_removed)
+    counts = Counter(fold_name(member.name) for member in members if not member.is_removed)
 
     def label(member: NamedMember) -> str:
         if member.is_removed:
             return f"{member.name} (removed)"
-        is_second = counts[_fold(member.name)] > 1 and MemberRole.VALIDATOR in member.roles
+        is_second = counts[fold_name(member.name)] > 1 and MemberRole.VALIDATOR in member.roles
         return f"{member.name} (validator)" if is_second else member.name
 
     return {format_address(member.account): label(member) for member in members}
@@ -50,10 +49,16 @@ async def learn_names(client: Client) -> tuple[NamedMember, ...]:
 
 
 async def keep_names(client: Client) -> None:
-    """Call `learn_names` from time to time, until cancelled."""
+    """Call `learn_names` whenever the members change, until cancelled."""
     while True:
-        with suppress(Invalid, Unavailable):
-            await learn_names(client)
+        try:
+            if await learn_names(client):
+                async with client.subscribe_events(("MemberNamed", "MemberRemoved")) as changes:
+                    await learn_names(client)
+                    async for _ in changes:
+                        await learn_names(client)
+        except* (Invalid, Unavailable):
+            pass  # Names are only for people, and a proxy may block WebSockets.
         await trio.sleep(NAMES_S)
 
 
@@ -73,7 +78,12 @@ def find_member(
     secret that was typed in the wrong place.
     """
     fit = [each for each in members if not each.is_removed and role in (None, *each.roles)]
-    found = [each for each in fit if _fold(text) in map(_fold, (each.name, *_with_roles(each)))]
+    found = [
+        each for each in fit if fold_name(text) in map(fold_name, (each.name, *_with_roles(each)))
+    ]
+    if len(found) > 1 and (role or fold_name(text) != fold_name(found[0].name)):
+        # A validator can have all roles. But whoever names another role means its namesake.
+        found = [each for each in found if MemberRole.VALIDATOR not in each.roles]
     if len(found) == 1:
         return found[0]
     if found:
@@ -117,7 +127,3 @@ async def _read_pages(read: Callable[[Any], Awaitable[Sequence[Any]]], cursor: s
 
 def _with_roles(member: NamedMember) -> list[str]:
     return [f"{member.name} ({role.name.lower()})" for role in member.roles]
-
-
-def _fold(name: str) -> str:
-    return re.sub(r"\s+", " ", unicodedata.normalize("NFKC", name)).strip().casefold()
