@@ -72,7 +72,7 @@ async def _watch(
         is_waiting = task.phase is RoundPhase.OPEN and task.round == quiet_round
         if is_waiting or task.is_finished or not task.round:
             on_sites(sites := await list_sites(client, task))
-            is_waiting &= not any(site.is_awaited for site in sites)
+            announced = task.round if any(site.is_awaited for site in sites) else announced
         if task.is_finished:
             return
         if is_waiting and task.round != announced:

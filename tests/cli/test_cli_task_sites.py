@@ -1,5 +1,7 @@
 """What a submitter says to the sites of a task, and hears about them."""
 
+import re
+from contextlib import asynccontextmanager
 from dataclasses import replace
 from pathlib import Path
 
@@ -10,6 +12,8 @@ from compute.exact.parameters import write_parameters
 from compute.export.descriptions import short_address
 from compute.planning.taskfile import read_task
 from p2p_aios.crypto.keys import format_address
+from p2p_aios.ledger.chapters import closed_editions
+from p2p_aios.solo.chain import open_solo
 from p2p_aios.solo.rounds import play_round
 from p2p_aios.types.aggregation import DEFAULT_AGGREGATION
 from p2p_aios.types.learning import (
@@ -20,11 +24,13 @@ from p2p_aios.types.learning import (
     Score,
     SeatRefusal,
 )
+from p2p_aios.types.membership import DecideMembership, MembershipParameters, NameMember
 from p2p_aios.types.model import count_parameters
 from p2p_aios.types.sites import DescribeSite
 from tests.cli.test_cli_tasks import new, tables  # noqa: F401
 from tests.compute.export.training import register_worker, train_on_chain
-from tests.rpc.world import ALICE, BOB, TASK, WORKER
+from tests.rpc.serving import serving
+from tests.rpc.world import ALICE, BOB, GENESIS, TASK, VALIDATOR, WORKER
 
 
 def test_purpose_and_table_go_into_a_file_in_a_new_folder(run):
@@ -55,13 +61,38 @@ def test_the_submitter_hears_for_whom_the_task_waits(run, node):
     assert f"{name} declined: " in run("learn", "follow", id).err
 
 
+@pytest.mark.usefixtures("keys")
+def test_a_private_network_shows_names_and_no_coins(run, monkeypatch, request):
+    private = replace(GENESIS, chapters=closed_editions(MembershipParameters(is_private=True)))
+
+    @asynccontextmanager
+    async def serve():
+        async with open_solo(private, VALIDATOR) as solo, serving(backend=solo) as served:
+            members = tuple(sorted((ALICE.address, WORKER.address)))
+            await solo.act((VALIDATOR, DecideMembership(members, True)))
+            await solo.act((ALICE, NameMember("University")), (WORKER, NameMember("East Clinic")))
+            await register_worker(solo)
+            await solo.act((WORKER, DescribeSite((), needs_approval=True)))
+            yield served
+
+    monkeypatch.setattr("tests.cli.conftest.serving", serve)
+    monkeypatch.setattr("p2p_aios.system.names._NAMES", {})
+    request.getfixturevalue("node")
+    monkeypatch.setenv("AIOS_KEY", "alice")
+    ran = [new(run, "--site", "East Clinic"), sent := run("learn", "submit", "task.toml")]
+    assert "approval of: East Clinic" in sent.err
+    assert "all members of the network can read the test rows" in sent.err
+    ran += [run("learn", verb, sent.out.split()[1]) for verb in ("show", "cancel", "follow")]
+    assert not re.findall("AIOS|aios1|bond", "".join(each.out + each.err for each in ran))
+
+
 def test_a_model_says_which_named_sites_took_no_part(run, node):
     named = tuple(NamedContributor(site.address) for site in (WORKER, BOB))
     with node.paused():
         node.call(register_worker, node.backend)
         id = node.call(lambda: train_on_chain(node.backend, contributors=named, purpose="Why"))
     assert "named, but never took part" in run("model", "show", id.hex()).out
-    assert run("verify", "model", id.hex()).code == 0
+    assert run("verify", "model", "--task", id.hex()).code == 0
 
 
 def test_why_says_which_cause_no_change_had(run, node):

@@ -30,6 +30,7 @@ from p2p_aios.types.learning import DecideTask, SeatRefusal, TaskId
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, count_parameters
 from p2p_aios.types.privacy import cost_of, guarantee_of
 from p2p_aios.types.shared_noise import shares_noise
+from p2p_aios.units import ZERO_HASH
 
 UNREADABLE_S: Final = 30.0
 """Time until a table that could not be used is read again."""
@@ -125,7 +126,7 @@ class RequestedTask:
         return await prove_circle(visit.watch, task.submitter, named)
 
     async def _decide(self, circle: RequestCircle) -> SeatRefusal | None:
-        """Nobody is asked about what the owner's limits or the table rule out."""
+        """Nobody is asked about what the owner's limits or the table's columns rule out."""
         agent, gate, task = self._agent, self._gate, self._task
         try:
             gate.check_not_rejected(task.id)
@@ -138,8 +139,13 @@ class RequestedTask:
             request = self._describe(circle, await agent.used_data(task.spec.table, self._features))
         except Invalid as fault:
             log.warning("takes no part in task %s, because of %s", task.id.hex()[:16], fault)
-            if (refusal := refusal_for(fault)).is_final or gate.desk.latest(task.id) is None:
-                return replace(refusal, is_final=True)
+            if (refusal := refusal_for(fault)).is_final:
+                return refusal
+            if gate.desk.latest(task.id) is None:
+                # The cause may lie in the rows, so only the owner hears of it.
+                request = self._describe(circle, UsedData(task.spec.table, ZERO_HASH, (), 0))
+                why = f"Reject the task, or mend this and wait for a new request: {fault.message}"
+                gate.desk.consider(replace(request, concerns=why))
             self._reads_at_s = trio.current_time() + UNREADABLE_S
             return NEUTRAL
         gate.signed[task.id] = task.spec, request

@@ -7,7 +7,7 @@ from typing import TYPE_CHECKING
 from compute.export.descriptions import ending_text, metrics_text
 from compute.fairness.words import describe_groups, describe_mitigation
 from p2p_aios.cli.learn import files, rounds, submitting
-from p2p_aios.cli.learn.sites import ask_private, describe_sites
+from p2p_aios.cli.learn.sites import ask_private, describe_sites, site_name
 from p2p_aios.cli.shell.arguments import AfterOption, IdArgument, checked, parse_id
 from p2p_aios.cli.shell.display import emit, emit_fields, print_table, warn
 from p2p_aios.cli.shell.plugins import PluginGroup, new_group
@@ -49,13 +49,22 @@ def show(id: IdArgument) -> None:
     apart = ("best_metrics", "ending", "specification.fairness", "specification.plan.mitigation")
     # The score counts the likeliest class, not the threshold's.
     has_threshold = any(metric.name == "decided_accuracy" for metric in task.best_metrics)
-    coins = ("remaining", "specification.budget", "specification.bond") * is_private
-    emit(task, apart=(*apart, *coins, *(("score",) if is_regression or has_threshold else ())))
+    hidden = ("remaining", *(f"specification.{key}" for key in ("budget", "bond", "contributors")))
+    emit(
+        task,
+        apart=(
+            *apart,
+            *hidden * is_private,
+            *(("score",) if is_regression or has_threshold else ()),
+        ),
+    )
     if current().is_json:
         return
     model = ask(lambda client: rounds.find_described(client, task.specification))
     more = {"best_metrics": metrics_text(task.best_metrics, model), "ending": ending_text(task)}
     more["protection"] = describe_protection(task.specification)
+    if is_private:
+        more["sites"] = ", ".join(site_name(s.address) for s in task.specification.contributors)
     if (terms := task.specification.fairness) is not None:
         more["groups"] = f"{describe_groups(terms)}; `aios model fairness ID` compares them"
         more["mitigation"] = describe_mitigation(task.specification.plan.mitigation)

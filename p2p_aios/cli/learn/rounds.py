@@ -38,7 +38,7 @@ from p2p_aios.ledger.learning.tasks import WAIT_BLOCKS_MAX
 from p2p_aios.scales import PARAMETER_ONE, format_scaled
 from p2p_aios.system.terminal import join_lines, say, warn
 from p2p_aios.types.aggregation import MEANS, AggregationRule
-from p2p_aios.types.learning import Reason, SubmitTask
+from p2p_aios.types.learning import SubmitTask
 from p2p_aios.types.membership import MemberRole
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, Objective
 from p2p_aios.types.workload import is_screened
@@ -386,7 +386,7 @@ def _tell_incomes(told: "RoundExplanation", model: "Described") -> None:
         name = named(format_address(seat.worker))
         if seat.worker in refusals:
             say(f"{name} declined: {refusal_text(refusals[seat.worker])}")
-        elif seat.reason == Reason.NO_CHANGE.code:
+        elif seat.reason == "no_change":
             say(f"{name}: {ask(partial(_explain_no_change, told, seat.worker))}")
 
 

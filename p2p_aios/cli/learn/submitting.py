@@ -110,7 +110,7 @@ def submit_task(
         )
     elif draft.task.test_shard is not None:
         warn(MEMBERS_ROWS if is_private else PUBLIC_ROWS)
-    id = submit(signing, draft.task, draft.uploads)
+    id = submit(signing, draft.task, draft.uploads, shows_fee=not is_private)
     if is_followed or save is not None:
         ask(lambda client: tell_rounds(client, id))
         # There is no place beside a pipe, or beside a link such as /dev/stdin.
@@ -136,7 +136,7 @@ def cancel(id: IdArgument, signing: Signing) -> None:
 
     ask(lambda client: require_chapter(client, "learning", 2, "cancelling"))
     is_private = ask(ask_private)
-    sent = submit(signing, CancelTask(Hash(id)))
+    sent = submit(signing, CancelTask(Hash(id)), shows_fee=not is_private)
     if signing.no_wait or current().is_json:
         return
     refund = refund_of(ask(lambda client: client.transaction(sent)))
@@ -196,7 +196,7 @@ def tell_trust(task: SubmitTask, is_private: bool = False) -> None:
         warn("not replayable: a PyTorch module has no exact scores")
 
 
-def _tell_terms(task: SubmitTask, preview: "TaskPreview", is_private: bool) -> None:
+def _tell_terms(task: SubmitTask, preview: "TaskPreview", is_private: bool = False) -> None:
     """Print what a task locks, and who can take part."""
     for_rows = f", {format_amount(preview.examiners_price)} for examiners" * bool(task.examiners)
     cost = (

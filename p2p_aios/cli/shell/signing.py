@@ -69,6 +69,7 @@ def submit(
     uploads: Sequence[bytes] = (),
     replaces: Hash | None = None,
     key: KeyPair | None = None,
+    shows_fee: bool = True,
 ) -> Hash:
     """Sign and send an action, and print the result. Returns the id of the transaction.
 
@@ -93,7 +94,7 @@ def submit(
         return id, status
 
     id, status = ask(run)
-    if status is None:
+    if status is None or not (shows_fee or current().is_json):
         emit_fields({"id": id.hex()})
     elif current().is_json:
         emit(status)

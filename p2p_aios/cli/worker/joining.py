@@ -409,6 +409,8 @@ def _served(policy: "Policy", is_checking: bool) -> str:
         return "nobody"
     if not is_checking:
         return "everybody in the cluster"
+    if consent.is_any_task and policy.needs_approval:
+        return "anybody whose task you approve"
     if consent.is_any_task:
         return "all learning tasks: any stranger can choose the model that your data trains"
     named = ", ".join(sorted(map(format_address, consent.submitters)))

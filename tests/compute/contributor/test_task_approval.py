@@ -191,11 +191,14 @@ async def test_after_a_withdrawal_even_a_committed_update_stays_here(tmp_path, c
         assert (set(rig.solo.blobs), rig.round().revealed) == (blobs, ())
 
 
-async def test_nobody_is_asked_about_a_task_that_cannot_run(tmp_path):
-    async with clinics(tmp_path, EAST) as rig:
+async def test_it_declines_by_itself_only_if_no_row_is_the_cause(tmp_path):
+    async with clinics(tmp_path, EAST, consent=Consent(rows_min=1000)) as rig:
         await rig.ask(table="labs")
         await rig.until(lambda: rig.read(read_task, rig.task).ending)
         assert (rig.refusal(EAST).code, rig.desk(EAST).list_requests()) == ("table_not_offered", [])
+        await rig.ask()
+        assert "300 rows are too few" in (await rig.waiting(EAST)).concerns
+        assert rig.refusal(EAST) is None
 
 
 async def test_no_order_of_the_chain_goes_beyond_the_approval(tmp_path):
