@@ -1,8 +1,8 @@
 """`aios validator`: validators register, retire, and find backers."""
 
-from operator import methodcaller
+from functools import partial
 from pathlib import Path
-from typing import Annotated
+from typing import TYPE_CHECKING, Annotated
 
 import typer
 
@@ -22,14 +22,18 @@ from p2p_aios.cli.shell.optiongroup import spread
 from p2p_aios.cli.shell.plugins import new_group
 from p2p_aios.cli.shell.session import ask, change_session, current
 from p2p_aios.cli.shell.signing import NoWaitOption, Signing, submit
+from p2p_aios.codec import schema
 from p2p_aios.crypto.beacon import beacon_chain, beacon_seed
 from p2p_aios.crypto.keys import format_address
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.ledger.registry.queries import Validators, view_validator
-from p2p_aios.ledger.registry.records import VALIDATORS
+from p2p_aios.ledger.registry.records import VALIDATORS, Validator
 from p2p_aios.system.terminal import warn
 from p2p_aios.types.registry import BackValidator, RegisterValidator, RetireValidator, peer_claim
 from p2p_aios.units import Address, Amount, format_amount, parse_amount
+
+if TYPE_CHECKING:
+    from p2p_aios.sdk.client import Client
 
 app = new_group("Vote on blocks, or choose who does.")
 
@@ -43,11 +47,18 @@ def show_list() -> None:
     """
     found, committee = ask(lambda client: client.validators()), ask(lambda it: it.committee())
     for address in sorted({it.address for it in committee.members} - {it.address for it in found}):
-        if leaving := ask(methodcaller("record", VALIDATORS, address)):
+        if leaving := ask(partial(_read_validator, address)):
             found += (view_validator(leaving, committee, 0),)
             warn(named(f"{format_address(address)} is leaving, but still has its seat"))
     columns = ("address", "seat", "weight", "bond", "blocks", "wrong_attestations", "owner")
     emit_table(found, Validators, columns)
+
+
+async def _read_validator(address: Address, client: "Client") -> Validator | None:
+    if client.trusted is not None:
+        return await client.record(VALIDATORS, address)
+    encoded = (await client.prove_state(VALIDATORS.prefix + address)).value
+    return schema.decode(Validator, encoded) if encoded else None
 
 
 @app.command()
