@@ -11,7 +11,9 @@ from p2p_aios.ledger.chapters import CLOSED_EDITIONS
 from p2p_aios.sdk import Client
 from p2p_aios.types.genesis import chain_id
 from p2p_aios.types.membership import AcceptInvitation, InviteMember, MemberRole, acceptance_digest
+from p2p_aios.types.registry import RetireValidator, peer_claim
 from tests.cli.test_cli_network import refusal
+from tests.ledger.registry.test_registration import registration_of
 from tests.ledger.world import key
 from tests.rpc import world
 
@@ -63,3 +65,25 @@ def test_the_vote_for_privacy_warns_and_can_be_repeated(run, closed):
     voted = run("network", "make-private", "--yes", "--json", *SIGNED).json
     assert voted["state"] == "adopted"
     assert run("network", "make-private", "--json", *SIGNED).json == voted
+
+
+def succession():
+    """Alice registers, and the only validator with a seat retires."""
+    alice, bond = world.ALICE, world.GENESIS.params.validator_bond_min
+    proof = alice.sign_digest(peer_claim(chain_id(world.GENESIS), alice.address))
+    yield alice, registration_of(alice, peer_proof=proof, bond=bond)
+    yield world.VALIDATOR, RetireValidator()
+
+
+def test_a_leaving_validator_is_listed_with_its_weight(run, monkeypatch, request):
+    endless = replace(world.GENESIS.params, epoch_blocks=10_000)
+    monkeypatch.setattr(world, "GENESIS", replace(world.GENESIS, params=endless))
+    node = request.getfixturevalue("node")
+
+    async def leave():
+        async with Client(node.url) as client:
+            for step in succession():
+                await client.send_and_wait(*step)
+
+    trio.run(leave)
+    assert [it["weight"] for it in run("validator", "list", "--json").json] == [0, 10_000]

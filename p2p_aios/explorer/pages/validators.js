@@ -12,14 +12,23 @@ import { REPORTED } from "../frame/provenance.js";
 
 export function ValidatorsPage() {
   const found = useRead("validator.list", {}, onBlock);
+  const { value: committee, mark } = useRead("committee.get", {}, onBlock);
+  const seats = (committee?.members ?? []).map((each, seat) => ({ ...each, seat }));
+  const leaving = seats.filter(({ address }) => found.value?.every((each) => each.address !== address));
+  const columns = columnsFor([...found.value ?? [], ...leaving]);
   return html`
     <${Page} title="Validators">
       <${Epoch} />
       <${Answer} of=${found}>${(validators) => html`
         <${Card} title="Registered" note=${count(validators.length)}>
-          <${Table} label="Validators" rows=${bySeat(validators)} columns=${columnsFor(validators)} keyOf=${(each) => each.address} />
+          <${Table} label="Validators" rows=${bySeat(validators)} columns=${columns} keyOf=${(each) => each.address} />
         <//>
       `}<//>
+      ${leaving.length > 0 && html`
+        <${Card} title="Leaving" note="Removed or retired, but still seated" mark=${mark}>
+          <${Table} label="Leaving validators" rows=${leaving} columns=${columns.slice(0, 3)} keyOf=${(each) => each.address} />
+        <//>
+      `}
       <${Members} />
     <//>
   `;
@@ -61,8 +70,8 @@ function columnsFor(validators) {
   return [
     ["Seat", ({ seat, is_away }) => seat ?? (is_away ? "away" : "–"), "number"],
     ["Validator", ({ address }) => html`<${Id} page="account" id=${address} />`],
-    ["Rewards go to", ({ owner }) => html`<${Id} page="account" id=${owner} />`],
     ["Voting weight", (each) => percent(each.weight, weight), "number"],
+    ["Rewards go to", ({ owner }) => html`<${Id} page="account" id=${owner} />`],
     ["Influence", (each) => percent(each.influence_share, 1e9), "number"],
     ["Bond, AIOS", ({ bond }) => amount(bond, 0), "number"],
     ["Blocks this epoch", ({ blocks }) => count(blocks), "number"],

@@ -43,7 +43,7 @@ def mark_former_members(env: Environment) -> None:
             continue
         kinds = {work.kind for work in backing.contribution_of(state, account).reputations}
         is_cut_off = is_private(state) and not records.is_owner(state, account)
-        if is_cut_off or state.get(VALIDATORS, account) or kinds - {Kind.DATA}:
+        if is_cut_off or state.get(VALIDATORS, account) is not None or kinds - {Kind.DATA}:
             state.put(MEMBER_RECORDS, account, records.MemberRecord())
 
 

@@ -117,7 +117,9 @@ def member_record(state: State, account: Address) -> MemberRecord:
 
 
 def is_removed(state: State, account: Address) -> bool:
-    return not state.require(MEMBERS).has(account) and bool(state.get(MEMBER_RECORDS, account))
+    return (
+        not state.require(MEMBERS).has(account) and state.get(MEMBER_RECORDS, account) is not None
+    )
 
 
 def is_owner(state: State, account: Address) -> bool:
