@@ -266,8 +266,8 @@ def preset_of(charter: Charter) -> str | None:
 
 def _validator(claim: FounderClaim) -> GenesisValidator:
     peer = identity.PEER_PREFIX + claim.peer_key
-    versions = {edition.chapter: edition.version for edition in claim.charter.chapters}
-    name = claim.name if versions.get(MEMBERSHIP.name, 0) > MEMBERSHIP.version else ""
+    # Older clients cannot hash a genesis with names, and must still reach other networks.
+    name = claim.name if terms_of(claim.charter, MembershipParameters).is_private else ""
     return GenesisValidator(
         address_of(claim.owner_key), claim.validator_key, peer, claim.beacon_anchor, name
     )

@@ -17,6 +17,7 @@ from p2p_aios.ledger.chapters import closed_editions
 from p2p_aios.node.config import load_config
 from p2p_aios.node.founding import peer_address, read_document
 from p2p_aios.node.identity import load_genesis
+from p2p_aios.node.voting.restoring import allow_resuming
 from p2p_aios.sdk import invitation, trust_genesis
 from p2p_aios.sdk.invitation import Invitation, KnownNode, encode_invitation, read_invitation
 from p2p_aios.sdk.profiles import open_profile
@@ -82,6 +83,12 @@ def test_one_organisation_begins_alone_and_keeps_its_default_profile(aios, home)
     (node,) = aios("network nodes --json --profile a-validator-2").json
     assert node["url"] == "https://a.test:8645"
     assert node["certificate"] == Path("a/rpc.crt").read_text().strip()
+
+
+def test_a_closed_genesis_has_no_names_because_old_clients_must_hash_it(aios):
+    aios(FOUND.format("a").replace("--private", "--closed"))
+    assert "aios network name" in aios("network join a").out
+    assert '"name"' not in Path("a/genesis.json").read_text()
 
 
 def test_founders_see_on_what_they_disagree(aios):
@@ -188,6 +195,8 @@ def test_a_member_gets_a_node(aios, role):
     assert (config.network.private, config.network.peers) == (True, (PEER,))
     assert load_genesis(config.node.genesis) == world.GENESIS
     if role == "validator":
+        # A seat without a memory would stop the chain of a lone founder.
+        assert not allow_resuming(config.node.data / "journal", SAMPLE.checkpoint.chain_id, 0)
         aios("validator register --config node/node.toml", "node_unreachable")
     else:
         aios("node claim --config node/node.toml --profile west-auditor")

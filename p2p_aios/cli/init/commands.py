@@ -17,6 +17,16 @@ from p2p_aios.system.refusal import reason
 from p2p_aios.system.settings import Profile, write_profile
 
 app = typer.Typer(add_completion=False)
+CaFileOption = Annotated[
+    Path | None,
+    typer.Option(
+        metavar="FILE", help="For https: the node's certificate, or its private authority."
+    ),
+]
+InvitationOption = Annotated[
+    Path | None,
+    typer.Option(metavar="FILE", help="Join a private network as a researcher or auditor."),
+]
 
 
 @app.command()
@@ -29,16 +39,8 @@ def init(
     ] = "default",
     passphrase_file: PassphraseOption = None,
     no_passphrase: NoPassphraseOption = False,
-    ca_file: Annotated[
-        Path | None,
-        typer.Option(
-            metavar="FILE", help="For https: the node's certificate, or its private authority."
-        ),
-    ] = None,
-    invite: Annotated[
-        Path | None,
-        typer.Option(metavar="FILE", help="Join a private network as a researcher or auditor."),
-    ] = None,
+    ca_file: CaFileOption = None,
+    invite: InvitationOption = None,
 ) -> None:
     """Create a key and a profile. You can run this command again.
 

@@ -15,6 +15,7 @@ from p2p_aios.errors import Invalid
 from p2p_aios.network.identity import announced_address, parse_address, peer_id_of
 from p2p_aios.node.config import load_config
 from p2p_aios.node.founding import encode_document
+from p2p_aios.node.voting.restoring import begin_new
 from p2p_aios.sdk.checkpoint import encode_checkpoint, read_checkpoint
 from p2p_aios.sdk.failover import NODES_MAX
 from p2p_aios.sdk.invitation import Invitation, KnownNode
@@ -78,4 +79,6 @@ def _write_keys(wanted: files.NodeFolder, invitation: Invitation) -> None:
             replace_file(wanted.folder / files.CHECKPOINT_FILE, trusted, 0o644)
         for role in ROLES if wanted.is_validator else ("peer",):
             files.save_key(wanted, role, generate_key())
+        if wanted.is_validator:
+            begin_new(wanted.folder / "data" / "journal")
         replace_file(mark, member.encode())

@@ -36,6 +36,14 @@ if TYPE_CHECKING:
     from p2p_aios.sdk.client import Client
 
 app = new_group("Vote on blocks, or choose who does.")
+RewardedOption = Annotated[
+    bytes | None,
+    typer.Option(
+        parser=checked(parse_owner),
+        metavar="ADDRESS|KEY",
+        help="Account that gets the rewards, and later the bond. Default: its owner.pem.",
+    ),
+]
 
 
 @app.command("list")
@@ -63,14 +71,7 @@ async def _read_validator(address: Address, client: "Client") -> Validator | Non
 
 @app.command()
 def register(
-    owner: Annotated[
-        bytes | None,
-        typer.Option(
-            parser=checked(parse_owner),
-            metavar="ADDRESS|KEY",
-            help="Account that gets the rewards, and later the bond. Default: its owner.pem.",
-        ),
-    ] = None,
+    owner: RewardedOption = None,
     config: ConfigOption = Path("node.toml"),
     bond: Annotated[
         int | None,

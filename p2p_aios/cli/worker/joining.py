@@ -1,7 +1,6 @@
 """`aios worker join`: runs a contributor by itself, or in the Ray cluster of an operator."""
 
 import os
-from collections.abc import Callable
 from dataclasses import dataclass, replace
 from functools import partial
 from pathlib import Path
@@ -46,6 +45,7 @@ from p2p_aios.units import FIXED_ONE, Amount, Hash, format_amount, parse_amount
 
 if TYPE_CHECKING:
     from compute.contributor.agent import Policy
+    from compute.contributor.registration import WorkerOffer
     from compute.contributor.standalone.own_cluster import OwnCluster
     from compute.contributor.standalone.running import StandaloneConfig
     from compute.contributor.worker import WorkerConfig
@@ -194,6 +194,25 @@ class RayOptions:
         return OwnCluster(self.ray, token_file)
 
 
+@dataclass(frozen=True, slots=True)
+class ContributorOptions:
+    is_registered: RegisterOption = True
+    folder: FolderOption = None
+    page: PageOption = None
+    home: HomeOption = None
+    capacity: CapacityOption = 2
+    kinds: JobKindsOption = None
+    bond: BondOption = None
+    fee_max: Annotated[str, typer.Option(help="Highest fee of one transaction, in AIOS.")] = "0.1"
+
+    def offer(self, consent: "Consent") -> "WorkerOffer":
+        from compute.contributor.registration import WorkerOffer
+
+        locked = None if self.bond is None else checked(parse_amount)(self.bond)
+        validator = checked(parse_address)(self.home) if self.home else None
+        return WorkerOffer(validator, self.capacity, locked, bases=_open_bases(consent))
+
+
 @spread
 def join(
     consent: ConsentOptions,
@@ -204,16 +223,9 @@ def join(
     reading: TableReading,
     chain: ChainOptions,
     cluster: RayOptions,
+    work: ContributorOptions,
     invite: InviteOption = None,
     key: KeyOption = "default",
-    is_registered: RegisterOption = True,
-    folder: FolderOption = None,
-    page: PageOption = None,
-    home: HomeOption = None,
-    capacity: CapacityOption = 2,
-    kinds: JobKindsOption = None,
-    bond: BondOption = None,
-    fee_max: Annotated[str, typer.Option(help="Highest fee of one transaction, in AIOS.")] = "0.1",
     passphrase_file: PassphraseOption = None,
     as_json: JsonOption = False,
 ) -> None:
@@ -231,25 +243,22 @@ def join(
     """
     os.environ.update(ONE_THREAD)  # before the next line imports numpy
     from compute.contributor.agent import Policy
-    from compute.contributor.registration import WorkerOffer
     from compute.contributor.standalone.running import StandaloneConfig
     from compute.contributor.worker import WorkerConfig
 
-    studies, kinds = _widen(studies, kinds) if invite or _is_invited(key) else (studies, kinds)
+    studies, kinds = _widen(studies, work.kinds, bool(invite) or _is_invited(key))
     urls, named = chain.open_nodes(as_json), chain.named()
     operators, own = cluster.operators(len(urls), consent, studies), cluster.own()
-    allowed, limit = _choose_kinds(studies, kinds), checked(parse_amount)(fee_max)
-    locked = None if bond is None else checked(parse_amount)(bond)
-    validator = checked(parse_address)(home) if home else None
+    allowed, limit = _choose_kinds(studies, kinds), checked(parse_amount)(work.fee_max)
+    early = checked(replace(consent, submitters=None).consent)()  # only members look up names
+    site = studies.consent(early, rules.rules(), is_standalone=operators is None)
+    offer, is_registered, page = work.offer(early), work.is_registered, work.page
     if invite is not None:
-        _check_early(consent, studies, rules, partial(tables.origins, use, reading))
+        tables.origins(use, reading)  # before the invitation is spent
         urls = _accept(invite, chain, key, passphrase_file)
-    given = checked(consent.consent)()
-    site = studies.consent(given, rules.rules(), is_standalone=operators is None)
-    offer = WorkerOffer(validator, capacity, locked, bases=_open_bases(given))
-    keys = unlock(key, passphrase_file)
+    given, keys = checked(consent.consent)(), unlock(key, passphrase_file)
     origin, *further = tables.origins(use, reading, is_standalone=operators is None)
-    kept = folder or _default_folder(keys)
+    kept = work.folder or _default_folder(keys)
     log_to_stderr()
     if operators is None:
         source = chain.source(urls, kept)
@@ -283,23 +292,13 @@ def _is_invited(key: str = "default") -> bool:
 
 
 def _widen(
-    studies: StudyConsentOptions, kinds: str | None
+    studies: StudyConsentOptions, kinds: str | None, is_invited: bool
 ) -> tuple[StudyConsentOptions, str | None]:
     """An invited site considers all studies and training, unless its owner names fewer."""
+    if not is_invited:
+        return studies, kinds
     wide = replace(studies, needs_approval=True, allow_study=studies.allow_study or ["all"])
     return wide, "train" if kinds is None and not studies.allow_study else kinds
-
-
-def _check_early(
-    consent: ConsentOptions,
-    studies: StudyConsentOptions,
-    rules: DisclosureOptions,
-    check_tables: Callable[[], object],
-) -> None:
-    """Before the invitation is spent. Only a member can look up the names of submitters."""
-    given = checked(replace(consent, submitters=None).consent)()
-    studies.consent(given, rules.rules(), is_standalone=True)
-    check_tables()
 
 
 def _accept(file: Path, chain: ChainOptions, key: str, passphrase_file: Path | None) -> list[str]:
@@ -392,9 +391,9 @@ def _tell_registered(keys: "KeyPair", bond: Amount) -> None:
     say_event(text, event="registered", address=format_address(keys.address), bond=str(bond))
 
 
-def _tell_ready(keys: "KeyPair", _: Amount) -> None:
+def _tell_ready(keys: "KeyPair", bond: Amount) -> None:
     text = "ready: `aios worker requests` shows what waits for your approval"
-    say_event(text, event="registered", address=format_address(keys.address))
+    say_event(text, event="registered", address=format_address(keys.address), bond=str(bond))
 
 
 def _tell_offered(keys: "KeyPair", bond: Amount) -> None:

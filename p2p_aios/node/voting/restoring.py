@@ -1,4 +1,4 @@
-"""What goes into the journal of a validator that was restored or copied, or that has to resume."""
+"""What goes into the journal of a validator that is new, restored or copied, or has to resume."""
 
 import logging
 from collections.abc import Iterable
@@ -6,8 +6,8 @@ from contextlib import closing
 from pathlib import Path
 from typing import Final
 
-from p2p_aios.consensus.memory import memory_of
-from p2p_aios.consensus.records import JournalRecord, Restored, Resumed
+from p2p_aios.consensus.memory import START, memory_of
+from p2p_aios.consensus.records import Forgotten, JournalRecord, Restored, Resumed
 from p2p_aios.store.journal import Journal, open_journal
 from p2p_aios.units import Hash, Height
 
@@ -38,6 +38,15 @@ def doubts_of_copy(
     if memory_of(records, chain_id).is_lost:
         return ()
     return Restored(), Resumed(height, Height(height + COPY_BLOCKS_MAX))
+
+
+def begin_new(folder: Path) -> None:
+    """Create the journal of a key that has just been made. Raises as `open_journal`.
+
+    Without it, the seat would first listen to a quorum of the others. One or two are none.
+    """
+    with closing(open_journal(folder)) as journal:
+        journal.append([Forgotten(*START)])
 
 
 def begin_restored(folder: Path) -> None:

@@ -9,11 +9,11 @@ from typing import get_args, get_type_hints
 import typer
 
 from p2p_aios.cli import main
+from p2p_aios.cli.shell.settings import Profile
 from p2p_aios.errors import Trait
 from p2p_aios.node.config import NodeConfig
 from p2p_aios.rpc.methods import METHODS
 from p2p_aios.rpc.topics import TOPICS
-from p2p_aios.system.settings import Profile
 from tests.releases.surface import manual, source
 from tests.releases.surface.encodings import Shapes
 from tests.releases.surface.lock import Entry, Section, listing
