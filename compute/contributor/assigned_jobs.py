@@ -64,7 +64,8 @@ class AssignedJobs:
         place = (asked.job, 0, cid_of(schema.encode(without_terms(asked))))
 
         def note(cost: int) -> None:
-            agent.log.note_data(asked.job, None, agent.table().used(None), cost)
+            data, is_strict = agent.table().used(None), agent.trainer.is_strict(None)
+            agent.log.note_data(asked.job, None, data, cost=cost, is_strict=is_strict)
 
         def make() -> CommittedUpdate:
             output, charge = agent.table().use_rows(

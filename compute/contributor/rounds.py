@@ -148,7 +148,7 @@ class RoundWork:
 
         def note(cost: int) -> None:
             data = table.used(demands.features if demands else None)
-            agent.log.note_data(asked.task, asked.round, data, cost)
+            agent.log.note_data(asked.task, asked.round, data, cost=cost, is_strict=is_strict)
 
         train = partial(self._train, asked, base, demands)
         blob, charge = table.use_rows(asked.task, train, note, zeros)

@@ -14,7 +14,7 @@ from compute.privacy.budget import DELTA, epsilon_of, qualify_epsilon
 from p2p_aios.errors import Invalid, Unavailable
 from p2p_aios.types.privacy import UNBOUNDED
 
-NO_ROWS: Final = "no rows in it"
+NO_ROWS: Final = "uses no rows"
 REASON_ONLY: Final = "only a decision"
 SUMMARY_TITLES: Final = ("id", "approval", "last", "submitter", "table", "entries", "bytes", "ε")
 ENTRY_TITLES: Final = ("entry", "time", "what", "step", "version", "rows", "bytes", "ε", "block")
@@ -43,6 +43,8 @@ class SiteEntry:
     transaction: str = ""
     cost: int = field(default=UNBOUNDED, repr=False)
     """Of its round. Where none was noted, no ε is claimed."""
+    is_strict: bool = field(default=True, repr=False)
+    """Whether the rows were read so that its ε is a guarantee."""
 
     def values(self) -> dict[str, Any]:
         return {name: getattr(self, name) for name in _FIELDS}
@@ -94,7 +96,9 @@ def read_entries(log: SiteLog, request: str | None = None) -> list[SiteEntry]:
         entry.block, entry.transaction = places.get(digest, (None, ""))
         if kind in WITHOUT_ROWS or (kind in REASONS and entry.cost == UNBOUNDED):
             entry.cost = 0
-        entry.epsilon = _epsilon_or(entry.cost, is_reason=kind in REASONS)
+        entry.epsilon = _qualify(entry.cost, [entry]) or (
+            REASON_ONLY if kind in REASONS else NO_ROWS
+        )
         entries.append(entry)
     return entries
 
@@ -109,7 +113,8 @@ def summarize(entries: Sequence[SiteEntry]) -> dict[str, list[str]]:
         last, size = group[0], sum(entry.bytes for entry in group)
         # An update and its hash cost once.
         cost = sum(cost for _, cost in {(entry.step, entry.cost) for entry in group})
-        epsilon = _epsilon_or(cost, is_reason=any(it.epsilon == REASON_ONLY for it in group))
+        has_reason = any(entry.epsilon == REASON_ONLY for entry in group)
+        epsilon = _qualify(cost, group) or (REASON_ONLY if has_reason else NO_ROWS)
         who, table = last.submitter_name or last.submitter, max(it.table for it in group)
         ids = request[:12] or "site", next((it.approval[:12] for it in group if it.approval), "")
         summary[request] = _texts(*ids, last.time, who, table, len(group), size, epsilon)
@@ -118,11 +123,12 @@ def summarize(entries: Sequence[SiteEntry]) -> dict[str, list[str]]:
 
 def describe_entries(entries: Sequence[SiteEntry]) -> dict[str, str]:
     """What the entries of one request have in common, or else each value that occurs."""
-    names = ("request", "approval", "submitter", "submitter_name", "table", "version")
+    names = ("request", "approval", "submitter", "table", "version")
     values = {name: [getattr(entry, name) for entry in entries] for name in names}
+    values["submitter"] = [entry.submitter_name or entry.submitter for entry in entries]
     values["columns"] = [column for entry in entries for column in entry.columns]
     texts = {name: ", ".join(filter(None, dict.fromkeys(values[name]))) for name in values}
-    return {name.replace("_", " "): text for name, text in texts.items() if text}
+    return {name: text for name, text in texts.items() if text}
 
 
 def write_csv(entries: Sequence[SiteEntry], file: IO[bytes]) -> None:
@@ -148,8 +154,9 @@ def format_time(seconds: int) -> str:
     return time.strftime("%Y-%m-%d %H:%M:%S UTC", time.gmtime(seconds))
 
 
-def _epsilon_or(cost: int, *, is_reason: bool) -> str:
-    return format_epsilon(cost) if cost else REASON_ONLY if is_reason else NO_ROWS
+def _qualify(cost: int, entries: Sequence[SiteEntry]) -> str:
+    is_loose = cost < UNBOUNDED and not all(entry.is_strict for entry in entries)
+    return "not guaranteed: " * is_loose + format_epsilon(cost) if cost else ""
 
 
 def _texts(*values: object) -> list[str]:

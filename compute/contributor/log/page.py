@@ -42,7 +42,7 @@ HEADERS: Final = {
     "x-content-type-options": "nosniff",
 }
 _STYLE: Final = """
-.rows { overflow-x: auto } .rows td { min-width: 5rem } summary { cursor: pointer }
+.rows { overflow-x: auto } summary { cursor: pointer }
 .parameters, summary + * { margin-top: 1rem } .parameters input { width: min(70vw, 26rem) }
 button[value=approve] { background: var(--accent); color: var(--surface) }
 .fields > .fault { padding: .5rem } h1 { margin-bottom: 1rem }
@@ -183,8 +183,9 @@ def _table(titles: Sequence[str], rows: dict[str, list[str]], link: str = "") ->
     html += "".join(_text("th", title) for title in titles) + "<tbody>"
     for key, (name, *cells) in list(rows.items())[:ROWS_MAX]:
         first = _text("span", name, "id")
-        html += "<tr><td>" + (f'<a href="{escape(link + key)}">{first}</a>' if link else first)
-        html += "".join(_text("td", cell) for cell in cells)
+        first = f'<a href="{escape(link + key)}">{first}</a>' if link else first
+        shown = (first, *(_text("span", cell) for cell in cells))
+        html += "<tr>" + "".join(map('<td data-title="{}">{}'.format, titles, shown))
     more = f"<p>These are the latest {ROWS_MAX} of {len(rows):,}.</p>" * (len(rows) > ROWS_MAX)
     return f"{html}</table>{more}</div>"
 

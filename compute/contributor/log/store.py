@@ -24,7 +24,6 @@ from p2p_aios.errors import Corrupt, Unavailable
 from p2p_aios.system.names import with_names
 from p2p_aios.system.refusal import reason
 from p2p_aios.types.action import Action
-from p2p_aios.types.privacy import UNBOUNDED
 from p2p_aios.types.transaction import CheckedTransaction
 from p2p_aios.units import Address, Hash
 
@@ -76,16 +75,14 @@ class SiteLog:
         name = filed.request.submitter.name if filed else with_names(address).replace(address, "")
         self.note(work, submitter=address, submitter_name=name)
 
-    def note_data(
-        self, work: Hash, step: int | None, data: UsedData, cost: int = UNBOUNDED
-    ) -> None:
+    def note_data(self, work: Hash, step: int | None, data: UsedData, **facts: Any) -> None:
         """With the approval of exactly this data, if there is one. Also raises as `RequestDesk`."""
         filed, approval = self._desk.latest(work), ""
         if filed and filed.state is RequestState.APPROVED and filed.request.data == data:
             self.note_submitter(work, filed.request.submitter.address)
             approval = filed.request.digest.hex()
         used = {"table": data.table, "version": data.version.hex(), "columns": list(data.columns)}
-        self.note(work, step, **used, rows=data.rows, cost=cost, approval=approval)
+        self.note(work, step, **used, rows=data.rows, approval=approval, **facts)
 
     def facts(self, work: Hash, step: int | None = None) -> dict[str, Any]:
         with self.understanding():

@@ -10,10 +10,12 @@ import trio
 
 from compute.contributor.data.slices import OFFERED, SliceStore, divide_rows
 from compute.contributor.examining import run_examiner
+from compute.contributor.log.listing import read_entries
+from compute.contributor.log.store import SiteLog
 from compute.contributor.orders import ChainSource
 from compute.exact.shard import read_shard
 from compute.models.local_data import LocalData
-from p2p_aios.crypto.keys import KeyPair
+from p2p_aios.crypto.keys import KeyPair, format_address
 from p2p_aios.ledger.learning.records import RoundPhase
 from p2p_aios.solo.chain import Solo, open_solo
 from p2p_aios.solo.rounds import find_round, open_round
@@ -34,6 +36,7 @@ async def offer(solo: Solo, owner: KeyPair, folder: Path) -> Hash:
     random = np.random.default_rng(owner.address[0])
     data = LocalData(random.random((2 * ROWS, 64), np.float32), np.arange(2 * ROWS) % 10)
     root = SliceStore(folder / OFFERED).save(divide_rows(data, ROWS))
+    SiteLog(folder, owner.address).note(root, rows=ROWS)
     terms = OfferRows(root, 2, RowShape(ROWS, 64, 10), Amount(AIOS), WORKER_BOND)
     (id,) = await solo.act((owner, terms))
     return id
@@ -78,4 +81,7 @@ async def test_slices_are_revealed_after_the_commitments(tmp_path: Path) -> None
             blob = solo.blobs.get(seat.rows)
             assert blob is not None
             assert len(read_shard(blob, 64, 10).labels) == ROWS
+        (entry,) = read_entries(SiteLog(folders[0]), task.hex())
+        assert (entry.what, entry.rows, entry.epsilon) == ("test rows", ROWS, "no ε holds")
+        assert entry.submitter == format_address(ALICE.address)
         nursery.cancel_scope.cancel()

@@ -72,7 +72,7 @@ async def test_a_masked_round_has_one_entry_for_each_step_in_spite_of_restarts(t
         await world.finish()
         keys, shares, update, unmasking = entries = read_entries(world.agent(FIRST).log)
         spent = format_epsilon(world.spent(FIRST)[0])
-    assert {it.epsilon for it in (keys, shares, unmasking)} == {"no rows in it"}
+    assert {it.epsilon for it in (keys, shares, unmasking)} == {"uses no rows"}
     assert (update.what, update.rows, update.epsilon) == ("update: masked", 100, spent)
     assert summarize(entries)[world.task.hex()][-1] == spent
 
@@ -89,6 +89,7 @@ async def test_a_cluster_gets_nothing_that_is_not_logged(tmp_path, tiny_data):
         await ask(asking.TRAIN, b"other")
     result, refusal = read_entries(agent.log)
     assert (result.rows, result.cost) == (len(tiny_data.y), agent.budget.statement.spent)
+    assert result.epsilon.startswith("not guaranteed: ")
     assert refusal.what == "refusal to the cluster: blob_mismatch"
 
 

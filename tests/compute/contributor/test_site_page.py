@@ -6,6 +6,7 @@ from dataclasses import replace
 import httpx
 import pytest
 import trio
+import typer
 
 from compute.contributor.approval.desk import RequestDesk
 from compute.contributor.approval.parties import fingerprint_of
@@ -13,6 +14,7 @@ from compute.contributor.approval.request import RequestParty, SiteRequest, Used
 from compute.contributor.data.origin import DataOrigin, TableUse
 from compute.contributor.log.page import LINK, find_link, serve_page
 from compute.contributor.log.store import SiteLog
+from p2p_aios.cli.worker.commands import app
 from p2p_aios.codec.cid import cid_of
 from p2p_aios.errors import Invalid
 from p2p_aios.types.studies import AnswerStep
@@ -62,6 +64,12 @@ def test_the_link_of_an_ended_contributor_is_not_given(tmp_path):
         find_link(tmp_path)
 
 
+@pytest.mark.parametrize(("line", "port"), [("--page", 0), ("--page --json", 0), ("--page 9", 9)])
+def test_the_port_is_optional(line, port):
+    join = typer.main.get_command(app).commands["join"]
+    assert join.make_context("join", ["--data", "a.csv", *line.split()]).params["page"] == port
+
+
 @needs_chromium
 async def test_an_officer_approves_reads_the_log_and_withdraws(tmp_path, link):
     async def click(selector, then):
@@ -76,7 +84,6 @@ async def test_an_officer_approves_reads_the_log_and_withdraws(tmp_path, link):
         await browser.run(f"document.forms[0].fingerprint.value = {fingerprint!r}")
         await click("[value=approve]", "Withdraw consent")
         log = SiteLog(tmp_path, EAST.address)
-        log.note(REQUEST.work, submitter_name=ASKER.name)
         log.note_data(REQUEST.work, None, DATA)
         log.record_action(AnswerStep(REQUEST.work, 1, ZERO_HASH, cid_of(b"sums")), b"sums")
         await click("[href=log]", "no ε holds")
