@@ -16,7 +16,7 @@ from compute.contributor.refusals import NEUTRAL, refusal_for
 from compute.contributor.signatures import check_task_signed
 from compute.contributor.standalone.errands import Errand, NodeVisit
 from compute.contributor.standalone.performing import FINDING_S
-from compute.planning.protection import describe_protection
+from compute.privacy.budget import is_meaningful
 from p2p_aios.errors import Invalid
 from p2p_aios.ledger.compute.records import WORKERS
 from p2p_aios.ledger.learning.approvals import TASK_APPROVALS, TASK_DECISIONS
@@ -30,7 +30,7 @@ from p2p_aios.types.learning import DecideTask, SeatRefusal, TaskId
 from p2p_aios.types.model import DOCUMENT_BYTES_MAX, count_parameters
 from p2p_aios.types.privacy import cost_of, guarantee_of
 from p2p_aios.types.shared_noise import shares_noise
-from p2p_aios.units import ZERO_HASH
+from p2p_aios.units import FIXED_ONE, ZERO_HASH
 
 UNREADABLE_S: Final = 30.0
 """Time until a table that could not be used is read again."""
@@ -176,8 +176,10 @@ class RequestedTask:
             data,
             question,
             leaves=f"One {update} of {count_parameters(spec.model):,} model weights in each round. "
-            f"Rounds: at most {spec.rounds}. Protection: "
-            f"{describe_protection(replace(spec, protection=protection, guarantee=guarantee))}.",
+            f"Rounds: at most {spec.rounds}. Clip {protection.clip / FIXED_ONE:g}, noise "
+            f"{protection.noise / FIXED_ONE:g}."
+            + " The updates may reveal single rows."
+            * (not is_meaningful(guarantee)),
             readers=f"{circle.audience.capitalize()} can read {seen}, the model, and the task's "
             f"test rows. {circle.standing if circle.sites else 'The submitter may be a site.'}",
             is_masked=masks is not None,
