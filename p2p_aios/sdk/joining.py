@@ -9,10 +9,9 @@ import trio
 from p2p_aios.codec import schema
 from p2p_aios.codec.url import parse_url
 from p2p_aios.crypto.keys import KeyPair
-from p2p_aios.errors import Trait, Unavailable
 from p2p_aios.sdk.credentials import ClientAccess
 from p2p_aios.sdk.failover import Nodes
-from p2p_aios.sdk.transport import Transport
+from p2p_aios.sdk.transport import Transport, not_ready
 from p2p_aios.types.membership import AcceptInvitation, acceptance_digest
 from p2p_aios.types.sign_in import JoinProgress
 from p2p_aios.types.transaction import TransactionBody, sign_transaction
@@ -44,6 +43,4 @@ async def redeem(
             while not (told := await nodes.ask(ask)).is_member:
                 await trio.sleep(POLL_S)
             return
-    raise Unavailable(
-        "node_not_ready", f"{url} has not added you in {JOIN_S_MAX} s; try again", Trait.ELSEWHERE
-    )
+    raise not_ready(url)

@@ -63,5 +63,5 @@ async def open_in_browser(link: str) -> None:
         file = Path(folder, "open.html")
         text = f'<meta http-equiv="refresh" content="0;url={html.escape(link)}">'
         await trio.Path(file).write_text(text, encoding="utf-8")
-        await trio.to_thread.run_sync(webbrowser.open, file.as_uri(), abandon_on_cancel=True)
+        await trio.to_thread.run_sync(webbrowser.open, file.as_uri(), abandon_on_cancel=True)  # type: ignore[call-arg]
         await trio.sleep(OPENING_S)
