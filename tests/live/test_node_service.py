@@ -1,4 +1,4 @@
-"""The unit of `aios node service`, under a real systemd.
+"""The units of `aios node service` and `aios worker service`, under a real systemd.
 
 That systemd is process 1 of new namespaces, with a network and a control group of its own. It knows
 only the test's units, and cannot write to the machine's files.
@@ -20,6 +20,7 @@ from p2p_aios.crypto.keystore import load_keystore, save_keystore
 from p2p_aios.errors import Invalid
 from p2p_aios.node.systemd import render_unit
 from tests.live.test_node_process import NodeProcess
+from tests.node.founders import ALICE
 
 pytestmark = [pytest.mark.slow, pytest.mark.timeout(300)]
 SYSTEMD = Path("/lib/systemd/systemd")
@@ -164,6 +165,35 @@ def inside(group, tmp_path):
     finally:
         holder.kill()
         holder.wait()
+
+
+@pytest.mark.usefixtures("folder")
+def test_systemd_runs_an_invited_site_whose_secrets_are_not_in_the_unit(python, inside, tmp_path):
+    def aios(home, line, *variables):
+        start = ("env", "-C", "/mnt/test", f"AIOS_HOME={home}", *variables, python, "-P", "-m")
+        return inside(*start, "p2p_aios.cli.main", *shlex.split(line))
+
+    def start(name, unit, awaited):
+        (log := tmp_path / f"{name}.log").touch()
+        more = f"\n[Service]\nRestart=no\nStandardOutput=append:/mnt/test/{log.name}\n"
+        (tmp_path / "units" / f"{name}.service").write_text(unit + more)
+        inside("systemctl", "start", name)
+        until(lambda: inside("systemctl", "is-active", name) and awaited in log.read_text())
+
+    rules = "--name clinics --private --founder North --preset fast --announce 127.0.0.1"
+    aios("north", f"network found node {rules} --rpc-listen 127.0.0.1:7645")
+    aios("north", "network join node")
+    start("north", aios("north", "node service --config node/node.toml"), "height=2")
+    aios("north", "network invite East --role site -o east.invite")
+    (tmp_path / "east" / "keys").mkdir(parents=True)
+    save_keystore(tmp_path / "east" / "keys" / "site.pem", ALICE, "open sesame")
+    (tmp_path / "my $5%.csv").write_text("x,y\n" + "".join(f"{n},{n % 2}\n" for n in range(200)))
+    line = "worker service --passphrase-file 'pass 5%' -- --invite east.invite --key site"
+    unit = aios("east", f"{line} --data 'my $5%.csv'", "HTTPS_PROXY=me:sesame@proxy.test")
+    assert "sesame" not in unit
+    start("east", unit, "ready: ")
+    inside("systemctl", "stop", "east")
+    assert inside("systemctl", "show", "--value", "--property", "Result", "east") == "success"
 
 
 def test_systemd_starts_restarts_and_stops_the_node(python, folder, inside, tmp_path):
