@@ -114,7 +114,12 @@ class RequestedTask:
         self._circle = self._circle or await self._fetch(visit)
         refusal = await self._decide(self._circle)
         is_news = not is_listed if refusal is None else is_listed or refusal.is_final
-        return DecideTask(id, refusal) if is_news else None
+        if not is_news:
+            return None
+        self._agent.log.note_submitter(id, self._task.submitter)
+        if filed := self._gate.desk.latest(id):
+            self._agent.log.note_data(id, None, filed.request.data)
+        return DecideTask(id, refusal)
 
     async def _fetch(self, visit: NodeVisit) -> RequestCircle:
         task, chain_id = self._task, self._agent.chain_id
