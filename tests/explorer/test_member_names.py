@@ -19,7 +19,7 @@ async def test_members_and_short_ids_are_shown_and_found(tmp_path):
         async with proving(tmp_path, served.backend) as browser:
             await visit(browser, "validators")
             await see(browser, "<b>North</b>", "East Clinic", "site, researcher")
-            await browser.evaluate("location.hash = '#/search/east'")
+            await browser.until("location.hash = '#/search/east'")
             await browser.until("location.hash.startsWith('#/account/')")
-            await browser.evaluate(f"location.hash = '#/search/{id.hex()[:16]}'")
+            await browser.until(f"location.hash = '#/search/{id.hex()[:16]}'")
             await browser.until(f"location.hash === '#/task/{id.hex()}'")
