@@ -314,6 +314,8 @@ def _draft(
         return schema.decode(studies.SubmitStudy, schema.encode(spec))
     except Invalid as fault:
         raise Invalid("study_malformed", f"the study passes a limit: {fault.message}") from None
+    except UnicodeEncodeError:
+        raise Invalid("study_malformed", "the purpose or the table is no text in UTF-8") from None
 
 
 async def _offer_key(client: Client, site: StudySite) -> bytes:

@@ -110,8 +110,9 @@ class OfferedSite:
                 async with visit.client.subscribe_events(
                     HEARD, format_address(self._address)
                 ) as notices:
-                    for errand in (self._errand, *self._open.values()):
-                        errand.wake()
+                    self._errand.wake()
+                    for study in self._open.values():
+                        study.wake()
                     async for notice in notices:
                         self._hear(notice.event)
             except* (Invalid, Unavailable):

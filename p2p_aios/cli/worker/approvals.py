@@ -21,7 +21,7 @@ from p2p_aios.cli.shell.session import current
 from p2p_aios.cli.worker.studies import SiteFolder
 from p2p_aios.codec import schema
 from p2p_aios.crypto.keys import format_address, parse_address
-from p2p_aios.system.terminal import say, warn
+from p2p_aios.system.terminal import escape, say, warn
 from p2p_aios.types.membership import NAME_BYTES_MAX
 from p2p_aios.types.privacy import EPSILON_MAX, Guarantee
 from p2p_aios.units import FIXED_ONE
@@ -135,6 +135,8 @@ def allow(
         raise typer.BadParameter("say whose requests you allow, with --submitter or --policy")
     if set(kinds or ()) - (names := {"train", *(kind.name for kind in MODULES)}):
         raise typer.BadParameter(f"choose --kind from {', '.join(sorted(names))}")
+    if any(not name or name != escape(name) for name in (*(tables or ()), *(columns or ()))):
+        raise typer.BadParameter("--table and --column need names of visible text")
     if epsilon is not None and not 1 <= epsilon * FIXED_ONE <= EPSILON_MAX:
         raise typer.BadParameter("--epsilon must be a number from 1e-9 to 1e9")
     desk = RequestDesk(site.find())
